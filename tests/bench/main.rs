@@ -68,7 +68,7 @@ fn run(plan: &Plan) -> io::Result<String> {
     let executable = std::env::current_exe()?;
     let target = executable.ancestors().nth(2).map_or_else(|| root.join("target"), Path::to_path_buf);
     if plan.build && plan.portolan.is_none() {
-        let built = tools::cargo().args(["build", "--release", "-p", "node"]).current_dir(&root).status()?;
+        let built = tools::cargo().args(["build", "--release", "-p", "portolan"]).current_dir(&root).status()?;
         if !built.success() {
             return Err(io::Error::other("the node could not be built"));
         }

@@ -1,6 +1,6 @@
 //! What is written from the keys: `docs/configuration.md` and `config/node.example.toml`.
 //!
-//! A test compares both with what is committed; `PORTOLAN_REWRITE_DOCS=1 cargo test -p node` writes them anew.
+//! A test compares both with what is committed; `PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan` writes them anew.
 
 use std::fmt::Write;
 
@@ -9,7 +9,7 @@ use super::load::env_name;
 
 const PREFACE: &str = "# Configuration
 
-<!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test -p node -->
+<!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan -->
 
 A node needs no configuration: without any it listens on the loopback address and keeps its data in `portolan-data`.
 
@@ -29,7 +29,7 @@ Sizes are a whole number with `B`, `KiB`, `MiB`, `GiB` or `TiB`; lengths of time
 ";
 
 const EXAMPLE_PREFACE: &str = "# Every key of a node, with its default or an example. Uncomment what you change.
-# Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test -p node
+# Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan
 ";
 
 /// `docs/configuration.md`.
@@ -93,7 +93,7 @@ pub(crate) fn assert_written(path: &str, expected: &str) {
         std::fs::write(&file, expected).unwrap();
     }
     let found = std::fs::read_to_string(&file).unwrap_or_default();
-    assert!(found == expected, "{path} is stale: run PORTOLAN_REWRITE_DOCS=1 cargo test -p node, and commit it");
+    assert!(found == expected, "{path} is stale: run PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan, and commit it");
 }
 
 #[cfg(test)]
