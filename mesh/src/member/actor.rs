@@ -728,13 +728,14 @@ impl Actor {
         self.swaps.keep(|peer| roster.place(peer).is_some());
         self.refused_by.retain(|peer| roster.place(peer).is_some());
         let ended: Vec<NodeKey> = self.conns.keys().filter(|peer| roster.place(peer).is_none()).copied().collect();
-        self.cast.roster_changed(&self.shelf, &*roster);
-        let effects = self.overlay.roster_changed(now, &*roster);
-        self.on_overlay(effects, now);
+        // Before the overlay hears of it: that would close the same links without telling the peers why.
         for peer in ended {
             self.network.drop_peer(&peer);
             self.close(&peer, Code::DROPPED);
         }
+        self.cast.roster_changed(&self.shelf, &*roster);
+        let effects = self.overlay.roster_changed(now, &*roster);
+        self.on_overlay(effects, now);
     }
 
     fn read(&mut self, place: u64) {
