@@ -8,6 +8,7 @@
 //! [`Staged`] is the proof that a file's bytes hash to a digest and are synced: only this room makes one, and
 //! [`crate::storage::blobs::BlobStore::commit`] takes nothing else.
 
+mod pace;
 mod pen;
 mod record;
 mod session;

@@ -10,6 +10,7 @@ use protocol::seam::{Access, File};
 use protocol::tree::{GROUP, TreeHasher};
 use protocol::{Algorithm, Digest, Hasher};
 
+use super::pace::SyncPace;
 use super::record::{Origin, Record};
 use super::session::SessionInfo;
 use super::table::Claim;
@@ -39,6 +40,7 @@ pub(super) struct Pen {
     nodes_at: u64,
     offset: u64,
     hinted: u64,
+    pace: SyncPace,
 }
 
 impl Pen {
@@ -77,6 +79,7 @@ impl Pen {
             nodes_at: 0,
             offset: 0,
             hinted: 0,
+            pace: SyncPace::from(0),
         }
     }
 
@@ -96,7 +99,7 @@ impl Pen {
             tree.update(bytes, nodes);
             Ok(())
         })?;
-        (self.offset, self.hinted) = (end, end);
+        (self.offset, self.hinted, self.pace) = (end, end, SyncPace::from(end));
         Ok(())
     }
 
@@ -147,6 +150,18 @@ impl Pen {
             self.save()?;
         }
         Ok(())
+    }
+
+    /// Waits for the disk when the upload is too far ahead of it.
+    pub(super) fn keep_pace(mut self) -> Result<Self, UploadError> {
+        if self.pace.is_due(self.offset) {
+            let began = self.claim.home.clock.monotonic();
+            if let Err(error) = self.data.sync() {
+                return Err(self.sync_failed(error));
+            }
+            self.pace.synced(self.offset, self.claim.home.clock.monotonic().saturating_sub(began));
+        }
+        Ok(self)
     }
 
     fn absorb(&mut self, bytes: &[u8]) -> Result<(), UploadError> {
@@ -202,6 +217,7 @@ impl Pen {
 
     /// Ends a request that does not end the session.
     pub(super) fn checkpoint(mut self) -> Result<SessionInfo, UploadError> {
+        self = self.keep_pace()?;
         self.save()?;
         Ok(self.saved.info.clone())
     }

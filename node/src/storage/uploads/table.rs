@@ -37,7 +37,7 @@ const FORGOTTEN: Duration = Duration::from_secs(5 * 60);
 pub(super) struct Home {
     pub(super) fs: Arc<dyn FileSystem>,
     dir: PathBuf,
-    clock: Arc<dyn Clock>,
+    pub(super) clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     scope: Scope,
     pub(super) health: Health,

@@ -452,3 +452,17 @@ async fn a_failed_sync_turns_the_store_read_only() {
     refused(yard.put(&id, b"abc", &Digest::sha256(b"abc")).await.unwrap_err());
     assert_eq!(yard.disk.syncs(), syncs, "no sync after a failed one");
 }
+
+#[tokio::test]
+async fn a_long_upload_is_synced_on_its_way_and_ends_when_that_fails() {
+    let (yard, part) = (Yard::new(), vec![1; 10 << 20]);
+    let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
+    let before = yard.disk.syncs();
+    for _ in 0..3 {
+        yard.patch(&id, &part).await.unwrap();
+    }
+    assert_eq!(yard.disk.syncs() - before, 1);
+    yard.disk.fail(Call::Sync, id.as_str(), 0, io::ErrorKind::StorageFull);
+    assert!(matches!(yard.patch(&id, &part).await, Err(UploadError::Full(_))));
+    assert!(matches!(yard.uploads.info(&id).await, Err(UploadError::Unknown)), "never synced again");
+}

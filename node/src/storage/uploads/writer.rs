@@ -172,6 +172,7 @@ impl Writer {
         let work = move || {
             let mut pen = desk.pen()?;
             pen.write(&batch)?;
+            *pen = pen.keep_pace()?;
             batch.clear();
             Ok((pen, batch))
         };
