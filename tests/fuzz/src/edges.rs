@@ -17,6 +17,8 @@ use super::text;
 pub fn route(data: &[u8]) {
     let Some(path) = text(data) else { return };
     let Ok(route) = Route::parse(path) else { return };
+    // The colon of a digest alone may be escaped.
+    let path = path.replace("%3A", ":").replace("%3a", ":");
     assert!(path.bytes().all(|b| b.is_ascii_graphic() && !b"%\\?#;".contains(&b)), "{path:?}");
     assert!(!path.contains("//") && !path.split('/').any(|segment| segment == "." || segment == ".."), "{path:?}");
     let spelt = |name: &str| match &route {

@@ -158,6 +158,7 @@ impl From<RouteError> for Error {
             RouteError::Name(name) => Self::bad("NAME_INVALID", name.to_string()),
             RouteError::Digest(digest) => digest.into(),
             RouteError::Reference(reference) => reference.into(),
+            RouteError::UploadsWithoutSlash => Self::bad("BLOB_UPLOAD_INVALID", error.to_string()),
             RouteError::UploadId => Self::absent("BLOB_UPLOAD_UNKNOWN", error.to_string()),
         }
     }

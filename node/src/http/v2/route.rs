@@ -2,6 +2,9 @@
 //!
 //! Each resource has one path. Anything that is not that path byte for byte (an encoded slash, `..`, `//`, a missing or
 //! an extra slash) is no route at all, so no two spellings can be judged differently (CVE-2020-29662, CVE-2026-26205).
+//! The one exception is the colon of a digest, which client libraries escape; it changes no repository's name.
+
+use std::borrow::Cow;
 
 use protocol::digest::DigestError;
 use protocol::name::NameError;
@@ -75,6 +78,9 @@ pub enum RouteError {
     /// The shape is right, and no upload session has such an id.
     #[error("there is no such upload session; it may have expired: start a new one")]
     UploadId,
+    /// The path at which uploads begin, without its last slash.
+    #[error("an upload begins at …/blobs/uploads/, with a slash at the end")]
+    UploadsWithoutSlash,
 }
 
 impl Route {
@@ -93,7 +99,11 @@ impl Route {
             return Ok(Self::Uploads { name: repository(name)? });
         }
         let (head, last) = rest.rsplit_once('/').ok_or(RouteError::Unknown)?;
+        let last = &*with_plain_colon(last);
         canonical(last)?;
+        if last == "uploads" && head.ends_with("/blobs") {
+            return Err(RouteError::UploadsWithoutSlash);
+        }
         if let Some(name) = head.strip_suffix("/manifests") {
             return Ok(Self::Manifest { name: repository(name)?, reference: last.parse()? });
         }
@@ -162,6 +172,13 @@ fn repository(name: &str) -> Result<RepositoryName, RouteError> {
     Ok(name.parse()?)
 }
 
+fn with_plain_colon(segment: &str) -> Cow<'_, str> {
+    match segment.split_once('%').and_then(|(before, after)| Some((before, after.split_at_checked(2)?))) {
+        Some((before, ("3A" | "3a", after))) => format!("{before}:{after}").into(),
+        Some(_) | None => segment.into(),
+    }
+}
+
 fn canonical(segment: &str) -> Result<(), RouteError> {
     let plain = |b: u8| b.is_ascii_graphic() && b != b'%' && b != b'\\';
     if segment.is_empty() || segment == "." || segment == ".." || !segment.bytes().all(plain) {
@@ -212,7 +229,9 @@ mod tests {
         for (path, route) in table {
             let label = format!("(label `{}`)", route.label());
             assert!(documented.contains(&label), "docs/api.md says nothing of {label}");
-            assert_eq!(Route::parse(&path), Ok(route), "{path}");
+            for colon in [":", "%3A", "%3a"] {
+                assert_eq!(Route::parse(&path.replace(':', colon)).as_ref(), Ok(&route), "{path} with {colon}");
+            }
         }
     }
 
@@ -241,10 +260,10 @@ mod tests {
             "/v2/a/b/manifests/".to_owned(),
             "/v2/a/b/manifests/..".to_owned(),
             "/v2/a/b/manifests/v%31".to_owned(),
-            "/v2/a/b/blobs/uploads".to_owned(),
             "/v2/a/b/blobs/uploads//".to_owned(),
             format!("{blob}/"),
-            blob.replace("sha256:", "sha256%3A"),
+            blob.replace("sha256:", "sha256%253A"),
+            blob.replace("a/b", "a%3Ab"),
             format!("/{blob}"),
         ];
         for path in other {
@@ -260,6 +279,7 @@ mod tests {
         assert!(matches!(Route::parse("/v2/a/b/manifests/-x"), Err(RouteError::Reference(ReferenceError::Tag))));
         assert!(matches!(Route::parse("/v2/a/b/blobs/md5:00"), Err(RouteError::Digest(_))));
         assert!(matches!(Route::parse("/v2/a/b/blobs/uploads/xyz"), Err(RouteError::UploadId)));
+        assert_eq!(Route::parse("/v2/a/b/blobs/uploads"), Err(RouteError::UploadsWithoutSlash));
     }
 
     proptest! {
