@@ -52,6 +52,7 @@ use crate::storage::audit::schedule::ASKED_EVERY;
 use crate::storage::audit::{Audit, AuditError, AuditLog, AuditParts};
 use crate::storage::blobs::files::FileBlobs;
 use crate::storage::identity::{self, IdentityError, Papers};
+use crate::storage::layout::{LOCK, METADATA};
 use crate::storage::meta::redb::{OpenRedb, RedbMeta, newest_good};
 use crate::storage::meta::{MetaError, MetaStore};
 use crate::storage::note::Note;
@@ -75,9 +76,6 @@ pub use sites::{MeshStart, join_mesh};
 
 /// Where the operator sets the administrator's password.
 const PASSWORD_VARIABLE: &str = "PORTOLAN_ADMIN_PASSWORD";
-
-/// The metadata's file in the data directory.
-const METADATA: &str = "meta.redb";
 
 /// How the name begins under which a rebuild keeps the metadata it replaced.
 const SET_ASIDE: &str = "meta.redb.before-";
@@ -129,7 +127,9 @@ pub enum ServeError {
     )]
     NoMetadata(String),
     /// Another node holds the data directory.
-    #[error("a node runs with the data directory {0} already: portolan status, with the same --data, shows it")]
+    #[error(
+        "a node runs with the data directory {0} already, or a back-up of it is being taken: portolan status, with the same --data, shows it"
+    )]
     Locked(String),
     /// The data directory.
     #[error("the data directory {0} can't be used: {1}")]
@@ -139,6 +139,9 @@ pub enum ServeError {
         "{0} holds {1:?}, which no node put there: give this one a directory that is empty or not there yet (--data DIR)"
     )]
     Foreign(String, String),
+    /// A directory with a part of a back-up.
+    #[error("a restore into {0} did not finish: run `portolan restore FILE` again, or empty the directory")]
+    UnfinishedRestore(String),
     /// The metadata.
     #[error("the metadata can't be opened: {0}. If it is damaged, `portolan rebuild-index` starts from a snapshot")]
     Meta(#[from] MetaError),

@@ -9,6 +9,7 @@
 
 mod access;
 mod api;
+mod backup;
 mod clients;
 mod conformance;
 mod crash;
@@ -26,5 +27,6 @@ mod net;
 mod operation;
 mod peers;
 mod proxy;
+mod released;
 mod restart;
 mod upstream;

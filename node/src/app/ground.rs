@@ -152,7 +152,7 @@ pub(super) fn lock(fs: &dyn FileSystem, data: &Path) -> Result<Arc<dyn File>, Se
     let shown = data.display().to_string();
     home::recognise(fs, data)?;
     fs.create_dir_all(data).map_err(|error| ServeError::Data(shown.clone(), error))?;
-    fs.lock(&data.join("lock")).map_err(|error| {
+    fs.lock(&data.join(LOCK)).map_err(|error| {
         if error.kind() == io::ErrorKind::WouldBlock {
             ServeError::Locked(shown)
         } else {

@@ -5,28 +5,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 
 use super::ground::list;
 use super::*;
-
-/// What a node has in its data directory, up to the first dot of the name.
-const OURS: [&str; 16] = [
-    "lock",
-    "portolan",
-    "run",
-    "address",
-    "identity",
-    "meta",
-    "blobs",
-    "uploads",
-    "trash",
-    "quarantine",
-    "snapshots",
-    "caches",
-    "logins",
-    "audit",
-    "earlier",
-    "ballast",
-];
-/// What file systems put into an empty directory.
-const OF_THE_DISK: [&str; 2] = ["lost+found", ".snapshot"];
+use crate::storage::layout::{self, OF_THE_DISK, UNFINISHED_RESTORE};
 
 /// Refuses a directory with what others put there. One with metadata is a node's, whatever else is in it.
 ///
@@ -42,7 +21,10 @@ pub(super) fn recognise(fs: &dyn FileSystem, data: &Path) -> Result<(), ServeErr
     if entries.iter().any(|entry| entry.name.starts_with(METADATA)) {
         return Ok(());
     }
-    let is_ours = |name: &str| OURS.contains(&name.split('.').next().unwrap_or_default());
+    if entries.iter().any(|entry| entry.name == UNFINISHED_RESTORE) {
+        return Err(ServeError::UnfinishedRestore(shown()));
+    }
+    let is_ours = |name: &str| layout::entry(name).is_some();
     let foreign = entries.iter().find(|entry| !is_ours(&entry.name) && !OF_THE_DISK.contains(&entry.name.as_str()));
     foreign.map_or(Ok(()), |entry| Err(ServeError::Foreign(shown(), entry.name.clone())))
 }

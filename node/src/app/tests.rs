@@ -1,6 +1,7 @@
 //! Opening, rebuilding, and what runs now and then.
 
 mod away;
+mod backup;
 mod grants;
 mod joining;
 mod taken_port;

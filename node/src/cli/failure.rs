@@ -36,13 +36,17 @@ pub enum Code {
     Serve,
     /// The index could not be made again.
     Rebuild,
+    /// A back-up could not be taken or restored.
+    Backup,
+    /// A file is no back-up, or a damaged one.
+    BadBackup,
     /// The answer could not be written out.
     Output,
 }
 
 impl Code {
     /// All of them.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::Config,
         Self::Usage,
         Self::Unconfirmed,
@@ -57,6 +61,8 @@ impl Code {
         Self::Unexpected,
         Self::Serve,
         Self::Rebuild,
+        Self::Backup,
+        Self::BadBackup,
         Self::Output,
     ];
 
@@ -77,6 +83,8 @@ impl Code {
             Self::Unexpected => ("E2008", "what answered does not speak like a node", Exit::Failure),
             Self::Serve => ("E3001", "the node could not serve", Exit::Failure),
             Self::Rebuild => ("E3002", "the index could not be made again", Exit::Failure),
+            Self::Backup => ("E3003", "a back-up could not be taken or restored", Exit::Failure),
+            Self::BadBackup => ("E3004", "the file is no back-up, or a damaged one", Exit::Failure),
             Self::Output => ("E9001", "the answer could not be written out", Exit::Failure),
         }
     }

@@ -6,6 +6,7 @@
 
 mod apply;
 mod audit;
+mod backup;
 mod completions;
 mod config;
 mod connection;
@@ -176,6 +177,10 @@ enum Command {
     Snapshot,
     /// Make the metadata again from the newest good snapshot and the blobs, while no node runs.
     RebuildIndex,
+    /// Write all that this machine's node holds into one file, while it runs. Ends with 8 when it had damaged blobs.
+    Backup(backup::Backup),
+    /// Make a data directory from a back-up, and compare every byte.
+    Restore(backup::Restore),
     /// Projects.
     #[command(subcommand)]
     Project(project::Project),
@@ -350,6 +355,8 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Scrub => maintenance::scrub(session),
         Command::Snapshot => maintenance::snapshot(session),
         Command::RebuildIndex => maintenance::rebuild_index(session),
+        Command::Backup(backup) => backup.run(session),
+        Command::Restore(restore) => restore.run(session),
         Command::Project(project) => project.run(session),
         Command::Upstream(upstream) => upstream.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),

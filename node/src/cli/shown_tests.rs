@@ -17,7 +17,9 @@ use crate::world::scratch::Scratch;
 const EVIL: &str = "x\nFORGED \u{1b}]0;title\u{7}\u{1b}[31m\u{9b}2J\u{202e}\u{2028}y";
 
 /// Commands that act on this machine or on other registries, or ask for a password.
-const NOT_TRIED: [&str; 14] = [
+const NOT_TRIED: [&str; 16] = [
+    "backup",
+    "restore",
     "serve",
     "doctor",
     "login",

@@ -14,11 +14,13 @@
 //! without a row may remain; rows without bytes may not.
 
 pub mod audit;
+pub mod backup;
 pub mod blobs;
 #[cfg(test)]
 mod crash_tests;
 pub mod health;
 pub mod identity;
+pub mod layout;
 pub(crate) mod locks;
 pub mod meta;
 pub mod note;

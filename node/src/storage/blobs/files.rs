@@ -104,7 +104,17 @@ fn disk(error: io::Error) -> BlobStoreError {
     if is_full(error.kind()) { BlobStoreError::Full } else { BlobStoreError::Io(error) }
 }
 
-fn tree_of(path: &Path) -> PathBuf {
+fn fan_out_path(blobs: &Path, algorithm: Algorithm, first: u8) -> PathBuf {
+    blobs.join(algorithm.as_str()).join(format!("{first:02x}"))
+}
+
+/// The file of a blob below the folder `blobs`.
+pub(crate) fn blob_path(blobs: &Path, digest: &Digest) -> PathBuf {
+    fan_out_path(blobs, digest.algorithm(), Inner::first(digest)).join(digest.hex())
+}
+
+/// The file of the tree over a blob.
+pub(crate) fn tree_of(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".tree");
     name.into()
@@ -129,7 +139,7 @@ impl Inner {
     }
 
     fn dir(&self, algorithm: Algorithm, first: u8) -> PathBuf {
-        self.blobs.join(algorithm.as_str()).join(format!("{first:02x}"))
+        fan_out_path(&self.blobs, algorithm, first)
     }
 
     fn first(digest: &Digest) -> u8 {
@@ -137,7 +147,7 @@ impl Inner {
     }
 
     fn path(&self, digest: &Digest) -> PathBuf {
-        self.dir(digest.algorithm(), Self::first(digest)).join(digest.hex())
+        blob_path(&self.blobs, digest)
     }
 
     fn check_health(&self) -> Result<(), BlobStoreError> {

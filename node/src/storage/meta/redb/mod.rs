@@ -8,6 +8,7 @@
 //! refused, reads go on over what was committed. A write that found no room fails its group alone.
 
 pub(in crate::storage) mod backend;
+mod copy;
 mod entries;
 mod failure;
 mod fill;
@@ -64,8 +65,9 @@ use crate::storage::Health;
 use crate::storage::sealed::Sealer;
 use crate::workers::Scope;
 
+pub use copy::{MetadataCopy, mark_as_copy};
 pub use fill::Fill;
-pub use snapshot::{newest_good, prune, snapshots};
+pub use snapshot::{newest, newest_good, prune, snapshots};
 pub use writer::COMMIT_ROOM;
 
 /// Pages kept in memory while a database is made: it is nearly empty.

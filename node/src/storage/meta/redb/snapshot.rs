@@ -7,12 +7,12 @@
 use std::path::{Path, PathBuf};
 
 use protocol::seam::{Access, EntryKind, FileSystem};
-use redb::{Builder, Database, ReadTransaction, ReadableTable, TableDefinition, TableHandle as _};
+use redb::{Builder, Database, ReadTransaction};
 
-use super::backend::{Frozen, OnDisk};
+use super::backend::OnDisk;
 use super::failure::Failure;
-use super::tables::{self, Definition, View};
-use super::{RedbMeta, check_format, opening};
+use super::tables::{self, Definition};
+use super::{MetadataCopy, RedbMeta, opening};
 use crate::storage::meta::MetaError;
 
 /// What the name of a snapshot begins with.
@@ -28,7 +28,7 @@ const BATCH: usize = 4 * 1024 * 1024;
 /// again in an hour and the store can't.
 const LEAVES: u64 = 128 * 1024 * 1024;
 
-/// Pages kept in memory while copying or checking: everything is read and written once, in order.
+/// Pages kept in memory while copying: everything is read and written once, in order.
 const CACHE: usize = 8 * 1024 * 1024;
 
 impl RedbMeta {
@@ -42,7 +42,7 @@ impl RedbMeta {
     /// is whole, but may not survive a power cut.
     pub fn snapshot(&self, dir: &Path, name: &str) -> Result<PathBuf, MetaError> {
         let fs = &*self.fs;
-        let target = dir.join(format!("{PREFIX}{name}{SUFFIX}"));
+        let target = path_of(dir, name);
         let part = dir.join(format!("{PREFIX}{name}{SUFFIX}{PART}"));
         remove_parts(fs, dir).map_err(|error| opening(dir, &error))?;
         self.check_room(dir)?;
@@ -150,10 +150,23 @@ pub fn prune(fs: &dyn FileSystem, dir: &Path, keep: usize) -> Result<Vec<String>
     let mut names = snapshots(fs, dir)?;
     names.truncate(names.len().saturating_sub(keep.max(1)));
     for name in &names {
-        let path = dir.join(format!("{PREFIX}{name}{SUFFIX}"));
+        let path = path_of(dir, name);
         fs.remove_file(&path).map_err(|error| opening(&path, &error))?;
     }
     Ok(names)
+}
+
+fn path_of(dir: &Path, name: &str) -> PathBuf {
+    dir.join(format!("{PREFIX}{name}{SUFFIX}"))
+}
+
+/// The snapshot that the node took last. A copy that a person named otherwise than by a time is passed over.
+///
+/// # Errors
+/// [`MetaError::Engine`] when the directory can't be read.
+pub fn newest(fs: &dyn FileSystem, dir: &Path) -> Result<Option<PathBuf>, MetaError> {
+    let timed = snapshots(fs, dir)?.into_iter().filter_map(|name| Some((name.parse::<u64>().ok()?, name)));
+    Ok(timed.max().map(|(_, name)| path_of(dir, &name)))
 }
 
 /// The newest snapshot that opens, has a format this program knows, and whose every row can be reached; `None` when
@@ -163,52 +176,11 @@ pub fn prune(fs: &dyn FileSystem, dir: &Path, keep: usize) -> Result<Vec<String>
 /// [`MetaError::Engine`] when the directory can't be read. A snapshot that is no good is logged and passed over.
 pub fn newest_good(fs: &dyn FileSystem, dir: &Path) -> Result<Option<PathBuf>, MetaError> {
     for name in snapshots(fs, dir)?.iter().rev() {
-        let path = dir.join(format!("{PREFIX}{name}{SUFFIX}"));
-        match verify(fs, &path) {
-            Ok(()) => return Ok(Some(path)),
+        let path = path_of(dir, name);
+        match fs.open(&path, Access::Read).map_err(|error| opening(&path, &error)).and_then(MetadataCopy::open) {
+            Ok(_) => return Ok(Some(path)),
             Err(error) => tracing::warn!(snapshot = %path.display(), %error, "a snapshot is no good"),
         }
     }
     Ok(None)
-}
-
-/// Opens a snapshot without changing it, has every page checked against its checksum, and goes through every table.
-fn verify(fs: &dyn FileSystem, path: &Path) -> Result<(), MetaError> {
-    use redb::ReadableDatabase;
-    let frozen = fs.open(path, Access::Read).and_then(Frozen::new).map_err(|error| opening(path, &error))?;
-    let database = Builder::new()
-        .set_cache_size(CACHE)
-        .set_check_integrity_on_open(true)
-        .create_with_backend(frozen)
-        .map_err(Failure::from)?;
-    let view = View(database.begin_read().map_err(Failure::from)?);
-    match view.setting(tables::FORMAT_SETTING)? {
-        Some(format) => {
-            check_format(&format)?;
-        }
-        None => return Err(MetaError::Damaged("the snapshot has no format".into())),
-    }
-    // Those that are in it: a copy of an earlier format has others.
-    for table in view.0.list_tables().map_err(Failure::from)? {
-        count(&view.0, TableDefinition::new(table.name()))?;
-    }
-    Ok(())
-}
-
-/// Goes through a table; an error when it holds other than its number of rows.
-fn count(
-    transaction: &ReadTransaction,
-    table: TableDefinition<'_, &'static [u8], &'static [u8]>,
-) -> Result<(), Failure> {
-    use redb::ReadableTableMetadata;
-    let rows = transaction.open_table(table)?;
-    let mut found = 0;
-    for row in rows.iter()? {
-        row?;
-        found += 1;
-    }
-    if found != rows.len()? {
-        return Err(Failure::Damaged(format!("table {}: {found} rows, {} expected", table.name(), rows.len()?)));
-    }
-    Ok(())
 }

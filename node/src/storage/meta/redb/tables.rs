@@ -156,7 +156,7 @@ tables! {
     holders = "holders_2";
     /// [`referrer`] → [`crate::storage::meta::Referrer`].
     referrers = "referrers_2";
-    /// [`candidate`] → nothing.
+    /// [`StoredCandidate::key`] → nothing.
     candidates = "candidates_2";
     /// [`position`] → [`crate::storage::meta::Event`].
     outbox = "outbox_2";
