@@ -34,6 +34,7 @@ use crate::config::{self, Config};
 use crate::directory::{Directory, DirectoryError};
 use crate::fetch::{Fetch, OpenFetch};
 use crate::http::{self, AppState, Bound, Parts, Server};
+use crate::https::acme::{self, Acme};
 use crate::mesh::accounts::Accounts;
 use crate::mesh::certificates::Certificates;
 use crate::mesh::records::Records;
@@ -163,6 +164,9 @@ pub enum ServeError {
     /// A listener, or its certificate.
     #[error(transparent)]
     Listen(#[from] http::BindError),
+    /// A file that `[http.acme]` names.
+    #[error(transparent)]
+    Acme(#[from] acme::SettingsError),
     /// The runtime, or its signals.
     #[error("the process can't be set up: {0}")]
     Process(io::Error),
@@ -235,10 +239,20 @@ async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Re
         taken = take_up_invitation(config, world) => taken?,
         () = signals.next() => return Ok(()),
     }
+    let acme = config.http.acme.as_ref().map(|table| acme::Settings::read(table, &*world.fs)).transpose()?;
     let certificates = Arc::new(ports::Awaited::default());
     let server = ports::take(config, &world.clock, &certificates).await?;
     let node = Node::open(config, world, untold).await?;
-    certificates.are(node.site.certificates());
+    let open =
+        |settings| Acme::open(settings, papers(config, world), Arc::clone(&node.world.clock), node.workers.clone());
+    let acme = acme.map(open).transpose()?;
+    match &acme {
+        Some(acme) => certificates.are(Arc::<Acme>::clone(acme)),
+        None => certificates.are(Arc::<Certificates>::clone(node.site.certificates())),
+    }
+    if let Some(source) = server.certificate() {
+        node.site.serves_https(source);
+    }
     sites::warn_of_another_mesh(config, node.store.meta().membership().root);
     let world = &node.world;
     let server = server.with_socket(&config.storage.data.join(crate::cli::SOCKET))?;
@@ -249,6 +263,9 @@ async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Re
     let part = Part::take(node.means(config)).await?;
     let server = if config.mesh.https.is_some() { server.with_peers(part.peers()) } else { server };
     server.serve(&node.app, &node.requests)?;
+    if let Some(acme) = acme {
+        node.until_stopped("certificate by ACME", acme.keep_renewed());
+    }
     node.app.readiness().ready();
     node.announce(config, world, &bound);
     *untold = None;

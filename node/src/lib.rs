@@ -7,7 +7,7 @@
 //! 4. what is not here and is to be: [`fetch`]
 //! 5. registries outside the mesh: [`proxy`]
 //! 6. this node in its mesh: [`mesh`]
-//! 7. who and what is governed: [`directory`]
+//! 7. who and what is governed: [`directory`]; the certificate that clients see: [`https`]
 //! 8. ground: [`storage`], [`workers`]
 //! 9. [`telemetry`], and under it [`config`] and [`world`]
 //!
@@ -20,6 +20,7 @@ pub mod config;
 pub mod directory;
 pub mod fetch;
 pub mod http;
+pub mod https;
 pub mod mesh;
 pub mod policy;
 pub mod proxy;

@@ -17,7 +17,7 @@ const FLOORS: [&[&str]; 12] = [
     &["fetch"],
     &["proxy"],
     &["mesh"],
-    &["directory"],
+    &["directory", "https"],
     &["storage"],
     &["workers"],
     &["telemetry"],

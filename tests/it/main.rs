@@ -9,6 +9,7 @@
 
 mod access;
 mod api;
+mod certificates;
 mod clients;
 mod conformance;
 mod crash;

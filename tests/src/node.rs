@@ -54,6 +54,8 @@ pub struct Setup {
     pub space: Option<Space>,
     /// Seconds its clock is ahead of this machine's; counts from the next start.
     pub skew: i64,
+    /// The port of a telemetry listener, for a node that is ready before it has a certificate.
+    pub telemetry: Option<u16>,
 }
 
 /// What a client needs to know about a registry: where it is, whom to trust, how to sign in.
@@ -145,6 +147,12 @@ impl TestNode {
     pub fn web(&self) -> Web {
         let registry = self.registry();
         Web::new(&registry.address(), registry.root.as_deref()).within(registry.space.as_ref())
+    }
+
+    /// An HTTP client for the listener that has the probes and the metrics.
+    pub fn telemetry(&self) -> Web {
+        let at = |port| Web::new(&format!("http://127.0.0.1:{port}"), None).within(self.setup.space.as_ref());
+        self.setup.telemetry.map_or_else(|| self.web(), at)
     }
 
     /// An HTTP client signed in as the administrator.
@@ -257,6 +265,9 @@ impl TestNode {
             environment.push(("PORTOLAN__STORAGE__REFUSE_UPLOADS_AT".to_owned(), "100".to_owned()));
             environment.push(("PORTOLAN__STORAGE__KEEP_FREE".to_owned(), "1MiB".to_owned()));
         }
+        if let Some(port) = self.setup.telemetry {
+            environment.push(("PORTOLAN__HTTP__TELEMETRY_LISTEN".to_owned(), format!("127.0.0.1:{port}")));
+        }
         if self.setup.skew != 0 {
             environment.extend(tools::skewed(self.setup.skew));
         }
@@ -265,7 +276,7 @@ impl TestNode {
         let mut daemon = net::within(self.setup.space.as_ref(), || {
             Daemon::start("node", &program, &arguments, &environment, &log, Signal::Kill)
         });
-        let web = self.web();
+        let web = self.telemetry();
         let ready = || web.try_send("GET", "/readyz", &[], &[]).filter(|answer| answer.status == 200);
         if daemon.try_await_ready(READY, ready).is_none() {
             return false;

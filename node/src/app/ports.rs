@@ -7,21 +7,32 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::*;
+use crate::https::{Source, Status};
 
-/// The certificates of the mesh, which are known once the data directory is open. Nobody is answered before.
+/// The certificates of the mesh or of an ACME CA, which are known once the data directory is open. Nobody is answered before.
 #[derive(Debug, Default)]
-pub(super) struct Awaited(OnceLock<Arc<Certificates>>);
+pub(super) struct Awaited(OnceLock<Arc<dyn Source>>);
 
 impl Awaited {
     /// Says which they are; the first word counts.
-    pub(super) fn are(&self, certificates: &Arc<Certificates>) {
-        let _ = self.0.set(Arc::clone(certificates));
+    pub(super) fn are(&self, certificates: Arc<dyn Source>) {
+        let _ = self.0.set(certificates);
     }
 }
 
 impl ResolvesServerCert for Awaited {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.0.get().and_then(|certificates| certificates.resolve(hello))
+    }
+}
+
+impl Source for Awaited {
+    fn status(&self) -> Status {
+        self.0.get().map(|source| source.status()).unwrap_or_default()
+    }
+
+    fn challenges(&self) -> Option<&acme::Challenges> {
+        self.0.get()?.challenges()
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod apply;
 mod audit;
+mod certificate;
 mod completions;
 mod config;
 mod connection;

@@ -4,7 +4,10 @@ use protocol::Timestamp;
 use serde_json::json;
 
 use super::Session;
+use super::certificate;
 use super::connection::Connection;
+use super::doctor::checks::{Check, State};
+use super::doctor::facts::Mesh;
 use super::exit::Exit;
 use super::failure::Failure;
 use super::maintenance::{coming_text, gc_text, scrub_text};
@@ -19,10 +22,19 @@ pub(super) fn ask(connection: &Connection) -> Result<Status, Failure> {
 
 /// `portolan status`.
 pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
-    let status = ask(&session.connection()?)?;
-    let wrong = degraded(&status);
-    let text = screen(&status, &wrong, session.host.clock.now(), &session.terminal);
-    session.terminal.answer(&text, &json!({ "degraded": wrong, "node": status }))?;
+    let (connection, now) = (session.connection()?, session.host.clock.now());
+    let status = ask(&connection)?;
+    let has_tls = status.listen.iter().any(|url| url.starts_with("https://"));
+    let site: Mesh = if has_tls { connection.get("/api/v2.0/mesh/sites")? } else { Mesh::default() };
+    let https = site.https.as_ref().map(|https| certificate::check(https, now));
+    let mut wrong = degraded(&status);
+    if https.as_ref().is_some_and(|check| check.state == State::Fail) {
+        wrong.push("has no valid HTTPS certificate".into());
+    } else if site.https.as_ref().is_some_and(|https| https.problem.is_some()) {
+        wrong.push("can't renew its HTTPS certificate".into());
+    }
+    let text = screen(&status, https.as_ref(), &wrong, now, &session.terminal);
+    session.terminal.answer(&text, &json!({ "degraded": wrong, "node": status, "https": site.https }))?;
     Ok(if wrong.is_empty() { Exit::Ok } else { Exit::Degraded })
 }
 
@@ -57,7 +69,7 @@ pub(super) fn degraded(status: &Status) -> Vec<String> {
     wrong
 }
 
-fn screen(status: &Status, wrong: &[String], now: Timestamp, terminal: &Terminal) -> String {
+fn screen(status: &Status, https: Option<&Check>, wrong: &[String], now: Timestamp, terminal: &Terminal) -> String {
     let (tone, health) = if wrong.is_empty() { (Tone::Good, "ok") } else { (Tone::Bad, "degraded") };
     let mut rows = vec![row("node", health.into())];
     rows.extend(wrong.iter().map(|one| row("", one.clone())));
@@ -76,6 +88,10 @@ fn screen(status: &Status, wrong: &[String], now: Timestamp, terminal: &Terminal
         row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
         row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
     ]);
+    if let Some(check) = https {
+        rows.push(row(check.name, check.cause.clone()));
+        rows.extend(check.fix.iter().map(|fix| row("", format!("fix: {fix}"))));
+    }
     let others = |line: &String| row("mesh", line.clone());
     rows.extend(status.other_sites.iter().map(others));
     if status.unscanned > 0 {
@@ -155,7 +171,7 @@ mod tests {
     #[test]
     fn one_screen_says_it_all() {
         let (terminal, ..) = captured(Format::Table, false);
-        let shown = screen(&healthy(), &[], Timestamp(7_200_000), &terminal);
+        let shown = screen(&healthy(), None, &[], Timestamp(7_200_000), &terminal);
         let expected = "\
 node      ok
 version   0.1.0, up 2h
@@ -170,14 +186,15 @@ snapshot  60m ago
 ";
         assert_eq!(shown, expected);
         let away = Status { other_sites: vec!["shop-2 is away, seen 4 min ago".into()], ..healthy() };
-        let shown = screen(&away, &degraded(&away), Timestamp(0), &terminal);
+        let shown = screen(&away, None, &degraded(&away), Timestamp(0), &terminal);
         assert!(
             shown.starts_with("node      ok") && shown.ends_with("mesh      shop-2 is away, seen 4 min ago\n"),
             "{shown}"
         );
         let status = Status { unscanned: 2, ..healthy() };
         assert!(
-            screen(&status, &[], Timestamp(0), &terminal).contains("scans     no images are scanned here, though 2")
+            screen(&status, None, &[], Timestamp(0), &terminal)
+                .contains("scans     no images are scanned here, though 2")
         );
     }
 }

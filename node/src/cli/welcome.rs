@@ -52,7 +52,8 @@ impl Address {
             Host::Name(name) => Some(name),
             Host::Address(..) => None,
         });
-        if let Some(name) = certified {
+        let ordered = || config.http.acme.as_ref()?.dns_names().ok()?.into_iter().next();
+        if let Some(name) = certified.or_else(ordered) {
             // Without a dot or a port Docker takes it for a part of Docker Hub.
             let registry =
                 if bound.port() == 443 && name.contains('.') { name } else { format!("{name}:{}", bound.port()) };
@@ -118,7 +119,7 @@ pub fn started(address: &Address, data: &str) -> String {
 fn insecure(address: &Address) -> String {
     format!(
         "It speaks no TLS: passwords travel in clear text, and Docker wants\n  \
-         \"insecure-registries\": [\"{}\"]\nin its daemon.json. Set http.names or http.tls, or add TLS before it.\n",
+         \"insecure-registries\": [\"{}\"]\nin its daemon.json. Set http.acme, http.names or http.tls, or add TLS before it.\n",
         address.registry
     )
 }

@@ -19,6 +19,7 @@ const MAX_KEEP_FREE: u64 = 1 << 40;
 pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigError> {
     let mut check = Check { origins, errors: Vec::new() };
     check.listeners(config);
+    check.acme(config);
     check.storage(config);
     check.times(config);
     check.limits(config);
@@ -88,7 +89,7 @@ impl Check<'_> {
             self.refuse(
                 "http.listen",
                 "an address other machines reach wants TLS",
-                Some("set http.names or http.tls, or http.plain = true behind a proxy that adds TLS"),
+                Some("set http.acme, http.names or http.tls, or http.plain = true behind a proxy that adds TLS"),
             );
         }
         match http.hosts() {
@@ -126,7 +127,7 @@ impl Check<'_> {
         if let Some(https) = &config.mesh.https {
             self.address("mesh.https", https);
             if !http.is_secure() {
-                self.refuse("mesh.https", "wants an HTTPS listener", Some("set http.names or http.tls"));
+                self.refuse("mesh.https", "wants an HTTPS listener", Some("set http.acme, http.names or http.tls"));
             }
         }
         if let Err(text) = config.mesh.discovers() {
@@ -143,6 +144,47 @@ impl Check<'_> {
                 self.refuse("mesh.advertise", "has more than 4 addresses", None);
             }
             Ok(_) => {}
+        }
+    }
+
+    fn acme(&mut self, config: &Config) {
+        let http = &config.http;
+        let Some(acme) = &http.acme else { return };
+        if let Err(problem) = acme.dns_names() {
+            self.refuse("http.acme.names", problem, Some("for example registry.example.org,images.example.org"));
+        }
+        for (other, is_set) in [("http.names", http.names.is_some()), ("http.tls", http.tls.is_some())] {
+            if is_set {
+                let problem = format!("asks for a certificate by ACME, and {other} names another certificate");
+                self.refuse("http.acme.names", problem, Some("set one"));
+            }
+        }
+        let url = acme.directory_url();
+        if !url.parse::<http::Uri>().is_ok_and(|url| url.scheme_str() == Some("https")) {
+            let hint = Some("for example https://ca.example.org/acme/directory");
+            self.refuse("http.acme.directory", format!("{url:?} is not an HTTPS URL"), hint);
+        }
+        if let Some(email) = &acme.email {
+            let is_part = |part: &str| !part.is_empty() && !part.contains([' ', ',', ':', '@']);
+            if !email.split_once('@').is_some_and(|(user, host)| is_part(user) && is_part(host)) {
+                let hint = Some("for example ops@example.org");
+                self.refuse("http.acme.email", format!("{email:?} is not one e-mail address"), hint);
+            }
+        }
+        match (&acme.eab_id, &acme.eab_key_file) {
+            (Some(_), None) => self.refuse("http.acme.eab_id", "needs http.acme.eab_key_file too", None),
+            (None, Some(_)) => self.refuse("http.acme.eab_key_file", "needs http.acme.eab_id too", None),
+            _ => {}
+        }
+        if let Some(listen) = &acme.http_listen {
+            self.address("http.acme.http_listen", listen);
+            let others = [&http.telemetry_listen, &config.mirror.listen, &config.mesh.listen];
+            if !listen.ends_with(":0")
+                && others.into_iter().flatten().chain([&http.listen]).any(|other| other == listen)
+            {
+                let hint = Some("it needs a port of its own");
+                self.refuse("http.acme.http_listen", "is the address of another listener", hint);
+            }
         }
     }
 
@@ -307,6 +349,31 @@ mod tests {
             config.http.tls = Some(crate::config::Tls { cert: "c".into(), key: "k".into() });
         };
         assert_eq!(named("registry.example.org", files), ["http.names"]);
+    }
+
+    #[test]
+    fn mistakes_in_the_acme_table_are_named() {
+        let load = |keys: &str| crate::config::load::parse_text(&format!("[http]\nlisten = '0.0.0.0:443'\n{keys}"));
+        assert!(load("acme.names = 'a.test, B.test'").is_ok());
+        assert!(load("acme.names = 'shop'\nacme.directory = 'https://ca.test/dir'").is_ok());
+        for (names, more, expected) in [
+            ("*.a.test", "", "is a wildcard"),
+            ("10.0.2.5", "", "is not a DNS name"),
+            ("a.test:443", "", "is not a DNS name"),
+            ("", "", "is not a DNS name"),
+            ("shop", "", "is not a public name"),
+            ("a.test", "names = 'a.test'", "http.names names another"),
+            ("a.test", "tls = { cert = 'c', key = 'k' }", "http.tls names another"),
+            ("a.test", "acme.directory = 'http://ca.test/dir'", "is not an HTTPS URL"),
+            ("a.test", "acme.email = 'mailto:ops@a.test'", "is not one e-mail address"),
+            ("a.test", "acme.eab_id = 'kid'", "needs http.acme.eab_key_file"),
+            ("a.test", "acme.eab_key_file = 'key'", "needs http.acme.eab_id"),
+            ("a.test", "acme.http_listen = '80'", "is not ADDRESS:PORT"),
+            ("a.test", "acme.http_listen = '0.0.0.0:443'", "of another listener"),
+        ] {
+            let errors = load(&format!("acme.names = '{names}'\n{more}")).unwrap_err();
+            assert!(errors.len() == 1 && errors[0].problem.contains(expected), "{names} {more}: {errors:?}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! and `portolan config show` are made from here. Where values come from, and in which order they win, is in
 //! [`load`].
 
+mod acme;
 mod check;
 mod host;
 pub mod keys;
@@ -22,6 +23,7 @@ use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use acme::Acme;
 pub use check::is_loopback;
 pub use host::{Host, NoHost};
 pub use units::{ByteSize, Period};
@@ -70,7 +72,7 @@ pub struct Mesh {
     #[schemars(example = "203.0.113.7:7420")]
     pub advertise: Option<String>,
     /// Where other sites find this node's HTTPS listener: address and port. Set, they are served there, too, beside
-    /// clients, which helps where nothing but port 443 passes. Wants `http.names` or `http.tls`.
+    /// clients, which helps where nothing but port 443 passes. Wants `http.acme`, `http.names` or `http.tls`.
     #[schemars(example = "203.0.113.7:443")]
     pub https: Option<String>,
     /// How sites of one LAN find each other, by multicast to UDP port 7421: `off`, or this machine's address on the LAN
@@ -202,7 +204,7 @@ impl Default for Mirror {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Http {
-    /// Address and port of the main listener. One that is not loopback wants `http.names` or `http.tls`, or
+    /// Address and port of the main listener. One that is not loopback wants `http.acme`, `http.names` or `http.tls`, or
     /// `http.plain = true`.
     pub listen: String,
     /// Serve without TLS on an address that is not loopback: only behind a proxy that adds it.
@@ -224,6 +226,8 @@ pub struct Http {
     pub names: Option<String>,
     /// TLS from files.
     pub tls: Option<Tls>,
+    /// A certificate from Let's Encrypt or another ACME CA, renewed by the node. Setting this accepts the CA's terms of service.
+    pub acme: Option<Acme>,
     /// How long running requests may take to end after a stop was asked for.
     pub drain: Period,
 }
@@ -238,6 +242,7 @@ impl Default for Http {
             telemetry_listen: None,
             names: None,
             tls: None,
+            acme: None,
             drain: Period(Duration::from_secs(30)),
         }
     }
@@ -247,7 +252,7 @@ impl Http {
     /// Whether the main listener speaks TLS.
     #[must_use]
     pub const fn is_secure(&self) -> bool {
-        self.tls.is_some() || self.names.is_some()
+        self.tls.is_some() || self.names.is_some() || self.acme.is_some()
     }
 
     /// The networks of `http.trusted_proxies`.

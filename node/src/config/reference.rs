@@ -39,7 +39,7 @@ pub fn markdown() -> String {
     for section in sections() {
         let _ = write!(out, "\n## `[{}]`\n{}\n", section.path, section.doc);
         if !section.required.is_empty() {
-            let _ = writeln!(out, "All or none of: `{}`.", section.required.join("`, `"));
+            let _ = writeln!(out, "Required with this table: `{}`.", section.required.join("`, `"));
         }
         out.push_str("\n| key | takes | default | meaning |\n|---|---|---|---|\n");
         for key in keys::all().keys_of(&section.path) {
@@ -122,11 +122,16 @@ mod tests {
                 Some(_) | None => format!("{line}\n"),
             })
             .collect();
-        // A certificate comes from the mesh or from files, not from both.
+        // A certificate has one source: ACME, the mesh or files.
+        let (acme, others): (Vec<&str>, Vec<&str>) =
+            uncommented.split("\n\n").partition(|table| table.contains("[http.acme]"));
+        let (acme, uncommented) = (parse_text(&acme.concat()).unwrap(), others.join("\n\n"));
         let (own, files): (Vec<&str>, Vec<&str>) = uncommented.lines().partition(|line| line.starts_with("names = "));
         assert!(parse_text(&format!("[http]\n{}", own.join("\n"))).unwrap().config.http.names.is_some());
         let loaded = parse_text(&files.join("\n")).unwrap();
-        let is_set = |path: &String| loaded.origins.get(path).is_some_and(|origin| origin.place().is_some());
+        let is_set = |path: &String| {
+            [&loaded, &acme].iter().filter_map(|one| one.origins.get(path)).any(|origin| origin.place().is_some())
+        };
         assert!(keys::all().keys.iter().all(|key| is_set(&key.path) != (key.path == "http.names")));
         let mut config = loaded.config;
         assert!(matches!(config.http.tls.take(), Some(Tls { .. })));

@@ -54,6 +54,10 @@ fn text(status: StatusCode, body: &'static str) -> Response {
 }
 
 async fn metrics(call: &mut Call) -> Response {
+    if let Some(status) = call.app.certificate.get().map(|source| source.status()) {
+        let expiry = status.validity.map_or(0, |dates| dates.not_after.as_secs());
+        call.app.metrics().certificate(status.source, expiry, status.problem.is_some());
+    }
     let mut numbers = call.app.metrics().render();
     if call.origin.surface != Surface::Telemetry && !may_see_upstreams(call).await {
         numbers = numbers.split_inclusive('\n').filter(|line| !line.contains(OF_UPSTREAM)).collect();

@@ -5,6 +5,7 @@
 //! registry only with a permit, so a route without authorisation does not compile. Nothing here decides what is
 //! allowed or what is true; that is [`crate::policy`] and [`crate::registry`].
 
+mod acme;
 #[allow(dead_code, reason = "routes move here one after the other")]
 mod api;
 pub mod blocks;
@@ -42,6 +43,7 @@ use std::time::Duration;
 use protocol::seam::{Clock, Entropy};
 
 use crate::auth::Authenticator;
+use crate::https;
 use crate::policy::Gate;
 use crate::registry::Registry;
 use crate::storage::Health;
@@ -139,6 +141,8 @@ pub struct AppState {
     surveys: Places,
     /// The first proxy that was seen not to say whether clients come by HTTPS.
     silent_proxy: OnceLock<IpAddr>,
+    /// The source of the main listener's certificate, once it serves with TLS.
+    certificate: OnceLock<Arc<dyn https::Source>>,
 }
 
 impl AppState {
@@ -148,7 +152,15 @@ impl AppState {
         let ids = RequestIds::new(&*parts.entropy);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let (blocks, readiness) = (blocks::Blocks::default(), Readiness::default());
-        Arc::new(Self { parts, ids, blocks, readiness, surveys: surveys::places(cores), silent_proxy: OnceLock::new() })
+        Arc::new(Self {
+            parts,
+            ids,
+            blocks,
+            readiness,
+            surveys: surveys::places(cores),
+            silent_proxy: OnceLock::new(),
+            certificate: OnceLock::new(),
+        })
     }
 
     /// Notes a proxy that does not say whether clients come by HTTPS, where nothing else tells; the first is logged.
@@ -165,6 +177,11 @@ impl AppState {
     #[must_use]
     pub fn silent_proxy(&self) -> Option<IpAddr> {
         self.silent_proxy.get().copied()
+    }
+
+    /// The open ACME challenges, on a node that uses ACME.
+    fn challenges(&self) -> Option<&https::acme::Challenges> {
+        self.certificate.get()?.challenges()
     }
 
     /// Whether the node takes requests.
@@ -195,6 +212,8 @@ pub enum Surface {
     Socket,
     /// `/livez`, `/readyz` and `/metrics`.
     Telemetry,
+    /// Answers to HTTP-01 challenges.
+    Acme,
     /// What anyone may pull of the registry that runtimes call so.
     Mirror(Arc<str>),
 }

@@ -9,7 +9,7 @@ use http::{HeaderName, HeaderValue, Method, Request, StatusCode};
 use super::body::{Body, Receiving, Source};
 use super::call::Call;
 use super::error::Error;
-use super::{AppState, Origin, Response, Surface, api, health, refusals, session, token, v2};
+use super::{AppState, Origin, Response, Surface, acme, api, health, refusals, session, token, v2};
 
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const NOSNIFF: HeaderName = HeaderName::from_static("x-content-type-options");
@@ -72,13 +72,14 @@ fn without_body(mut response: Response) -> Response {
 /// The route's label for the metrics, and the answer.
 async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<Response, Error>) {
     let path = call.path();
-    if matches!(path, "/livez" | "/readyz" | "/metrics") {
+    if matches!(path, "/livez" | "/readyz" | "/metrics") && call.origin.surface != Surface::Acme {
         // Probes are answered everywhere; numbers only where the operator wants them.
         let elsewhere = path == "/metrics" && call.origin.telemetry_elsewhere;
         let here = call.origin.surface == Surface::Telemetry || !elsewhere;
         return ("telemetry", if here { health::answer(call).await } else { Err(Error::no_route()) });
     }
     match call.origin.surface {
+        Surface::Acme => return ("acme", acme::answer(call)),
         Surface::Telemetry => return ("unknown", Err(Error::no_route())),
         Surface::Mirror(_) if !path.starts_with("/v2/") => return ("unknown", Err(Error::no_route())),
         Surface::Main | Surface::Socket | Surface::Mirror(_) => {}

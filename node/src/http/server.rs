@@ -20,8 +20,8 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use protocol::seam::Clock;
 use rustls::ServerConfig;
-use rustls::server::{Acceptor, ResolvesServerCert};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use rustls::server::Acceptor;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
@@ -32,6 +32,7 @@ use super::tls::{self, TlsError};
 use super::traffic::{Look, Traffic};
 use super::{AppState, Origin, Surface, operator, respond};
 use crate::config::{Http, Limits, Mirror};
+use crate::https;
 use crate::workers::Scope;
 
 /// Largest head of an HTTP/1.1 request, and largest block read of a body.
@@ -53,6 +54,8 @@ const HTTP2_PING: Duration = Duration::from_secs(20);
 const LINGER: (Duration, Duration, usize) = (Duration::from_millis(500), Duration::from_secs(10), 8 << 20);
 /// Connections kept apart for telemetry, and for the operator's socket, so that a full node can still be looked at.
 const RESERVED: usize = 64;
+/// Connections to the listener for HTTP-01 challenges: in all, and from one address.
+const CHALLENGERS: (usize, usize) = (512, 128);
 
 /// Takes over connections that other sites make to the main listener: whoever asks for `portolan/…` by ALPN is a peer.
 pub type Peers = Arc<dyn Fn(StartHandshake<TcpStream>) + Send + Sync>;
@@ -73,7 +76,7 @@ pub enum BindError {
     },
     /// Passwords would cross the network in the clear.
     #[error(
-        "{address} is reachable from other machines and has no TLS: set http.names or http.tls, or \
+        "{address} is reachable from other machines and has no TLS: set http.acme, http.names or http.tls, or \
          http.plain = true behind a proxy that adds TLS"
     )]
     Exposed {
@@ -117,6 +120,7 @@ enum Listener {
 pub struct Server {
     listeners: Vec<(Listener, Intake)>,
     bound: Bound,
+    certificate: Option<Arc<dyn https::Source>>,
     times: Times,
     peers: Option<Peers>,
 }
@@ -135,8 +139,8 @@ struct Times {
 }
 
 impl Server {
-    /// Takes every address the configuration names, and `socket`, the operator's way in. With `http.names` set, clients are
-    /// shown `certificates`.
+    /// Takes every address the configuration names, and `socket`, the operator's way in. With `http.names` or `http.acme` set,
+    /// clients are shown `certificates`.
     ///
     /// # Errors
     /// [`BindError`].
@@ -145,15 +149,15 @@ impl Server {
         limits: &Limits,
         socket: Option<&Path>,
         clock: Arc<dyn Clock>,
-        certificates: Arc<dyn ResolvesServerCert>,
+        certificates: Arc<dyn https::Source>,
     ) -> Result<Self, BindError> {
         let times = Times { head: limits.head_timeout.0, idle: limits.idle_timeout.0, drain: http.drain.0 };
         let intake = Intake::new(limits.connections as usize, limits.connections_per_address as usize);
-        let tls = match &http.tls {
-            Some(files) => Some(tls::config(files, clock)?),
-            None if http.names.is_some() => Some(tls::shown_by(certificates)?),
-            None => None,
+        let certificate = match &http.tls {
+            Some(files) => Some(tls::files(files, clock)?),
+            None => http.is_secure().then_some(certificates),
         };
+        let tls = certificate.clone().map(tls::config).transpose()?;
         let (socket_of_clients, main) = take(&http.listen).await?;
         if tls.is_none() && !http.plain && !main.ip().is_loopback() {
             return Err(BindError::Exposed { address: main });
@@ -166,7 +170,11 @@ impl Server {
             let listener = Listener::Tcp { socket, tls: None, surface: Surface::Telemetry };
             listeners.push((listener, Intake::new(RESERVED, RESERVED)));
         }
-        let server = Self { listeners, bound, times, peers: None };
+        if let Some(address) = http.acme.as_ref().and_then(|acme| acme.http_listen.as_ref()) {
+            let listener = Listener::Tcp { socket: take(address).await?.0, tls: None, surface: Surface::Acme };
+            listeners.push((listener, Intake::new(CHALLENGERS.0, CHALLENGERS.1)));
+        }
+        let server = Self { listeners, bound, certificate, times, peers: None };
         if let Some(path) = socket { server.with_socket(path) } else { Ok(server) }
     }
 
@@ -201,6 +209,12 @@ impl Server {
         &self.bound
     }
 
+    /// The source of the main listener's certificate; `None` without TLS.
+    #[must_use]
+    pub fn certificate(&self) -> Option<Arc<dyn https::Source>> {
+        self.certificate.clone()
+    }
+
     /// Hands connections of other sites over, once there is somebody to take them.
     #[must_use]
     pub fn with_peers(self, peers: Peers) -> Self {
@@ -213,6 +227,9 @@ impl Server {
     /// [`BindError`]: another program came to listen where this one was about to.
     pub fn serve(self, app: &Arc<AppState>, scope: &Scope) -> Result<(), BindError> {
         let telemetry_elsewhere = self.bound.telemetry.is_some();
+        if let Some(certificate) = self.certificate {
+            let _ = app.certificate.set(certificate);
+        }
         for (listener, intake) in self.listeners {
             let door = Door {
                 app: Arc::clone(app),
@@ -359,6 +376,11 @@ impl Door {
         let Some(config) = tls else { return self.http(stream, None, origin, place).await };
         let shaking = async {
             let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+            if let Some(proof) = self.app.challenges().and_then(|open| open.tls(&begun.client_hello())) {
+                // For TLS-ALPN-01 the handshake is the whole answer.
+                let _ = Box::pin(async { begun.into_stream(proof).await?.shutdown().await }).await;
+                return Ok(None);
+            }
             match &self.peers {
                 Some(peers) if is_of_a_peer(&begun) => {
                     peers(begun);
@@ -372,7 +394,7 @@ impl Door {
             () = self.scope.stopping() => return,
         };
         match shaken {
-            // Its place here is free again: it has one there.
+            // A challenge was answered, or the mesh has taken the connection over.
             Ok(Ok(None)) => {}
             Ok(Ok(Some(stream))) => {
                 let h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");

@@ -1,13 +1,14 @@
-//! TLS: certificate and key from files, read again when they change; or those of somebody who sees to them himself.
+//! TLS: certificate and key from files, read again when they change; and the server configuration for any source.
 //!
 //! At most once a second a handshake looks whether the files are others than before. A pair that can't be used (half
 //! written, key and certificate of different renewals) is logged and the old one stays in use.
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use protocol::seam::Clock;
 use rustls::ServerConfig;
@@ -18,6 +19,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::config::Tls;
+use crate::https::{Problem, Source, Status, Validity};
 
 /// How often the files are looked at, at most.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -46,14 +48,17 @@ pub enum TlsError {
     Pair(#[from] rustls::Error),
 }
 
-/// What tells one version of a file from another.
-type Version = (Option<SystemTime>, u64);
+/// What tells one version of a file from another: inode, length, and the time of the inode's last change. Not the time of
+/// modification, which copying tools preserve.
+type Version = Option<(u64, u64, i64, i64)>;
 
 #[derive(Debug)]
 struct Loaded {
     key: Arc<CertifiedKey>,
     seen: [Version; 2],
     looked: Duration,
+    /// Why the files can't be used as they are now.
+    failure: Option<String>,
 }
 
 /// The certificate in use.
@@ -65,31 +70,24 @@ struct Files {
     loaded: Mutex<Loaded>,
 }
 
-/// A server configuration over the files of `tls`, which must be usable now.
+/// The certificate in the files of `tls`, which must be usable now.
 ///
 /// # Errors
 /// [`TlsError`].
-pub(super) fn config(tls: &Tls, clock: Arc<dyn Clock>) -> Result<Arc<ServerConfig>, TlsError> {
+pub(super) fn files(tls: &Tls, clock: Arc<dyn Clock>) -> Result<Arc<dyn Source>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let seen = versions(tls);
     let key = load(tls, &provider)?;
-    let loaded = Mutex::new(Loaded { key, seen, looked: clock.monotonic() });
-    let files = Files { tls: tls.clone(), provider: Arc::clone(&provider), clock, loaded };
-    with(Arc::new(files), provider)
+    let loaded = Mutex::new(Loaded { key, seen, looked: clock.monotonic(), failure: None });
+    Ok(Arc::new(Files { tls: tls.clone(), provider, clock, loaded }))
 }
 
-/// A server configuration with a certificate that somebody else sees to.
+/// A server configuration that asks `certificates` at each handshake.
 ///
 /// # Errors
 /// [`TlsError::Pair`].
-pub(super) fn shown_by(certificates: Arc<dyn ResolvesServerCert>) -> Result<Arc<ServerConfig>, TlsError> {
-    with(certificates, Arc::new(rustls::crypto::ring::default_provider()))
-}
-
-fn with(
-    certificates: Arc<dyn ResolvesServerCert>,
-    provider: Arc<CryptoProvider>,
-) -> Result<Arc<ServerConfig>, TlsError> {
+pub(super) fn config(certificates: Arc<dyn Source>) -> Result<Arc<ServerConfig>, TlsError> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
@@ -104,6 +102,16 @@ impl ResolvesServerCert for Files {
     }
 }
 
+impl Source for Files {
+    fn status(&self) -> Status {
+        let validity = Validity::of(&self.current());
+        let failure = self.loaded.lock().unwrap_or_else(PoisonError::into_inner).failure.clone();
+        let fix = "put a certificate and its key at http.tls.cert and http.tls.key, readable by the node";
+        let problem = failure.map(|cause| Problem { cause, fix: fix.into() });
+        Status { source: "files".into(), validity, problem, next_attempt: None }
+    }
+}
+
 impl Files {
     fn current(&self) -> Arc<CertifiedKey> {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
@@ -111,15 +119,21 @@ impl Files {
         if now.saturating_sub(loaded.looked) >= LOOK_EVERY {
             loaded.looked = now;
             let seen = versions(&self.tls);
-            if seen != loaded.seen {
-                // Noted also when it fails: the next try is when a file changes again.
+            // A failure can end while the files stay the same: the process may have been out of descriptors.
+            if seen != loaded.seen || loaded.failure.is_some() {
                 loaded.seen = seen;
                 match load(&self.tls, &self.provider) {
                     Ok(key) => {
                         tracing::info!(cert = %self.tls.cert.display(), "the TLS certificate was read again");
-                        loaded.key = key;
+                        (loaded.key, loaded.failure) = (key, None);
                     }
-                    Err(error) => tracing::error!(%error, "the new TLS certificate can't be used; the old one stays"),
+                    Err(error) => {
+                        let failure = Some(error.to_string());
+                        if failure != loaded.failure {
+                            tracing::error!(%error, "the new TLS certificate can't be used; the old one stays");
+                        }
+                        loaded.failure = failure;
+                    }
                 }
             }
         }
@@ -130,7 +144,7 @@ impl Files {
 fn versions(tls: &Tls) -> [Version; 2] {
     [&tls.cert, &tls.key].map(|path| {
         let found = fs::metadata(path);
-        found.map_or((None, 0), |meta| (meta.modified().ok(), meta.len()))
+        found.ok().map(|meta| (meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec()))
     })
 }
 

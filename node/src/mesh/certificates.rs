@@ -14,6 +14,7 @@ use rustls::sign::CertifiedKey;
 
 use super::ca::{Authority, Certified, NotCertified, Shown};
 use crate::config::Host;
+use crate::https::{Source, Status, Validity};
 use crate::storage::identity::{IdentityError, Papers};
 
 /// See the module.
@@ -111,6 +112,13 @@ impl Certificates {
             }
         }
         state.shown.as_ref().map(|shown| Arc::clone(&shown.key))
+    }
+}
+
+impl Source for Certificates {
+    fn status(&self) -> Status {
+        let validity = self.shown().and_then(|key| Validity::of(&key));
+        Status { source: "mesh".into(), validity, problem: None, next_attempt: None }
     }
 }
 

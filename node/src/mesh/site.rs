@@ -145,6 +145,8 @@ pub struct Site {
     /// What this site's name means now, if it has one.
     named: Mutex<Vec<Address>>,
     member: OnceLock<Arc<Member>>,
+    /// The source of the main listener's certificate, if it has TLS.
+    https: OnceLock<Arc<dyn crate::https::Source>>,
     /// Why it takes no part, though it should.
     kept_out: Mutex<Option<String>>,
     /// What the node does for others; it holds this site itself.
@@ -183,6 +185,7 @@ impl Site {
             advertised,
             named: Mutex::default(),
             member: OnceLock::new(),
+            https: OnceLock::new(),
             kept_out: Mutex::default(),
             exchanges: OnceLock::new(),
             turn: tokio::sync::Mutex::default(),
@@ -239,6 +242,11 @@ impl Site {
     #[must_use]
     pub const fn certificates(&self) -> &Arc<Certificates> {
         &self.certificates
+    }
+
+    /// Names the source of the certificate that this site serves, for its status.
+    pub fn serves_https(&self, source: Arc<dyn crate::https::Source>) {
+        let _ = self.https.set(source);
     }
 
     /// Its time.

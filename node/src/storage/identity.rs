@@ -7,6 +7,7 @@
 //!   kept elsewhere, and nothing needs it here from day to day;
 //! - `mesh`: the public root key, and the grants that let this node in; written anew with each new grant;
 //! - `ca`: by what this site vouches for its names to clients, and the key to it;
+//! - `acme`: the ACME account, and the certificate with its key;
 //! - `seeds`: where the site was that let it in, and others, for the first time it goes there;
 //! - `mesh.next`, `seeds.next`: who it is about to be, when it joins another mesh with what it has ([`decide`]).
 //!
@@ -46,6 +47,8 @@ const NEXT: &str = ".next";
 const CA: &str = "ca";
 /// What that begins with.
 const CA_HEADING: &str = "portolan ca 1\n";
+/// The ACME account and certificate.
+const ACME: &str = "acme";
 /// What the file of the mesh begins with.
 const MESH_HEADING: &str = "portolan mesh 1";
 /// More than any of the files has: a grant is at most 68 KiB, twice that in digits.
@@ -190,6 +193,22 @@ impl Papers {
     /// [`IdentityError::Disk`]; then the old one is there.
     pub fn keep_ca(&self, bytes: &[u8]) -> Result<(), IdentityError> {
         self.put(CA, &format!("{CA_HEADING}{}\n", digits(bytes)))
+    }
+
+    /// The stored ACME account and certificate.
+    ///
+    /// # Errors
+    /// [`IdentityError`]; [`IdentityError::Damaged`] when `parse` refuses the file.
+    pub fn acme<T>(&self, parse: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>, IdentityError> {
+        self.folder().read(ACME, parse)
+    }
+
+    /// Replaces the ACME account and certificate, durably.
+    ///
+    /// # Errors
+    /// [`IdentityError::Disk`].
+    pub fn keep_acme(&self, text: &str) -> Result<(), IdentityError> {
+        self.put(ACME, text)
     }
 
     /// Has the node show these grants from its next start on; durable when it returns.

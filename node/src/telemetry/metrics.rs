@@ -44,6 +44,11 @@ struct OutcomeLabel {
     outcome: Word,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct SourceLabel {
+    source: String,
+}
+
 /// Gauges of the store, read at each scrape.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gauges {
@@ -140,6 +145,8 @@ pub struct Metrics {
     durations: Family<RouteLabel, Histogram, fn() -> Histogram>,
     auth: Family<OutcomeLabel, Counter>,
     refused: Family<OutcomeLabel, Counter>,
+    certificate_expiry: Family<SourceLabel, Level>,
+    certificate_failing: Family<SourceLabel, Level>,
     /// Requests being answered.
     pub in_flight: Gauge,
     /// Open connections.
@@ -213,6 +220,8 @@ impl Metrics {
             durations: Family::new_with_constructor(duration_buckets),
             auth: Family::default(),
             refused: Family::default(),
+            certificate_expiry: Family::default(),
+            certificate_failing: Family::default(),
             in_flight: Gauge::default(),
             connections: Gauge::default(),
             bytes_in: Counter::default(),
@@ -251,6 +260,16 @@ impl Metrics {
         r.register("http_refused_connections", "Connections not served, by reason", self.refused.clone());
         r.register("http_received_bytes", "Bytes of request bodies", self.bytes_in.clone());
         r.register("http_sent_bytes", "Bytes of response bodies", self.bytes_out.clone());
+        r.register(
+            "https_certificate_expiry_timestamp_seconds",
+            "When the HTTPS certificate expires; 0 while there is none",
+            self.certificate_expiry.clone(),
+        );
+        r.register(
+            "https_certificate_renewal_failing",
+            "1 while the last attempt to get a new certificate has failed",
+            self.certificate_failing.clone(),
+        );
         r.register("auth_attempts", "Credentials looked at, by outcome", self.auth.clone());
         r.register("uploads_begun", "Upload sessions begun", self.uploads_begun.clone());
         r.register("uploads_finished", "Blobs received whole", self.uploads_finished.clone());
@@ -340,6 +359,13 @@ impl Metrics {
         self.scrub_blobs.inc_by(blobs);
         self.scrub_bytes.inc_by(bytes);
         self.scrub_damaged.inc_by(damaged);
+    }
+
+    /// Sets the numbers of the HTTPS certificate; `expiry` is in seconds since 1970.
+    pub fn certificate(&self, source: String, expiry: u64, is_failing: bool) {
+        let label = SourceLabel { source };
+        self.certificate_expiry.get_or_create(&label).set(expiry);
+        self.certificate_failing.get_or_create(&label).set(u64::from(is_failing));
     }
 
     /// Sets the numbers of the mesh.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use protocol::Timestamp;
 use serde::Serialize;
 
+use super::super::certificate;
 use super::super::status::degraded;
 use super::super::words::{ago, bytes, moment, period};
 use super::facts::{Directory, Facts, Mesh};
@@ -96,7 +97,8 @@ pub fn all(facts: &Facts) -> Vec<Check> {
         root_key,
         grant,
     ];
-    checks.iter().map(|check| check(facts)).chain([passwords(facts)]).collect()
+    let https = facts.mesh.as_ref().and_then(|mesh| Some(certificate::check(mesh.https.as_ref()?, facts.now)));
+    checks.iter().map(|check| check(facts)).chain([passwords(facts)]).chain(https).collect()
 }
 
 fn config(facts: &Facts) -> Check {
@@ -344,7 +346,12 @@ fn listener(facts: &Facts) -> Check {
     let cause = format!("{} {}", http.listen, if http.is_secure() { "with TLS" } else { "without TLS" });
     if !http.is_secure() && !is_loopback(&http.listen) {
         let effect = "passwords travel in clear text, unless a proxy before it adds TLS";
-        return Check::warn("listener", cause, effect, "set http.names, or http.tls.cert and http.tls.key");
+        return Check::warn(
+            "listener",
+            cause,
+            effect,
+            "set http.acme.names, http.names, or http.tls.cert and http.tls.key",
+        );
     }
     Check::ok("listener", cause)
 }

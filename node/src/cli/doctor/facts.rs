@@ -60,6 +60,9 @@ pub struct Mesh {
     /// Which others are away, or that this site is cut off.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// The state of this site's HTTPS certificate; `None` without TLS.
+    #[serde(default)]
+    pub https: Option<crate::https::Status>,
     /// The sites.
     pub sites: Vec<Site>,
 }

@@ -93,6 +93,8 @@ pub struct MeshShown {
     pub clock_behind: i64,
     /// The certificate of the mesh's own CA, PEM, once this site has it: for clients to trust.
     pub ca: Option<String>,
+    /// The state of this site's HTTPS certificate; none without TLS.
+    pub https: Option<crate::https::Status>,
     /// Seconds for which this site has reached no other; none: it has a link, or is to have none.
     pub alone: Option<u64>,
     /// Sites that let this one in no more: it was taken out, and nobody could tell it.
@@ -191,6 +193,7 @@ impl Site {
             agreed,
             clock_behind: self.seconds_behind(),
             ca: self.certificates.authority().map(|authority| authority.root()),
+            https: self.https.get().map(|source| source.status()),
             sites,
         };
         // Who left knows that it did.
@@ -294,6 +297,7 @@ mod tests {
             agreed: None,
             clock_behind: 0,
             ca: None,
+            https: None,
             alone,
             refused_by: refused_by.iter().map(ToString::to_string).collect(),
             notes: Vec::new(),
