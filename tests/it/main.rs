@@ -10,6 +10,7 @@
 mod access;
 mod api;
 mod backup;
+mod certificates;
 mod clients;
 mod conformance;
 mod crash;

@@ -7,6 +7,7 @@
 mod apply;
 mod audit;
 mod backup;
+mod certificate;
 mod completions;
 mod config;
 mod connection;
