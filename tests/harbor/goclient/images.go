@@ -212,7 +212,7 @@ func (w *walk) artifacts(there pushed) {
 		same(t, "Location", w.admin.wire.header.Get("Location"), "/api/v2.0/projects/go-a/repositories/copied/artifacts/"+there.tags[0])
 		one, err := w.admin.Artifact.GetArtifact(ctx, &artifact.GetArtifactParams{ProjectName: "go-a", RepositoryName: "copied", Reference: there.image})
 		t.answered(w.admin, err, 200)
-		same(t, "tags", tagNames(one.Payload.Tags), there.tags[0])
+		same(t, "tags", tagNames(one.Payload.Tags), strings.Join(there.tags, ","))
 		t.answered(w.admin, copied(there.project+"/"+there.repository+"@"+there.index), 201)
 		t.that(strings.HasSuffix(w.admin.wire.header.Get("Location"), "/"+there.index), "Location: %v", w.admin.wire.header)
 		t.answered(w.admin, copied(there.project+"/"+there.repository+":none"), 404)
