@@ -289,13 +289,18 @@ impl Authenticator {
                 }
             })
             .ok_or(AuthError::Invalid)?;
-        let expires = issued_at.plus(self.parts.rules.token_ttl);
+        // The mesh's setting can shorten a token's life, and never lengthen it.
+        let minutes = self.parts.directory.read(|book| book.configured_number("token_expiration"));
+        let minutes = minutes.and_then(|minutes| u64::try_from(minutes).ok()).filter(|minutes| *minutes > 0);
+        let most = minutes.map_or(Duration::MAX, |minutes| Duration::from_secs(minutes.saturating_mul(60)));
+        let expires_in = self.token_ttl().min(most);
+        let expires = issued_at.plus(expires_in);
         let claims = Claims { audience: SERVICE.into(), account, generation, expires, scopes: scopes.into() };
         let token = self.tokens.sign(&claims).ok_or(AuthError::Invalid)?;
-        Ok(Issued { token, expires_in: self.parts.rules.token_ttl, issued_at })
+        Ok(Issued { token, expires_in, issued_at })
     }
 
-    /// How long a token is good.
+    /// How long a token of this node is good at most.
     #[must_use]
     pub const fn token_ttl(&self) -> Duration {
         self.parts.rules.token_ttl
@@ -339,12 +344,7 @@ impl Authenticator {
     pub async fn new_verifier(&self, password: &Secret, party: Option<IpAddr>) -> Result<Vec<u8>, AuthError> {
         let (entropy, password) = (Arc::clone(&self.parts.entropy), password.clone());
         let turn = self.line.turn((party, "".into())).await.map_err(|Full| AuthError::Busy)?;
-        let hash = move || {
-            let _turn = turn;
-            Verifier::new(&password, &*entropy)
-        };
-        let made = self.parts.tasks.run_blocking("hash password", hash).await;
-        let verifier = made.map_err(lost)?.map_err(|_| damaged("a password verifier"))?;
+        let verifier = self.hashing(Some(turn), move || Verifier::new(&password, &*entropy)).await?;
         postcard::to_stdvec(&verifier).map_err(|_| damaged("a password verifier").into())
     }
 
@@ -377,13 +377,25 @@ impl Authenticator {
         (secret, kept)
     }
 
+    /// What a robot's record keeps of a secret that somebody chose. A short one costs what a password costs.
+    ///
+    /// # Errors
+    /// As [`Authenticator::new_verifier`].
+    pub async fn keep_robot_secret(&self, secret: &Secret, party: Option<IpAddr>) -> Result<[u8; 32], AuthError> {
+        if !password::is_short_secret(secret) {
+            return Ok(robot_secret_kept(secret));
+        }
+        let (entropy, secret) = (Arc::clone(&self.parts.entropy), secret.clone());
+        let turn = self.line.turn((party, "".into())).await.map_err(|Full| AuthError::Busy)?;
+        self.hashing(Some(turn), move || password::keep_short_secret(&secret, &*entropy)).await
+    }
+
     async fn verifier_of(&self, user: Option<&UserEntry>) -> Result<Option<Verifier>, AuthError> {
         let Some(user) = user else { return Ok(None) };
         let Some(bytes) = self.parts.directory.verifier(user).await? else { return Ok(None) };
         postcard::from_bytes(&bytes).map(Some).map_err(|_| damaged("a password verifier").into())
     }
 
-    /// Hashes a password. The turn lasts as long as that does, also when whoever asked has gone.
     async fn verify(
         &self,
         verifier: Verifier,
@@ -391,16 +403,25 @@ impl Authenticator {
         turn: Option<OwnedSemaphorePermit>,
     ) -> Result<bool, AuthError> {
         let password = password.clone();
-        let hash = move || {
+        self.hashing(turn, move || verifier.matches(&password)).await
+    }
+
+    /// Hashes a password. The turn lasts as long as that does, also when whoever asked has gone.
+    async fn hashing<T: Send + 'static>(
+        &self,
+        turn: Option<OwnedSemaphorePermit>,
+        hash: impl FnOnce() -> Result<T, password::Damaged> + Send + 'static,
+    ) -> Result<T, AuthError> {
+        let work = move || {
             let _turn = turn;
-            verifier.matches(&password)
+            hash()
         };
-        let matches = self.parts.tasks.run_blocking("check password", hash).await;
-        matches.map_err(lost)?.map_err(|_| damaged("a password verifier").into())
+        let hashed = self.parts.tasks.run_blocking("hash password", work).await;
+        hashed.map_err(lost)?.map_err(|_| damaged("a password verifier").into())
     }
 }
 
-/// What a robot's record keeps of its secret: that has 256 random bits, so a plain hash can't be tried.
+/// What a robot's record keeps of a long secret, such as the 256 random bits of one that is made here.
 #[must_use]
 pub fn robot_secret_kept(secret: &Secret) -> [u8; 32] {
     Sha256::digest(secret.reveal().as_bytes()).into()

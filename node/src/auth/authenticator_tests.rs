@@ -452,6 +452,41 @@ async fn wrong_robot_secrets_are_told_nothing_and_counted() {
 }
 
 #[tokio::test]
+async fn a_short_robot_secret_is_guarded_as_a_password_is() {
+    const SHORT: &str = "Winch-07";
+    let house = House::new().await;
+    let (id, name, _) = house.robot(None, Some(1)).await;
+    let choose = async |secret: &str| {
+        let kept = house.auth.keep_robot_secret(&Secret::new(secret), None).await.unwrap();
+        house
+            .change(|draft| draft.change_robot(id, &RobotChange { secret: Some(kept), ..RobotChange::default() }))
+            .await;
+        kept
+    };
+    let long = SHORT.repeat(4);
+    assert_eq!(choose(&long).await, robot_secret_kept(&Secret::new(&*long)), "earlier versions can check it");
+    assert_ne!(choose(SHORT).await, choose(SHORT).await, "it is salted");
+    let time = || house.yard.clock.monotonic();
+    let held = async |name: &str, secret: &str| {
+        let begun = time();
+        let outcome = house.auth.authenticate(&basic(name, secret), address(1)).await;
+        (outcome.is_ok(), (time() - begun).as_secs())
+    };
+    assert_eq!(held(&name, SHORT).await, (true, 0));
+    for name in ["robot$nobody", name.as_str()] {
+        for n in 0..21 {
+            assert_eq!(held(name, &format!("Guess-{n:02}")).await, (false, if n < 20 { 0 } else { 5 }), "{name}: {n}");
+        }
+    }
+    assert_eq!(held(&name, SHORT).await, (true, 0), "the robot does not wait among those who guess");
+    choose("Winch-08").await;
+    assert_eq!(held(&name, "Winch-08").await, (true, 5), "a right guess waits as a wrong one does");
+    assert!(!held(&name, SHORT).await.0, "the secret of before");
+    house.yard.clock.step(DAY);
+    assert!(!held(&name, "Winch-08").await.0, "expired");
+}
+
+#[tokio::test]
 async fn rights_that_end_end_for_those_who_are_logged_in() {
     let house = House::new().await;
     let (ann, shop) = (house.person("ann").await, house.project("shop").await);

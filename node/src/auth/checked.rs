@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::Secret;
 use super::token::Key;
-use crate::directory::UserEntry;
+use crate::directory::{RobotEntry, UserEntry};
 
 /// Passwords remembered at most, of each kind.
 const MOST: usize = 65_536;
@@ -41,14 +41,41 @@ impl Marks {
         password: &Secret,
         party: Option<IpAddr>,
     ) -> Self {
+        let account = user.map(|user| (user.stamp(), user.is.id, user.is.disabled));
+        Self::of(key, name, account.unwrap_or_default(), password, party)
+    }
+
+    /// The same for the short secret of a robot.
+    pub(super) fn of_robot(
+        key: &Key,
+        name: &str,
+        robot: Option<&RobotEntry>,
+        secret: &Secret,
+        party: Option<IpAddr>,
+    ) -> Self {
+        let account = robot.map(|robot| {
+            // Two sites may set secrets at once, as the same generation: the salt tells them apart.
+            let salt = robot.is.is.secret.first_chunk().copied().map_or(0, u64::from_be_bytes);
+            (robot.stamp() ^ salt, robot.is.is.id, robot.is.is.disabled)
+        });
+        Self::of(key, name, account.unwrap_or_default(), secret, party)
+    }
+
+    fn of(
+        key: &Key,
+        name: &str,
+        (stamp, id, disabled): (u64, u32, bool),
+        password: &Secret,
+        party: Option<IpAddr>,
+    ) -> Self {
         let mark = |kind: u8, party: Ipv6Addr| {
             // Lengths are fixed but the last, and the name's is told: no two make one message.
             let mut message = Vec::with_capacity(64 + name.len() + password.reveal().len());
             message.push(kind);
             message.extend_from_slice(&party.octets());
-            message.extend_from_slice(&user.map_or(0, |user| user.stamp()).to_be_bytes());
-            message.extend_from_slice(&user.map_or(0, |user| user.is.id).to_be_bytes());
-            message.push(u8::from(user.is_some_and(|user| user.is.disabled)));
+            message.extend_from_slice(&stamp.to_be_bytes());
+            message.extend_from_slice(&id.to_be_bytes());
+            message.push(u8::from(disabled));
             message.extend_from_slice(&(name.len() as u64).to_be_bytes());
             message.extend_from_slice(name.as_bytes());
             message.extend_from_slice(password.reveal().as_bytes());

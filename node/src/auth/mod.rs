@@ -25,7 +25,7 @@ pub use authenticator::{
 };
 #[cfg(test)]
 pub(crate) use password::quick_verifier;
-pub use password::{WeakPassword, check_rules};
+pub use password::{WeakPassword, check_rules, may_be_robot_secret};
 pub use scope::ScopeError;
 
 use crate::mesh::forward::Said;

@@ -1,4 +1,4 @@
-//! Passwords: argon2id, for people only.
+//! Passwords: argon2id, for people and for the short secrets of robots.
 //!
 //! Checking one costs 19 MiB and some 30 ms by design, so it happens on the blocking pool, a few at a time, with a
 //! bounded number of waiters; what was verified is remembered by [`super::authenticator`] for a short while.
@@ -93,6 +93,45 @@ pub(super) fn robot_secret(entropy: &dyn Entropy) -> Secret {
     Secret::new(format!("Pr0{}", URL_SAFE_NO_PAD.encode(bytes)))
 }
 
+/// Characters from which a robot's secret is kept as a plain hash.
+const LONG_SECRET: usize = 32;
+
+/// A robot's record has 32 bytes for its secret. For a short one they hold this many of salt, then the start of the hash.
+const SECRET_SALT: usize = 12;
+
+/// The record has no room for the cost, so this one must never change.
+const SECRET_COST: (u32, u32, u32) = (19 * 1024, 2, 1);
+
+/// Whether somebody may choose this as a robot's secret: Harbor's rules.
+#[must_use]
+pub fn may_be_robot_secret(secret: &Secret) -> bool {
+    is_long_and_mixed(secret.reveal())
+}
+
+/// Whether this could be a robot's secret that is kept and checked as a password is.
+pub(super) fn is_short_secret(secret: &Secret) -> bool {
+    may_be_robot_secret(secret) && secret.reveal().chars().count() < LONG_SECRET
+}
+
+/// What a robot's record keeps of a short secret.
+pub(super) fn keep_short_secret(secret: &Secret, entropy: &dyn Entropy) -> Result<[u8; 32], Damaged> {
+    let mut kept = [0; 32];
+    entropy.fill(&mut kept);
+    with_hash(kept, secret)
+}
+
+/// Whether `secret` is the short secret of a record that keeps `kept`.
+pub(super) fn matches_short_secret(kept: [u8; 32], secret: &Secret) -> Result<bool, Damaged> {
+    Ok(with_hash(kept, secret)?.ct_eq(&kept).into())
+}
+
+/// The salt of `kept`, followed by the hash of `secret` with that salt.
+fn with_hash(mut kept: [u8; 32], secret: &Secret) -> Result<[u8; 32], Damaged> {
+    let (salt, rest) = kept.split_at_mut(SECRET_SALT);
+    rest.copy_from_slice(&hash(secret, salt, SECRET_COST)?[..32 - SECRET_SALT]);
+    Ok(kept)
+}
+
 /// A password that is too easy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -106,11 +145,15 @@ pub struct WeakPassword;
 /// [`WeakPassword`].
 pub fn check_rules(password: &Secret) -> Result<(), WeakPassword> {
     let text = password.reveal();
+    // Some clients cut spaces around it.
+    if is_long_and_mixed(text) && text.trim() == text { Ok(()) } else { Err(WeakPassword) }
+}
+
+fn is_long_and_mixed(text: &str) -> bool {
     let has = |which: fn(char) -> bool| text.chars().any(which);
     let is_long = (8..=128).contains(&text.chars().count());
     let is_mixed = has(|c| c.is_ascii_uppercase()) && has(|c| c.is_ascii_lowercase()) && has(|c| c.is_ascii_digit());
-    // Some clients cut spaces around it.
-    if is_long && is_mixed && text.trim() == text { Ok(()) } else { Err(WeakPassword) }
+    is_long && is_mixed
 }
 
 #[cfg(test)]

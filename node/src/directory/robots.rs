@@ -38,7 +38,7 @@ pub struct NewRobot {
     pub disabled: bool,
     /// Who makes it.
     pub creator: String,
-    /// SHA-256 of its secret.
+    /// The hash of its secret.
     pub secret: [u8; 32],
 }
 
@@ -53,7 +53,7 @@ pub struct RobotChange {
     pub description: Option<String>,
     /// Whether it is shut out.
     pub disabled: Option<bool>,
-    /// SHA-256 of a new secret.
+    /// The hash of a new secret.
     pub secret: Option<[u8; 32]>,
 }
 

@@ -2,7 +2,7 @@
 //! directory holds them; an item nobody set has its default.
 //!
 //! Items that Harbor knows and this node has no use for (directories of accounts, proxies) are shown with what they are
-//! here and can't be changed; so can't those that are this node's own configuration.
+//! here and can't be changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,8 +69,13 @@ const fn zero(name: &'static str) -> Item {
 const READ_ONLY: &str = "read_only";
 /// The setting that says which types the audit log does not write.
 const EVENTS_OFF: &str = "disabled_audit_log_event_types";
-/// How long a token is good, in minutes: this node's configuration says so.
+/// The most minutes a token is good. Each node's `auth.token_ttl` is a bound too, and is shown while this is not set.
 const TOKEN_MINUTES: &str = "token_expiration";
+
+/// Items that clients send and that are never shown. They belong to absent features, so they may only be empty.
+const UNSHOWN: [&str; 4] = ["ldap_search_password", "oidc_client_secret", "scan_all_policy", "uaa_client_secret"];
+
+const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the feature it belongs to";
 
 /// Minutes of a year.
 const YEAR: i64 = 365 * 24 * 60;
@@ -103,7 +108,7 @@ const ITEMS: [Item; 54] = [
     none("ldap_uid"),
     none("ldap_url"),
     no("ldap_verify_cert"),
-    no("notification_enable"),
+    item("notification_enable", Default::Flag(false), Range::Flag),
     none("oidc_admin_group"),
     no("oidc_auto_onboard"),
     none("oidc_client_id"),
@@ -122,12 +127,12 @@ const ITEMS: [Item; 54] = [
     item(READ_ONLY, Default::Flag(false), Range::Flag),
     item("robot_name_prefix", Default::Text(crate::auth::ROBOT_PREFIX), Range::Prefix),
     item("robot_token_duration", Default::Number(30), Range::Number(1, 36_500)),
-    no("scanner_skip_update_pulltime"),
+    item("scanner_skip_update_pulltime", Default::Flag(false), Range::Flag),
     item("self_registration", Default::Flag(false), Range::Flag),
     item("session_timeout", Default::Number(60), Range::Number(1, YEAR)),
     no("skip_audit_log_database"),
     item("storage_per_project", Default::Number(-1), Range::Bytes),
-    zero(TOKEN_MINUTES),
+    item(TOKEN_MINUTES, Default::Number(5), Range::Number(1, YEAR)),
     none("uaa_client_id"),
     none("uaa_endpoint"),
     no("uaa_verify_cert"),
@@ -181,9 +186,9 @@ impl Default {
 
 impl Item {
     fn value(&self, book: &Book, token_minutes: i64) -> Value {
+        let unset = || if self.name == TOKEN_MINUTES { json!(token_minutes) } else { self.default.value() };
         match self.range {
-            Range::Fixed if self.name == TOKEN_MINUTES => json!(token_minutes),
-            Range::Fixed => self.default.value(),
+            Range::Fixed => unset(),
             Range::Flag
             | Range::Word(_)
             | Range::Number(..)
@@ -193,7 +198,7 @@ impl Item {
             | Range::EventTypes => {
                 let set = book.configured(self.name).and_then(|text| serde_json::from_str(text).ok());
                 // What another version wrote and this one does not know is not obeyed.
-                set.filter(|value| self.range.refuse(value).is_none()).unwrap_or_else(|| self.default.value())
+                set.filter(|value| self.range.refuse(value).is_none()).unwrap_or_else(unset)
             }
         }
     }
@@ -204,7 +209,7 @@ impl Range {
     fn refuse(self, value: &Value) -> Option<String> {
         let unless = |good: bool, why: &str| (!good).then(|| why.to_owned());
         match self {
-            Self::Fixed => Some("it can't be changed here".into()),
+            Self::Fixed => Some(NO_FEATURE.into()),
             Self::Flag => unless(value.is_boolean(), "it is true or false"),
             Self::Word(words) => {
                 let known = value.as_str().is_some_and(|text| words.contains(&text));
@@ -243,6 +248,13 @@ fn unknown_type(text: &str) -> Option<&str> {
     words(text).find(|name| EventType::parse(name).is_none())
 }
 
+/// Whether a value asks for nothing: no text, or a policy without a type of schedule.
+fn is_empty(value: &Value) -> bool {
+    let is_blank = |value: &Value| value.is_null() || value.as_str() == Some("");
+    let is_none = |kind: &Value| is_blank(kind) || kind.as_str().is_some_and(|kind| kind.eq_ignore_ascii_case("none"));
+    is_blank(value) || (value.is_object() && is_none(&value["type"]))
+}
+
 /// What is to be stored of what someone wants set: only what changes.
 fn decide(
     book: &Book,
@@ -250,10 +262,19 @@ fn decide(
     wanted: &BTreeMap<String, Value>,
 ) -> Result<BTreeMap<String, String>, ConfigurationError> {
     let mut settings = BTreeMap::new();
-    for (name, value) in wanted {
+    // Generated clients send `null` for each item that they leave alone.
+    for (name, value) in wanted.iter().filter(|(_, value)| !value.is_null()) {
+        if let Some(name) = UNSHOWN.into_iter().find(|unshown| unshown == name) {
+            if is_empty(value) {
+                continue;
+            }
+            return Err(ConfigurationError::Invalid { name, why: NO_FEATURE.into() });
+        }
         let item = ITEMS.iter().find(|item| item.name == name);
         let item = item.ok_or_else(|| ConfigurationError::Unknown(name.clone()))?;
-        if item.value(book, token_minutes) == *value {
+        // What this node shows of its own configuration does not bind the other sites yet.
+        let is_own = item.name == TOKEN_MINUTES && book.configured(name).is_none() && *value != item.default.value();
+        if item.value(book, token_minutes) == *value && !is_own {
             continue;
         }
         if let Some(why) = item.range.refuse(value) {
@@ -350,17 +371,20 @@ mod tests {
     }
 
     /// Who obeys each item that can be set. Those of system.rs and the days of a robot are for clients to read.
-    const READERS: [(&str, &str); 10] = [
+    const READERS: [(&str, &str); 13] = [
         ("banner_message", include_str!("../http/api/system.rs")),
         (EVENTS_OFF, "obey_configuration"),
+        ("notification_enable", "allows webhooks, of which none can be made"),
         ("project_creation_restriction", include_str!("../policy/gate.rs")),
         ("quota_per_project_enable", include_str!("quotas.rs")),
         (READ_ONLY, "is_read_only"),
         ("robot_name_prefix", include_str!("../auth/authenticator.rs")),
         ("robot_token_duration", include_str!("../http/api/model/settings.rs")),
+        ("scanner_skip_update_pulltime", "is about scanners, of which none can be added"),
         ("self_registration", include_str!("../policy/accounts.rs")),
         ("session_timeout", include_str!("../auth/authenticator.rs")),
         ("storage_per_project", include_str!("quotas.rs")),
+        (TOKEN_MINUTES, include_str!("../auth/authenticator.rs")),
     ];
 
     #[test]
@@ -398,10 +422,11 @@ mod tests {
 
     #[test]
     fn what_is_so_already_may_be_said_again() {
-        for (name, value) in [("auth_mode", json!("db_auth")), ("token_expiration", json!(30)), ("ldap_url", json!(""))]
+        for (name, value) in [("auth_mode", json!("db_auth")), ("session_timeout", json!(60)), ("ldap_url", json!(""))]
         {
             assert_eq!(set(name, value), Ok(BTreeMap::new()), "{name}");
         }
+        assert_eq!(set(TOKEN_MINUTES, json!(30)).unwrap()[TOKEN_MINUTES], "30", "it was this node's alone");
         assert_eq!(set("read_only", json!(true)).unwrap()["read_only"], "true");
         assert_eq!(set("robot_name_prefix", json!("bot_")).unwrap()["robot_name_prefix"], "\"bot_\"");
     }

@@ -10,16 +10,11 @@ use protocol::record::ScopeId;
 
 use super::Registry;
 use super::projects::still;
-use crate::auth::{Authenticator, Kind, Secret, full_name, robot_secret_kept};
+use crate::auth::{Authenticator, Kind, Secret, full_name};
 use crate::directory::{self, Book, DirectoryError, RobotChange, RobotEntry};
 use crate::policy::rights::{EVERYWHERE, On, SYSTEM, allows, may_hand_on, robot_permission};
 use crate::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
 use crate::policy::{Permission, Resource, RobotPermit, Sight, Verb};
-
-/// Fewest characters of a secret that someone chose: what is kept of it is a plain hash, which must not be worth trying.
-const MIN_SECRET: usize = 32;
-/// Most characters of one.
-const MAX_SECRET: usize = 128;
 
 /// Something a robot shall be able to do, at a place of its record: `/`, `*`, or a project's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,23 +73,6 @@ pub fn creator(robot: &RobotEntry) -> Option<Kind> {
         "r" => Some(Kind::Robot(id)),
         _ => None,
     }
-}
-
-/// Whether a chosen secret is fit to be one.
-///
-/// # Errors
-/// [`DirectoryError::Invalid`] with the reason.
-fn check_secret(secret: &Secret) -> Result<(), DirectoryError> {
-    let text = secret.reveal();
-    let has = |which: fn(char) -> bool| text.chars().any(which);
-    let is_mixed = has(|c| c.is_ascii_uppercase()) && has(|c| c.is_ascii_lowercase()) && has(|c| c.is_ascii_digit());
-    if (MIN_SECRET..=MAX_SECRET).contains(&text.chars().count()) && is_mixed {
-        return Ok(());
-    }
-    Err(DirectoryError::Invalid(format!(
-        "a secret has {MIN_SECRET} to {MAX_SECRET} characters, with an upper-case letter, a lower-case letter and a digit; \
-         leave it out and one is made"
-    )))
 }
 
 /// Whether a robot of `project`, or of the system, can be given this.
@@ -236,7 +214,8 @@ impl Registry {
         change.await
     }
 
-    /// Gives a robot another secret: the chosen one, or one that is made and given back.
+    /// Gives a robot another secret: a chosen one, as [`Authenticator::keep_robot_secret`] keeps it, or one that is made and
+    /// given back.
     ///
     /// # Errors
     /// [`DirectoryError`]; [`DirectoryError::Refused`] for one who has less than the robot.
@@ -244,14 +223,11 @@ impl Registry {
         &self,
         permit: &RobotPermit,
         auth: &Authenticator,
-        (id, chosen): (u32, Option<Secret>),
+        (id, chosen): (u32, Option<[u8; 32]>),
         request: &Arc<str>,
     ) -> Result<Option<Secret>, DirectoryError> {
-        let (made, kept) = match &chosen {
-            Some(secret) => {
-                check_secret(secret)?;
-                (None, robot_secret_kept(secret))
-            }
+        let (made, kept) = match chosen {
+            Some(kept) => (None, kept),
             None => {
                 let (secret, kept) = auth.new_robot_secret();
                 (Some(secret), kept)

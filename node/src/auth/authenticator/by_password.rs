@@ -2,6 +2,7 @@
 //!
 //! The answer to a wrong one takes the same work whether there is such an account or not: a person's password is hashed, or
 //! known as wrong, under any name a person could have; a robot's secret is compared with that of a robot or of none.
+//! A short secret of a robot could be guessed, so it takes the way of a password: the same hash, the same limits on guesses.
 
 use std::net::IpAddr;
 use std::sync::{MutexGuard, PoisonError};
@@ -17,7 +18,7 @@ use crate::auth::checked::{Checked, Known, Marks};
 use crate::auth::line::Full;
 use crate::auth::password::{self, Verifier};
 use crate::auth::{Principal, Secret};
-use crate::directory::{Book, UserEntry, may_name_a_person};
+use crate::directory::{Book, RobotEntry, UserEntry, may_name_a_person};
 use crate::storage::meta::Credential;
 
 /// How long a log-in is held where another guess came first, before its client is told to come back. Most clients give up
@@ -38,24 +39,60 @@ impl Authenticator {
         if let Some(robot) = self.by_robot_secret(name, password, self.parts.clock.now()) {
             return Ok(robot);
         }
-        let user = self.parts.directory.read(|book| {
-            let user = person_called(book, name).cloned();
-            let is_no_person = user.is_none() && robot_name(book, name).is_some() && !may_name_a_person(name);
-            if is_no_person { Err(()) } else { Ok(user) }
-        });
         // Under some prefixes a person's name may be a robot's, too: neither shuts the other out.
-        let Ok(user) = user else { return Err(self.wrong_again(name, party)) };
+        let mut claims = self
+            .parts
+            .directory
+            .read(|book| [self.as_person(book, name, password, party), self.as_robot(book, name, password, party)]);
+        if let [Some(_), Some(robot)] = &claims
+            && matches!(self.find(&robot.marks), Known::Right | Known::WasRight)
+        {
+            claims.reverse();
+        }
+        let mut refusal = None;
+        for claim in claims.iter().flatten() {
+            match self.check(claim, password, party).await {
+                Ok(principal) => return Ok(principal),
+                Err(AuthError::Invalid) if refusal.is_some() => {}
+                Err(error) => refusal = Some(error),
+            }
+        }
+        Err(refusal.unwrap_or_else(|| self.wrong_again(name, party)))
+    }
+
+    /// The log-in as that of a person; `None`: only a robot can have this name.
+    fn as_person(&self, book: &Book, name: &str, password: &Secret, party: Option<IpAddr>) -> Option<Claim> {
+        let user = person_called(book, name).cloned();
+        if user.is_none() && robot_name(book, name).is_some() && !may_name_a_person(name) {
+            return None;
+        }
         // However it is spelled, it is one account to guess at.
-        let name = &*name.to_lowercase();
-        let marks = Marks::new(&self.checked_key, name, user.as_ref(), password, party);
-        let was_right = match self.find(&marks) {
-            Known::Right => return user.as_ref().map(|user| self.person(user)).ok_or(AuthError::Invalid),
+        let name = name.to_lowercase();
+        let marks = Marks::new(&self.checked_key, &name, user.as_ref(), password, party);
+        Some(Claim { name, marks, account: Account::Person(user) })
+    }
+
+    /// The log-in as that of a robot with a short secret; `None`: the form of the name or of the secret rules that out.
+    fn as_robot(&self, book: &Book, name: &str, secret: &Secret, party: Option<IpAddr>) -> Option<Claim> {
+        let name = robot_name(book, name).filter(|_| password::is_short_secret(secret))?;
+        let robot = book.robot_of(name).and_then(|robot| live_robot(book, robot.is.is.id, self.parts.clock.now()));
+        // People are counted under names in lower case, so this is none of theirs.
+        let name = format!("ROBOT {name}");
+        let marks = Marks::of_robot(&self.checked_key, &name, robot, secret, party);
+        Some(Claim { name, marks, account: Account::Robot(robot.cloned()) })
+    }
+
+    /// Checks a password within the limits on guesses.
+    async fn check(&self, claim: &Claim, password: &Secret, party: Option<IpAddr>) -> Result<Principal, AuthError> {
+        let name = &*claim.name;
+        let was_right = match self.find(&claim.marks) {
+            Known::Right => return self.unchanged(&claim.account).ok_or(AuthError::Invalid),
             Known::Wrong => return Err(self.wrong_again(name, party)),
             Known::WasRight => true,
             Known::Nothing => false,
         };
         let begun = if was_right { None } else { Some(self.begin_guess(name, party).await?) };
-        let outcome = self.hash(name, password, party, (user, &marks, was_right)).await;
+        let outcome = self.hash(claim, password, party, was_right).await;
         let is_guess = matches!(outcome, Ok(Checking::Guessed));
         if let Some(begun) = begun.filter(|_| !is_guess) {
             self.failures().take_back(name, party, begun);
@@ -69,36 +106,58 @@ impl Authenticator {
     /// Hashes a password, unless somebody else's log-in has brought out meanwhile whether it is right.
     async fn hash(
         &self,
-        name: &str,
+        claim: &Claim,
         password: &Secret,
         party: Option<IpAddr>,
-        (user, marks, was_right): (Option<UserEntry>, &Marks, bool),
+        was_right: bool,
     ) -> Result<Checking, AuthError> {
-        let turn = if was_right { self.line.sure_turn().await } else { self.line.turn((party, name.into())).await };
-        let turn = turn.map_err(|Full| AuthError::Busy)?;
-        match (self.find(marks), &user) {
-            (Known::Right, Some(user)) => return Ok(Checking::Right(self.person(user))),
-            (Known::Wrong, _) => return Ok(Checking::Wrong),
-            (Known::Right | Known::WasRight | Known::Nothing, _) => {}
+        let Claim { name, marks, account } = claim;
+        let turn =
+            if was_right { self.line.sure_turn().await } else { self.line.turn((party, name.as_str().into())).await };
+        let turn = Some(turn.map_err(|Full| AuthError::Busy)?);
+        match self.find(marks) {
+            Known::Right => return Ok(self.unchanged(account).map_or(Checking::Wrong, Checking::Right)),
+            Known::Wrong => return Ok(Checking::Wrong),
+            Known::WasRight | Known::Nothing => {}
         }
-        let verifier = self.verifier_of(user.as_ref()).await?;
-        let is_sure = user.is_none() || verifier.is_some();
-        let is_right = self.verify(verifier.unwrap_or_else(Verifier::of_nobody), password, Some(turn)).await?;
+        let (is_right, is_sure) = match account {
+            Account::Person(user) => {
+                let verifier = self.verifier_of(user.as_ref()).await?;
+                let is_sure = user.is_none() || verifier.is_some();
+                let matches = self.verify(verifier.unwrap_or_else(Verifier::of_nobody), password, turn).await?;
+                (matches && user.as_ref().is_some_and(|user| !user.is.disabled), is_sure)
+            }
+            Account::Robot(robot) => {
+                let (kept, secret) = (robot.as_ref().map_or([0; 32], |robot| robot.is.is.secret), password.clone());
+                (self.hashing(turn, move || password::matches_short_secret(kept, &secret)).await?, true)
+            }
+        };
         let now = self.parts.clock.monotonic();
-        let Some(user) = user.filter(|user| is_right && !user.is.disabled) else {
+        if !is_right {
             let is_new = self.checked().was_wrong(marks, is_sure, now);
             return Ok(if is_new { Checking::Guessed } else { Checking::Wrong });
-        };
-        // The account may have changed while the password was checked.
-        let is_same = |now: &UserEntry| now.stamp() == user.stamp();
-        if !self.parts.directory.read(|book| book.user(&user.name).is_some_and(is_same)) {
-            return Ok(Checking::Wrong);
         }
+        let Some(principal) = self.unchanged(account) else { return Ok(Checking::Wrong) };
         self.checked().was_right(marks, self.parts.rules.cache_ttl, now);
-        Ok(Checking::Right(self.person(&user)))
+        Ok(Checking::Right(principal))
     }
 
-    /// The robot whose name and secret these are. The work is the same when there is none of this name.
+    /// The principal of an account, unless the account changed while its password was checked.
+    fn unchanged(&self, account: &Account) -> Option<Principal> {
+        self.parts.directory.read(|book| match account {
+            Account::Person(user) => {
+                let user = user.as_ref()?;
+                (book.user(&user.name)?.stamp() == user.stamp()).then(|| self.person(user))
+            }
+            Account::Robot(robot) => {
+                let before = &robot.as_ref()?.is.is;
+                let robot = live_robot(book, before.id, self.parts.clock.now())?;
+                (robot.is.is.secret == before.secret).then(|| self.robot(book, robot, Credential::RobotSecret))
+            }
+        })
+    }
+
+    /// The robot whose name and long secret these are. The work is the same when there is none of this name.
     fn by_robot_secret(&self, name: &str, secret: &Secret, now: Timestamp) -> Option<Principal> {
         self.parts.directory.read(|book| {
             let robot = book.robot_of(robot_name(book, name)?);
@@ -155,6 +214,20 @@ fn person_called<'b>(book: &'b Book, name: &str) -> Option<&'b UserEntry> {
         let mut alike = book.users().filter(|user| user.name.eq_ignore_ascii_case(name));
         alike.next().filter(|_| alike.next().is_none())
     })
+}
+
+/// The account that a name stands for; `None` when there is none.
+enum Account {
+    Person(Option<UserEntry>),
+    Robot(Option<RobotEntry>),
+}
+
+/// One reading of a log-in.
+struct Claim {
+    /// The name under which guesses are counted.
+    name: String,
+    marks: Marks,
+    account: Account,
 }
 
 /// What came of a password.

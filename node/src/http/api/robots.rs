@@ -20,14 +20,14 @@ use super::route::ProjectKey;
 use super::sorted;
 use super::table::Operation as Op;
 use super::{elsewhere, error};
-use crate::auth::{Kind, Secret, full_name};
+use crate::auth::{Kind, Secret, full_name, may_be_robot_secret};
 use crate::directory::{Book, ProjectEntry, RobotEntry};
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::rights::{EVERYWHERE, SYSTEM};
 use crate::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
 use crate::policy::{Denied, Permission, RobotPermit, Verb};
-use crate::registry::{Gift, NewRobot, RobotWish, creator, gifts_of};
+use crate::registry::{Gift, NewRobot, PeopleError, RobotWish, creator, gifts_of};
 
 const DAY: i64 = 24 * 60 * 60;
 
@@ -318,10 +318,20 @@ async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
 async fn refresh(ask: &mut Ask<'_>) -> Result<Response, Error> {
     existing(ask, Verb::Update)?;
     let asked: RobotSecReq = ask.read().await?;
-    let (permit, robot) = existing(ask, Verb::Update)?;
-    let chosen = asked.secret.filter(|secret| !secret.reveal().is_empty());
-    let chosen = chosen.map(|secret| Secret::new(secret.reveal()));
     let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
+    let chosen = match asked.secret.map(|secret| Secret::new(secret.reveal())) {
+        Some(secret) if may_be_robot_secret(&secret) => {
+            Some(auth.keep_robot_secret(&secret, ask.call.party()).await.map_err(PeopleError::from)?)
+        }
+        Some(secret) if !secret.reveal().is_empty() => {
+            return Err(error::bad_request(
+                "a secret has 8 to 128 characters, with an upper-case letter, a lower-case letter and a digit; \
+                 leave it out and one is made",
+            ));
+        }
+        Some(_) | None => None,
+    };
+    let (permit, robot) = existing(ask, Verb::Update)?;
     let made = registry.refresh_robot(&permit, auth, (robot.is.is.id, chosen), &ask.call.id).await.map_err(given)?;
     Ask::json(&RobotSec { secret: made.map_or_else(String::new, |secret| secret.reveal().to_owned()) })
 }
