@@ -107,7 +107,7 @@ impl Registry {
         let repository = Arc::new(self.repository_view(name).await?);
         let cached = self.cached_artifacts(name, false).await?;
         let slice = if cached.is_empty() { part(page, size) } else { Slice { offset: 0, limit: MAX_LOOKED } };
-        let shown = self.store.meta().artifacts(name, ArtifactOrder::Newest, slice).await.map_err(Fault::from)?;
+        let shown = self.listed_artifacts(name, slice).await?;
         let Shown { items, total } = match shown {
             Some(shown) if cached.is_empty() => shown,
             None if cached.is_empty() => return Err(ShelfError::UnknownRepository),
@@ -177,9 +177,12 @@ impl Registry {
         found: &mut Vec<Candidate>,
     ) -> Result<(), ShelfError> {
         let (meta, name) = (self.store.meta(), &repository.name);
-        let order = if survey.all { ArtifactOrder::Digest } else { ArtifactOrder::Newest };
         let room = Slice { offset: 0, limit: MAX_LOOKED - found.len() };
-        let shown = meta.artifacts(name, order, room).await.map_err(Fault::from)?;
+        let shown = if survey.all {
+            meta.artifacts(name, ArtifactOrder::Digest, room).await.map_err(Fault::from)?
+        } else {
+            self.listed_artifacts(name, room).await?
+        };
         // It may have gone since it was seen.
         let Shown { items: mut views, total } = shown.unwrap_or(Shown { items: Vec::new(), total: 0 });
         views.extend(self.cached_artifacts(name, survey.all).await?);
@@ -290,6 +293,7 @@ impl Registry {
         }
         if with.accessories {
             accessories = self.views(name, &self.about(name, &view.digest, MAX_PAGE).await?).await?;
+            accessories.extend(self.attached_accessories(name, &view.digest).await?);
             accessories.extend(self.cached_accessories(name, &view.digest, cached).await?);
         }
         let labels = if with.labels {
@@ -399,16 +403,17 @@ impl Registry {
         proven(permit, LIST_ACCESSORIES, name)?;
         let subject = self.look_up(name, subject).await?;
         let own = self.about(name, &subject.digest, MAX_ACCESSORIES).await?;
-        let cached = self.cached_accessories(name, &subject.digest, &self.images(name)).await?;
-        let total = own.len() + cached.len();
+        let mut others = self.attached_accessories(name, &subject.digest).await?;
+        others.extend(self.cached_accessories(name, &subject.digest, &self.images(name)).await?);
+        let total = own.len() + others.len();
         let all = Slice { offset: 0, limit: total };
         let Slice { offset, limit } = page.map_or(all, |(number, size)| part(number, size));
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         let shown = own.get(offset..).unwrap_or_default();
         let shown = &shown[..limit.min(shown.len())];
         let mut items = self.views(name, shown).await?;
-        // What is cached comes behind what was pushed.
-        items.extend(cached.into_iter().skip(offset.saturating_sub(own.len())).take(limit - shown.len()));
+        // What is attached by a tag, or cached, comes last.
+        items.extend(others.into_iter().skip(offset.saturating_sub(own.len())).take(limit - shown.len()));
         Ok((subject, Shown { items, total: total as u64 }))
     }
 
@@ -580,7 +585,8 @@ impl Registry {
             }
             match gone {
                 DeletedManifest::Done { kept_by: None, .. } => {
-                    doomed.extend(goes_along.into_iter().map(|digest| (digest, depth + 1)));
+                    let detached = if depth < MAX_DEPTH { self.detach(name, &digest, &act).await? } else { Vec::new() };
+                    doomed.extend(goes_along.into_iter().chain(detached).map(|digest| (digest, depth + 1)));
                 }
                 DeletedManifest::Done { kept_by: Some(_), .. } => {}
                 DeletedManifest::Absent if depth > 0 => {}

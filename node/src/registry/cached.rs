@@ -9,7 +9,6 @@ use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::artifacts::MAX_LOOKED;
 use super::mirror::Image;
-use super::shelf::part;
 use super::{Fault, ManifestError, Registry, Repositories, ShelfError};
 use crate::auth::Actor;
 use crate::policy::Seen;
@@ -107,6 +106,7 @@ impl Registry {
         seen: &Seen,
         project: &ProjectName,
         asked: &Repositories,
+        slice: Slice,
     ) -> Result<Option<Shown<RepositoryView>>, Fault> {
         if !self.stands_for_others(project) {
             return Ok(None);
@@ -138,7 +138,7 @@ impl Registry {
             };
             if asked.descending { order.reverse() } else { order }
         });
-        Ok(Some(page(views, part(asked.page, asked.size))))
+        Ok(Some(page(views, slice)))
     }
 
     /// An image in a cache as an artifact; `None` when it has just gone.

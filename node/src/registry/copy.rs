@@ -1,7 +1,7 @@
 //! Copies of artifacts between repositories of this node: content by reference, then manifest by manifest through the one
 //! way in which manifests are published. No state: a copy that failed half-way is begun again and finds what is there.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use protocol::{Digest, Reference, RepositoryName, Tag};
@@ -55,11 +55,11 @@ impl Registry {
         if root.subject.is_some() {
             return Err(ShelfError::Accessory);
         }
-        let tags = self.tags_for(to, &source, &root.digest).await?;
-        for digest in self.in_order(from, root.digest).await? {
+        let mut tags = HashMap::from([(root.digest, self.tags_for(to, &source, &root.digest).await?)]);
+        for digest in self.in_order(from, to, root.digest, &mut tags).await? {
             let found = self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(Fault::from)?;
             let stored = found.ok_or(ShelfError::UnknownArtifact)?;
-            let tags = if digest == root.digest { tags.clone() } else { Vec::new() };
+            let tags = tags.remove(&digest).unwrap_or_default();
             self.copy_blobs(permit, from, to, &stored, request).await?;
             self.publish_stored(permit, to, stored, (tags, false), request).await?;
         }
@@ -75,8 +75,15 @@ impl Registry {
         Ok(tags)
     }
 
-    /// Every manifest to be copied: children before what names them, and what speaks about one after it.
-    async fn in_order(&self, from: &RepositoryName, root: Digest) -> Result<Vec<Digest>, ShelfError> {
+    /// Every manifest to be copied: children before what names them, and what speaks about one after it. Adds to `tags`
+    /// those that attach signatures and the like; what is attached in `to` already is not replaced.
+    async fn in_order(
+        &self,
+        from: &RepositoryName,
+        to: &RepositoryName,
+        root: Digest,
+        tags: &mut HashMap<Digest, Vec<Tag>>,
+    ) -> Result<Vec<Digest>, ShelfError> {
         enum Step {
             Look(Digest),
             Take(Digest),
@@ -98,6 +105,13 @@ impl Registry {
             // A sparse index names children that are not here; publishing says whether it may.
             let Some(stored) = found else { continue };
             steps.extend(self.about(from, &digest, MAX_ACCESSORIES).await?.into_iter().map(Step::Look));
+            let there = self.attached(to, &digest).await?;
+            for (tag, view) in self.attached(from, &digest).await? {
+                if view.digest != root && there.iter().all(|(taken, by)| *taken != tag || by.digest == view.digest) {
+                    tags.entry(view.digest).or_default().push(tag);
+                    steps.push(Step::Look(view.digest));
+                }
+            }
             steps.push(Step::Take(digest));
             let parsed = parse(&stored.bytes, &stored.media_type)?;
             steps.extend(parsed.children().iter().map(|child| Step::Look(child.digest)));

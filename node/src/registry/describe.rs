@@ -240,13 +240,14 @@ pub(super) fn history(config: &[u8]) -> Option<Value> {
     Some(config.remove("history").filter(Value::is_array).unwrap_or_else(|| Value::Array(Vec::new())))
 }
 
+/// The artifact type of a signature by cosign.
+pub(super) const COSIGN_SIGNATURE: &str = "application/vnd.dev.cosign.artifact.sig.v1+json";
+
 /// What Harbor calls an artifact that speaks about another.
 #[must_use]
 pub fn accessory_kind(artifact_type: Option<&str>) -> &'static str {
     match artifact_type {
-        Some("application/vnd.dev.cosign.artifact.sig.v1+json" | "application/vnd.dev.sigstore.bundle.v0.3+json") => {
-            "signature.cosign"
-        }
+        Some(COSIGN_SIGNATURE | "application/vnd.dev.sigstore.bundle.v0.3+json") => "signature.cosign",
         Some("application/vnd.cncf.notary.signature") => "signature.notation",
         Some("application/vnd.goharbor.harbor.sbom.v1") => "sbom.harbor",
         Some(_) | None => "subject.accessory",

@@ -4,6 +4,7 @@
 //! a value or an error enum of its own file; [`crate::http`] turns them into status codes.
 
 mod artifacts;
+mod attached;
 mod audit;
 mod blobs;
 mod cached;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use protocol::{Digest, ProjectName, RepositoryName};
 
-use super::{Fault, ManifestError, Registry};
+use super::{Fault, MAX_LOOKED, ManifestError, PULL, Registry};
 use crate::directory::{DirectoryError, ProjectEntry};
 use crate::policy::{Permission, ProjectPermit, Resource, Seen, Sight, Verb};
 use crate::storage::meta::{
@@ -201,6 +201,35 @@ impl Registry {
         project: Option<&ProjectName>,
         asked: Repositories,
     ) -> Result<Shown<RepositoryView>, Fault> {
+        let slice = part(asked.page, asked.size);
+        self.some_repositories(sight, project, asked, slice).await
+    }
+
+    /// As [`Registry::repositories`], but all pages: for a choice by more than names.
+    ///
+    /// # Errors
+    /// [`ShelfError::TooMany`].
+    pub async fn survey_repositories(
+        &self,
+        sight: &Sight,
+        project: Option<&ProjectName>,
+        asked: Repositories,
+    ) -> Result<Vec<RepositoryView>, ShelfError> {
+        let all = Slice { offset: 0, limit: MAX_LOOKED };
+        let Shown { items, total } = self.some_repositories(sight, project, asked, all).await?;
+        if total > items.len() as u64 {
+            return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
+        }
+        Ok(items)
+    }
+
+    async fn some_repositories(
+        &self,
+        sight: &Sight,
+        project: Option<&ProjectName>,
+        asked: Repositories,
+        slice: Slice,
+    ) -> Result<Shown<RepositoryView>, Fault> {
         let seen = self.directory.read(|book| sight.repositories(book, LIST_REPOSITORIES, project));
         let (projects, is_parted) = match &seen {
             Seen::Nothing => return Ok(Shown { items: Vec::new(), total: 0 }),
@@ -210,15 +239,16 @@ impl Registry {
         let mut asked = asked;
         if let Some(blob) = &asked.blob {
             let holders = self.store.meta().blob_repositories(blob, MAX_HOLDERS).await?;
-            let holders = holders.into_iter().collect();
+            // Harbor mounts from the first one named, and does not notice when the mount is declined.
+            let pulled = self.directory.read(|book| sight.repositories(book, PULL, project));
+            let holders = holders.into_iter().filter(|holder| pulled.has(holder)).collect();
             asked.wanted = Some(Arc::new(Holding { holders, wanted: asked.wanted }));
         }
         if let Some(project) = project
-            && let Some(shown) = self.cached_repositories(&seen, project, &asked).await?
+            && let Some(shown) = self.cached_repositories(&seen, project, &asked, slice).await?
         {
             return Ok(shown);
         }
-        let slice = part(asked.page, asked.size);
         let is_one_list = !is_parted && (project.is_some() || projects.is_none());
         if let Some(order) = asked.indexed().filter(|_| is_one_list) {
             return Ok(self.store.meta().shown_repositories(project, order, slice).await?);

@@ -135,7 +135,8 @@ impl Registry {
         let parsed = stored.and_then(|stored| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok());
         // A part that was pushed again since may be meant for another index.
         along.extend(parsed.iter().flat_map(Manifest::children).map(|child| (child.digest, pushed)));
-        along.extend(about.items.into_iter().map(|referrer| (referrer, Timestamp(u64::MAX))));
+        let detached = self.detach(repository, digest, &act).await?;
+        along.extend(about.items.into_iter().chain(detached).map(|referrer| (referrer, Timestamp(u64::MAX))));
         self.forget_labels(repository, digest, &act).await;
         Ok(true)
     }

@@ -21,7 +21,8 @@ use crate::registry::{Candidate, ChartPart, LIST_ARTIFACTS, PULL, READ_ARTIFACT,
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
 /// What can be asked for beyond a manifest. `sbom`, `license` and `files` are of kinds of artifacts nobody has here.
-const ADDITIONS: [&str; 7] = ["build_history", "values.yaml", "readme.md", "dependencies", "sbom", "license", "files"];
+const ADDITIONS: [&str; 8] =
+    ["build_history", "vulnerabilities", "values.yaml", "readme.md", "dependencies", "sbom", "license", "files"];
 
 /// Parameters that ask for what no artifact has here; they are read so that a wrong one is told.
 const NEVER_THERE: [&str; 4] =
@@ -276,7 +277,7 @@ pub(super) async fn copy(ask: &Ask<'_>) -> Result<Response, Error> {
     let to = repository(ask)?;
     let source = Source { permit: &source, repository: &from, reference: &wanted };
     Box::pin(ask.call.registry().copy_artifact(ask.project()?, &to, source, &ask.call.id)).await?;
-    Ok(ask.created(&format!("{}/{wanted}", ask.call.path())))
+    Ok(ask.created(&format!("{}/{wanted}", ask.call.path().trim_end_matches('/'))))
 }
 
 /// Reads `project/repository:tag` or `project/repository@digest`.
@@ -323,6 +324,11 @@ pub(super) async fn addition(ask: &Ask<'_>) -> Result<Response, Error> {
     if addition == "build_history" {
         let history = registry.build_history(permit, &name, &reference).await?;
         return Ask::json(&history);
+    }
+    if addition == "vulnerabilities" {
+        // Reports by their media types. Nothing scans here, so there is none: Harbor's answer for an unscanned artifact.
+        registry.described(permit, &name, &reference).await?;
+        return Ask::json(&serde_json::Map::new());
     }
     let Some(part) = ChartPart::named(addition) else {
         let described = registry.described(permit, &name, &reference).await?;

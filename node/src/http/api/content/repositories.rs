@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
+use protocol::ProjectName;
+
 use super::{lists, repository, show};
 use crate::directory::Book;
 use crate::http::Response;
 use crate::http::api::ask::Ask;
-use crate::http::api::error;
 use crate::http::api::model::content::RepositoryReq;
+use crate::http::api::model::number;
 use crate::http::api::q::{Field, Filter, ListQuery, Pattern};
 use crate::http::api::route::ProjectKey;
+use crate::http::api::{error, sorted};
 use crate::http::error::Error;
 use crate::policy::{Permission, Resource, Verb};
 use crate::registry::{LIST_REPOSITORIES, Repositories};
@@ -49,15 +52,7 @@ fn asked(list: &ListQuery) -> Result<Repositories, Error> {
             wanted = Some(Arc::new(ByName(list.filter.clone())));
         }
     }
-    let known = list.sort.iter().find_map(|sort| {
-        let by = match sort.key.as_str() {
-            "name" | "Name" => RepositoryKey::Name,
-            "creation_time" | "CreationTime" | "id" | "repository_id" => RepositoryKey::Created,
-            "update_time" | "UpdateTime" => RepositoryKey::Updated,
-            _ => return None,
-        };
-        Some((by, sort.descending))
-    });
+    let known = list.sort.iter().find_map(|sort| Some((stored_order(&sort.key)?, sort.descending)));
     let (by, descending) = known.unwrap_or((RepositoryKey::Created, true));
     let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
     Ok(Repositories { contains, wanted, blob, by, descending, page: list.page.number, size })
@@ -75,8 +70,7 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     if registry.directory().read(seen).is_nothing() {
         ask.permit_project(LIST_REPOSITORIES, &key)?;
     }
-    let shown = registry.repositories(&sight, Some(&project.name), asked(&list)?).await?;
-    page(ask, &list, shown)
+    find(ask, &list, Some(&project.name)).await
 }
 
 /// A page of all repositories that one may see.
@@ -100,8 +94,51 @@ pub(super) async fn list_all(ask: &Ask<'_>) -> Result<Response, Error> {
             return Err(error::bad_request("q: project_id is one number"));
         }
     };
-    let shown = ask.call.registry().repositories(&ask.sight(), project.as_ref(), asked(&list)?).await?;
-    page(ask, &list, shown)
+    find(ask, &list, project.as_ref()).await
+}
+
+type Property = fn(&RepositoryView) -> Field<'_>;
+
+/// The properties beside the name that `q` and `sort` may use.
+fn property(key: &str) -> Option<Property> {
+    match key {
+        "id" | "repository_id" | "RepositoryID" => Some(|view| Field::Number(view.id.into())),
+        "description" | "Description" => Some(|view| Field::Text(&view.description)),
+        "pull_count" | "PullCount" => Some(|view| Field::Number(number(view.pulls))),
+        "creation_time" | "CreationTime" => Some(|view| Field::at(view.created)),
+        "update_time" | "UpdateTime" => Some(|view| Field::at(view.updated)),
+        _ => None,
+    }
+}
+
+fn field<'a>(view: &'a RepositoryView, key: &str) -> Option<Field<'a>> {
+    match key {
+        "name" | "Name" => Some(Field::Text(view.name.as_str())),
+        _ => property(key).map(|of| of(view)),
+    }
+}
+
+/// The orders that the store knows.
+fn stored_order(key: &str) -> Option<RepositoryKey> {
+    match key {
+        "name" | "Name" => Some(RepositoryKey::Name),
+        "creation_time" | "CreationTime" | "id" | "repository_id" => Some(RepositoryKey::Created),
+        "update_time" | "UpdateTime" => Some(RepositoryKey::Updated),
+        _ => None,
+    }
+}
+
+/// Answers with the page that is asked for: from the store where it can choose and order, else by looking at each repository.
+async fn find(ask: &Ask<'_>, list: &ListQuery, project: Option<&ProjectName>) -> Result<Response, Error> {
+    let (sight, registry) = (ask.sight(), ask.call.registry());
+    let looks_at_each = list.filter.terms().any(|(key, _)| property(key).is_some())
+        || list.sort.iter().any(|sort| property(&sort.key).is_some() && stored_order(&sort.key).is_none());
+    if !looks_at_each {
+        return page(ask, list, registry.repositories(&sight, project, asked(list)?).await?);
+    }
+    let all = registry.survey_repositories(&sight, project, asked(list)?).await?;
+    let found = sorted::page(list, all.into_iter(), field);
+    page(ask, list, Shown { items: found.items, total: found.total })
 }
 
 fn page(ask: &Ask<'_>, list: &ListQuery, shown: Shown<RepositoryView>) -> Result<Response, Error> {
