@@ -38,6 +38,9 @@ pub(super) struct Dial {
     clock: Arc<dyn Clock>,
     tls: TlsConnector,
     open: Vec<AddressBlock>,
+    /// The upstream's own origin, when a certificate has to prove it. It may be in a private network: a name that is turned to
+    /// another machine there fails the handshake, and no request is sent.
+    proven: Option<Origin>,
     through: Option<Through>,
     patience: Patience,
     guards: Guards,
@@ -56,6 +59,7 @@ impl Dial {
             clock,
             tls: TlsConnector::from(Arc::new(tls)),
             open: terms.open.clone(),
+            proven: (terms.origin.is_secure() && !terms.trust.insecure).then(|| terms.origin.clone()),
             through: terms.through.clone(),
             patience: terms.patience,
             guards,
@@ -71,6 +75,9 @@ impl Dial {
     async fn reach(&self, to: &Origin) -> Result<Box<dyn Stream>, UpstreamError> {
         let stream: Box<dyn Stream> = match self.through.as_ref().filter(|proxy| !is_excepted(to, &proxy.except)) {
             Some(proxy) => self.tunnel(to, proxy).await?,
+            None if self.proven.as_ref() == Some(to) => {
+                Box::new(self.socket(to, &[&self.open[..], &AddressBlock::PRIVATE[..]].concat()).await?)
+            }
             None => Box::new(self.socket(to, &self.open).await?),
         };
         if to.is_secure() { self.secured(to, stream).await } else { Ok(stream) }

@@ -9,6 +9,7 @@ use super::Registry;
 use crate::auth::Secret;
 use crate::directory::{Directory, DirectoryError, Draft, KeptLogin, NewUpstream, UpstreamEntry, origin};
 use crate::policy::SystemPermit;
+use crate::proxy::Origin;
 use crate::storage::Store;
 use crate::storage::meta::MetaError;
 
@@ -106,6 +107,27 @@ impl Registry {
         let sealed =
             kept.ok().and_then(|kept| self.store.meta().sealer().seal(&*self.entropy, &purpose(url).ok()?, &kept));
         sealed.map(KeptLogin::Sealed).ok_or_else(|| invalid("these credentials can't be kept"))
+    }
+
+    /// Whether a new or changed upstream gets a name that leads to private addresses alone and that no certificate proves.
+    /// The name is looked up this once: who controls a public name can't lead the node into a private network later.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`].
+    pub async fn moves_to_private_network(
+        &self,
+        permit: &SystemPermit,
+        known: Option<u32>,
+        url: Option<&str>,
+        insecure: Option<bool>,
+    ) -> Result<bool, DirectoryError> {
+        let old = known.map(|id| self.upstream(permit, id)).transpose()?;
+        let (old_url, was_insecure) = old.as_ref().map_or(("", false), |old| (old.url.as_str(), old.insecure));
+        let insecure = insecure.unwrap_or(was_insecure);
+        let Ok(url) = origin(url.unwrap_or(old_url)) else { return Ok(false) };
+        let Ok(place) = url.parse::<Origin>() else { return Ok(false) };
+        let is_new = url != old_url || insecure != was_insecure;
+        Ok(is_new && (insecure || !place.is_secure()) && self.mirror.is_private_name(place.host()).await)
     }
 
     /// Makes an upstream; gives back its id. This node alone learns by what it logs in there.

@@ -8,7 +8,7 @@ use protocol::record::governed::{Upstream, UpstreamLimits};
 use super::ask::Ask;
 use super::error;
 use super::model::registry::{
-    Registry, RegistryCredential, RegistryEndpoint, RegistryInfo, RegistryOurs, RegistryPing,
+    Registry, RegistryCredential, RegistryCredentialReq, RegistryEndpoint, RegistryInfo, RegistryOurs, RegistryPing,
     RegistryProviderEndpointPattern, RegistryProviderInfo, RegistryProviderInfos, RegistryReq, RegistryUpdate,
 };
 use super::model::time;
@@ -114,6 +114,33 @@ fn kind_of_login(kind: Option<&str>) -> Result<(), Error> {
     }
 }
 
+/// The login in a change or a ping: in fields of its own, or in the `credential` of a whole registry that is sent back.
+fn login_wish(flat: RegistryCredentialReq, nested: Option<RegistryCredentialReq>) -> Result<LoginWish, Error> {
+    let nested = nested.unwrap_or_default();
+    kind_of_login(flat.kind.or(nested.kind).as_deref())?;
+    let secret = flat.access_secret.or(nested.access_secret).filter(|secret| secret.reveal() != HIDDEN);
+    Ok(LoginWish {
+        user: flat.access_key.or(nested.access_key),
+        password: secret.map(|secret| Secret::new(secret.reveal())),
+    })
+}
+
+/// Clients of Harbor can't send `private_address`: sets it when a request does not mention it and gives a place that needs it.
+async fn find_network(
+    ask: &Ask<'_>,
+    known: Option<u32>,
+    url: Option<&str>,
+    insecure: Option<bool>,
+    ours: &mut RegistryOurs,
+) -> Result<(), Error> {
+    if ours.private_address.is_none()
+        && ask.call.registry().moves_to_private_network(ask.system()?, known, url, insecure).await?
+    {
+        ours.private_address = Some(true);
+    }
+    Ok(())
+}
+
 /// A limit on the wire: 0 is none.
 fn limit<T: Copy + PartialEq + Default>(said: Option<T>, now: Option<T>) -> Option<T> {
     said.map_or(now, |said| (said != T::default()).then_some(said))
@@ -135,7 +162,8 @@ fn put_ours(said: &RegistryOurs, new: &mut NewUpstream) {
 
 async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: RegistryReq = ask.read().await?;
-    let ours = asked.ours();
+    let mut ours = asked.ours();
+    find_network(ask, None, asked.url.as_deref(), asked.insecure, &mut ours).await?;
     let mut new = NewUpstream {
         name: asked.name.unwrap_or_default(),
         kind: asked.kind.unwrap_or_default(),
@@ -166,10 +194,14 @@ async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
 async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let id = id(ask)?;
     let asked: RegistryUpdate = ask.read().await?;
-    kind_of_login(asked.credential_type.as_deref())?;
-    let secret = asked.access_secret.as_ref().map(|secret| secret.reveal()).filter(|secret| *secret != HIDDEN);
-    let wish = LoginWish { user: asked.access_key.clone(), password: secret.map(Secret::new) };
-    let ours = asked.ours();
+    let mut ours = asked.ours();
+    let flat = RegistryCredentialReq {
+        kind: asked.credential_type,
+        access_key: asked.access_key,
+        access_secret: asked.access_secret,
+    };
+    let wish = login_wish(flat, asked.credential)?;
+    find_network(ask, Some(id), asked.url.as_deref(), asked.insecure, &mut ours).await?;
     let change = |new: &mut NewUpstream| {
         let put = |said: &Option<String>, into: &mut String| {
             if let Some(said) = said {
@@ -190,12 +222,19 @@ async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: RegistryPing = ask.read().await?;
-    kind_of_login(asked.credential_type.as_deref())?;
     let known = asked.id.map(|id| u32::try_from(id).map_err(|_| error::not_found("registry"))).transpose()?;
-    let secret = asked.access_secret.as_ref().map(|secret| secret.reveal()).filter(|secret| *secret != HIDDEN);
-    let user = asked.access_key.clone().filter(|user| !user.is_empty());
-    let wish = LoginWish { user, password: secret.filter(|secret| !secret.is_empty()).map(Secret::new) };
-    let ours = asked.ours();
+    let mut ours = asked.ours();
+    let flat = RegistryCredentialReq {
+        kind: asked.credential_type,
+        access_key: asked.access_key,
+        access_secret: asked.access_secret,
+    };
+    let LoginWish { user, password } = login_wish(flat, asked.credential)?;
+    let wish = LoginWish {
+        user: user.filter(|user| !user.is_empty()),
+        password: password.filter(|secret| !secret.reveal().is_empty()),
+    };
+    find_network(ask, known, asked.url.as_deref(), asked.insecure, &mut ours).await?;
     let change = |new: &mut NewUpstream| {
         new.kind = asked.kind.clone().unwrap_or_else(|| new.kind.clone());
         new.url = asked.url.clone().unwrap_or_else(|| new.url.clone());

@@ -28,6 +28,7 @@ mod tests;
 mod verified;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -40,7 +41,7 @@ use super::upstreams::{UpstreamLogin, login_at};
 use crate::directory::{Directory, Proxied, UpstreamEntry};
 use crate::fetch::Fetch;
 use crate::policy::rights::matches;
-use crate::proxy::{RemoteName, Seams, Standing, Upstream, UpstreamError};
+use crate::proxy::{AddressBlock, RemoteName, Seams, Standing, Upstream, UpstreamError};
 use crate::storage::Store;
 use crate::storage::meta::{Act, Via};
 use crate::storage::note::Note;
@@ -331,6 +332,20 @@ impl Mirror {
             (Own { credentials: None, ..own.clone() }, None)
         };
         Upstream::new(clients::terms(is, login, &own, given_for, &*seams.fs)?, seams)?.ping().await
+    }
+
+    /// Whether a host is a name that has private addresses and no others. A site without an uplink does not wait long for that.
+    pub(super) async fn is_private_name(&self, host: &str) -> bool {
+        const PATIENCE: Duration = Duration::from_secs(5);
+        if host.parse::<IpAddr>().is_ok() {
+            return false;
+        }
+        let found = tokio::select! {
+            found = self.0.parts.network.resolve(host) => found.unwrap_or_default(),
+            () = self.0.parts.clock.sleep(PATIENCE) => Vec::new(),
+        };
+        let is_private = |address: &IpAddr| AddressBlock::PRIVATE.iter().any(|block| block.contains(*address));
+        !found.is_empty() && found.iter().all(is_private)
     }
 
     /// By what this node logs in at an upstream has changed.

@@ -212,6 +212,11 @@ pub(crate) struct RoleRequest {
     pub(crate) id: Option<Ignored>,
     pub(crate) member_group: Option<Ignored>,
     pub(crate) member_user: Option<Ignored>,
+    pub(crate) project_id: Option<Ignored>,
+    pub(crate) entity_id: Option<Ignored>,
+    pub(crate) entity_name: Option<Ignored>,
+    pub(crate) entity_type: Option<Ignored>,
+    pub(crate) role_name: Option<Ignored>,
 }
 
 /// A member of a project.

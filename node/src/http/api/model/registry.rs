@@ -133,6 +133,13 @@ requests! {
         access_secret: Hidden,
         insecure: bool,
         ca_certificate: String,
+        credential: RegistryCredentialReq,
+        status: Ignored,
+        creation_time: Ignored,
+        update_time: Ignored,
+        id: Ignored,
+        #[serde(rename = "type")]
+        kind: Ignored,
     }
 
     /// A registry to be tried: one that is known, or one that is described.
@@ -146,6 +153,12 @@ requests! {
         access_secret: Hidden,
         insecure: bool,
         ca_certificate: String,
+        credential: RegistryCredentialReq,
+        status: Ignored,
+        creation_time: Ignored,
+        update_time: Ignored,
+        name: Ignored,
+        description: Ignored,
     }
 }
 

@@ -25,6 +25,12 @@ pub(crate) struct Quota {
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct QuotaUpdateReq {
     pub(crate) hard: Option<BTreeMap<String, i64>>,
+    #[serde(rename = "ref")]
+    pub(crate) reference: Option<Ignored>,
+    pub(crate) id: Option<Ignored>,
+    pub(crate) used: Option<Ignored>,
+    pub(crate) creation_time: Option<Ignored>,
+    pub(crate) update_time: Option<Ignored>,
 }
 
 /// One act, as older clients read it.
