@@ -216,8 +216,28 @@ impl Call {
 
     /// A permit for `R` in `name`, or what would help.
     pub(super) fn permit<R: Right>(&self, name: &RepositoryName) -> Result<Permit<R>, Error> {
-        let permit = self.gate().permit::<R>(&self.principal, name);
-        permit.map_err(|denied| self.denied(denied, || Challenge::repository(name, R::ACTION)))
+        self.permit_or(name, || Challenge::repository(name, R::ACTION))
+    }
+
+    /// As [`Call::permit`], with a challenge of the caller's.
+    pub(super) fn permit_or<R: Right>(
+        &self,
+        name: &RepositoryName,
+        help: impl FnOnce() -> Challenge,
+    ) -> Result<Permit<R>, Error> {
+        self.gate().permit::<R>(&self.principal, name).map_err(|denied| {
+            let is_token_of_account = denied == Denied::Challenge && !self.principal.is_anonymous();
+            if is_token_of_account
+                && self.principal.scope_names(name)
+                && !self.gate().allows(&self.principal, R::ACTION, name)
+            {
+                // Another token would not help. The words are the same for an absent project.
+                let advice = "check the name, or ask an administrator of the project";
+                let why = format!("this account has no right to {} in {name}: {advice}", R::ACTION.as_str());
+                return Error::unauthorized(help().insufficient(), why);
+            }
+            self.denied(denied, help)
+        })
     }
 
     /// As [`Call::permit`], for one question among several: no error, no challenge.

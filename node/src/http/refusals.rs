@@ -30,7 +30,7 @@ pub(super) fn read_only(call: &Call) -> Option<Error> {
         let message = "this site is about to leave its mesh, which would not take that in: try again in a minute";
         return Some(Error::unavailable(LEAVING, message));
     }
-    let may = path == "/api/v2.0/configurations" || path.starts_with("/api/v2.0/mesh/node/");
+    let may = path.trim_end_matches('/') == "/api/v2.0/configurations" || path.starts_with("/api/v2.0/mesh/node/");
     if may || !call.registry().is_read_only() {
         return None;
     }

@@ -112,7 +112,7 @@ impl<'a> Ask<'a> {
     /// As [`Ask::open`].
     pub(crate) fn permit_project(&self, permission: Permission, key: &ProjectKey) -> Result<ProjectPermit, Error> {
         let permit = self.call.gate().permit_project(&self.call.principal, permission, |book| find(book, key));
-        permit.map_err(|denied| refused(self.call, denied))
+        permit.map_err(|denied| lacks(self.call, denied, permission))
     }
 
     /// A permit for something in a repository the path does not name.
@@ -125,7 +125,7 @@ impl<'a> Ask<'a> {
         repository: &RepositoryName,
     ) -> Result<ProjectPermit, Error> {
         let permit = self.call.gate().permit_in_repository(&self.call.principal, permission, repository);
-        permit.map_err(|denied| refused(self.call, denied))
+        permit.map_err(|denied| lacks(self.call, denied, permission))
     }
 
     /// A permit over the system, for handlers that ask themselves.
@@ -247,7 +247,7 @@ fn project(call: &Call, matched: &Matched, permission: Permission) -> Result<Pro
         Some(repository) => call.gate().permit_in_repository(&call.principal, permission, &repository),
         None => call.gate().permit_project(&call.principal, permission, |book| find(book, &key)),
     };
-    permit.map_err(|denied| refused(call, denied))
+    permit.map_err(|denied| lacks(call, denied, permission))
 }
 
 fn unauthorized() -> Error {
@@ -261,6 +261,14 @@ pub(in crate::http) fn refused(call: &Call, denied: crate::policy::Denied) -> Er
         Denied::Forbidden if call.principal.is_anonymous() => unauthorized(),
         Denied::Forbidden => error::forbidden(),
         Denied::Absent => error::not_found("project"),
+    }
+}
+
+/// As [`refused`], with the name of the permission that is missing.
+fn lacks(call: &Call, denied: crate::policy::Denied, permission: Permission) -> Error {
+    match refused(call, denied) {
+        error if error.status() == StatusCode::FORBIDDEN => error::forbidden_without(permission),
+        error => error,
     }
 }
 

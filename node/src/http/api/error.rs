@@ -7,6 +7,7 @@ use http::{HeaderValue, StatusCode};
 use serde::de::DeserializeOwned;
 
 use crate::http::error::Error;
+use crate::policy::Permission;
 
 /// Longest body of a request, in bytes.
 pub(crate) const MAX_BODY: usize = 64 * 1024;
@@ -44,6 +45,12 @@ pub(crate) fn forbidden_by_system() -> Error {
 /// 403 for an account that may not do something with a project.
 pub(crate) fn forbidden() -> Error {
     Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", "this account may not do this; ask an administrator of the project")
+}
+
+/// 403 for an account that lacks a permission in a project.
+pub(crate) fn forbidden_without(permission: Permission) -> Error {
+    let message = format!("this account may not do this; ask an administrator of the project for {permission}");
+    Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", message)
 }
 
 /// 403 for what nobody may do as things stand.

@@ -182,7 +182,7 @@ fn permissions(ask: &Ask<'_>) -> Result<Response, Error> {
     let Some(scope) = query.one("scope")?.filter(|scope| !scope.is_empty()) else {
         return Ask::json(&Vec::<PermissionPair>::new());
     };
-    let project = scope.strip_prefix("/project/").and_then(|id| id.parse::<u32>().ok());
+    let project = scope.strip_prefix("/project/").and_then(|rest| rest.split('/').next()?.parse::<u32>().ok());
     let project = project.ok_or_else(|| error::bad_request("scope is /project/ and the id of a project"))?;
     let who = ask.principal().kind();
     let held: Vec<_> = ask.call.registry().directory().read(|book| {
@@ -194,11 +194,17 @@ fn permissions(ask: &Ask<'_>) -> Result<Response, Error> {
         known.into_iter().filter(may).collect()
     });
     let pair = |permission: Permission| {
-        let resource = permission.resource.as_str();
-        let resource = if is_relative { resource.to_owned() } else { format!("{scope}/{resource}") };
-        PermissionPair { resource, action: permission.action.as_str().to_owned() }
+        let mut resource = format!("/project/{project}/{}", permission.resource.as_str());
+        if is_relative {
+            // As paths are relative: the scope itself is a dot, and what is outside it is left out.
+            resource = match resource.strip_prefix(scope.trim_end_matches('/'))? {
+                "" => ".".to_owned(),
+                below => below.strip_prefix('/')?.to_owned(),
+            };
+        }
+        Some(PermissionPair { resource, action: permission.action.as_str().to_owned() })
     };
-    Ask::json(&held.into_iter().map(pair).collect::<Vec<_>>())
+    Ask::json(&held.into_iter().filter_map(pair).collect::<Vec<_>>())
 }
 
 async fn describe(ask: &mut Ask<'_>) -> Result<Response, Error> {

@@ -410,21 +410,19 @@ static PLACES: LazyLock<Vec<Vec<Place>>> = LazyLock::new(|| {
         by_path.entry(route.path).or_default().push(route);
     }
     let mut places = Vec::new();
-    let mut put = |path: &'static str, routes: Vec<&'static Route>| {
-        let parts: Vec<_> = path.split('/').map(part).collect();
+    for (path, routes) in by_path {
+        let parts: Vec<_> = bare(path).split('/').map(part).collect();
         places.resize_with(places.len().max(parts.len() + 1), Vec::new);
         places[parts.len()].push(Place { parts, routes });
-    };
-    for (path, routes) in by_path {
-        // One path ends in a slash; without it, it is the same.
-        if let Some(bare) = path.strip_suffix('/') {
-            put(bare, routes.clone());
-        }
-        put(path, routes);
     }
     places.iter_mut().for_each(|places| places.sort_unstable_by(|a, b| a.parts.cmp(&b.parts)));
     places
 });
+
+/// A path without the one slash that it may end in.
+fn bare(path: &str) -> &str {
+    path.strip_suffix('/').unwrap_or(path)
+}
 
 fn part(text: &'static str) -> Part {
     match variable(text) {
@@ -458,7 +456,7 @@ impl Place {
 /// # Errors
 /// 404 for a path nothing is at, 405 with `Allow` for a method the path does not take.
 pub(crate) fn find(method: &Method, path: &str) -> Result<Matched, Error> {
-    let Some(below) = path.strip_prefix(PREFIX).filter(|_| path.len() <= MAX_PATH) else {
+    let Some(below) = bare(path).strip_prefix(PREFIX).filter(|_| path.len() <= MAX_PATH) else {
         return Err(error::no_route());
     };
     let mut places = PLACES.get(below.split('/').count()).into_iter().flatten();

@@ -101,11 +101,13 @@ fn a_repository_keeps_its_slashes_encoded_once_or_twice() {
 }
 
 #[test]
-fn only_metadata_may_end_in_a_slash() {
+fn a_path_may_end_in_one_slash() {
     assert_eq!(operation("/projects/p/metadatas/"), "listProjectMetadatas");
     assert_eq!(operation("/projects/p/metadatas"), "listProjectMetadatas");
     assert_eq!(get("/projects/p/metadatas//").unwrap_err(), 404);
-    assert_eq!(get("/projects/p/members/").unwrap_err(), 404);
+    for path in ["/projects", "/quotas", "/projects/p", "/projects/p/members", "/projects/p/repositories"] {
+        assert_eq!(operation(&format!("{path}/")), operation(path));
+    }
 }
 
 #[test]
@@ -114,7 +116,6 @@ fn aliases_of_a_path_are_nothing() {
         "",
         "/",
         "//projects",
-        "/projects/",
         "/Projects",
         "/projects//",
         "/projects/.",
@@ -143,8 +144,7 @@ fn aliases_of_a_path_are_nothing() {
         "/projects/p/repositories/a%2F%2Fb",
         "/projects/p/repositories/a%25252Fb",
         "/projects/p/repositories/%2561",
-        "/projects/p/repositories/",
-        "/ping/",
+        "/ping//",
         "/ping/x",
     ] {
         assert_eq!(get(alias).unwrap_err(), 404, "{alias}");

@@ -25,11 +25,9 @@ const DOCKER_UPLOAD_UUID: HeaderName = HeaderName::from_static("docker-upload-uu
 pub(super) async fn post(call: &Call, name: &RepositoryName, body: &mut Receiving) -> Result<Response, Error> {
     let query = call.query()?;
     let from = query.one("from")?.and_then(|text| text.parse().ok());
-    let permit = call.gate().permit::<Push>(&call.principal, name).map_err(|denied| {
-        call.denied(denied, || {
-            let help = Challenge::repository(name, Action::Push);
-            from.as_ref().map_or_else(|| help.clone(), |from| help.clone().and_pull(from))
-        })
+    let permit = call.permit_or::<Push>(name, || {
+        let help = Challenge::repository(name, Action::Push);
+        from.as_ref().map_or_else(|| help.clone(), |from| help.clone().and_pull(from))
     })?;
     if let Some(text) = query.one("mount")? {
         let digest: Digest = text.parse()?;

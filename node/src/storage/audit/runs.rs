@@ -30,6 +30,16 @@ pub struct PurgeParameters {
 }
 
 impl PurgeParameters {
+    /// The types that a word of `include_event_types` stands for: a type, all of an operation, `push` or `other`.
+    #[must_use]
+    pub fn types_named(word: &str) -> Vec<EventType> {
+        match word.to_ascii_lowercase().as_str() {
+            "other" => EventType::all().skip(EventType::HARBORS).collect(),
+            "push" => EventType::parse("create_artifact").into_iter().collect(),
+            word => EventType::all().filter(|of| of.name() == word || of.operation.name() == word).collect(),
+        }
+    }
+
     /// What they mean at a moment. Words nobody knows mean nothing, and with no type nothing goes.
     #[must_use]
     pub fn rules(&self, now: Timestamp) -> PurgeRules {
@@ -37,10 +47,7 @@ impl PurgeParameters {
             text.split(',').map(|word| word.trim().to_ascii_lowercase()).filter(|word| !word.is_empty()).collect()
         };
         let (named, operations) = (words(&self.include_event_types), words(&self.include_operations));
-        let mut types: BTreeSet<_> = named.iter().filter_map(|name| EventType::parse(name)).collect();
-        if named.iter().any(|name| name == "other") {
-            types.extend(EventType::all().skip(EventType::HARBORS));
-        }
+        let mut types: BTreeSet<_> = named.iter().flat_map(|word| Self::types_named(word)).collect();
         types.extend(EventType::all().filter(|of| operations.iter().any(|word| word == of.operation.name())));
         let kept = Duration::from_secs(u64::from(self.audit_retention_hour.min(LONGEST_RETENTION)) * 3600);
         let kept = u64::try_from(kept.as_millis()).unwrap_or(u64::MAX);

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use http::HeaderValue;
+use http::header::WARNING;
 use serde_json::Value;
 
 use super::super::ask::Ask;
@@ -12,15 +14,16 @@ use super::super::table::Operation as Op;
 use super::{failed, shown};
 use crate::http::Response;
 use crate::http::error::Error;
-use crate::storage::audit::{
-    Cron, EventType, LONGEST_RETENTION, PurgeParameters, PurgeState, Purged, Schedule, ScheduleKind,
-};
+use crate::storage::audit::{Cron, LONGEST_RETENTION, PurgeParameters, PurgeState, Purged, Schedule, ScheduleKind};
 
 /// Harbor's name of this kind of work.
 const JOB: &str = "PURGE_AUDIT_LOG";
 
 /// Longest list of types or operations, in bytes: all there are fit several times.
 const MAX_WORDS: usize = 4096;
+
+/// Harbor takes a schedule without a type and changes nothing.
+const UNCHANGED: &str = "299 - \"schedule.type is missing: nothing was changed\"";
 
 const HERE: &str = "/api/v2.0/system/purgeaudit";
 
@@ -51,11 +54,18 @@ pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response,
             Ask::json(&planned(&schedule, ask))
         }
         Op::CreatePurgeSchedule => {
-            let id = schedule(ask).await?;
+            let asked = ask.read().await?;
+            let id = schedule(ask, asked).await?;
             Ok(ask.created(&format!("{HERE}/{id}")))
         }
         Op::UpdatePurgeSchedule => {
-            schedule(ask).await?;
+            let asked: ScheduleReq = ask.read().await?;
+            if asked.schedule.as_ref().is_some_and(|when| when.kind.as_deref().is_none_or(str::is_empty)) {
+                let mut response = Ask::done();
+                response.headers_mut().insert(WARNING, HeaderValue::from_static(UNCHANGED));
+                return Ok(response);
+            }
+            schedule(ask, asked).await?;
             Ok(Ask::done())
         }
         _ => Err(error::no_route()),
@@ -73,8 +83,8 @@ async fn run(ask: &Ask<'_>) -> Result<Purged, Error> {
 }
 
 /// Runs a purge now, or sets when purges run; the number of the run, or 0.
-async fn schedule(ask: &mut Ask<'_>) -> Result<u64, Error> {
-    let (kind, cron, parameters) = read(ask.read::<ScheduleReq>().await?)?;
+async fn schedule(ask: &Ask<'_>, asked: ScheduleReq) -> Result<u64, Error> {
+    let (kind, cron, parameters) = read(asked)?;
     let (registry, permit, request) = (ask.call.registry(), ask.system()?, &ask.call.id);
     if kind == ScheduleKind::Manual {
         return Ok(registry.begin_purge(permit, parameters, request).await.map_err(failed)?.id);
@@ -127,7 +137,7 @@ fn parameters(given: &BTreeMap<String, Value>) -> Result<PurgeParameters, Error>
     if words().next().is_none() && operations.trim().is_empty() {
         return Err(error::bad_request("parameters.include_event_types is missing: nothing would be purged"));
     }
-    if let Some(unknown) = words().find(|word| *word != "other" && EventType::parse(word).is_none()) {
+    if let Some(unknown) = words().find(|word| PurgeParameters::types_named(word).is_empty()) {
         return Err(error::bad_request(format!("parameters.include_event_types: there is no type {unknown}")));
     }
     Ok(PurgeParameters {
@@ -255,6 +265,16 @@ mod tests {
             "audit_retention_hour": 0, "include_operations": "pull" } }))
             .is_ok()
         );
+    }
+
+    #[test]
+    fn the_name_of_an_operation_purges_its_types() {
+        for (words, purged) in [("push", "create_artifact"), ("Pull", "pull_artifact"), ("logout", "logout_user")] {
+            let mut one = plan("Manual", "");
+            one["parameters"]["include_event_types"] = json!(words);
+            let types = asked(one).unwrap().2.rules(protocol::Timestamp(0)).types;
+            assert_eq!(types.into_iter().map(|of| of.name()).collect::<Vec<_>>(), [purged]);
+        }
     }
 
     proptest! {
