@@ -1,9 +1,13 @@
 //! The Harbor-compatible API, witnessed by clients that others wrote: Harbor's own Go client, a Python client with its
 //! models, and a conformance run against Harbor's description. Each test has a node of its own; this module pushes
-//! what the programs find there.
+//! what the programs find there. Beside them are stories that send what other software written for Harbor sends.
 
+mod content;
 mod goclient;
+mod kit;
 mod python;
+mod replication;
+mod requests;
 mod schema;
 
 use std::path::PathBuf;
