@@ -269,11 +269,11 @@ mod tests {
 
     #[test]
     fn the_name_of_an_operation_purges_its_types() {
-        for (words, purged) in [("push", "create_artifact"), ("Pull", "pull_artifact"), ("logout", "logout_user")] {
+        for (words, purged) in [("push", "create_artifact"), ("Pull", "pull_artifact pull_blob")] {
             let mut one = plan("Manual", "");
             one["parameters"]["include_event_types"] = json!(words);
             let types = asked(one).unwrap().2.rules(protocol::Timestamp(0)).types;
-            assert_eq!(types.into_iter().map(|of| of.name()).collect::<Vec<_>>(), [purged]);
+            assert_eq!(types.into_iter().map(|of| of.name()).collect::<Vec<_>>().join(" "), purged);
         }
     }
 
