@@ -4,53 +4,97 @@
 
 use serde_json::{Map, Value, json};
 
+use super::Node;
+
 const MIRRORS: &str = "mirrors";
 
-/// The text with the node as a mirror of these registries, besides all it says; or, for people, why not.
-pub(super) fn with_mirrors(text: &str, node: &str, registries: &[&str]) -> Result<String, String> {
-    let mut wanted = read(text)?;
-    let mirrors = wanted.entry(MIRRORS).or_insert(Value::Null);
-    if mirrors.is_null() {
-        *mirrors = json!({});
+/// The text with the node as a mirror of these registries and as a registry of its own; or, for people, why not.
+pub(super) fn with_node(text: &str, node: &Node, registries: &[&str]) -> Result<String, String> {
+    let before = Value::Object(read(text)?);
+    let (url, host) = (&node.url, node.host());
+    if let Some(registry) = registries.iter().find(|registry| before[MIRRORS].get(**registry).is_some()) {
+        return Err(format!("it has a mirror of {registry}: add {url:?} to its endpoints by hand"));
     }
-    let mirrors = mirrors.as_object_mut().ok_or("its mirrors are no mapping")?;
-    for registry in registries {
-        if mirrors.insert((*registry).to_owned(), json!({ "endpoint": [node] })).is_some() {
-            return Err(format!("it has a mirror of {registry}: add {node:?} to its endpoints by hand"));
+    // k3s speaks plain HTTP only to what an endpoint names.
+    let own = (node.is_plain() && before[MIRRORS].get(host).is_none()).then_some(host);
+    let mut text = text.to_owned();
+    for registry in registries.iter().copied().chain(own) {
+        text = with_value(&text, &[MIRRORS, registry, "endpoint"], &json!([url]))?;
+    }
+    match &node.ca {
+        Some(ca) => with_value(&text, &["configs", host, "tls", "ca_file"], &json!(ca.path.display().to_string())),
+        None => Ok(text),
+    }
+}
+
+/// The text with one more value. The result is parsed again: it has to differ by that value alone.
+fn with_value(text: &str, path: &[&str], value: &Value) -> Result<String, String> {
+    let by_hand = format!("set {} to {value} by hand", path.join(" > "));
+    let mut wanted = Value::Object(read(text)?);
+    let mut place = &mut wanted;
+    for key in path {
+        if !place.is_null() && !place.is_object() {
+            return Err(format!("there is no mapping for {key}: {by_hand}"));
         }
+        place = &mut place[*key];
     }
-    let added = added(text, node, registries);
-    if read(&added).is_ok_and(|now| now == wanted) {
+    if *place == *value {
+        return Ok(text.to_owned());
+    }
+    if !place.is_null() {
+        return Err(format!("it says {place} already: {by_hand}"));
+    }
+    place.clone_from(value);
+    let added = added(text, path, value);
+    if read(&added).is_ok_and(|now| Some(&now) == wanted.as_object()) {
         return Ok(added);
     }
-    Err(format!("its mirrors are written in an uncommon way: add {node:?} to them by hand"))
+    Err(format!("it is written in an uncommon way: {by_hand}"))
+}
+
+fn says_something(line: &str) -> bool {
+    !matches!(line.trim_start().chars().next(), None | Some('#'))
 }
 
 fn read(text: &str) -> Result<Map<String, Value>, String> {
-    let says_something = |line: &str| !matches!(line.trim_start().chars().next(), None | Some('#'));
     if !text.lines().any(says_something) {
         return Ok(Map::new());
     }
     serde_saphyr::from_str(text).map_err(|error| error.to_string())
 }
 
-/// Puts the entries below `mirrors:` as far in as those that are there; at the end where there are none.
-fn added(text: &str, node: &str, registries: &[&str]) -> String {
+/// Follows the keys of `path` through the lines and adds those that are missing, indented like their siblings and after them.
+fn added(text: &str, path: &[&str], value: &Value) -> String {
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    let is_head = |line: &String| {
-        let rest = line.strip_prefix(MIRRORS).and_then(|rest| rest.strip_prefix(':'));
-        rest.is_some_and(|rest| matches!(rest.trim_start().chars().next(), None | Some('#')))
+    let depth_of = |line: &str| line.len() - line.trim_start_matches(' ').len();
+    // The line of the current key, the lines of its content, and the indentation of that content.
+    let (mut at, mut content, mut depth) = (0, 0..lines.len(), 0);
+    for key in path {
+        depth = lines[content.clone()].iter().find(|line| says_something(line)).map_or(depth, |line| depth_of(line));
+        let found = content.clone().find(|line| depth_of(&lines[*line]) == depth && opens(&lines[*line], key));
+        at = found.unwrap_or(content.end);
+        if found.is_none() {
+            let is_word = key.chars().all(|letter| letter.is_ascii_lowercase() || letter == '_');
+            let key = if is_word { (*key).to_owned() } else { format!("{key:?}") };
+            lines.insert(at, format!("{}{key}:", " ".repeat(depth)));
+        }
+        let next = (at + 1..lines.len()).find(|line| says_something(&lines[*line]) && depth_of(&lines[*line]) <= depth);
+        content = at + 1..next.unwrap_or(lines.len());
+        depth += 2;
+    }
+    let written = match value.as_array() {
+        Some(items) => items.iter().map(|item| format!("\n{}- {item}", " ".repeat(depth))).collect(),
+        None => format!(" {value}"),
     };
-    let at = lines.iter().position(is_head).unwrap_or_else(|| {
-        lines.push(format!("{MIRRORS}:"));
-        lines.len() - 1
-    });
-    let first = lines[at + 1..].iter().find(|line| !matches!(line.trim_start().chars().next(), None | Some('#')));
-    let depth = first.map_or(0, |line| line.len() - line.trim_start_matches(' ').len());
-    let indent = " ".repeat(if depth == 0 { 2 } else { depth });
-    let entry = |registry: &&str| format!("{indent}{registry:?}:\n{indent}  endpoint:\n{indent}    - {node:?}");
-    lines.splice(at + 1..at + 1, registries.iter().map(entry));
+    lines[at].push_str(&written);
     lines.join("\n") + "\n"
+}
+
+/// Whether the line has this key, bare or quoted, and no value.
+fn opens(line: &str, key: &str) -> bool {
+    ["", "\"", "'"].iter().any(|quote| {
+        line.trim_start().strip_prefix(&format!("{quote}{key}{quote}:")).is_some_and(|rest| !says_something(rest))
+    })
 }
 
 #[cfg(test)]
@@ -58,6 +102,34 @@ mod tests {
     use super::*;
 
     const NODE: &str = "http://127.0.0.1:5000";
+
+    fn with_mirrors(text: &str, url: &str, registries: &[&str]) -> Result<String, String> {
+        with_node(text, &Node { url: url.into(), ca: None }, registries)
+    }
+
+    #[test]
+    fn the_ca_is_added_beside_what_the_file_says_about_the_node() {
+        let node = super::super::tests::secure_node();
+        for own in [
+            "",
+            "---\nconfigs:\n  other.example:\n    tls:\n      ca_file: /other.crt\nmirrors:\n",
+            "configs:\n    reg.example:5000: # ours\n        auth: {username: deck, password: 0123}\n    b: {}\n",
+            "configs:\n  'reg.example:5000':\n    tls:\n      cert_file: /client.crt\n\n# end\n",
+            "configs:\n  \"reg.example:5000\": {tls: {ca_file: /etc/portolan/ca.crt}}\n",
+        ] {
+            let text = with_node(own, &node, &["docker.io"]).unwrap();
+            assert_eq!(read(&text).unwrap()["configs"]["reg.example:5000"]["tls"]["ca_file"], "/etc/portolan/ca.crt");
+            let mut lines = text.lines();
+            assert!(own.lines().all(|own| lines.any(|line| line == own)), "{text}");
+        }
+        for (own, why) in [
+            ("configs:\n  reg.example:5000:\n    tls: {ca_file: /other.crt}\n", "/other.crt"),
+            ("configs: {other.example: {}}\n", "uncommon"),
+        ] {
+            let refused = with_node(own, &node, &[]).unwrap_err();
+            assert!(refused.contains(why) && refused.contains("ca_file"), "{refused}");
+        }
+    }
 
     #[test]
     fn what_stands_there_stays_letter_for_letter() {
@@ -71,7 +143,7 @@ mod tests {
             text.contains("\n    \"docker.io\":\n      endpoint:\n        - \"http://127.0.0.1:5000\"\n"),
             "{text}"
         );
-        assert_eq!(read(&text).unwrap()[MIRRORS].as_object().unwrap().len(), 3);
+        assert_eq!(read(&text).unwrap()[MIRRORS].as_object().unwrap().len(), 4);
     }
 
     #[test]

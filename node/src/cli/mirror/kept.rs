@@ -92,8 +92,8 @@ pub(super) fn take_back(path: &Path) -> io::Result<bool> {
         fs::rename(&before, path)?;
     } else if path.exists() {
         fs::remove_file(path)?;
-        // An empty directory of ours is nobody's.
-        if path.ends_with("hosts.toml") {
+        // An empty directory of ours has to go: podman reads only the first directory that it finds for a host.
+        if path.ancestors().nth(2).is_some_and(|above| above.ends_with("certs.d")) {
             fs::remove_file(&ours)?;
             drop(path.parent().map(fs::remove_dir));
             return Ok(true);

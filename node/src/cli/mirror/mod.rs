@@ -15,11 +15,12 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 
 use super::Session;
-use super::connection::{Connection, unreadable, url_of};
+use super::connection::{Connection, greet, unreadable, url_of};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::nearby::Place;
 use super::wire::{API, raw};
+use crate::config::text;
 use crate::directory::namespace_of;
 use kept::{Written, put, standing_without_ours, take_back};
 
@@ -34,6 +35,16 @@ pub(crate) const MIRROR_ADDRESS: &str = "address.mirror";
 const DAEMON: &str = "etc/docker/daemon.json";
 const REGISTRIES: &str = "etc/containers/registries.conf.d/50-portolan.conf";
 const K3S: &str = "etc/rancher/k3s/registries.yaml";
+
+/// Directories with one directory for each host.
+const CONTAINERD_HOSTS: &str = "etc/containerd/certs.d";
+const DOCKER_HOSTS: &str = "etc/docker/certs.d";
+const PODMAN_HOSTS: &str = "etc/containers/certs.d";
+
+/// The copy of `--ca` in the directory of a host, and its largest size.
+const DOCKER_CA: &str = "portolan-docker.crt";
+const PODMAN_CA: &str = "portolan-podman.crt";
+const MAX_CA: u64 = 1 << 20;
 
 /// What runs containers here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -71,7 +82,7 @@ pub(super) struct Where {
 pub(super) struct Setup {
     #[command(flatten)]
     at: Where,
-    /// The URL of the node as the runtime reaches it. Without it: the node of this machine, at the address it listens on.
+    /// The URL of the node as the runtime reaches it. Without it: --server, or the address that the node of this machine listens on.
     #[arg(long, value_name = "URL")]
     node: Option<String>,
 }
@@ -82,7 +93,18 @@ struct Node {
     /// Its URL.
     url: String,
     /// The file with the certificates to believe, when the system does not.
-    ca: Option<PathBuf>,
+    ca: Option<Written>,
+}
+
+impl Node {
+    /// Its host and port, as in the name of an image.
+    fn host(&self) -> &str {
+        self.url.split_once("://").map_or(self.url.as_str(), |(_, rest)| rest).trim_end_matches('/')
+    }
+
+    fn is_plain(&self) -> bool {
+        self.url.starts_with("http://")
+    }
 }
 
 /// A registry that the node stands for.
@@ -130,21 +152,17 @@ impl Runtime {
 
 impl Setup {
     fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let files = match self.at.runtime {
-            Runtime::Docker => vec![self.docker(session)?],
-            Runtime::Containerd | Runtime::Podman | Runtime::Crio | Runtime::K3s => {
-                let standing = standing(&self.asked(session)?)?;
-                if standing.is_empty() {
-                    let cause = "no public project of this node stands for a registry that anyone may pull";
-                    return Err(Failure::new(Code::NotFound, cause)
-                        .next("portolan upstream create --preset dockerhub, then portolan project create hub --public --upstream dockerhub"));
-                }
-                let node = self.node.clone().map_or_else(|| told(session, ADDRESS), Ok)?;
-                let ca = session.global.ca.as_deref().map(std::path::absolute).transpose();
-                let ca = ca.map_err(|error| unreadable(Path::new("--ca"), &error))?;
-                self.at.files(&Node { url: node, ca }, &standing)?
-            }
-        };
+        let is_docker = self.at.runtime == Runtime::Docker;
+        let standing = if is_docker { Vec::new() } else { standing(&self.asked(session)?)? };
+        let ca = session.global.ca.as_deref().map(certificates).transpose()?;
+        let files = self.at.files(&Node { url: self.url(session)?, ca }, &standing)?;
+        if standing.is_empty() && !is_docker {
+            session.terminal.warn(
+                "only the node's own images are set up: no public project caches a public registry. For Docker Hub: \
+                 portolan upstream create --preset dockerhub --public, portolan project create hub --public --upstream dockerhub, \
+                 then this command again",
+            );
+        }
         let paths: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
         files.iter().try_for_each(|file| put(file).map_err(|error| unreadable(&file.path, &error)))?;
         session.done(&format!("{}{}", listed(&paths), self.at.runtime.then()), &json!({ "written": paths }))
@@ -161,23 +179,49 @@ impl Setup {
         }
     }
 
-    /// The daemon's one file, with all that stands in it.
-    fn docker(&self, session: &Session<'_>) -> Result<Written, Failure> {
-        let node = match &self.node {
-            Some(node) => node.clone(),
-            None => told(session, MIRROR_ADDRESS).map_err(|failure| {
+    /// Where the runtime reaches the node.
+    fn url(&self, session: &mut Session<'_>) -> Result<String, Failure> {
+        if let Some(node) = &self.node {
+            // A URL is taken as it is: behind a proxy it may have a path.
+            return if node.contains("://") { Ok(node.clone()) } else { url_of(node, session.global) };
+        }
+        match (session.place()?, self.at.runtime == Runtime::Docker) {
+            (Place::There(server), false) => url_of(&server, session.global),
+            (Place::There(server), true) => {
+                let cause = format!("the Docker daemon needs the address of mirror.listen at {server}");
+                Err(Failure::new(Code::Usage, cause).next("--node http://HOST:5005"))
+            }
+            (Place::Here(data), false) => {
+                let url = told(&data, ADDRESS)?;
+                // A runtime skips a mirror with a wrong certificate silently. It may trust more than we do, so this only warns.
+                if let Some(Err(failure)) = url.starts_with("https://").then(|| greet(&url, session.global)) {
+                    session.terminal.warn(&format!(
+                        "the runtime may skip this mirror: {}. Run this again with --node https://NAME, a name in the \
+                         node's certificate, and with --ca FILE for a private CA",
+                        failure.cause
+                    ));
+                }
+                Ok(url)
+            }
+            (Place::Here(data), true) => told(&data, MIRROR_ADDRESS).map_err(|failure| {
                 if failure.code != Code::NotFound {
                     return failure;
                 }
                 Failure::new(Code::Usage, "the Docker daemon needs a listener of its own, and this node has none")
                     .next("set mirror.listen = \"127.0.0.1:5005\" and start the node again, or say --node URL")
-            })?,
-        };
-        let path = self.at.root.join(DAEMON);
-        let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
-        let text = daemon(text.as_deref().unwrap_or("{}"), &node).map_err(|cause| wrong(&path, &cause))?;
-        Ok(Written { path, text })
+            }),
+        }
     }
+}
+
+/// The file of `--ca`. One with a private key is refused: its copy is readable for everyone.
+fn certificates(path: &Path) -> Result<Written, Failure> {
+    let text = text::read(path, MAX_CA).map_err(|error| unreadable(path, &error))?;
+    if !text.contains("-----BEGIN CERTIFICATE-----") || text.contains("PRIVATE KEY-----") {
+        let cause = format!("{} must hold PEM certificates and no private key", path.display());
+        return Err(Failure::new(Code::Usage, cause).next("portolan mesh ca > ca.crt"));
+    }
+    Ok(Written { path: std::path::absolute(path).map_err(|error| unreadable(path, &error))?, text })
 }
 
 fn wrong(path: &Path, cause: &str) -> Failure {
@@ -197,14 +241,7 @@ fn daemon(text: &str, node: &str) -> Result<String, String> {
 }
 
 /// An address that the running node of this machine has written down.
-fn told(session: &Session<'_>, file: &str) -> Result<String, Failure> {
-    let data = match session.place()? {
-        Place::Here(data) => data,
-        Place::There(url) => {
-            let cause = format!("{url} does not say where this machine reaches it");
-            return Err(Failure::new(Code::Usage, cause).next("--node URL"));
-        }
-    };
+fn told(data: &Path, file: &str) -> Result<String, Failure> {
     let path = data.join(file);
     let text = fs::read_to_string(&path).map_err(|error| {
         let failure = unreadable(&path, &error).next("--node URL");
@@ -240,19 +277,44 @@ impl Where {
                 let mirrors = standing.iter().map(|one| self.hosts(node, one));
                 mirrors.chain([self.own(node)]).collect()
             }
-            Runtime::Podman | Runtime::Crio => vec![self.registries(&node.url, standing)],
-            Runtime::K3s => vec![self.k3s(&node.url, standing)?],
-            Runtime::Docker => Vec::new(),
+            Runtime::Podman | Runtime::Crio => {
+                // podman falls back to Docker's directory for a host, and a new one of its own would hide the files there.
+                let has = |hosts: &str| self.root.join(hosts).join(node.host()).is_dir();
+                let ca = if has(DOCKER_HOSTS) && !has(PODMAN_HOSTS) {
+                    self.ca_copy(DOCKER_HOSTS, PODMAN_CA, node)
+                } else {
+                    self.ca_copy(PODMAN_HOSTS, PODMAN_CA, node)
+                };
+                ca.into_iter().chain([self.registries(node, standing)]).collect()
+            }
+            Runtime::K3s => vec![self.k3s(node, standing)?],
+            Runtime::Docker => {
+                self.ca_copy(DOCKER_HOSTS, DOCKER_CA, node).into_iter().chain([self.docker(node)?]).collect()
+            }
         })
     }
 
+    /// Docker and podman trust every `*.crt` in the directory of a host.
+    fn ca_copy(&self, hosts: &str, name: &str, node: &Node) -> Option<Written> {
+        let ca = node.ca.as_ref()?;
+        Some(Written { path: self.root.join(hosts).join(node.host()).join(name), text: ca.text.clone() })
+    }
+
+    /// The daemon's one file, with all that stands in it.
+    fn docker(&self, node: &Node) -> Result<Written, Failure> {
+        let path = self.root.join(DAEMON);
+        let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
+        let text = daemon(text.as_deref().unwrap_or("{}"), &node.url).map_err(|cause| wrong(&path, &cause))?;
+        Ok(Written { path, text })
+    }
+
     /// k3s has one file for all it knows of registries.
-    fn k3s(&self, node: &str, standing: &[Standing]) -> Result<Written, Failure> {
+    fn k3s(&self, node: &Node, standing: &[Standing]) -> Result<Written, Failure> {
         let path = self.root.join(K3S);
         let text = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
         let text = text.unwrap_or_else(|| format!("{OURS}\n"));
         let registries: Vec<&str> = standing.iter().map(|one| one.registry.as_str()).collect();
-        let text = k3s::with_mirrors(&text, node, &registries).map_err(|cause| wrong(&path, &cause))?;
+        let text = k3s::with_node(&text, node, &registries).map_err(|cause| wrong(&path, &cause))?;
         Ok(Written { path, text })
     }
 
@@ -263,27 +325,29 @@ impl Where {
 
     /// The node's own images: how it is reached, and whom to believe.
     fn own(&self, node: &Node) -> Written {
-        let name = node.url.split_once("://").map_or(node.url.as_str(), |(_, rest)| rest);
-        self.host(name.trim_end_matches('/'), &node.url, node, "\"pull\", \"resolve\", \"push\"")
+        self.host(node.host(), &node.url, node, "\"pull\", \"resolve\", \"push\"")
     }
 
     fn host(&self, registry: &str, server: &str, node: &Node, may: &str) -> Written {
-        let ca = node.ca.as_ref().map(|ca| format!("  ca = {:?}\n", ca.display().to_string())).unwrap_or_default();
+        let ca = node.ca.as_ref().map(|ca| format!("  ca = {:?}\n", ca.path.display().to_string())).unwrap_or_default();
         let url = &node.url;
         let text = format!("{OURS}\nserver = {server:?}\n\n[host.{url:?}]\n  capabilities = [{may}]\n{ca}");
-        Written { path: self.root.join("etc/containerd/certs.d").join(registry).join("hosts.toml"), text }
+        Written { path: self.root.join(CONTAINERD_HOSTS).join(registry).join("hosts.toml"), text }
     }
 
     /// podman puts the project before the name.
-    fn registries(&self, node: &str, standing: &[Standing]) -> Written {
-        let (scheme, host) = node.split_once("://").unwrap_or(("https", node));
+    fn registries(&self, node: &Node, standing: &[Standing]) -> Written {
+        let host = node.host();
         let mut text = format!("{OURS}\n");
         for Standing { registry, project, .. } in standing {
-            let location = format!("{}/{project}", host.trim_end_matches('/'));
+            let location = format!("{host}/{project}");
             text.push_str(&format!(
                 "\n[[registry]]\nlocation = {registry:?}\n\n[[registry.mirror]]\nlocation = {location:?}\ninsecure = {}\n",
-                scheme == "http"
+                node.is_plain()
             ));
+        }
+        if node.is_plain() {
+            text.push_str(&format!("\n[[registry]]\nlocation = {host:?}\ninsecure = true\n"));
         }
         Written { path: self.root.join(REGISTRIES), text }
     }
@@ -301,15 +365,24 @@ impl Where {
 
     /// Files that `setup` may have written.
     fn written(&self) -> io::Result<Vec<PathBuf>> {
-        match self.runtime {
-            Runtime::Docker => Ok(vec![self.root.join(DAEMON)]),
-            Runtime::K3s => Ok(vec![self.root.join(K3S)]),
-            Runtime::Podman | Runtime::Crio => Ok(vec![self.root.join(REGISTRIES)]),
-            Runtime::Containerd => match fs::read_dir(self.root.join("etc/containerd/certs.d")) {
-                Ok(entries) => entries.map(|entry| Ok(entry?.path().join("hosts.toml"))).collect(),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-                Err(error) => Err(error),
-            },
+        Ok(match self.runtime {
+            Runtime::Docker => [vec![self.root.join(DAEMON)], self.of_each_host(DOCKER_HOSTS, DOCKER_CA)?].concat(),
+            Runtime::K3s => vec![self.root.join(K3S)],
+            Runtime::Podman | Runtime::Crio => [
+                vec![self.root.join(REGISTRIES)],
+                self.of_each_host(PODMAN_HOSTS, PODMAN_CA)?,
+                self.of_each_host(DOCKER_HOSTS, PODMAN_CA)?,
+            ]
+            .concat(),
+            Runtime::Containerd => self.of_each_host(CONTAINERD_HOSTS, "hosts.toml")?,
+        })
+    }
+
+    fn of_each_host(&self, hosts: &str, name: &str) -> io::Result<Vec<PathBuf>> {
+        match fs::read_dir(self.root.join(hosts)) {
+            Ok(entries) => entries.map(|entry| Ok(entry?.path().join(name))).collect(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(error),
         }
     }
 }

@@ -11,6 +11,13 @@ fn node() -> Node {
     Node { url: "http://127.0.0.1:5000".into(), ca: None }
 }
 
+const PEM: &str = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+
+pub(super) fn secure_node() -> Node {
+    let ca = Written { path: "/etc/portolan/ca.crt".into(), text: PEM.into() };
+    Node { url: "https://reg.example:5000".into(), ca: Some(ca) }
+}
+
 fn at(runtime: Runtime, dir: &Scratch) -> Where {
     Where { runtime, root: dir.root().to_owned() }
 }
@@ -65,7 +72,7 @@ mod documented {
         insecure: Option<bool>,
         blocked: Option<bool>,
         mirror_by_digest_only: Option<bool>,
-        mirror: Vec<PodmanMirror>,
+        mirror: Option<Vec<PodmanMirror>>,
     }
 
     #[derive(Deserialize)]
@@ -144,7 +151,7 @@ fn each_runtime_is_told_in_its_own_way_and_forgets_it_again() {
 #[test]
 fn containerd_is_told_whom_to_believe_also_for_the_nodes_own_images() {
     let dir = Scratch::new();
-    let node = Node { url: "https://reg.example:5000".into(), ca: Some("/etc/portolan/ca.crt".into()) };
+    let node = secure_node();
     let files = at(Runtime::Containerd, &dir).files(&node, &[hub()]).unwrap();
     let places: Vec<_> = files.iter().map(|file| file.path.clone()).collect();
     let of = |name: &str| dir.path(&format!("etc/containerd/certs.d/{name}/hosts.toml"));
@@ -154,6 +161,47 @@ fn containerd_is_told_whom_to_believe_also_for_the_nodes_own_images() {
         assert!(file.text.contains("  ca = \"/etc/portolan/ca.crt\"\n"), "{}", file.text);
     }
     assert!(files[1].text.contains("\"push\"") && !files[0].text.contains("\"push\""));
+}
+
+#[test]
+fn every_runtime_gets_the_ca_and_remove_takes_it_back() {
+    for runtime in Runtime::value_variants() {
+        let (path, says) = match runtime {
+            Runtime::Containerd => ("etc/containerd/certs.d/reg.example:5000/hosts.toml", "/etc/portolan/ca.crt"),
+            Runtime::Docker => ("etc/docker/certs.d/reg.example:5000/portolan-docker.crt", PEM),
+            Runtime::Podman | Runtime::Crio => ("etc/containers/certs.d/reg.example:5000/portolan-podman.crt", PEM),
+            Runtime::K3s => (K3S, "ca_file: \"/etc/portolan/ca.crt\""),
+        };
+        let dir = Scratch::new();
+        let at = at(*runtime, &dir);
+        let files = at.files(&secure_node(), &[hub()]).unwrap();
+        files.iter().for_each(|file| put(file).unwrap());
+        understands(*runtime, &files.last().unwrap().text).unwrap();
+        assert!(fs::read_to_string(dir.path(path)).unwrap().contains(says), "{runtime:?}");
+        assert_eq!(at.remove().unwrap().len(), files.len());
+        assert_eq!(dir.path(path).parent().unwrap().exists(), path == K3S);
+    }
+}
+
+#[test]
+fn the_ca_for_podman_does_not_hide_the_certificates_of_docker() {
+    let dir = Scratch::new();
+    fs::create_dir_all(dir.path("etc/docker/certs.d/reg.example:5000")).unwrap();
+    let podman = at(Runtime::Podman, &dir);
+    podman.files(&secure_node(), &[]).unwrap().iter().for_each(|file| put(file).unwrap());
+    assert!(!dir.path(PODMAN_HOSTS).exists());
+    assert!(at(Runtime::Docker, &dir).remove().unwrap().is_empty());
+    assert!(podman.remove().unwrap().contains(&dir.path("etc/docker/certs.d/reg.example:5000/portolan-podman.crt")));
+}
+
+#[test]
+fn a_ca_file_holds_certificates_and_no_key() {
+    let dir = Scratch::new();
+    let with_key = format!("{PEM}{}", PEM.replace("CERTIFICATE", "EC PRIVATE KEY"));
+    for (text, is_taken) in [(PEM, true), ("", false), (with_key.as_str(), false)] {
+        fs::write(dir.path("ca.crt"), text).unwrap();
+        assert_eq!(certificates(&dir.path("ca.crt")).is_ok(), is_taken, "{text}");
+    }
 }
 
 #[test]
@@ -201,7 +249,7 @@ fn what_the_daemon_was_told_before_stays_and_comes_back() {
 fn a_file_that_somebody_changed_is_left_alone() {
     let dir = Scratch::new();
     let at = at(Runtime::Podman, &dir);
-    let file = at.registries("https://node.example", &[hub()]);
+    let file = at.registries(&secure_node(), &[hub()]);
     put(&file).unwrap();
     fs::write(&file.path, "# mine now\n").unwrap();
     assert!(at.remove().is_err());
