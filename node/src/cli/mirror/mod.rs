@@ -85,6 +85,9 @@ pub(super) struct Setup {
     /// The URL of the node as the runtime reaches it. Without it: --server, or the address that the node of this machine listens on.
     #[arg(long, value_name = "URL")]
     node: Option<String>,
+    /// Set up the node's own images even if it caches no other registry.
+    #[arg(long)]
+    own_images: bool,
 }
 
 /// The node as a runtime reaches it.
@@ -154,15 +157,15 @@ impl Setup {
     fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let is_docker = self.at.runtime == Runtime::Docker;
         let standing = if is_docker { Vec::new() } else { standing(&self.asked(session)?)? };
+        if standing.is_empty() && !is_docker && !self.own_images {
+            let cause = "no public project of this node stands for a registry that anyone may pull";
+            return Err(Failure::new(Code::NotFound, cause).next(
+                "portolan upstream create --preset dockerhub --public, then portolan project create hub --public \
+                 --upstream dockerhub; or --own-images",
+            ));
+        }
         let ca = session.global.ca.as_deref().map(certificates).transpose()?;
         let files = self.at.files(&Node { url: self.url(session)?, ca }, &standing)?;
-        if standing.is_empty() && !is_docker {
-            session.terminal.warn(
-                "only the node's own images are set up: no public project caches a public registry. For Docker Hub: \
-                 portolan upstream create --preset dockerhub --public, portolan project create hub --public --upstream dockerhub, \
-                 then this command again",
-            );
-        }
         let paths: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
         files.iter().try_for_each(|file| put(file).map_err(|error| unreadable(&file.path, &error)))?;
         session.done(&format!("{}{}", listed(&paths), self.at.runtime.then()), &json!({ "written": paths }))
