@@ -236,7 +236,7 @@ fn unreadable(error: &AuditError) -> Failure {
 }
 
 fn directory(session: &Session<'_>) -> Result<PathBuf, Failure> {
-    Ok(session.configuration(Vec::new())?.config.storage.data.join("audit"))
+    Ok(session.data_directory()?.join("audit"))
 }
 
 fn verify(session: &mut Session<'_>) -> Result<Exit, Failure> {

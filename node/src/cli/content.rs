@@ -150,7 +150,7 @@ impl Artifact {
                 Ok(Exit::Ok)
             }
             Self::Show { name } => {
-                let artifact: Value = node.get(&artifact(name)?)?;
+                let artifact: Value = node.get(&format!("{}?with_label=true", artifact(name)?))?;
                 session.show_as(&ARTIFACT, &readable(&artifact), &artifact)
             }
             Self::Delete { name } => {

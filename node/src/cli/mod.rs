@@ -300,6 +300,15 @@ impl Session<'_> {
         }
     }
 
+    /// The data directory of this machine's node, for commands that read its files.
+    fn data_directory(&self) -> Result<PathBuf, Failure> {
+        match self.near() {
+            Ok(Place::Here(data)) => Ok(data),
+            Err(closed) if closed.code == Code::Denied => Err(closed),
+            Ok(Place::There(_)) | Err(_) => Ok(self.configuration(Vec::new())?.config.storage.data),
+        }
+    }
+
     /// The node to act on.
     fn connection(&self) -> Result<Connection, Failure> {
         match &self.place()? {

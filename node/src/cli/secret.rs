@@ -105,9 +105,10 @@ pub(super) fn ask(question: &str) -> Result<Secret, Failure> {
     let mut silent = before.clone();
     silent.local_modes.remove(LocalModes::ECHO);
     silent.local_modes.insert(LocalModes::ECHONL);
+    // Before the question: an answer that comes at once would be shown, and dropped by the flush.
+    tcsetattr(&stdin, OptionalActions::Flush, &silent).map_err(|error| broken(error.into()))?;
     let mut err = io::stderr();
     let _ = err.write_all(question.as_bytes()).and_then(|()| err.flush());
-    tcsetattr(&stdin, OptionalActions::Flush, &silent).map_err(|error| broken(error.into()))?;
     let line = first_line(stdin.lock());
     tcsetattr(&stdin, OptionalActions::Flush, &before).map_err(|error| broken(error.into()))?;
     line

@@ -116,7 +116,7 @@ fn text(file: &Path) -> Result<String, Failure> {
 }
 
 fn papers(session: &Session<'_>) -> Result<Papers, Failure> {
-    let data = session.configuration(Vec::new())?.config.storage.data;
+    let data = session.data_directory()?;
     Ok(Papers { fs: Arc::clone(&session.host.file_system), data, entropy: Arc::clone(&session.host.entropy) })
 }
 
