@@ -1,0 +1,1 @@
+"""What stories are made of: pages, machines, nodes and stand-ins."""

@@ -1,0 +1,42 @@
+"""A small disk fills, and takes pushes again after the page's steps."""
+
+from kit import images, nodes
+from kit.world import World, story
+
+PAGE = "docs/how-to/get-the-disk-back.md"
+
+
+@story(PAGE)
+def full_disk(world: World) -> None:
+    box = world.machine("box")
+    box.run("mount --mkdir -t tmpfs -o size=200m,mode=700 tmpfs /var/lib/portolan")
+    # The node's clock is an offset in a file, so that an image can be forty days old.
+    box.write("clock", "-40d")
+    library = box.run("ls /usr/lib/*/faketime/libfaketimeMT.so.1").strip()
+    clock = f"LD_PRELOAD={library} FAKETIME_TIMESTAMP_FILE=clock FAKETIME_NO_CACHE=1 DONT_FAKE_MONOTONIC=1"
+    nodes.serve(box, variables=clock)
+    old, young = images.push(box, "shop/web:latest"), images.push(box, "shop/web:latest")
+    box.run("echo +0 >now && mv now clock")
+    latest = images.push(box, "shop/web:latest")
+    images.push(box, "shop/till:1.4", size=12_000_000)
+    # Uploads are refused below 64 MiB.
+    free = "$(df -B1 --output=avail /var/lib/portolan | tail -1)"
+    box.run(f"fallocate -l $(({free} - (60 << 20))) /var/lib/portolan/filler")
+    box.eventually("! portolan status")
+
+    box.type("portolan status", code=7).has("refuses uploads")
+    box.type("gc --dry-run")
+    box.type("30d --dry-run")
+    box.run(f"portolan artifact show shop/web@{old.digest} >/dev/null")
+    box.type("--older-than 30d", confirm=True)
+    box.run("portolan artifact list shop/web -o json | jq .[].digest").has(young.digest).lacks(old.digest)
+    box.type("artifact delete", confirm=True)
+    box.type("gc --now", confirm=True)
+    box.run(f"(({free} > 70 << 20))")
+    box.eventually("portolan status")
+    images.push(box, "shop/till:1.5")
+
+    box.write("clock", "+31d")
+    nodes.serve(box, world.page.file("untagged_after"), f"{clock} PORTOLAN__GC__EVERY=1s")
+    box.eventually(f"! portolan artifact show shop/web@{young.digest}")
+    images.pull(box, "shop/web:latest", latest)

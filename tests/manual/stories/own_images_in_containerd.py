@@ -1,0 +1,36 @@
+"""containerd pulls a private image from a node with the mesh's CA, and from one with plain HTTP."""
+
+import tomllib
+
+from kit import daemons, images, nodes
+from kit.nodes import ADMIN, PASSWORD
+from kit.world import World, story
+
+PAGE = "docs/how-to/own-images-in-containerd.md"
+HOST = "registry.example.org"
+
+
+@story(PAGE)
+def https_and_plain(world: World) -> None:
+    node, worker = world.machine(HOST, address="10.0.2.5"), world.machine("worker")
+    nodes.serve(node, '[http]\nlisten = "0.0.0.0:5000"\nplain = true\n')
+    daemons.containerd(worker, world.page.file("config_path"))
+    image, name = images.push(node, "shop/till:1.3"), "10.0.2.5:5000/shop/till:1.3"
+    daemons.pull_for_pod(worker, name, ADMIN).has("HTTP response to HTTPS client")
+    worker.type("--server http://", fill={"--own-images": ""}, code=3).has("--own-images")
+    worker.type("--server http://")
+    daemons.pull_for_pod(worker, name, ADMIN).has(image.id)
+    worker.type("--server http://", fill={"containerd": "podman"})
+    images.pull(worker, "shop/till:1.3", image, "10.0.2.5:5000")
+
+    image, name = images.push(node, "shop/till:1.4"), f"{HOST}/shop/till:1.4"
+    nodes.serve(node, f'[http]\nlisten = "0.0.0.0:443"\nnames = "{HOST}"\n')
+    node.type("mesh ca")
+    worker.write(world.page.quoted("/etc/containerd/ca.crt"), node.read("ca.crt"))
+    daemons.pull_for_pod(worker, name, ADMIN).has("x509: certificate signed by unknown authority")
+    worker.type("--ca")
+    daemons.pull_for_pod(worker, name, ADMIN).has(image.id)
+
+    file = f"/etc/containerd/certs.d/{HOST}/hosts.toml"
+    assert tomllib.loads(worker.read(file)) == tomllib.loads(world.page.file(f"# {file}"))
+    worker.type("ctr images pull", password=PASSWORD).has(image.digest)

@@ -1,0 +1,82 @@
+"""Real runtimes pull Docker Hub's images through a node. docker-registry stands in for Docker Hub."""
+
+from kit import daemons, images, nodes
+from kit.machine import Machine
+from kit.nodes import PASSWORD
+from kit.world import World, story
+
+PAGE = "docs/how-to/proxy-cache.md"
+NGINX = "docker.io/library/nginx:1.27"
+
+
+def cache(world: World, box: Machine) -> tuple[Machine, images.Image]:
+    hub = daemons.docker_hub(world)
+    box.type_block("upstream create")
+    return hub, images.push(hub, "library/nginx:1.27", daemons.HUB, None)
+
+
+@story(PAGE)
+def runtimes(world: World) -> None:
+    box = nodes.serve(world.machine("box"))
+    hub, image = cache(world, box)
+    box.type("portolan prefetch")
+    box.type_block("why pull").has("served from here", "answers")
+    # From here on, what a runtime gets came from the node.
+    hub.run("systemctl stop registry")
+
+    daemons.containerd(box, world.page.file("config_path"))
+    box.type("setup containerd")
+    daemons.pull_for_pod(box, NGINX).has(image.id)
+    box.type_quoted("portolan mirror remove containerd")
+    daemons.pull_for_pod(box, NGINX).has("connection refused")
+    daemons.podman(box)
+    for runtime in ("podman", "crio"):
+        box.type(f"setup {runtime}")
+        box.run(f"podman pull -q {NGINX} && podman images -q --no-trunc").has(image.id)
+        box.run(f"podman rmi -a && portolan mirror remove {runtime}")
+    box.type("setup k3s")
+    box.read("/etc/rancher/k3s/registries.yaml").has("docker.io", f"http://{nodes.LOCAL}")
+
+    daemons.docker(box)
+    nodes.serve(box, world.page.file("[mirror]"))
+    box.type("setup docker")
+    box.eventually("curl -s --unix-socket /run/docker.sock http://localhost/info | grep 127.0.0.1:5005")
+    box.run("docker pull nginx:1.27").has(image.digest)
+
+
+@story(PAGE)
+def another_machine(world: World) -> None:
+    box, client = world.machine("registry.example.org"), world.machine("client")
+    nodes.serve(box, f'[http]\nlisten = "0.0.0.0:443"\nnames = "{box.name}"\n')
+    hub, image = cache(world, box)
+    box.run("portolan mirror setup podman").has("may skip this mirror", "--node")
+    client.run(f"ip route add unreachable {hub.address}")
+    client.write("/etc/portolan/ca.crt", box.run("portolan mesh ca"))
+    client.type("setup podman --server")
+    daemons.podman(client)
+    client.run(f"podman pull -q {NGINX} && podman images -q --no-trunc").has(image.id)
+    client.type("setup podman --server", fill={"podman": "containerd"})
+    daemons.containerd(client, world.page.file("config_path"))
+    daemons.pull_for_pod(client, NGINX).has(image.id)
+
+
+@story(PAGE)
+def upstreams(world: World) -> None:
+    box = nodes.serve(world.machine("box"))
+    hub, image = cache(world, box)
+    daemons.registry(world, hub, daemons.HUB, user="alice")
+    box.type("--login alice", password=PASSWORD)
+    box.type("--max-connections")
+    box.run("portolan upstream show dockerhub -o json").has("2500000")
+    images.pull(box, "hub/nginx:1.27", image)
+
+    private = world.machine("registry.example.org")
+    daemons.registry(world, private, private.name, user="alice")
+    image = images.push(private, "team/app:1", private.name, f"alice:{PASSWORD}")
+    box.write("/etc/portolan/upstreams/harbor", world.page.file("alice:").replace("PASSWORD", PASSWORD))
+    nodes.serve(box, world.page.file("credentials ="))
+    box.run(f"portolan upstream create harbor --url https://{private.name}")
+    box.run("portolan project create old --upstream harbor")
+    box.run("! portolan upstream ping harbor").has("--private-address")
+    box.type("--private-address")
+    images.pull(box, "old/team/app:1", image)

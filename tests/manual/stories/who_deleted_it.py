@@ -1,0 +1,51 @@
+"""A maintainer deletes an image; the page finds him and brings it back."""
+
+import json
+
+from kit import images, nodes
+from kit.nodes import ADMIN, PASSWORD
+from kit.world import World, story
+
+PAGE = "docs/how-to/who-deleted-it.md"
+
+
+@story(PAGE)
+def find_and_restore(world: World) -> None:
+    first = nodes.first_site(world)
+    image = images.push(first, "shop/till:1.4")
+    images.push(first, "shop/scale:2")
+    nodes.add_user(first, "bob")
+    first.run("portolan project member add shop bob --role maintainer")
+    shop = nodes.join(first, world.machine("shop-2"))
+    shop.eventually("portolan artifact show shop/scale:2")
+    shop.run("portolan artifact delete shop/scale:2 --yes")
+    delete = "portolan --user bob artifact delete shop/till:1.4 --yes"
+    first.run(delete, password=PASSWORD)
+    first.run("portolan artifact show shop/till:1.4", code=3)
+    for machine in (first, shop):
+        machine.eventually("portolan audit list --operation delete | grep shop/")
+
+    first.type("tag history").has("bob", "deleted")
+    shop.eventually("portolan tag history shop/till:1.4 | grep bob")
+    first.type("--project shop").has("bob", "shop/till").lacks("shop/scale")
+    first.type("--by bob").has("shop/till")
+    first.type("--site shop-2").has("shop/scale")
+    first.type("portolan undelete")
+    images.pull(first, "shop/till:1.4", image)
+    first.type("member edit")
+    first.run(delete, password=PASSWORD, code=4)
+
+
+@story(PAGE)
+def multi_platform(world: World) -> None:
+    box = nodes.serve(world.machine("box"))
+    image = images.push(box, "shop/till:1.4")
+    index, kind = json.loads((image.layout / "index.json").read_text()), f"{images.OCI}.index.v1+json"
+    box.write("index", json.dumps(index | {"mediaType": kind}))
+    box.run(f"curl -fsS -u {ADMIN} -T index -H 'Content-Type: {kind}' {nodes.LOCAL}/v2/shop/till/manifests/1.4")
+    box.run("portolan artifact delete shop/till:1.4 --yes")
+    box.eventually(f"portolan audit list --operation delete | grep {image.digest}")
+    box.run("! portolan undelete shop/till:1.4").has("platforms", "audit list")
+    box.type("undelete shop/till@", fill={"sha256:…": image.digest})
+    box.type("undelete shop/till:1.4")
+    images.pull(box, "shop/till:1.4", image)
