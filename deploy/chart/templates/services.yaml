@@ -1,0 +1,43 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "portolan.name" . }}
+  labels: {{- include "portolan.labels" (list . "node") | nindent 4 }}
+  annotations: {{ toJson .Values.service.annotations }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}
+  ports:
+    - name: registry
+      targetPort: registry
+      {{- include "portolan.port" .Values.service | nindent 6 }}
+---
+# A Service of its own, so that a load balancer for the registry does not publish the metrics.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "portolan.name" . }}-telemetry
+  labels: {{- include "portolan.labels" (list . "telemetry") | nindent 4 }}
+spec:
+  selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}
+  ports:
+    - {name: telemetry, port: 5001, targetPort: telemetry}
+{{- if .Values.mesh.enabled }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "portolan.name" . }}-mesh
+  labels: {{- include "portolan.labels" (list . "mesh") | nindent 4 }}
+  annotations: {{ toJson .Values.mesh.service.annotations }}
+spec:
+  type: {{ .Values.mesh.service.type }}
+  selector: {{- include "portolan.selector" (list . "node") | nindent 4 }}
+  ports:
+    {{- range list "udp" "tcp" }}
+    - name: mesh-{{ . }}
+      targetPort: mesh-{{ . }}
+      protocol: {{ upper . }}
+      {{- include "portolan.port" $.Values.mesh.service | nindent 6 }}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,39 @@
+# The .rpm. deploy/build supplies the files, the macros and the functions of scripts.sh.
+Name: portolan
+Version: %{portolan_version}
+Release: 1
+Summary: %{portolan_summary}
+License: Apache-2.0
+AutoReqProv: no
+Recommends: ca-certificates
+Requires(post,preun,postun): coreutils, grep
+
+# The program goes in as it is.
+%global debug_package %{nil}
+%global __os_install_post %{nil}
+%global _build_id_links none
+
+%description
+%{portolan_summary}.
+
+%install
+cp -a "$PORTOLAN_FILES/." %{buildroot}
+
+%post
+@FUNCTIONS@
+after_install
+
+%preun
+@FUNCTIONS@
+if [ "$1" = 0 ]; then before_removal; fi
+
+%postun
+@FUNCTIONS@
+if [ "$1" = 0 ]; then after_removal; fi
+
+%files
+%defattr(-,root,root,-)
+/usr/bin/portolan
+/usr/lib/systemd/system/portolan.service
+/usr/share/portolan
+/usr/share/doc/portolan

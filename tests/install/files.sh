@@ -1,0 +1,35 @@
+# Checksums, the tarball and the SBOM; wrapping gives the same bytes anywhere; what deploy/build refuses.
+source "$REPO/tests/install/lib.sh"
+
+(cd "$DIST" && sha256sum --check --quiet SHA256SUMS)
+same "$(cut -c67- "$DIST/SHA256SUMS" | sort)" "$(cd "$DIST" && printf '%s\n' portolan* | sort)"
+
+mkdir bin
+command=$(way 'any Linux' 1)
+env -C "$DIST" sh -ec "${command/\/usr\/local/$PWD}"
+same "$(ls bin)" portolan
+bin/portolan config validate --config "${PORTOLAN%/*}/node.toml"
+
+sbom=$DIST/portolan-$VERSION-linux-amd64.cdx.json
+same "$(jq -r '.metadata.component.hashes[0].content' "$sbom")  -" "$(sha256sum <bin/portolan)"
+jq -e '[.components[].name] | index("rustls") and index("redb") and (index("proptest") | not)' "$sbom"
+grep -q '^=== .*rustls ' "${PORTOLAN%/*}/THIRD-PARTY-LICENSES"
+
+# A small program does for this; `twice` compiles.
+export SOURCE_DATE_EPOCH=1700000000
+build=$REPO/deploy/build
+"$build" --binary /bin/true --out first
+(
+    umask 077
+    mkdir 'other checkout'
+    git -C "$REPO" ls-files -zco --exclude-standard ':!tests/fuzz/corpus' |
+        tar -C "$REPO" --null -T - --ignore-failed-read -c | tar -C 'other checkout' --touch --no-same-permissions -x
+    cp -r first second
+    echo outdated >>second/SHA256SUMS
+    TZ=Asia/Tokyo 'other checkout/deploy/build' --binary /bin/true --out second
+)
+diff -r first second
+
+refused 'not a Linux program' "$build" --binary "$REPO/LICENSE" --out third
+refused 'same platform' "$build" --binary /bin/true --binary /bin/false --out third
+refused 'not from an earlier build' "$build" --binary /bin/true --out bin

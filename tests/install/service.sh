@@ -1,0 +1,107 @@
+# The packages in a clean Debian with a running systemd: install, start, upgrade under a pull, remove.
+source "$REPO/tests/install/lib.sh"
+
+mkdir root
+tar -xf "$TOOLS/debian.tar" -C root --exclude './dev/*'
+start_docker
+systemd-nspawn --quiet --boot --directory root --register=no --keep-unit --link-journal=no --resolv-conf=off --console=pipe \
+    --bind-ro "$DIST:/dist" --bind-ro "${PORTOLAN%/*}:/unpacked" >boot.log 2>&1 &
+machine=$!
+eventually pgrep -x -P $machine systemd
+init=$(pgrep -x -P $machine systemd)
+inside() { nsenter --target "$init" --all env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin sh -ec "cd /dist; $1"; }
+trap 'inside "journalctl -u portolan" >journal.log; kill $machine; wait $machine' EXIT
+eventually inside 'systemctl is-active multi-user.target'
+
+state() { inside "systemctl show portolan --value -p $1"; }
+only_data_is_left() {
+    same "$(state ActiveState) $(state LoadState)" 'inactive not-found'
+    same "$(inside 'find / -xdev -name "*portolan*" -prune -print | sort | xargs')" '/var/lib/portolan /var/lib/private/portolan'
+    inside 'rm /var/lib/portolan/meta.redb; rm -r /var/lib/portolan /var/lib/private/portolan'
+}
+# Debian's rpm does not know that the shell and coreutils are there.
+declare -A install=([deb]=$(way Debian 1) [rpm]="$(way Fedora 1) --nodeps --replacepkgs")
+declare -A remove=([deb]='dpkg -P portolan' [rpm]='rpm -e portolan')
+
+# README's way.
+start=$SECONDS
+inside "${install[deb]}"
+inside "cd /tmp; echo \$\$ >pid; exec $(way Debian 2)" >serve.log 2>&1 &
+first_pull serve.log $start package
+inside 'kill $(cat /tmp/pid)'
+wait $!
+inside "rm -r /tmp/portolan-data; ${remove[deb]}"
+
+# Replaces the package while Docker pulls over a slow line; sets `away` to the longest time without an answer, in ms.
+replace_under_a_pull() {
+    local image=127.0.0.1:5000/library/large before puller
+    push $image 32M
+    before=$(state MainPID)
+    tc qdisc add dev lo root tbf rate 4mbit burst 128k latency 10ms
+    docker pull $image >pull.log 2>&1 &
+    puller=$!
+    eventually sh -c 'find docker/tmp -name "GetImageBlob*" -size +64k | grep .'
+    inside "${install[$1]}"
+    tc qdisc del dev lo root
+    wait $puller
+    grep Retrying pull.log
+    [[ $(state MainPID) != "$before" ]]
+    away=$(inside 'journalctl --sync; journalctl -u portolan -o short-unix' |
+        awk '/Stopping portolan/ { down = $1 } /Portolan is at/ { up = $1 } END { printf "%d", (up - down) * 1000 }')
+    echo "measured: away for $away ms while the .$1 was replaced"
+    ((away > 0))
+}
+
+for format in deb rpm; do
+    inside "${install[$format]}; ${install[$format]}"
+    same "$(state ActiveState) $(state UnitFileState)" 'inactive disabled'
+    inside 'systemctl enable --now portolan'
+    ready
+    same "$(inside "stat -c %u /proc/$(state MainPID)")" "$(state UID)"
+    (($(state UID) > 0))
+    eventually inside "journalctl _PID=$(state MainPID) | grep ' password  '"
+    login 5000 "$(password_in attempt.log)"
+    inside 'portolan project create shop'
+    push 127.0.0.1:5000/shop/app
+    # A busy machine gets three tries.
+    for _ in 1 2 3; do
+        replace_under_a_pull $format
+        ((away >= 1000)) || break
+    done
+    ((away < 1000))
+    same "$(state UnitFileState)" enabled
+    pull 127.0.0.1:5000/shop/app
+    inside "${remove[$format]}"
+    only_data_is_left
+done
+
+# A unit installed by hand: the package leaves it running, until its owner switches.
+inside "cd /unpacked; $(block deploy/README.md 'install -m 755 portolan')"
+ready
+before=$(state MainPID)
+inside "${install[deb]}; ${remove[deb]}; ${install[deb]}" | grep 'installed by hand'
+same "$(state MainPID) $(state UnitFileState)" "$before enabled"
+
+# The switch is also an upgrade: version 0.2.0 wrote this data directory, with its accounts and images.
+inside 'systemctl stop portolan'
+data=root/var/lib/private/portolan
+owner=$(stat -c %u:%g $data)
+find $data -mindepth 1 -delete
+tar -xf "$REPO/tests/install/data-0.2.0.tar.xz" -C $data
+chown -R "$owner" $data
+inside "$(block deploy/README.md reenable)"
+ready
+same "$(inside "readlink /proc/$(state MainPID)/exe") $(state UnitFileState)" '/usr/bin/portolan enabled'
+login 5000 Passw0rd-of-ben ben
+while read -r image digest; do
+    same "$(crane digest "127.0.0.1:5000/$image")" "sha256:$digest"
+    pull "127.0.0.1:5000/$image"
+done <<END
+team/app:v1 a48d612732c382d9094c266429b6fa4def87d50a11529aa4ef7c33410f368940
+team/app:latest 9966fbd27a1a152c308bd486c3ad5d859093bb0ab9cd9de23756cee608cf779c
+open/big:v1 90b573ef37076cd5e84e1663d6ba6776d60419c80588f45df77b3f10915aebea
+open/multi:1.0 c56b735f78c2d26c4df4bb514c279d4c68f6e5d4b2423e13ce8116f3ef42bcf7
+END
+push 127.0.0.1:5000/team/app:v3
+inside "portolan audit verify; ${remove[deb]}"
+only_data_is_left
