@@ -1,7 +1,7 @@
 # What the checks share. Each runs in an empty folder, with REPO, DIST, VERSION, TOOLS and PORTOLAN set by `run`.
 set -Eeuo pipefail
 shopt -s inherit_errexit
-trap 'echo "failed at ${BASH_SOURCE[0]##*/}:$LINENO: $BASH_COMMAND" >&2' ERR
+trap 'echo "failed in line $LINENO, called from ${BASH_LINENO[*]}: $BASH_COMMAND" >&2' ERR
 export DOCKER_CONFIG=$PWD/docker-config DOCKER_HOST=unix://$PWD/docker.sock
 PASSWORD=Install-test-1
 

@@ -4,19 +4,25 @@ source "$REPO/tests/install/lib.sh"
 mkdir root
 tar -xf "$TOOLS/debian.tar" -C root --exclude './dev/*'
 start_docker
-systemd-nspawn --quiet --boot --directory root --register=no --keep-unit --link-journal=no --resolv-conf=off --console=pipe \
-    --bind-ro "$DIST:/dist" --bind-ro "${PORTOLAN%/*}:/unpacked" >boot.log 2>&1 &
+# The guest's systemd gets control groups of its own.
+mapfile -t groups < <(awk -v name="portolan-test-$SRANDOM" '$3 == "cgroup2" || $4 ~ /name=systemd/ { print $2 "/" name }' /proc/mounts)
+mkdir "${groups[@]}"
+(
+    for group in "${groups[@]}"; do echo 0 >"$group/cgroup.procs"; done
+    exec systemd-nspawn --quiet --boot --directory root --register=no --keep-unit --link-journal=no --resolv-conf=off \
+        --console=pipe --bind-ro "$DIST:/dist" --bind-ro "${PORTOLAN%/*}:/unpacked"
+) >boot.log 2>&1 &
 machine=$!
 eventually pgrep -x -P $machine systemd
 init=$(pgrep -x -P $machine systemd)
 inside() { nsenter --target "$init" --all env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin sh -ec "cd /dist; $1"; }
-trap 'inside "journalctl -u portolan" >journal.log; kill $machine; wait $machine' EXIT
+trap 'inside "journalctl -u portolan" >journal.log; kill $machine; wait $machine; find "${groups[@]}" -type d -delete' EXIT
 eventually inside 'systemctl is-active multi-user.target'
 
 state() { inside "systemctl show portolan --value -p $1"; }
 only_data_is_left() {
     same "$(state ActiveState) $(state LoadState)" 'inactive not-found'
-    same "$(inside 'find / -xdev -name "*portolan*" -prune -print | sort | xargs')" '/var/lib/portolan /var/lib/private/portolan'
+    same "$(find root -name '*portolan*' -prune -printf '/%P\n' | sort | xargs)" '/var/lib/portolan /var/lib/private/portolan'
     inside 'rm /var/lib/portolan/meta.redb; rm -r /var/lib/portolan /var/lib/private/portolan'
 }
 # Debian's rpm does not know that the shell and coreutils are there.
@@ -28,11 +34,11 @@ start=$SECONDS
 inside "${install[deb]}"
 inside "cd /tmp; echo \$\$ >pid; exec $(way Debian 2)" >serve.log 2>&1 &
 first_pull serve.log $start package
-inside 'kill $(cat /tmp/pid)'
+inside "kill \$(cat /tmp/pid)"
 wait $!
 inside "rm -r /tmp/portolan-data; ${remove[deb]}"
 
-# Replaces the package while Docker pulls over a slow line; sets `away` to the longest time without an answer, in ms.
+# Replaces the package while Docker pulls over a slow line; sets `away` to the time from stop to ready, in ms.
 replace_under_a_pull() {
     local image=127.0.0.1:5000/library/large before puller
     push $image 32M
@@ -53,6 +59,8 @@ replace_under_a_pull() {
 }
 
 for format in deb rpm; do
+    # Systems with rpm do not have it.
+    [[ $format == deb ]] || mv root/usr/bin/deb-systemd-invoke .
     inside "${install[$format]}; ${install[$format]}"
     same "$(state ActiveState) $(state UnitFileState)" 'inactive disabled'
     inside 'systemctl enable --now portolan'
@@ -74,6 +82,7 @@ for format in deb rpm; do
     inside "${remove[$format]}"
     only_data_is_left
 done
+mv deb-systemd-invoke root/usr/bin/
 
 # A unit installed by hand: the package leaves it running, until its owner switches.
 inside "cd /unpacked; $(block deploy/README.md 'install -m 755 portolan')"
