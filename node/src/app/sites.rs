@@ -124,7 +124,7 @@ pub(super) async fn take_up(
         return Err(MeshStart::Used(data.display().to_string()).into());
     }
     let secret = identity::newcomer(config.storage.key.as_deref(), &*world.fs, data, &world.entropy)?;
-    let (membership, others) = admitted(&secret, &token, world, tell).await?;
+    let (membership, others) = admitted(&secret, &token, data, world, tell).await?;
     identity::join(&*world.fs, data, &world.entropy, &membership, &seeds::text(&token, &others))?;
     Ok(membership.site().unwrap_or_default())
 }
@@ -152,12 +152,12 @@ pub(super) async fn take_up_with_data(
         // What was done until now is told by who it was.
         ground.audit.drain(ground.store.meta()).await?;
         let mut another_key = false;
-        let (membership, others) = match admitted(&ground.secret, &token, world, tell).await {
+        let (membership, others) = match admitted(&ground.secret, &token, data, world, tell).await {
             // It comes back to a mesh that it left, where its key has ended for good.
             Err(MeshStart::NotJoined(NotJoined::Refused(Refusal::Ended))) if config.storage.key.is_none() => {
                 another_key = true;
                 let another = identity::another_key(&*world.fs, data, &world.entropy)?;
-                admitted(&another, &token, world, tell).await?
+                admitted(&another, &token, data, world, tell).await?
             }
             outcome => outcome?,
         };
@@ -199,10 +199,11 @@ async fn is_with_others(ground: &Ground) -> Result<bool, ServeError> {
 async fn admitted(
     secret: &NodeSecret,
     token: &Token,
+    data: &Path,
     world: &World,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(Membership, Others), MeshStart> {
-    let (chain, others) = ask(secret, token, world, tell).await?;
+    let (chain, others) = ask(secret, token, data, world, tell).await?;
     let membership = Membership::by(token.root, chain);
     Ok((membership.ok_or(MeshStart::NotJoined(NotJoined::Malformed("no grant")))?, others))
 }
@@ -210,6 +211,7 @@ async fn admitted(
 async fn ask(
     secret: &NodeSecret,
     token: &Token,
+    data: &Path,
     world: &World,
     tell: &mut dyn FnMut(&str),
 ) -> Result<(Vec<Held>, Others), MeshStart> {
@@ -222,6 +224,7 @@ async fn ask(
     let door = Arc::new(Shut(MeshId::of(&token.root)));
     let endpoint = Endpoint::open(config, secret, door, Arc::clone(&world.clock), &*world.entropy)?;
     let mut told = false;
+    let (marker, mut marked) = (data.join(crate::cli::WAITING), None);
     let outcome = loop {
         let outcome = ask_once(&endpoint, secret.key(), token, world).await;
         if !is_to_wait(&outcome, told) || token.expires < world.clock.now() {
@@ -229,10 +232,16 @@ async fn ask(
         }
         if !std::mem::replace(&mut told, true) {
             let fingerprint = fingerprint(&secret.key());
+            // For `status` and `doctor`. Joining works without it.
+            let written = write_address(&*world.fs, &marker, Some(&fingerprint));
+            marked = written.ok().and_then(|()| world.fs.lock(&marker).ok());
             tell(&format!("this machine is {fingerprint}: it waits for `portolan mesh approve {fingerprint}` there"));
         }
         world.clock.sleep(ASK_AGAIN).await;
     };
+    if marked.is_some() {
+        let _ = world.fs.remove_file(&marker);
+    }
     // Its port is nobody's, so nobody has to wait until the last packet for it is gone; only the farewell has to leave.
     tokio::select! {
         () = endpoint.shut() => {}

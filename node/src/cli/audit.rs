@@ -13,7 +13,7 @@ use super::Session;
 use super::connection::{Connection, LONG, SHORT};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::words::table;
+use super::words::{count, table};
 use crate::storage::audit::verify::verify_now;
 use crate::storage::audit::{AuditError, EventType, Verified, export};
 
@@ -257,7 +257,8 @@ fn verify(session: &mut Session<'_>) -> Result<Exit, Failure> {
 /// What a walk found, in one line or two.
 fn verified(found: &Verified) -> String {
     let Verified { files, entries, purged, head, .. } = found;
-    let all = format!("{entries} entries in {files} files, {purged} purged; it ends with entry {}", head.seq);
+    let (entries, files) = (count(*entries, "entry", "entries"), count(*files, "file", "files"));
+    let all = format!("{entries} in {files}, {purged} purged; it ends with entry {}", head.seq);
     match &found.broken {
         None => format!("the log is what was written: {all}\n"),
         Some(broken) => format!(

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::Global;
 use super::failure::{Code, Failure, chain};
 use super::login::{ADMIN, Login, Logins};
-use super::nearby::keeps_data;
+use super::nearby::{keeps_data, waiting};
 use crate::config::text;
 use crate::world::outbound::{Bounds, Destination, HttpClient, OutboundError, OutboundHttp, Trust};
 
@@ -308,6 +308,11 @@ impl Connection {
     }
 
     fn no_answer(&self, error: &OutboundError) -> Failure {
+        if let Destination::Socket(socket) = &self.to
+            && let Some(waits) = socket.parent().and_then(waiting)
+        {
+            return waits;
+        }
         let cause = format!("{}: {}", self.name(), chain(error));
         if let Some(other) = self.other_scheme(error) {
             let (speaks, next) = match self.to {
@@ -340,8 +345,7 @@ impl Connection {
     fn other_scheme(&self, error: &OutboundError) -> Option<String> {
         match (&self.to, error) {
             (Destination::Tls { .. }, OutboundError::Tls(error)) => {
-                let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
-                matches!(error, rustls::Error::InvalidMessage(_)).then(|| format!("http://{}", self.name()))
+                speaks_no_tls(error).then(|| format!("http://{}", self.name()))
             }
             (Destination::Plain { .. }, OutboundError::Broken(error)) => {
                 let error = error.downcast_ref::<hyper::Error>()?;
@@ -386,6 +390,12 @@ impl Connection {
             Destination::Plain { host, port } | Destination::Tls { host, port } => format!("{host}:{port}"),
         }
     }
+}
+
+/// Whether a handshake failed because the other side answered in clear text.
+pub(super) fn speaks_no_tls(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    matches!(cause, Some(rustls::Error::InvalidMessage(_)))
 }
 
 /// What an error body says, with its code.

@@ -42,10 +42,10 @@ const TAGS: [Column; 3] = [("NAME", "/name"), ("PUSHED", "/push_time"), ("PULLED
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Repository {
-    /// The repositories of a project.
+    /// The repositories of a project, or of all projects.
     List {
         /// The project.
-        project: String,
+        project: Option<String>,
     },
     /// A repository.
     Show {
@@ -119,7 +119,8 @@ impl Repository {
         let node = session.connection()?;
         match self {
             Self::List { project: of } => {
-                session.show_list(&REPOSITORIES, &node.list(&format!("{}/repositories", project(of)))?)
+                let within = of.as_deref().map_or_else(|| API.to_owned(), project);
+                session.show_list(&REPOSITORIES, &node.list(&format!("{within}/repositories"))?)
             }
             Self::Show { name } => {
                 let found: Value = node.get(&repository(name)?)?;

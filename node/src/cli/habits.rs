@@ -8,9 +8,12 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 const FORCE: &str = "force";
 
 /// Other names of commands, whatever they belong to.
-const OTHERS: [(&str, &[&str]); 14] = [
+const OTHERS: [(&str, &[&str]); 18] = [
     ("list", &["ls"]),
     ("delete", &["rm", "remove"]),
+    ("remove", &["rm"]),
+    ("show", &["view"]),
+    ("sites", &["ls", "list"]),
     ("artifact", &["artifacts", "image", "images"]),
     ("grant", &["grants"]),
     ("group", &["groups"]),
@@ -22,6 +25,7 @@ const OTHERS: [(&str, &[&str]); 14] = [
     ("robot", &["robots"]),
     ("role", &["roles"]),
     ("tag", &["tags"]),
+    ("upstream", &["upstreams"]),
     ("user", &["users"]),
 ];
 

@@ -161,16 +161,26 @@ pub(super) struct In {
     /// The password is the first line of stdin. Without it: --password-file, the variable, or a question.
     #[arg(long)]
     password_stdin: bool,
+    /// Docker's name for --user.
+    #[arg(long, hide = true)]
+    username: Option<String>,
+    /// Docker's flag, known only to refuse it with advice.
+    #[arg(long, short, hide = true)]
+    password: Option<String>,
 }
 
 impl In {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        if self.password.is_some() {
+            let cause = "a password is not taken from the command line, where other users can see it";
+            return Err(Failure::new(Code::Usage, cause).next("--password-stdin, or --password-file FILE"));
+        }
         let global = session.global;
         let url = url_of(&self.url, global)?;
         // Before a password is asked for that could not be sent.
         greet(&url, global)?;
         let path = place_or_why()?;
-        let user = global.user.clone().unwrap_or_else(|| ADMIN.into());
+        let user = self.username.as_ref().or(global.user.as_ref()).cloned().unwrap_or_else(|| ADMIN.into());
         let password = secret::for_login(global, self.password_stdin, &format!("Password of {user}: "))?;
         let ca = global.ca.as_ref().map(|ca| std::path::absolute(ca).unwrap_or_else(|_| ca.clone()));
         let login = Login { user, password, ca, allow_plain: global.allow_plain };
@@ -190,6 +200,10 @@ fn check(connection: &Connection) -> Result<(), Failure> {
     let answer = connection.ask(Method::GET, "/api/v2.0/users/current", bytes::Bytes::new(), SHORT)?;
     match answer.status {
         StatusCode::PRECONDITION_FAILED => Ok(()),
+        StatusCode::NOT_FOUND => {
+            let cause = format!("{} is no Portolan node, or a proxy does not pass /api/ on to it", connection.name());
+            Err(Failure::new(Code::NotFound, cause).next("portolan login HOST:PORT with the address of a node"))
+        }
         status if status.is_success() => Ok(()),
         _ => Err(Failure { next: None, ..connection.refusal(&answer) }),
     }
@@ -264,5 +278,10 @@ mod tests {
         assert_eq!(check(&canned(&[(401, "{}")]).0).unwrap_err().code, Code::Denied);
         check(&canned(&[(412, "{}")]).0).unwrap();
         check(&canned(&[(200, "{}")]).0).unwrap();
+    }
+
+    #[test]
+    fn another_server_is_not_called_a_node() {
+        assert!(check(&canned(&[(404, "")]).0).unwrap_err().cause.contains("no Portolan node"));
     }
 }

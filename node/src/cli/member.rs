@@ -7,9 +7,8 @@ use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::role;
 use super::user::going_on;
-use super::wire::{API, Column, number, project, raw, segment};
+use super::wire::{API, Column, meant, number, project, raw, segment};
 
 const MEMBERS: [Column; 4] =
     [("NAME", "/entity_name"), ("TYPE", "/entity_type"), ("ROLE", "/role_name"), ("ID", "/id")];
@@ -137,6 +136,12 @@ impl Grants {
     }
 }
 
+/// The number of the role that a typed name means, whatever its letter case.
+fn role_id(node: &Connection, name: &str) -> Result<i64, Failure> {
+    let roles = node.list(&format!("{API}/mesh/roles"))?;
+    number(meant(&roles, |role| role["name"].as_str().unwrap_or_default(), name, "role")?, "/id")
+}
+
 fn members_path(of: &str) -> String {
     format!("{}/members", project(of))
 }
@@ -162,7 +167,7 @@ fn find(node: &Connection, of: &str, name: &str, group: bool) -> Result<Value, F
 /// # Errors
 /// [`Failure`].
 pub(super) fn add(node: &Connection, of: &str, name: &str, group: bool, role: &str) -> Result<(), Failure> {
-    let mut document = json!({ "role_id": role::id(node, role)? });
+    let mut document = json!({ "role_id": role_id(node, role)? });
     if group {
         let id = number(&super::group::find(node, name)?, "/id")?;
         document["member_group"] = json!({ "id": id });
@@ -186,7 +191,7 @@ pub(super) fn put(node: &Connection, of: &str, name: &str, group: bool, role: &s
 
 fn set_role(node: &Connection, of: &str, member: &Value, role: &str) -> Result<(), Failure> {
     let id = number(member, "/id")?;
-    node.put(&format!("{}/{id}", members_path(of)), &json!({ "role_id": role::id(node, role)? }))
+    node.put(&format!("{}/{id}", members_path(of)), &json!({ "role_id": role_id(node, role)? }))
 }
 
 /// Takes a member out, by name.
@@ -250,7 +255,7 @@ pub(super) fn grant(
         "repository": pattern,
         "entity_type": kind(group),
         "entity_name": name,
-        "role_id": role::id(node, role)?,
+        "role_id": role_id(node, role)?,
     });
     node.send(&grants_path(of), &document)
 }
@@ -274,7 +279,7 @@ mod tests {
     #[test]
     fn a_member_is_added_by_the_name_of_its_role() {
         let (node, client) = canned(&[(200, ROLES), (201, "")]);
-        add(&node, "team", "eve", false, "developer").unwrap();
+        add(&node, "team", "eve", false, "Developer").unwrap();
         let asked = client.asked.lock().unwrap().clone();
         assert_eq!(asked[1], r#"POST /api/v2.0/projects/team/members {"member_user":{"username":"eve"},"role_id":2}"#);
     }

@@ -18,7 +18,7 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::plain;
 use super::wire::{API, Column, artifact, rows, segment, word};
-use super::words::{day_of, period};
+use super::words::{self, day_of, period};
 
 const COLUMNS: [Column; 8] = [
     ("SITE", "/site"),
@@ -205,10 +205,25 @@ impl Invite {
             let answer: Value = node.send_for(&path, &self.document()?, SHORT)?;
             return token(session, &answer);
         };
-        let sites: Vec<Value> = csv::sites(file)?.into_iter().map(|site| self.open.document(site)).collect();
+        let table = csv::sites(file)?;
+        if !table.ignored.is_empty() {
+            let ignored = table.ignored.join(", ");
+            session
+                .terminal
+                .warn(&format!("ignored columns: {ignored}. Only site, labels, projects and authority are read"));
+        }
+        if table.is_doubtful() {
+            session.sure("The file has no column \"projects\". Invite every site for all projects?")?;
+        }
+        let unlimited = table.sites.iter().filter(|site| site["projects"] == json!([]));
+        let unlimited: Vec<String> = unlimited.map(|site| word(site, "/site")).collect();
+        let sites: Vec<Value> = table.sites.into_iter().map(|site| self.open.document(site)).collect();
         let (node, path) = (session.connection()?, format!("{API}/mesh/invitations/batch"));
         let answer: Value = node.send_for(&path, &json!({ "sites": sites }), SHORT)?;
         let invited = answer["invitations"].as_array().map(Vec::as_slice).unwrap_or_default();
+        if !unlimited.is_empty() {
+            session.terminal.progress(&format!("invited for all projects: {}", unlimited.join(" ")));
+        }
         // CSV again: neither a site's name nor a token has anything that would have to be quoted.
         let line = |one: &Value| format!("{},{}\n", word(one, "/site"), word(one, "/token"));
         let text: String = std::iter::once("site,token\n".to_owned()).chain(invited.iter().map(line)).collect();
@@ -466,10 +481,11 @@ fn glance(mesh: &Value) -> String {
         text.push_str(&format!("{}\n", plain::line(note)));
     }
     text.push_str(&format!(
-        "site {}, {inside} sites, {there} of them seen lately, {linked} connected, {out} ended\n{} records, agreed with \
+        "site {}, {}, {there} of them seen lately, {linked} connected, {out} ended\n{}, agreed with \
          another site {agreed}\n",
         word(mesh, "/site"),
-        mesh["records"]
+        words::count(inside as u64, "site", "sites"),
+        words::count(mesh["records"].as_u64().unwrap_or_default(), "record", "records")
     ));
     let lag = |site: &&Value| site.pointer("/status/lag").and_then(Value::as_u64).unwrap_or(0);
     let others = sites.iter().filter(|site| is_in(site) && site["fresh"] == true && site["here"] != true);
@@ -509,10 +525,11 @@ fn migration(shown: &Value) -> String {
     }
     let mut text = shown["waits"].as_str().map(|waits| format!("waits: {}\n", plain::line(waits))).unwrap_or_default();
     for project in shown["projects"].as_array().into_iter().flatten() {
+        let manifests = words::count(project["manifests"].as_u64().unwrap_or_default(), "manifest", "manifests");
         let state = match (project["waits"].as_str(), project["done"] == true) {
             (Some(waits), _) => format!("waits: {}", plain::line(waits)),
-            (None, true) => format!("here, {} manifests", word(project, "/manifests")),
-            (None, false) => format!("on its way, {} manifests so far", word(project, "/manifests")),
+            (None, true) => format!("here, {manifests}"),
+            (None, false) => format!("on its way, {manifests} so far"),
         };
         text.push_str(&format!("project {}: {state}\n", word(project, "/name")));
     }

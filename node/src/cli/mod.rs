@@ -65,6 +65,7 @@ use exit::Exit;
 use failure::{Code, Failure};
 pub(crate) use mirror::{ADDRESS, MIRROR_ADDRESS};
 use nearby::Place;
+pub(crate) use nearby::WAITING;
 use terminal::{Format, Terminal};
 
 /// What the program gives to the commands. Made by `app`.

@@ -78,6 +78,12 @@ fn words_of_other_tools_are_understood_and_shown_nowhere() {
         |line: &str| Cli::read(line.split_whitespace()).map(|cli| (format!("{:?}", cli.command), cli.global.yes));
     for (theirs, ours) in [
         ("portolan repo ls team", "portolan repository list team"),
+        ("portolan repo ls", "portolan repository list"),
+        ("portolan project member rm a eve", "portolan project member remove a eve"),
+        ("portolan mesh rm a", "portolan mesh remove a"),
+        ("portolan mesh ls", "portolan mesh sites"),
+        ("portolan upstreams view a", "portolan upstream show a"),
+        ("portolan project quota set a -1", "portolan project quota set a -- -1"),
         ("portolan projects ls -o json", "portolan project list --output json"),
         ("portolan tag rm -f a/b:c", "portolan tag delete a/b:c --yes"),
         ("portolan users rm eve --force", "portolan user delete eve -y"),
@@ -170,4 +176,11 @@ fn every_shell_gets_its_completions() {
         assert_eq!(exit, Exit::Ok);
         assert!(out.contains("portolan") && out.contains("rebuild-index"), "{shell}");
     }
+}
+
+#[test]
+fn a_password_on_the_command_line_is_refused_with_advice() {
+    let (exit, _, err) = portolan("login http://127.0.0.1:1 --username eve -p Secret123");
+    assert_eq!(exit, Exit::Usage);
+    assert!(err.contains("--password-stdin") && !err.contains("Secret123"), "{err}");
 }

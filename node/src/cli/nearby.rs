@@ -4,9 +4,14 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-use super::connection::SOCKET;
+use rustix::fs::{FlockOperation, flock};
+
+use super::connection::{SOCKET, read_bounded};
 use super::failure::{Code, Failure};
 use super::login::Logins;
+
+/// The file with the fingerprint of a machine that waits for approval. The waiting process holds a lock on it.
+pub(crate) const WAITING: &str = "address.waiting";
 
 /// Where a service keeps its data.
 const SERVICE: [&str; 2] = ["/var/lib/portolan", "/var/lib/private/portolan"];
@@ -71,7 +76,7 @@ fn look(place: &Path) -> Seen {
     match UnixStream::connect(place.join(SOCKET)) {
         Ok(_) => Seen::Node,
         Err(error) if is_closed(&error) => Seen::Closed,
-        Err(_) if keeps_data(place) => Seen::Node,
+        Err(_) if keeps_data(place) || waiting(place).is_some() => Seen::Node,
         Err(_) => Seen::Nothing,
     }
 }
@@ -81,11 +86,29 @@ pub(super) fn keeps_data(place: &Path) -> bool {
     place.join("meta.redb").exists()
 }
 
+/// Why no node answers there, if the machine waits for approval.
+pub(super) fn waiting(place: &Path) -> Option<Failure> {
+    let path = place.join(WAITING);
+    let file = std::fs::File::open(&path).ok()?;
+    // A file without a lock was left by a process that has ended.
+    if flock(&file, FlockOperation::NonBlockingLockShared).is_ok() {
+        return None;
+    }
+    let text = read_bounded(file, &path).ok()?;
+    let fingerprint = text.trim();
+    let cause = format!("this machine waits for approval to join a mesh; its fingerprint is {fingerprint}");
+    let next = format!("portolan mesh approve {fingerprint}, at the site that made the enrolment key");
+    Some(Failure::new(Code::Unreachable, cause).next(next))
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::net::UnixListener;
 
+    use protocol::seam::FileSystem;
+
     use super::*;
+    use crate::world::RealDisk;
     use crate::world::scratch::Scratch;
 
     #[test]
@@ -109,5 +132,16 @@ mod tests {
             Place::Here(places[0].clone()),
             "a stopped one is meant all the same"
         );
+    }
+
+    #[test]
+    fn a_machine_says_that_it_waits_only_while_it_does() {
+        let (left, held) = (Scratch::new(), Scratch::new());
+        for dir in [&left, &held] {
+            std::fs::write(dir.path(WAITING), "ab12-cd34\n").unwrap();
+        }
+        let _lock = RealDisk.lock(&held.path(WAITING)).unwrap();
+        assert_eq!((look(&left.path("")), look(&held.path(""))), (Seen::Nothing, Seen::Node));
+        assert!(waiting(&held.path("")).unwrap().next.unwrap().contains("approve ab12-cd34,"));
     }
 }

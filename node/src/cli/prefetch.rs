@@ -8,7 +8,7 @@ use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::wire::{API, segment, word};
-use super::words::bytes;
+use super::words::{self, bytes};
 
 /// Fetch images of other registries before anybody needs them.
 ///
@@ -38,8 +38,9 @@ impl Prefetch {
         }
         let count = |one: &Value, field: &str| one[field].as_u64().unwrap_or_default();
         let line = |one: &Value| {
-            let (came, here) = (count(one, "blobs"), count(one, "here"));
-            format!("{}: {came} blobs came ({}), {here} were here\n", word(one, "/image"), bytes(count(one, "bytes")))
+            let (came, here) =
+                (words::count(count(one, "blobs"), "blob", "blobs"), words::count(count(one, "here"), "was", "were"));
+            format!("{}: {came} came ({}), {here} here\n", word(one, "/image"), bytes(count(one, "bytes")))
         };
         session.terminal.answer(&all.iter().map(line).collect::<String>(), &all)?;
         Ok(Exit::Ok)

@@ -1,5 +1,7 @@
 //! `portolan project`.
 
+use std::collections::BTreeMap;
+
 use clap::Subcommand;
 use protocol::ProjectName;
 use serde_json::{Value, json};
@@ -12,12 +14,14 @@ use super::label::{Label, of_project};
 use super::member::{Grants, Members};
 use super::quota::{self, OfProject};
 use super::settings::key_value;
-use super::wire::{API, Column, project as path, raw, repository, segment};
+use super::terminal::Format;
+use super::wire::{API, Column, project as path, raw, repository, rows, segment};
+use super::words::count;
 
 const COLUMNS: [Column; 6] = [
     ("NAME", "/name"),
     ("PUBLIC", "/metadata/public"),
-    ("SPARSE INDEX", "/metadata/sparse"),
+    ("USED", "/used/storage"),
     ("REPOSITORIES", "/repo_count"),
     ("OWNER", "/owner_name"),
     ("CREATED", "/creation_time"),
@@ -26,7 +30,7 @@ const COLUMNS: [Column; 6] = [
 const PROJECT: [Column; 9] = [
     COLUMNS[0],
     COLUMNS[1],
-    COLUMNS[2],
+    ("SPARSE INDEX", "/metadata/sparse"),
     COLUMNS[3],
     COLUMNS[4],
     ("STANDS FOR", "/registries"),
@@ -65,7 +69,7 @@ pub(super) enum Project {
         #[arg(long)]
         sparse: bool,
         /// What it may hold: 10GiB, or none for no end.
-        #[arg(long, value_name = "SIZE|none")]
+        #[arg(long, value_name = "SIZE|none", allow_negative_numbers = true)]
         quota: Option<String>,
         /// It stands for this registry (portolan upstream list); several are asked in this order.
         #[arg(long, value_name = "UPSTREAM")]
@@ -158,7 +162,14 @@ impl Project {
         let node = session.connection()?;
         match self {
             Self::List { name, public, owner } => {
-                session.show_list(&COLUMNS, &node.list(&query(name.as_deref(), *public, owner.as_deref()))?)
+                let projects = node.list(&query(name.as_deref(), *public, owner.as_deref()))?;
+                // The column stays empty for an account that may not see quotas.
+                let quotas = match session.global.output {
+                    Format::Table => node.list(&format!("{API}/quotas")).unwrap_or_default(),
+                    Format::Json => Vec::new(),
+                };
+                session.terminal.answer(&listed(&projects, &quotas), &projects)?;
+                Ok(Exit::Ok)
             }
             Self::Show { name } => {
                 let project: Value = node.get(&path(name))?;
@@ -212,8 +223,13 @@ impl Project {
                 let path = format!("{}/undelete", ours(parse(name)?.as_str()));
                 let back: Value = node.post(&path, LONG)?;
                 let lost = back["lost"].as_u64().unwrap_or_default();
-                let lost = if lost > 0 { format!("; {lost} manifests are to be pushed again") } else { String::new() };
-                session.done(&format!("{name} is back, with {} manifests{lost}", back["manifests"]), &back)
+                let lost = if lost > 0 {
+                    format!("; {} to be pushed again", count(lost, "manifest is", "manifests are"))
+                } else {
+                    String::new()
+                };
+                let manifests = count(back["manifests"].as_u64().unwrap_or_default(), "manifest", "manifests");
+                session.done(&format!("{name} is back, with {manifests}{lost}"), &back)
             }
             Self::Merge { name, end } => {
                 let path = format!("{}/merge", ours(parse(name)?.as_str()));
@@ -230,6 +246,17 @@ impl Project {
             Self::Member(_) | Self::Grant(_) | Self::Quota(_) => Ok(Exit::Ok),
         }
     }
+}
+
+/// The table of projects, each with the storage it uses.
+fn listed(projects: &[Value], quotas: &[Value]) -> String {
+    let used: BTreeMap<String, &Value> = quotas.iter().map(|quota| (raw(quota, "/ref/name"), &quota["used"])).collect();
+    let mut shown = projects.to_vec();
+    for project in shown.iter_mut().filter(|project| project.is_object()) {
+        let name = raw(project, "/name");
+        project["used"] = json!(used.get(&name));
+    }
+    rows(&COLUMNS, &shown)
 }
 
 fn parse(name: &str) -> Result<ProjectName, Failure> {
@@ -291,8 +318,8 @@ pub(super) fn edit(node: &Connection, name: &str, metadata: &Value) -> Result<()
     node.put(&path(name), &document(metadata))
 }
 
-fn repositories(count: usize) -> String {
-    if count == 1 { "1 repository".into() } else { format!("{count} repositories") }
+fn repositories(n: usize) -> String {
+    count(n as u64, "repository", "repositories")
 }
 
 fn delete(session: &mut Session<'_>, node: &Connection, name: &str, with_content: bool) -> Result<Exit, Failure> {
@@ -315,7 +342,6 @@ fn delete(session: &mut Session<'_>, node: &Connection, name: &str, with_content
 #[cfg(test)]
 mod tests {
     use super::super::connection::tests::canned;
-    use super::super::wire::rows;
     use super::*;
 
     #[test]
@@ -366,9 +392,10 @@ mod tests {
     fn rows_say_what_harbor_says() {
         let harbor = r#"[{"name":"library","metadata":{"public":"true"},"repo_count":2,"owner_name":"admin","creation_time":"2026"}]"#;
         let projects: Vec<Value> = serde_json::from_str(harbor).unwrap();
+        let quotas = [json!({ "ref": { "name": "library" }, "used": { "storage": 2048 } })];
         assert_eq!(
-            rows(&COLUMNS, &projects).lines().nth(1).unwrap(),
-            "library  yes                   2             admin  2026"
+            listed(&projects, &quotas).lines().nth(1).unwrap(),
+            "library  yes     2.0 KiB  2             admin  2026"
         );
     }
 }

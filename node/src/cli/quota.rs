@@ -29,7 +29,7 @@ pub(super) enum OfProject {
         /// The project.
         project: String,
         /// A size such as 10GiB or 10G (as in Kubernetes, a G is 1000 MB, a Gi 1024 MiB), or none.
-        #[arg(value_name = "SIZE|none")]
+        #[arg(value_name = "SIZE|none", allow_negative_numbers = true)]
         size: String,
     },
 }
@@ -86,18 +86,25 @@ pub(super) fn set(node: &Connection, name: &str, limit: i64) -> Result<(), Failu
 /// # Errors
 /// [`Code::Usage`].
 pub(super) fn parse(text: &str) -> Result<i64, Failure> {
-    if text == "none" {
+    if matches!(text, "none" | "-1") {
         return Ok(-1);
     }
     let wrong = || Failure::new(Code::Usage, format!("{text:?} is no size")).next("10GiB, 500MB, or none");
+    size(text).and_then(|size| i64::try_from(size).ok()).filter(|size| *size > 0).ok_or_else(wrong)
+}
+
+/// A number of bytes as people type it: `1500`, `10G`, `1.5 GB`.
+pub(super) fn size(text: &str) -> Option<u64> {
     let text = text.trim();
-    // A number alone is one of bytes.
-    let size = if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        text.parse().ok()
-    } else {
-        text.parse().ok().map(|ByteSize(size)| size)
+    let with_unit = |text: &str| text.parse::<ByteSize>().ok().map(|ByteSize(size)| size);
+    let Some((whole, rest)) = text.split_once('.') else { return text.parse().ok().or_else(|| with_unit(text)) };
+    // Three digits after the point mean thousands in some countries.
+    let divisor = match rest.bytes().take_while(u8::is_ascii_digit).count() {
+        1 => 10,
+        2 => 100,
+        _ => return None,
     };
-    size.and_then(|size| i64::try_from(size).ok()).filter(|size| *size > 0).ok_or_else(wrong)
+    Some(with_unit(&format!("{whole}{rest}"))? / divisor)
 }
 
 /// A limit in words.
@@ -128,12 +135,17 @@ mod tests {
     fn sizes_are_as_people_write_them() {
         assert_eq!(parse("10GiB").unwrap(), 10 << 30);
         assert_eq!((parse("none").unwrap(), parse("500MB").unwrap(), parse("7").unwrap()), (-1, 500_000_000, 7));
-        for (text, size) in
-            [("10G", 10_000_000_000), ("10 GB", 10_000_000_000), ("10Gi", 10 << 30), ("10gib", 10 << 30)]
-        {
+        for (text, size) in [
+            ("10G", 10_000_000_000),
+            ("10 GB", 10_000_000_000),
+            ("10Gi", 10 << 30),
+            ("10gib", 10 << 30),
+            ("1.5 GB", 1_500_000_000),
+            ("-1", -1),
+        ] {
             assert_eq!(parse(text).unwrap(), size, "{text}");
         }
-        for bad in ["", "0", "-1", "GiB", "10X", "9999999PiB", "1.5GiB"] {
+        for bad in ["", "0", "-2", "GiB", "10X", "9999999PiB", "1.5", "1.500GB"] {
             assert_eq!(parse(bad).unwrap_err().code, Code::Usage, "{bad}");
         }
     }

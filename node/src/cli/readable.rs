@@ -9,7 +9,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::quota;
 use super::wire::raw;
-use super::words::moment;
+use super::words::{count, moment};
 
 /// Fields that hold a number of bytes; less than nothing is no limit.
 const SIZES: [&str; 6] = [
@@ -54,7 +54,7 @@ fn of_number(name: &str, number: i64) -> Option<String> {
             Ok(seconds @ 1..) => moment(Timestamp(seconds.saturating_mul(1000))),
             Ok(0) | Err(_) => "never".into(),
         }),
-        "duration" => Some(if number > 0 { format!("{number} days") } else { "for ever".into() }),
+        "duration" => Some(if number > 0 { count(number.unsigned_abs(), "day", "days") } else { "for ever".into() }),
         name if SIZES.contains(&name) => Some(quota::shown(number)),
         _ => None,
     }

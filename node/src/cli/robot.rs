@@ -1,6 +1,6 @@
 //! `portolan robot`.
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::Session;
@@ -9,6 +9,9 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::role::{pair, words_of};
 use super::wire::{API, Column, number, raw, word};
+
+const NO_PULL: &str = "most clients can't push without repository:pull, because they first check which layers exist. \
+    --permission push gives both rights";
 
 const COLUMNS: [Column; 6] = [
     ("NAME", "/name"),
@@ -30,6 +33,24 @@ const ROBOT: [Column; 8] = [
     COLUMNS[2],
 ];
 
+#[derive(Debug, Args)]
+pub(super) struct Which {
+    /// Its name as listed, or its number.
+    name: String,
+    /// It is a robot of this project, and NAME is the name it was created with.
+    #[arg(long, value_name = "PROJECT")]
+    project: Option<String>,
+}
+
+impl Which {
+    /// The name to look for.
+    fn name(&self) -> String {
+        let Some(project) = &self.project else { return self.name.clone() };
+        let (bare, prefix) = (self.name.rsplit('$').next().unwrap_or_default(), format!("{project}+"));
+        format!("{prefix}{}", bare.strip_prefix(prefix.as_str()).unwrap_or(bare))
+    }
+}
+
 #[derive(Debug, Subcommand)]
 pub(super) enum Robot {
     /// The robots of the system, or of a project.
@@ -40,8 +61,8 @@ pub(super) enum Robot {
     },
     /// A robot with what it may do.
     Show {
-        /// Its name as listed, or its number.
-        name: String,
+        #[command(flatten)]
+        which: Which,
     },
     /// Make a robot; its secret is shown this once, alone on stdout.
     Create {
@@ -65,8 +86,8 @@ pub(super) enum Robot {
     },
     /// Change a robot.
     Edit {
-        /// Its name as listed, or its number.
-        name: String,
+        #[command(flatten)]
+        which: Which,
         /// What it may do from now on, everywhere it may do something now.
         #[arg(long, value_name = "RESOURCE:ACTION", value_delimiter = ',', num_args = 1..)]
         permission: Vec<String>,
@@ -79,23 +100,23 @@ pub(super) enum Robot {
     },
     /// Give a robot a new secret, shown this once, alone on stdout. The old one ends.
     Refresh {
-        /// Its name as listed, or its number.
-        name: String,
+        #[command(flatten)]
+        which: Which,
     },
     /// Keep a robot from logging in.
     Disable {
-        /// Its name as listed, or its number.
-        name: String,
+        #[command(flatten)]
+        which: Which,
     },
     /// Let a robot log in again.
     Enable {
-        /// Its name as listed, or its number.
-        name: String,
+        #[command(flatten)]
+        which: Which,
     },
     /// Delete a robot.
     Delete {
-        /// Its name as listed, or its number.
-        name: String,
+        #[command(flatten)]
+        which: Which,
     },
 }
 
@@ -108,10 +129,15 @@ impl Robot {
                     Some(project) => of_project(&node, project)?,
                     None => node.list(&format!("{API}/robots"))?,
                 };
+                if project.is_none() {
+                    session
+                        .terminal
+                        .progress("System robots only. For a project's robots: portolan robot list --project PROJECT");
+                }
                 session.show_list(&COLUMNS, &robots)
             }
-            Self::Show { name } => {
-                let robot = find(&node, name)?;
+            Self::Show { which } => {
+                let robot = find(&node, &which.name())?;
                 let mut shown = robot.clone();
                 let rights = rights_of(&robot);
                 shown["may"] =
@@ -140,15 +166,21 @@ impl Robot {
                     "permissions": permissions,
                 });
                 let made = create(&node, &document)?;
+                if pushes_without_pull(&rights) {
+                    session.terminal.warn(NO_PULL);
+                }
                 let (name, may, on) = (word(&made, "/name"), rights.join(" "), places.join(", "));
                 session.terminal.progress(&format!("{name} may {may} on {on}. Its secret is shown this once."));
                 session.done(&raw(&made, "/secret"), &made)
             }
-            Self::Edit { name, permission, days, description } => {
-                let robot = find(&node, name)?;
+            Self::Edit { which, permission, days, description } => {
+                let robot = find(&node, &which.name())?;
                 let mut changes = json!({});
                 if !permission.is_empty() {
                     let rights = spelled(permission);
+                    if pushes_without_pull(&rights) {
+                        session.terminal.warn(NO_PULL);
+                    }
                     changes["permissions"] =
                         places_of(&robot).iter().map(|place| at(place, &rights)).collect::<Result<_, _>>()?;
                 }
@@ -161,16 +193,16 @@ impl Robot {
                 change(&node, &robot, &changes)?;
                 session.done(&word(&robot, "/name"), &json!({ "name": robot["name"] }))
             }
-            Self::Refresh { name } => {
-                let robot = find(&node, name)?;
+            Self::Refresh { which } => {
+                let robot = find(&node, &which.name())?;
                 let made: Value = node.patch_for(&path(number(&robot, "/id")?), &json!({}))?;
                 let data = json!({ "name": robot["name"], "secret": made["secret"] });
                 session.done(&raw(&made, "/secret"), &data)
             }
-            Self::Disable { name } => switch(session, &node, name, true),
-            Self::Enable { name } => switch(session, &node, name, false),
-            Self::Delete { name } => {
-                let robot = find(&node, name)?;
+            Self::Disable { which } => switch(session, &node, &which.name(), true),
+            Self::Enable { which } => switch(session, &node, &which.name(), false),
+            Self::Delete { which } => {
+                let robot = find(&node, &which.name())?;
                 let name = word(&robot, "/name");
                 session.sure(&format!("Delete the robot {name}?"))?;
                 node.delete(&path(number(&robot, "/id")?))?;
@@ -200,6 +232,11 @@ fn spelled(permissions: &[String]) -> Vec<String> {
     out.sort();
     out.dedup();
     out
+}
+
+fn pushes_without_pull(rights: &[String]) -> bool {
+    let has = |right: &str| rights.iter().any(|one| one == right);
+    has("repository:push") && !has("repository:pull")
 }
 
 /// Days as the interface counts them: -1 is for ever.
@@ -340,5 +377,19 @@ mod tests {
         let robot = json!({ "permissions": [system, at("*", &["repository:pull".into()]).unwrap()] });
         assert_eq!(places_of(&robot), ["system", "*"]);
         assert_eq!(rights_of(&robot)["*"], ["repository:pull"]);
+    }
+
+    #[test]
+    fn push_without_pull_is_noticed() {
+        for (right, warns) in [("repository:push", true), ("push", false), ("tag:list", false)] {
+            assert_eq!(pushes_without_pull(&spelled(&[right.to_owned()])), warns, "{right}");
+        }
+    }
+
+    #[test]
+    fn a_robot_is_named_within_its_project() {
+        for name in ["ci", "team+ci", "robot$team+ci"] {
+            assert_eq!(Which { name: name.into(), project: Some("team".into()) }.name(), "team+ci");
+        }
     }
 }

@@ -6,11 +6,15 @@ use serde_json::{Value, json};
 use super::Session;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::quota;
 use super::wire::{API, word};
-use super::words::table;
+use super::words::{count, table};
 
 /// Where they are.
 pub(super) const PATH: &str = "/configurations";
+
+/// The setting that is a size.
+const STORAGE: &str = "storage_per_project";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Settings {
@@ -42,10 +46,22 @@ impl Settings {
     }
 }
 
+/// A value with its unit.
+fn shown(name: &str, item: &Value) -> String {
+    match (name, item["value"].as_i64()) {
+        (STORAGE, Some(limit)) => quota::shown(limit),
+        ("robot_token_duration", Some(days @ 0..)) => count(days.unsigned_abs(), "day", "days"),
+        ("session_timeout" | "token_expiration", Some(minutes @ 0..)) => {
+            count(minutes.unsigned_abs(), "minute", "minutes")
+        }
+        _ => word(item, "/value"),
+    }
+}
+
 fn text(items: &Value) -> String {
     let row = |(name, item): (&String, &Value)| {
         let editable = if item["editable"] == true { "yes" } else { "no" };
-        vec![name.clone(), word(item, "/value"), editable.to_owned()]
+        vec![name.clone(), shown(name, item), editable.to_owned()]
     };
     let rows: Vec<_> = items.as_object().into_iter().flatten().map(row).collect();
     table(&["SETTING", "VALUE", "EDITABLE"], &rows)
@@ -68,6 +84,7 @@ fn parse(pairs: &[String]) -> Result<Value, Failure> {
         document[key] = match (value.parse::<bool>(), value.parse::<i64>()) {
             (Ok(switch), _) => json!(switch),
             (_, Ok(number)) => json!(number),
+            _ if key == STORAGE => json!(quota::parse(value)?),
             _ => json!(value),
         };
     }
@@ -90,5 +107,13 @@ mod tests {
     fn settings_are_shown_by_name() {
         let items = json!({ "read_only": { "value": false, "editable": true } });
         assert_eq!(text(&items), "SETTING    VALUE  EDITABLE\nread_only  false  yes\n");
+    }
+
+    #[test]
+    fn sizes_and_times_have_units() {
+        assert_eq!(parse(&["storage_per_project=10M".into()]).unwrap()[STORAGE], 10_000_000);
+        for (name, value, said) in [(STORAGE, -1, "no limit"), ("session_timeout", 60, "60 minutes")] {
+            assert_eq!(shown(name, &json!({ "value": value })), said);
+        }
     }
 }

@@ -12,7 +12,7 @@ use super::exit::Exit;
 use super::failure::Failure;
 use super::maintenance::{coming_text, gc_text, scrub_text};
 use super::terminal::{Terminal, Tone};
-use super::words::{ago, bytes, columns, period};
+use super::words::{ago, bytes, columns, count, period};
 use crate::registry::maintenance::{LastRun, Status};
 
 /// Asks the node.
@@ -58,7 +58,11 @@ pub(super) fn degraded(status: &Status) -> Vec<String> {
     if let Some(Ok(scrub)) = status.scrub.as_ref().map(|run| &run.outcome)
         && scrub.quarantined + scrub.missing > 0
     {
-        wrong.push(format!("the last scrub found {} blobs damaged, {} missing", scrub.quarantined, scrub.missing));
+        wrong.push(format!(
+            "the last scrub found {} damaged, {} missing",
+            count(scrub.quarantined, "blob", "blobs"),
+            scrub.missing
+        ));
     }
     if let Some(Err(error)) = status.scrub.as_ref().map(|run| &run.outcome) {
         wrong.push(format!("the last scrub failed: {error}"));
@@ -95,7 +99,10 @@ fn screen(status: &Status, https: Option<&Check>, wrong: &[String], now: Timesta
     let others = |line: &String| row("mesh", line.clone());
     rows.extend(status.other_sites.iter().map(others));
     if status.unscanned > 0 {
-        let text = format!("no images are scanned here, though {} projects ask for it (auto_scan)", status.unscanned);
+        let text = format!(
+            "no images are scanned here, though {} for it (auto_scan)",
+            count(status.unscanned, "project asks", "projects ask")
+        );
         rows.push(row("scans", text));
     }
     // Colours come last: a cell shows them as text.
@@ -119,12 +126,12 @@ fn disk(status: &Status) -> String {
 fn content(status: &Status) -> String {
     let counts = &status.counts;
     format!(
-        "{} projects, {} repositories, {} tags, {} manifests, {} blobs ({})",
-        counts.projects,
-        counts.repositories,
-        counts.tags,
-        counts.manifests,
-        counts.blobs,
+        "{}, {}, {}, {}, {} ({})",
+        count(counts.projects, "project", "projects"),
+        count(counts.repositories, "repository", "repositories"),
+        count(counts.tags, "tag", "tags"),
+        count(counts.manifests, "manifest", "manifests"),
+        count(counts.blobs, "blob", "blobs"),
         bytes(counts.bytes)
     )
 }

@@ -45,7 +45,7 @@ pub(super) enum Upstream {
         /// A public registry: dockerhub, ghcr, quay, … (portolan upstream presets).
         #[arg(long, value_name = "NAME", conflicts_with_all = ["url", "kind"])]
         preset: Option<String>,
-        /// Where it is: https://HOST or https://HOST:PORT.
+        /// Where it is: HOST, HOST:PORT or a URL; with http:// for one without TLS.
         #[arg(long, value_name = "URL", required_unless_present = "preset")]
         url: Option<String>,
         /// What kind of registry it is: docker-registry, harbor, aws-ecr, gitlab, …
@@ -111,8 +111,8 @@ pub(super) struct About {
     /// Most requests a minute; 0 for no bound.
     #[arg(long, value_name = "NUMBER")]
     requests_per_minute: Option<u32>,
-    /// Most bytes a second; 0 for no bound.
-    #[arg(long, value_name = "NUMBER")]
+    /// Most bytes a second, such as 10M; 0 for no bound.
+    #[arg(long, value_name = "SIZE", value_parser = rate)]
     bytes_per_second: Option<u64>,
 }
 
@@ -157,8 +157,32 @@ fn preset(name: &str) -> Result<&'static Preset, Failure> {
     })
 }
 
+fn rate(text: &str) -> Result<u64, String> {
+    super::quota::size(text).ok_or_else(|| "write a size such as 10M or 512KiB".to_owned())
+}
+
+/// The URL of a registry, from its address as other tools take it.
+fn registry_url(typed: &str) -> String {
+    let (scheme, rest) = typed.split_once("://").unwrap_or(("https", typed));
+    format!("{scheme}://{}", rest.trim_end_matches('/').strip_suffix("/v2").unwrap_or(rest))
+}
+
 impl Upstream {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let has_user = session.global.user.is_some();
+        self.act(session).map_err(|failure| if has_user { self.explain_user(failure) } else { failure })
+    }
+
+    /// A refused `--user` was probably meant for the other registry.
+    fn explain_user(&self, failure: Failure) -> Failure {
+        let (Self::Create { about, .. } | Self::Edit { about, .. }) = self else { return failure };
+        if failure.code != Code::Denied || about.login.is_some() {
+            return failure;
+        }
+        failure.next("--login NAME --secret-file FILE for the upstream's account; --user is for this node")
+    }
+
+    fn act(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         if let Self::Presets = self {
             let all = PRESETS.map(|preset| {
                 json!({ "name": preset.name, "type": preset.kind, "url": preset.url, "description": preset.about })
@@ -179,7 +203,7 @@ impl Upstream {
                         document["realms"] = json!(known.realms);
                     }
                 } else {
-                    (document["type"], document["url"]) = (json!(kind), json!(url));
+                    (document["type"], document["url"]) = (json!(kind), json!(url.as_deref().map(registry_url)));
                 }
                 let name = name.as_deref().or(known.map(|known| known.name)).unwrap_or_default();
                 document["name"] = json!(name);
@@ -191,7 +215,8 @@ impl Upstream {
             }
             Self::Edit { name, rename, url, about } => {
                 let mut document = about.document()?;
-                for (key, value) in [("name", rename), ("url", url)] {
+                let url = url.as_deref().map(registry_url);
+                for (key, value) in [("name", rename), ("url", &url)] {
                     if let Some(value) = value {
                         document[key] = json!(value);
                     }
@@ -293,5 +318,20 @@ mod tests {
         assert_eq!(client.asked.lock().unwrap()[0], "GET /api/v2.0/registries?page=1&page_size=100");
         assert_eq!(preset("dockerhub").unwrap().realms, ["auth.docker.io"]);
         assert_eq!(preset("hub").unwrap_err().code, Code::Usage);
+    }
+
+    #[test]
+    fn addresses_and_rates_are_taken_as_typed_elsewhere() {
+        for (typed, url) in [("a:5000", "https://a:5000"), ("http://a/v2/", "http://a"), ("https://v2", "https://v2")] {
+            assert_eq!(registry_url(typed), url);
+        }
+        assert_eq!((rate("10M"), rate("0")), (Ok(10_000_000), Ok(0)));
+    }
+
+    #[test]
+    fn a_refused_user_is_pointed_to_login() {
+        let edit = Upstream::Edit { name: "a".into(), rename: None, url: None, about: About::default() };
+        assert!(edit.explain_user(Failure::new(Code::Denied, "no")).next.unwrap().starts_with("--login"));
+        assert_eq!(Upstream::List.explain_user(Failure::new(Code::Denied, "no")).next, None);
     }
 }

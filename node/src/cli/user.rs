@@ -10,7 +10,7 @@ use super::exit::Exit;
 use super::failure::Failure;
 use super::login::Secret;
 use super::secret;
-use super::wire::{API, Column, number, one, raw, segment};
+use super::wire::{API, Column, meant, number, one, raw, segment};
 use crate::world::RealEntropy;
 
 const COLUMNS: [Column; 7] = [
@@ -146,7 +146,7 @@ impl User {
         match self {
             Self::List => session.show_list(&COLUMNS, &node.list(&format!("{API}/users"))?),
             Self::Show { name } => {
-                let user: Value = node.get(&path(find(&node, name)?))?;
+                let user: Value = node.get(&path(called(&node, name)?))?;
                 session.show_as(&USER, &user, &user)
             }
             Self::Create { name, about, password_stdin, generate, admin, login_at } => {
@@ -154,10 +154,10 @@ impl User {
                 create(&node, name, about, &password)?;
                 let rest = || {
                     if !login_at.is_empty() {
-                        set_login_at(&node, find(&node, name)?, &json!(login_at))?;
+                        set_login_at(&node, called(&node, name)?, &json!(login_at))?;
                     }
                     if *admin {
-                        set_admin(&node, find(&node, name)?, true)?;
+                        set_admin(&node, called(&node, name)?, true)?;
                     }
                     Ok(())
                 };
@@ -175,14 +175,14 @@ impl User {
                 })
             }
             Self::Edit { name, about } => {
-                let path = path(find(&node, name)?);
+                let path = path(called(&node, name)?);
                 node.put(&path, &about.over(&node.get(&path)?))?;
                 session.done(name, &json!({ "name": name }))
             }
             Self::Passwd { name, password_stdin, old_password_file } => {
                 let me: Value;
                 let (name, id) = match name {
-                    Some(name) => (name.clone(), find(&node, name)?),
+                    Some(name) => (name.clone(), called(&node, name)?),
                     None => {
                         me = node.get(&format!("{API}/users/current"))?;
                         (raw(&me, "/username"), number(&me, "/user_id")?)
@@ -196,22 +196,23 @@ impl User {
                 session.done(&name, &json!({ "name": name }))
             }
             Self::Admin { name, switch } => {
-                set_admin(&node, find(&node, name)?, *switch == Switch::On)?;
+                set_admin(&node, called(&node, name)?, *switch == Switch::On)?;
                 session.done(name, &json!({ "name": name, "admin": *switch == Switch::On }))
             }
             Self::LoginAt { name, sites } => {
-                set_login_at(&node, find(&node, name)?, &json!(sites))?;
+                set_login_at(&node, called(&node, name)?, &json!(sites))?;
                 session.done(name, &json!({ "name": name, "login_at": sites }))
             }
             Self::Disable { name } => {
-                set_disabled(&node, find(&node, name)?, true)?;
+                set_disabled(&node, called(&node, name)?, true)?;
                 session.done(name, &json!({ "name": name, "disabled": true }))
             }
             Self::Enable { name } => {
-                set_disabled(&node, find(&node, name)?, false)?;
+                set_disabled(&node, called(&node, name)?, false)?;
                 session.done(name, &json!({ "name": name, "disabled": false }))
             }
             Self::Delete { name } => {
+                // By its exact name: a repeated command must not delete a second account.
                 let id = find(&node, name)?;
                 session.sure(&format!("Delete the user {name}?"))?;
                 let robots = node.delete_maker(&path(id))?;
@@ -260,7 +261,13 @@ pub(super) fn path(id: i64) -> String {
     format!("{API}/users/{id}")
 }
 
-/// The number of an account.
+/// The number of the account that a typed name means, whatever its letter case.
+fn called(node: &Connection, name: &str) -> Result<i64, Failure> {
+    let users = node.list(&format!("{API}/users?username={}", segment(name)))?;
+    number(meant(&users, |user| user["username"].as_str().unwrap_or_default(), name, "user")?, "/user_id")
+}
+
+/// The number of an account, by its exact name.
 ///
 /// # Errors
 /// [`super::failure::Code::NotFound`].
@@ -330,5 +337,14 @@ mod tests {
         let made = generated();
         assert!(crate::auth::check_rules(&crate::auth::Secret::new(made.reveal())).is_ok());
         assert_ne!(made, generated());
+    }
+
+    #[test]
+    fn letter_case_matters_only_between_two_accounts() {
+        let users =
+            r#"[{"username":"Dora","user_id":3},{"username":"Eve","user_id":4},{"username":"eve","user_id":5}]"#;
+        for (name, id) in [("dora", Some(3)), ("eve", Some(5)), ("EVE", None)] {
+            assert_eq!(called(&canned(&[(200, users)]).0, name).ok(), id, "{name}");
+        }
     }
 }

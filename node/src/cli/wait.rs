@@ -12,6 +12,7 @@ use super::connection::SHORT;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::wire::artifact;
+use super::words::count;
 use crate::config::Period;
 
 /// Between two questions.
@@ -63,7 +64,8 @@ impl Wait {
             };
             let may = held.complete.len() + held.incomplete.len() + held.silent.len();
             if held.digest.is_some() && may < self.sites && clock.monotonic() >= begun + ARRIVES {
-                let cause = format!("{may} sites are for the project of {}, not {}", self.image, self.sites);
+                let may = count(may as u64, "site is", "sites are");
+                let cause = format!("{may} for the project of {}, not {}", self.image, self.sites);
                 return Err(Failure::new(Code::Usage, cause).next("portolan mesh sites"));
             }
             let enough = held.complete.len() >= self.sites;

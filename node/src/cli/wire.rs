@@ -107,9 +107,25 @@ pub(super) fn one(
     what: &str,
 ) -> Result<Value, Failure> {
     let found = connection.list(path)?.into_iter().find(|object| raw(object, pointer) == name);
-    found.ok_or_else(|| {
-        Failure::new(Code::NotFound, format!("there is no {what} {name:?}")).next(format!("portolan {what} list"))
-    })
+    found.ok_or_else(|| absent(what, name))
+}
+
+/// The object that a typed name means: by its exact spelling, or else the only one that differs by letter case.
+///
+/// # Errors
+/// [`Code::NotFound`].
+pub(super) fn meant<'a>(
+    all: &'a [Value],
+    name_of: fn(&Value) -> &str,
+    name: &str,
+    what: &str,
+) -> Result<&'a Value, Failure> {
+    let exact = all.iter().find(|object| name_of(object) == name);
+    exact.or_else(|| crate::directory::only_alike(name, all.iter(), name_of)).ok_or_else(|| absent(what, name))
+}
+
+fn absent(what: &str, name: &str) -> Failure {
+    Failure::new(Code::NotFound, format!("there is no {what} {name:?}")).next(format!("portolan {what} list"))
 }
 
 /// A heading and the field under it.

@@ -60,6 +60,12 @@ pub fn bytes(count: u64) -> String {
     format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
 }
 
+/// A number with its noun: `1 repository`, `2 repositories`.
+#[must_use]
+pub fn count(n: u64, one: &str, many: &str) -> String {
+    format!("{n} {}", if n == 1 { one } else { many })
+}
+
 /// A length of time in its largest unit: `3h`.
 #[must_use]
 pub fn period(time: Duration) -> String {
@@ -124,5 +130,10 @@ mod tests {
         assert_eq!(period(Duration::from_secs(3 * 86_400)), "3d");
         assert_eq!(moment(Timestamp(1_700_000_000_123)), "2023-11-14T22:13:20Z");
         assert_eq!(moment(Timestamp(u64::MAX)), Timestamp(u64::MAX).to_string());
+    }
+
+    #[test]
+    fn only_one_is_singular() {
+        assert_eq!([0, 1, 2].map(|n| count(n, "tag", "tags")), ["0 tags", "1 tag", "2 tags"]);
     }
 }

@@ -41,8 +41,17 @@ pub fn decode(bytes: &[u8]) -> io::Result<String> {
     let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
     // UTF-16 without its mark passes for UTF-8 with a zero beside each letter.
     let text = text.filter(|text| !text.contains('\0'));
-    let text = text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, UNKNOWN))?;
+    let text = text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, refusal(bytes, encoding)))?;
     Ok(if text.contains('\r') { text.replace("\r\n", "\n") } else { text.into_owned() })
+}
+
+/// Why the bytes are refused, with the line of the first one that is not UTF-8.
+fn refusal(bytes: &[u8], encoding: &'static Encoding) -> String {
+    let wrong = bytes.split(|byte| *byte == b'\n').position(|line| std::str::from_utf8(line).is_err());
+    match wrong.filter(|_| encoding == encoding_rs::UTF_8) {
+        Some(at) => format!("line {}: {UNKNOWN}", at + 1),
+        None => UNKNOWN.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -72,5 +81,10 @@ mod tests {
         }
         assert_eq!(read_from("four".as_bytes(), 4).unwrap(), "four");
         assert!(read_from("five!".as_bytes(), 4).is_err());
+    }
+
+    #[test]
+    fn a_code_page_is_refused_with_its_line() {
+        assert!(decode(b"site\r\nM\xfcller\r\n").unwrap_err().to_string().starts_with("line 2: "));
     }
 }

@@ -78,6 +78,12 @@ pub struct Book {
     upstreams: Upstreams,
 }
 
+/// The item with this name apart from letter case, unless there are several.
+pub fn only_alike<'a, T>(name: &str, all: impl Iterator<Item = &'a T>, name_of: fn(&T) -> &str) -> Option<&'a T> {
+    let mut alike = all.filter(|one| name_of(one).eq_ignore_ascii_case(name));
+    alike.next().filter(|_| alike.next().is_none())
+}
+
 impl Book {
     /// An empty book of a lone node's mesh.
     #[must_use]
@@ -383,6 +389,12 @@ impl Book {
     #[must_use]
     pub fn user(&self, name: &str) -> Option<&UserEntry> {
         self.users.get(&name.into())
+    }
+
+    /// A person by a name that somebody typed: its exact spelling, or else as [`only_alike`] finds it.
+    #[must_use]
+    pub fn person_called(&self, name: &str) -> Option<&UserEntry> {
+        self.user(name).or_else(|| only_alike(name, self.users(), |user| &user.name))
     }
 
     /// Who owns a project: its settings say a name, which may have become another person's since.

@@ -42,7 +42,7 @@ use crate::storage::Store;
 use crate::storage::meta::{Act, Amend, Amended, MetaError, MetaStore, Via};
 use crate::workers::Scope;
 
-pub use book::{Book, Contested};
+pub use book::{Book, Contested, only_alike};
 pub use draft::{Draft, IdOf};
 pub use entry::{GroupEntry, LabelEntry, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;

@@ -54,7 +54,7 @@ pub fn account(book: &Book, name: &str) -> Option<Kind> {
     }
     let robot = name.strip_prefix(&robot_prefix(book)).and_then(|rest| book.robot_of(rest));
     let robot = robot.map(|robot| Kind::Robot(robot.is.is.id));
-    robot.or_else(|| book.user(name).map(|user| Kind::User(user.is.id)))
+    robot.or_else(|| book.person_called(name).map(|user| Kind::User(user.is.id)))
 }
 
 /// To whom it is told.

@@ -55,7 +55,7 @@ impl Who {
             Self::User(id) => book.user_by_id(*id).map(|_| Entity::User(*id)).ok_or_else(|| absent("user", id)),
             Self::Group(id) => book.group_by_id(*id).map(|_| Entity::Group(*id)).ok_or_else(|| absent("group", id)),
             Self::UserNamed(name) => {
-                book.user(name).map(|user| Entity::User(user.is.id)).ok_or(DirectoryError::Absent("user"))
+                book.person_called(name).map(|user| Entity::User(user.is.id)).ok_or(DirectoryError::Absent("user"))
             }
             Self::GroupNamed(name) => {
                 book.group(name).map(|group| Entity::Group(group.is.id)).ok_or(DirectoryError::Absent("group"))

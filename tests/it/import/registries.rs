@@ -135,6 +135,6 @@ fn a_node_elsewhere_is_imported_to_from_any_machine() {
     let arguments: Vec<String> = from.into_iter().chain(to).map(String::from).collect();
     // `library` is public there: nobody has to log in.
     let said = process::run(&tests::node::binary(), &arguments, &[], None).expect_success().stdout();
-    assert!(said.starts_with("1 images of 1 repositories\n"), "{said}");
+    assert!(said.starts_with("1 image of 1 repository\n"), "{said}");
     assert_whole(&node.admin(), "library/app", "v1", &image.manifest);
 }

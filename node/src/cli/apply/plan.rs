@@ -6,6 +6,7 @@ use std::fmt::Write;
 use serde_json::Value;
 
 use crate::cli::plain::line;
+use crate::cli::quota;
 
 /// What is governed, in the order in which one thing needs another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -167,12 +168,12 @@ pub(super) fn text(steps: &[Step]) -> String {
         match act {
             Act::Create(fields) => {
                 for (field, value) in fields {
-                    let _ = writeln!(out, "          {field}: {value}");
+                    let _ = writeln!(out, "          {field}: {}", shown(field, value));
                 }
             }
             Act::Change(changes) => {
                 for Change { field, from, to } in changes {
-                    let _ = writeln!(out, "          {field}: {from} -> {to}");
+                    let _ = writeln!(out, "          {field}: {} -> {}", shown(field, from), shown(field, to));
                 }
             }
             Act::Leave | Act::Delete => {}
@@ -181,6 +182,11 @@ pub(super) fn text(steps: &[Step]) -> String {
     let [create, change, leave, delete] = counts;
     let _ = writeln!(out, "{create} to create, {change} to change, {leave} to leave, {delete} to delete");
     out
+}
+
+/// A value of the plan, a quota with its unit.
+fn shown(field: &str, value: &Value) -> String {
+    value.as_i64().filter(|_| field == "quota").map_or_else(|| value.to_string(), quota::shown)
 }
 
 /// The plan for programs.
@@ -334,5 +340,11 @@ mod tests {
             }
             prop_assert!(is_empty(&plan(&after, &desired, prune)));
         }
+    }
+
+    #[test]
+    fn a_quota_has_its_unit() {
+        let value = Value::from(2048);
+        assert_eq!([shown("quota", &value), shown("days", &value)], ["2.0 KiB", "2048"]);
     }
 }

@@ -98,6 +98,13 @@ pub fn all(facts: &Facts) -> Vec<Check> {
         grant,
     ];
     let https = facts.mesh.as_ref().and_then(|mesh| Some(certificate::check(mesh.https.as_ref()?, facts.now)));
+    if let Some(url) = &facts.login {
+        // The disk and the ports of this machine say nothing about that node.
+        let remote: [fn(&Facts) -> Check; 8] = [config, ballast, node, ready, health, other_sites, authorities, grant];
+        let cause = format!("{url} is checked; for a machine's disk and ports, run portolan doctor --data DIR on it");
+        let checks = remote.iter().map(|check| check(facts));
+        return std::iter::once(Check::ok("log-in", cause)).chain(checks).chain(https).collect();
+    }
     checks.iter().map(|check| check(facts)).chain([passwords(facts)]).chain(https).collect()
 }
 

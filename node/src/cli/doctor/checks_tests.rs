@@ -19,6 +19,7 @@ fn sound() -> Facts {
     Facts {
         config: Config::default(),
         config_errors: Vec::new(),
+        login: None,
         directory: Directory::Present { owner: 1000, mode: 0o700 },
         user: 1000,
         mount: Some(Mount { point: "/".into(), kind: "ext4".into(), options: vec!["rw".into()] }),
@@ -181,4 +182,15 @@ fn programs_get_states_in_lower_case() {
     let json = serde_json::to_value(Check::fail("a", "b", "c", "d")).unwrap();
     assert_eq!(json["state"], "fail");
     assert_eq!(json["fix"], "d");
+}
+
+#[test]
+fn the_node_of_a_remembered_login_is_not_judged_by_this_machine() {
+    let elsewhere = |facts: &mut Facts| {
+        facts.login = Some("https://registry.test".into());
+        facts.directory = Directory::Missing;
+        facts.port = Some(Port::Taken(Some(("docker-registry".into(), 7))));
+        facts.ready = Some(Err("full".into()));
+    };
+    assert_eq!(found(elsewhere), [("ready", State::Fail)]);
 }

@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::super::Session;
 use super::super::connection::Connection;
-use super::super::failure::Failure;
+use super::super::failure::{Code, Failure};
 use super::super::nearby::Place;
 use super::super::status;
 use super::super::wire::API;
@@ -83,6 +83,8 @@ pub struct Facts {
     pub config: Config,
     /// What is wrong with it.
     pub config_errors: Vec<String>,
+    /// The URL of the remembered log-in, when the node is reached by that and not by a data directory.
+    pub login: Option<String>,
     /// The data directory.
     pub directory: Directory,
     /// The user this runs as.
@@ -112,17 +114,30 @@ pub struct Facts {
 /// Gathers them.
 pub(in crate::cli) fn gather(session: &Session<'_>) -> Facts {
     let (mut config, config_errors) = configuration(session);
-    if let Ok(Place::Here(data)) = session.near() {
-        config.storage.data = data;
-    }
+    let mut login = None;
+    let connection = match session.near() {
+        Ok(Place::Here(data)) => {
+            config.storage.data = data;
+            Connection::local(&config.storage.data)
+        }
+        Ok(Place::There(url)) => {
+            let connection = Connection::remote(&url, session.global);
+            login = Some(url);
+            connection
+        }
+        // A wrong configuration has its own check.
+        Err(failure) if failure.code == Code::Config => Connection::local(&config.storage.data),
+        Err(failure) => Err(failure),
+    };
     let data = config.storage.data.clone();
     let directory = directory(&data);
     let there = matches!(directory, Directory::Present { .. });
-    let (node, ready) = node(&data);
-    let mesh = Connection::local(&data).and_then(|connection| connection.get(&format!("{API}/mesh/sites"))).ok();
+    let (node, ready) = connection.as_ref().map_or_else(|failure| (Err(failure.clone()), None), node);
+    let mesh = connection.and_then(|connection| connection.get(&format!("{API}/mesh/sites"))).ok();
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let file_system = &*session.host.file_system;
     Facts {
+        login,
         directory,
         config_errors,
         user: rustix::process::geteuid().as_raw(),
@@ -168,16 +183,12 @@ fn existing(path: &Path) -> Option<PathBuf> {
     absolute.ancestors().find_map(|path| path.canonicalize().ok())
 }
 
-fn node(data: &Path) -> (Result<Status, Failure>, Option<Result<(), String>>) {
-    let connection = match Connection::local(data) {
-        Ok(connection) => connection,
-        Err(failure) => return (Err(failure), None),
-    };
+fn node(connection: &Connection) -> (Result<Status, Failure>, Option<Result<(), String>>) {
     let ready = connection.ask(Method::GET, "/readyz", Bytes::new(), WITHIN).ok().map(|answer| match answer.status {
         StatusCode::OK => Ok(()),
         status => Err(first_line(&answer.body).unwrap_or_else(|| status.to_string())),
     });
-    (status::ask(&connection), ready)
+    (status::ask(connection), ready)
 }
 
 fn first_line(body: &[u8]) -> Option<String> {

@@ -23,7 +23,7 @@ use super::tally::{Count, Tally, Trouble};
 use super::target::{Begun, Target, Upload};
 use crate::cli::failure::Failure;
 use crate::cli::terminal::Terminal;
-use crate::cli::words::bytes as size;
+use crate::cli::words::{self, bytes as size};
 use crate::proxy::RemoteName;
 
 /// Bytes of a blob that are sent with one request. Twice as many are held for each blob on its way.
@@ -337,7 +337,11 @@ impl<'a> Copier<'a> {
         let now = self.clock.monotonic();
         if now.saturating_sub(self.said.get()) >= SAID_EVERY {
             self.said.set(now);
-            self.terminal.borrow_mut().progress(&format!("{} images, {} sent", tally.images, size(tally.bytes)));
+            self.terminal.borrow_mut().progress(&format!(
+                "{}, {} sent",
+                words::count(tally.images, "image", "images"),
+                size(tally.bytes)
+            ));
         }
     }
 }

@@ -10,6 +10,7 @@ use protocol::{Digest, MediaType, Reference, Tag};
 use super::layout::{Layout, Reading};
 use super::tally::Trouble;
 use super::target::AGAIN;
+use crate::cli::connection::speaks_no_tls;
 use crate::cli::failure::{Code, Failure, chain};
 use crate::cli::words::period;
 use crate::proxy::{Fault, Incoming, ManifestAnswer, RemoteName, Upstream, UpstreamError};
@@ -90,6 +91,10 @@ impl<'a> Registry<'a> {
             UpstreamError::Hostile { .. } | UpstreamError::Denied { .. } => Trouble::One(cause),
             UpstreamError::Terms(_) => end(Code::Usage, "portolan import --help".into()),
             UpstreamError::Credentials { .. } => end(Code::Unreadable, "--login NAME --secret-file FILE".into()),
+            UpstreamError::Tls { host, source } if speaks_no_tls(source) => {
+                let failure = Failure::new(Code::Tls, format!("{host} speaks no TLS"));
+                Trouble::All(failure.next("the same command with http://HOST:PORT"))
+            }
             UpstreamError::Tls { .. } => end(Code::Tls, "--certificates FILE with the authority to believe".into()),
             UpstreamError::Limited { after, .. } => {
                 let later = after.map_or_else(|| "later".into(), |after| format!("in {}", period(after)));

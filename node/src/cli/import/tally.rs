@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Failure;
 use crate::cli::plain::line;
-use crate::cli::words::bytes;
+use crate::cli::words::{self, bytes};
 
 /// Most that is told of what could not be had; the rest is counted.
 const MOST_TOLD: usize = 1000;
@@ -102,7 +102,11 @@ impl Tally {
     /// For people.
     pub(super) fn text(&self) -> String {
         let sent = if self.dry_run { "to send" } else { "sent" };
-        let mut out = format!("{} images of {} repositories\n", self.images, self.repositories);
+        let mut out = format!(
+            "{} of {}\n",
+            words::count(self.images, "image", "images"),
+            words::count(self.repositories, "repository", "repositories")
+        );
         let mut counted = |what: &str, count: Count, more: &str| {
             let linked = if count.linked > 0 {
                 format!(", {} linked from other repositories", count.linked)
@@ -142,7 +146,7 @@ mod tests {
         assert_eq!(tally.exit(), Exit::Degraded);
         assert_eq!(
             tally.text(),
-            "2 images of 1 repositories\ntags: 0 sent, 0 here already\nmanifests: 0 sent, 0 here already\n\
+            "2 images of 1 repository\ntags: 0 sent, 0 here already\nmanifests: 0 sent, 0 here already\n\
              blobs: 3 sent (2.0 KiB), 1 linked from other repositories, 4 here already\n\
              1 could not be had:\n  team/app:v1: the source does not have it\n"
         );

@@ -18,11 +18,31 @@ const COLUMNS: [&str; 4] = ["site", "labels", "projects", "authority"];
 /// What stands between cells, by the country and the program.
 const BETWEEN: [u8; 3] = [b',', b';', b'\t'];
 
-/// The sites of a file, as the node takes them.
+/// A row added after the last one. An open quotation mark swallows it. No text file contains it.
+const END: &str = "\0";
+
+/// What a file says.
+#[derive(Debug)]
+pub(super) struct Table {
+    /// The sites, as the node takes them.
+    pub(super) sites: Vec<Value>,
+    /// Columns that are filled and not read.
+    pub(super) ignored: Vec<String>,
+    has_projects: bool,
+}
+
+impl Table {
+    /// Whether an ignored column may have been meant to limit the projects.
+    pub(super) fn is_doubtful(&self) -> bool {
+        !self.has_projects && !self.ignored.is_empty()
+    }
+}
+
+/// The sites of a file.
 ///
 /// # Errors
 /// [`Failure`], with the line.
-pub(super) fn sites(file: &Path) -> Result<Vec<Value>, Failure> {
+pub(super) fn sites(file: &Path) -> Result<Table, Failure> {
     read(&text::read(file, MOST).map_err(|error| unreadable(file, &error))?).map_err(|cause| {
         Failure::new(Code::Usage, format!("{}: {cause}", file.display()))
             .next("a first line site,labels,projects,authority, then a line for each site")
@@ -32,17 +52,18 @@ pub(super) fn sites(file: &Path) -> Result<Vec<Value>, Failure> {
 /// A row, and the line it begins in.
 type Row = (u64, StringRecord);
 
-fn read(text: &str) -> Result<Vec<Value>, String> {
+fn read(text: &str) -> Result<Table, String> {
     if text.trim().is_empty() {
         return Err("it is empty".into());
     }
-    if text.matches('"').count() % 2 == 1 {
-        return Err("a quotation mark is not closed".into());
-    }
+    let text = &format!("{text}\n{END}");
     // The heading tells what stands between cells. Above it there may be a title.
     let heading = |rows: &Vec<Row>| rows.iter().position(|(_, row)| row.iter().any(|cell| name(cell) == "site"));
     let found = BETWEEN.into_iter().map(|between| rows(text, between)).find_map(|rows| Some((heading(&rows)?, rows)));
-    let (at, rows) = found.ok_or("the column site is missing")?;
+    let (at, mut rows) = found.ok_or("the column site is missing")?;
+    if let Some((line, _)) = rows.pop().filter(|(_, last)| last.get(0) != Some(END)) {
+        return Err(format!("line {line}: a quotation mark is not closed"));
+    }
     let columns: Vec<String> = rows[at].1.iter().map(name).collect();
     let missing = || COLUMNS.into_iter().filter(|name| !columns.iter().any(|column| column == name));
     for column in &columns {
@@ -54,8 +75,27 @@ fn read(text: &str) -> Result<Vec<Value>, String> {
     if let Some(twice) = COLUMNS.iter().find(|name| columns.iter().filter(|column| column == *name).count() > 1) {
         return Err(format!("there are two columns {twice}"));
     }
-    let sites = rows[at + 1..].iter();
-    sites.map(|(line, cells)| site(&columns, cells).map_err(|cause| format!("line {line}: {cause}"))).collect()
+    let body = &rows[at + 1..];
+    let sites = body.iter().map(|(line, cells)| site(&columns, cells).map_err(|cause| format!("line {line}: {cause}")));
+    Ok(Table {
+        sites: sites.collect::<Result<_, _>>()?,
+        ignored: ignored(&rows[at].1, body),
+        has_projects: columns.iter().any(|column| column == "projects"),
+    })
+}
+
+/// The columns that are filled and not read, by heading or by number.
+fn ignored(headings: &StringRecord, body: &[Row]) -> Vec<String> {
+    let is_filled = |at: usize| body.iter().any(|(_, row)| row.get(at).is_some_and(|cell| !cell.trim().is_empty()));
+    headings
+        .iter()
+        .enumerate()
+        .filter(|(at, heading)| !COLUMNS.contains(&name(heading).as_str()) && is_filled(*at))
+        .map(|(at, heading)| match heading.trim() {
+            "" => format!("number {} (no heading)", at + 1),
+            heading => format!("{heading:?}"),
+        })
+        .collect()
 }
 
 fn name(cell: &str) -> String {
@@ -103,9 +143,6 @@ fn site(columns: &[String], cells: &StringRecord) -> Result<Value, String> {
         labels.insert(name.into(), value.into());
     }
     let projects = several("projects");
-    if let Some(wrong) = projects.iter().find(|project| project.chars().any(char::is_uppercase)) {
-        return Err(format!("no project is called {wrong:?}: their names are in lower case"));
-    }
     let authority = match cell("authority").to_lowercase().as_str() {
         "" | "no" | "false" | "0" => false,
         "yes" | "true" | "1" => true,
@@ -138,7 +175,7 @@ mod tests {
              hub;;;;yes;",
             "site,labels,projects,authority\nshop-1,\"region=north\nuplink=pier-4\",\"library\nshop*\",\n\"hub\",,,yes",
         ] {
-            assert_eq!(json!(read(text).unwrap()), expected, "{text}");
+            assert_eq!(json!(read(text).unwrap().sites), expected, "{text}");
         }
     }
 
@@ -155,12 +192,24 @@ mod tests {
             ("site,authority\na,perhaps", "yes or no"),
             ("site,labels\na,\"b=c,d=e\"", "line 2: the cell \"b=c,d=e\" under labels has a comma"),
             ("site;projects\na;b,c", "under projects has a comma"),
-            ("site,projects\na,Library", "lower case"),
             ("site,labels\n,a=b", "no name"),
-            ("site\n\"a", "not closed"),
+            ("site\n\"a", "line 2: a quotation mark is not closed"),
         ] {
             let said = read(text).unwrap_err();
             assert!(said.contains(cause), "{text:?}: {said}");
+        }
+    }
+
+    #[test]
+    fn filled_columns_that_are_not_read_are_named() {
+        for (text, named, is_doubtful) in [
+            ("site;Projekte\na;library", "\"Projekte\"", true),
+            ("site,\na,library", "number 2 (no heading)", true),
+            ("site,projects,Remarks\na,library,19\" rack", "\"Remarks\"", false),
+            ("site,Remarks\na,", "", false),
+        ] {
+            let table = read(text).unwrap();
+            assert_eq!((table.ignored.concat().as_str(), table.is_doubtful()), (named, is_doubtful), "{text}");
         }
     }
 }

@@ -181,9 +181,13 @@ pub(super) fn check(
     if !is_word(site) {
         return Err(MeshError::Invalid(format!("a site's name has 1 to {MAX_WORD} letters, digits and -_.:/")));
     }
-    if labels.len() > MAX_LABELS || !labels.iter().all(|(name, value)| is_word(name) && is_word(value)) {
+    if labels.len() > MAX_LABELS {
+        return Err(MeshError::Invalid(format!("a site has at most {MAX_LABELS} labels")));
+    }
+    if let Some((name, value)) = labels.iter().find(|(name, value)| !is_word(name) || !is_word(value)) {
+        let label = format!("{name:.80}={value:.80}");
         return Err(MeshError::Invalid(format!(
-            "at most {MAX_LABELS} labels NAME=VALUE, of 1 to {MAX_WORD} letters, digits and -_.:/ each"
+            "{label:?} is no label: write NAME=VALUE, of 1 to {MAX_WORD} letters, digits and -_.:/ each"
         )));
     }
     if authority && !projects.is_empty() {
@@ -193,8 +197,32 @@ pub(super) fn check(
         return Ok(vec![Over::Everything]);
     }
     let is_pattern = |text: &String| is_word(text.strip_suffix('*').filter(|rest| !rest.is_empty()).unwrap_or(text));
-    if projects.len() > MAX_LABELS || !projects.iter().all(is_pattern) {
+    if projects.len() > MAX_LABELS {
         return Err(MeshError::Invalid(format!("at most {MAX_LABELS} projects: names, or beginnings of names and *")));
     }
+    if let Some(wrong) = projects.iter().find(|text| !is_pattern(text) || text.contains(char::is_uppercase)) {
+        let wrong = format!("{wrong:.80}");
+        return Err(MeshError::Invalid(format!(
+            "{wrong:?} names no project: write a name in lower case, or the beginning of names and *"
+        )));
+    }
     Ok(projects.iter().map(|pattern| Over::Projects(pattern.clone())).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_label_or_project_is_named() {
+        let checked = |value: &str, project: &str| {
+            let labels = BTreeMap::from([("town".to_owned(), value.to_owned())]);
+            check("shop", &labels, &[project.to_owned()], false).map(drop).map_err(|error| error.to_string())
+        };
+        assert_eq!(checked("Bonn", "shop*"), Ok(()));
+        for (value, project, named) in [("Köln", "a", "town=Köln"), ("a", "Library", "Library"), ("a", "c=d", "c=d")]
+        {
+            assert!(checked(value, project).unwrap_err().contains(named), "{named}");
+        }
+    }
 }
