@@ -277,13 +277,14 @@ impl Draft<'_> {
     /// [`DirectoryError::Absent`], [`DirectoryError::InUse`].
     pub fn delete_upstream(&mut self, id: u32) -> Result<(), DirectoryError> {
         let old = self.upstream_or(id)?;
-        let mut users = self.book.projects().filter(|project| Proxied::upstreams_of(&project.settings).contains(&id));
-        if let Some(user) = users.next() {
-            let more = users.count();
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let users =
+            self.book.projects().filter(|project| Proxied::upstreams_of(&project.settings).contains(&id)).count();
+        // No names: the caller may not be allowed to see these projects.
+        if users > 0 {
+            let (noun, them) = if users == 1 { ("project", "it") } else { ("projects", "them") };
             return Err(DirectoryError::InUse(format!(
-                "the project {}{more} takes its content from {}: delete it, or give it another registry first",
-                user.name, old.name
+                "{} is used by {users} {noun}: delete {them}, or give {them} another registry first",
+                old.name
             )));
         }
         self.keep(login_name(&old), None);
@@ -388,7 +389,8 @@ mod tests {
         let bound = bind(Some(id.to_string()));
         house.change(|draft| draft.change_project(&project, &bound)).await.unwrap();
         let refused = house.change(|draft| draft.delete_upstream(id)).await;
-        assert!(matches!(refused, Err(DirectoryError::InUse(_))), "{refused:?}");
+        let Err(DirectoryError::InUse(why)) = refused else { panic!("{refused:?}") };
+        assert!(why.contains("1 project") && !why.contains("mirror"), "{why}");
         let free = bind(None);
         house.change(|draft| draft.change_project(&project, &free)).await.unwrap();
         house.change(|draft| draft.delete_upstream(id)).await.unwrap();

@@ -235,10 +235,10 @@ impl Body {
         Self { kind: Kind::File(Box::new(body)), exchange: None }
     }
 
-    /// A part of a blob while it comes from elsewhere.
+    /// Pieces of a blob while it comes from elsewhere, and text between them.
     #[must_use]
-    pub fn following(follower: Follower, part: ByteRange, blocks: &Blocks, scope: &Scope) -> Self {
-        Self { kind: Kind::Following(Box::new(Following::new(follower, part, blocks, scope))), exchange: None }
+    pub fn following(follower: Follower, pieces: Vec<Piece>, blocks: &Blocks, scope: &Scope) -> Self {
+        Self { kind: Kind::Following(Box::new(Following::new(follower, pieces, blocks, scope))), exchange: None }
     }
 
     /// Ties the body to the request it answers, which ends with it.

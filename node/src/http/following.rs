@@ -7,10 +7,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use protocol::ByteRange;
 
 use super::blocks::Blocks;
-use super::body::{BLOCK, BodyError, read_whole};
+use super::body::{BLOCK, BodyError, Piece, read_whole};
 use crate::fetch::Follower;
 use crate::workers::Scope;
 
@@ -32,6 +31,10 @@ pub(super) struct Following {
     follower: Option<Follower>,
     step: Option<Step>,
     part: Part,
+    /// What follows `part`.
+    pieces: std::vec::IntoIter<Piece>,
+    left: u64,
+    size: u64,
     blocks: Blocks,
     scope: Scope,
 }
@@ -43,18 +46,37 @@ impl std::fmt::Debug for Following {
 }
 
 impl Following {
-    pub(super) fn new(follower: Follower, part: ByteRange, blocks: &Blocks, scope: &Scope) -> Self {
-        let part = Part { at: part.start, end: part.end + 1, is_last: part.end + 1 >= follower.size() };
-        Self { follower: Some(follower), step: None, part, blocks: blocks.clone(), scope: scope.clone() }
+    pub(super) fn new(follower: Follower, pieces: Vec<Piece>, blocks: &Blocks, scope: &Scope) -> Self {
+        let (left, size) = (pieces.iter().map(Piece::len).sum(), follower.size());
+        let (part, pieces) = (Part { at: 0, end: 0, is_last: false }, pieces.into_iter());
+        Self {
+            follower: Some(follower),
+            step: None,
+            part,
+            pieces,
+            left,
+            size,
+            blocks: blocks.clone(),
+            scope: scope.clone(),
+        }
     }
 
     pub(super) const fn left(&self) -> u64 {
-        self.part.end.saturating_sub(self.part.at)
+        self.left
     }
 
     pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
-        if self.left() == 0 {
-            return Poll::Ready(None);
+        if self.part.at >= self.part.end {
+            match self.pieces.next() {
+                None => return Poll::Ready(None),
+                Some(Piece::Text(text)) => {
+                    self.left -= text.len() as u64;
+                    return Poll::Ready(Some(Ok(text)));
+                }
+                Some(Piece::Part(part)) => {
+                    self.part = Part { at: part.start, end: part.end + 1, is_last: part.end + 1 >= self.size };
+                }
+            }
         }
         if let Some(follower) = self.follower.take() {
             self.step = Some(Box::pin(next(follower, self.part, self.blocks.clone(), self.scope.clone())));
@@ -65,6 +87,7 @@ impl Following {
         Poll::Ready(Some(read.map(|(follower, bytes)| {
             self.follower = Some(follower);
             self.part.at += bytes.len() as u64;
+            self.left -= bytes.len() as u64;
             bytes
         })))
     }

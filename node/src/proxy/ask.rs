@@ -45,11 +45,13 @@ impl Inner {
             let error = match Box::pin(self.once(ask)).await {
                 Ok(answer) => {
                     self.health.lock().unwrap_or_else(PoisonError::into_inner).answered();
+                    *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = None;
                     return Ok(answer);
                 }
                 Err(error) => error,
             };
             self.note(&error);
+            *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
             tries += 1;
             let Some(pause) = self.pause(&error, tries) else { return Err(error) };
             tracing::debug!(upstream = %self.terms.origin, %error, ?pause, "an upstream is asked again");
@@ -100,7 +102,7 @@ impl Inner {
         let answer = self.ask(ask).await?;
         match answer.status().as_u16() {
             200 => Ok(Some(answer)),
-            400 | 404 | 405 | 406 | 501 => {
+            400 | 404 | 405 | 406 | 415 | 501 => {
                 answer.leave().await;
                 Ok(None)
             }

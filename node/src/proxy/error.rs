@@ -27,7 +27,9 @@ pub enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// Tokens are to be asked for somewhere nobody allowed.
-    #[error("it sends for tokens to {0}, which is not allowed: if that is right, name the host among the realms")]
+    #[error(
+        "it sends for tokens to {0}, which is not allowed: if that is right, name the host among the realms, and give the login again if there is one"
+    )]
     Realm(String),
     /// A name that resolves to no public address.
     #[error(
@@ -91,7 +93,7 @@ pub enum Fault {
     #[error("its list does not end")]
     Pages,
     /// A web page where a registry should be.
-    #[error("it is no registry: it answers with a web page")]
+    #[error("it is no registry: it answers with a web page or other text")]
     Page,
     /// An answer that fits no question of ours.
     #[error("it answers with {0}, which makes no sense here")]

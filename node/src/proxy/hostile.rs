@@ -9,6 +9,7 @@ mod credentials;
 mod limits;
 mod lists;
 mod manifests;
+mod ordinary;
 mod redirects;
 mod tls;
 

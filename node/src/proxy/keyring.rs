@@ -77,7 +77,12 @@ impl Keyring {
     /// Whether a place may hear who this node is: the registry, its host at another port, a host that was allowed to give out
     /// tokens for it. Never in the clear what was meant for TLS.
     pub(super) fn is_for(&self, place: &Origin) -> bool {
-        let is_known = place.host() == self.origin.host() || self.realms.iter().any(|known| known == place.host());
+        let with_port = place.with_port();
+        // A realm without a port stands for every port of its host.
+        let bracketed = with_port.rsplit_once(':').map_or("", |(host, _)| host);
+        let names = [place.host(), bracketed, with_port.as_str()];
+        let is_known =
+            place.host() == self.origin.host() || self.realms.iter().any(|known| names.contains(&known.as_str()));
         (is_known || !self.guards.has(Guard::Realm)) && !self.is_downgrade(place)
     }
 
@@ -133,7 +138,7 @@ impl Keyring {
 
     async fn file(&self, path: PathBuf) -> Result<Found, String> {
         let (fs, shown) = (Arc::clone(&self.fs), path.display().to_string());
-        let text = self.scope.run_blocking("credentials of an upstream", move || read(&*fs, &path)).await;
+        let text = self.scope.run_blocking("credentials of an upstream", move || read_credentials(&*fs, &path)).await;
         let text = text.map_err(|lost| lost.to_string())?.map_err(|error| format!("{shown}: {error}"))?;
         parse(&text, &self.origin).map_err(|cause| format!("{shown}: {cause}"))
     }
@@ -172,7 +177,8 @@ fn login(name: String, secret: String) -> Login {
     }
 }
 
-fn read(fs: &dyn FileSystem, path: &Path) -> std::io::Result<String> {
+/// The text of a file in the directory of credentials. Blocks on the disk.
+pub(crate) fn read_credentials(fs: &dyn FileSystem, path: &Path) -> std::io::Result<String> {
     let file = fs.open(path, Access::Read)?;
     let len = file.len()?;
     if len > MAX_FILE {
@@ -181,7 +187,7 @@ fn read(fs: &dyn FileSystem, path: &Path) -> std::io::Result<String> {
     let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
     let read = file.read_full_at(&mut bytes, 0)?;
     bytes.truncate(read);
-    String::from_utf8(bytes).map_err(|_| std::io::Error::new(std::io::ErrorKind::InvalidData, "not UTF-8"))
+    crate::config::text::decode(&bytes)
 }
 
 /// Docker's `config.json`, as far as it holds logins.

@@ -48,6 +48,7 @@ pub use block::{AddressBlock, BlockError};
 pub use catalog::Catalog;
 pub use error::{Fault, Stage, UpstreamError};
 pub use health::Allowance;
+pub(crate) use keyring::read_credentials;
 pub use manifests::{Described, Here, ManifestAnswer, Validators};
 pub use name::RemoteName;
 pub use pace::Pace;
@@ -95,6 +96,7 @@ struct Inner {
     requests: Mutex<Pace>,
     bytes: Mutex<Pace>,
     failures: AtomicU64,
+    last_error: Mutex<Option<UpstreamError>>,
 }
 
 /// How an upstream does and what it cost so far: for metrics and for people.
@@ -140,10 +142,17 @@ impl Upstream {
             requests: Mutex::new(Pace::new(terms.limits.requests_per_minute, Duration::from_secs(60))),
             bytes: Mutex::new(Pace::new(terms.limits.bytes_per_second, Duration::from_secs(1))),
             failures: AtomicU64::default(),
+            last_error: Mutex::default(),
             terms,
             seams,
             guards,
         })))
+    }
+
+    /// Why the last request failed; `None`: it was answered, or there was none.
+    #[must_use]
+    pub fn last_error(&self) -> Option<UpstreamError> {
+        self.0.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The terms it was made with.

@@ -3,11 +3,30 @@
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, Method};
+use serde::de::IgnoredAny;
 
 use super::Upstream;
 use super::error::{Fault, UpstreamError};
 use super::place::Place;
-use super::pool::{Question, Size};
+use super::pool::{Answer, Question, Size};
+
+/// Most bytes that are read of the answer.
+const MAX_BODY: u64 = 64 * 1024;
+
+/// A registry names its API in a header, or answers with JSON or with nothing.
+async fn check_registry(answer: Answer) -> Result<(), UpstreamError> {
+    if answer.head.headers.contains_key("docker-distribution-api-version") {
+        answer.leave().await;
+        return Ok(());
+    }
+    let page = answer.fault(Fault::Page);
+    let kind = answer.header(CONTENT_TYPE.as_str())?.unwrap_or_default();
+    if kind.trim_start().to_ascii_lowercase().starts_with("text/html") {
+        return Err(page);
+    }
+    let body = answer.whole(MAX_BODY).await?;
+    if body.trim_ascii().is_empty() || serde_json::from_slice::<IgnoredAny>(&body).is_ok() { Ok(()) } else { Err(page) }
+}
 
 impl Upstream {
     /// Asks what every registry answers to who may come in at all. Who has no login there is content with a registry that wants
@@ -26,14 +45,7 @@ impl Upstream {
             let status = answer.status().as_u16();
             let is_home = place.origin == inner.terms.origin;
             match status {
-                200..=299 => {
-                    let kind = answer.header(CONTENT_TYPE.as_str())?.unwrap_or_default();
-                    if kind.trim_start().to_ascii_lowercase().starts_with("text/html") {
-                        return Err(answer.fault(Fault::Page));
-                    }
-                    answer.leave().await;
-                    return Ok(());
-                }
+                200..=299 => return check_registry(answer).await,
                 301 | 302 | 303 | 307 | 308 => {
                     let next = inner.redirected(&answer, &place, &trail)?;
                     answer.leave().await;

@@ -148,8 +148,9 @@ impl Preset {
             }
             Self::GitLab => terms.realms.push("gitlab.com".into()),
             // Theirs come by age, or in no order that is promised.
-            Self::Ghcr | Self::Quay | Self::Ecr | Self::EcrPublic => terms.own_order = true,
+            Self::Ghcr | Self::Ecr | Self::EcrPublic => terms.own_order = true,
             Self::Registry
+            | Self::Quay
             | Self::Gcr
             | Self::Gar
             | Self::Kubernetes

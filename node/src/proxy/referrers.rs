@@ -1,11 +1,14 @@
 //! What refers to a manifest at an upstream (signatures, SBOMs): by the referrers API, or by the tag that stands in for it at
 //! registries without one (distribution-spec, "Unavailable Referrers API").
 
+use std::collections::BTreeMap;
+
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use protocol::manifest::{MAX_BYTES, MAX_DESCRIPTORS};
 use protocol::media_type::OCI_INDEX;
 use protocol::{Descriptor, Digest, Manifest, MediaType, Reference};
+use serde::de::IgnoredAny;
 
 use super::Upstream;
 use super::ask::Ask;
@@ -19,6 +22,14 @@ use super::tags::Trail;
 
 /// What a list of referrers is said to be.
 const LISTS: [&str; 2] = [OCI_INDEX, "application/json"];
+
+/// Whether an answer is meant as a list of referrers, even a damaged one.
+fn is_list(body: &[u8], said: Option<&MediaType>) -> bool {
+    match serde_json::from_slice::<BTreeMap<String, Option<IgnoredAny>>>(body) {
+        Ok(members) => members.contains_key("manifests"),
+        Err(_) => said.is_some_and(|said| said.as_str() == OCI_INDEX),
+    }
+}
 
 impl Upstream {
     /// The manifests that name `digest` as their subject, of one kind of artifact when one is named.
@@ -74,6 +85,9 @@ impl Upstream {
             }
             let (next, origin) = (trail.next(&answer)?, answer.origin().clone());
             let page = answer.whole(MAX_BYTES as u64).await?;
+            if listed.is_empty() && !is_list(&page, said.as_ref()) {
+                return Ok(None);
+            }
             let index =
                 Manifest::parse(&page, said.as_ref()).map_err(|fault| hostile(&origin, Fault::Manifest(fault)))?;
             listed.extend_from_slice(index.children());

@@ -21,7 +21,7 @@ use super::pool::{Answer, Size};
 
 /// Largest page, in bytes: some registries send all tags at once, and some repositories have a million.
 const MAX_PAGE: u64 = 16 * 1024 * 1024;
-/// Most pages that are read for one question: Quay gives fifty tags at a time.
+/// Most pages that are read for one question: Quay gives a hundred tags at a time.
 const MAX_PAGES: usize = 1000;
 /// Tags asked for at once: many registries refuse more.
 const PAGE: usize = 1000;
@@ -130,7 +130,18 @@ impl Trail {
 
     /// The query of the next page. Of a link nothing else is taken, so it can't lead anywhere but on.
     pub(super) fn next(&mut self, answer: &Answer) -> Result<Option<String>, UpstreamError> {
-        let Some(next) = answer.header(LINK.as_str())?.and_then(next_link) else { return Ok(None) };
+        let mut found: Option<&str> = None;
+        // Links may be spread over several headers; two different next pages are a fault.
+        for header in answer.head.headers.get_all(LINK) {
+            let header = header.to_str().map_err(|_| answer.fault(Fault::Unreadable("link")))?;
+            if let Some(next) = next_link(header)
+                && *found.get_or_insert(next) != next
+                && self.guards.has(Guard::Twice)
+            {
+                return Err(answer.fault(Fault::Twice("link")));
+            }
+        }
+        let Some(next) = found else { return Ok(None) };
         let query = next.split('#').next().and_then(|link| link.split_once('?')).map(|(_, query)| query.to_owned());
         let query = query.filter(|query| query.len() <= MAX_QUERY && query.bytes().all(|byte| byte.is_ascii_graphic()));
         let query = query.ok_or_else(|| answer.fault(Fault::Unreadable("link")))?;

@@ -224,9 +224,35 @@ fn kind(media_type: &str) -> String {
     }
 }
 
+/// The UTF-16 unit of the `\uXXXX` that the text begins with.
+fn escaped_unit(text: &[u8]) -> Option<u16> {
+    let digits = text.strip_prefix(br"\u")?.get(..4)?;
+    u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+}
+
+/// The members of a config. Half a surrogate pair becomes the replacement character, as in Go.
+fn members(config: &[u8]) -> Option<Map<String, Value>> {
+    if let Ok(members) = serde_json::from_slice(config) {
+        return Some(members);
+    }
+    let (mut text, mut at) = (config.to_vec(), 0_usize);
+    while at < text.len() {
+        at += match (escaped_unit(&text[at..]), text.get(at + 6..).and_then(escaped_unit)) {
+            (Some(0xD800..=0xDBFF), Some(0xDC00..=0xDFFF)) => 12,
+            (Some(0xD800..=0xDFFF), _) => {
+                text[at + 2..at + 6].copy_from_slice(b"fffd");
+                6
+            }
+            _ if text[at] == b'\\' => 2,
+            _ => 1,
+        };
+    }
+    serde_json::from_slice(&text).ok()
+}
+
 /// What of a config is shown: of an image what Harbor shows, of a chart all.
 pub(super) fn extra(kind: &str, config: &[u8]) -> Map<String, Value> {
-    let Ok(mut config) = serde_json::from_slice::<Map<String, Value>>(config) else { return Map::new() };
+    let Some(mut config) = members(config) else { return Map::new() };
     if kind != "IMAGE" {
         return config;
     }
@@ -236,7 +262,7 @@ pub(super) fn extra(kind: &str, config: &[u8]) -> Map<String, Value> {
 
 /// The steps by which an image was built; `None` when its config is none.
 pub(super) fn history(config: &[u8]) -> Option<Value> {
-    let mut config: Map<String, Value> = serde_json::from_slice(config).ok()?;
+    let mut config = members(config)?;
     Some(config.remove("history").filter(Value::is_array).unwrap_or_else(|| Value::Array(Vec::new())))
 }
 
@@ -326,6 +352,18 @@ mod tests {
         assert_eq!(history(config.to_string().as_bytes()).unwrap()[0]["created_by"], "x");
         assert_eq!(history(b"{\"history\":7}"), Some(json!([])));
         assert_eq!((history(b"no"), extra("IMAGE", b"[]").len()), (None, 0));
+    }
+
+    #[test]
+    fn half_a_surrogate_pair_costs_one_character() {
+        for (written, read) in [
+            (r"a\ud83d", "a\u{fffd}"),
+            (r"\ude00\ud83d\ude00", "\u{fffd}\u{1f600}"),
+            (r"\\ud83d\ud83d", "\\ud83d\u{fffd}"),
+        ] {
+            let shown = extra("IMAGE", format!(r#"{{"os":"linux","author":"{written}"}}"#).as_bytes());
+            assert_eq!(Value::Object(shown), json!({ "os": "linux", "author": read }));
+        }
     }
 
     #[test]

@@ -1,13 +1,19 @@
 //! Reads as clients ask for them: what was pushed here, and where the project stands for other registries, what they have.
 
-use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
+use std::collections::BTreeSet;
+
+use protocol::{Digest, Manifest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 
 use super::blobs::{Blob, BlobError, Readable};
 use super::manifests::ManifestError;
 use super::mirror::{MirrorError, Piece, Place, Plan, Prefetched, Served};
 use super::{Fault, Listing, Page, Referrer, Registry, TagError};
 use crate::directory::{ProjectEntry, Proxied};
+use crate::fetch::FetchError;
 use crate::policy::{Permit, ProjectPermit, Pull};
+
+/// Most manifests of one image that are fetched ahead from other sites.
+const MAX_MANIFESTS: usize = 1000;
 
 /// A project that stands for a registry, to who names that registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +29,8 @@ pub struct StandIn {
 pub struct WhyPull {
     /// The upstreams that would be asked, and whether each is left alone for now.
     pub upstreams: Vec<(String, bool)>,
+    /// The upstreams whose last request failed, each with the cause.
+    pub failures: Vec<(String, String)>,
     /// What follows; `None`: it was pushed here, and nobody is asked.
     pub plan: Option<Plan>,
 }
@@ -70,7 +78,19 @@ impl Registry {
         Ok(self.mirror.manifest(&place, reference, head).await?)
     }
 
+    /// Refuses a blob of a repository that the project's patterns exclude, unless a manifest that was pushed here needs it.
+    pub(super) async fn check_taken(&self, place: &Place, digest: &Digest) -> Result<(), BlobError> {
+        let Err(excluded) = place.taken() else { return Ok(()) };
+        for name in place.repositories() {
+            if self.store.meta().pinned_by(name, digest).await.map_err(Fault::from)?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(excluded.into())
+    }
+
     pub(super) async fn mirrored_blob(&self, place: &Place, digest: &Digest) -> Result<Readable, BlobError> {
+        self.check_taken(place, digest).await?;
         for name in place.repositories() {
             match self.open_blob_of(name, digest).await {
                 Ok(open) => {
@@ -89,7 +109,7 @@ impl Registry {
     }
 
     pub(super) fn mirrored_size(&self, repository: &RepositoryName, digest: &Digest) -> Option<Blob> {
-        let place = self.mirror.place(repository)?;
+        let place = self.mirror.place(repository).filter(|place| place.taken().is_ok())?;
         Some(Blob { digest: *digest, size: self.mirror.size(&place, digest)? })
     }
 
@@ -133,21 +153,65 @@ impl Registry {
         Some(Ok(Listing { items: named.into_iter().map(|(_, one)| one).collect(), more }))
     }
 
-    /// Fetches an image ahead. Goes on when who asked goes away.
+    /// Fetches an image ahead, from upstreams or from other sites; `None`: there is no such image. An upstream's image keeps
+    /// coming when the caller goes away.
     ///
     /// # Errors
-    /// [`BlobError`]; [`BlobError::Unknown`] when the project stands for itself.
+    /// [`BlobError`].
     pub async fn prefetch(
         &self,
         permit: &ProjectPermit,
         repository: &RepositoryName,
         reference: Reference,
-    ) -> Result<Prefetched, BlobError> {
-        let place = self.mirror.place(repository).filter(|_| repository.project() == *permit.name());
-        let place = place.ok_or(BlobError::Unknown)?;
+    ) -> Result<Option<Prefetched>, BlobError> {
+        if repository.project() != *permit.name() {
+            return Ok(None);
+        }
+        let Some(place) = self.mirror.place(repository) else {
+            return Box::pin(self.prefetch_from_sites(repository, reference)).await;
+        };
         let mirror = self.mirror.clone();
         let work = self.scope.run("prefetch", async move { mirror.prefetch(&place, &reference).await });
-        Ok(work.await.map_err(Fault::from)??)
+        Ok(Some(work.await.map_err(Fault::from)??))
+    }
+
+    /// All platforms of a pushed image, one blob at a time.
+    async fn prefetch_from_sites(
+        &self,
+        repository: &RepositoryName,
+        reference: Reference,
+    ) -> Result<Option<Prefetched>, BlobError> {
+        let (meta, mut fetched) = (self.store.meta(), Prefetched::default());
+        let (mut seen, mut waiting) = (BTreeSet::new(), vec![reference]);
+        while let Some(reference) = waiting.pop() {
+            let absent = meta.absent_manifest(repository, &reference).await.map_err(Fault::from)?;
+            if let Some(digest) = absent
+                && !self.fetch.manifest(repository, &digest).await?
+            {
+                return Err(FetchError::Absent.into());
+            }
+            let Some(stored) = meta.manifest(repository, &reference).await.map_err(Fault::from)? else { continue };
+            let Ok(manifest) = Manifest::parse(&stored.bytes, Some(&stored.media_type)) else { continue };
+            fetched.manifests += 1;
+            let blobs: Vec<Digest> = manifest.required_blobs().map(|blob| blob.digest).collect();
+            for digest in &blobs {
+                let row = meta.blob(repository, digest).await.map_err(Fault::from)?;
+                if row.is_some_and(|row| row.quarantined.is_none()) {
+                    fetched.here += 1;
+                    continue;
+                }
+                let wanted = self.fetch.wanted(repository, digest).await?.ok_or(BlobError::Unknown)?;
+                let follower = self.fetch.from_sites(wanted).await?;
+                fetched.bytes += follower.whole().await?.size;
+                fetched.blobs += 1;
+            }
+            for child in manifest.children() {
+                if seen.len() < MAX_MANIFESTS && seen.insert(child.digest) {
+                    waiting.push(Reference::Digest(child.digest));
+                }
+            }
+        }
+        Ok((fetched.manifests > 0).then_some(fetched))
     }
 
     /// What would be done at a pull of a tag.
@@ -162,12 +226,19 @@ impl Registry {
     ) -> Result<WhyPull, ManifestError> {
         let own = self.store.meta().manifest(repository, &Reference::Tag(tag.clone())).await.map_err(Fault::from)?;
         let Some(place) = self.mirror.place(repository).filter(|_| own.is_none()) else {
-            return own.map(|_| WhyPull { upstreams: Vec::new(), plan: None }).ok_or(ManifestError::Unknown);
+            return own
+                .map(|_| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })
+                .ok_or(ManifestError::Unknown);
         };
         let standings = self.mirror.standings();
         let rests = |id: u32| standings.iter().any(|(is, how)| is.id == id && how.resting);
         let upstreams = place.upstreams.iter().map(|is| (is.name.clone(), rests(is.id))).collect();
-        Ok(WhyPull { upstreams, plan: Some(self.mirror.plan(&place, tag).await?) })
+        let failures = place
+            .upstreams
+            .iter()
+            .filter_map(|is| Some((is.name.clone(), self.mirror.last_error(is)?.to_string())))
+            .collect();
+        Ok(WhyPull { upstreams, failures, plan: Some(self.mirror.plan(&place, tag).await?) })
     }
 
     /// The caches of other registries' content.

@@ -6,6 +6,7 @@ use protocol::record::governed::Upstream;
 use serde::{Deserialize, Serialize};
 
 use super::Registry;
+use super::mirror::Exposure;
 use crate::auth::Secret;
 use crate::directory::{Directory, DirectoryError, Draft, KeptLogin, NewUpstream, UpstreamEntry, origin};
 use crate::policy::SystemPermit;
@@ -25,7 +26,7 @@ pub struct UpstreamLogin {
     pub password: Secret,
 }
 
-/// The same as it is sealed.
+/// The same as it is sealed. The text of its [`Exposure`] follows it; older versions neither write nor read that.
 #[derive(Serialize, Deserialize)]
 struct Kept {
     user: String,
@@ -46,7 +47,13 @@ fn purpose(url: &str) -> Result<String, DirectoryError> {
     Ok(format!("log in at {}", origin(url)?))
 }
 
-/// By what this node logs in at an upstream; `None`: it was told nothing, or not for where the upstream is now.
+/// Whether a login that was given for `old` may be used with `new`.
+fn keeps_login(old: &Upstream, new: &NewUpstream) -> bool {
+    origin(&new.url).is_ok_and(|url| url == old.url)
+        && Exposure::of(new.clone()).beyond(&Exposure::of(old).text()).is_empty()
+}
+
+/// By what this node logs in at an upstream; `None`: it was told nothing, or not for the upstream as it is now.
 pub(super) async fn login_at(
     store: &Store,
     directory: &Directory,
@@ -54,7 +61,12 @@ pub(super) async fn login_at(
 ) -> Result<Option<UpstreamLogin>, MetaError> {
     let sealed = directory.kept_login(upstream).await?;
     Ok(sealed.zip(purpose(&upstream.url).ok()).and_then(|(sealed, purpose)| {
-        let Kept { user, password } = postcard::from_bytes(&store.meta().sealer().open(&purpose, &sealed)?).ok()?;
+        let opened = store.meta().sealer().open(&purpose, &sealed)?;
+        let (Kept { user, password }, rest) = postcard::take_from_bytes::<Kept>(&opened).ok()?;
+        // The upstream may have been changed at another site.
+        if !rest.is_empty() && !Exposure::of(upstream).beyond(postcard::from_bytes::<&str>(rest).ok()?).is_empty() {
+            return None;
+        }
         Some(UpstreamLogin { user, password: Secret::new(password) })
     }))
 }
@@ -94,7 +106,7 @@ impl Registry {
         Ok(self.upstream_login(upstream).await?.map(|login| login.user))
     }
 
-    fn sealed(&self, url: &str, login: &UpstreamLogin) -> Result<KeptLogin, DirectoryError> {
+    fn sealed(&self, new: &NewUpstream, login: &UpstreamLogin) -> Result<KeptLogin, DirectoryError> {
         let invalid = |text: &str| DirectoryError::Invalid(text.to_owned());
         let UpstreamLogin { user, password } = login;
         let password = password.reveal().to_owned();
@@ -103,9 +115,9 @@ impl Registry {
                 "access_key has no colon, access_secret is one line; both together have at most 16 KiB",
             ));
         }
-        let kept = postcard::to_stdvec(&Kept { user: user.clone(), password });
+        let kept = postcard::to_stdvec(&(Kept { user: user.clone(), password }, Exposure::of(new.clone()).text()));
         let sealed =
-            kept.ok().and_then(|kept| self.store.meta().sealer().seal(&*self.entropy, &purpose(url).ok()?, &kept));
+            kept.ok().and_then(|kept| self.store.meta().sealer().seal(&*self.entropy, &purpose(&new.url).ok()?, &kept));
         sealed.map(KeptLogin::Sealed).ok_or_else(|| invalid("these credentials can't be kept"))
     }
 
@@ -143,7 +155,7 @@ impl Registry {
     ) -> Result<u32, DirectoryError> {
         let act = self.act(permit.actor(), request);
         origin(&new.url)?;
-        let login = login.map_or(Ok(KeptLogin::Gone), |login| self.sealed(&new.url, login))?;
+        let login = login.map_or(Ok(KeptLogin::Gone), |login| self.sealed(new, login))?;
         self.directory.change(&act, |draft| draft.create_upstream(new, login.clone())).await
     }
 
@@ -163,25 +175,27 @@ impl Registry {
         let (act, old) = (self.act(permit.actor(), request), self.upstream(permit, id)?);
         let mut new = NewUpstream::from(&*old);
         change(&mut new);
-        let moves = origin(&new.url)? != old.url;
+        origin(&new.url)?;
+        let keeps = keeps_login(&old, &new);
         self.mirror.settle_login(&old).await;
-        let before = self.upstream_login(&old).await?.filter(|_| !moves);
+        let before = self.upstream_login(&old).await?.filter(|_| keeps);
         let login = match (wish.user, wish.password) {
-            (None, None) => KeptLogin::AsItIs,
+            (None, None) if keeps => KeptLogin::AsItIs,
+            (None, None) => KeptLogin::Gone,
             (Some(user), _) if user.is_empty() => KeptLogin::Gone,
             (user, password) => {
                 let user = user.or_else(|| before.as_ref().map(|login| login.user.clone())).unwrap_or_default();
                 let Some(password) = password.or_else(|| before.map(|login| login.password)) else {
-                    let why = "say access_secret as well: none is kept for that place";
+                    let why = "say access_secret as well: none is kept for that URL, realms and certificates";
                     return Err(DirectoryError::Invalid(why.into()));
                 };
-                self.sealed(&new.url, &UpstreamLogin { user, password })?
+                self.sealed(&new, &UpstreamLogin { user, password })?
             }
         };
         let decide = |draft: &mut Draft<'_>| {
             let now = draft.book.upstreams().get(id).ok_or(DirectoryError::Absent("registry"))?;
             // What was sealed is for the place that was seen.
-            if now.url != old.url {
+            if now.url != old.url || Exposure::of(&**now) != Exposure::of(&*old) {
                 return Err(DirectoryError::Contended);
             }
             let mut new = NewUpstream::from(&**now);
@@ -209,16 +223,12 @@ impl Registry {
         change(&mut new);
         let url = origin(&new.url)?;
         // What is kept is shown to the place it was given for, and to no other; nor is it shown with less care.
-        let is_as_it_was = |old: &&Upstream| {
-            old.url == url
-                && new.name == old.name
-                && new.realms.is_subset(&old.realms)
-                && (!new.insecure || old.insecure)
-                && (new.certificates.is_empty() || new.certificates == old.certificates)
-        };
-        let old = old.as_deref().filter(is_as_it_was);
+        let old = old.as_deref().filter(|old| new.name == old.name && keeps_login(old, &new));
         let kept = match old {
-            Some(old) => self.upstream_login(old).await?,
+            Some(old) => {
+                self.mirror.settle_login(old).await;
+                self.upstream_login(old).await?
+            }
             None => None,
         };
         let login = match (wish.user, wish.password) {

@@ -1,8 +1,10 @@
 //! Projects that stand for another registry, against real ones: Debian's `docker-registry`, and another Portolan.
 
+mod cold;
 mod outages;
 mod pulls;
 mod runtimes;
+mod settings;
 pub(crate) mod upstream;
 mod ways;
 

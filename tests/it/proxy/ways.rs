@@ -47,6 +47,11 @@ fn a_private_upstream_is_nobodys_mirror() {
     let path = format!("/v2/library/app/manifests/v1?ns={}", upstream.url().replace("http://", ""));
     edge.web().get(&path).expect(404);
     edge.node.admin().get(&path).expect(200);
+    let referrers = format!("/v2/library/app/referrers/{}", tests::image::digest_of(b"any"));
+    for ns in [upstream.url().replace("http://", ""), "nobody.example".to_owned()] {
+        let refused = edge.web().get(&format!("{referrers}?ns={ns}")).expect(404);
+        assert_eq!(refused.json()["errors"][0]["code"], "NAME_UNKNOWN");
+    }
 }
 
 #[test]

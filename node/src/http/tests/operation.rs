@@ -31,7 +31,7 @@ async fn ids_methods_namespaces_and_unknown_paths() {
         assert_eq!(edge.admin("GET", &format!("/v2/a/b/blobs/{digest}?ns={ns}"), "", b"").await.status, status);
     }
     let referrers = edge.admin("GET", &format!("/v2/a/b/referrers/{digest}?ns=docker.io"), "", b"").await;
-    assert_eq!((referrers.status, &referrers.json()["manifests"]), (200, &serde_json::json!([])), "none are here");
+    assert_eq!((referrers.status, &referrers.json()["errors"][0]["code"]), (404, &"NAME_UNKNOWN".into()));
 }
 
 #[tokio::test]

@@ -9,7 +9,6 @@ use http::{HeaderName, HeaderValue, Method};
 use super::super::call::Call;
 use super::super::error::Error;
 use super::super::{Response, Surface};
-use super::referrers;
 use super::route::Route;
 use crate::auth::Action;
 use crate::registry::StandIn;
@@ -83,11 +82,13 @@ pub(super) fn nothing(route: &Route) -> Result<Response, Error> {
     let code = match route {
         Route::Manifest { .. } => "MANIFEST_UNKNOWN",
         Route::Blob { .. } => "BLOB_UNKNOWN",
-        // The specification has no 404 here: who asks for referrers that are elsewhere is told that none are here.
-        Route::Referrers { .. } => return referrers::none(),
-        Route::Tags { .. } | Route::Base | Route::Catalog | Route::Upload { .. } | Route::Uploads { .. } => {
-            "NAME_UNKNOWN"
-        }
+        // An empty list of referrers would end the search of a client.
+        Route::Referrers { .. }
+        | Route::Tags { .. }
+        | Route::Base
+        | Route::Catalog
+        | Route::Upload { .. }
+        | Route::Uploads { .. } => "NAME_UNKNOWN",
     };
     Err(Error::absent(code, "this node has no content of that registry for you: ask the registry itself"))
 }

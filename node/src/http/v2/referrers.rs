@@ -62,12 +62,6 @@ async fn page_of(call: &Call, name: &RepositoryName, subject: &Digest) -> Result
     Ok(response)
 }
 
-/// The index of nothing.
-pub(super) fn none() -> Result<Response, Error> {
-    let (body, _) = index(&Listing { items: Vec::new(), more: false })?;
-    Ok(answer(OCI_INDEX, body))
-}
-
 /// The index, and how many of the items it holds: at least one, if there are any. Annotations that are too long for a
 /// page of their own are left out: a page nobody can read would end the listing for everyone.
 fn index(listing: &Listing<Referrer>) -> Result<(Vec<u8>, usize), Error> {

@@ -248,3 +248,26 @@ async fn a_login_goes_where_it_was_given_for() {
         assert_eq!((pulled.is_ok(), saw), (is_shown, is_shown), "{text:?} for {given_for:?}: {pulled:?}");
     }
 }
+
+#[tokio::test]
+async fn a_realm_with_a_port_allows_that_port_alone() {
+    for (allowed, is_told) in [("elsewhere.test:5001", true), ("elsewhere.test", true), ("elsewhere.test:5002", false)]
+    {
+        let (saw, pulled) = who_saw("http://elsewhere.test:5001/token", Guards::default(), &[allowed]).await;
+        assert_eq!((!saw.is_empty(), pulled.is_ok()), (is_told, is_told), "{allowed}");
+    }
+}
+
+#[tokio::test]
+async fn a_docker_config_is_read_however_it_was_saved() {
+    let text = concat!("\u{feff}", r#"{"auths":{"http://registry.test":{"auth":"YW5uOnNlY3JldA=="}}}"#);
+    for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+        let dir = Scratch::new();
+        std::fs::write(dir.path("config.json"), bytes).unwrap();
+        let evil = Evil::new(|asked| wants_token("http://registry.test/token", asked, r#""token":"t""#)).await;
+        let upstream =
+            evil.with(Guards::default(), |terms| terms.credentials = Credentials::File(dir.path("config.json")));
+        pulled(&upstream, &latest()).await.unwrap();
+        assert_eq!(evil.asked()[1].header("authorization"), Some(PAIR));
+    }
+}

@@ -126,6 +126,10 @@ pub(super) fn terms(
 pub(super) fn operators(is: &governed::Upstream, own: &Own, fs: &dyn FileSystem) -> Option<Credentials> {
     let is_file = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let directory = own.credentials.as_ref().filter(|_| is.name.chars().all(is_file) && !is.name.starts_with('.'))?;
+    // Such a name would have another upstream's helper read as a password.
+    if matches!(is.name.rsplit_once('.'), Some((_, "helper" | "allow"))) {
+        return None;
+    }
     let there = |path: &PathBuf| fs.file_len(path).is_ok_and(|len| len.is_some());
     let (helper, file) = (directory.join(format!("{}.helper", is.name)), directory.join(&is.name));
     if there(&helper) { Some(Credentials::Helper(helper)) } else { there(&file).then_some(Credentials::File(file)) }

@@ -11,6 +11,7 @@
 
 mod blobs;
 mod clients;
+mod exposure;
 mod flights;
 mod freshness;
 mod given;
@@ -58,6 +59,7 @@ use self::verified::Verified;
 
 pub use self::blobs::Piece;
 pub use self::clients::Own;
+pub(super) use self::exposure::Exposure;
 pub use self::manifests::{Found, Served};
 pub use self::prefetch::Prefetched;
 pub(super) use self::shelf::Image;
@@ -251,7 +253,7 @@ impl Place {
         std::iter::once(&self.repository).chain(&self.short)
     }
 
-    fn taken(&self) -> Result<(), MirrorError> {
+    pub(super) fn taken(&self) -> Result<(), MirrorError> {
         let remote = self.remote.as_str();
         // Whoever wrote a pattern may have meant either name.
         let names = || std::iter::once(remote).chain(self.short.as_ref().map(RepositoryName::path));
@@ -327,7 +329,7 @@ impl Mirror {
     ) -> Result<(), UpstreamError> {
         let (seams, own) = (self.0.seams(), &self.0.parts.own);
         let (own, given_for) = if is_known {
-            (own.clone(), self.0.given_for(is).await)
+            (own.clone(), self.0.file_login_for(is).await?)
         } else {
             (Own { credentials: None, ..own.clone() }, None)
         };
@@ -351,6 +353,11 @@ impl Mirror {
     /// By what this node logs in at an upstream has changed.
     pub(super) fn close(&self, id: u32) {
         self.0.clients.close(id);
+    }
+
+    /// Why the last request to an upstream failed; `None`: it did not.
+    pub(super) fn last_error(&self, upstream: &UpstreamEntry) -> Option<UpstreamError> {
+        self.0.clients.open(upstream)?.last_error()
     }
 
     /// How upstreams do that were asked.
@@ -401,7 +408,7 @@ impl Inner {
         let parts = &self.parts;
         let login = login_at(&parts.store, &parts.directory, upstream).await;
         let login = login.map_err(|error| UpstreamError::Terms(error.to_string()))?;
-        let terms = clients::terms(upstream, login, &parts.own, self.given_for(upstream).await, &*parts.fs)?;
+        let terms = clients::terms(upstream, login, &parts.own, self.file_login_for(upstream).await?, &*parts.fs)?;
         self.clients.make(upstream, terms, self.seams())
     }
 

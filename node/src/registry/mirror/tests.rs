@@ -331,3 +331,55 @@ async fn a_layer_that_broke_off_comes_though_its_upstream_gives_no_parts_and_say
     assert_eq!(soon(follower.whole()).await.unwrap().size, 300_000);
     assert_eq!(hub.asked("HEAD "), 0, "the manifest says how long it is");
 }
+
+#[tokio::test]
+async fn a_login_from_a_file_goes_to_a_new_realm_only_when_the_operator_allows_it() {
+    for file in ["ann:secret", "http://registry.test\nann:secret"] {
+        let hub = Hub::new("upstream-first", |asked| match asked {
+            _ if asked.is("/token") => answer(200, &[], r#"{"token":"t"}"#),
+            _ if asked.header("authorization").is_some() => index(MANIFEST),
+            _ => answer(401, &[("www-authenticate", "Bearer realm=\"http://elsewhere.test/token\"")], ""),
+        })
+        .await;
+        let operators = hub.site.yard.dir.path("operators");
+        std::fs::create_dir(&operators).unwrap();
+        std::fs::write(operators.join("there"), file).unwrap();
+        hub.mirror.0.settle_logins().await;
+        let realms = ["elsewhere.test".to_owned()].into();
+        let wider = Arc::new(governed::Upstream { realms, ..(*hub.place.upstreams[0]).clone() });
+        let refused = soon(hub.mirror.ping(&wider, None, true)).await.unwrap_err().to_string();
+        assert!(refused.contains("there.allow") && refused.contains("realm elsewhere.test"), "{refused}");
+        assert!(hub.mirror.client(&wider).await.is_err() && hub.evil.asked().is_empty());
+        std::fs::write(operators.join("there.allow"), "realm elsewhere.test\n").unwrap();
+        soon(hub.mirror.ping(&wider, None, true)).await.unwrap();
+        assert!(hub.evil.asked().iter().any(|asked| asked.is("/token") && asked.header("authorization").is_some()));
+    }
+}
+
+#[tokio::test]
+async fn what_a_private_project_held_before_it_had_an_upstream_is_not_given_through_another() {
+    for is_public in [false, true] {
+        let (digest, kind) = (Digest::sha256(b"secret"), "application/vnd.oci.image.manifest.v1+json");
+        let image = format!(
+            r#"{{"schemaVersion":2,"mediaType":"{kind}","config":{{"mediaType":"a/b","digest":"{digest}","size":6}},"layers":[]}}"#
+        );
+        let hub = Hub::new("upstream-first", move |asked| {
+            if asked.is("/manifests/") { answer(200, &[("content-type", kind)], &image) } else { answer(404, &[], "") }
+        })
+        .await;
+        let pushed: RepositoryName = "b/x".parse().unwrap();
+        let (store, act, project) = (&hub.site.store, hub.mirror.0.act(), pushed.project());
+        let scope = store.meta().scope(&project).await.unwrap().unwrap();
+        assert!(store.cache((&pushed, scope), &digest, Bytes::from_static(b"secret"), act.clone()).await.unwrap());
+        let metadata = vec![(UPSTREAMS.to_owned(), Some(hub.place.upstreams[0].id.to_string()))];
+        let change = ProjectChange { public: Some(is_public), metadata, ..ProjectChange::default() };
+        hub.site.directory.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
+        hub.pull().await.unwrap();
+        let is_given = match soon(hub.mirror.blob(&hub.place, &digest)).await {
+            Ok(Piece::Linked) => true,
+            Ok(Piece::Coming(follower)) => soon(follower.whole()).await.is_ok(),
+            Err(_) => false,
+        };
+        assert_eq!(is_given, is_public);
+    }
+}
