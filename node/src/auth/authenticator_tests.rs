@@ -585,3 +585,18 @@ async fn who_was_logged_in_is_not_another_who_has_the_same_id() {
     assert!(house.lets_in(&basic(&name, secret.reveal())).await);
     assert_eq!(house.open_ways(&bens[1..]).await, [false; 2], "what was logged in before stays out");
 }
+
+#[tokio::test]
+async fn a_remembered_password_is_not_found_by_guesses_that_hang_up() {
+    for (from, early_guesses, waits) in [(1, 1, false), (1, crate::auth::backoff::EARLY_GUESSES, true), (2, 1, true)] {
+        let house = House::new().await;
+        let (right, time) = (basic(ADMIN, PASSWORD), || house.yard.clock.monotonic());
+        house.auth.authenticate(&right, address(1)).await.unwrap();
+        for _ in 0..early_guesses {
+            while house.auth.failures().begin(ADMIN, address(from), time()).is_ok() {}
+        }
+        let begun = time();
+        house.auth.authenticate(&right, address(from)).await.unwrap();
+        assert_eq!(time() > begun, waits, "from {from}, after {early_guesses} guesses that came too early");
+    }
+}

@@ -7,8 +7,10 @@
 //! What holds against guessing: for one account, one address has 20 guesses and then one each 5 s, which makes 740 in the
 //! first hour and 720 in each that follows; all addresses together have 100 and then one each 2 s, which makes 1,900 and
 //! 1,800. A guess takes its place when it begins, so sending many at once gains nothing. One address can't take more
-//! than half of what an account has, so that its owner is let in from elsewhere within seconds; and an owner whose password
-//! was right before does not wait here at all.
+//! than half of what an account has, so that its owner is let in from elsewhere within seconds.
+//!
+//! An owner whose password was right at an address before does not wait there. That shows a guesser at the same address that
+//! a guess which has to wait is wrong, so it ends after 100 such guesses, until none has come for 15 minutes.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -20,6 +22,8 @@ const MOST: usize = 65_536;
 const FORGOTTEN: Duration = Duration::from_secs(15 * 60);
 /// How often in a minute one account at one address hears again that what it shows is wrong; after that it is told to come back.
 const ANSWERS: (u32, Duration) = (5, Duration::from_secs(60));
+/// Guesses at one account that may come too early from one address, before everybody there waits for a turn.
+pub(super) const EARLY_GUESSES: u32 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Key {
@@ -29,6 +33,8 @@ enum Key {
     Account([u8; 16]),
     /// Wrong answers to those who named this account at this address.
     Answers([u8; 16], Option<IpAddr>),
+    /// Guesses at an account that came too early from an address.
+    Early([u8; 16], Option<IpAddr>),
 }
 
 impl Key {
@@ -38,6 +44,7 @@ impl Key {
             Self::Both(..) => (20, Duration::from_secs(5)),
             Self::Account(_) => (100, Duration::from_secs(2)),
             Self::Answers(..) => ANSWERS,
+            Self::Early(..) => (EARLY_GUESSES, FORGOTTEN),
         }
     }
 }
@@ -75,6 +82,9 @@ impl Backoff {
         let keys = keys(account, address);
         let waits = keys.clone().filter_map(|key| self.0.get(&key)?.until.checked_sub(now));
         if let Some(wait) = waits.filter(|wait| !wait.is_zero()).max() {
+            let early = self.entry(Key::Early(short(account), address), now);
+            let before = if now.saturating_sub(early.last) > FORGOTTEN { 0 } else { early.count };
+            (early.count, early.last) = (before.saturating_add(1), now);
             return Err(wait);
         }
         for key in keys {
@@ -90,6 +100,13 @@ impl Backoff {
             }
         }
         Ok(())
+    }
+
+    /// Whether so many guesses came too early from this address that a known password gets no faster answer there.
+    pub(super) fn is_flooded(&self, account: &str, address: Option<IpAddr>, now: Duration) -> bool {
+        let key = Key::Early(short(account), address);
+        let (most, period) = key.pace();
+        self.0.get(&key).is_some_and(|early| early.count >= most && now.saturating_sub(early.last) <= period)
     }
 
     /// What began at `begun` was no guess: the password was right, or known to be wrong.

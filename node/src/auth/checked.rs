@@ -3,7 +3,7 @@
 //!
 //! What stands there is an HMAC under a key that lives as long as the process, over the account in its generation and the
 //! password: no password, and no hash that could be tried offline. A password that was right is taken without hashing for
-//! `auth.credential_cache`; after that it is hashed again, but its owner does not wait among those who guess. One that
+//! `auth.credential_cache`; after that it is hashed again, but where it was right its owner does not wait among guessers. One that
 //! was wrong is answered at once where it was shown before. Elsewhere it costs a hash again, so that nobody learns from
 //! the time of an answer what others have tried; but it is no new guess.
 
@@ -28,7 +28,7 @@ type Mark = [u8; 32];
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Marks {
     right: Mark,
-    wrong_here: Mark,
+    here: Mark,
     wrong_anywhere: Mark,
 }
 
@@ -86,7 +86,7 @@ impl Marks {
             IpAddr::V4(v4) => v4.to_ipv6_mapped(),
             IpAddr::V6(v6) => v6,
         });
-        Self { right: mark(0, anywhere), wrong_here: mark(1, here), wrong_anywhere: mark(2, anywhere) }
+        Self { right: mark(0, anywhere), here: mark(1, here), wrong_anywhere: mark(2, anywhere) }
     }
 }
 
@@ -125,12 +125,12 @@ impl Checked {
             None => {}
         }
         let mut is_wrong = false;
-        for mark in [marks.wrong_here, marks.wrong_anywhere] {
+        for mark in [marks.here, marks.wrong_anywhere] {
             let Some(wrong) = self.wrong.get_mut(&mark).filter(|wrong| wrong.until > now) else { continue };
             if wrong.is_sure {
                 wrong.until = now + WRONG;
             }
-            is_wrong |= mark == marks.wrong_here;
+            is_wrong |= mark == marks.here;
         }
         if is_wrong { Known::Wrong } else { Known::Nothing }
     }
@@ -139,15 +139,28 @@ impl Checked {
     pub(super) fn was_right(&mut self, marks: &Marks, ttl: Duration, now: Duration) {
         if !ttl.is_zero() {
             make_room(&mut self.right, |until| *until);
-            self.right.insert(marks.right, now + ttl);
+            self.right.extend([(marks.right, now + ttl), (marks.here, now + ttl)]);
         }
+    }
+
+    /// Notes that a password known to be right was taken at one more address.
+    pub(super) fn was_taken_here(&mut self, marks: &Marks) {
+        if let Some(until) = self.right.get(&marks.right).copied() {
+            make_room(&mut self.right, |until| *until);
+            self.right.insert(marks.here, until);
+        }
+    }
+
+    /// Whether this password was right at this address before.
+    pub(super) fn was_right_here(&self, marks: &Marks) -> bool {
+        self.right.contains_key(&marks.here)
     }
 
     /// Notes that a password was wrong; whether it was a new guess. `is_sure`: it stays so as long as the account is as it is.
     pub(super) fn was_wrong(&mut self, marks: &Marks, is_sure: bool, now: Duration) -> bool {
         let was_known = self.wrong.get(&marks.wrong_anywhere).is_some_and(|wrong| wrong.until > now);
         let until = now + if is_sure { WRONG } else { UNSURE };
-        for mark in [marks.wrong_here, marks.wrong_anywhere] {
+        for mark in [marks.here, marks.wrong_anywhere] {
             make_room(&mut self.wrong, |wrong| wrong.until);
             self.wrong.insert(mark, Wrong { until, is_sure });
         }

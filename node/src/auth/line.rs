@@ -4,6 +4,7 @@
 //! The line is bounded. When it is full, whoever has most in it gives a place up: the address with most log-ins there, and
 //! of it the name with most. So neither a flood from one address nor one for one name keeps others out, and people who share
 //! an address are refused only when they themselves fill the line. A password that was right before is never refused.
+//! Addresses take turns: only the first log-in of each waits for a turn, and the others wait behind that one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -20,6 +21,8 @@ pub(super) type Whose = (Option<IpAddr>, Arc<str>);
 #[derive(Debug)]
 struct Waiter {
     whose: Whose,
+    /// Held by the first log-in of its address.
+    first: Arc<Semaphore>,
     /// Dropped when it has to leave.
     _stay: oneshot::Sender<()>,
 }
@@ -65,10 +68,14 @@ impl Line {
     /// # Errors
     /// [`Full`].
     pub(super) async fn turn(&self, whose: Whose) -> Result<OwnedSemaphorePermit, Full> {
-        let (place, left) = self.enter(whose)?;
+        let (place, first, left) = self.enter(whose)?;
+        let next = async {
+            let _first = first.acquire().await;
+            self.sure_turn().await
+        };
         let turn = tokio::select! {
             biased;
-            turn = Arc::clone(&self.turns).acquire_owned() => turn.map_err(|_| Full),
+            turn = next => turn,
             _ = left => Err(Full),
         };
         drop(place);
@@ -80,7 +87,7 @@ impl Line {
         Arc::clone(&self.turns).acquire_owned().await.map_err(|_| Full)
     }
 
-    fn enter(&self, whose: Whose) -> Result<(Place<'_>, oneshot::Receiver<()>), Full> {
+    fn enter(&self, whose: Whose) -> Result<(Place<'_>, Arc<Semaphore>, oneshot::Receiver<()>), Full> {
         let mut waiting = self.waiting();
         let place = waiting.next;
         waiting.next += 1;
@@ -92,8 +99,10 @@ impl Line {
             waiting.line.remove(&leaves);
         }
         let (stay, left) = oneshot::channel();
-        waiting.line.insert(place, Waiter { whose, _stay: stay });
-        Ok((Place(self, place), left))
+        let neighbour = waiting.line.values().find(|waiter| waiter.whose.0 == whose.0);
+        let first = neighbour.map_or_else(|| Arc::new(Semaphore::new(1)), |waiter| Arc::clone(&waiter.first));
+        waiting.line.insert(place, Waiter { whose, first: Arc::clone(&first), _stay: stay });
+        Ok((Place(self, place), first, left))
     }
 
     /// How many wait.
@@ -142,6 +151,16 @@ mod tests {
 
     fn waits(asked: &mut Asked<'_>) -> bool {
         matches!(asked.as_mut().poll(&mut Context::from_waker(Waker::noop())), Poll::Pending)
+    }
+
+    #[test]
+    fn another_address_waits_for_one_log_in_of_a_flood() {
+        let line = Line::new(1);
+        let turn = line.hold();
+        let mut many = flood(&line, 100, |n| (1, format!("name {n}")));
+        let mut other = flood(&line, 1, |_| (2, "ann".into()));
+        drop(turn);
+        assert!(!waits(&mut many[0]) && waits(&mut many[1]) && !waits(&mut other[0]));
     }
 
     #[tokio::test]

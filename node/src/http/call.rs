@@ -38,6 +38,21 @@ pub(super) struct Call {
     pub(super) shown: bool,
 }
 
+/// Goes into the audit log when it is dropped with its name.
+struct FailedLogin<'c> {
+    call: &'c Call,
+    name: Option<&'c str>,
+}
+
+impl Drop for FailedLogin<'_> {
+    fn drop(&mut self) {
+        if let Some(name) = self.name {
+            let nobody = Principal::anonymous().from(self.call.client.address);
+            self.call.registry().note_failed_login(name, &nobody.actor(), &self.call.id);
+        }
+    }
+}
+
 impl Call {
     /// A request nobody has looked at yet: anonymous.
     pub(super) fn new(app: Arc<AppState>, origin: Arc<Origin>, head: request::Parts, id: Arc<str>) -> Self {
@@ -57,17 +72,12 @@ impl Call {
                 return Err(Error::unauthorized(help().invalid_token(), malformed.to_string()));
             }
         };
-        let outcome = match self.authenticator().authenticate(&credentials, self.party()).await {
+        let outcome = match self.authenticate(&credentials).await {
             // A browser shows its cookie long after the session is over.
             Err(AuthError::Invalid) if matches!(credentials, Credentials::Session(_)) => Ok(Principal::anonymous()),
             outcome => outcome,
         };
         self.count(&outcome);
-        if let (Err(AuthError::Invalid | AuthError::Slow(_)), Credentials::Basic { name, .. }) =
-            (&outcome, &credentials)
-        {
-            self.note_failed_login(name);
-        }
         let has_password = matches!(credentials, Credentials::Basic { .. });
         let refused = |error| {
             if has_password { self.not_let_in(error, help()) } else { Error::authentication(error, help()) }
@@ -82,11 +92,8 @@ impl Call {
     /// to tell.
     pub(super) async fn check(&self, name: &str, password: &str) -> Result<Principal, AuthError> {
         let credentials = Credentials::Basic { name: name.to_owned(), password: Secret::new(password) };
-        let outcome = self.authenticator().authenticate(&credentials, self.party()).await;
+        let outcome = self.authenticate(&credentials).await;
         self.count(&outcome);
-        if matches!(outcome, Err(AuthError::Invalid | AuthError::Slow(_))) {
-            self.note_failed_login(name);
-        }
         outcome.map(|principal| principal.from(self.client.address))
     }
 
@@ -108,10 +115,13 @@ impl Call {
         });
     }
 
-    /// Has the audit log tell of a wrong password, shown under this name.
-    fn note_failed_login(&self, name: &str) {
-        let nobody = Principal::anonymous().from(self.client.address);
-        self.registry().note_failed_login(name, &nobody.actor(), &self.id);
+    /// Checks credentials, and has the audit log tell of a password that is wrong or whose client does not wait for the answer.
+    async fn authenticate(&self, credentials: &Credentials) -> Result<Principal, AuthError> {
+        let name = if let Credentials::Basic { name, .. } = credentials { Some(name.as_str()) } else { None };
+        let mut failed = FailedLogin { call: self, name };
+        let outcome = self.authenticator().authenticate(credentials, self.party()).await;
+        failed.name.take_if(|_| !matches!(outcome, Err(AuthError::Invalid | AuthError::Slow(_))));
+        outcome
     }
 
     /// What the request brought. Two `Authorization` headers are two opinions, so none.

@@ -88,7 +88,7 @@ impl Client {
 fn behind(peer: IpAddr, headers: &HeaderMap, proxies: &Proxies) -> IpAddr {
     let mut said: Vec<String> =
         texts(headers, X_FORWARDED_FOR).flat_map(|text| text.split(',')).map(unquoted).collect();
-    if said.is_empty() {
+    if !headers.contains_key(X_FORWARDED_FOR) {
         said = elements(headers).map(|element| parameter(element, "for").unwrap_or_else(|| "unknown".into())).collect();
     }
     let mut client = peer;
@@ -108,13 +108,15 @@ fn schemes(headers: &HeaderMap) -> Vec<String> {
     said.filter(|scheme| !scheme.is_empty()).collect()
 }
 
+/// The lines of a header. Of one that is no UTF-8 the end counts, which is what proxies added to the client's bytes.
 fn texts<'h>(headers: &'h HeaderMap, name: &str) -> impl Iterator<Item = &'h str> {
-    headers.get_all(name).iter().filter_map(|value| value.to_str().ok())
+    headers.get_all(name).iter().filter_map(|value| Some(value.as_bytes().utf8_chunks().last()?.valid()))
 }
 
 /// The elements of `Forwarded` (RFC 7239), one for each proxy.
 fn elements(headers: &HeaderMap) -> impl Iterator<Item = &str> {
-    let elements = texts(headers, FORWARDED.as_str()).flat_map(|text| split(text, ','));
+    // At every comma: a quote that a client leaves open must not swallow what a proxy adds behind it.
+    let elements = texts(headers, FORWARDED.as_str()).flat_map(|text| text.split(','));
     elements.filter(|element| !element.trim().is_empty())
 }
 
@@ -201,6 +203,8 @@ mod tests {
             ("10.0.0.1:1", vec![("Forwarded", "for=203.0.113.1;proto=http")], "203.0.113.1"),
             ("10.0.0.1:1", vec![("forwarded", "For=\"[2001:db8::1]:47\\11\" ; by=x, for=10.0.0.2")], "2001:db8::1"),
             ("10.0.0.1:1", vec![("Forwarded", "for=203.0.113.1, for=\"_a,b;for=1.1.1.1\"")], "10.0.0.1"),
+            ("10.0.0.1:1", vec![("Forwarded", "for=198.51.100.7;x=\", for=203.0.113.1")], "203.0.113.1"),
+            ("10.0.0.1:1", vec![("Forwarded", "for=198.51.100.7"), (FOR, "é, 203.0.113.1")], "203.0.113.1"),
             ("10.0.0.1:1", vec![("Forwarded", "for=203.0.113.1, proto=https")], "10.0.0.1"),
             ("10.0.0.1:1", vec![("Forwarded", "for=198.51.100.7"), (FOR, "203.0.113.1")], "203.0.113.1"),
         ] {

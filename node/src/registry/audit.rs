@@ -12,7 +12,7 @@ use crate::policy::{Permission, Permit, ProjectPermit, Pull, Resource as Of, Sig
 use crate::storage::audit::{
     AuditError, Draft, EventType, Filter, Found, Order, PurgeParameters, Purged, Resource, Schedule, ScheduleKind, Told,
 };
-use crate::storage::meta::Operation;
+use crate::storage::meta::{Credential, Operation};
 
 /// Longest name of someone who only said who they are, in characters.
 const CLAIMED: usize = 255;
@@ -128,14 +128,24 @@ impl Registry {
             after: Some(json!({ "type": kind, "cron": cron })),
             ..Told::done(Operation::Update, Resource::Configuration, "audit_log_purge_schedule")
         };
-        self.audit_sink().note(Draft { act: self.act(permit.actor(), request), told });
+        self.note(permit.actor(), request, told);
         Ok(())
+    }
+
+    /// What an account does is written each time; what anybody can do without one is counted.
+    fn note(&self, actor: &Actor, request: &Arc<str>, told: Told) {
+        let draft = Draft { act: self.act(actor, request), told };
+        if actor.via.credential == Credential::None {
+            self.audit_sink().note_repeated(draft);
+        } else {
+            self.audit_sink().note(draft);
+        }
     }
 
     /// Notes that someone came in: by a password, for a token or a session of a browser.
     pub fn note_login(&self, actor: &Actor, request: &Arc<str>) {
         let told = Told::done(Operation::Login, Resource::User, actor.name.as_ref());
-        self.audit_sink().note(Draft { act: self.act(actor, request), told });
+        self.note(actor, request, told);
     }
 
     /// Notes that someone showed a wrong password, under the name they said. The name is anything, and it may come again
@@ -150,7 +160,7 @@ impl Registry {
     /// Notes that someone left: ended a session of a browser.
     pub fn note_logout(&self, actor: &Actor, request: &Arc<str>) {
         let told = Told::done(Operation::Logout, Resource::User, actor.name.as_ref());
-        self.audit_sink().note(Draft { act: self.act(actor, request), told });
+        self.note(actor, request, told);
     }
 
     /// Notes that someone got a manifest.
@@ -166,7 +176,7 @@ impl Registry {
         let told = Told::done(Operation::Pull, Resource::Artifact, name);
         let told = self.told_in(repository, told);
         let told = Told { after: Some(json!({ "digest": digest })), ..told };
-        self.audit_sink().note(Draft { act: self.act(permit.actor(), request), told });
+        self.note(permit.actor(), request, told);
     }
 
     /// Notes that a cache was told to let go of an image.
@@ -184,7 +194,7 @@ impl Registry {
         let told = Told::done(Operation::Delete, Resource::Artifact, format!("{repository}:{image}"));
         let told = self.told_in(repository, told);
         let told = Told { before: Some(json!({ "cached": true, "freed_bytes": freed })), ..told };
-        self.audit_sink().note(Draft { act: self.act(actor, request), told });
+        self.note(actor, request, told);
     }
 
     /// The same, told of the project that has the name now; of none when there is no such project.
@@ -206,7 +216,7 @@ impl Registry {
         request: &Arc<str>,
     ) {
         let told = Told { after: Some(how), ..Told::done(operation, kind, path) };
-        self.audit_sink().note(Draft { act: self.act(actor, request), told });
+        self.note(actor, request, told);
     }
 
     /// Notes that something that would change something was refused.
@@ -218,7 +228,7 @@ impl Registry {
         if let Some(repository) = repository {
             told = self.told_in(repository, told);
         }
-        self.audit_sink().note(Draft { act: self.act(actor, request), told });
+        self.note(actor, request, told);
     }
 }
 

@@ -44,8 +44,8 @@ impl Authenticator {
             .parts
             .directory
             .read(|book| [self.as_person(book, name, password, party), self.as_robot(book, name, password, party)]);
-        if let [Some(_), Some(robot)] = &claims
-            && matches!(self.find(&robot.marks), Known::Right | Known::WasRight)
+        if let [Some(person), Some(robot)] = &claims
+            && self.may_skip_guessers(&person.name, &robot.marks, party)
         {
             claims.reverse();
         }
@@ -62,7 +62,7 @@ impl Authenticator {
 
     /// The log-in as that of a person; `None`: only a robot can have this name.
     fn as_person(&self, book: &Book, name: &str, password: &Secret, party: Option<IpAddr>) -> Option<Claim> {
-        let user = person_called(book, name).cloned();
+        let user = book.person_called(name).cloned();
         if user.is_none() && robot_name(book, name).is_some() && !may_name_a_person(name) {
             return None;
         }
@@ -85,14 +85,17 @@ impl Authenticator {
     /// Checks a password within the limits on guesses.
     async fn check(&self, claim: &Claim, password: &Secret, party: Option<IpAddr>) -> Result<Principal, AuthError> {
         let name = &*claim.name;
-        let was_right = match self.find(&claim.marks) {
-            Known::Right => return self.unchanged(&claim.account).ok_or(AuthError::Invalid),
-            Known::Wrong => return Err(self.wrong_again(name, party)),
-            Known::WasRight => true,
-            Known::Nothing => false,
+        if self.find(&claim.marks) == Known::Wrong {
+            return Err(self.wrong_again(name, party));
+        }
+        let may_skip = self.may_skip_guessers(name, &claim.marks, party);
+        let begun = if may_skip { None } else { Some(self.begin_guess(name, party).await?) };
+        let outcome = match self.find(&claim.marks) {
+            Known::Right => Ok(self.known_right(claim)),
+            known @ (Known::WasRight | Known::Wrong | Known::Nothing) => {
+                self.hash(claim, password, party, known == Known::WasRight).await
+            }
         };
-        let begun = if was_right { None } else { Some(self.begin_guess(name, party).await?) };
-        let outcome = self.hash(claim, password, party, was_right).await;
         let is_guess = matches!(outcome, Ok(Checking::Guessed));
         if let Some(begun) = begun.filter(|_| !is_guess) {
             self.failures().take_back(name, party, begun);
@@ -101,6 +104,17 @@ impl Authenticator {
             Checking::Right(principal) => Ok(principal),
             Checking::Guessed | Checking::Wrong => Err(AuthError::Invalid),
         }
+    }
+
+    /// Whether a password need not wait among the guesses at the account `name`: see [`Backoff`].
+    fn may_skip_guessers(&self, name: &str, marks: &Marks, party: Option<IpAddr>) -> bool {
+        let is_flooded = self.failures().is_flooded(name, party, self.parts.clock.monotonic());
+        !is_flooded && self.checked().was_right_here(marks)
+    }
+
+    fn known_right(&self, claim: &Claim) -> Checking {
+        self.checked().was_taken_here(&claim.marks);
+        self.unchanged(&claim.account).map_or(Checking::Wrong, Checking::Right)
     }
 
     /// Hashes a password, unless somebody else's log-in has brought out meanwhile whether it is right.
@@ -116,7 +130,7 @@ impl Authenticator {
             if was_right { self.line.sure_turn().await } else { self.line.turn((party, name.as_str().into())).await };
         let turn = Some(turn.map_err(|Full| AuthError::Busy)?);
         match self.find(marks) {
-            Known::Right => return Ok(self.unchanged(account).map_or(Checking::Wrong, Checking::Right)),
+            Known::Right => return Ok(self.known_right(claim)),
             Known::Wrong => return Ok(Checking::Wrong),
             Known::WasRight | Known::Nothing => {}
         }
@@ -206,14 +220,6 @@ impl Authenticator {
     pub(crate) fn forget_failures(&self) {
         *self.failures() = Backoff::default();
     }
-}
-
-/// The person of this name: by its spelling, or else the only one whose name differs by upper and lower case alone.
-fn person_called<'b>(book: &'b Book, name: &str) -> Option<&'b UserEntry> {
-    book.user(name).or_else(|| {
-        let mut alike = book.users().filter(|user| user.name.eq_ignore_ascii_case(name));
-        alike.next().filter(|_| alike.next().is_none())
-    })
 }
 
 /// The account that a name stands for; `None` when there is none.

@@ -1,7 +1,7 @@
 //! What is no transaction on its way into the log: log-ins, refusals, pulls. And which types are not written at all.
 //!
-//! What strangers can cause again and again (wrong passwords) is told once when it happens first, and what follows of the same
-//! name and address within a minute in one entry, with its count.
+//! What strangers can cause again and again (wrong passwords, refusals, pulls of one image) is told when it first happens,
+//! and what follows of the same name and address within a minute in one entry, with its count.
 //!
 //! Owns a bounded queue in memory: what is in it when the process is killed is lost, as `docs/durability.md` says. Who
 //! notes something never waits; when the queue is full the note is dropped and counted, and the log says how many were.
@@ -41,6 +41,8 @@ struct Queue {
     /// When the last note was made.
     latest: Timestamp,
     repeated: Repeated,
+    /// Apart from the rest, so that a busy cluster does not hide who guesses passwords.
+    pulls: Repeated,
 }
 
 /// What came again since `begun`.
@@ -62,12 +64,41 @@ struct Again {
 impl Again {
     fn draft(self) -> Option<Draft> {
         let Self { mut last, count } = self;
-        last.told.after = Some(json!({ "count": count }));
+        let mut after = last.told.after.take().filter(serde_json::Value::is_object).unwrap_or_default();
+        after["count"] = count.into();
+        last.told.after = Some(after);
         (count > 0).then_some(last)
     }
 }
 
 impl Repeated {
+    /// Counts an entry about `subject`; gives it back when it is the first of its kind.
+    fn count(&mut self, subject: Arc<str>, draft: Draft) -> Option<Draft> {
+        if self.told.is_empty() {
+            self.begun = draft.act.at;
+        }
+        let key = (draft.told.event_type(), subject, draft.act.via.address);
+        if let Some(again) = self.told.get_mut(&key) {
+            *again = Again { last: draft, count: again.count + 1 };
+        } else if self.told.len() < APART {
+            self.told.insert(key, Again { last: draft.clone(), count: 0 });
+            return Some(draft);
+        } else {
+            let count = self.others.as_ref().map_or(0, |others| others.count) + 1;
+            let mut last = draft;
+            (last.act.actor, last.act.via.address, last.told.after) = ("anonymous".into(), None, None);
+            last.told.resource = "more names and addresses than are told apart".into();
+            self.others = Some(Again { last, count });
+        }
+        None
+    }
+
+    /// The entries with their counts, when the minute is over.
+    fn take_if_over(&mut self, now: Timestamp) -> impl Iterator<Item = Draft> + use<> {
+        let Self { told, others, .. } = if self.is_over(now) { std::mem::take(self) } else { Self::default() };
+        told.into_values().chain(others).filter_map(Again::draft)
+    }
+
     fn is_over(&self, now: Timestamp) -> bool {
         !self.told.is_empty() && now.since(self.begun) >= COUNTED
     }
@@ -87,10 +118,7 @@ impl Queue {
     }
 
     fn tell_repeated(&mut self, now: Timestamp) {
-        if self.repeated.is_over(now) {
-            let Repeated { told, others, .. } = std::mem::take(&mut self.repeated);
-            told.into_values().chain(others).filter_map(Again::draft).for_each(|draft| self.note(draft));
-        }
+        self.repeated.take_if_over(now).chain(self.pulls.take_if_over(now)).for_each(|draft| self.note(draft));
     }
 }
 
@@ -114,21 +142,13 @@ impl AuditSink {
     pub fn note_repeated(&self, draft: Draft) {
         let mut queue = self.queue();
         queue.tell_repeated(draft.act.at);
-        if queue.repeated.told.is_empty() {
-            queue.repeated.begun = draft.act.at;
-        }
-        let key = (draft.told.event_type(), Arc::clone(&draft.act.actor), draft.act.via.address);
-        if let Some(again) = queue.repeated.told.get_mut(&key) {
-            *again = Again { last: draft, count: again.count + 1 };
-        } else if queue.repeated.told.len() < APART {
-            queue.repeated.told.insert(key, Again { last: draft.clone(), count: 0 });
-            queue.note(draft);
+        let first = if draft.told.operation == Operation::Pull {
+            queue.pulls.count(Arc::from(&*draft.told.resource), draft)
         } else {
-            let count = queue.repeated.others.as_ref().map_or(0, |others| others.count) + 1;
-            let mut last = draft;
-            (last.act.actor, last.act.via.address) = ("anonymous".into(), None);
-            last.told.resource = "more names and addresses than are told apart".into();
-            queue.repeated.others = Some(Again { last, count });
+            queue.repeated.count(Arc::clone(&draft.act.actor), draft)
+        };
+        if let Some(first) = first {
+            queue.note(first);
         }
     }
 
@@ -139,7 +159,8 @@ impl AuditSink {
 
     /// Whether that is to be done.
     pub(super) fn has_repeated(&self, now: Timestamp) -> bool {
-        self.queue().repeated.is_over(now)
+        let queue = self.queue();
+        queue.repeated.is_over(now) || queue.pulls.is_over(now)
     }
 
     /// The types that are not written from now on, whatever their source. What the log says of itself always is.
