@@ -3,6 +3,7 @@
 mod clocks;
 mod https;
 mod migration;
+mod privacy;
 mod sites;
 
 use std::time::Duration;

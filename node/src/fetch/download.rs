@@ -313,6 +313,7 @@ fn begin(wanted: &Wanted) -> Begin {
 fn owner(ground: &Ground, digest: &Digest) -> String {
     match ground {
         Ground::Project(scope) => format!("\0fetch of {digest} for project {}", blake3::Hash::from_bytes(scope.0)),
+        Ground::Repository(scope, name) => format!("\0fetch of {digest} for {name} of project {scope}"),
         Ground::Upstream(name) => format!("\0fetch of {digest} from {name}"),
     }
 }

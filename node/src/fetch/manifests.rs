@@ -55,6 +55,9 @@ impl Fetch {
         }
         let (Some(scope), Some(peers)) = (self.scope_of(repository), self.peers()) else { return Ok(false) };
         let said = self.said(scope, repository, digest).await?;
+        if !said.has_record {
+            return Ok(false);
+        }
         let wanted = Wanted {
             repository: repository.clone(),
             project: Some(scope),

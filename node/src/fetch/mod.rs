@@ -152,7 +152,7 @@ impl Fetch {
     /// [`FetchError`], when it is clear before its first byte that none will come, or none did in time.
     pub async fn blob(&self, wanted: Wanted, sources: Vec<Arc<dyn Source>>) -> Result<Follower, FetchError> {
         let begins = match &wanted.ground {
-            Ground::Project(_) => BEGINS,
+            Ground::Project(_) | Ground::Repository(..) => BEGINS,
             Ground::Upstream(_) => BEGINS_OUTSIDE,
         };
         // Of another site it is soon known whether it has it, and then a refusal says more than a body that ends too early.
@@ -204,7 +204,7 @@ impl Fetch {
 impl Inner {
     const fn places(&self, ground: &Ground) -> &Semaphore {
         match ground {
-            Ground::Project(_) => &self.places,
+            Ground::Project(_) | Ground::Repository(..) => &self.places,
             Ground::Upstream(_) => &self.places_outside,
         }
     }

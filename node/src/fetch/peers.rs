@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 
 use super::source::{Answer, Opened, Pieces, Source, SourceError, Wanted};
 use super::{Fetch, Ground};
+use crate::mesh::blobs::repository_scope;
 use crate::mesh::some;
 
 /// Most sites asked for one blob.
@@ -91,14 +92,19 @@ impl Peers {
         &self.fetch.0.parts.clock
     }
 
-    async fn look_for(&self, wanted: &Wanted, scope: ScopeId, from: u64) -> Result<Found, SourceError> {
+    async fn look_for(
+        &self,
+        wanted: &Wanted,
+        (scope, asked_as): (ScopeId, ScopeId),
+        from: u64,
+    ) -> Result<Found, SourceError> {
         let likely: Vec<Digest> = wanted.image.into_iter().chain([wanted.digest]).collect();
         let now = self.clock().monotonic();
         let mut candidates = self.member.candidates(scope, likely).await;
         candidates.retain(|peer| !self.fetch.0.shunned.has(peer, now));
         candidates.truncate(ASKED);
         let request = Request {
-            scope,
+            scope: asked_as,
             digest: wanted.digest,
             size: wanted.size,
             root: wanted.root,
@@ -219,10 +225,12 @@ impl Fetch {
 impl Source for Peers {
     fn open<'a>(&'a self, wanted: &'a Wanted, from: u64) -> Answer<'a, Opened> {
         Box::pin(async move {
-            let Ground::Project(scope) = wanted.ground else {
-                return Err(SourceError::Absent("the mesh".into()));
+            let (project, scope) = match &wanted.ground {
+                Ground::Project(project) => (*project, *project),
+                Ground::Repository(project, name) => (*project, repository_scope(project, name)),
+                Ground::Upstream(_) => return Err(SourceError::Absent("the mesh".into())),
             };
-            let Found { peer, link, incoming } = self.look_for(wanted, scope, from).await?;
+            let Found { peer, link, incoming } = self.look_for(wanted, (project, scope), from).await?;
             tracing::debug!(?peer, digest = %wanted.digest, from, "a blob comes from another site");
             self.gave.lock().unwrap_or_else(PoisonError::into_inner).push(peer);
             let (size, root, at) = (incoming.size(), incoming.root(), from - from % GROUP as u64);

@@ -18,6 +18,9 @@ pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, SourceError>> + S
 pub enum Ground {
     /// A project of the mesh.
     Project(ScopeId),
+    /// One repository of a project: no record shows that the manifest's author had the blob, so it is given only by a site
+    /// that has it in this very repository.
+    Repository(ScopeId, RepositoryName),
     /// A registry outside, by its name here.
     Upstream(Arc<str>),
 }

@@ -13,6 +13,8 @@ use crate::storage::store::StoreError;
 /// What the records say of a manifest.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Said {
+    /// Whether the repository has a record of it. One that a sparse index merely names has none.
+    pub(super) has_record: bool,
     /// Under which it was pushed.
     pub(super) media_type: Option<MediaType>,
     /// The roots it claims for blobs.
@@ -37,7 +39,7 @@ impl Fetch {
     ) -> Result<Said, FetchError> {
         let topic = Topic::manifest(scope, repository, manifest);
         let heads = self.0.parts.store.meta().heads(&topic).await.map_err(StoreError::from)?;
-        let mut said = Said::default();
+        let mut said = Said { has_record: !heads.is_empty(), ..Said::default() };
         for value in heads.iter().filter_map(|held| held.value.as_deref()) {
             let Ok(Value::Pushed(pushed)) = Value::read(topic.kind, value) else { continue };
             said.media_type = said.media_type.or(Some(pushed.media_type));
@@ -67,16 +69,15 @@ impl Fetch {
             parsed.ok().and_then(|manifest| manifest.blobs().find(|blob| blob.digest == *digest).map(|blob| blob.size));
         let said = self.said(scope, repository, &image).await?;
         let root = said.roots.iter().find(|(named, _)| named == digest).map(|(_, root)| *root);
+        let is_public =
+            self.0.parts.directory.read(|book| book.project_of(&scope).is_some_and(|it| it.settings.public));
+        let ground = if root.is_some() || is_public {
+            Ground::Project(scope)
+        } else {
+            Ground::Repository(scope, repository.clone())
+        };
         let (repository, digest) = (repository.clone(), *digest);
-        Ok(Some(Wanted {
-            repository,
-            project: Some(scope),
-            digest,
-            size,
-            root,
-            image: Some(image),
-            ground: Ground::Project(scope),
-        }))
+        Ok(Some(Wanted { repository, project: Some(scope), digest, size, root, image: Some(image), ground }))
     }
 
     /// Obtains such a blob from other sites.

@@ -5,16 +5,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mesh::ports::{Answer, BlobRights, BlobSource, Held};
-use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::tree::{GROUP, outboard_len};
+use protocol::{Digest, RepositoryName};
 
 use super::site::Site;
 use crate::storage::Store;
 use crate::storage::blobs::OpenBlob;
-use crate::workers::Scope;
+use crate::workers::{Scope, breathe};
+
+/// Most repositories of one blob that are compared with a [`repository_scope`].
+const MOST_REPOSITORIES: usize = 1024;
+
+/// What a request for a blob names in place of a project's scope, to get the blob only from this repository.
+#[must_use]
+pub fn repository_scope(project: &ScopeId, repository: &RepositoryName) -> ScopeId {
+    ScopeId(blake3::derive_key("portolan repository scope 1", &[&project.0, repository.as_str().as_bytes()].concat()))
+}
 
 /// See the module.
 #[derive(Debug)]
@@ -76,8 +85,18 @@ impl BlobSource for SiteBlobs {
 impl BlobRights for SiteBlobs {
     fn may_give<'a>(&'a self, peer: &'a NodeKey, scope: &'a ScopeId, digest: &'a Digest) -> Answer<'a, bool> {
         Box::pin(async move {
-            let is_there = self.site.is_in(scope, digest).await.map_err(io::Error::other)?;
-            Ok(is_there && self.site.records().present().may_hold(peer, scope))
+            let (roster, meta) = (self.site.records().present(), self.store.meta());
+            if roster.may_hold(peer, scope) && self.site.is_in(scope, digest).await.map_err(io::Error::other)? {
+                return Ok(true);
+            }
+            for repository in meta.blob_repositories(digest, MOST_REPOSITORIES).await.map_err(io::Error::other)? {
+                let project = meta.scope(&repository.project()).await.map_err(io::Error::other)?;
+                if let Some(project) = project.filter(|project| repository_scope(project, &repository) == *scope) {
+                    return Ok(roster.may_hold(peer, &project));
+                }
+            }
+            breathe().await;
+            Ok(false)
         })
     }
 }

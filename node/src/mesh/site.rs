@@ -366,6 +366,7 @@ impl Site {
         let mut had = Vec::with_capacity(digests.len());
         for digest in digests {
             let is_here = self.store.meta().held(digest).await?.is_some_and(|row| row.quarantined.is_none());
+            crate::workers::breathe().await;
             had.push(is_here && self.is_in(scope, digest).await?);
         }
         Ok(had)

@@ -1,0 +1,124 @@
+//! What is private stays so between sites: projects that share a name, and digests that somebody merely knows.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tests::image::digest_of;
+use tests::node::{PASSWORD, TestNode};
+use tests::push::{self, PushedImage};
+use tests::wait;
+use tests::web::Web;
+
+use super::{SOON, has_project, invite, setup, tags, until_administered};
+
+fn two_authorities() -> (TestNode, TestNode) {
+    let first = TestNode::with(setup(None));
+    let second = TestNode::with(setup(Some(invite(&first, "other", &["--authority"]))));
+    until_administered(&second);
+    (first, second)
+}
+
+/// Every read of the node's own description of its API, and of the OCI API, about the image `secretplan:secrettag`.
+fn reads(description: &Value, project: &str, image: &PushedImage) -> BTreeSet<String> {
+    let (name, layer, digest) = (format!("{project}/secretplan"), digest_of(&image.layers[0]), &image.digest);
+    let mut reads = BTreeSet::from(["/v2/_catalog".to_owned()]);
+    let ends = ["tags/list", "manifests/secrettag", &format!("manifests/{digest}"), &format!("blobs/{layer}")];
+    reads.extend(ends.map(|end| format!("/v2/{name}/{end}")));
+    for (path, _) in description["paths"].as_object().unwrap().iter().filter(|(_, route)| route["get"].is_object()) {
+        for reference in ["secrettag", digest] {
+            let fill = |part| match part {
+                "{project_name}" | "{project_name_or_id}" => project,
+                "{repository_name}" => "secretplan",
+                "{reference}" => reference,
+                "{addition}" => "build_history",
+                other if other.starts_with('{') => "1",
+                other => other,
+            };
+            let path = path.split('/').map(fill).collect::<Vec<_>>().join("/");
+            let queries = ["", "q=secret", &format!("q=blob_digest%3D{layer}"), &format!("image={name}:secrettag")];
+            reads.extend(queries.map(|query| format!("/api/v2.0{path}?{query}")));
+        }
+    }
+    reads
+}
+
+/// The reads that find the image, or that name it unasked.
+fn showing(web: &Web, description: &Value, project: &str, image: &PushedImage) -> Vec<String> {
+    let marks = ["secretplan", "secrettag", "secretlayer", &image.digest, &digest_of(&image.layers[0])];
+    let shows = |read: &String| {
+        let answer = web.get(read);
+        let all = format!("{:?} {}", answer.headers, answer.text());
+        marks.iter().any(|mark| all.contains(mark) && !read.contains(mark))
+    };
+    reads(description, project, image).into_iter().filter(shows).collect()
+}
+
+#[test]
+fn no_route_shows_what_another_project_of_the_same_name_holds() {
+    let (mut first, mut second) = two_authorities();
+    let description = first.admin().get("/api/v2.0/mesh/openapi.json").expect(200).json();
+    let ann = json!({"username": "ann", "password": PASSWORD, "email": "ann@example.org", "realname": "Ann"});
+    first.admin().post_json("/api/v2.0/users", &ann).expect(201);
+    let push_secret = |node: &TestNode, project| {
+        push::image(&node.admin(), &format!("{project}/secretplan"), "secrettag", "secretlayer")
+    };
+    let image = push_secret(&first, "remade");
+    wait::until("the project", SOON, || has_project(&second, "remade").then_some(()));
+
+    second.stop();
+    first.cli(&["project", "delete", "remade", "--full", "--yes"]).expect_success();
+    let projects = ["remade", "twin"];
+    for project in projects {
+        push::project(&first.web().signed_in("ann", PASSWORD), project, true);
+    }
+    first.stop();
+    second.restart();
+    for project in projects {
+        push_secret(&second, project);
+        assert!(showing(&second.admin(), &description, project, &image).len() > 10, "the search finds what is shown");
+    }
+    push::image(&second.admin(), "library/marker", "last", "marker");
+    first.restart();
+    wait::until("the second site's records", SOON, || (tags(&first, "library/marker") == ["last"]).then_some(()));
+
+    for (node, project) in [&second, &first].into_iter().flat_map(|node| projects.map(|project| (node, project))) {
+        let is_public = || node.web().get(&format!("/api/v2.0/projects/{project}")).status == 200;
+        let owner = node.web().signed_in("ann", PASSWORD);
+        wait::until("Ann and her project", SOON, || (is_public() && owner.get("/v2/").status == 200).then_some(()));
+        for web in [node.web(), owner] {
+            assert_eq!(showing(&web, &description, project, &image), [""; 0], "{project}");
+        }
+    }
+}
+
+#[test]
+fn a_digest_in_a_manifest_brings_nothing_from_another_repository() {
+    const FOREIGN: &str = "application/vnd.oci.image.layer.nondistributable.v1.tar";
+    let (first, second) = two_authorities();
+    first.cli(&["project", "create", "vault", "--sparse"]).expect_success();
+    let secret = push::image(&first.admin(), "vault/plan", "1", "plan");
+    let layer = &secret.layers[0];
+    for (n, media_type) in [FOREIGN, push::LAYER].into_iter().enumerate() {
+        for (repository, has_layer) in [(format!("vault/borrowed{n}"), false), (format!("vault/honest{n}"), true)] {
+            let mut manifest = push::image_manifest(b"{}", &[layer]);
+            manifest["layers"][0]["mediaType"] = media_type.into();
+            push::blob(&first.admin(), &repository, b"{}");
+            push::manifest(&first.admin(), &repository, "1", manifest.to_string().as_bytes()).expect(201);
+            if has_layer {
+                push::blob(&first.admin(), &repository, layer);
+            }
+            let status = |end: &str| second.admin().get(&format!("/v2/{repository}/{end}")).status;
+            wait::until("the manifest", SOON, || (status("manifests/1") == 200).then_some(()));
+            let blob = format!("blobs/{}", digest_of(layer));
+            let expected = if has_layer { 200 } else { 404 };
+            wait::until(&format!("{expected} at {repository}"), SOON, || (status(&blob) == expected).then_some(()));
+        }
+    }
+    let (web, index) = (second.admin(), push::index(&[&secret.manifest]).to_string());
+    push::manifest(&web, "vault/index", "1", index.as_bytes()).expect(201);
+    let child = format!("/v2/vault/index/manifests/{}", secret.digest);
+    web.get(&child).expect(404);
+    // A delete would be a record of it in this repository.
+    web.send("DELETE", &child, &[], &[]);
+    web.get(&child).expect(404);
+}
