@@ -67,8 +67,8 @@ use crate::workers::Scope;
 use crate::world::{Corrected, NoSync, RealClock, RealDisk, RealEntropy, RealNetwork};
 
 use turns::{
-    Drain, Turn, collect, drain_audit, housekeeping, left_of, mesh_levels, note_pulls, purge_audit, repeat, scrub,
-    snapshot,
+    Drain, Turn, collect, collect_if_tight, drain_audit, housekeeping, left_of, mesh_levels, note_pulls, purge_audit,
+    repeat, scrub, snapshot,
 };
 
 pub use ground::Ground;
@@ -95,6 +95,9 @@ const MESH_PERIOD: Duration = Duration::from_secs(15);
 
 /// How often what the caches of other registries hold is written down, and room is made.
 const CACHES_PERIOD: Duration = Duration::from_secs(3);
+
+/// How often garbage is collected while the disk is nearly full.
+const TIGHT_PERIOD: Duration = Duration::from_secs(15);
 
 /// How often expired sessions are given up and the ballast is looked after.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(30);
@@ -598,6 +601,13 @@ impl Node {
             config.gc.every.0,
             config.gc.every.0,
             Box::new(move || Box::pin(collect(registry.clone(), Arc::clone(&app), untagged.clone()))),
+        );
+        let (store, registry, app) = (Arc::clone(&self.store), self.registry.clone(), Arc::clone(&self.app));
+        every(
+            "gc on a full disk",
+            TIGHT_PERIOD,
+            TIGHT_PERIOD,
+            Box::new(move || Box::pin(collect_if_tight(Arc::clone(&store), registry.clone(), Arc::clone(&app)))),
         );
         // What runs seldom counts its period over restarts, or a node restarted each night would never do it.
         let (upkeep, period) = (Arc::clone(&self.upkeep), config.storage.snapshot_every.0);

@@ -129,6 +129,13 @@ pub(super) async fn collect(registry: Registry, app: Arc<AppState>, untagged: Op
     }
 }
 
+/// While the disk is nearly full, a delete gives its room back without waiting for the next turn of garbage collection.
+pub(super) async fn collect_if_tight(store: Arc<Store>, registry: Registry, app: Arc<AppState>) {
+    if store.is_tight() && store.coming().await.is_ok_and(|coming| coming.waiting.blobs + coming.trash.blobs > 0) {
+        collect(registry, app, None).await;
+    }
+}
+
 /// Sets the numbers of the mesh as this site sees it.
 pub(super) async fn mesh_levels(site: Arc<Site>, app: Arc<AppState>) {
     app.metrics().mesh(&site.levels().await);

@@ -9,7 +9,7 @@ use super::Session;
 use super::connection::{Connection, LONG, SHORT};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::words::{bytes, moment};
+use super::words::{bytes, count, moment};
 use crate::config::Period;
 use crate::registry::maintenance::{Coming, GcReport, ScrubReport};
 
@@ -41,7 +41,9 @@ impl Gc {
         }
         session.terminal.progress("collecting garbage");
         let report = self.collect(&connection)?;
-        let text = gc_text(&report, self.dry_run) + &coming_text(&report.coming);
+        let why = "they belong to pushes that may still be under way";
+        let coming = if self.now { coming_lines(&report.coming, why) } else { coming_text(&report.coming) };
+        let text = gc_text(&report, self.dry_run) + &coming;
         session.terminal.answer(&text, &report)?;
         Ok(Exit::Ok)
     }
@@ -65,41 +67,50 @@ impl Gc {
     }
 }
 
+fn blobs(number: u64) -> String {
+    count(number, "blob", "blobs")
+}
+
 /// What a run did, in one line.
 pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
     let GcReport { examined, freed, unlinked, .. } = report;
     let size = bytes(report.freed_bytes);
+    let (freed, unlinked) = (blobs(*freed), count(*unlinked, "link", "links"));
     let untagged = match (report.untagged, dry_run) {
         (0, _) => String::new(),
         (some, true) => format!("{some} untagged manifests would go, with what only they name; "),
         (some, false) => format!("{some} untagged manifests deleted; "),
     };
     if dry_run {
-        return format!("{untagged}{examined} looked at: {freed} blobs ({size}) and {unlinked} links would go\n");
+        return format!("{untagged}{examined} looked at: {freed} ({size}) and {unlinked} would go\n");
     }
     format!(
-        "{untagged}{examined} looked at: {freed} blobs ({size}) moved to the trash, {unlinked} links removed; \
-         {} files ({}) gone from the trash\n",
-        report.trash_removed,
+        "{untagged}{examined} looked at: {freed} ({size}) moved to the trash, {unlinked} removed; \
+         {} ({}) gone from the trash\n",
+        count(report.trash_removed, "file", "files"),
         bytes(report.trash_bytes)
     )
 }
 
 /// What comes back later, a line for each kind; nothing when nothing does.
 pub(super) fn coming_text(coming: &Coming) -> String {
+    coming_lines(coming, "what was deleted gives its room back at once with: portolan gc --now")
+}
+
+fn coming_lines(coming: &Coming, last_line: &str) -> String {
     let Coming { waiting, trash } = coming;
     let mut text = String::new();
     if let Some(until) = waiting.until {
         let least = if waiting.more { "at least " } else { "" };
         let (size, until) = (bytes(waiting.bytes), moment(until));
-        text += &format!("{least}{size} of {} blobs wait until {until}\n", waiting.blobs);
+        text += &format!("{least}{size} of {} wait until {until}\n", blobs(waiting.blobs));
     }
     if let Some(until) = trash.until {
         let (size, until) = (bytes(trash.bytes), moment(until));
-        text += &format!("{size} of {} blobs are in the trash until {until}\n", trash.blobs);
+        text += &format!("{size} of {} are in the trash until {until}\n", blobs(trash.blobs));
     }
     if !text.is_empty() {
-        text += "what was deleted gives its room back at once with: portolan gc --now\n";
+        text += &format!("{last_line}\n");
     }
     text
 }
@@ -171,8 +182,8 @@ mod tests {
     #[test]
     fn a_dry_run_says_would() {
         let report = GcReport { examined: 3, freed: 1, freed_bytes: 2048, ..GcReport::default() };
-        assert!(gc_text(&report, true).contains("1 blobs (2.0 KiB) and 0 links would go"));
-        assert!(gc_text(&report, false).contains("1 blobs (2.0 KiB) moved to the trash"));
+        assert!(gc_text(&report, true).contains("1 blob (2.0 KiB) and 0 links would go"));
+        assert!(gc_text(&report, false).contains("1 blob (2.0 KiB) moved to the trash"));
     }
 
     #[test]
@@ -184,7 +195,7 @@ mod tests {
         let trash = InTrash { blobs: 1, bytes: 2048, until: Some(Timestamp(0)) };
         let text = coming_text(&Coming { waiting: Waiting { more: true, ..waiting }, trash });
         assert!(
-            text.starts_with("at least 19") && text.contains("\n2.0 KiB of 1 blobs are in the trash until "),
+            text.starts_with("at least 19") && text.contains("\n2.0 KiB of 1 blob are in the trash until "),
             "{text}"
         );
     }

@@ -150,7 +150,7 @@ impl Undelete {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let Some((repository, digest)) = self.name.split_once('@') else {
             let named = Named::parse(&self.name)?;
-            let settled = undelete_tag(&session.connection()?, &named)?;
+            let settled = settle(&session.connection()?, "undelete", &named, None)?;
             answer(session, &named, &settled)?;
             return Ok(Exit::Ok);
         };
@@ -165,25 +165,6 @@ impl Undelete {
 
 fn undelete_manifest(node: &Connection, repository: &RepositoryName, digest: &Digest) -> Result<Settled, Failure> {
     node.send_for("/api/v2.0/mesh/node/undelete", &json!({ "repository": repository, "digest": digest }), SHORT)
-}
-
-/// Brings a tag back, and first its manifest when that was deleted with it.
-fn undelete_tag(node: &Connection, named: &Named) -> Result<Settled, Failure> {
-    let refused = match settle(node, "undelete", named, None) {
-        Err(refused) if refused.code == Code::Conflict => refused,
-        outcome => return outcome,
-    };
-    // The node's refusal names the missing manifest; no other conflict names one.
-    let Some(digest) = refused.cause.split_whitespace().find_map(|word| word.parse::<Digest>().ok()) else {
-        return Err(refused);
-    };
-    undelete_manifest(node, &named.repository, &digest).map_err(|failure| {
-        if failure.code != Code::Conflict {
-            return failure;
-        }
-        failure.next("for an image with several platforms, undelete these by digest first: portolan audit list --operation delete")
-    })?;
-    settle(node, "undelete", named, None)
 }
 
 fn answer(session: &mut Session<'_>, named: &Named, settled: &Settled) -> Result<(), Failure> {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Fault, ManifestError, Registry};
 use crate::policy::AdminPermit;
 use crate::storage::meta::{
-    Choice, ChooseHead, Chosen, Conflict, DecideTag, Decided, MetaError, PublishManifest, TagVersion, called,
+    Act, Choice, ChooseHead, Chosen, Conflict, DecideTag, Decided, MetaError, PublishManifest, TagVersion, called,
 };
 use crate::storage::store::Small;
 
@@ -172,7 +172,17 @@ impl Registry {
     ) -> Result<Digest, RecordsError> {
         let act = self.act(permit.actor(), request);
         let due = self.store.due();
-        match self.store.meta().decide_tag(DecideTag { repository, tag, choice, due, act }).await? {
+        let decide = DecideTag { repository, tag, choice, due, act };
+        let mut decided = self.store.meta().decide_tag(decide.clone()).await?;
+        // The tag went with its image: both come back.
+        if let (Decided::ManifestGone(digest), Choice::Last) = (&decided, &decide.choice) {
+            match Box::pin(self.undelete_manifest(permit, &decide.repository, digest, request)).await {
+                Ok(()) => decided = self.store.meta().decide_tag(decide).await?,
+                Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        match decided {
             Decided::Done(digest) => Ok(digest),
             Decided::Unknown => Err(RecordsError::Unknown),
             Decided::Settled => Err(RecordsError::Settled),
@@ -211,10 +221,11 @@ impl Registry {
         }
     }
 
-    /// Lets a deleted manifest be part of its repository again, while its bytes are here: by a push of them.
+    /// Lets a deleted manifest be part of its repository again, while its bytes are here: by a push of them. The platforms
+    /// that were deleted with an index come back before it.
     ///
     /// # Errors
-    /// [`RecordsError`]; then nothing was written.
+    /// [`RecordsError`]; platforms that came back by then stay.
     pub async fn undelete_manifest(
         &self,
         permit: &AdminPermit,
@@ -222,7 +233,18 @@ impl Registry {
         digest: &Digest,
         request: &Arc<str>,
     ) -> Result<(), RecordsError> {
-        let act = self.act(permit.actor(), request);
+        /// Levels of indexes within indexes that come back in one call.
+        const LEVELS: u8 = 4;
+        self.publish_again(repository, digest, self.act(permit.actor(), request), LEVELS).await
+    }
+
+    async fn publish_again(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        act: Act,
+        levels: u8,
+    ) -> Result<(), RecordsError> {
         let meta = self.store.meta();
         let project = meta.project(&repository.project()).await?.ok_or(RecordsError::Unknown)?;
         let Some(media_type) = meta.deleted_manifest(repository, digest).await? else {
@@ -232,6 +254,12 @@ impl Registry {
         self.store.take_from_trash(repository, digest, &act, &self.scope).await.map_err(Fault::from)?;
         let body = self.bytes_of(digest).await?.ok_or(RecordsError::BytesGone)?;
         let parsed = Manifest::parse(&body, Some(&media_type)).map_err(ManifestError::from)?;
+        for child in parsed.children().iter().filter(|_| levels > 0) {
+            match Box::pin(self.publish_again(repository, &child.digest, act.clone(), levels - 1)).await {
+                Ok(()) | Err(RecordsError::Settled | RecordsError::Unknown) => {}
+                Err(error) => return Err(error),
+            }
+        }
         let publish = PublishManifest::of(repository, *digest, &parsed, body, self.store.due(), act);
         Ok(self.publish(PublishManifest { sparse: project.sparse, ..publish }).await?)
     }

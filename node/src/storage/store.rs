@@ -271,8 +271,12 @@ impl Store {
     pub async fn hold(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<BlobRow>, StoreError> {
         let until = self.clock.now().plus(self.leases.exists);
         // Before the look: a delete that comes after it finds this.
-        self.told.note(digest, until, self.clock.now());
-        Ok(self.meta().hold_blob(repository, digest, until, until.plus(self.leases.exists)).await?)
+        self.told.note(repository, digest, until, self.clock.now());
+        let row = self.meta().hold_blob(repository, digest, until, until.plus(self.leases.exists)).await?;
+        if row.is_none() {
+            self.told.forget(repository, digest);
+        }
+        Ok(row)
     }
 
     /// Room that is on its way back to the disk.
@@ -411,7 +415,11 @@ impl Store {
         let digest = publish.digest;
         let _lock = self.locks.lock(&digest).await;
         self.place(staged).await?;
+        let (repository, blobs) = (publish.repository.clone(), publish.blobs.clone());
         let published = self.meta().publish_manifest(publish).await;
+        if matches!(published, Ok(Published::Done { .. })) {
+            blobs.iter().for_each(|blob| self.told.forget(&repository, &blob.digest));
+        }
         if nothing_written(&published, |published| matches!(published, Published::Done { .. })) {
             self.leave_none(&digest).await;
         }

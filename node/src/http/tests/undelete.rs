@@ -47,3 +47,15 @@ async fn a_full_project_is_deleted_at_once_and_brought_back_with_all_it_held() {
         assert_eq!(edge.done("DELETE", &format!("/mesh/projects/{absent}")).await, 404, "{absent}");
     }
 }
+
+#[tokio::test]
+async fn a_tag_brings_its_deleted_image_back() {
+    let edge = Edge::start().await;
+    edge.push_image("shop/till", Some("v1"), "till").await;
+    for deleted in ["/artifacts/v1/tags/v1", "/artifacts/v1", ""] {
+        assert_eq!(edge.done("DELETE", &format!("/projects/shop/repositories/till{deleted}")).await, 200);
+        let back = edge.order("POST", "/mesh/node/undelete", json!({ "repository": "shop/till", "tag": "v1" })).await;
+        assert_eq!(back.status, 200, "{deleted}: {back:?}");
+        assert_eq!(edge.admin("GET", "/v2/shop/till/manifests/v1", "", b"").await.status, 200, "{deleted}");
+    }
+}

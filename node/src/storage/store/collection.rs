@@ -1,6 +1,7 @@
 //! Garbage collection: which candidates a run looks at, what it takes, and when that comes back to the disk. No state.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use protocol::{Digest, Timestamp};
 
@@ -34,6 +35,8 @@ impl Store {
         let now = self.clock.now();
         // What a delete left is no candidate that is due; in haste it is looked at all the same.
         let due = if in_haste { Timestamp(u64::MAX) } else { now };
+        // What pushers were told before a restart is not known. Only an administrator's order passes over that.
+        let doubt = in_haste.then_some(if haste == Haste::Now { Duration::ZERO } else { self.leases.exists });
         let mut after = None;
         // A link may be a candidate more than once (its push, a later delete); a real run takes it the first time. As
         // many entries as there is garbage.
@@ -54,7 +57,7 @@ impl Store {
                 report.examined += 1;
                 let verdict = match haste {
                     Haste::Dry => self.meta().judge(candidate, now).await.map_err(StoreError::from),
-                    Haste::None | Haste::Now => self.collect_one(candidate, now, in_haste).await,
+                    Haste::None | Haste::Now => self.collect_one(candidate, now, doubt).await,
                 };
                 match verdict {
                     Ok(Verdict::Needed) => {}
@@ -98,11 +101,17 @@ impl Store {
         Ok(())
     }
 
-    async fn collect_one(&self, candidate: &Candidate, now: Timestamp, in_haste: bool) -> Result<Verdict, StoreError> {
+    /// `doubt` is given in haste: for how long after a restart every older blob counts as relied on.
+    async fn collect_one(
+        &self,
+        candidate: &Candidate,
+        now: Timestamp,
+        doubt: Option<Duration>,
+    ) -> Result<Verdict, StoreError> {
         let _lock = self.locks.lock(&candidate.digest).await;
-        if in_haste {
+        if let Some(doubt) = doubt {
             match self.meta().judge(candidate, now).await? {
-                Verdict::Leased(until) if !self.end_keep(&candidate.digest, until, now).await? => {
+                Verdict::Leased(until) if !self.end_keep(&candidate.digest, until, doubt, now).await? => {
                     return Ok(Verdict::Leased(until));
                 }
                 // It is looked at again when it is due.
@@ -121,9 +130,15 @@ impl Store {
     }
 
     /// Lets go of what only a delete keeps until then, unless a pusher was told shortly before that it exists.
-    async fn end_keep(&self, digest: &Digest, until: Timestamp, now: Timestamp) -> Result<bool, StoreError> {
+    async fn end_keep(
+        &self,
+        digest: &Digest,
+        until: Timestamp,
+        doubt: Duration,
+        now: Timestamp,
+    ) -> Result<bool, StoreError> {
         let Some(row) = self.meta().held(digest).await? else { return Ok(false) };
-        if self.told.may_be_relied_on(digest, row.committed, self.leases.exists, now) {
+        if self.told.may_be_relied_on(digest, row.committed, doubt, now) {
             return Ok(false);
         }
         Ok(self.meta().end_keep(digest, until).await?)

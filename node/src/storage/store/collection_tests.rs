@@ -87,7 +87,10 @@ async fn image(yard: &Yard, store: &Store, layer: &[u8]) -> Digest {
         let (bytes, digest) = (Bytes::copy_from_slice(bytes), Digest::sha256(bytes));
         named.push(format!("{{\"mediaType\":\"a/b\",\"digest\":\"{digest}\",\"size\":{}}}", bytes.len()));
         let staged = yard.uploads.stage(bytes, &digest).await.unwrap();
+        // Docker asks for each blob before and after it sends it.
+        store.hold(&repository(), &digest).await.unwrap();
         assert!(store.commit_blob(staged, (&repository(), None), act()).await.unwrap());
+        assert!(store.hold(&repository(), &digest).await.unwrap().is_some());
     }
     let kind = "application/vnd.oci.image.manifest.v1+json";
     let (config, layer) = (&named[0], &named[1]);

@@ -1,14 +1,14 @@
 //! Which blobs pushers were told to exist while a manifest needed them. Such an answer writes nothing: a delete leaves bytes
 //! for as long as it may be relied on. Only a run of garbage collection in haste has to know whether there was one.
 //!
-//! Owns one entry for each such digest. It is forgotten with the process, after which all that was there before may have
+//! Owns one entry for each such digest and repository, until a manifest that names the blob arrives there. It is forgotten with the process, after which all that was there before may have
 //! been told.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use protocol::{Digest, Timestamp};
+use protocol::{Digest, RepositoryName, Timestamp};
 
 /// Most digests remembered, some 10 MB. When there are more, all may have been told.
 const MOST: usize = 1 << 16;
@@ -21,7 +21,11 @@ struct Answers {
     /// All answers since then are known.
     since: Timestamp,
     /// Until when each is relied on.
-    until: BTreeMap<Digest, Timestamp>,
+    until: BTreeMap<(Digest, [u8; 32]), Timestamp>,
+}
+
+fn key(repository: &RepositoryName, digest: &Digest) -> (Digest, [u8; 32]) {
+    (*digest, blake3::hash(repository.as_str().as_bytes()).into())
 }
 
 impl Told {
@@ -30,7 +34,7 @@ impl Told {
     }
 
     /// Notes that somebody is about to hear that it exists.
-    pub(super) fn note(&self, digest: &Digest, until: Timestamp, now: Timestamp) {
+    pub(super) fn note(&self, repository: &RepositoryName, digest: &Digest, until: Timestamp, now: Timestamp) {
         let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if answers.until.len() >= MOST {
             answers.until.retain(|_, until| *until > now);
@@ -38,8 +42,13 @@ impl Told {
         if answers.until.len() >= MOST {
             (answers.since, answers.until) = (now, BTreeMap::new());
         }
-        let known = answers.until.entry(*digest).or_insert(until);
+        let known = answers.until.entry(key(repository, digest)).or_insert(until);
         *known = until.max(*known);
+    }
+
+    /// Nobody who pushes to this repository relies on the blob any more.
+    pub(super) fn forget(&self, repository: &RepositoryName, digest: &Digest) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).until.remove(&key(repository, digest));
     }
 
     /// Whether somebody may have been told less than `lease` ago that bytes exist which came at `committed`.
@@ -52,7 +61,7 @@ impl Told {
     ) -> bool {
         let answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let unknown = committed < answers.since && answers.since.plus(lease) > now;
-        unknown || answers.until.get(digest).is_some_and(|until| *until > now)
+        unknown || answers.until.range((*digest, [0; 32])..=(*digest, [0xff; 32])).any(|(_, until)| *until > now)
     }
 }
 
@@ -64,7 +73,7 @@ mod tests {
     fn what_was_told_or_may_have_been_is_relied_on_for_its_time() {
         let (told, lease) = (Told::new(Timestamp(1000)), Duration::from_millis(100));
         let [one, other] = [b"one", b"two"].map(|bytes| Digest::sha256(bytes));
-        told.note(&one, Timestamp(1150), Timestamp(1050));
+        told.note(&"a/b".parse().unwrap(), &one, Timestamp(1150), Timestamp(1050));
         for (digest, committed, now, relied_on) in [
             (&one, 1000, 1149, true),
             (&one, 1000, 1150, false),
@@ -81,7 +90,7 @@ mod tests {
     fn what_is_too_much_to_remember_counts_as_told() {
         let (told, lease) = (Told::new(Timestamp(0)), Duration::from_millis(100));
         for n in 0..=MOST {
-            told.note(&Digest::sha256(&n.to_be_bytes()), Timestamp(600), Timestamp(500));
+            told.note(&"a/b".parse().unwrap(), &Digest::sha256(&n.to_be_bytes()), Timestamp(600), Timestamp(500));
         }
         let first = Digest::sha256(&0_usize.to_be_bytes());
         assert!(told.may_be_relied_on(&first, Timestamp(5), lease, Timestamp(501)));
