@@ -18,6 +18,7 @@ mod deploy;
 mod flaws;
 mod garbage;
 mod governance;
+mod habits;
 mod harbor;
 mod house;
 mod import;

@@ -37,8 +37,12 @@ impl Challenge {
             Action::Delete => "delete in",
         };
         let project = name.project();
-        let denial =
+        let mut denial =
             format!("you may not {does} {name}: log in as who may, or ask an administrator of project {project}");
+        if action == Action::Push {
+            // Whether the project exists is not told.
+            denial += &format!("; if there is no such project yet: portolan project create {project}");
+        }
         Self { scope: format!("repository:{name}:{actions}"), denial, ..Self::default() }
     }
 

@@ -7,7 +7,6 @@
 use std::future::Future;
 use std::time::Duration;
 
-use super::Response;
 use super::call::Call;
 use super::error::Error;
 use crate::auth::Kind;
@@ -33,10 +32,10 @@ pub(super) fn places(cores: usize) -> Places {
 ///
 /// # Errors
 /// 429 when too many wait, or this one did for too long; 503 when the answer takes too long; those of the answer.
-pub(super) async fn answer<F: Future<Output = Result<Response, Error>>>(
+pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error>>>(
     call: &Call,
     answer: impl FnOnce(Call) -> F + Send + 'static,
-) -> Result<Response, Error> {
+) -> Result<T, Error> {
     let busy = || Error::too_many(AGAIN, "too many lists and searches are asked for at once: ask again in a moment");
     let place = tokio::time::timeout(LONGEST.0, call.app.surveys.take(party(call))).await;
     let place = place.map_err(|_| busy())?.map_err(|_| busy())?;

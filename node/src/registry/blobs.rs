@@ -59,6 +59,7 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn blob(&self, permit: &Permit<Pull>, digest: &Digest) -> Result<Blob, BlobError> {
+        self.check_patterns(permit.repository(), digest).await?;
         match self.blob_here(permit.repository(), digest).await {
             Err(BlobError::Unknown | BlobError::Damaged) => {}
             found => return found,
@@ -74,6 +75,14 @@ impl Registry {
             size = self.mirror.size_there(&place, digest).await?;
         }
         Ok(Blob { digest: *digest, size: size.ok_or(BlobError::Unknown)? })
+    }
+
+    /// Refuses a cached blob of a repository that its project's patterns exclude.
+    async fn check_patterns(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), BlobError> {
+        if let Some(place) = self.mirror.place(repository) {
+            self.check_taken(&place, digest).await?;
+        }
+        Ok(())
     }
 
     async fn blob_here(&self, repository: &RepositoryName, digest: &Digest) -> Result<Blob, BlobError> {
@@ -104,6 +113,7 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn blob_for_push(&self, permit: &Permit<Push>, digest: &Digest) -> Result<Blob, BlobError> {
+        self.check_patterns(permit.repository(), digest).await?;
         let row = self.store.hold(permit.repository(), digest).await.map_err(Fault::from)?;
         Self::usable(digest, row)
     }

@@ -98,6 +98,7 @@ impl Registry {
                 Step::Look(digest) if seen.insert(digest) => digest,
                 Step::Look(_) => continue,
             };
+            crate::workers::breathe().await;
             if seen.len() > MAX_COPIED {
                 return Err(ShelfError::TooMany { what: "manifests", most: MAX_COPIED });
             }

@@ -13,17 +13,25 @@ use protocol::{Digest, Manifest, Reference, RepositoryName};
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use super::artifacts::READ_ARTIFACT;
 use super::shelf::proven;
 use super::{Fault, Registry, ShelfError};
 use crate::mesh::some;
-use crate::policy::ProjectPermit;
+use crate::policy::{AdminPermit, Permission, ProjectPermit};
+use crate::workers::breathe;
 
 /// How long a site may take, with the way there.
 const ANSWER: Duration = Duration::from_secs(8);
 
 /// Most manifests looked into for one image.
 const MAX_MANIFESTS: usize = 1024;
+
+/// What an image is made of. Only a caller who may read the image gets one.
+#[derive(Clone, Debug)]
+pub struct ImageParts {
+    scope: ScopeId,
+    digest: Digest,
+    parts: Arc<[Digest]>,
+}
 
 /// Who holds an image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -45,7 +53,7 @@ pub struct Holders {
 pub struct Holder {
     /// What it is called.
     pub site: String,
-    /// `whole`, `partly`, `lacks` or `away`.
+    /// `whole`, `partly`, `lacks` or `away`. Administrators also see the sites that are not for the project, as `lacks`.
     pub state: &'static str,
     /// Seconds since it was last there, when it is away.
     pub seen: Option<u64>,
@@ -82,35 +90,42 @@ impl Parts {
 }
 
 impl Registry {
-    /// Asks every site that may hold an image whether it does.
-    ///
-    /// # Errors
-    /// [`ShelfError`].
-    pub async fn holders(
+    /// The work of reading all manifests of an image. It may take long, so the caller chooses where it runs.
+    pub fn image_parts(
         &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-        reference: &Reference,
-    ) -> Result<Holders, ShelfError> {
-        proven(permit, READ_ARTIFACT, name)?;
-        self.holders_in(permit.project().scope, name, reference).await
+        (permit, permission): (&ProjectPermit, Permission),
+        name: RepositoryName,
+        reference: Reference,
+    ) -> impl Future<Output = Result<ImageParts, ShelfError>> + Send + use<> {
+        let (this, scope, proof) = (self.clone(), permit.project().scope, proven(permit, permission, &name));
+        async move {
+            proof?;
+            let found = this.store.meta().manifest(&name, &reference).await.map_err(Fault::from)?;
+            let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
+            let parts = this.parts_of(&name, digest).await?.into_iter().collect();
+            // The name may have gone to another project while this waited for its turn.
+            let is_same = this.store.meta().scope(&name.project()).await.map_err(Fault::from)? == Some(scope);
+            is_same.then_some(ImageParts { scope, digest, parts }).ok_or(ShelfError::UnknownArtifact)
+        }
+    }
+
+    /// The sites that never get an image, because they are not for its project.
+    pub async fn sites_without_right(&self, _permit: &AdminPermit, image: &ImageParts) -> Vec<Holder> {
+        let roster = self.mesh.records().present();
+        let is_excluded = |node: &NodeKey| roster.place(node).is_some() && !roster.may_hold(node, &image.scope);
+        let reason = Some("this site was not invited for the project".to_owned());
+        let holder =
+            |node| Holder { site: self.mesh.name_of(node), state: "lacks", seen: None, reason: reason.clone() };
+        self.mesh.neighbours(is_excluded).await.iter().map(holder).collect()
     }
 
     /// Why a pull of something that was pushed to the mesh would give it, or would not. Who did not log in hears of no sites.
     ///
     /// # Errors
     /// [`ShelfError`].
-    pub async fn why_from_sites(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-        reference: &Reference,
-        names_sites: bool,
-    ) -> Result<String, ShelfError> {
-        let found = self.store.meta().manifest(name, reference).await.map_err(Fault::from)?;
-        let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
-        let parts: Vec<Digest> = self.parts_of(name, digest).await?.into_iter().collect();
-        let had = self.mesh.has(&permit.project().scope, &parts).await.map_err(Fault::from)?;
+    pub async fn why_from_sites(&self, image: &ImageParts, names_sites: bool) -> Result<String, ShelfError> {
+        let parts = &image.parts;
+        let had = self.mesh.has(&image.scope, parts).await.map_err(Fault::from)?;
         let missing = had.iter().filter(|had| !**had).count();
         if missing == 0 {
             return Ok("all of it is here: nobody is asked".into());
@@ -118,7 +133,7 @@ impl Registry {
         if !names_sites {
             return Ok(format!("{missing} of its {} parts are not here: other sites are asked", parts.len()));
         }
-        let holders = self.holders_in(permit.project().scope, name, reference).await?;
+        let holders = self.holders(image).await?;
         let list = |names: &[String]| some(names.iter().map(String::as_str));
         let missing = format!("{missing} of its {} parts are not here", parts.len());
         Ok(match (&*holders.complete, &*holders.silent) {
@@ -128,15 +143,12 @@ impl Registry {
         })
     }
 
-    async fn holders_in(
-        &self,
-        scope: ScopeId,
-        name: &RepositoryName,
-        reference: &Reference,
-    ) -> Result<Holders, ShelfError> {
-        let found = self.store.meta().manifest(name, reference).await.map_err(Fault::from)?;
-        let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
-        let parts: Arc<[Digest]> = self.parts_of(name, digest).await?.into_iter().collect();
+    /// Asks every site that may hold an image whether it does.
+    ///
+    /// # Errors
+    /// [`ShelfError`].
+    pub async fn holders(&self, image: &ImageParts) -> Result<Holders, ShelfError> {
+        let ImageParts { scope, digest, parts } = image.clone();
         let here = self.mesh.has(&scope, &parts).await.map_err(Fault::from)?;
         let mut sites = vec![holder(self.mesh.name(), Some(Parts::of(&parts, &here, &digest)), None)];
         let roster = self.mesh.records().present();
@@ -182,6 +194,7 @@ impl Registry {
         let mut looked = 0;
         while let Some(manifest) = next.pop() {
             looked += 1;
+            breathe().await;
             if looked > MAX_MANIFESTS {
                 return Err(ShelfError::TooMany { what: "manifests", most: MAX_MANIFESTS });
             }

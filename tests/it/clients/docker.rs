@@ -1,13 +1,16 @@
 //! docker: one engine pushes, another pulls the same bytes and runs them; mounts across repositories; an index.
 
+use serde_json::json;
 use tests::{
     clients::crane::{self, Crane},
     dockerd::{Dockerd, PROGRAMS},
     image::{LOADED_NAME, images},
     node::{ADMIN, PASSWORD, Registry, TestNode},
+    push, wait,
 };
 
 use super::{PRIVATE, plain_and_tls};
+use crate::mesh;
 
 plain_and_tls!([PROGRAMS[0], PROGRAMS[1], PROGRAMS[2], crane::PROGRAM], story);
 
@@ -58,4 +61,25 @@ fn story(_node: &TestNode, registry: &Registry) {
     docker.pull("library/boat:1").expect_success();
     docker.pull("boat:1").expect_success();
     assert_eq!(docker.digests("boat:1"), std::slice::from_ref(&images.single.digest));
+}
+
+#[test]
+fn a_pull_at_a_cut_off_site_ends_with_its_reason_and_without_retries() {
+    if !tests::tools::present(&PROGRAMS) {
+        return;
+    }
+    let mut first = TestNode::with(mesh::setup(None));
+    let second = TestNode::with(mesh::setup(Some(mesh::invite(&first, "ship", &[]))));
+    // Too large to travel with its manifest.
+    let layer = vec![7; 200_000];
+    let rootfs = json!({"type": "layers", "diff_ids": [push::blob(&first.admin(), "library/app", &layer)]});
+    let config = json!({"architecture": "amd64", "os": "linux", "rootfs": rootfs}).to_string().into_bytes();
+    let config_path = format!("/v2/library/app/blobs/{}", push::blob(&first.admin(), "library/app", &config));
+    let manifest = push::image_manifest(&config, &[&layer]).to_string();
+    push::manifest(&first.admin(), "library/app", "1", manifest.as_bytes()).expect(201);
+    wait::until("the configuration", mesh::SOON, || (second.web().get(&config_path).status == 200).then_some(()));
+    first.stop();
+    let engine = Dockerd::start(&second.registry(), None);
+    let said = engine.docker(&second.registry()).pull("library/app:1").expect_failure();
+    assert!(said.contains("sites that can't be reached") && !said.contains("Retrying"), "{said}");
 }

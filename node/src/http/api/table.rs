@@ -179,7 +179,7 @@ routes! {
             .lists(of::<Accessory>);
     GetAddition = "getAddition":
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/additions/{addition}", "artifact", project(R::ArtifactAddition, Read), "More about an artifact: how it was built, its files.")
-            .text();
+            .text().surveys();
     AddLabel = "addLabel":
         post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels", "artifact", project(R::ArtifactLabel, Create), "Puts a label on an artifact.")
             .takes(of::<LabelReq>, NO_PROJECT);

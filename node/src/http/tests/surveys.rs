@@ -216,3 +216,26 @@ fn no_machine_is_too_small_for_two_parties() {
         assert!(cores < 3 || bounds.places < cores);
     }
 }
+
+#[tokio::test]
+async fn questions_that_read_a_whole_image_wait_among_the_surveys() {
+    let edge = Edge::start().await;
+    edge.push_image("open/a", Some("1"), "one").await;
+    let places = edge.app.surveys.bounds().places;
+    for path in [
+        "/mesh/projects/open/why-pull?image=open/a:1",
+        "/mesh/projects/open/repositories/a/artifacts/1/sites",
+        "/projects/open/repositories/a/artifacts/1/additions/build_history",
+    ] {
+        let go = Arc::new(Go::default());
+        edge.occupy((0..places).map(|n| u8::try_from(n).unwrap()), &go).await;
+        until("all places are taken", || edge.app.surveys.load() == (places, 0)).await;
+        let let_go = async {
+            until("the question waits", || edge.app.surveys.load() == (places, 1)).await;
+            go.let_end(places);
+        };
+        let (answer, ()) = tokio::join!(edge.order("GET", path, serde_json::Value::Null), let_go);
+        assert_eq!(answer.status, 200, "{path}");
+        until("all places are free", || edge.app.surveys.load() == (0, 0)).await;
+    }
+}

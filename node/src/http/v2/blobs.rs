@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use http::StatusCode;
-use http::header::{IF_RANGE, RANGE};
+use http::header::{IF_RANGE, RANGE, USER_AGENT};
 use protocol::{Digest, RepositoryName};
 
 use super::super::Response;
@@ -13,6 +13,7 @@ use super::super::body::{Body, Piece, read_whole};
 use super::super::call::Call;
 use super::super::error::Error;
 use super::{bare, is_known, not_modified, ranges, set_digest};
+use crate::fetch::FetchError;
 use crate::policy::{Delete, Pull, Push};
 use crate::registry::{BlobError, Fault, OpenBlob, Readable};
 use crate::storage::meta::MetaError;
@@ -20,7 +21,7 @@ use crate::storage::store::StoreError;
 
 pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<Pull>(name)?;
-    let found = call.registry().read_blob(&permit, digest).await?;
+    let found = call.registry().read_blob(&permit, digest).await.map_err(|error| refusal(call, error))?;
     if is_known(call, digest) {
         return Ok(not_modified(digest, ranges::CACHE));
     }
@@ -31,11 +32,11 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
     let plan = ranges::plan(digest, size, call.header(RANGE), call.header(IF_RANGE), || boundary(call))?;
     let body = match (found, plan.pieces.as_slice()) {
         (Readable::Here(open), _) => body(call, open, plan.pieces).await?,
-        (Readable::Coming(follower), [Piece::Part(part)]) => {
-            Body::following(follower, *part, &call.app.blocks, &call.app.parts.scope)
+        (Readable::Coming(follower), []) => {
+            body(call, follower.whole().await.map_err(BlobError::from)?, plan.pieces).await?
         }
         (Readable::Coming(follower), _) => {
-            body(call, follower.whole().await.map_err(BlobError::from)?, plan.pieces).await?
+            Body::following(follower, plan.pieces, &call.app.blocks, &call.app.parts.scope)
         }
     };
     let mut response = Response::new(body);
@@ -44,6 +45,16 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
     set_digest(&mut response, digest);
     call.app.metrics().blobs_served.inc();
     Ok(response)
+}
+
+/// Docker hides the text of a 503 and asks again for minutes. It prints an error with the code `UNSUPPORTED`, and stops.
+fn refusal(call: &Call, error: BlobError) -> Error {
+    let is_docker = call.header(USER_AGENT).is_some_and(|agent| agent.starts_with("docker/"));
+    if is_docker && matches!(error, BlobError::Fetch(FetchError::Unreachable(_))) {
+        let message = "a layer of this image is only at sites that can't be reached now: see `portolan why pull IMAGE`";
+        return Error::new(StatusCode::FAILED_DEPENDENCY, "UNSUPPORTED", message).cause(error);
+    }
+    error.into()
 }
 
 /// What is small is read before the head is sent: it can still fail as an answer, and costs one read.

@@ -15,6 +15,7 @@ use crate::http::api::error;
 use crate::http::api::model::content::LabelReq;
 use crate::http::api::q::{Field, Filter, ListQuery, Pattern, SortKey};
 use crate::http::error::Error;
+use crate::http::surveys;
 use crate::policy::{Permission, Resource, Verb};
 use crate::registry::{Candidate, ChartPart, LIST_ARTIFACTS, PULL, READ_ARTIFACT, ShelfError, Source, Survey, With};
 
@@ -237,8 +238,14 @@ pub(super) async fn holders(ask: &Ask<'_>) -> Result<Response, Error> {
     let [project, path] = ["project_name", "repository_name"].map(|part| ask.matched.param(part).unwrap_or_default());
     let name = format!("{project}/{path}").parse().map_err(|_| error::not_found("project"))?;
     let (permit, reference) = (ask.permit_repository(READ_ARTIFACT, &name)?, reference(ask)?);
-    let holders = ask.call.registry().holders(&permit, &name, &reference);
-    Ask::json(&Box::pin(holders).await?)
+    let registry = ask.call.registry();
+    let image = registry.image_parts((&permit, READ_ARTIFACT), name, reference);
+    let image = surveys::answer(ask.call, |_| async { Ok(image.await?) }).await?;
+    let mut holders = Box::pin(registry.holders(&image)).await?;
+    if let Ok(permit) = ask.call.gate().permit_administration(&ask.call.principal) {
+        holders.sites.extend(registry.sites_without_right(&permit, &image).await);
+    }
+    Ask::json(&holders)
 }
 
 /// Deletes an artifact with all its tags.

@@ -7,7 +7,9 @@ use crate::http::Response;
 use crate::http::api::ask::Ask;
 use crate::http::api::error;
 use crate::http::error::Error;
-use crate::policy::ProjectPermit;
+use crate::http::surveys;
+use crate::policy::{Permission, ProjectPermit, Resource, Verb};
+use crate::registry::ManifestError;
 
 /// The image a query names, in the project of the path.
 fn image(ask: &Ask<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Reference), Error> {
@@ -29,7 +31,19 @@ fn image(ask: &Ask<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Refer
 pub(super) async fn prefetch(ask: &Ask<'_>) -> Result<Response, Error> {
     let permit = ask.project()?;
     let (repository, reference) = image(ask, permit)?;
-    Ask::json(&ask.call.registry().prefetch(permit, &repository, reference).await?)
+    Ask::json(&ask.call.registry().prefetch(permit, &repository, reference).await?.ok_or(ManifestError::Unknown)?)
+}
+
+/// Adds which upstreams failed last. The cause names hosts, so it is for those who may list registries.
+fn with_failures(ask: &Ask<'_>, then: &str, failures: &[(String, String)]) -> String {
+    const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
+    let may_know = ask.call.gate().permit_system(ask.principal(), LIST).is_ok();
+    let mut parts = vec![then.to_owned()];
+    for (name, cause) in failures {
+        let failed = format!("the last request to {name} failed");
+        parts.push(if may_know { format!("{failed}: {cause}") } else { failed });
+    }
+    parts.join("; ")
 }
 
 pub(super) async fn why(ask: &Ask<'_>) -> Result<Response, Error> {
@@ -40,10 +54,13 @@ pub(super) async fn why(ask: &Ask<'_>) -> Result<Response, Error> {
     };
     let why = ask.call.registry().why_pull(permit, &repository, &tag).await?;
     let then = match &why.plan {
-        Some(plan) => plan.then.to_owned(),
+        Some(plan) => with_failures(ask, plan.then, &why.failures),
         None => {
             let (registry, names_sites) = (ask.call.registry(), ask.logged_in().is_ok());
-            Box::pin(registry.why_from_sites(permit, &repository, &Reference::Tag(tag.clone()), names_sites)).await?
+            let pull = Permission::new(Resource::Repository, Verb::Pull);
+            let image = registry.image_parts((permit, pull), repository.clone(), Reference::Tag(tag.clone()));
+            let image = surveys::answer(ask.call, |_| async { Ok(image.await?) }).await?;
+            Box::pin(registry.why_from_sites(&image, names_sites)).await?
         }
     };
     let upstreams: Vec<_> =

@@ -1,0 +1,47 @@
+//! What scripts, engines and strangers do every day, at a real node.
+
+use tests::node::{Setup, TestNode};
+use tests::{process, push, wait};
+
+use crate::mesh::SOON;
+
+#[test]
+fn curl_gets_heads_without_bodies_and_header_names_as_they_are_documented() {
+    let node = TestNode::tls();
+    push::image(&node.admin(), "library/app", "1", "app");
+    let registry = node.registry();
+    let head = |version, path: &str| {
+        let (root, url) = (registry.root.as_ref().unwrap().to_str().unwrap(), registry.address() + path);
+        process::output("curl", &["--silent", "--head", "--noproxy", "*", version, "--cacert", root, &url])
+    };
+    for path in ["/", "/v2/", "/readyz", "/api/v2.0/ping", "/v2/library/app/tags/list", "/v2/library/no/manifests/1"] {
+        assert!(head("--http2", path).starts_with("HTTP/2"), "{path}");
+    }
+    assert!(head("--http1.1", "/v2/library/app/manifests/1").contains("\nDocker-Content-Digest: "));
+}
+
+#[test]
+fn images_that_a_tag_left_behind_go_by_rule() {
+    let node =
+        TestNode::with(Setup { config: "[gc]\nevery = \"1s\"\nuntagged_after = \"1s\"\n".into(), ..Setup::default() });
+    let [old, new] = ["old", "new"].map(|seed| push::image(&node.admin(), "library/app", "latest", seed).digest);
+    let status = |digest: &str| node.web().get(&format!("/v2/library/app/manifests/{digest}")).status;
+    wait::until("the untagged image is gone", SOON, || (status(&old) == 404).then_some(()));
+    assert_eq!(status(&new), 200);
+}
+
+#[test]
+fn what_anybody_can_repeat_is_counted_in_the_audit_log() {
+    let mut node = TestNode::plain();
+    push::image(&node.admin(), "library/app", "1", "app");
+    let web = node.web();
+    let token = format!("Bearer {}", web.get("/service/token?service=portolan").json()["token"].as_str().unwrap());
+    for n in 0..100 {
+        web.get("/v2/library/app/manifests/1").expect(200);
+        web.send("POST", "/c/login", &[("Origin", "http://elsewhere.example")], &[]).expect(403);
+        web.send("POST", &format!("/v2/library/{n}/blobs/uploads/"), &[("Authorization", &token)], &[]).expect(401);
+    }
+    node.stop();
+    let log = std::fs::read_to_string(node.data().join("audit/00000000000000000001.jsonl")).unwrap();
+    assert!(log.lines().count() < 40 && log.matches("\"count\":").count() >= 3, "{log}");
+}
