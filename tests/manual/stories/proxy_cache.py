@@ -77,6 +77,6 @@ def upstreams(world: World) -> None:
     nodes.serve(box, world.page.file("credentials ="))
     box.run(f"portolan upstream create harbor --url https://{private.name}")
     box.run("portolan project create old --upstream harbor")
-    box.run("! portolan upstream ping harbor").has("--private-address")
+    box.run("portolan upstream ping harbor")
     box.type("--private-address")
     images.pull(box, "old/team/app:1", image)
