@@ -189,7 +189,7 @@ enum Command {
     /// Registries outside the mesh that content is taken from.
     #[command(subcommand)]
     Upstream(upstream::Upstream),
-    /// Fetch images of other registries before anybody needs them.
+    /// Fetch images of other registries or sites before anybody needs them.
     Prefetch(prefetch::Prefetch),
     /// Bring content here from another registry, an image layout or a Harbor.
     #[command(subcommand)]

@@ -10,7 +10,7 @@ use super::failure::{Code, Failure};
 use super::wire::{API, segment, word};
 use super::words::{self, bytes};
 
-/// Fetch images of other registries before anybody needs them.
+/// Fetch images of other registries or sites before anybody needs them.
 ///
 /// All of an image comes, for the platforms its project names, with its signatures.
 #[derive(Debug, Args)]

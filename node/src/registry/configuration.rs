@@ -75,6 +75,9 @@ const TOKEN_MINUTES: &str = "token_expiration";
 /// Items that clients send and that are never shown. They belong to absent features, so they may only be empty.
 const UNSHOWN: [&str; 4] = ["ldap_search_password", "oidc_client_secret", "scan_all_policy", "uaa_client_secret"];
 
+/// Items that are taken because Terraform always sends them. Until one is set it shows as not editable, as it does in version 0.2.
+const UNOFFERED: [&str; 3] = ["notification_enable", "scanner_skip_update_pulltime", TOKEN_MINUTES];
+
 const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the feature it belongs to";
 
 /// Minutes of a year.
@@ -291,7 +294,8 @@ impl Registry {
     pub fn configuration(&self, _permit: &SystemPermit, token_minutes: i64) -> Vec<Configured> {
         self.directory.read(|book| {
             let shown = |item: &Item| {
-                let editable = !matches!(item.range, Range::Fixed);
+                let is_offered = !UNOFFERED.contains(&item.name) || book.configured(item.name).is_some();
+                let editable = is_offered && !matches!(item.range, Range::Fixed);
                 Configured { name: item.name, value: item.value(book, token_minutes), editable }
             };
             ITEMS.iter().map(shown).collect()

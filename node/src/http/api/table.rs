@@ -442,7 +442,7 @@ routes! {
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/sites", "mesh", Handler, "Which sites hold an artifact whole, asked of each: for accounts that may read it.")
             .gives(of::<Value>);
     Prefetch = "prefetch":
-        post("/mesh/projects/{project_name_or_id}/prefetch", "mesh", project(R::Artifact, Create), "Fetches an image of another registry before anybody needs it.")
+        post("/mesh/projects/{project_name_or_id}/prefetch", "mesh", project(R::Artifact, Create), "Fetches an image of another registry or site before anybody needs it.")
             .with(&[Param::needed("image", Names::Image)]).gives(of::<Value>);
     WhyPull = "whyPull":
         get("/mesh/projects/{project_name_or_id}/why-pull", "mesh", project(R::Repository, Pull), "What would be done at a pull of a tag, and why.")

@@ -50,7 +50,7 @@ async fn settings_are_kept_and_take_effect() {
     let shown = edge.admin("GET", HERE, "", b"").await.json();
     assert_eq!(shown["auth_mode"], json!({ "value": "db_auth", "editable": false }));
     assert_eq!(shown["robot_name_prefix"], json!({ "value": "robot$", "editable": true }));
-    assert_eq!(shown["token_expiration"], json!({ "value": 5, "editable": true }));
+    assert_eq!(shown["token_expiration"], json!({ "value": 5, "editable": false }));
     assert_eq!(shown["ldap_url"], json!({ "value": "", "editable": false }));
     for bad in [
         json!({ "auth_mode": "horoscope" }),
