@@ -1,4 +1,4 @@
-# Required: image.repository, admin.existingSecret, and one of ingress, tls and plainHttp.
+# Required: image.repository, admin.existingSecret, and one of ingress, tls, config.http.acme and plainHttp.
 
 image:
   # Where you pushed the image. Not this node: it could not start again.

@@ -18,6 +18,7 @@ KUBERNETES = ["1.30", "1.34", "1.37"]
 BASE = "--set=image.repository=example.org/portolan,admin.existingSecret=admin"
 ACCEPTED = [
     "--values=manual.yaml",
+    f"{BASE},config.http.acme.names=a.example.org,service.type=LoadBalancer,service.port=443",
     f"{BASE},plainHttp=true,service.type=NodePort,service.nodePort=30500,persistence.existingClaim=mine,nodeSelector.a=b",
     f"{BASE},tls.existingSecret=tls,containerd.enabled=true,containerd.url=https://a,containerd.caFile=/ca.crt",
     f"{BASE},tls.names={{a.example.org,10.0.0.1}},persistence.storageClass=fast,image.digest=sha256:{'0' * 64}",

@@ -29,8 +29,9 @@ capabilities: {drop: [ALL]}
 
 {{/* The node's keys that follow from the chart's values. */}}
 {{- define "portolan.config" -}}
-{{- if ne 1 (list .ingress.enabled .tls.existingSecret .tls.names .plainHttp | compact | len) }}
-{{- fail "set exactly one of ingress.enabled, tls.existingSecret, tls.names and plainHttp" }}
+{{- $acme := dig "http" "acme" "" (.config | default dict) }}
+{{- if ne 1 (list .ingress.enabled .tls.existingSecret .tls.names $acme .plainHttp | compact | len) }}
+{{- fail "set exactly one of ingress.enabled, tls.existingSecret, tls.names, config.http.acme and plainHttp" }}
 {{- end -}}
 storage:
   {{- /* The top of a volume is open to its fsGroup; the node keeps its keys in a private folder below. */}}
@@ -40,7 +41,7 @@ http:
   tls: {cert: /tls/tls.crt, key: /tls/tls.key}
   {{- else if .tls.names }}
   names: {{ join "," .tls.names | quote }}
-  {{- else }}
+  {{- else if not $acme }}
   plain: true
   {{- end }}
   {{- if .ingress.enabled }}
