@@ -96,7 +96,7 @@ inside 'systemctl stop portolan'
 data=root/var/lib/private/portolan
 owner=$(stat -c %u:%g $data)
 find $data -mindepth 1 -delete
-tar -xf "$REPO/tests/install/data-0.2.0.tar.xz" -C $data
+tar -xf "$REPO/tests/released/0.2.0/data.tar.xz" -C $data --strip-components=1 data
 chown -R "$owner" $data
 inside "$(block deploy/README.md reenable)"
 ready
