@@ -2,6 +2,7 @@
 //!
 //! What stood in a file before is kept beside it and put back by `remove`. A file that somebody changed since is left alone.
 
+mod containerd;
 mod k3s;
 mod kept;
 #[cfg(test)]
@@ -278,7 +279,7 @@ impl Where {
         Ok(match self.runtime {
             Runtime::Containerd => {
                 let mirrors = standing.iter().map(|one| self.hosts(node, one));
-                mirrors.chain([self.own(node)]).collect()
+                mirrors.chain([self.own(node)]).collect::<Result<_, _>>()?
             }
             Runtime::Podman | Runtime::Crio => {
                 // podman falls back to Docker's directory for a host, and a new one of its own would hide the files there.
@@ -322,20 +323,23 @@ impl Where {
     }
 
     /// containerd says by `ns` which registry it means.
-    fn hosts(&self, node: &Node, one: &Standing) -> Written {
+    fn hosts(&self, node: &Node, one: &Standing) -> Result<Written, Failure> {
         self.host(&one.registry, &one.server, node, "\"pull\", \"resolve\"")
     }
 
     /// The node's own images: how it is reached, and whom to believe.
-    fn own(&self, node: &Node) -> Written {
+    fn own(&self, node: &Node) -> Result<Written, Failure> {
         self.host(node.host(), &node.url, node, "\"pull\", \"resolve\", \"push\"")
     }
 
-    fn host(&self, registry: &str, server: &str, node: &Node, may: &str) -> Written {
+    fn host(&self, registry: &str, server: &str, node: &Node, may: &str) -> Result<Written, Failure> {
         let ca = node.ca.as_ref().map(|ca| format!("  ca = {:?}\n", ca.path.display().to_string())).unwrap_or_default();
-        let url = &node.url;
-        let text = format!("{OURS}\nserver = {server:?}\n\n[host.{url:?}]\n  capabilities = [{may}]\n{ca}");
-        Written { path: self.root.join(CONTAINERD_HOSTS).join(registry).join("hosts.toml"), text }
+        let folder = self.root.join(CONTAINERD_HOSTS).join(registry);
+        let path = folder.join("hosts.toml");
+        let before = standing_without_ours(&path).map_err(|error| unreadable(&path, &error))?;
+        let new = || format!("{OURS}\nserver = {server:?}\n{}", containerd::certificates_in(&folder));
+        let settings = format!("  capabilities = [{may}]\n{ca}");
+        Ok(Written { path, text: containerd::with_first_host(&before.unwrap_or_else(new), &node.url, &settings) })
     }
 
     /// podman puts the project before the name.
