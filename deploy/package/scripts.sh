@@ -3,6 +3,7 @@
 set -e
 
 config=/etc/portolan/node.toml
+secrets=/etc/portolan/environment
 template=/usr/share/portolan/node.toml
 
 # False in containers and chroots.
@@ -23,6 +24,7 @@ control() {
 after_install() {
     # Copied once rather than shipped in /etc, so that an upgrade never asks which version to keep.
     [ -e $config ] || [ -L $config ] || install -D -m 644 $template $config
+    [ -e $secrets ] || [ -L $secrets ] || (umask 077 && : >$secrets)
     if unit_is_hidden; then
         echo "Portolan is also installed by hand. To switch to this package and keep the data:"
         echo "  rm /etc/systemd/system/portolan.service /usr/local/bin/portolan"
@@ -43,6 +45,7 @@ before_removal() {
     if systemd_runs; then control stop; fi
     if command -v systemctl >/dev/null; then systemctl --quiet --no-reload disable portolan.service || true; fi
     if [ "$(cat $config 2>/dev/null)" = "$(cat $template)" ]; then rm -f $config; fi
+    [ -s $secrets ] || rm -f $secrets
 }
 
 after_removal() {
@@ -51,6 +54,6 @@ after_removal() {
 }
 
 purge() {
-    unit_is_hidden || rm -f $config /etc/portolan/environment
+    unit_is_hidden || rm -f $config $secrets
     after_removal
 }

@@ -24,7 +24,7 @@ for format in rpm deb; do
     config=$root/etc/portolan/node.toml
     install_$format
     cmp "$root/usr/bin/portolan" "$PORTOLAN"
-    same "$(stat -c '%a %u' "$root/usr/bin/portolan" "$config" | xargs)" '755 0 644 0'
+    same "$(stat -c '%a %u' "$root/usr/bin/portolan" "$config" "${config%/*}/environment" | xargs)" '755 0 644 0 600 0'
     grep -q '^ExecStart=/usr/bin/portolan serve' "$root/usr/lib/systemd/system/portolan.service"
     remove_$format
     same "$(left)" "$only_data"

@@ -112,5 +112,9 @@ open/big:v1 90b573ef37076cd5e84e1663d6ba6776d60419c80588f45df77b3f10915aebea
 open/multi:1.0 c56b735f78c2d26c4df4bb514c279d4c68f6e5d4b2423e13ce8116f3ef42bcf7
 END
 push 127.0.0.1:5000/team/app:v3
+inside "cd /tmp; portolan backup node.backup; $(block deploy/README.md 'portolan restore'); rm -r /var/lib/private/portolan.old"
+ready
+pull 127.0.0.1:5000/team/app:v3
+push 127.0.0.1:5000/team/app:v4
 inside "portolan audit verify; ${remove[deb]}"
 only_data_is_left

@@ -25,7 +25,7 @@ spec:
         - name: setup
           image: {{ include "portolan.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [mirror, setup, containerd, --server, {{ quote $url }}, --node, {{ quote $url }}{{ with $ca }}, --ca, {{ quote . }}{{ end }}]
+          args: [mirror, setup, containerd, --own-images, --server, {{ quote $url }}, --node, {{ quote $url }}{{ with $ca }}, --ca, {{ quote . }}{{ end }}]
           securityContext:
             runAsUser: 0
             runAsGroup: 0

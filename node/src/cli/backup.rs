@@ -14,7 +14,8 @@ use super::connection::{Connection, LONG, unreadable};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::nearby::Place;
-use super::words::{bytes, moment};
+use super::words::{bytes, count, moment};
+use crate::config::origin::Origin;
 use crate::storage::backup::{self, BackupError, BackupReport, BackupSource};
 use crate::storage::layout::OF_THE_DISK;
 
@@ -62,7 +63,8 @@ impl Backup {
         let mut take = |out: &mut dyn Write| backup::take(&source, host.clock.now(), out, &mut progress(session));
         let report = match &stream {
             Some(stream) => take(&mut BufWriter::new(stream)),
-            None => replace_file(&self.file, take),
+            // A link stays, and the file that it leads to is replaced.
+            None => replace_file(&fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone()), take),
         }?;
         let text = summary(&report) + "It holds keys and private images: keep it as safe as the node.\n";
         match stream {
@@ -127,7 +129,7 @@ impl Restore {
         let (report, done) = if self.check {
             (backup::check(&mut input, &mut progress(session))?, "Every byte matches its checksum.\n".to_owned())
         } else {
-            let (host, data) = (session.host, session.configuration(Vec::new())?.config.storage.data);
+            let (host, data) = (session.host, target(session)?);
             let report = backup::restore(&*host.file_system, &data, &mut input, &mut progress(session))?;
             hand_to_owner(&data).map_err(|source| BackupError::File { path: data.clone(), source })?;
             let done = format!(
@@ -140,6 +142,16 @@ impl Restore {
         session.terminal.answer(&(summary(&report) + &done), &report)?;
         Ok(warn_of_gaps(session, &report))
     }
+}
+
+/// The directory to restore into. The default would be a folder that no service reads.
+fn target(session: &Session<'_>) -> Result<PathBuf, Failure> {
+    let loaded = session.configuration(Vec::new())?;
+    if matches!(loaded.origins.get("storage.data"), None | Some(Origin::Default)) {
+        let refused = Failure::new(Code::Usage, "a restore needs the directory to restore into");
+        return Err(refused.next("the same command with --data DIR; that of the service is /var/lib/portolan"));
+    }
+    Ok(loaded.config.storage.data)
 }
 
 /// When root restores into a folder of the user that the node runs as, the new files become that user's.
@@ -173,10 +185,10 @@ fn progress(session: &mut Session<'_>) -> impl FnMut(u64) {
 
 fn summary(BackupReport { header, contents }: &BackupReport) -> String {
     format!(
-        "Back-up of {}: metadata, audit log and {} blobs ({}).\n\
+        "Back-up of {}: metadata, audit log and {} ({}).\n\
          Portolan {} and later can restore it; {} and later can serve the restored data.\n",
         moment(header.taken),
-        contents.blobs,
+        count(contents.blobs, "blob", "blobs"),
         bytes(contents.blob_bytes),
         super::plain::line(&header.restored_by),
         super::plain::line(&header.served_by),

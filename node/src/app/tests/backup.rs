@@ -143,7 +143,8 @@ fn a_change_or_a_cut_in_any_file_of_a_back_up_is_refused() {
                 assert!(backup::check(&mut &*bad, &mut |_| ()).is_err(), "{:?} at {at}", entry.path());
                 assert!(restore(&disk, bad).is_err());
                 assert!(disk.files().iter().all(|(_, len)| *len == 0), "nothing of it stays");
-                assert!(home::recognise(&*disk.file_system(), Path::new(DATA)).is_err(), "no node starts there");
+                let starts = home::recognise(&*disk.file_system(), Path::new(DATA)).is_ok();
+                assert_eq!(starts, at == 0, "a node starts there only when the file was no back-up at all");
             }
         }
     }

@@ -123,10 +123,10 @@ fn each_file(
     path: &Path,
     visit: &mut dyn FnMut(&Path) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
-    if fs.file_len(path).map_err(about(path))?.is_some() {
-        return visit(path);
-    }
-    let entries = unless_absent(fs.list(path)).map_err(about(path))?.unwrap_or_default();
+    let entries = match unless_absent(fs.list(path)) {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => return visit(path),
+        listed => listed.map_err(about(path))?.unwrap_or_default(),
+    };
     let mut entries = entries.iter().filter(|entry| entry.kind != EntryKind::Other);
     entries.try_for_each(|entry| each_file(fs, &path.join(&entry.name), visit))
 }

@@ -27,7 +27,7 @@ pub fn check(input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupRepor
 /// Makes the data directory `data`, which is empty or not there, from a back-up.
 ///
 /// # Errors
-/// [`BackupError`]; no node starts on the directory then, until a restore succeeds or the directory is removed.
+/// [`BackupError`]; once anything was unpacked, no node starts on the directory until a restore succeeds or the directory is removed.
 pub fn restore(
     fs: &dyn FileSystem,
     data: &Path,
@@ -41,14 +41,17 @@ pub fn restore(
         outcome => outcome.map_err(about(data))?,
     };
     // Again, now that nobody else can begin here.
-    refuse_unless_free(fs, data)?;
+    let was_begun = refuse_unless_free(fs, data)?;
     let unfinished = data.join(UNFINISHED_RESTORE);
     let metadata = fs.open(&unfinished, Access::Create).map_err(about(&unfinished))?;
     let mut target = Target { fs, data, metadata, open: None, folders: BTreeSet::new() };
     target.clear()?;
-    let report = target.fill(input, progress).inspect_err(|_| {
+    let report = target.fill(input, progress).inspect_err(|error| {
         // Gives the room back if it can; the next restore removes what is left.
         drop(target.clear());
+        if !was_begun && matches!(error, BackupError::NotABackup | BackupError::TooNew(_)) {
+            drop(fs.remove_file(&unfinished));
+        }
     })?;
     fs.rename_no_replace(&unfinished, &data.join(METADATA)).map_err(about(data))?;
     let parent = data.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -56,12 +59,13 @@ pub fn restore(
     Ok(report)
 }
 
-fn refuse_unless_free(fs: &dyn FileSystem, data: &Path) -> Result<(), BackupError> {
+/// Whether an earlier restore was begun there.
+fn refuse_unless_free(fs: &dyn FileSystem, data: &Path) -> Result<bool, BackupError> {
     let entries = unless_absent(fs.list(data)).map_err(about(data))?.unwrap_or_default();
     let names = || entries.iter().map(|entry| entry.name.as_str());
     let was_begun = names().any(|name| name == UNFINISHED_RESTORE) && !names().any(|name| name == METADATA);
     if was_begun || names().all(|name| name == LOCK || OF_THE_DISK.contains(&name)) {
-        Ok(())
+        Ok(was_begun)
     } else {
         Err(BackupError::NotEmpty(data.to_owned()))
     }
