@@ -673,7 +673,9 @@ async fn open_auth(
     (store, directory): (&Arc<Store>, &Arc<Directory>),
     tasks: &Scope,
 ) -> Result<(Authenticator, Option<Secret>), ServeError> {
-    let set = std::env::var(PASSWORD_VARIABLE).ok().filter(|text| !text.is_empty()).map(Secret::new);
+    // A Kubernetes Secret made from a file ends with a line break.
+    let set = std::env::var(PASSWORD_VARIABLE).ok().map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
+    let set = set.filter(|text| !text.is_empty()).map(Secret::new);
     let parts = OpenAuth {
         store: Arc::clone(store),
         directory: Arc::clone(directory),
@@ -746,6 +748,10 @@ impl Signals {
         for kind in [SignalKind::terminate(), SignalKind::interrupt()] {
             let (mut stream, sender) = (signal(kind)?, sender.clone());
             tokio::spawn(async move { while stream.recv().await.is_some() && sender.send(()).await.is_ok() {} });
+        }
+        // Hooks that renew certificates send it, and the files are read again without it. In a terminal it still ends the node.
+        if !io::IsTerminal::is_terminal(&io::stdout()) {
+            drop(signal(SignalKind::hangup())?);
         }
         Ok(Self(receiver))
     }

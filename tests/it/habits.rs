@@ -45,3 +45,11 @@ fn what_anybody_can_repeat_is_counted_in_the_audit_log() {
     let log = std::fs::read_to_string(node.data().join("audit/00000000000000000001.jsonl")).unwrap();
     assert!(log.lines().count() < 40 && log.matches("\"count\":").count() >= 3, "{log}");
 }
+
+#[test]
+fn the_signal_of_a_renewal_hook_does_not_end_a_service() {
+    let mut node = TestNode::plain();
+    process::output("sh", &["-c", &format!("kill -HUP {}", node.id())]);
+    node.web().get("/readyz").expect(200);
+    node.stop();
+}

@@ -64,6 +64,8 @@ pub struct Book {
     scopes: BTreeMap<ScopeId, ProjectName>,
     pub(super) accounts: Accounts,
     pub(super) users: Register<Arc<str>, Named<User>>,
+    /// The names of people by their lower case.
+    spellings: BTreeMap<String, BTreeSet<Arc<str>>>,
     pub(super) groups: Register<Arc<str>, Named<Group>>,
     /// The groups that name a person, by name.
     groups_of: BTreeMap<u32, BTreeSet<Arc<str>>>,
@@ -98,6 +100,7 @@ impl Book {
             scopes: BTreeMap::new(),
             accounts: Accounts::default(),
             users: Register::default(),
+            spellings: BTreeMap::new(),
             groups: Register::default(),
             groups_of: BTreeMap::new(),
             roles: Register::default(),
@@ -288,6 +291,12 @@ impl Book {
     fn take_user(&mut self, name: &Arc<str>, value: Option<Value>) {
         let entry = if let Some(Value::User(is)) = value { Some(is) } else { None };
         let entry = entry.inspect(|is| self.given_out(IdOf::User, is.id));
+        let spellings = self.spellings.entry(name.to_ascii_lowercase()).or_default();
+        spellings.remove(name);
+        spellings.extend(entry.is_some().then(|| Arc::clone(name)));
+        if spellings.is_empty() {
+            self.spellings.remove(&name.to_ascii_lowercase());
+        }
         self.users.take(name, entry.map(|is| Arc::new(Named { name: Arc::clone(name), is })));
     }
 
@@ -394,7 +403,8 @@ impl Book {
     /// A person by a name that somebody typed: its exact spelling, or else as [`only_alike`] finds it.
     #[must_use]
     pub fn person_called(&self, name: &str) -> Option<&UserEntry> {
-        self.user(name).or_else(|| only_alike(name, self.users(), |user| &user.name))
+        let alike = self.spellings.get(&name.to_ascii_lowercase()).into_iter().flatten();
+        self.user(name).or(only_alike(name, alike.filter_map(|name| self.user(name)), |user| &user.name))
     }
 
     /// Who owns a project: its settings say a name, which may have become another person's since.

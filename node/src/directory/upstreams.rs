@@ -88,7 +88,12 @@ impl Upstreams {
 /// # Errors
 /// [`DirectoryError::Invalid`] for anything more or less.
 pub fn origin(url: &str) -> Result<String, DirectoryError> {
-    let wrong = || DirectoryError::Invalid(format!("{:?} is no URL of a registry: https://HOST[:PORT]", url));
+    let wrong = || {
+        DirectoryError::Invalid(format!(
+            "{:?} is no URL of a registry: https://HOST[:PORT], without a path. In Nexus and Artifactory, give the repository a port or a host name of its own",
+            url
+        ))
+    };
     let uri: Uri = url.trim_end_matches('/').parse().map_err(|_| wrong())?;
     let (scheme, authority) = (uri.scheme_str().unwrap_or_default(), uri.authority().ok_or_else(wrong)?.as_str());
     let is_plain = matches!(uri.path(), "" | "/") && uri.query().is_none() && !authority.contains('@');

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use mesh::exchange::{self, Answered, Fault, Incoming, MAX_RANGE, Request};
 use mesh::link::Link;
 use mesh::member::{Member, SiteSeen};
-use protocol::Digest;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::seam::Clock;
 use protocol::tree::GROUP;
+use protocol::{Digest, RepositoryName};
 use tokio::sync::mpsc;
 
 use super::source::{Answer, Opened, Pieces, Source, SourceError, Wanted};
@@ -80,6 +80,21 @@ struct Found {
 }
 
 impl Fetch {
+    /// Whether a site that may hold this repository's images is known to be away.
+    pub async fn misses_a_site(&self, repository: &RepositoryName) -> bool {
+        let Some(scope) = self.scope_of(repository) else { return false };
+        self.away(&scope).await.is_some()
+    }
+
+    /// The sites that may have what is in a project and are away, by name.
+    async fn away(&self, scope: &ScopeId) -> Option<String> {
+        let site = &self.0.parts.site;
+        let (picture, roster) = (site.member()?.picture().await?, site.records().present());
+        let is_away = |seen: &&SiteSeen| !seen.fresh && seen.link.is_none() && roster.may_hold(&seen.key, scope);
+        let away: Vec<String> = picture.sites.iter().filter(is_away).map(|seen| site.name_of(&seen.key)).collect();
+        (!away.is_empty()).then(|| some(away.iter().map(String::as_str)))
+    }
+
     /// Other sites, when this one takes part in a mesh.
     pub(super) fn peers(&self) -> Option<Arc<dyn Source>> {
         let member = Arc::clone(self.0.parts.site.member()?);
@@ -140,7 +155,7 @@ impl Peers {
             }
         }
         // Who is known to be away is not asked, and may have it.
-        let away = self.away(&scope).await;
+        let away = self.fetch.away(&scope).await;
         Err(match (away, unreachable) {
             (Some(away), _) => {
                 SourceError::Unreachable(format!("no site that can be reached has it, and {away} can't be"))
@@ -148,15 +163,6 @@ impl Peers {
             (None, Some(why)) => SourceError::Unreachable(why),
             (None, None) => SourceError::Absent(format!("none of {asked} sites that were asked")),
         })
-    }
-
-    /// The sites that may have what is in a project and are away, by name.
-    async fn away(&self, scope: &ScopeId) -> Option<String> {
-        let site = &self.fetch.0.parts.site;
-        let (picture, roster) = (self.member.picture().await?, site.records().present());
-        let is_away = |seen: &&SiteSeen| !seen.fresh && seen.link.is_none() && roster.may_hold(&seen.key, scope);
-        let away: Vec<String> = picture.sites.iter().filter(is_away).map(|seen| site.name_of(&seen.key)).collect();
-        (!away.is_empty()).then(|| some(away.iter().map(String::as_str)))
     }
 
     /// Asks one site, for as long as anybody waits.

@@ -27,6 +27,9 @@ pub enum BlobError {
     /// Another site has it, and it did not come.
     #[error(transparent)]
     Fetch(#[from] FetchError),
+    /// The same while a site that may have it is known to be away: asking again soon will not help.
+    #[error(transparent)]
+    SiteAway(FetchError),
     /// Another registry has it, and it did not come.
     #[error(transparent)]
     Mirror(#[from] MirrorError),
@@ -78,7 +81,7 @@ impl Registry {
     }
 
     /// Refuses a cached blob of a repository that its project's patterns exclude.
-    async fn check_patterns(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), BlobError> {
+    pub(super) async fn check_patterns(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), BlobError> {
         if let Some(place) = self.mirror.place(repository) {
             self.check_taken(&place, digest).await?;
         }
@@ -104,7 +107,12 @@ impl Registry {
             Err(error) => return Err(error),
         };
         let Some(wanted) = self.fetch.wanted(permit.repository(), digest).await? else { return Err(why) };
-        Ok(Readable::Coming(self.fetch.from_sites(wanted).await?))
+        match self.fetch.from_sites(wanted).await {
+            Err(why @ FetchError::Unreachable(_)) if Box::pin(self.fetch.misses_a_site(permit.repository())).await => {
+                Err(BlobError::SiteAway(why))
+            }
+            coming => Ok(Readable::Coming(coming?)),
+        }
     }
 
     /// As [`Registry::blob`] for one who is about to push and will rely on the answer: the blob stays long enough for

@@ -11,6 +11,7 @@ use super::{Fault, Listing, Page, Referrer, Registry, TagError};
 use crate::directory::{ProjectEntry, Proxied};
 use crate::fetch::FetchError;
 use crate::policy::{Permit, ProjectPermit, Pull};
+use crate::workers::breathe;
 
 /// Most manifests of one image that are fetched ahead from other sites.
 const MAX_MANIFESTS: usize = 1000;
@@ -184,6 +185,7 @@ impl Registry {
         let (meta, mut fetched) = (self.store.meta(), Prefetched::default());
         let (mut seen, mut waiting) = (BTreeSet::new(), vec![reference]);
         while let Some(reference) = waiting.pop() {
+            breathe().await;
             let absent = meta.absent_manifest(repository, &reference).await.map_err(Fault::from)?;
             if let Some(digest) = absent
                 && !self.fetch.manifest(repository, &digest).await?
@@ -193,8 +195,9 @@ impl Registry {
             let Some(stored) = meta.manifest(repository, &reference).await.map_err(Fault::from)? else { continue };
             let Ok(manifest) = Manifest::parse(&stored.bytes, Some(&stored.media_type)) else { continue };
             fetched.manifests += 1;
-            let blobs: Vec<Digest> = manifest.required_blobs().map(|blob| blob.digest).collect();
+            let blobs: BTreeSet<Digest> = manifest.required_blobs().map(|blob| blob.digest).collect();
             for digest in &blobs {
+                breathe().await;
                 let row = meta.blob(repository, digest).await.map_err(Fault::from)?;
                 if row.is_some_and(|row| row.quarantined.is_none()) {
                     fetched.here += 1;

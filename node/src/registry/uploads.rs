@@ -212,7 +212,9 @@ impl Registry {
         // The same look-up is made whether or not `from` may be read: the time it takes tells nothing.
         let holders = self.store.meta().blob_repositories(digest, MOUNT_SOURCES).await.map_err(Fault::from)?;
         for repository in from.into_iter().chain(holders.iter().filter(|_| from.is_none())) {
-            if let Ok(allowed) = gate.permit::<Pull>(principal, repository) {
+            if let Ok(allowed) = gate.permit::<Pull>(principal, repository)
+                && self.check_patterns(repository, digest).await.is_ok()
+            {
                 return Ok(Some(allowed));
             }
         }

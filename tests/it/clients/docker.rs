@@ -79,6 +79,9 @@ fn a_pull_at_a_cut_off_site_ends_with_its_reason_and_without_retries() {
     push::manifest(&first.admin(), "library/app", "1", manifest.as_bytes()).expect(201);
     wait::until("the configuration", mesh::SOON, || (second.web().get(&config_path).status == 200).then_some(()));
     first.stop();
+    wait::until("the first site is missed", mesh::SOON, || {
+        mesh::said(&second, &["mesh", "sites"]).as_array()?.iter().any(|site| site["fresh"] == false).then_some(())
+    });
     let engine = Dockerd::start(&second.registry(), None);
     let said = engine.docker(&second.registry()).pull("library/app:1").expect_failure();
     assert!(said.contains("sites that can't be reached") && !said.contains("Retrying"), "{said}");

@@ -44,6 +44,35 @@ fn a_deny_pattern_covers_layers_that_are_cached() {
     for (pattern, status) in [("shop/*", 404), ("other/*", 200)] {
         edge.cli(&["project", "set", "hub", &format!("proxy_cache_deny_pattern={pattern}")]);
         edge.web().get(&layer).expect(status);
+        edge.web().send("HEAD", &layer, &[], &[]).expect(status);
+        let mount =
+            format!("/v2/own/app/blobs/uploads/?from=hub/shop/till&mount={}", layer.rsplit('/').next().unwrap());
+        edge.node.admin().send("POST", &mount, &[], &[]).expect(if status == 200 { 201 } else { 202 });
+    }
+}
+
+#[test]
+fn a_cached_layer_is_not_told_of_as_garbage() {
+    let (_far, edge, _) = cached();
+    edge.node.await_kept();
+    let nothing_waits = || !edge.cli(&["gc", "--dry-run"]).contains("wait until");
+    tests::wait::until("the cache keeps what it fetched", crate::mesh::SOON, || nothing_waits().then_some(()));
+}
+
+#[test]
+fn a_manifest_that_names_a_layer_of_a_private_cache_does_not_get_it() {
+    let far = TestNode::plain();
+    far.cli(&["project", "create", "shop", "--public", "--sparse"]).expect_success();
+    let image = push::image(&far.admin(), "shop/secret", "v1", "far");
+    push::image(&far.admin(), "shop/honest", "v1", "far");
+    push::manifest(&far.admin(), "shop/borrowed", "v1", &image.manifest).expect(201);
+    let edge = Edge::with(Setup::default(), &far.registry().address(), None, &[]);
+    edge.cli(&["project", "create", "private", "--upstream", "there"]);
+    let layer = tests::image::digest_of(&image.layers[0]);
+    for (repository, status) in [("private/shop/secret", 200), ("hub/shop/borrowed", 404), ("hub/shop/honest", 200)] {
+        edge.node.admin().get(&format!("/v2/{repository}/manifests/v1")).expect(200);
+        edge.node.admin().get(&format!("/v2/{repository}/blobs/{layer}")).expect(status);
+        edge.node.await_kept();
     }
 }
 

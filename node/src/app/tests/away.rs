@@ -18,6 +18,7 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
         assert_eq!(is_to_take_part(&site.node.store).await.unwrap(), joined);
         assert_eq!(site.node.site.takes_all_log_ins(), !joined);
     }
+    eventually("both have said how they do", async || first.node.site.levels().await.fresh == 3).await;
     assert_eq!(first.node.site.shown().await.notes, [""; 0]);
     van.stop().await;
     eventually("the van is missed", async || {

@@ -235,7 +235,7 @@ impl From<BlobError> for Error {
             )
             .header(ALLOW, HeaderValue::from_static("GET, HEAD"))
             .detail(json!({ "manifest": by })),
-            BlobError::Fetch(error) => error.into(),
+            BlobError::Fetch(error) | BlobError::SiteAway(error) => error.into(),
             BlobError::Mirror(error) => Self::mirror(error, "BLOB_UNKNOWN"),
             BlobError::Fault(fault) => fault.into(),
         }

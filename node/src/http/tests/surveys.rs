@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{Answer, Edge};
 use crate::http::api::route::PREFIX;
-use crate::http::api::table::ROUTES;
+use crate::http::api::table::{Operation, ROUTES};
 use crate::http::call::Call;
 use crate::http::client::Peer;
 use crate::http::error::Error;
@@ -158,7 +158,9 @@ async fn every_survey_of_the_table_and_no_other_read_is_refused_when_too_many_wa
             variable if variable.starts_with('{') => "1",
             word => word,
         });
-        asked.push((format!("{PREFIX}{}", segments.collect::<Vec<_>>().join("/")), route.surveys));
+        // It reads the image as a survey, and then waits for other sites.
+        let surveys = route.surveys || route.operation == Operation::GetHolders;
+        asked.push((format!("{PREFIX}{}", segments.collect::<Vec<_>>().join("/")), surveys));
     }
     let nothing = protocol::Digest::sha256(b"");
     for (at, surveys) in [("_catalog", true), ("open/a/tags/list", false)] {

@@ -13,7 +13,6 @@ use super::super::body::{Body, Piece, read_whole};
 use super::super::call::Call;
 use super::super::error::Error;
 use super::{bare, is_known, not_modified, ranges, set_digest};
-use crate::fetch::FetchError;
 use crate::policy::{Delete, Pull, Push};
 use crate::registry::{BlobError, Fault, OpenBlob, Readable};
 use crate::storage::meta::MetaError;
@@ -50,7 +49,7 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
 /// Docker hides the text of a 503 and asks again for minutes. It prints an error with the code `UNSUPPORTED`, and stops.
 fn refusal(call: &Call, error: BlobError) -> Error {
     let is_docker = call.header(USER_AGENT).is_some_and(|agent| agent.starts_with("docker/"));
-    if is_docker && matches!(error, BlobError::Fetch(FetchError::Unreachable(_))) {
+    if is_docker && matches!(error, BlobError::SiteAway(_)) {
         let message = "a layer of this image is only at sites that can't be reached now: see `portolan why pull IMAGE`";
         return Error::new(StatusCode::FAILED_DEPENDENCY, "UNSUPPORTED", message).cause(error);
     }

@@ -139,7 +139,7 @@ impl MeshShown {
 impl SiteShown {
     /// Whether it should be there, and is not.
     fn is_away(&self) -> bool {
-        !self.here && !self.fresh && matches!(self.standing, "in" | "suspended")
+        !self.here && !self.fresh && self.path.is_none() && matches!(self.standing, "in" | "suspended")
     }
 }
 

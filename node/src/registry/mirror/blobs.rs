@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use protocol::Digest;
 use protocol::record::ScopeId;
 
-use super::shelf::Named;
+use super::shelf::{Named, Shelf};
 use super::source::FromUpstream;
 use super::{Inner, Mirror, MirrorError, Place};
 use crate::directory::ProjectEntry;
@@ -72,7 +72,7 @@ impl Mirror {
         place.taken()?;
         let named = self.0.said_of(place, digest);
         if let Some(named) = named
-            && self.0.is_open(place, digest).await?
+            && self.may_link(place, digest).await?
             && self
                 .0
                 .parts
@@ -90,8 +90,10 @@ impl Mirror {
             self.0.write().await;
         }
         let ids = crate::directory::kept_upstreams(&place.proxied.upstreams);
-        // Who only knows a digest shares no download with others, unless his repository has it by the upstream's word.
-        let ground = if named.is_some() { ids } else { format!("{ids} {}", place.repository) };
+        // Who only knows a digest shares no download with others, unless anybody may have what these bring.
+        let is_public =
+            self.0.parts.directory.read(|book| book.project_of(&place.scope).is_some_and(|it| it.settings.public));
+        let ground = if named.is_some() && is_public { ids } else { format!("{ids} {}", place.repository) };
         let wanted = Wanted {
             repository: place.repository.clone(),
             project: Some(place.scope),
@@ -114,6 +116,21 @@ impl Mirror {
         self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
         Ok(Piece::Coming(follower))
     }
+
+    /// Whether bytes that are here may become part of this repository: anybody may have them, or they came from the same
+    /// upstreams and one of these has them in this repository. A manifest is no proof: whoever can push there can name any digest.
+    async fn may_link(&self, place: &Place, digest: &Digest) -> Result<bool, MirrorError> {
+        if self.0.is_held_by(digest, |project, _| project.settings.public).await? {
+            return Ok(true);
+        }
+        // What was pushed to a project before it stood for others did not come from them.
+        let came_from_there = |project: &ProjectEntry, shelf: &Shelf| {
+            let upstreams = project.proxied.as_ref().map(|proxied| &proxied.upstreams);
+            upstreams == Some(&place.proxied.upstreams) && shelf.names(&project.scope, digest)
+        };
+        Ok(self.0.is_held_by(digest, came_from_there).await?
+            && matches!(Box::pin(self.size_there(place, digest)).await, Ok(Some(_))))
+    }
 }
 
 impl Inner {
@@ -122,17 +139,15 @@ impl Inner {
         place.repositories().find_map(|name| shelf.named((place.scope, name), digest))
     }
 
-    /// Whether bytes that may be here may be given to who reads what these upstreams have: anybody may have them, or they came from
-    /// there. An upstream's word for them is not enough. Whoever can push there could have it name what is private here, and get it.
-    async fn is_open(&self, place: &Place, digest: &Digest) -> Result<bool, MirrorError> {
+    /// Whether one of the chosen projects holds a blob.
+    async fn is_held_by(
+        &self,
+        digest: &Digest,
+        is_chosen: impl Fn(&ProjectEntry, &Shelf) -> bool,
+    ) -> Result<bool, MirrorError> {
         let open: Vec<ScopeId> = {
             let shelf = self.shelf();
-            // What was pushed to a project before it stood for others did not come from them.
-            let open = |project: &&Arc<ProjectEntry>| {
-                let upstreams = project.proxied.as_ref().map(|proxied| &proxied.upstreams);
-                project.settings.public
-                    || upstreams == Some(&place.proxied.upstreams) && shelf.names(&project.scope, digest)
-            };
+            let open = |project: &&Arc<ProjectEntry>| is_chosen(project, &shelf);
             self.parts.directory.read(|book| book.projects().filter(open).map(|project| project.scope).collect())
         };
         for project in open {

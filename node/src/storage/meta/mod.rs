@@ -266,6 +266,11 @@ pub struct Waiting {
 }
 
 impl Waiting {
+    /// Caches keep their content by leases of half a year and more, which they renew: that is no room on its way back.
+    fn is_cache_lease(until: Timestamp, now: Timestamp) -> bool {
+        until.since(now).as_secs() > 90 * 24 * 60 * 60
+    }
+
     /// Counts a candidate that waits; with a size, the first of its digest.
     fn add(&mut self, first: Option<u64>, until: Timestamp) {
         self.blobs += u64::from(first.is_some());

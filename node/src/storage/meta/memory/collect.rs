@@ -60,7 +60,7 @@ impl State {
                 is_pinned || content.manifests.contains_key(&digest)
             };
             let Verdict::Leased(until) = self.judge(candidate, now) else { continue };
-            if !self.repositories.values().any(needs) {
+            if !Waiting::is_cache_lease(until, now) && !self.repositories.values().any(needs) {
                 let size = self.held.get(&digest).map(|held| held.row.size);
                 waiting.add(size.filter(|_| seen.insert(digest)), until);
             }

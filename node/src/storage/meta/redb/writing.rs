@@ -314,6 +314,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
             let found = StoredCandidate::read(key);
             let found = found.ok_or_else(|| self.candidates.damaged(key, "the candidate can't be read"))?;
             let until = match self.judge(&found, now) {
+                Ok(Verdict::Leased(until)) if Waiting::is_cache_lease(until, now) => return Ok(true),
                 Ok(Verdict::Leased(until)) => until,
                 // A run leaves what it can't judge, and says so.
                 Ok(Verdict::Needed | Verdict::Unlink | Verdict::Free { .. }) | Err(Failure::Damaged(_)) => {
