@@ -3,7 +3,7 @@
 use tests::node::{Setup, TestNode};
 use tests::{process, push, wait};
 
-use crate::mesh::SOON;
+use crate::mesh::{SOON, said};
 
 #[test]
 fn curl_gets_heads_without_bodies_and_header_names_as_they_are_documented() {
@@ -52,4 +52,19 @@ fn the_signal_of_a_renewal_hook_does_not_end_a_service() {
     process::output("sh", &["-c", &format!("kill -HUP {}", node.id())]);
     node.web().get("/readyz").expect(200);
     node.stop();
+}
+
+#[test]
+fn an_image_is_untagged_from_the_moment_its_tag_was_deleted() {
+    let mut node = TestNode::plain();
+    push::image(&node.admin(), "library/app", "old", "old");
+    node.stop();
+    node.setup_mut().skew = 10 * 86_400;
+    node.restart();
+    push::image(&node.admin(), "library/app", "new", "new");
+    for tag in ["old", "new"] {
+        node.admin().send("DELETE", &format!("/v2/library/app/manifests/{tag}"), &[], &[]).expect(202);
+    }
+    assert_eq!(said(&node, &["gc", "--untagged", "--older-than", "5d", "--yes"])["untagged"], 0);
+    assert_eq!(said(&node, &["gc", "--untagged", "--yes"])["untagged"], 2);
 }

@@ -11,11 +11,12 @@ use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Timesta
 
 use super::{Fault, Registry};
 use crate::storage::meta::{Act, Page};
+use crate::workers::breathe;
 
 /// Names and manifests read at once.
 const PAGE: usize = 256;
 
-/// Tags of a repository, and versions of each, that are asked when it moved on from a manifest.
+/// Versions of a tag that are asked when it moved on from a manifest.
 const HISTORY: usize = 1000;
 
 /// Which untagged manifests go.
@@ -99,21 +100,28 @@ impl Registry {
         (was_tagged || self.store.is_past_lease(pushed, now)) && since.plus(older_than) <= now
     }
 
-    /// When tags last moved on from what they named.
+    /// When tags last moved on from what they named, or were deleted.
     async fn left_by_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Timestamp>, Fault> {
         let mut left: BTreeMap<Digest, Timestamp> = BTreeMap::new();
-        let tags = self.store.meta().tags(repository, Page { after: None, limit: HISTORY }).await?;
-        for tag in tags.map(|tags| tags.items).unwrap_or_default() {
-            let mut next: Option<Timestamp> = None;
-            for version in self.store.meta().tag_history(repository, &tag, HISTORY).await? {
-                if let (Some(digest), Some(next)) = (version.digest, next) {
-                    let last = left.entry(digest).or_insert(next);
-                    *last = next.max(*last);
+        let mut after = None;
+        loop {
+            let tags = self.store.meta().tags_ever(repository, Page { after, limit: PAGE }).await?;
+            after = tags.items.last().map(ToString::to_string);
+            for tag in tags.items {
+                breathe().await;
+                let mut next: Option<Timestamp> = None;
+                for version in self.store.meta().tag_history(repository, &tag, HISTORY).await? {
+                    if let (Some(digest), Some(next)) = (version.digest, next) {
+                        let last = left.entry(digest).or_insert(next);
+                        *last = next.max(*last);
+                    }
+                    next = Some(version.at);
                 }
-                next = Some(version.at);
+            }
+            if !tags.more {
+                return Ok(left);
             }
         }
-        Ok(left)
     }
 
     /// Deletes a manifest, if nothing names it still; then its parts and what speaks about it go along.

@@ -89,6 +89,9 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
         limit: usize,
     ) -> Answer<'a, Vec<TagVersion>>;
 
+    /// Every tag that has a history in a repository, the deleted ones too, by name.
+    fn tags_ever<'a>(&'a self, repository: &'a RepositoryName, page: Page) -> Answer<'a, Listing<Tag>>;
+
     /// Repositories to which something (a blob, a mount, a manifest) was pushed, by name. They stay when it is gone.
     fn repositories(&self, page: Page) -> Answer<'_, Listing<RepositoryName>>;
 

@@ -1,10 +1,11 @@
 //! The engine as it is asked: each method of the contract, under the one lock. Owns no state.
 
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
 use protocol::identity::NodeKey;
-use protocol::record::{Held as Kept, RecordId, Records as _, ScopeId};
+use protocol::record::{Held as Kept, Kind, RecordId, Records as _, ScopeId};
 use protocol::trust::Trust;
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 use tokio::sync::watch;
@@ -166,6 +167,18 @@ impl MetaStore for MemoryMeta {
             let mut all = state.history(repository, tag);
             all.truncate(limit);
             all
+        })
+    }
+
+    fn tags_ever<'a>(&'a self, repository: &'a RepositoryName, want: Page) -> Answer<'a, Listing<Tag>> {
+        Box::pin(async move {
+            let scope = self.scope(&repository.project()).await?;
+            let all = self.records(None, usize::MAX - 1).await?.items;
+            let bodies =
+                all.iter().filter(|held| Some(held.record.scope()) == scope).filter_map(|held| held.record.body());
+            let named = bodies.filter(|body| body.kind == Kind::TAG).filter_map(|body| body.key.as_tag());
+            let tags = named.filter(|(of, _)| of == repository).map(|(_, tag)| (tag.to_string(), tag));
+            Ok(page(tags.collect::<BTreeMap<_, _>>().into_iter(), &want))
         })
     }
 

@@ -344,6 +344,10 @@ impl MetaStore for RedbMeta {
         self.read(|view| view.tag_history(repository, tag, limit))
     }
 
+    fn tags_ever<'a>(&'a self, repository: &'a RepositoryName, page: Page) -> Answer<'a, Listing<Tag>> {
+        self.read(|view| view.tags_ever(repository, &page))
+    }
+
     fn repositories(&self, page: Page) -> Answer<'_, Listing<RepositoryName>> {
         self.read(|view| view.repository_page(&page))
     }

@@ -1,14 +1,16 @@
 //! Manifests that nobody would miss: how they are found, and deleted if they still are when it is done. Owns no state.
 
+use protocol::record::Kind;
 use protocol::view::Topic;
-use protocol::{Digest, RepositoryName, Timestamp};
+use protocol::{Digest, RepositoryName, Tag, Timestamp};
 use redb::ReadableTable;
 
 use super::failure::Failure;
+use super::records;
 use super::tables::{self, StoredRepository, Tables, View};
 use super::writing::Writing;
 use crate::storage::meta::rows::{self, ManifestRow};
-use crate::storage::meta::{Act, DeletedManifest, Listing};
+use crate::storage::meta::{Act, DeletedManifest, Listing, Page};
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
     /// Whether nothing names a manifest, and it speaks about nothing that is alive.
@@ -23,6 +25,16 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
 }
 
 impl View {
+    /// See [`crate::storage::meta::MetaStore::tags_ever`].
+    pub(super) fn tags_ever(&self, repository: &RepositoryName, page: &Page) -> Result<Listing<Tag>, Failure> {
+        let Some((scope, _)) = self.all()?.named(repository)? else {
+            return Ok(Listing { items: Vec::new(), more: false });
+        };
+        let prefix = tables::join(&[&records::of_kind(&scope, Kind::TAG), repository.as_str().as_bytes(), b"\0"]);
+        let after = page.after.as_ref().map(String::as_bytes);
+        self.topics()?.page(&prefix, after, page.limit, |tag, _| Ok(tables::text(tag).and_then(|tag| tag.parse().ok())))
+    }
+
     /// See [`crate::storage::meta::MetaStore::untagged`].
     pub(super) fn untagged(
         &self,
