@@ -193,6 +193,7 @@ impl User {
                     document["old_password"] = json!(secret::from_file(file)?);
                 }
                 node.put(&format!("{}/password", path(id)), &document)?;
+                session.terminal.progress("the password is changed");
                 session.done(&name, &json!({ "name": name }))
             }
             Self::Admin { name, switch } => {

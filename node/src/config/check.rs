@@ -89,7 +89,7 @@ impl Check<'_> {
             self.refuse(
                 "http.listen",
                 "an address other machines reach wants TLS",
-                Some("set http.acme, http.names or http.tls, or http.plain = true behind a proxy that adds TLS"),
+                Some("set http.acme, http.names or http.tls, or http.plain = true (PORTOLAN__HTTP__PLAIN=true) in a network you trust or behind a proxy that adds TLS"),
             );
         }
         match http.hosts() {

@@ -41,7 +41,7 @@ impl Challenge {
             format!("you may not {does} {name}: log in as who may, or ask an administrator of project {project}");
         if action == Action::Push {
             // Whether the project exists is not told.
-            denial += &format!("; if there is no such project yet: portolan project create {project}");
+            denial += &format!("; to make a new project: portolan project create {project}");
         }
         Self { scope: format!("repository:{name}:{actions}"), denial, ..Self::default() }
     }

@@ -77,7 +77,7 @@ pub enum BindError {
     /// Passwords would cross the network in the clear.
     #[error(
         "{address} is reachable from other machines and has no TLS: set http.acme, http.names or http.tls, or \
-         http.plain = true behind a proxy that adds TLS"
+         http.plain = true (PORTOLAN__HTTP__PLAIN=true) in a network you trust or behind a proxy that adds TLS"
     )]
     Exposed {
         /// The address.

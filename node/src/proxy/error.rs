@@ -124,7 +124,7 @@ pub enum UpstreamError {
         source: Arc<io::Error>,
     },
     /// No TLS connection: most often a certificate that is not believed.
-    #[error("{host} can't prove who it is")]
+    #[error("{host} can't prove who it is: {}", tls_advice(source))]
     Tls {
         /// Who.
         host: Arc<str>,
@@ -191,6 +191,20 @@ pub enum UpstreamError {
         /// What it did.
         fault: Fault,
     },
+}
+
+/// Why a handshake failed, and what helps.
+fn tls_advice(error: &io::Error) -> &'static str {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidMessage(_)) => "it speaks no TLS; give it an http:// URL",
+        Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
+            "its certificate is by an unknown CA; name that with --certificates FILE"
+        }
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            "its certificate is expired, for another name, or otherwise invalid"
+        }
+        _ => "the TLS handshake failed",
+    }
 }
 
 impl UpstreamError {

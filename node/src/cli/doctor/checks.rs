@@ -350,8 +350,11 @@ fn listener(facts: &Facts) -> Check {
     if let Some(Port::Taken(_) | Port::Unusable(_)) = &facts.port {
         return no_port(facts);
     }
-    let cause = format!("{} {}", http.listen, if http.is_secure() { "with TLS" } else { "without TLS" });
-    if !http.is_secure() && !is_loopback(&http.listen) {
+    // A running node knows better than this shell's configuration.
+    let running = facts.node.as_ref().ok().and_then(|status| status.listen.first()?.split_once("://"));
+    let (is_secure, listen) = running.map_or((http.is_secure(), &*http.listen), |(scheme, at)| (scheme == "https", at));
+    let cause = format!("{listen} {}", if is_secure { "with TLS" } else { "without TLS" });
+    if !is_secure && !is_loopback(listen) {
         let effect = "passwords travel in clear text, unless a proxy before it adds TLS";
         return Check::warn(
             "listener",

@@ -131,7 +131,10 @@ impl MeshShown {
                 let rest = (more > 0).then(|| format!("{more} more sites are away"));
                 away.iter().take(NOTED).map(line).chain(rest).collect()
             }
-            (None, None) => Vec::new(),
+            (None, None) if away.is_empty() => Vec::new(),
+            (None, None) => {
+                vec!["this mesh has other sites, and this node speaks with none: is mesh.listen set?".into()]
+            }
         };
     }
 }
