@@ -131,7 +131,10 @@ impl MeshShown {
                 let rest = (more > 0).then(|| format!("{more} more sites are away"));
                 away.iter().take(NOTED).map(line).chain(rest).collect()
             }
-            (None, None) => Vec::new(),
+            (None, None) if away.is_empty() => Vec::new(),
+            (None, None) => {
+                vec!["this mesh has other sites, and this node speaks with none: is mesh.listen set?".into()]
+            }
         };
     }
 }
@@ -139,7 +142,7 @@ impl MeshShown {
 impl SiteShown {
     /// Whether it should be there, and is not.
     fn is_away(&self) -> bool {
-        !self.here && !self.fresh && matches!(self.standing, "in" | "suspended")
+        !self.here && !self.fresh && self.path.is_none() && matches!(self.standing, "in" | "suspended")
     }
 }
 
