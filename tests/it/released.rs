@@ -30,6 +30,9 @@ fn answers_as_recorded(data: PathBuf, recorded: &Value) {
         Some(user) => node.web().signed_in(user, recorded["passwords"][user].as_str().unwrap()),
         None => node.web(),
     };
+    for user in recorded["passwords"].as_object().unwrap().keys() {
+        client(Some(user)).get("/v2/").expect(200);
+    }
     for row in recorded["answers"].as_array().unwrap() {
         let answer = client(row["user"].as_str()).get(row["path"].as_str().unwrap());
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
