@@ -19,8 +19,6 @@ use crate::directory::{RobotEntry, UserEntry};
 const MOST: usize = 65_536;
 /// How long one is known to be wrong after it was shown last.
 const WRONG: Duration = Duration::from_secs(60 * 60);
-/// The same while what this node needs to check the account's password may still be on its way from another site.
-const UNSURE: Duration = Duration::from_secs(10);
 
 type Mark = [u8; 32];
 
@@ -127,9 +125,7 @@ impl Checked {
         let mut is_wrong = false;
         for mark in [marks.here, marks.wrong_anywhere] {
             let Some(wrong) = self.wrong.get_mut(&mark).filter(|wrong| wrong.until > now) else { continue };
-            if wrong.is_sure {
-                wrong.until = now + WRONG;
-            }
+            wrong.until = now + WRONG;
             is_wrong |= mark == marks.here;
         }
         if is_wrong { Known::Wrong } else { Known::Nothing }
@@ -156,10 +152,21 @@ impl Checked {
         self.right.contains_key(&marks.here)
     }
 
+    /// Whether a password counts as wrong only because this site had nothing to check it by.
+    pub(super) fn is_unsure(&self, marks: &Marks) -> bool {
+        self.wrong.get(&marks.here).is_some_and(|wrong| !wrong.is_sure)
+    }
+
+    /// Has a password checked again, as a new guess.
+    pub(super) fn forget_wrong(&mut self, marks: &Marks) {
+        self.wrong.remove(&marks.here);
+        self.wrong.remove(&marks.wrong_anywhere);
+    }
+
     /// Notes that a password was wrong; whether it was a new guess. `is_sure`: it stays so as long as the account is as it is.
     pub(super) fn was_wrong(&mut self, marks: &Marks, is_sure: bool, now: Duration) -> bool {
         let was_known = self.wrong.get(&marks.wrong_anywhere).is_some_and(|wrong| wrong.until > now);
-        let until = now + if is_sure { WRONG } else { UNSURE };
+        let until = now + WRONG;
         for mark in [marks.here, marks.wrong_anywhere] {
             make_room(&mut self.wrong, |wrong| wrong.until);
             self.wrong.insert(mark, Wrong { until, is_sure });
@@ -201,7 +208,11 @@ mod tests {
         }
         assert_eq!(checked.find(&old(1), now + WRONG), Known::Nothing);
         assert!(checked.was_wrong(&old(1), false, now + WRONG));
-        assert_eq!(checked.find(&old(1), now + WRONG + UNSURE), Known::Nothing, "it may have come meanwhile");
+        let later = now + WRONG + WRONG / 2;
+        assert_eq!(checked.find(&old(1), later), Known::Wrong, "as long as under a name that nobody has");
+        assert!(checked.is_unsure(&old(1)));
+        checked.forget_wrong(&old(1));
+        assert_eq!(checked.find(&old(1), later), Known::Nothing);
     }
 
     #[test]

@@ -139,6 +139,8 @@ pub struct AppState {
     blocks: blocks::Blocks,
     readiness: Readiness,
     surveys: Places,
+    /// Requests that wait for another site.
+    forwards: Places,
     /// The first proxy that was seen not to say whether clients come by HTTPS.
     silent_proxy: OnceLock<IpAddr>,
     /// The source of the main listener's certificate, once it serves with TLS.
@@ -158,6 +160,7 @@ impl AppState {
             blocks,
             readiness,
             surveys: surveys::places(cores),
+            forwards: Places::new(forwarded::AT_ONCE),
             silent_proxy: OnceLock::new(),
             certificate: OnceLock::new(),
         })

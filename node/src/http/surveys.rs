@@ -50,14 +50,15 @@ pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error
 }
 
 /// An account has its share wherever it asks from; who did not log in has that of their address. Anybody can make a
-/// project with robots, so these use the share of its owner, unless that is an administrator.
-fn party(call: &Call) -> Party {
+/// project with robots, so these use the share of its owner; in an administrator's project they have one share together.
+pub(super) fn party(call: &Call) -> Party {
     match call.principal.kind() {
         Kind::User(id) => Party::User(id),
         Kind::Robot(id) => call.registry().directory().read(|book| {
             let project = book.robot_by_id(id).and_then(|robot| book.project_of(robot.scope.as_ref()?));
             let owner = project.and_then(|project| book.owner_of(project)).filter(|owner| !owner.is.administrator);
-            owner.map_or(Party::Robot(id), |owner| Party::User(owner.is.id))
+            let robots = project.map_or(Party::Robot(id), |project| Party::Project(project.scope));
+            owner.map_or(robots, |owner| Party::User(owner.is.id))
         }),
         Kind::Operator => Party::Operator,
         Kind::Anonymous => call.party().map_or(Party::Operator, Party::Address),

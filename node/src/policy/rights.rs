@@ -205,7 +205,8 @@ pub fn role_allows(book: &Book, role: u32, permission: Permission) -> bool {
 /// themselves. What no robot can hold is asked of a robot by what stands beside it ([`has_in_kind`]).
 #[must_use]
 pub fn may_appoint(book: &Book, who: Kind, role: u32, project: &ProjectName) -> bool {
-    let holds = |permission| allows(book, who, permission, On::Project(project));
+    // Not what everybody may do in a public project: the role stays when the project becomes private.
+    let holds = |permission| own(book, who, permission, On::Project(project)).is_some();
     has_all_of(book, role, |permission| {
         holds(permission) || (matches!(who, Kind::Robot(_)) && has_in_kind(permission, &holds))
     })

@@ -99,7 +99,7 @@ impl Registry {
         let layer = body.layers.into_iter().find(|layer| layer.media_type == LAYER);
         let layer = layer.ok_or(ShelfError::Unreadable("it has no archive"))?;
         let row = self.store.meta().blob(name, &layer.digest).await.map_err(Fault::from)?;
-        if row.is_none_or(|row| row.quarantined.is_some()) {
+        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, &layer.digest).await.is_err() {
             return Err(ShelfError::Unreadable("its archive is not here"));
         }
         // Whoever waits here holds nothing.

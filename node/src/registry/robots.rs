@@ -147,11 +147,12 @@ impl Registry {
             let mut robots: Vec<_> = book.robots().collect();
             // Who makes a robot was there before it.
             robots.sort_unstable_by_key(|robot| robot.is.is.id);
-            let mut makers = vec![maker];
+            let mut makers = std::collections::BTreeSet::new();
             robots.retain(|robot| {
-                let is_theirs = creator(robot).is_some_and(|maker| makers.contains(&maker));
+                let is_theirs = creator(robot)
+                    .is_some_and(|by| by == maker || matches!(by, Kind::Robot(id) if makers.contains(&id)));
                 if is_theirs {
-                    makers.push(Kind::Robot(robot.is.is.id));
+                    makers.insert(robot.is.is.id);
                 }
                 is_theirs
             });

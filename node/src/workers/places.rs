@@ -18,6 +18,8 @@ pub enum Party {
     User(u32),
     /// A program's account, by id.
     Robot(u32),
+    /// All robots of a project.
+    Project(protocol::record::ScopeId),
     /// The machine's own operator.
     Operator,
 }

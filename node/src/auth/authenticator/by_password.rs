@@ -85,6 +85,13 @@ impl Authenticator {
     /// Checks a password within the limits on guesses.
     async fn check(&self, claim: &Claim, password: &Secret, party: Option<IpAddr>) -> Result<Principal, AuthError> {
         let name = &*claim.name;
+        // The verifier may have come from another site since this password was refused.
+        let is_unsure = self.checked().is_unsure(&claim.marks);
+        if let (true, Account::Person(user)) = (is_unsure, &claim.account)
+            && self.verifier_of(user.as_ref()).await?.is_some()
+        {
+            self.checked().forget_wrong(&claim.marks);
+        }
         if self.find(&claim.marks) == Known::Wrong {
             return Err(self.wrong_again(name, party));
         }

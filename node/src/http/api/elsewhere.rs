@@ -26,9 +26,10 @@ use crate::http::challenge::Challenge;
 use crate::http::error::Error;
 use crate::http::forwarded::{PORTOLAN_SITE, TOLD, Through, repeated};
 use crate::http::query::Query;
-use crate::http::refusals;
+use crate::http::{refusals, surveys};
 use crate::mesh::forward::{Asked, Asker, NotForwarded};
 use crate::mesh::roster::SiteRoster;
+use crate::workers::places::Place;
 
 /// How long an authority may take for a change.
 const CHANGE: Duration = Duration::from_secs(30);
@@ -59,6 +60,7 @@ pub(super) async fn by_name(call: &Call, body: &mut Receiving) -> Result<Option<
     if partial(call).is_some() && here.records().present().administers(&node) {
         return Err(Error::from(NotForwarded::NoSite(name.to_owned())));
     }
+    let _place = place(call).await?;
     let answered = if here.administers() || here.records().present().administers(&node) {
         here.ask_site(node, &asked(call, collected, false)?, NAMED).await
     } else {
@@ -74,6 +76,7 @@ pub(super) async fn by_name(call: &Call, body: &mut Receiving) -> Result<Option<
 pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
     let collected = body.collect_short(error::MAX_BODY, "a request").await?;
     let asked = asked(call, collected, false)?;
+    let _place = place(call).await?;
     let directory = call.registry().directory();
     let before = directory.read(crate::directory::Book::last);
     let answered = call.registry().site().ask_authority(&asked, CHANGE).await.map_err(Error::from)?;
@@ -90,6 +93,15 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
         }
     }
     Ok(repeated(answered))
+}
+
+/// Waits until the caller may have one more request under way to another site.
+async fn place(call: &Call) -> Result<Place, Error> {
+    let place = tokio::time::timeout(CHANGE, call.app.forwards.take(surveys::party(call))).await;
+    place
+        .ok()
+        .and_then(Result::ok)
+        .ok_or_else(|| Error::too_many(5, "too many requests wait for other sites: ask again"))
 }
 
 /// The request as another site is asked it; `further`: it names the site that is to answer.

@@ -37,9 +37,9 @@ pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response,
         Op::UpdateUserProfile => describe(ask).await,
         Op::DeleteUser => {
             let permit = person(ask, Some(DELETE))?;
+            ask.call.registry().delete_person(&permit, &ask.call.id).await?;
             let robots =
                 ask.call.registry().robots_made_by(&ask.sight(), Kind::User(permit.user()), elsewhere::tells(ask.call));
-            ask.call.registry().delete_person(&permit, &ask.call.id).await?;
             Ask::json(&RobotsLeft { robots })
         }
         Op::SetUserSysAdmin => promote(ask).await,

@@ -92,6 +92,21 @@ pub(super) enum Claimed {
 }
 
 impl Table {
+    /// Takes out the longest resting session of the project with the most, if that leaves it no fewer than `project` then has.
+    /// Robots are cheap, so the limit of a principal alone would let one project keep all others from pushing.
+    fn take_from_fullest(&mut self, project: &str) -> Option<Arc<Record>> {
+        let pushes = || self.sessions.values().filter(|entry| !is_download(&entry.record.info.principal));
+        let mut counts: HashMap<&str, u64> = HashMap::new();
+        pushes().for_each(|entry| *counts.entry(entry.record.info.repository.project_str()).or_default() += 1);
+        let count = |project: &str| counts.get(project).copied().unwrap_or_default();
+        let resting = pushes().filter(|entry| entry.in_use.is_none());
+        let ranked = resting.map(|entry| (count(entry.record.info.repository.project_str()), entry));
+        let (most, entry) = ranked.max_by_key(|(count, entry)| (*count, std::cmp::Reverse(entry.rests_since)))?;
+        let record = (most > count(project) + 1).then(|| Arc::clone(&entry.record))?;
+        self.remove(&record.info.id);
+        Some(record)
+    }
+
     fn insert(&mut self, entry: Entry) {
         *self.by_principal.entry(Arc::clone(&entry.record.info.principal)).or_default() += 1;
         self.downloads += u64::from(is_download(&entry.record.info.principal));
@@ -273,13 +288,13 @@ impl Home {
         let is_download = is_download(principal);
         let own = table.by_principal.get(principal).copied().unwrap_or(0) >= self.limits.per_principal;
         let alike = if is_download { table.downloads } else { table.sessions.len() as u64 - table.downloads };
-        // One that takes the place of another adds none.
-        if !is_download && alike >= self.limits.sessions.saturating_add(own.into()) {
-            return Err(UploadError::TooMany { limit: self.limits.sessions });
-        }
         let given_up = if is_download && alike >= self.limits.sessions {
             let rested = table.take_download().ok_or(UploadError::TooMany { limit: self.limits.sessions })?;
             Some(Claim::new(self, &rested, false, 0))
+        } else if !own && alike >= self.limits.sessions {
+            let taken = table.take_from_fullest(record.info.repository.project_str());
+            let taken = taken.ok_or(UploadError::TooMany { limit: self.limits.sessions })?;
+            Some(Claim::new(self, &taken, false, 0))
         } else if own {
             let forgotten = table.take_forgotten(principal, rests_since);
             let forgotten = forgotten.ok_or(UploadError::TooMany { limit: self.limits.per_principal })?;

@@ -79,6 +79,8 @@ pub(super) async fn list_all(ask: &Ask<'_>) -> Result<Response, Error> {
     if !ask.principal().is_anonymous() {
         ask.logged_in()?;
     }
+    // First, so that a wrong query is refused whether or not the project exists.
+    asked(&list)?;
     let project = match list.filter.get("project_id").or_else(|| list.filter.get("ProjectID")) {
         None => None,
         Some(Pattern::Exact(id)) => {

@@ -52,6 +52,7 @@ fn filters(world: &World) -> Vec<(&'static str, String)> {
         ("name", "~vault".into()),
         ("name", "~hidden".into()),
         ("project_id", id("project")),
+        ("project_id", format!("{},blob_digest=x", id("project"))),
         ("digest", world.digest.to_string()),
         ("blob_digest", world.blob.to_string()),
         ("labels", format!("({})", id("label_id"))),

@@ -195,3 +195,18 @@ async fn a_request_given_up_while_it_ends_holds_nobody_up() {
     let writer = yard.uploads.open(&id).await.unwrap();
     assert_eq!(writer.info().offset, 100_000);
 }
+
+#[tokio::test]
+async fn a_project_that_fills_the_table_gives_places_to_others() {
+    let yard = two_each();
+    let push = async |project: &str, robot: u32| {
+        let (principal, repository) = (format!("{project}{robot}").into(), format!("{project}/app").parse().unwrap());
+        yard.uploads.begin(Begin { principal, repository, ..begin(SHA256) }).await.is_ok()
+    };
+    for (project, share) in [("flood", 10), ("shop", 5)] {
+        for robot in 0..=share {
+            assert_eq!(push(project, robot).await, robot < share, "{project} {robot}");
+        }
+    }
+    assert!(!push("flood", 99).await && yard.uploads.count() == 10);
+}
