@@ -287,12 +287,13 @@ impl Content {
     fn push(&mut self, block: u64, version: Version) {
         let unsynced = Arc::make_mut(self.unsynced.entry(block).or_default());
         unsynced.abandoned = false;
-        unsynced.versions.push(version);
-        if unsynced.versions.len() > MAX_VERSIONS
+        // Room is made first: the new version is what reads see, also when all others are cuts.
+        if unsynced.versions.len() >= MAX_VERSIONS
             && let Some(oldest) = unsynced.versions.iter().position(|version| !version.cut)
         {
             unsynced.versions.remove(oldest);
         }
+        unsynced.versions.push(version);
     }
 
     fn push_len(&mut self, len: u64, stepwise: bool) {
