@@ -358,6 +358,14 @@ impl Draft<'_> {
         let name = self.name_of(&key.entity)?;
         if let Some(pattern) = &key.repositories {
             check_pattern(pattern)?;
+            let theirs = self.book.members(&project.scope).filter(|(other, _)| other.entity == key.entity);
+            let patterns = theirs.filter_map(|(other, _)| other.repositories.as_ref()).chain([pattern]);
+            if patterns.map(|pattern| pattern.trim_matches(|c| c != '*').len()).sum::<usize>() > MAX_WILDCARDS {
+                return Err(DirectoryError::Invalid(format!(
+                    "the patterns of {name} in one project have at most {MAX_WILDCARDS} characters from their first * to their \
+                     last, all together: use fewer or simpler ones"
+                )));
+            }
         }
         if self.book.member(&project.scope, key).is_some() {
             return Err(DirectoryError::Exists(format!("this membership of {name}")));
@@ -431,6 +439,8 @@ impl Draft<'_> {
 const MAX_GROUP: usize = 10_000;
 /// Most memberships of a project.
 const MAX_MEMBERS: usize = 10_000;
+/// Most characters from first to last `*`, over the patterns of one person or group in a project: each request compares them all.
+const MAX_WILDCARDS: usize = 1024;
 
 fn check_group(name: &str, origin: u8, dn: &str) -> Result<(), DirectoryError> {
     super::wording::Wording::name("a group's name", MAX_TEXT).check(name)?;

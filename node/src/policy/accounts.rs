@@ -46,8 +46,8 @@ impl Gate {
         }
         let own = principal.kind() == Kind::User(user);
         let holds = || permission.is_some_and(|permission| self.may(principal, permission, On::System));
-        // Else a program that looks after accounts could take an administrator's.
-        let is_above = || self.directory.read(|book| rights::is_administrator(book, Kind::User(user)));
+        // Else a program that looks after accounts could take an administrator's, or enable one again.
+        let is_above = || self.directory.read(|book| book.user_by_id(user).is_some_and(|user| user.is.administrator));
         if own || self.is_administrator(principal) || (holds() && !is_above()) {
             return Ok(PersonPermit { actor: principal.actor(), user, own });
         }

@@ -315,9 +315,15 @@ fn by_robot(book: &Book, robot: &RobotEntry, permission: Permission, on: On<'_>)
 }
 
 /// Whether a repository's path below its project meets a pattern: `*` stands for any part of one component, `**` for any
-/// number of them. Takes time linear in the product of the lengths, which are bounded.
+/// number of them. Takes the path's length times that of the pattern from its first star to its last.
 #[must_use]
 pub fn matches(pattern: &str, path: &str) -> bool {
+    let (Some(first), Some(last)) = (pattern.find('*'), pattern.rfind('*')) else { return pattern == path };
+    let middle = path.strip_prefix(&pattern[..first]).and_then(|rest| rest.strip_suffix(&pattern[last + 1..]));
+    middle.is_some_and(|middle| matches_stars(&pattern[first..=last], middle))
+}
+
+fn matches_stars(pattern: &str, path: &str) -> bool {
     let (pattern, path) = (pattern.as_bytes(), path.as_bytes());
     // Which prefixes of the path the pattern so far can stand for.
     let mut ends = vec![false; path.len() + 1];
@@ -367,9 +373,15 @@ mod tests {
         ] {
             assert!(matches(pattern, path), "{pattern} {path}");
         }
-        for (pattern, path) in
-            [("*", "a/b"), ("team/*", "team/a/b"), ("app", "apps"), ("", "a"), ("a*c", "a/c"), ("team/**", "teams/a")]
-        {
+        for (pattern, path) in [
+            ("ab*ba", "aba"),
+            ("*", "a/b"),
+            ("team/*", "team/a/b"),
+            ("app", "apps"),
+            ("", "a"),
+            ("a*c", "a/c"),
+            ("team/**", "teams/a"),
+        ] {
             assert!(!matches(pattern, path), "{pattern} {path}");
         }
     }

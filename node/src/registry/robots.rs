@@ -207,8 +207,12 @@ impl Registry {
         let change = RobotChange { permissions: gifts.map(record), days, description, disabled, secret: None };
         let act = self.act(permit.actor(), request);
         let change = self.directory.change(&act, |draft| {
-            let held = gifts_of(robot_of(draft.book, permit, id)?);
-            let new = gifts.unwrap_or_default().iter().filter(|gift| !held.contains(gift));
+            let robot = robot_of(draft.book, permit, id)?;
+            let (held, was) = (gifts_of(robot), &robot.is.is);
+            // To enable a robot or lengthen its life is to give it all its permissions again.
+            let lives_longer = days.is_some_and(|days| days.unwrap_or(u32::MAX) > was.days.unwrap_or(u32::MAX));
+            let is_revived = lives_longer || (was.disabled && disabled == Some(false));
+            let new = gifts.unwrap_or(&held).iter().filter(|gift| is_revived || !held.contains(gift));
             check_giver(draft.book, permit.holder(), new)?;
             draft.change_robot(id, &change)
         });

@@ -158,3 +158,42 @@ async fn clients_of_harbor_are_understood() {
         assert_eq!(Value::from(found), names);
     }
 }
+
+#[tokio::test]
+async fn nobody_brings_back_an_account_that_may_do_more() {
+    let edge = Edge::start().await;
+    edge.open_project("shop").await;
+    let boss = number(&edge.order("POST", "/users", super::asking::person("boss")).await);
+    assert_eq!(
+        edge.order("PUT", &format!("/users/{boss}/sysadmin"), json!({ "sysadmin_flag": true })).await.status,
+        200
+    );
+    let (puller, ..) = made(&edge, robot("project", "puller", 1, &[within("shop", &["repository:pull"])])).await;
+    let (.., clerk) = made(&edge, robot("system", "clerk", -1, &[over_system(&["user:update"])])).await;
+    let role = json!({ "name": "keeper", "permissions": within("shop", &["robot:read", "robot:update"])["access"] });
+    let role = number(&edge.order("POST", "/mesh/roles", role).await);
+    edge.enrol("ann").await;
+    edge.appoint("shop", json!({ "username": "ann" }), role).await;
+    let (ann, boss) = (basic_of("ann", PILOT), format!("/mesh/users/{boss}/disabled"));
+    assert_eq!(edge.order("PUT", &boss, json!({ "disabled": true })).await.status, 200);
+    for (who, path, change, status) in [
+        (&clerk, &boss, json!({ "disabled": false }), 403),
+        (&ann, &puller, json!({ "duration": -1 }), 403),
+        (&ann, &puller, json!({ "disable": true }), 200),
+        (&ann, &puller, json!({ "disable": false }), 403),
+    ] {
+        assert_eq!(edge.ask(who, "PUT", path, change.clone()).await.status, status, "{path} {change}");
+    }
+}
+
+#[tokio::test]
+async fn patterns_that_are_costly_to_compare_are_bounded() {
+    let edge = Edge::start().await;
+    edge.open_project("shop").await;
+    edge.enrol("ann").await;
+    for n in 0..6 {
+        let grant =
+            json!({ "repository": format!("*{n:0200}*"), "entity_type": "u", "entity_name": "ann", "role_id": 2 });
+        assert_eq!(edge.order("POST", "/mesh/projects/shop/grants", grant).await.status, if n < 5 { 201 } else { 400 });
+    }
+}

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use protocol::Timestamp;
+use protocol::record::ScopeId;
 use serde_json::json;
 
 use super::entry::{Draft, Told};
@@ -45,11 +46,14 @@ struct Queue {
     pulls: Repeated,
 }
 
+/// What entries share that are counted together: type, name or image, address, project.
+type Sameness = (EventType, Arc<str>, Option<IpAddr>, Option<ScopeId>);
+
 /// What came again since `begun`.
 #[derive(Debug, Default)]
 struct Repeated {
     begun: Timestamp,
-    told: BTreeMap<(EventType, Arc<str>, Option<IpAddr>), Again>,
+    told: BTreeMap<Sameness, Again>,
     /// Of more names and addresses than are told apart.
     others: Option<Again>,
 }
@@ -77,7 +81,7 @@ impl Repeated {
         if self.told.is_empty() {
             self.begun = draft.act.at;
         }
-        let key = (draft.told.event_type(), subject, draft.act.via.address);
+        let key = (draft.told.event_type(), subject, draft.act.via.address, draft.told.scope);
         if let Some(again) = self.told.get_mut(&key) {
             *again = Again { last: draft, count: again.count + 1 };
         } else if self.told.len() < APART {
@@ -87,6 +91,7 @@ impl Repeated {
             let count = self.others.as_ref().map_or(0, |others| others.count) + 1;
             let mut last = draft;
             (last.act.actor, last.act.via.address, last.told.after) = ("anonymous".into(), None, None);
+            (last.told.project, last.told.scope) = (None, None);
             last.told.resource = "more names and addresses than are told apart".into();
             self.others = Some(Again { last, count });
         }
