@@ -2,7 +2,7 @@
 //!
 //! Who there is, and the generation of each account, is asked of the [`Directory`] at every request, so what ends there
 //! ends here at once. State: the token key is a setting of the store, read once at start. What is known of passwords that were
-//! checked ([`super::checked`]), guesses and sessions are in memory, bounded.
+//! checked (`checked`), guesses and sessions are in memory, bounded.
 
 mod by_password;
 mod vouched;

@@ -202,7 +202,7 @@ pub fn role_allows(book: &Book, role: u32, permission: Permission) -> bool {
 }
 
 /// Whether `who` may give someone this role in a project: who administers it may give any, others what they may do
-/// themselves. What no robot can hold is asked of a robot by what stands beside it ([`has_in_kind`]).
+/// themselves. What no robot can hold is asked of a robot by what stands beside it (`has_in_kind`).
 #[must_use]
 pub fn may_appoint(book: &Book, who: Kind, role: u32, project: &ProjectName) -> bool {
     // Not what everybody may do in a public project: the role stays when the project becomes private.
