@@ -28,8 +28,6 @@ use protocol::seam::{Access, Clock, DirEntry, Entropy, EntryKind, File, FileSyst
 use tokio::sync::mpsc;
 
 use crate::auth::{AuthError, AuthRules, Authenticator, OpenAuth, Secret};
-use crate::cli::Host;
-use crate::cli::welcome::{self, Address, AdminPassword};
 use crate::config::{self, Config};
 use crate::directory::{Directory, DirectoryError};
 use crate::fetch::{Fetch, OpenFetch};
@@ -48,23 +46,25 @@ use crate::registry::mirror::{Mirror, OpenMirror, Own};
 use crate::registry::twins::Twins;
 use crate::registry::untagged::Untagged;
 use crate::registry::{OpenRegistry, Registry, Rules};
-use crate::storage::Health;
-use crate::storage::audit::schedule::ASKED_EVERY;
-use crate::storage::audit::{Audit, AuditError, AuditLog, AuditParts};
-use crate::storage::blobs::files::FileBlobs;
-use crate::storage::identity::{self, IdentityError, Papers};
-use crate::storage::layout::{LOCK, METADATA};
-use crate::storage::meta::redb::{OpenRedb, RedbMeta, newest_good};
-use crate::storage::meta::{MetaError, MetaStore};
-use crate::storage::note::Note;
-use crate::storage::rebuild::Rebuild;
-use crate::storage::room::{Room, RoomLimits};
-use crate::storage::snapshots::Snapshots;
-use crate::storage::store::{Engines, Leases, Spared, Store, StoreError};
-use crate::storage::uploads::{OpenUploads, UploadLimits, Uploads};
 use crate::telemetry;
 use crate::workers::Scope;
 use crate::world::{Corrected, NoSync, RealClock, RealDisk, RealEntropy, RealNetwork};
+use cli::Host;
+use cli::welcome::{self, Address, AdminPassword};
+use storage::Health;
+use storage::audit::schedule::ASKED_EVERY;
+use storage::audit::{Audit, AuditError, AuditLog, AuditParts};
+use storage::blobs::files::FileBlobs;
+use storage::identity::{self, IdentityError, Papers};
+use storage::layout::{LOCK, METADATA};
+use storage::meta::redb::{OpenRedb, RedbMeta, newest_good};
+use storage::meta::{MetaError, MetaStore};
+use storage::note::Note;
+use storage::rebuild::Rebuild;
+use storage::room::{Room, RoomLimits};
+use storage::snapshots::Snapshots;
+use storage::store::{Engines, Leases, Spared, Store, StoreError};
+use storage::uploads::{OpenUploads, UploadLimits, Uploads};
 
 use turns::{
     Drain, Turn, collect, collect_if_tight, drain_audit, housekeeping, left_of, mesh_levels, note_pulls, purge_audit,
@@ -233,7 +233,7 @@ async fn run(config: &Config, world: &World) -> Result<(), ServeError> {
     let mut untold = None;
     let outcome = live(config, world, &mut untold).await;
     if let (Err(_), Some(password)) = (&outcome, &untold) {
-        crate::cli::terminal::say(&welcome::made_in_vain(password));
+        cli::terminal::say(&welcome::made_in_vain(password));
     }
     outcome
 }
@@ -261,7 +261,7 @@ async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Re
     }
     sites::warn_of_another_mesh(config, node.store.meta().membership().root);
     let world = &node.world;
-    let server = server.with_socket(&config.storage.data.join(crate::cli::SOCKET))?;
+    let server = server.with_socket(&config.storage.data.join(cli::SOCKET))?;
     let bound = server.bound().clone();
     node.upkeep.listens_on(addresses(&bound));
     node.start_workers(config).await;
@@ -493,7 +493,7 @@ impl Node {
         self.store.make_room();
         let main = format!("{}://{}", if bound.tls { "https" } else { "http" }, bound.main);
         let mirror = bound.mirror.map(|mirror| format!("http://{mirror}"));
-        for (name, url) in [(crate::cli::ADDRESS, Some(main)), (crate::cli::MIRROR_ADDRESS, mirror)] {
+        for (name, url) in [(cli::ADDRESS, Some(main)), (cli::MIRROR_ADDRESS, mirror)] {
             let file = config.storage.data.join(name);
             if let Err(error) = write_address(&*world.fs, &file, url.as_deref()) {
                 tracing::warn!(file = %file.display(), %error, "programs can't find the address of this node there");
@@ -506,7 +506,7 @@ impl Node {
             }
             (AdminPassword::Given, false) => welcome::started(&address, &data),
         };
-        crate::cli::terminal::say(&text);
+        cli::terminal::say(&text);
     }
 
     /// Has this done until the node stops; it is then dropped where it waits.

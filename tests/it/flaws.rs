@@ -77,7 +77,7 @@ fn every_published_flaw_has_its_test_or_its_reason() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let table = fs::read_to_string(root.join("docs/security/flaws.md")).unwrap();
     let mut sources = Vec::new();
-    for dir in ["protocol/src", "mesh/src", "node/src", "tests/it"] {
+    for dir in ["protocol/src", "mesh/src", "node", "tests/it"] {
         all_files(&root.join(dir), &mut sources);
     }
     let code: String = sources.iter().map(|file| fs::read_to_string(file).unwrap_or_default()).collect();

@@ -45,7 +45,7 @@ fn tested(table: &str) -> BTreeSet<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let table = fs::read_to_string(root.join(table)).unwrap();
     let mut sources = Vec::new();
-    for dir in ["protocol/src", "mesh/src", "node/src", "simulations/src", "tests/it"] {
+    for dir in ["protocol/src", "mesh/src", "node", "simulations/src", "tests/it"] {
         all_files(&root.join(dir), &mut sources);
     }
     let code: String = sources.iter().map(|file| fs::read_to_string(file).unwrap_or_default()).collect();

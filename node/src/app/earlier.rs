@@ -5,7 +5,7 @@
 //! by whoever opens the data directory next, and again after a crash. Until it is decided nothing has changed.
 
 use super::*;
-use crate::storage::meta::Author;
+use storage::meta::Author;
 
 /// The folder.
 const FOLDER: &str = "earlier";

@@ -5,7 +5,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 
 use super::ground::list;
 use super::*;
-use crate::storage::layout::{self, OF_THE_DISK, UNFINISHED_RESTORE};
+use storage::layout::{self, OF_THE_DISK, UNFINISHED_RESTORE};
 
 /// Refuses a directory with what others put there. One with metadata is a node's, whatever else is in it.
 ///

@@ -15,7 +15,7 @@ use super::*;
 use crate::mesh::enrolment::fingerprint;
 use crate::mesh::invitation::{NoToken, Token};
 use crate::mesh::site::leaving::has_left;
-use crate::storage::meta::Membership;
+use storage::meta::Membership;
 
 /// How soon a machine asks again that waits to be approved.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
@@ -224,7 +224,7 @@ async fn ask(
     let door = Arc::new(Shut(MeshId::of(&token.root)));
     let endpoint = Endpoint::open(config, secret, door, Arc::clone(&world.clock), &*world.entropy)?;
     let mut told = false;
-    let (marker, mut marked) = (data.join(crate::cli::WAITING), None);
+    let (marker, mut marked) = (data.join(cli::WAITING), None);
     let outcome = loop {
         let outcome = ask_once(&endpoint, secret.key(), token, world).await;
         if !is_to_wait(&outcome, told) || token.expires < world.clock.now() {

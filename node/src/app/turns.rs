@@ -14,10 +14,10 @@ use crate::mesh::Site;
 use crate::registry::Registry;
 use crate::registry::maintenance::Upkeep;
 use crate::registry::untagged::Untagged;
-use crate::storage::audit::Audit;
-use crate::storage::meta::Act;
-use crate::storage::store::Store;
 use crate::workers::{Lost, Scope};
+use storage::audit::Audit;
+use storage::meta::Act;
+use storage::store::Store;
 
 /// How long after the start what is overdue is done.
 pub(super) const SOON: Duration = Duration::from_secs(60);

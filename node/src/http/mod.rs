@@ -46,10 +46,10 @@ use crate::auth::Authenticator;
 use crate::https;
 use crate::policy::Gate;
 use crate::registry::Registry;
-use crate::storage::Health;
 use crate::telemetry::{Metrics, RequestIds};
 use crate::workers::Scope;
 use crate::workers::places::Places;
+use storage::Health;
 
 pub use api::{Term, path_of, terms_of};
 pub use respond::respond;

@@ -12,8 +12,8 @@ use super::call::Call;
 use super::error::Error;
 use super::v2::route::Route;
 use crate::registry::Refusal;
-use crate::storage::audit::Resource;
-use crate::storage::meta::Operation;
+use storage::audit::Resource;
+use storage::meta::Operation;
 
 /// Seconds until it is worth trying again at a site that is about to leave.
 const LEAVING: u32 = 10;

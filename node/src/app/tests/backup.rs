@@ -7,10 +7,10 @@ use simulations::SimDisk;
 use tokio::runtime::Runtime;
 
 use super::*;
-use crate::storage::backup::{self, BackupError, BackupReport, BackupSource};
-use crate::storage::blobs::files::blob_path;
-use crate::storage::meta::{Act, Project};
-use crate::storage::store::Haste;
+use storage::backup::{self, BackupError, BackupReport, BackupSource};
+use storage::blobs::files::blob_path;
+use storage::meta::{Act, Project};
+use storage::store::Haste;
 
 const DATA: &str = "/data";
 

@@ -14,7 +14,7 @@ use protocol::{Timestamp, canonical};
 use super::*;
 use crate::mesh::site::renewal::OwnGrant;
 use crate::mesh::{Ending, Invite, MeshError, RootAct};
-use crate::storage::meta::{Act, Via};
+use storage::meta::{Act, Via};
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 

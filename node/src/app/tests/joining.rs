@@ -6,8 +6,8 @@ use protocol::trust::Grant;
 
 use super::grants::eventually;
 use super::*;
-use crate::storage::meta::Membership;
 use crate::world::faulty::{Call, Faulty};
+use storage::meta::Membership;
 
 /// Opens it, and gives back the roots of the mesh it is in and of the one it was in.
 async fn roots(config: &Config, world: &World) -> Result<[protocol::identity::NodeKey; 2], ServeError> {

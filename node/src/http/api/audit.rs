@@ -13,9 +13,9 @@ use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::{Permission, Resource as Of, Verb};
 use crate::registry::Asked;
-use crate::storage::audit::{AuditError, Entry, EventType, Filter, Found, Order, Outcome, Resource, Text};
-use crate::storage::meta::Operation;
 use protocol::Timestamp;
+use storage::audit::{AuditError, Entry, EventType, Filter, Found, Order, Outcome, Resource, Text};
+use storage::meta::Operation;
 
 /// Answers the operations of this file.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the dispatcher gives each file its own operations")]

@@ -11,7 +11,7 @@ pub(in crate::http) mod dispatch;
 mod elsewhere;
 pub(crate) mod error;
 mod mesh;
-pub(crate) mod model;
+use wire as model;
 mod node;
 pub(crate) mod openapi;
 pub(crate) mod paged;

@@ -20,7 +20,7 @@ use crate::http::query::Query;
 use crate::policy::AdminPermit;
 use crate::registry::maintenance::{Haste, Status};
 use crate::registry::untagged::Untagged;
-use crate::storage::meta::Choice;
+use storage::meta::Choice;
 
 /// Answers the operations of this file.
 pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {

@@ -25,10 +25,10 @@ use crate::registry::mirror::MirrorError;
 use crate::registry::{
     BlobError, Fault, ManifestError, PeopleError, RecordsError, RoleError, ShelfError, TagError, UploadError,
 };
-use crate::storage::blobs::BlobStoreError;
-use crate::storage::meta::MetaError;
-use crate::storage::store::StoreError;
-use crate::storage::uploads as staging;
+use storage::blobs::BlobStoreError;
+use storage::meta::MetaError;
+use storage::store::StoreError;
+use storage::uploads as staging;
 
 /// Most pieces of missing content named in one answer.
 const MAX_MISSING: usize = 64;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::{Edge, PASSWORD, basic};
 use crate::config::Config;
-use crate::storage::audit::{Filter, Order};
+use storage::audit::{Filter, Order};
 
 const HTTPS: [&str; 2] = ["X-Forwarded-Proto: https\r\n", "Forwarded: for=192.0.2.7;proto=\"https\"\r\n"];
 

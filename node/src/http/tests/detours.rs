@@ -8,7 +8,7 @@ use super::programs::{made, robot, within};
 use crate::directory::NewProject;
 use crate::policy::Permission;
 use crate::policy::roles::{PROJECT_VOCABULARY, ROLES, role_permissions};
-use crate::storage::meta::Act;
+use storage::meta::Act;
 
 fn over_system(held: &[&str]) -> Value {
     let mut one = within("/", held);

@@ -44,19 +44,19 @@ use crate::registry::maintenance::{Upkeep, UpkeepParts};
 use crate::registry::mirror::{Mirror, OpenMirror, Own};
 use crate::registry::twins::Twins;
 use crate::registry::{OpenRegistry, Registry, Rules};
-use crate::storage::audit::{Audit, AuditLog, AuditParts};
-use crate::storage::blobs::memory::MemoryBlobs;
-use crate::storage::meta::redb::{OpenRedb, RedbMeta};
-use crate::storage::meta::{Act, MetaStore, Project};
-use crate::storage::note::Note;
-use crate::storage::snapshots::Snapshots;
-use crate::storage::store::Store;
-use crate::storage::uploads::tests::Yard;
-use crate::storage::{Health, Room, RoomLimits};
 use crate::telemetry::Metrics;
 use crate::workers::Scope;
 use crate::world::scratch::Scratch;
 use crate::world::{RealClock, RealDisk, RealEntropy, RealNetwork};
+use storage::audit::{Audit, AuditLog, AuditParts};
+use storage::blobs::memory::MemoryBlobs;
+use storage::meta::redb::{OpenRedb, RedbMeta};
+use storage::meta::{Act, MetaStore, Project};
+use storage::note::Note;
+use storage::snapshots::Snapshots;
+use storage::store::Store;
+use storage::uploads::testing::Yard;
+use storage::{Health, Room, RoomLimits};
 
 const PASSWORD: &str = "Correct horse 1";
 
@@ -80,7 +80,7 @@ fn open_meta(dir: &Scratch, health: &Health) -> RedbMeta {
         cache: 1 << 20,
         sync: false,
         health: health.clone(),
-        author: crate::storage::meta::tests_author(),
+        author: storage::meta::tests_author(),
         scope: Scope::new(),
     })
     .unwrap()
@@ -145,7 +145,7 @@ impl Edge {
         let (authenticator, _) = Authenticator::open(auth, Some(Secret::new(PASSWORD))).await.unwrap();
         let records =
             crate::mesh::records::Records::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&clock));
-        let papers = crate::storage::identity::Papers {
+        let papers = storage::identity::Papers {
             fs: Arc::new(RealDisk),
             data: dir.root().into(),
             entropy: Arc::clone(&entropy),

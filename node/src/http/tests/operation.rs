@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Answer, Edge, open_meta, upkeep};
-use crate::storage::blobs::memory::MemoryBlobs;
-use crate::storage::meta::redb::RedbMeta;
-use crate::storage::uploads::tests::Yard;
 use crate::workers::Scope;
 use crate::world::RealClock;
 use crate::world::scratch::Scratch;
+use storage::blobs::memory::MemoryBlobs;
+use storage::meta::redb::RedbMeta;
+use storage::uploads::testing::Yard;
 
 #[tokio::test]
 async fn ids_methods_namespaces_and_unknown_paths() {

@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::{Answer, Edge};
 use crate::auth::Secret;
 use crate::directory::Profile;
-use crate::storage::meta::{Act, Via};
+use storage::meta::{Act, Via};
 
 const THEIRS: &str = "Deck-Hand-4711";
 

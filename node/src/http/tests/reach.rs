@@ -207,7 +207,7 @@ async fn a_site_for_some_projects_reads_of_others_what_the_table_gives_a_reason_
 }
 
 impl Edge {
-    fn store(&self) -> &crate::storage::Store {
+    fn store(&self) -> &storage::Store {
         self.app.parts.registry.directory().store()
     }
 }

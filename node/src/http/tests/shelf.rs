@@ -8,7 +8,7 @@ use super::{Answer, Edge};
 use crate::auth::Secret;
 use crate::directory::Profile;
 use crate::policy::roles::GUEST;
-use crate::storage::meta::Act;
+use storage::meta::Act;
 
 const API: &str = "/api/v2.0";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -417,7 +417,7 @@ async fn a_chart_shows_its_values_its_readme_and_what_it_needs() {
         });
         edge.put_manifest("open/charts/shop", Some(tag), MANIFEST, &body).await
     };
-    push("0.1.0", crate::registry::chart::tests::packed(&files)).await;
+    push("0.1.0", crate::registry::testing::packed(&files)).await;
     let at = "/projects/open/repositories/charts%252Fshop/artifacts";
     let shown = edge.get(&format!("{at}/0.1.0")).await.json();
     assert_eq!((&shown["type"], &shown["extra_attrs"]["version"]), (&json!("CHART"), &json!("0.1.0")));
@@ -439,7 +439,7 @@ async fn a_chart_shows_its_values_its_readme_and_what_it_needs() {
     assert_eq!(edge.get(&format!("{at}/0.2.0/additions/values.yaml")).await.status, 404);
     assert_eq!(edge.get(&format!("{at}/0.2.0/additions/dependencies")).await.status, 200);
     // One without the file has an empty one, as Harbor says it.
-    push("0.3.0", crate::registry::chart::tests::packed(&files[..1])).await;
+    push("0.3.0", crate::registry::testing::packed(&files[..1])).await;
     let empty = edge.get(&format!("{at}/0.3.0/additions/readme.md")).await;
     assert_eq!((empty.status, empty.body.len()), (200, 0));
 }

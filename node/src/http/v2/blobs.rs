@@ -15,8 +15,8 @@ use super::super::error::Error;
 use super::{bare, is_known, not_modified, ranges, set_digest};
 use crate::policy::{Delete, Pull, Push};
 use crate::registry::{BlobError, Fault, OpenBlob, Readable};
-use crate::storage::meta::MetaError;
-use crate::storage::store::StoreError;
+use storage::meta::MetaError;
+use storage::store::StoreError;
 
 pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<Pull>(name)?;

@@ -14,7 +14,7 @@ use super::super::table::Operation as Op;
 use super::{failed, shown};
 use crate::http::Response;
 use crate::http::error::Error;
-use crate::storage::audit::{Cron, LONGEST_RETENTION, PurgeParameters, PurgeState, Purged, Schedule, ScheduleKind};
+use storage::audit::{Cron, LONGEST_RETENTION, PurgeParameters, PurgeState, Purged, Schedule, ScheduleKind};
 
 /// Harbor's name of this kind of work.
 const JOB: &str = "PURGE_AUDIT_LOG";

@@ -16,7 +16,7 @@ use crate::http::api::{error, sorted};
 use crate::http::error::Error;
 use crate::policy::{Permission, Resource, Verb};
 use crate::registry::{LIST_REPOSITORIES, Repositories};
-use crate::storage::meta::{RepositoryKey, RepositoryView, Shown, Wanted};
+use storage::meta::{RepositoryKey, RepositoryView, Shown, Wanted};
 
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 

@@ -9,7 +9,7 @@ use crate::http::api::model::system::{SearchRepository, SearchResult};
 use crate::http::api::projects::shown_project;
 use crate::http::error::Error;
 use crate::registry::Repositories;
-use crate::storage::meta::{RepositoryKey, RepositoryView};
+use storage::meta::{RepositoryKey, RepositoryView};
 
 /// Most projects, and most repositories, of one answer.
 const MAX_FOUND: usize = 100;

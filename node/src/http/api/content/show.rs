@@ -7,7 +7,7 @@ use crate::http::api::model::content::{Accessory, AdditionLink, Artifact, Platfo
 use crate::http::api::model::{Time, number, time};
 use crate::http::api::projects::show_label as label;
 use crate::registry::{self, ChartPart, accessory_kind};
-use crate::storage::meta::{ArtifactView, RepositoryView, TagView};
+use storage::meta::{ArtifactView, RepositoryView, TagView};
 
 /// A time, or never.
 fn perhaps(at: Option<Timestamp>) -> Time {

@@ -11,7 +11,7 @@ use crate::http::api::error;
 use crate::http::api::model::content::TagReq;
 use crate::http::api::q::{Field, SortKey};
 use crate::http::error::Error;
-use crate::storage::meta::TagView;
+use storage::meta::TagView;
 
 /// Makes a tag. Harbor says no `Location`.
 pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {

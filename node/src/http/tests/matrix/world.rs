@@ -20,8 +20,8 @@ use crate::policy::roles::{
     DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN, PROJECT_VOCABULARY, SYSTEM_VOCABULARY,
 };
 use crate::policy::{Permission, Resource, Verb};
-use crate::storage::meta::Act;
 use crate::world::stepped::Stepped;
+use storage::meta::Act;
 
 pub(super) const PASSWORD: &str = "Passw0rd of all";
 const SECRET: &str = "the secret of every robot here 0A";

@@ -1,0 +1,234 @@
+//! What governs another installation (a Harbor, or another Portolan), taken over into this one: what is missing here is made,
+//! and what is here stays as it is. Both are read by the interface they share, and compared as a file of `apply` is.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::node::{self, Shown};
+use super::plan::{self, Act, Desired, Fields, Key, Kind, State, Step};
+use crate::connection::Connection;
+use crate::failure::{Code, Failure};
+use crate::plain::line;
+use crate::role::pair;
+use crate::transport::{API, raw};
+use crate::{member, robot};
+use services::policy::rights::matches;
+
+/// What is to be made, and what can't be taken over.
+#[derive(Debug, Default)]
+pub(crate) struct Takeover {
+    /// The projects whose content is meant.
+    pub(crate) projects: Vec<String>,
+    /// What is there and does not come along, with the reason.
+    pub(crate) left: Vec<String>,
+    steps: Vec<Step>,
+}
+
+/// What came of it.
+#[derive(Debug, Default)]
+pub(crate) struct Taken {
+    /// Robots as they log in, with their secrets.
+    pub(crate) robots: Vec<(String, crate::login::Secret)>,
+    /// Accounts that were made, and are disabled.
+    pub(crate) accounts: Vec<String>,
+    /// What could not be made, and why.
+    pub(crate) failed: Vec<(String, Failure)>,
+}
+
+/// What may be read there.
+struct Sight {
+    administers: bool,
+    all: bool,
+}
+
+impl Takeover {
+    /// Looks at both, and changes neither.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(crate) fn plan(theirs: &Connection, here: &Connection, projects: &[String]) -> Result<Self, Failure> {
+        let mut takeover = Self::default();
+        let mut asked = Desired::default();
+        let who = theirs.get::<Value>(&format!("{API}/users/current")).unwrap_or_default();
+        let administers = who["sysadmin_flag"] == true || who["admin_role_in_auth"] == true;
+        let sight = Sight { administers, all: projects.is_empty() };
+        for project in theirs.list(&format!("{API}/projects"))? {
+            let name = raw(&project, "/name");
+            if sight.all || projects.iter().any(|pattern| matches(pattern, &name)) {
+                takeover.look_at(theirs, &project, &name, &mut asked, &sight);
+            }
+        }
+        if takeover.projects.is_empty() && takeover.left.is_empty() {
+            let cause = format!("{} has no such project, or does not show it", theirs.name());
+            return Err(Failure::new(Code::NotFound, cause).next("--login NAME of an administrator there"));
+        }
+        if sight.all {
+            asked.covers.insert((Kind::Label, None));
+            if administers {
+                asked.covers.extend([(Kind::User, None), (Kind::Robot, None)]);
+            }
+        }
+        if !administers {
+            takeover
+                .left
+                .push("accounts, quotas and robots of the system: only an administrator there sees them".into());
+        }
+        let state = node::current(theirs, &asked)?;
+        let wanted = Desired { things: takeover.taken_over(state), covers: BTreeSet::new() };
+        let missing = |step: &Step| matches!(step.act, Act::Create(_));
+        takeover.steps =
+            plan::plan(&node::current(here, &wanted)?, &wanted, false).into_iter().filter(missing).collect();
+        Ok(takeover)
+    }
+
+    /// What is to be asked about a project.
+    fn look_at(&mut self, theirs: &Connection, project: &Value, name: &str, asked: &mut Desired, sight: &Sight) {
+        let registries = project["registries"].as_array().is_some_and(|all| !all.is_empty());
+        if registries || project["registry_id"].as_i64().is_some_and(|id| id > 0) {
+            self.left
+                .push(format!("project {name}: it stands for another registry (portolan project create --upstream)"));
+            return;
+        }
+        self.projects.push(name.to_owned());
+        if !raw(project, "/metadata/retention_id").is_empty() {
+            self.left.push(format!("project {name}: its rules for the retention of tags"));
+        }
+        let fields = if sight.administers { Fields::from([("quota".into(), Value::Null)]) } else { Fields::new() };
+        asked.things.insert(Key { kind: Kind::Project, project: None, name: name.to_owned() }, fields);
+        asked.covers.insert((Kind::ProjectLabel, Some(name.to_owned())));
+        // Who sees a project need not see who is in it.
+        for (kind, what, seen) in [
+            (Kind::Member, "members", member::list(theirs, name).is_ok()),
+            (Kind::Robot, "robots", robot::of_project(theirs, name).is_ok()),
+        ] {
+            if seen {
+                asked.covers.insert((kind, Some(name.to_owned())));
+            } else {
+                self.left.push(format!("project {name}: its {what}, which are not shown to this login"));
+            }
+        }
+    }
+
+    /// What was read there, as it is to be here.
+    fn taken_over(&mut self, theirs: State) -> State {
+        let mut wanted = State::new();
+        for (key, mut fields) in theirs {
+            // A field that says nothing is no wish.
+            fields.retain(|_, value| *value != json!("") && !value.is_null());
+            match key.kind {
+                Kind::Project if !self.projects.contains(&key.name) => continue,
+                Kind::Project => {
+                    fields.retain(|name, value| match &**name {
+                        "public" | "sparse" => *value == json!("true"),
+                        "quota" => value.as_i64().is_some_and(|limit| limit > 0),
+                        _ => false,
+                    });
+                }
+                Kind::User => fields = account(fields),
+                Kind::Robot => {
+                    if !self.rights(&key, &mut fields) {
+                        continue;
+                    }
+                }
+                Kind::Member => {
+                    // Who is a member has to be somebody here. What else is known of them says the list of accounts.
+                    let (kind, name) = key.name.split_once(':').unwrap_or(("user", &key.name));
+                    let (kind, fields) = match kind {
+                        "group" => (Kind::Group, Fields::new()),
+                        _ => (Kind::User, account(Fields::new())),
+                    };
+                    wanted.entry(Key { kind, project: None, name: name.to_owned() }).or_insert(fields);
+                }
+                Kind::Settings
+                | Kind::Role
+                | Kind::Group
+                | Kind::Label
+                | Kind::Upstream
+                | Kind::ProjectLabel
+                | Kind::Grant => {}
+            }
+            wanted.insert(key, fields);
+        }
+        wanted
+    }
+
+    /// Leaves a robot the rights that exist here. `false`: there are none.
+    fn rights(&mut self, key: &Key, fields: &mut Fields) -> bool {
+        let Some(places) = fields.get_mut("rights").and_then(Value::as_object_mut) else { return false };
+        let (mut left, projects) = (BTreeSet::new(), &self.projects);
+        places.retain(|place, words| {
+            if !["system", "*"].contains(&&**place) && !projects.contains(place) {
+                left.insert(format!("everything in {place}"));
+                return false;
+            }
+            let Some(words) = words.as_array_mut() else { return false };
+            words.retain(|text| {
+                let known = text.as_str().is_some_and(|text| pair(text).is_ok());
+                if !known {
+                    left.insert(raw(text, ""));
+                }
+                known
+            });
+            !words.is_empty()
+        });
+        if !left.is_empty() {
+            let left: Vec<_> = left.into_iter().collect();
+            self.left.push(format!("{key}: its rights {}", left.join(", ")));
+        }
+        !places.is_empty()
+    }
+
+    /// What is to be made, for people.
+    pub(crate) fn text(&self) -> String {
+        let left: String = self.left.iter().map(|one| format!("left    {}\n", line(one))).collect();
+        left + &plan::text(&self.steps)
+    }
+
+    /// The same for programs.
+    pub(crate) fn data(&self) -> Value {
+        json!({ "plan": plan::data(&self.steps), "left": self.left })
+    }
+
+    /// Makes it. What can't be made does not keep the rest.
+    ///
+    /// # Errors
+    /// [`Failure`]: the node is gone. What was made until then is in `taken`.
+    pub(crate) fn carry_out(
+        &self,
+        here: &Connection,
+        taken: &mut Taken,
+        progress: &mut dyn FnMut(&str),
+    ) -> Result<(), Failure> {
+        let mut shown = Vec::new();
+        let prefix =
+            if self.steps.iter().any(|step| step.key.kind == Kind::Robot) { node::prefix(here) } else { String::new() };
+        for step in &self.steps {
+            progress(&step.key.to_string());
+            let done = node::carry_out(here, step, &mut shown);
+            for Shown { key, secret } in shown.drain(..) {
+                if key.kind == Kind::Robot {
+                    let project = key.project.map(|project| format!("{project}+")).unwrap_or_default();
+                    taken.robots.push((format!("{prefix}{project}{}", key.name), secret));
+                } else {
+                    taken.accounts.push(key.name);
+                }
+            }
+            match done {
+                Ok(()) => {}
+                Err(failure) if matches!(failure.code, Code::Unreachable | Code::Late | Code::Tls) => {
+                    return Err(failure);
+                }
+                Err(failure) => taken.failed.push((step.key.to_string(), failure)),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An account nobody can log in to until it gets a password: there is none to take over.
+fn account(mut fields: Fields) -> Fields {
+    fields.retain(|name, value| name != "admin" || *value == json!(true));
+    fields.insert("disabled".into(), json!(true));
+    fields
+}

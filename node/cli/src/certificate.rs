@@ -1,0 +1,63 @@
+//! Judges the node's HTTPS certificate, for `status` and `doctor` alike.
+
+use protocol::Timestamp;
+
+use super::doctor::checks::Check;
+use super::words::{moment, period};
+use services::https::Status;
+
+/// The name of the check.
+const NAME: &str = "https";
+
+/// Fails when clients can't use the certificate, and warns when that lies ahead.
+pub(super) fn check(status: &Status, now: Timestamp) -> Check {
+    let source = &status.source;
+    let valid = status.validity.filter(|dates| now <= dates.not_after);
+    let mut cause = match status.validity {
+        Some(dates) if valid.is_some() => format!("certificate ({source}) valid until {}", moment(dates.not_after)),
+        Some(dates) => format!("certificate ({source}) expired at {}", moment(dates.not_after)),
+        None => format!("no certificate ({source}) yet"),
+    };
+    if let Some(next) = status.next_attempt.filter(|next| *next > now) {
+        let what = if status.problem.is_some() { "next attempt" } else { "renewal" };
+        cause = format!("{cause}, {what} in {}", period(next.since(now)));
+    }
+    let fix = match &status.problem {
+        Some(problem) => {
+            cause = format!("{cause}: {}", problem.cause);
+            problem.fix.as_str()
+        }
+        None if source == "files" => "renew the files of http.tls; the node needs no restart",
+        None => "if this lasts, check the node's log and this machine's clock",
+    };
+    match valid {
+        None => Check::fail(NAME, cause, "clients can't connect", fix),
+        Some(dates) if status.problem.is_some() || dates.not_after.since(now) < dates.lifetime() / 10 => {
+            Check::warn(NAME, cause, "clients can connect by this certificate's names until it expires", fix)
+        }
+        Some(_) => Check::ok(NAME, cause),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::doctor::checks::State;
+    use super::*;
+    use services::https::{Problem, Validity};
+
+    #[test]
+    fn a_certificate_is_judged_by_its_dates_and_its_last_renewal() {
+        let dates = Some(Validity { not_before: Timestamp(0), not_after: Timestamp(100) });
+        for (validity, has_failed, now, state) in [
+            (dates, false, 80, State::Ok),
+            (dates, true, 80, State::Warn),
+            (dates, false, 95, State::Warn),
+            (dates, false, 101, State::Fail),
+            (None, false, 0, State::Fail),
+        ] {
+            let problem = has_failed.then(|| Problem { cause: "cause".into(), fix: "fix".into() });
+            let status = Status { source: "files".into(), validity, problem, next_attempt: None };
+            assert_eq!(check(&status, Timestamp(now)).state, state, "{status:?} at {now}");
+        }
+    }
+}

@@ -1,0 +1,545 @@
+//! The node a command acts on: the one of this machine through its socket, or another by URL.
+
+use std::fmt::Debug;
+use std::io::{self, IsTerminal, Read};
+use std::path::Path;
+use std::time::Duration;
+
+use base64::Engine;
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
+use protocol::seam::Clock;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::Global;
+use super::failure::{Code, Failure, chain};
+use super::login::{ADMIN, Login, Logins};
+use super::nearby::{keeps_data, waiting};
+use ground::config::text;
+use ground::world::outbound::{Bounds, Destination, HttpClient, OutboundError, OutboundHttp, Trust};
+
+/// The socket in the data directory through which the machine's operator talks to the node.
+pub const SOCKET: &str = "portolan.sock";
+/// Time for what answers at once.
+pub(super) const SHORT: Duration = Duration::from_secs(30);
+/// Time for what reads everything.
+pub(super) const LONG: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Items asked for at a time.
+const PAGE: usize = 100;
+/// Pages of one list: a million items are more than a terminal wants.
+const MAX_PAGES: usize = 10_000;
+const CONNECT: Duration = Duration::from_secs(10);
+const MAX_ANSWER: usize = 16 << 20;
+const MAX_PASSWORD: u64 = 4096;
+
+/// A node, and how to talk to it.
+#[derive(Debug)]
+pub(super) struct Connection {
+    http: Box<dyn OutboundHttp>,
+    to: Destination,
+    authorization: Option<HeaderValue>,
+    /// Which site is to answer, when it is not the node's own.
+    site: Option<String>,
+    runtime: tokio::runtime::Runtime,
+}
+
+/// What a node answers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Answer {
+    /// The status.
+    pub(super) status: StatusCode,
+    /// The body.
+    pub(super) body: Bytes,
+}
+
+impl Connection {
+    /// The node whose data directory this is.
+    ///
+    /// # Errors
+    /// [`Failure`], when there is no runtime to be had.
+    pub(super) fn local(data: &Path) -> Result<Self, Failure> {
+        let http = Box::new(HttpClient::new(Trust::System));
+        Self::with(http, Destination::Socket(data.join(SOCKET)), None)
+    }
+
+    /// The same, as the account that --user names; without one as before.
+    ///
+    /// # Errors
+    /// [`Failure`]: there is no password for it.
+    pub(super) fn with_login(self, global: &Global) -> Result<Self, Failure> {
+        let Some(user) = &global.user else { return Ok(self) };
+        let authorization = Some(basic(user, &password(global)?)?);
+        Ok(Self { authorization, ..self })
+    }
+
+    /// The same, for another site to answer.
+    pub(super) fn at(self, site: Option<&str>) -> Self {
+        Self { site: site.map(str::to_owned), ..self }
+    }
+
+    /// The node at `url`.
+    ///
+    /// # Errors
+    /// [`Failure`]: the URL is none, the password is missing, or would go out in clear text.
+    pub(super) fn remote(url: &str, global: &Global) -> Result<Self, Failure> {
+        let url = &url_of(url, global)?;
+        let given = global.password_file.is_some() || std::env::var_os("PORTOLAN_PASSWORD").is_some();
+        let saved = if given { None } else { Logins::read()?.of(url, global.user.as_deref()) };
+        let login = match saved {
+            Some(login) => login,
+            None => {
+                // Before a password is asked for that could not be sent.
+                if !global.allow_plain {
+                    guard(&destination(url)?)?;
+                }
+                let user = global.user.clone().unwrap_or_else(|| ADMIN.into());
+                Login { user, password: password(global)?.into(), ca: None, allow_plain: false }
+            }
+        };
+        Self::logged_in(url, global, &login)
+    }
+
+    /// The node at `url`, for what it tells anyone.
+    ///
+    /// # Errors
+    /// [`Failure`]: the URL is none, or the certificates can't be read.
+    pub(super) fn anonymous(url: &str, ca: Option<&Path>) -> Result<Self, Failure> {
+        let trust = match ca {
+            Some(path) => Trust::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
+            None => Trust::System,
+        };
+        Self::with(Box::new(HttpClient::new(trust)), destination(url)?, None)
+    }
+
+    /// The node at `url`, by these credentials.
+    ///
+    /// # Errors
+    /// [`Failure`]: the URL is none, or the password would go out in clear text.
+    pub(super) fn logged_in(url: &str, global: &Global, login: &Login) -> Result<Self, Failure> {
+        let to = destination(url)?;
+        if !global.allow_plain && !login.allow_plain {
+            guard(&to)?;
+        }
+        let trust = match global.ca.as_ref().or(login.ca.as_ref()) {
+            Some(path) => Trust::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
+            None => Trust::System,
+        };
+        let authorization = basic(&login.user, login.password.reveal())?;
+        Self::with(Box::new(HttpClient::new(trust)), to, Some(authorization))
+    }
+
+    /// Any destination, over any client.
+    ///
+    /// # Errors
+    /// [`Failure`], when there is no runtime to be had.
+    pub(super) fn with(
+        http: Box<dyn OutboundHttp>,
+        to: Destination,
+        authorization: Option<HeaderValue>,
+    ) -> Result<Self, Failure> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| Failure::new(Code::Unreachable, format!("no runtime: {error}")))?;
+        Ok(Self { http, to, authorization, site: None, runtime })
+    }
+
+    /// Asks for something.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        decode(&self.accepted(Method::GET, path, Bytes::new(), SHORT)?)
+    }
+
+    /// Has something done that answers with what it did.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn post<T: DeserializeOwned>(&self, path: &str, within: Duration) -> Result<T, Failure> {
+        decode(&self.accepted(Method::POST, path, Bytes::new(), within)?)
+    }
+
+    /// Sends a JSON document.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn send(&self, path: &str, document: &Value) -> Result<(), Failure> {
+        self.accepted(Method::POST, path, document.to_string().into(), SHORT).map(drop)
+    }
+
+    /// Has something done that answers with nothing.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn post_empty(&self, path: &str) -> Result<(), Failure> {
+        self.accepted(Method::POST, path, Bytes::new(), SHORT).map(drop)
+    }
+
+    /// Sends a JSON document and reads what came of it.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn send_for<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        document: &Value,
+        within: Duration,
+    ) -> Result<T, Failure> {
+        decode(&self.accepted(Method::POST, path, document.to_string().into(), within)?)
+    }
+
+    /// Every item of a list, page by page.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn list(&self, path: &str) -> Result<Vec<Value>, Failure> {
+        self.list_of(path)
+    }
+
+    /// The same, with no more of each item than `T` has: for lists of any length.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn list_of<T: DeserializeOwned + PartialEq>(&self, path: &str) -> Result<Vec<T>, Failure> {
+        let joint = if path.contains('?') { '&' } else { '?' };
+        let mut all: Vec<T> = Vec::new();
+        for page in 1_usize..=MAX_PAGES {
+            let more: Vec<T> = self.get(&format!("{path}{joint}page={page}&page_size={PAGE}"))?;
+            // A page that repeats the last one is the end too, whatever its length: never ask for ever.
+            let repeated = !more.is_empty() && all.ends_with(&more);
+            let ended = more.len() < PAGE || repeated;
+            if !repeated {
+                all.extend(more);
+            }
+            if ended {
+                return Ok(all);
+            }
+        }
+        Err(Failure::new(Code::Refused, format!("more than {} items", PAGE * MAX_PAGES)))
+    }
+
+    /// Changes something by a JSON document.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn put(&self, path: &str, document: &Value) -> Result<(), Failure> {
+        self.accepted(Method::PUT, path, document.to_string().into(), SHORT).map(drop)
+    }
+
+    /// Changes a part of something by a JSON document and reads what came of it.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn patch_for<T: DeserializeOwned>(&self, path: &str, document: &Value) -> Result<T, Failure> {
+        decode(&self.accepted(Method::PATCH, path, document.to_string().into(), SHORT)?)
+    }
+
+    /// Deletes something.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn delete(&self, path: &str) -> Result<(), Failure> {
+        self.accepted(Method::DELETE, path, Bytes::new(), SHORT).map(drop)
+    }
+
+    /// Deletes an account or a membership; gives back the robots it made, which go on working.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) fn delete_maker(&self, path: &str) -> Result<Vec<String>, Failure> {
+        let answer: Value =
+            serde_json::from_slice(&self.accepted(Method::DELETE, path, Bytes::new(), SHORT)?).unwrap_or_default();
+        // A node of before says nothing of them.
+        let robots = answer["robots"].as_array().into_iter().flatten();
+        Ok(robots.filter_map(|name| name.as_str().map(str::to_owned)).collect())
+    }
+
+    /// Waits.
+    pub(super) fn pause(&self, clock: &dyn Clock, time: Duration) {
+        self.run(async { clock.sleep(time).await });
+    }
+
+    fn accepted(&self, method: Method, path: &str, body: Bytes, within: Duration) -> Result<Bytes, Failure> {
+        let answer = self.ask(method, path, body, within)?;
+        if answer.status.is_success() { Ok(answer.body) } else { Err(self.refusal(&answer)) }
+    }
+
+    /// Any request, any answer.
+    ///
+    /// # Errors
+    /// [`Failure`], when there is no answer.
+    pub(super) fn ask(&self, method: Method, path: &str, body: Bytes, within: Duration) -> Result<Answer, Failure> {
+        // A project whose name is a number is named, too, never counted.
+        let mut request = Request::builder().method(method).uri(path).header("x-is-resource-name", "true");
+        if !body.is_empty() {
+            request = request.header(CONTENT_TYPE, "application/json");
+        }
+        if let Some(site) = &self.site {
+            request = request.header("portolan-site", site);
+        }
+        let answer = self.run(self.exchange(request, body, within))?;
+        Ok(Answer { status: answer.status(), body: answer.into_body() })
+    }
+
+    /// Does work that asks for several things at once, by [`Connection::exchange`].
+    pub(super) fn run<T>(&self, work: impl Future<Output = T>) -> T {
+        self.runtime.block_on(work)
+    }
+
+    /// Any request as it is, any answer with its headers.
+    ///
+    /// # Errors
+    /// [`Failure`], when there is no answer.
+    pub(super) async fn exchange(
+        &self,
+        mut request: http::request::Builder,
+        body: Bytes,
+        within: Duration,
+    ) -> Result<Response<Bytes>, Failure> {
+        if let Some(authorization) = &self.authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let request = request.body(body).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
+        let bounds = Bounds { connect: CONNECT, total: within, body: MAX_ANSWER };
+        self.http.request(&self.to, request, bounds).await.map_err(|error| self.no_answer(&error))
+    }
+
+    fn no_answer(&self, error: &OutboundError) -> Failure {
+        if let Destination::Socket(socket) = &self.to
+            && let Some(waits) = socket.parent().and_then(waiting)
+        {
+            return waits;
+        }
+        let cause = format!("{}: {}", self.name(), chain(error));
+        if let Some(other) = self.other_scheme(error) {
+            let (speaks, next) = match self.to {
+                Destination::Tls { .. } => ("speaks no TLS", format!("{other}, with --allow-plain on another machine")),
+                Destination::Plain { .. } | Destination::Socket(_) => ("speaks TLS, not HTTP in clear text", other),
+            };
+            return Failure::new(Code::Tls, format!("{} {speaks}", self.name())).next(next);
+        }
+        match error {
+            OutboundError::Connect(io) if io.kind() == io::ErrorKind::PermissionDenied => {
+                Failure::new(Code::Denied, cause).next("the same command as the user the node runs as")
+            }
+            OutboundError::Connect(_) => Failure::new(Code::Unreachable, cause).next(match &self.to {
+                // The node of this very directory, of which there is never a second.
+                Destination::Socket(socket) if socket.parent().is_some_and(keeps_data) => {
+                    "start that node (systemctl start portolan, or portolan serve as before), or --data DIR with a running one"
+                }
+                Destination::Socket(_) => "--data DIR with the directory of a running node, or --server HOST:PORT",
+                Destination::Plain { .. } | Destination::Tls { .. } => "portolan doctor, on the node's machine",
+            }),
+            OutboundError::Tls(_) => Failure::new(Code::Tls, cause).next("--ca FILE with the certificate to believe"),
+            OutboundError::Late(_) => Failure::new(Code::Late, cause).next("portolan doctor"),
+            OutboundError::TooLarge(_) | OutboundError::Broken(_) => {
+                Failure::new(Code::Unexpected, cause).next("portolan doctor")
+            }
+        }
+    }
+
+    /// The URL with the other scheme, when the answer is of one who speaks that.
+    fn other_scheme(&self, error: &OutboundError) -> Option<String> {
+        match (&self.to, error) {
+            (Destination::Tls { .. }, OutboundError::Tls(error)) => {
+                speaks_no_tls(error).then(|| format!("http://{}", self.name()))
+            }
+            (Destination::Plain { .. }, OutboundError::Broken(error)) => {
+                let error = error.downcast_ref::<hyper::Error>()?;
+                error.is_parse().then(|| format!("https://{}", self.name()))
+            }
+            (Destination::Socket(_) | Destination::Tls { .. } | Destination::Plain { .. }, _) => None,
+        }
+    }
+
+    pub(super) fn refusal(&self, answer: &Answer) -> Failure {
+        let said = said(&answer.body).unwrap_or_else(|| format!("the node answered {}", answer.status));
+        match answer.status {
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                let denied = Failure::new(Code::Denied, said);
+                match self.to {
+                    // Whoever may speak to it there is its operator: what was said is the reason.
+                    Destination::Socket(_) if answer.status == StatusCode::FORBIDDEN => denied,
+                    Destination::Socket(_) => {
+                        denied.next("--user NAME with its password, by --password-file or PORTOLAN_PASSWORD")
+                    }
+                    Destination::Plain { .. } | Destination::Tls { .. } => denied.next(
+                        "portolan login URL, or --user NAME with the password by --password-file or PORTOLAN_PASSWORD",
+                    ),
+                }
+            }
+            StatusCode::NOT_FOUND => Failure::new(Code::NotFound, said),
+            StatusCode::CONFLICT => Failure::new(Code::Conflict, said),
+            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY | StatusCode::PRECONDITION_FAILED => {
+                Failure::new(Code::Refused, said)
+            }
+            _ => Failure::new(Code::Refused, said).next("portolan status"),
+        }
+    }
+
+    /// The node, as people know it.
+    pub(super) fn name(&self) -> String {
+        match &self.to {
+            Destination::Socket(path) => path.display().to_string(),
+            Destination::Plain { host, port } | Destination::Tls { host, port } if host.contains(':') => {
+                format!("[{host}]:{port}")
+            }
+            Destination::Plain { host, port } | Destination::Tls { host, port } => format!("{host}:{port}"),
+        }
+    }
+}
+
+/// Whether a handshake failed because the other side answered in clear text.
+pub(super) fn speaks_no_tls(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    matches!(cause, Some(rustls::Error::InvalidMessage(_)))
+}
+
+/// What an error body says, with its code.
+fn said(body: &[u8]) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Errors {
+        errors: Vec<One>,
+    }
+    #[derive(Deserialize)]
+    struct One {
+        code: String,
+        message: String,
+    }
+    let errors: Errors = serde_json::from_slice(body).ok()?;
+    let said: Vec<_> = errors.errors.iter().map(|one| format!("{} ({})", one.message, one.code)).collect();
+    if said.is_empty() { None } else { Some(said.join("; ")) }
+}
+
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(body).map_err(|error| {
+        let next = "portolan version, here and on the node: they may differ";
+        Failure::new(Code::Unexpected, format!("the answer is not what this version expects: {error}")).next(next)
+    })
+}
+
+/// The URL of a node that may be named as registries are, `HOST:PORT`: the one somebody is logged in at; else it is asked by HTTPS,
+/// and in clear text when it speaks no TLS and is on this machine, or that was said.
+///
+/// # Errors
+/// [`Failure`]: there is no node of that name, or only in clear text.
+pub(super) fn url_of(named: &str, global: &Global) -> Result<String, Failure> {
+    if named.contains("://") {
+        destination(named)?;
+        return Ok(named.to_owned());
+    }
+    let secure = format!("https://{named}");
+    let to = destination(&secure)?;
+    if let Some(known) = Logins::read()?.url_of(named) {
+        return Ok(known);
+    }
+    let asked = Connection::anonymous(&secure, global.ca.as_deref())?;
+    let request =
+        Request::get("/v2/").body(Bytes::new()).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
+    let bounds = Bounds { connect: CONNECT, total: SHORT, body: MAX_ANSWER };
+    let Err(error) = asked.run(asked.http.request(&to, request, bounds)) else { return Ok(secure) };
+    let here = matches!(&to, Destination::Tls { host, .. } if is_this_machine(host));
+    match asked.other_scheme(&error) {
+        // Without a port each scheme has its own.
+        Some(_) if here || global.allow_plain => Ok(format!("http://{named}")),
+        Some(_) | None => Err(asked.no_answer(&error)),
+    }
+}
+
+/// Whether anybody answers there, whom a password may be sent.
+///
+/// # Errors
+/// [`Failure`]: nobody does, not in this way, or others could read it.
+pub(super) fn greet(url: &str, global: &Global) -> Result<(), Failure> {
+    if !global.allow_plain {
+        guard(&destination(url)?)?;
+    }
+    Connection::anonymous(url, global.ca.as_deref())?.ask(Method::GET, "/v2/", Bytes::new(), SHORT).map(drop)
+}
+
+pub(super) fn destination(url: &str) -> Result<Destination, Failure> {
+    let wrong = || {
+        Failure::new(Code::Usage, format!("{url:?} is not the URL of a node"))
+            .next("HOST, HOST:PORT or https://HOST:PORT")
+    };
+    let uri: Uri = url.parse().map_err(|_| wrong())?;
+    let host = uri.host().filter(|host| !host.is_empty()).ok_or_else(wrong)?;
+    let host = host.trim_matches(['[', ']']).to_owned();
+    let userinfo = uri.authority().is_some_and(|authority| authority.as_str().contains('@'));
+    if uri.path() != "/" || uri.query().is_some() || userinfo {
+        return Err(wrong());
+    }
+    match uri.scheme_str() {
+        Some("http") => Ok(Destination::Plain { host, port: uri.port_u16().unwrap_or(80) }),
+        Some("https") => Ok(Destination::Tls { host, port: uri.port_u16().unwrap_or(443) }),
+        Some(_) | None => Err(wrong()),
+    }
+}
+
+/// Refuses a way on which a password could be read by others.
+fn guard(to: &Destination) -> Result<(), Failure> {
+    if let Destination::Plain { host, .. } = to
+        && !is_this_machine(host)
+    {
+        let cause = format!("the password would go to {host} in clear text");
+        return Err(Failure::new(Code::Usage, cause).next("an https:// URL, or --allow-plain"));
+    }
+    Ok(())
+}
+
+fn is_this_machine(host: &str) -> bool {
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+/// The password: from a file, from stdin (`-`), from the environment, or from whoever sits at the terminal. Never from a flag,
+/// which others can see.
+pub(super) fn password(global: &Global) -> Result<String, Failure> {
+    let text = match &global.password_file {
+        Some(path) if path.as_os_str() == "-" => read_bounded(io::stdin().lock(), path)?,
+        Some(path) => read_bounded(std::fs::File::open(path).map_err(|error| unreadable(path, &error))?, path)?,
+        None => match (std::env::var("PORTOLAN_PASSWORD"), &global.user) {
+            (Ok(password), _) => password,
+            (Err(_), Some(user)) if io::stdin().is_terminal() => {
+                super::secret::ask(&format!("Password of {user}: "))?.reveal().to_owned()
+            }
+            (Err(_), user) => {
+                let cause = format!("no password for {}", user.as_deref().unwrap_or(ADMIN));
+                let next = "--password-file FILE, --password-file - for stdin, the variable PORTOLAN_PASSWORD, or portolan login URL";
+                return Err(Failure::new(Code::Usage, cause).next(next));
+            }
+        },
+    };
+    Ok(text.trim_end_matches(['\r', '\n']).into())
+}
+
+pub(super) fn read_bounded(from: impl Read, path: &Path) -> Result<String, Failure> {
+    text::read_from(from, MAX_PASSWORD).map_err(|error| unreadable(path, &error))
+}
+
+/// The text of a file, or of stdin when that is called `-`, of at most so many bytes.
+///
+/// # Errors
+/// [`Code::Unreadable`].
+pub(super) fn file_or_stdin(path: &Path, most: u64) -> Result<String, Failure> {
+    let read = if path.as_os_str() == "-" { text::read_from(io::stdin().lock(), most) } else { text::read(path, most) };
+    read.map_err(|error| unreadable(path, &error))
+}
+
+pub(super) fn unreadable(path: &Path, error: &io::Error) -> Failure {
+    Failure::new(Code::Unreadable, format!("{}: {error}", path.display()))
+}
+
+fn basic(user: &str, password: &str) -> Result<HeaderValue, Failure> {
+    let encoded = base64::engine::general_purpose::STANDARD.encode(format!("{user}:{password}"));
+    let value = HeaderValue::try_from(format!("Basic {encoded}"));
+    let mut value = value.map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+#[cfg(test)]
+#[path = "connection_tests.rs"]
+pub(crate) mod tests;

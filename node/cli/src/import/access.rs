@@ -1,0 +1,130 @@
+//! How the other registry is reached, and who one is there.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+
+use crate::connection::{Connection, unreadable};
+use crate::failure::{Code, Failure};
+use crate::login::Login;
+use crate::{Session, secret};
+use ground::workers::Scope;
+use ground::world::{Network, RealNetwork};
+use services::proxy::{self, AddressBlock, Credentials, Origin, Preset, Seams, Terms, Upstream};
+
+/// How the other registry is reached.
+#[derive(Debug, Args)]
+pub(super) struct Access {
+    /// Log in there by this name. Without it: by what Docker's config.json has for that registry, else as nobody; Harbor
+    /// wants one.
+    #[arg(long, value_name = "NAME")]
+    login: Option<String>,
+    /// File with the password for --login, or - for stdin; without it you are asked.
+    #[arg(long, value_name = "FILE", requires = "login")]
+    secret_file: Option<PathBuf>,
+    /// A host beside its own that gives out tokens for it.
+    #[arg(long, value_name = "HOST")]
+    realm: Vec<String>,
+    /// File with certificates to believe there, PEM.
+    #[arg(long, value_name = "FILE")]
+    certificates: Option<PathBuf>,
+    /// Where it sends for its blobs may be in a private network. The address of the registry itself always may.
+    #[arg(long)]
+    private_address: bool,
+}
+
+impl Access {
+    /// Name and password, when a name was given.
+    ///
+    /// # Errors
+    /// [`Failure`]: there is no password.
+    pub(super) fn login(&self) -> Result<Option<Login>, Failure> {
+        let Some(name) = &self.login else { return Ok(None) };
+        let password = secret::given(self.secret_file.as_deref(), name)?;
+        Ok(Some(Login { user: name.clone(), password, ca: self.certificates.clone(), allow_plain: false }))
+    }
+
+    /// The registry at `url`, as somebody or as nobody. Its own addresses may be reached, for they were named; others in a
+    /// private network only when that was said.
+    ///
+    /// # Errors
+    /// [`Failure`]: there is none of that name, or a password would go out in clear text.
+    pub(super) fn upstream(
+        &self,
+        url: &str,
+        login: Option<&Login>,
+        session: &Session<'_>,
+        node: &Connection,
+    ) -> Result<Upstream, Failure> {
+        let mut terms = terms(url)?;
+        let found = node.run(RealNetwork.resolve(terms.origin.host()));
+        let found = found.map_err(|error| {
+            Failure::new(Code::Unreachable, format!("{} can't be found: {error}", terms.origin.host()))
+        })?;
+        terms.open = found.iter().filter_map(|address| address.to_string().parse().ok()).collect();
+        if self.private_address {
+            terms.open.extend(AddressBlock::PRIVATE);
+        }
+        terms.realms.extend(self.realm.iter().cloned());
+        if let Some(path) = &self.certificates {
+            terms.trust.authorities = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+        }
+        let here = found.iter().all(std::net::IpAddr::is_loopback);
+        let private = terms.origin.is_secure() || here || session.global.allow_plain;
+        terms.credentials = match login {
+            Some(_) if !private => {
+                let cause = format!("the password would go to {} in clear text", terms.origin.host());
+                return Err(Failure::new(Code::Usage, cause).next("an https:// URL, or --allow-plain"));
+            }
+            Some(Login { user, password, .. }) => {
+                let secret = proxy::Secret::new(password.reveal());
+                Credentials::Fixed(proxy::Login::Password { name: user.clone(), secret })
+            }
+            // It is whoever calls who named the registry.
+            None => docker().filter(|_| private).map_or(Credentials::Anonymous, Credentials::File),
+        };
+        terms.given_for = Some(terms.origin.clone());
+        let host = session.host;
+        let seams = Seams {
+            clock: Arc::clone(&host.clock),
+            entropy: Arc::clone(&host.entropy),
+            fs: Arc::clone(&host.file_system),
+            network: Arc::new(RealNetwork),
+            scope: Scope::new(),
+        };
+        Upstream::new(terms, seams).map_err(|error| Failure::new(Code::Usage, error.to_string()))
+    }
+}
+
+/// What is known of the registry at an address.
+fn terms(url: &str) -> Result<Terms, Failure> {
+    let wrong = |error: String| Failure::new(Code::Usage, format!("{url:?}: {error}")).next("https://HOST[:PORT]");
+    let origin: Origin = url.parse().map_err(|error: proxy::OriginError| wrong(error.to_string()))?;
+    let known = Preset::of_host(origin.host());
+    // Docker Hub's images are called after a host that is no registry.
+    let elsewhere = known.is_some_and(|known| known.namespace() == Some(origin.host()) && origin.is_secure());
+    let terms = known.unwrap_or(Preset::Registry).terms(if elsewhere { None } else { Some(origin) });
+    terms.map_err(|error| wrong(error.to_string()))
+}
+
+/// Where Docker keeps logins, if it does.
+fn docker() -> Option<PathBuf> {
+    let folder = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
+    let folder = folder.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker")));
+    folder.map(|folder| folder.join("config.json")).filter(|path| path.is_file())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn registries_everybody_knows_are_found_by_what_their_images_are_called() {
+        let shown = |url: &str| terms(url).map(|terms| (terms.origin.to_string(), terms.library));
+        assert_eq!(shown("docker.io").unwrap(), ("https://registry-1.docker.io".into(), true));
+        assert_eq!(shown("https://ghcr.io").unwrap(), ("https://ghcr.io".into(), false));
+        assert_eq!(shown("http://10.0.0.1:5000").unwrap(), ("http://10.0.0.1:5000".into(), false));
+        assert_eq!(shown("https://registry.test/team").unwrap_err().code, Code::Usage);
+    }
+}

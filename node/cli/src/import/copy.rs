@@ -1,0 +1,434 @@
+//! Copies repositories: what a manifest names goes before it, what refers to it too, and its tags come last. So a tag here
+//! always names something whole, and an import that was broken off is gone on with by doing it again.
+//!
+//! Everything happens in one thread, many things at once. [`Copier`] owns the outcome; the work on one repository is a [`Shelf`]
+//! and ends with it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use protocol::media_type::{DOCKER_LIST, OCI_INDEX};
+use protocol::seam::Clock;
+use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName, Tag};
+use tokio::sync::{Mutex, Semaphore};
+
+use super::names::Roots;
+use super::source::{Blob, Source};
+use super::tally::{Count, Tally, Trouble};
+use super::target::{Begun, Target, Upload};
+use crate::failure::Failure;
+use crate::terminal::Terminal;
+use crate::words::{self, bytes as size};
+use services::proxy::RemoteName;
+
+/// Bytes of a blob that are sent with one request. Twice as many are held for each blob on its way.
+const CHUNK: usize = 4 * 1024 * 1024;
+/// How deep indexes within indexes, and signatures of signatures, are followed.
+const DEEPEST: usize = 16;
+/// Blobs with the same turn wait for each other, so that no blob is sent twice at once.
+const TURNS: usize = 64;
+/// How often it is said how far a long transfer is.
+const SAID_EVERY: Duration = Duration::from_secs(10);
+
+/// An import of content.
+pub(super) struct Copier<'a> {
+    source: Source<'a>,
+    target: Target<'a>,
+    clock: &'a dyn Clock,
+    /// Images, and blobs, on their way at once.
+    parallel: usize,
+    dry_run: bool,
+    transfers: Semaphore,
+    turns: [Mutex<()>; TURNS],
+    terminal: RefCell<&'a mut Terminal>,
+    said: Cell<Duration>,
+    /// What a dry run would send: the second repository with a blob gets it from the first.
+    counted: RefCell<BTreeSet<Digest>>,
+    pub(super) tally: RefCell<Tally>,
+}
+
+/// One repository, there and here.
+pub(super) struct Shelf<'a> {
+    pub(super) from: &'a RemoteName,
+    pub(super) to: &'a RepositoryName,
+    /// Manifests that are here whole.
+    manifests: RefCell<BTreeSet<Digest>>,
+    /// Manifests whose referrers were looked for: a source can't lead in a circle.
+    referred: RefCell<BTreeSet<Digest>>,
+    /// Blobs that are here.
+    blobs: RefCell<BTreeSet<Digest>>,
+}
+
+impl<'a> Shelf<'a> {
+    pub(super) fn new(from: &'a RemoteName, to: &'a RepositoryName) -> Self {
+        Self { from, to, manifests: RefCell::default(), referred: RefCell::default(), blobs: RefCell::default() }
+    }
+
+    /// Whether a manifest is here whole.
+    pub(super) fn has(&self, digest: &Digest) -> bool {
+        self.manifests.borrow().contains(digest)
+    }
+}
+
+/// Whether the source has a manifest; then it is here whole.
+type Copying<'a> = Pin<Box<dyn Future<Output = Result<bool, Trouble>> + 'a>>;
+
+impl<'a> Copier<'a> {
+    pub(super) fn new(
+        source: Source<'a>,
+        target: Target<'a>,
+        terminal: &'a mut Terminal,
+        (parallel, dry_run): (usize, bool),
+    ) -> Self {
+        Self {
+            source,
+            clock: target.clock,
+            target,
+            parallel,
+            dry_run,
+            transfers: Semaphore::new(parallel),
+            turns: std::array::from_fn(|_| Mutex::default()),
+            terminal: RefCell::new(terminal),
+            said: Cell::default(),
+            counted: RefCell::default(),
+            tally: RefCell::new(Tally { dry_run, ..Tally::default() }),
+        }
+    }
+
+    /// Whether the node takes what this process logs in with.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub(super) async fn greet(&self) -> Result<(), Failure> {
+        self.target.greet().await
+    }
+
+    /// Takes note of what could not be had.
+    ///
+    /// # Errors
+    /// [`Failure`], when there is no use in going on.
+    pub(super) fn missed(&self, what: String, trouble: Trouble) -> Result<(), Failure> {
+        if let Trouble::One(cause) | Trouble::Damaged(cause) = &trouble {
+            self.terminal.borrow_mut().progress(&format!("{what}: {cause}"));
+        }
+        self.tally.borrow_mut().missed(what, trouble)
+    }
+
+    /// Adds to `roots` what these tags name.
+    ///
+    /// # Errors
+    /// [`Failure`], when there is no use in going on.
+    pub(super) async fn resolve(&self, shelf: &Shelf<'_>, tags: Vec<Tag>, roots: &mut Roots) -> Result<(), Failure> {
+        let roots = RefCell::new(roots);
+        each(tags, self.parallel, |tag| {
+            let roots = &roots;
+            async move {
+                let trouble = match self.source.resolve(shelf.from, &tag).await {
+                    Ok(Some(digest)) => {
+                        roots.borrow_mut().entry(digest).or_default().push(tag);
+                        return Ok(());
+                    }
+                    Ok(None) => Trouble::One("the source lists this tag and does not have it".into()),
+                    Err(trouble) => trouble,
+                };
+                self.missed(format!("{}:{tag}", shelf.to), trouble)
+            }
+        })
+        .await
+    }
+
+    /// Copies images with all that belongs to them. One that can't be had is noted, and the others come.
+    ///
+    /// # Errors
+    /// [`Failure`], when there is no use in going on.
+    pub(super) async fn images(&self, shelf: &Shelf<'_>, roots: Roots) -> Result<(), Failure> {
+        each(roots, self.parallel, |(digest, tags)| async move {
+            let what = match tags.first() {
+                Some(tag) => format!("{}:{tag}", shelf.to),
+                None => format!("{}@{digest}", shelf.to),
+            };
+            match self.image(shelf, digest, &tags).await {
+                Ok(()) => {
+                    self.tally.borrow_mut().images += 1;
+                    self.terminal.borrow_mut().progress(&what);
+                    Ok(())
+                }
+                Err(trouble) => self.missed(what, trouble),
+            }
+        })
+        .await
+    }
+
+    async fn image(&self, shelf: &Shelf<'_>, digest: Digest, tags: &[Tag]) -> Result<(), Trouble> {
+        let mut missing = Vec::new();
+        for tag in tags {
+            let named = self.target.manifest(shelf.to, &Reference::Tag(tag.clone())).await?;
+            if named.is_some_and(|(named, _)| named == digest) {
+                self.tally.borrow_mut().tags.here += 1;
+            } else {
+                missing.push(tag.clone());
+            }
+        }
+        if !self.manifest(shelf, digest, &missing, 0).await? {
+            return Err(Trouble::One(format!("the source does not have the manifest {digest}")));
+        }
+        self.tally.borrow_mut().tags.sent += missing.len() as u64;
+        Ok(())
+    }
+
+    /// Copies a manifest after all that it names, and what refers to it; sets the tags last.
+    fn manifest<'s>(&'s self, shelf: &'s Shelf<'s>, digest: Digest, tags: &'s [Tag], depth: usize) -> Copying<'s> {
+        Box::pin(async move {
+            if tags.is_empty() && shelf.has(&digest) {
+                return Ok(true);
+            }
+            if depth > DEEPEST {
+                return Err(Trouble::One(format!("it is nested deeper than {DEEPEST} manifests")));
+            }
+            let here = self.target.manifest(shelf.to, &Reference::Digest(digest)).await?;
+            // The node has no image without its blobs. Of an index children may be missing.
+            let whole = here.as_ref().is_some_and(|(_, kind)| ![OCI_INDEX, DOCKER_LIST].contains(&kind.as_str()));
+            let (mut found, mut absent) = (None, 0);
+            if !whole || !tags.is_empty() {
+                found = self.source.manifest(shelf.from, &digest).await?;
+                let Some((bytes, kind)) = &found else { return Ok(false) };
+                let parsed = Manifest::parse(bytes, Some(kind)).map_err(|error| Trouble::One(error.to_string()))?;
+                if !whole {
+                    absent = self.parts(shelf, &parsed, depth).await?;
+                }
+            }
+            self.referrers(shelf, &digest, depth).await?;
+            if let Some((bytes, kind)) = &found
+                && (here.is_none() || !tags.is_empty())
+                && !self.dry_run
+            {
+                let published = self.target.publish(shelf.to, &digest, (bytes, kind), tags).await;
+                published.map_err(|trouble| incomplete(trouble, absent, shelf.to))?;
+            }
+            if shelf.manifests.borrow_mut().insert(digest) {
+                let manifests = &mut self.tally.borrow_mut().manifests;
+                *(if here.is_some() { &mut manifests.here } else { &mut manifests.sent }) += 1;
+            }
+            Ok(true)
+        })
+    }
+
+    /// Copies what a manifest names; answers how much of an index the source does not have.
+    async fn parts(&self, shelf: &Shelf<'_>, manifest: &Manifest, depth: usize) -> Result<usize, Trouble> {
+        let mut absent = 0;
+        for child in manifest.children() {
+            if !self.manifest(shelf, child.digest, &[], depth + 1).await? {
+                absent += 1;
+            }
+        }
+        let blobs: Vec<Descriptor> = manifest.blobs().cloned().collect();
+        each(blobs, self.parallel, |blob| self.blob(shelf, blob)).await?;
+        Ok(absent)
+    }
+
+    /// Copies signatures, SBOMs and whatever else refers to a manifest. One that can't be had does not keep the image.
+    async fn referrers(&self, shelf: &Shelf<'_>, digest: &Digest, depth: usize) -> Result<(), Trouble> {
+        if !shelf.referred.borrow_mut().insert(*digest) {
+            return Ok(());
+        }
+        let about = |one: &Digest| format!("{}@{one}, which refers to {digest}", shelf.to);
+        let listed = match self.source.referrers(shelf.from, digest).await {
+            Ok(listed) => listed,
+            Err(trouble) => {
+                let what = format!("what refers to {}@{digest}", shelf.to);
+                return self.missed(what, trouble).map_err(Trouble::All);
+            }
+        };
+        for one in listed {
+            if shelf.referred.borrow().contains(&one) {
+                continue;
+            }
+            let trouble = match self.manifest(shelf, one, &[], depth + 1).await {
+                Ok(true) => continue,
+                Ok(false) => Trouble::One("the source lists it and does not have it".into()),
+                Err(trouble) => trouble,
+            };
+            self.missed(about(&one), trouble).map_err(Trouble::All)?;
+        }
+        Ok(())
+    }
+
+    async fn blob(&self, shelf: &Shelf<'_>, blob: Descriptor) -> Result<(), Trouble> {
+        let digest = &blob.digest;
+        let turn = digest.hash().first().map_or(0, |byte| usize::from(*byte) % TURNS);
+        let _turn = self.turns[turn].lock().await;
+        if shelf.blobs.borrow().contains(digest) {
+            return Ok(());
+        }
+        // The semaphore is never closed.
+        let _transfer = self.transfers.acquire().await;
+        let count: fn(&mut Count) -> &mut u64 = if self.target.has(shelf.to, digest).await? {
+            |count| &mut count.here
+        } else if self.dry_run {
+            if self.counted.borrow_mut().insert(*digest) {
+                self.tally.borrow_mut().bytes += blob.size;
+                |count| &mut count.sent
+            } else {
+                |count| &mut count.linked
+            }
+        } else {
+            match self.target.begin(shelf.to, digest).await? {
+                Begun::Linked => |count| &mut count.linked,
+                Begun::Upload(upload) => {
+                    if !self.transfer(shelf, &blob, upload).await? {
+                        return Ok(());
+                    }
+                    |count| &mut count.sent
+                }
+            }
+        };
+        *count(&mut self.tally.borrow_mut().blobs) += 1;
+        shelf.blobs.borrow_mut().insert(*digest);
+        Ok(())
+    }
+
+    /// Sends a blob. `false`: the source does not have it, and need not.
+    async fn transfer(&self, shelf: &Shelf<'_>, blob: &Descriptor, mut upload: Upload) -> Result<bool, Trouble> {
+        let sent = match self.source.blob(shelf.from, &blob.digest, blob.size).await {
+            Ok(Some(coming)) => self.send(shelf, blob, coming, &mut upload).await.map(|()| true),
+            // Windows' base layers are had from Microsoft.
+            Ok(None) if blob.media_type.is_non_distributable() => Ok(false),
+            Ok(None) => Err(Trouble::One(format!("the source does not have the blob {}", blob.digest))),
+            Err(trouble) => Err(trouble),
+        };
+        if !matches!(sent, Ok(true)) {
+            self.target.cancel(&upload).await;
+        }
+        sent
+    }
+
+    async fn send(
+        &self,
+        shelf: &Shelf<'_>,
+        blob: &Descriptor,
+        mut coming: Blob<'_>,
+        upload: &mut Upload,
+    ) -> Result<(), Trouble> {
+        if coming.size() != blob.size {
+            let (digest, said, has) = (blob.digest, blob.size, coming.size());
+            return Err(Trouble::Damaged(format!("the blob {digest} has {has} bytes, and the manifest says {said}")));
+        }
+        let mut chunk = fill(&mut coming).await?;
+        while chunk.len() >= CHUNK {
+            // The next one comes while this one goes.
+            let (sent, next) = tokio::join!(self.target.append(upload, &chunk), fill(&mut coming));
+            sent?;
+            self.count(&chunk);
+            chunk = next?;
+        }
+        self.target.finish(shelf.to, upload, &chunk, &blob.digest).await?;
+        self.count(&chunk);
+        Ok(())
+    }
+
+    fn count(&self, sent: &Bytes) {
+        let mut tally = self.tally.borrow_mut();
+        tally.bytes += sent.len() as u64;
+        let now = self.clock.monotonic();
+        if now.saturating_sub(self.said.get()) >= SAID_EVERY {
+            self.said.set(now);
+            self.terminal.borrow_mut().progress(&format!(
+                "{}, {} sent",
+                words::count(tally.images, "image", "images"),
+                size(tally.bytes)
+            ));
+        }
+    }
+}
+
+/// A refusal of an index that the source does not have whole, with what helps.
+fn incomplete(trouble: Trouble, absent: usize, to: &RepositoryName) -> Trouble {
+    let Trouble::One(cause) = &trouble else { return trouble };
+    if absent == 0 {
+        return trouble;
+    }
+    let project = to.project_str();
+    Trouble::One(format!(
+        "the source does not have {absent} of its manifests, and {project} keeps no index without them: {cause} \
+         (portolan project set {project} sparse=true)"
+    ))
+}
+
+/// The next bytes of a blob: [`CHUNK`] or a little more, less at its end.
+async fn fill(coming: &mut Blob<'_>) -> Result<Bytes, Trouble> {
+    let mut chunk = BytesMut::new();
+    while chunk.len() < CHUNK {
+        match coming.next().await? {
+            Some(bytes) => chunk.extend_from_slice(&bytes),
+            None => break,
+        }
+    }
+    Ok(chunk.freeze())
+}
+
+/// Works on all items, on so many at once. After an error no more are begun; those under way end, and the first error is what
+/// comes of it.
+async fn each<T, E, F: Future<Output = Result<(), E>>>(
+    items: impl IntoIterator<Item = T>,
+    most: usize,
+    work: impl Fn(T) -> F,
+) -> Result<(), E> {
+    let mut items = items.into_iter();
+    let (mut running, mut outcome) = (Vec::new(), Ok(()));
+    poll_fn(|context| {
+        loop {
+            running.retain_mut(|one: &mut Pin<Box<F>>| match one.as_mut().poll(context) {
+                Poll::Pending => true,
+                Poll::Ready(ended) => {
+                    if outcome.is_ok() {
+                        outcome = ended;
+                    }
+                    false
+                }
+            });
+            let free = if outcome.is_ok() { most.saturating_sub(running.len()) } else { 0 };
+            let before = running.len();
+            running.extend(items.by_ref().take(free).map(|item| Box::pin(work(item))));
+            if running.is_empty() {
+                return Poll::Ready(());
+            }
+            if running.len() == before {
+                return Poll::Pending;
+            }
+        }
+    })
+    .await;
+    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn so_many_at_once_and_no_more_after_an_error() {
+        let (now, peak, begun) = (Cell::new(0), Cell::new(0), Cell::new(0));
+        let work = |fails: i32| {
+            let (now, peak, begun) = (&now, &peak, &begun);
+            move |item: i32| async move {
+                now.set(now.get() + 1);
+                peak.set(peak.get().max(now.get()));
+                begun.set(begun.get() + 1);
+                tokio::task::yield_now().await;
+                now.set(now.get() - 1);
+                if item == fails { Err(item) } else { Ok(()) }
+            }
+        };
+        assert_eq!(each(0..20, 3, work(-1)).await, Ok(()));
+        assert_eq!((now.get(), peak.get(), begun.get()), (0, 3, 20));
+        begun.set(0);
+        assert_eq!(each(0..20, 3, work(1)).await, Err(1));
+        assert!(now.get() == 0 && begun.get() < 6, "{}", begun.get());
+        assert_eq!(each(std::iter::empty(), 3, work(1)).await, Ok(()));
+    }
+}

@@ -1,0 +1,227 @@
+//! `portolan import harbor`: first what governs it, then its content, so that each image comes into a project that is as it
+//! was.
+
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use protocol::{Digest, Tag};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::How;
+use super::access::Access;
+use super::copy::Copier;
+use super::names::{Roots, Which};
+use super::registry::repository;
+use super::source::{Registry, Source};
+use super::tally::{Tally, Trouble};
+use super::target::{AGAIN, Target};
+use crate::apply::{Taken, Takeover};
+use crate::connection::Connection;
+use crate::exit::Exit;
+use crate::failure::{Code, Failure};
+use crate::login::Login;
+use crate::plain::line;
+use crate::transport;
+use crate::{Global, Session};
+use services::proxy::Upstream;
+
+/// A Harbor, and what of it.
+#[derive(Debug, Args)]
+pub(crate) struct FromHarbor {
+    /// Where it is: https://HOST:PORT.
+    #[arg(value_name = "URL")]
+    url: String,
+    /// Only such projects: team, team-*. Without it, all, with all accounts.
+    #[arg(long, value_name = "PATTERN")]
+    project: Vec<String>,
+    /// Write the secrets of new robots to this new file, which only you can read, and not to stdout.
+    #[arg(long, value_name = "FILE")]
+    secrets: Option<PathBuf>,
+    /// Leave the images where they are.
+    #[arg(long)]
+    no_content: bool,
+    #[command(flatten)]
+    access: Access,
+    #[command(flatten)]
+    how: How,
+}
+
+/// A repository as Harbor lists it.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+struct Listed {
+    name: String,
+}
+
+/// An image as Harbor lists it, with a tag or without.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+struct Artifact {
+    digest: Digest,
+    tags: Option<Vec<Named>>,
+}
+
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+struct Named {
+    name: Tag,
+}
+
+impl FromHarbor {
+    pub(super) fn run(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
+        let login = self.access.login()?.ok_or_else(|| {
+            let cause = "what governs a Harbor is shown to who logs in there";
+            Failure::new(Code::Usage, cause).next("--login NAME --secret-file FILE")
+        })?;
+        let theirs = self.connection(session, &login)?;
+        let takeover =
+            Takeover::plan(&theirs, node, &self.project).map_err(|failure| self.said_there(&theirs, failure))?;
+        let upstream = self.access.upstream(&self.url, Some(&login), session, node)?;
+        let (mut taken, mut made) = (Taken::default(), Ok(()));
+        if !self.how.dry_run {
+            let terminal = &mut session.terminal;
+            made = takeover.carry_out(node, &mut taken, &mut |line| terminal.progress(line));
+            self.keep_secrets(session, &mut taken);
+        }
+        // From here on nothing returns early: nobody can ask for the secrets again.
+        let (tally, ended) = match made {
+            Err(failure) => (Tally::default(), Err(failure.next(AGAIN))),
+            Ok(()) if self.no_content => (Tally::default(), Ok(())),
+            Ok(()) => self.content(session, node, (&theirs, &upstream), &takeover),
+        };
+        let governed = takeover.text() + &told(&taken);
+        let secrets: Vec<_> =
+            taken.robots.iter().map(|(name, secret)| json!({ "of": name, "secret": secret })).collect();
+        let failed: Vec<_> =
+            taken.failed.iter().map(|(what, failure)| json!({ "what": what, "cause": failure.cause })).collect();
+        let mut data = takeover.data();
+        data["failed"] = json!(failed);
+        data["disabled_accounts"] = json!(taken.accounts);
+        let content = if self.no_content { Value::Null } else { json!(tally) };
+        let text = if self.no_content { governed } else { governed + &tally.text() };
+        session.terminal.answer(&text, &json!({ "governed": data, "shown_once": secrets, "content": content }))?;
+        ended?;
+        Ok(if taken.failed.is_empty() { tally.exit() } else { tally.exit().max(Exit::Degraded) })
+    }
+
+    fn connection(&self, session: &Session<'_>, login: &Login) -> Result<Connection, Failure> {
+        // What the other flags say is about the node here.
+        let global = Global { allow_plain: session.global.allow_plain, ..Global::default() };
+        Connection::logged_in(self.url.trim_end_matches('/'), &global, login)
+    }
+
+    /// A refusal from there has other remedies than one from the node.
+    fn said_there(&self, theirs: &Connection, failure: Failure) -> Failure {
+        if failure.code == Code::Denied {
+            let cause = format!("{} or the node here: {}", theirs.name(), failure.cause);
+            return Failure::new(Code::Denied, cause)
+                .next("--login NAME of an administrator there, --user NAME of one here");
+        }
+        // Only who has no such page at all answers without a word about it.
+        if failure.code == Code::NotFound && failure.cause.starts_with("the node answered") {
+            let cause = format!("{} is no Harbor", theirs.name());
+            return Failure::new(Code::NotFound, cause).next("portolan import registry URL");
+        }
+        let next = "--certificates FILE with the authority of the source";
+        if failure.code == Code::Tls { failure.next(next) } else { failure }
+    }
+
+    /// Writes the secrets to where they were asked for. When that fails, they are still there to be shown.
+    fn keep_secrets(&self, session: &mut Session<'_>, taken: &mut Taken) {
+        let Some(path) = self.secrets.as_deref().filter(|_| !taken.robots.is_empty()) else { return };
+        match write(path, taken) {
+            Ok(()) => taken.robots.clear(),
+            Err(failure) => {
+                session.terminal.warn(&format!("{}: the secrets of new robots are shown instead", failure.cause));
+            }
+        }
+    }
+
+    /// All images of the projects.
+    fn content(
+        &self,
+        session: &mut Session<'_>,
+        node: &Connection,
+        (theirs, upstream): (&Connection, &Upstream),
+        takeover: &Takeover,
+    ) -> (Tally, Result<(), Failure>) {
+        let clock = &*session.host.clock;
+        let registry = Registry { upstream, clock };
+        let target = Target { node, clock };
+        let copy = Copier::new(Source::Registry(registry), target, &mut session.terminal, self.how.parts());
+        let mut projects = takeover.projects.iter();
+        let ended = node
+            .run(copy.greet())
+            .and_then(|()| projects.try_for_each(|project| copy_project(node, theirs, &copy, registry, project)));
+        (copy.tally.into_inner(), ended)
+    }
+}
+
+/// All images of one project.
+fn copy_project(
+    node: &Connection,
+    theirs: &Connection,
+    copy: &Copier<'_>,
+    registry: Registry<'_>,
+    project: &str,
+) -> Result<(), Failure> {
+    let repositories: Vec<Listed> = match theirs.list_of(&format!("{}/repositories", transport::project(project))) {
+        Ok(repositories) => repositories,
+        Err(failure) => return copy.missed(project.to_owned(), one(failure)),
+    };
+    for Listed { name } in repositories {
+        let (Ok(from), Ok(to)) = (name.parse(), name.parse()) else {
+            copy.missed(name, Trouble::One("no repository can be called so here".into()))?;
+            continue;
+        };
+        // What has no tag is pulled by its digest, and only this list has it.
+        let listed =
+            transport::repository(&name).and_then(|path| theirs.list_of::<Artifact>(&format!("{path}/artifacts")));
+        let roots = match listed {
+            Ok(artifacts) => artifacts.into_iter().map(Artifact::root).collect(),
+            Err(failure) => {
+                copy.missed(name, one(failure))?;
+                Roots::new()
+            }
+        };
+        node.run(repository(copy, registry, (&from, &to), &Which::default(), roots))?;
+    }
+    Ok(())
+}
+
+impl Artifact {
+    fn root(self) -> (Digest, Vec<Tag>) {
+        (self.digest, self.tags.into_iter().flatten().map(|tag| tag.name).collect())
+    }
+}
+
+/// A failure of the other side's interface, as far as it reaches.
+fn one(failure: Failure) -> Trouble {
+    let gone = matches!(failure.code, Code::Unreachable | Code::Late | Code::Tls);
+    if gone { Trouble::All(failure.next(AGAIN)) } else { Trouble::One(failure.cause) }
+}
+
+/// What was made, for people.
+fn told(taken: &Taken) -> String {
+    let mut out: String = taken
+        .failed
+        .iter()
+        .map(|(what, failure)| format!("failed  {}: {}\n", line(what), line(&failure.cause)))
+        .collect();
+    if !taken.accounts.is_empty() {
+        out.push_str(&format!(
+            "disabled until they get a password (portolan user passwd NAME, then enable NAME): {}\n",
+            line(&taken.accounts.join(", "))
+        ));
+    }
+    out.extend(taken.robots.iter().map(|(name, secret)| format!("{}: {}\n", line(name), secret.reveal())));
+    out
+}
+
+/// Keeps secrets in a file of their own: `NAME:SECRET`, a line each.
+fn write(path: &Path, taken: &Taken) -> Result<(), Failure> {
+    let lines: String = taken.robots.iter().map(|(name, secret)| format!("{name}:{}\n", secret.reveal())).collect();
+    let made = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let written = made.and_then(|mut file| file.write_all(lines.as_bytes()).and_then(|()| file.sync_all()));
+    written.map_err(|error| Failure::new(Code::Output, format!("{}: {error}", path.display())))
+}

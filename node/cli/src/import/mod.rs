@@ -1,0 +1,138 @@
+//! `portolan import`: the content of another registry, of an image layout, or all of a Harbor, brought to a node.
+//!
+//! It runs in this process, which reads there and pushes here: [`copy`] from a [`source`] to a [`target`]. Why:
+//! `docs/decisions/0027-import.md`.
+
+mod access;
+mod copy;
+mod harbor;
+mod layout;
+mod names;
+mod registry;
+mod source;
+mod tally;
+mod target;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::Session;
+use super::connection::Connection;
+use super::exit::Exit;
+use super::failure::{Code, Failure};
+use copy::{Copier, Shelf};
+use layout::Layout;
+use source::Source;
+use tally::Tally;
+use target::Target;
+
+/// Bring content here from elsewhere: exactly as it is there, with its tags, signatures and SBOMs.
+///
+/// What is here already is not sent again, so the same command goes on where one was broken off, and brings only what is new
+/// when it is run later. Ends with 7 when some of it could not be had, and with 8 when some of it was damaged.
+#[derive(Debug, Subcommand)]
+pub(super) enum Import {
+    /// From a registry: Distribution, zot, Quay, or any other that speaks OCI's or Docker's API.
+    Registry(registry::FromRegistry),
+    /// From an OCI image layout: a directory or a tar, as `skopeo copy` and `docker save` write them.
+    OciLayout(FromLayout),
+    /// From Harbor or another Portolan: projects, accounts, members, labels, robots, and all content.
+    ///
+    /// What is here already stays as it is. Nobody can read passwords there: accounts are made disabled, until you give them
+    /// one. Robots get new secrets, which are shown this once. Wants administrators at both ends.
+    Harbor(harbor::FromHarbor),
+}
+
+/// How it is done.
+#[derive(Clone, Copy, Debug, Args)]
+struct How {
+    /// Only say what would be done, and change nothing. Blobs that other repositories here have are counted as to be sent.
+    #[arg(long)]
+    dry_run: bool,
+    /// Images, and blobs, on their way at once.
+    #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=32))]
+    parallel: u8,
+}
+
+impl How {
+    fn parts(self) -> (usize, bool) {
+        (self.parallel.into(), self.dry_run)
+    }
+}
+
+/// An image layout, and where it goes.
+#[derive(Debug, Args)]
+pub(super) struct FromLayout {
+    /// The directory, or the tar.
+    #[arg(value_name = "PATH")]
+    path: PathBuf,
+    /// The repository it goes to; with a tag when the layout holds one image without a name. Without it, each image goes to
+    /// where its own name says.
+    #[arg(long, value_name = "PROJECT/REPOSITORY[:TAG]")]
+    to: Option<String>,
+    #[command(flatten)]
+    how: How,
+}
+
+impl Import {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        if session.global.site.is_some() {
+            let cause = "content is sent to the node itself, and the mesh brings it to other sites";
+            return Err(Failure::new(Code::Usage, cause).next("the same command without --site"));
+        }
+        let node = session.connection()?;
+        match self {
+            Self::Registry(from) => from.run(session, &node),
+            Self::OciLayout(from) => from.run(session, &node),
+            Self::Harbor(from) => from.run(session, &node),
+        }
+    }
+}
+
+impl FromLayout {
+    fn run(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
+        let layout = Layout::open(&self.path)?;
+        let places = names::places(&layout.images()?, self.to.as_deref())?;
+        let target = Target { node, clock: &*session.host.clock };
+        let copy = Copier::new(Source::Layout(&layout), target, &mut session.terminal, self.how.parts());
+        let ended = node.run(async {
+            copy.greet().await?;
+            for (to, roots) in places {
+                // Layouts have no repositories: a name here is one anywhere.
+                let from = to.as_str().parse().map_err(|error| Failure::new(Code::Usage, format!("{to}: {error}")))?;
+                copy.tally.borrow_mut().repositories += 1;
+                copy.images(&Shelf::new(&from, &to), roots).await?;
+            }
+            Ok(())
+        });
+        let tally = copy.tally.into_inner();
+        finish(session, &tally, ended)
+    }
+}
+
+/// Says what was done, also when it was broken off.
+fn finish(session: &mut Session<'_>, tally: &Tally, ended: Result<(), Failure>) -> Result<Exit, Failure> {
+    session.terminal.answer(&tally.text(), tally)?;
+    ended.map(|()| tally.exit())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use crate::Cli;
+
+    #[test]
+    fn the_commands_of_the_how_to_are_commands() {
+        let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/how-to/moving-from-harbor.md");
+        let text = std::fs::read_to_string(path).unwrap();
+        let commands: Vec<_> = text.lines().filter(|line| line.starts_with("portolan ")).collect();
+        assert!(commands.len() > 5);
+        for command in commands {
+            if let Err(error) = Cli::try_parse_from(command.split_whitespace()) {
+                panic!("{command}: {error}");
+            }
+        }
+    }
+}

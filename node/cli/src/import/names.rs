@@ -1,0 +1,196 @@
+//! What is imported, and what it is called here: patterns and names. Pure.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use protocol::{Digest, RepositoryName, Tag};
+
+use super::layout::Listed;
+use crate::failure::{Code, Failure};
+use services::policy::rights::matches;
+use services::proxy::RemoteName;
+
+/// Which content of a registry, and where it goes.
+#[derive(Debug, Default, Args)]
+pub(super) struct Which {
+    /// Only repositories with such a name: team/app, team/*, team/**. Without it, all that the registry lists.
+    #[arg(long, value_name = "PATTERN")]
+    repository: Vec<String>,
+    /// Only such tags, with their signatures: 'v1.*'. Without it, all.
+    #[arg(long, value_name = "PATTERN")]
+    tag: Vec<String>,
+    /// Put everything under this: old/app becomes PROJECT/PREFIX/old/app. Without it, names stay as they are.
+    #[arg(long, value_name = "PROJECT[/PREFIX]")]
+    to: Option<String>,
+}
+
+impl Which {
+    /// The repositories, when they are all named and nothing has to be asked.
+    ///
+    /// # Errors
+    /// [`Code::Usage`]: a name is none.
+    pub(super) fn named(&self) -> Result<Option<Vec<RemoteName>>, Failure> {
+        if !self.is_exact() {
+            return Ok(None);
+        }
+        let wrong = |name: &String, error| Failure::new(Code::Usage, format!("--repository {name}: {error}"));
+        let names = self.repository.iter().map(|name| name.parse().map_err(|error| wrong(name, error)));
+        names.collect::<Result<_, _>>().map(Some)
+    }
+
+    /// Whether repositories are named, rather than found.
+    pub(super) fn is_exact(&self) -> bool {
+        !self.repository.is_empty() && !self.repository.iter().any(|pattern| pattern.contains('*'))
+    }
+
+    /// Whether a repository is meant.
+    pub(super) fn has(&self, repository: &RemoteName) -> bool {
+        self.repository.is_empty() || self.repository.iter().any(|pattern| matches(pattern, repository.as_str()))
+    }
+
+    /// Whether a tag is meant.
+    pub(super) fn has_tag(&self, tag: &Tag) -> bool {
+        self.tag.is_empty() || self.tag.iter().any(|pattern| matches(pattern, tag.as_str()))
+    }
+
+    /// What a repository is called here.
+    pub(super) fn here(&self, repository: &RemoteName) -> Result<RepositoryName, String> {
+        let name = match &self.to {
+            Some(to) => format!("{}/{repository}", to.trim_end_matches('/')),
+            None => repository.to_string(),
+        };
+        name.parse().map_err(|error| format!("it can't be called {name} here: {error}"))
+    }
+}
+
+/// What goes into one repository: manifests, and the tags that name them.
+pub(super) type Roots = BTreeMap<Digest, Vec<Tag>>;
+
+/// Repository and tag of a name as images carry it in a layout: `v1`, `app:v1`, `docker.io/library/app:v1`.
+fn parts(name: &str) -> (Option<RepositoryName>, Option<Tag>) {
+    if !name.contains(['/', ':', '@']) {
+        return (None, name.parse().ok());
+    }
+    let name = name.split('@').next().unwrap_or_default();
+    let (repository, tag) = match name.rsplit_once(':') {
+        Some((repository, tag)) if !tag.contains('/') => (repository, tag.parse().ok()),
+        Some(_) | None => (name, None),
+    };
+    let repository = match repository.split_once('/') {
+        Some((host, rest)) if host == "localhost" || host.contains(['.', ':']) => rest,
+        Some(_) | None => repository,
+    };
+    (repository.parse().ok(), tag)
+}
+
+/// Where the images of a layout go: all to `to`, or each to where its own name says.
+///
+/// # Errors
+/// [`Code::Usage`]: the names do not say it, or say it twice.
+pub(super) fn places(listed: &[Listed], to: Option<&str>) -> Result<BTreeMap<RepositoryName, Roots>, Failure> {
+    let usage = |cause: String, next: &str| Failure::new(Code::Usage, cause).next(next);
+    let (to, only) = match to {
+        None => (None, None),
+        Some(to) => {
+            let (name, tag) = to.rsplit_once(':').map_or((to, None), |(name, tag)| (name, Some(tag)));
+            let wrong = |error: String| usage(format!("--to {to}: {error}"), "--to PROJECT/REPOSITORY[:TAG]");
+            let tag = tag.map(str::parse::<Tag>).transpose().map_err(|error| wrong(error.to_string()))?;
+            (Some(name.parse::<RepositoryName>().map_err(|error| wrong(error.to_string()))?), tag)
+        }
+    };
+    if let Some(tag) = &only
+        && listed.len() != 1
+    {
+        let cause = format!("the layout lists {} images, and they can't all be called {tag}", listed.len());
+        return Err(usage(cause, "--to PROJECT/REPOSITORY, without a tag"));
+    }
+    let named: Vec<_> =
+        listed.iter().map(|one| (one.digest, one.name.as_deref().map_or((None, None), parts))).collect();
+    // What refers to an image stands beside it without a name.
+    let mut homes = named.iter().filter_map(|(_, (home, _))| home.as_ref());
+    let home = homes.next().filter(|first| homes.all(|other| other == *first));
+    let (mut places, mut taken) = (BTreeMap::<RepositoryName, Roots>::new(), BTreeMap::new());
+    for (digest, (own, tag)) in &named {
+        let Some(place) = to.as_ref().or(own.as_ref()).or(home) else {
+            return Err(usage(
+                format!("the layout does not say what {digest} is called"),
+                "--to PROJECT/REPOSITORY[:TAG]",
+            ));
+        };
+        let roots = places.entry(place.clone()).or_default().entry(*digest).or_default();
+        let Some(tag) = only.as_ref().or(tag.as_ref()) else { continue };
+        if *taken.entry((place.clone(), tag.clone())).or_insert(*digest) != *digest {
+            let cause = format!("two images of the layout would be {place}:{tag}");
+            return Err(usage(cause, "no --to, so that each goes to where its own name says"));
+        }
+        roots.push(tag.clone());
+    }
+    Ok(places)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn image(number: u8, name: &str) -> Listed {
+        Listed { digest: Digest::sha256(&[number]), name: (!name.is_empty()).then(|| name.to_owned()) }
+    }
+
+    /// What goes where, as text.
+    fn shown(listed: &[Listed], to: Option<&str>) -> Vec<String> {
+        let places = places(listed, to).unwrap();
+        let images = places.iter().flat_map(|(place, roots)| roots.values().map(move |tags| (place, tags)));
+        images
+            .map(|(place, tags)| format!("{place}:{}", tags.iter().map(Tag::as_str).collect::<Vec<_>>().join(",")))
+            .collect()
+    }
+
+    #[test]
+    fn repositories_are_named_or_found_and_moved() {
+        let which = |repository: &[&str], to: Option<&str>| Which {
+            repository: repository.iter().map(|name| (*name).to_owned()).collect(),
+            tag: vec!["v1.*".into()],
+            to: to.map(str::to_owned),
+        };
+        let name: RemoteName = "team/app".parse().unwrap();
+        assert_eq!(which(&["team/app"], None).named().unwrap(), Some(vec![name.clone()]));
+        assert_eq!(which(&["../x"], None).named().unwrap_err().code, Code::Usage);
+        assert!(which(&["team/**"], None).named().unwrap().is_none() && which(&["team/**"], None).has(&name));
+        assert!(!which(&["other/*"], None).has(&name) && which(&[], None).has(&name));
+        assert!(
+            which(&[], None).has_tag(&"v1.2".parse().unwrap()) && !which(&[], None).has_tag(&"v2".parse().unwrap())
+        );
+        let here = |from: &str, to| which(&[], to).here(&from.parse().unwrap()).unwrap().to_string();
+        assert_eq!(here("team/app", None), "team/app");
+        assert_eq!(here("pause", None), "library/pause");
+        assert_eq!(here("pause", Some("mirror/k8s/")), "mirror/k8s/pause");
+        assert!(which(&[], Some("No")).here(&name).is_err());
+    }
+
+    #[test]
+    fn images_of_a_layout_go_where_their_names_say_or_where_they_are_sent() {
+        assert_eq!(shown(&[image(1, "v1"), image(2, "")], Some("team/app")).len(), 2);
+        assert_eq!(shown(&[image(1, "docker.io/library/app:v1")], None), ["library/app:v1"]);
+        assert_eq!(shown(&[image(1, "localhost:5000/a/b:v1"), image(1, "a/b:v2")], None), ["a/b:v1,v2"]);
+        assert_eq!(shown(&[image(1, "a/b:v1"), image(2, "")], None).len(), 2, "a signature beside its image");
+        assert_eq!(shown(&[image(1, "")], Some("team/app:v3")), ["team/app:v3"]);
+        for (listed, to) in [
+            (vec![image(1, "v1")], None),
+            (vec![image(1, "a/b:v1"), image(2, "c/d:v1"), image(3, "")], None),
+            (vec![image(1, "a/b:v1"), image(2, "c/d:v1")], Some("team/app")),
+            (vec![image(1, "v1"), image(2, "v2")], Some("team/app:v3")),
+            (vec![image(1, "v1")], Some("../x")),
+        ] {
+            assert_eq!(places(&listed, to).unwrap_err().code, Code::Usage, "{listed:?} {to:?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_name_is_read_or_not(name in "\\PC{0,60}") {
+            let _ = parts(&name);
+        }
+    }
+}

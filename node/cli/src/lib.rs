@@ -1,0 +1,416 @@
+//! The command line: one file for each group of commands.
+//!
+//! A command gets a [`Session`] and answers with how it ended, or with a [`Failure`]. What a command needs of the
+//! running program (clock, disk, serving) comes in as a [`Host`]: this room starts nothing itself. All output goes
+//! through [`terminal`].
+
+mod apply;
+mod audit;
+mod backup;
+mod certificate;
+mod completions;
+mod config;
+mod connection;
+mod content;
+pub mod doctor;
+pub mod exit;
+pub mod failure;
+mod group;
+mod habits;
+mod import;
+mod label;
+mod login;
+mod maintenance;
+mod member;
+mod mesh;
+mod mirror;
+mod nearby;
+pub mod plain;
+mod prefetch;
+mod project;
+mod quota;
+mod readable;
+mod record;
+pub mod reference;
+mod robot;
+mod role;
+mod secret;
+mod serve;
+mod settings;
+mod status;
+pub mod terminal;
+mod transport;
+mod upstream;
+mod user;
+mod wait;
+pub mod welcome;
+mod why;
+pub mod words;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use protocol::seam::{Clock, Entropy, FileSystem};
+
+use connection::Connection;
+pub use connection::SOCKET;
+use exit::Exit;
+use failure::{Code, Failure};
+use ground::config::Config;
+use ground::config::load::{Flag, Loaded};
+use ground::config::origin::Origin;
+use ground::config::read::{Wanted, read};
+pub use mirror::{ADDRESS, MIRROR_ADDRESS};
+use nearby::Place;
+pub use nearby::WAITING;
+use terminal::{Format, Terminal};
+
+/// What the program gives to the commands. Made by `app`.
+#[derive(Clone)]
+pub struct Host {
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+    /// The disk.
+    pub file_system: Arc<dyn FileSystem>,
+    /// Runs a node until it is told to stop.
+    pub serve: Run<()>,
+    /// Makes the index again from what is on the disk, while no node runs; answers with what it found.
+    pub rebuild_index: Run<String>,
+    /// Takes up an invitation, while no node runs; answers with what the site is called.
+    pub join: Join,
+    /// Randomness.
+    pub entropy: Arc<dyn Entropy>,
+}
+
+/// Has the program take up an invitation, with what the node has or without. What a person has to do meanwhile is told line by
+/// line.
+pub type Join = Arc<dyn Fn(Config, String, bool, &mut dyn FnMut(&str)) -> Result<String, String> + Send + Sync>;
+
+/// Something a command has the program do, with an error in one line.
+pub type Run<T> = Arc<dyn Fn(Config) -> Result<T, String> + Send + Sync>;
+
+impl std::fmt::Debug for Host {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Host").field("clock", &self.clock).finish_non_exhaustive()
+    }
+}
+
+/// An edge registry for OCI artifacts.
+///
+/// A command acts on the node of this machine, through the socket in its data directory, or on the one at --server.
+#[derive(Debug, Parser)]
+#[command(name = "portolan", version, arg_required_else_help = true, max_term_width = 100)]
+pub struct Cli {
+    #[command(flatten)]
+    global: Global,
+    #[command(subcommand)]
+    command: Command,
+}
+
+/// What every command takes.
+#[derive(Clone, Debug, Default, Args)]
+#[command(next_help_heading = "Common options")]
+pub struct Global {
+    /// Configuration file; FILE.d/*.toml is read after it.
+    #[arg(long, global = true, value_name = "FILE", env = "PORTOLAN_CONFIG", hide_env_values = true)]
+    config: Option<PathBuf>,
+    /// Data directory of the node.
+    #[arg(long, global = true, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Act on the node at this address, HOST:PORT or a URL. Without it and --data: the variable PORTOLAN_SERVER, then the
+    /// node of this folder or of this machine's service, then the one somebody logged in at.
+    #[arg(long, global = true, value_name = "URL", conflicts_with = "data")]
+    server: Option<String>,
+    /// Have another site of the mesh answer, by its name: the node this command reaches asks it. Works for sites that
+    /// nobody can dial.
+    #[arg(id = "at_site", long = "site", global = true, value_name = "SITE")]
+    site: Option<String>,
+    /// Who to log in as at --server. Without it: who logged in there by `portolan login`, or admin. At the node of this
+    /// machine: without it its operator, who has no account elsewhere.
+    #[arg(long, short, global = true, value_name = "NAME")]
+    user: Option<String>,
+    /// File with the password for --user, or - for stdin. Without it: the variable PORTOLAN_PASSWORD.
+    #[arg(long, global = true, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Believe only certificates signed by one of these, PEM.
+    #[arg(long, global = true, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Send the password to an http:// URL of another machine.
+    #[arg(long, global = true)]
+    allow_plain: bool,
+    /// How data is written.
+    #[arg(long, short, global = true, value_name = "FORMAT", default_value = "table")]
+    output: Format,
+    /// No progress on stderr.
+    #[arg(long, short, global = true)]
+    quiet: bool,
+    /// Answer every question with yes.
+    #[arg(long, short, global = true)]
+    yes: bool,
+}
+
+impl Cli {
+    /// What a command line says, also in words that other tools taught people.
+    fn read(line: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Self, clap::Error> {
+        let mut known = habits::known(Self::command());
+        let said = known.try_get_matches_from_mut(line)?;
+        let mut cli = Self::from_arg_matches(&said).map_err(|error| error.format(&mut known))?;
+        cli.global.yes |= habits::is_forced(&said);
+        Ok(cli)
+    }
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a node.
+    Serve(serve::Serve),
+    /// A node at a glance. Ends with 7 when something is wrong.
+    Status,
+    /// Check this machine and its node, and say what to do. Ends with 7 when a check fails.
+    Doctor,
+    /// Collect garbage now.
+    Gc(maintenance::Gc),
+    /// Read every byte again to find rot. Ends with 8 when some was found.
+    Scrub,
+    /// Make a consistent copy of the metadata now.
+    Snapshot,
+    /// Make the metadata again from the newest good snapshot and the blobs, while no node runs.
+    RebuildIndex,
+    /// Write all that this machine's node holds into one file, while it runs. Ends with 8 when it had damaged blobs.
+    Backup(backup::Backup),
+    /// Make a data directory from a back-up, and compare every byte.
+    Restore(backup::Restore),
+    /// Projects.
+    #[command(subcommand)]
+    Project(project::Project),
+    /// Registries outside the mesh that content is taken from.
+    #[command(subcommand)]
+    Upstream(upstream::Upstream),
+    /// Fetch images of other registries or sites before anybody needs them.
+    Prefetch(prefetch::Prefetch),
+    /// Bring content here from another registry, an image layout or a Harbor.
+    #[command(subcommand)]
+    Import(import::Import),
+    /// Have the container runtimes of this machine pull through a node.
+    #[command(subcommand)]
+    Mirror(mirror::Mirror),
+    /// Accounts.
+    #[command(subcommand)]
+    User(user::User),
+    /// Groups of accounts.
+    #[command(subcommand)]
+    Group(group::Group),
+    /// Accounts for programs.
+    #[command(subcommand)]
+    Robot(robot::Robot),
+    /// What members may do.
+    #[command(subcommand)]
+    Role(role::Role),
+    /// Labels for artifacts of every project. Those of one: portolan project label.
+    #[command(subcommand)]
+    Label(label::Label),
+    /// What is set about the whole installation. The node's own file: portolan config.
+    #[command(subcommand)]
+    Settings(settings::Settings),
+    /// Repositories.
+    #[command(subcommand)]
+    Repository(content::Repository),
+    /// Artifacts.
+    #[command(subcommand)]
+    Artifact(content::Artifact),
+    /// The mesh of sites: who is in it, and how one joins and leaves.
+    #[command(subcommand)]
+    Mesh(mesh::Mesh),
+    /// Tags.
+    #[command(subcommand)]
+    Tag(record::Tags),
+    /// What several sites said at once, until someone chooses.
+    #[command(subcommand)]
+    Conflicts(record::Conflicts),
+    /// Bring a deleted tag back, naming what it named last, or a deleted manifest whose bytes are here.
+    Undelete(record::Undelete),
+    /// The log of what was done.
+    #[command(subcommand)]
+    Audit(audit::Audit),
+    /// Wait until enough sites hold an image whole. Ends with 7 when the time is over before.
+    Wait(wait::Wait),
+    /// Find projects and repositories.
+    Search {
+        /// A piece of a name.
+        word: String,
+    },
+    /// What projects may hold.
+    #[command(subcommand)]
+    Quota(quota::Quotas),
+    /// How much there is.
+    Statistics,
+    /// Why something is as it is.
+    #[command(subcommand)]
+    Why(why::Why),
+    /// Make projects, accounts and all that governs them what a file says.
+    Apply(apply::Apply),
+    /// Log in at a node and keep the password for later commands, in a file only you can read.
+    Login(login::In),
+    /// Forget the login at a node.
+    Logout(login::Out),
+    /// The configuration.
+    #[command(subcommand)]
+    Config(config::Configuration),
+    /// Completions for a shell, on stdout.
+    Completions(completions::Completions),
+    /// The version of this program.
+    Version,
+}
+
+/// A running command.
+#[derive(Debug)]
+pub struct Session<'a> {
+    host: &'a Host,
+    global: &'a Global,
+    terminal: Terminal,
+}
+
+impl Session<'_> {
+    /// The configuration, with the flags every command takes and `more`.
+    fn configuration(&self, more: Vec<Flag>) -> Result<Loaded, Failure> {
+        read(self.wanted(more)).map_err(|errors| Failure::config(&errors))
+    }
+
+    fn wanted(&self, more: Vec<Flag>) -> Wanted {
+        let data = self.global.data.as_ref();
+        let data = data.map(|data| Flag { name: "--data", key: "storage.data", value: data.display().to_string() });
+        Wanted { file: self.global.config.clone(), flags: data.into_iter().chain(more).collect() }
+    }
+
+    /// The URL of the node to act on; `None`: it is the one of this machine.
+    fn server(&self) -> Option<String> {
+        // By hand, for commands that act on this machine alone must not stumble over the variable.
+        let variable = || std::env::var("PORTOLAN_SERVER").ok().filter(|url| !url.is_empty());
+        self.global.server.clone().or_else(|| if self.global.data.is_none() { variable() } else { None })
+    }
+
+    /// Where the node to act on is: where it was said, else the nearest.
+    fn place(&self) -> Result<Place, Failure> {
+        self.server().map_or_else(|| self.near(), |url| Ok(Place::There(url)))
+    }
+
+    /// The nearest node, wherever others are.
+    fn near(&self) -> Result<Place, Failure> {
+        let loaded = self.configuration(Vec::new())?;
+        let data = loaded.config.storage.data;
+        match loaded.origins.get("storage.data") {
+            None | Some(Origin::Default) => nearby::find(&data),
+            Some(Origin::File(_) | Origin::DropIn(_) | Origin::Env(_) | Origin::Flag(_)) => Ok(Place::Here(data)),
+        }
+    }
+
+    /// The data directory of this machine's node, for commands that read its files.
+    fn data_directory(&self) -> Result<PathBuf, Failure> {
+        match self.near() {
+            Ok(Place::Here(data)) => Ok(data),
+            Err(closed) if closed.code == Code::Denied => Err(closed),
+            Ok(Place::There(_)) | Err(_) => Ok(self.configuration(Vec::new())?.config.storage.data),
+        }
+    }
+
+    /// The node to act on.
+    fn connection(&self) -> Result<Connection, Failure> {
+        match &self.place()? {
+            Place::There(url) => Connection::remote(url, self.global),
+            Place::Here(data) => Connection::local(data)?.with_login(self.global),
+        }
+        .map(|connection| connection.at(self.global.site.as_deref()))
+    }
+
+    /// Refuses `--server` for what only this machine can do.
+    fn local_only(&self) -> Result<(), Failure> {
+        let said = self.global.server.as_ref().map(|_| "--server").or(self.global.site.as_ref().map(|_| "--site"));
+        match said {
+            Some(flag) => {
+                Err(Failure::new(Code::Usage, format!("this command acts on this machine: {flag} says nothing to it")))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// Runs the program: what the command line says, and the process's exit code.
+#[must_use]
+pub fn main(host: &Host) -> ExitCode {
+    let cli = Cli::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let terminal = Terminal::standard(cli.global.output, cli.global.quiet);
+    run(&cli, host, terminal).into()
+}
+
+/// Runs one command.
+pub fn run(cli: &Cli, host: &Host, terminal: Terminal) -> Exit {
+    let mut session = Session { host, global: &cli.global, terminal };
+    match dispatch(&cli.command, &mut session) {
+        Ok(exit) => exit,
+        Err(failure) => {
+            session.terminal.failure(&failure);
+            failure.code.exit()
+        }
+    }
+}
+
+fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failure> {
+    match command {
+        Command::Serve(serve) => serve.run(session),
+        Command::Status => status::run(session),
+        Command::Doctor => doctor::run(session),
+        Command::Gc(gc) => gc.run(session),
+        Command::Scrub => maintenance::scrub(session),
+        Command::Snapshot => maintenance::snapshot(session),
+        Command::RebuildIndex => maintenance::rebuild_index(session),
+        Command::Backup(backup) => backup.run(session),
+        Command::Restore(restore) => restore.run(session),
+        Command::Project(project) => project.run(session),
+        Command::Upstream(upstream) => upstream.run(session),
+        Command::Prefetch(prefetch) => prefetch.run(session),
+        Command::Import(import) => import.run(session),
+        Command::Mirror(mirror) => mirror.run(session),
+        Command::User(user) => user.run(session),
+        Command::Group(group) => group.run(session),
+        Command::Robot(robot) => robot.run(session),
+        Command::Role(role) => role.run(session),
+        Command::Label(label) => {
+            let node = session.connection()?;
+            label.run(session, &node, None)
+        }
+        Command::Settings(settings) => settings.run(session),
+        Command::Repository(repository) => repository.run(session),
+        Command::Artifact(artifact) => artifact.run(session),
+        Command::Search { word } => content::search(session, word),
+        Command::Quota(quotas) => quotas.run(session),
+        Command::Statistics => content::statistics(session),
+        Command::Wait(wait) => wait.run(session),
+        Command::Why(why) => why.run(session),
+        Command::Apply(apply) => apply.run(session),
+        Command::Login(login) => login.run(session),
+        Command::Logout(logout) => logout.run(session),
+        Command::Mesh(mesh) => mesh.run(session),
+        Command::Tag(tags) => tags.run(session),
+        Command::Conflicts(conflicts) => conflicts.run(session),
+        Command::Undelete(undelete) => undelete.run(session),
+        Command::Audit(audit) => audit.run(session),
+        Command::Config(configuration) => configuration.run(session),
+        Command::Completions(completions) => completions.run(session),
+        Command::Version => version(session),
+    }
+}
+
+fn version(session: &mut Session<'_>) -> Result<Exit, Failure> {
+    let version = env!("CARGO_PKG_VERSION");
+    session.terminal.answer(&format!("portolan {version}\n"), &serde_json::json!({ "version": version }))?;
+    Ok(Exit::Ok)
+}
+
+#[cfg(test)]
+mod shown_tests;
+#[cfg(test)]
+#[path = "lib_tests.rs"]
+pub(crate) mod tests;

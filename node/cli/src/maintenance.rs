@@ -1,0 +1,223 @@
+//! `portolan gc`, `scrub`, `snapshot` and `rebuild-index`.
+
+use clap::Args;
+use protocol::{ProjectName, Timestamp};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::Session;
+use super::connection::{Connection, LONG, SHORT};
+use super::exit::Exit;
+use super::failure::{Code, Failure};
+use super::words::{bytes, count, moment};
+use ground::config::Period;
+use services::registry::maintenance::{Coming, GcReport, ScrubReport};
+
+/// Collect garbage now.
+#[derive(Debug, Args)]
+pub(super) struct Gc {
+    /// Only say what would be done.
+    #[arg(long)]
+    dry_run: bool,
+    /// Give the room of what was deleted back at once: it can't be brought back then.
+    #[arg(long, conflicts_with = "dry_run")]
+    now: bool,
+    /// Delete manifests first that no tag and no index names.
+    #[arg(long)]
+    untagged: bool,
+    /// Of these, those that were pushed, and had their last tag, at least so long ago: `30d`.
+    #[arg(long, value_name = "TIME", requires = "untagged")]
+    older_than: Option<Period>,
+    /// Of these, those in one project.
+    #[arg(long, value_name = "PROJECT", requires = "untagged")]
+    project: Option<ProjectName>,
+}
+
+impl Gc {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let connection = session.connection()?;
+        if self.untagged && !self.dry_run {
+            session.terminal.confirm(&self.question(), session.global.yes)?;
+        }
+        session.terminal.progress("collecting garbage");
+        let report = self.collect(&connection)?;
+        let why = "they belong to pushes that may still be under way";
+        let coming = if self.now { coming_lines(&report.coming, why) } else { coming_text(&report.coming) };
+        let text = gc_text(&report, self.dry_run) + &coming;
+        session.terminal.answer(&text, &report)?;
+        Ok(Exit::Ok)
+    }
+
+    fn question(&self) -> String {
+        let place = self.project.as_ref().map_or_else(|| "all projects".into(), |project| format!("project {project}"));
+        let age = self.older_than.map_or_else(String::new, |age| format!(" for {age}"));
+        format!("Delete the manifests in {place} that no tag and no index has named{age}, at all sites?")
+    }
+
+    fn collect(&self, connection: &Connection) -> Result<GcReport, Failure> {
+        let mut path = format!("/api/v2.0/mesh/node/gc?dry_run={}", self.dry_run);
+        for (name, is_on) in [("now", self.now), ("untagged", self.untagged)] {
+            if is_on {
+                path += &format!("&{name}=true");
+            }
+        }
+        path += &self.older_than.map_or_else(String::new, |age| format!("&older_than={age}"));
+        path += &self.project.as_ref().map_or_else(String::new, |project| format!("&project={project}"));
+        connection.post(&path, LONG)
+    }
+}
+
+fn blobs(number: u64) -> String {
+    count(number, "blob", "blobs")
+}
+
+/// What a run did, in one line.
+pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
+    let GcReport { examined, freed, unlinked, .. } = report;
+    let size = bytes(report.freed_bytes);
+    let (freed, unlinked) = (blobs(*freed), count(*unlinked, "link", "links"));
+    let untagged = match (report.untagged, dry_run) {
+        (0, _) => String::new(),
+        (some, true) => format!("{some} untagged manifests would go, with what only they name; "),
+        (some, false) => format!("{some} untagged manifests deleted; "),
+    };
+    if dry_run {
+        return format!("{untagged}{examined} looked at: {freed} ({size}) and {unlinked} would go\n");
+    }
+    format!(
+        "{untagged}{examined} looked at: {freed} ({size}) moved to the trash, {unlinked} removed; \
+         {} ({}) gone from the trash\n",
+        count(report.trash_removed, "file", "files"),
+        bytes(report.trash_bytes)
+    )
+}
+
+/// What comes back later, a line for each kind; nothing when nothing does.
+pub(super) fn coming_text(coming: &Coming) -> String {
+    coming_lines(coming, "what was deleted gives its room back at once with: portolan gc --now")
+}
+
+fn coming_lines(coming: &Coming, last_line: &str) -> String {
+    let Coming { waiting, trash } = coming;
+    let mut text = String::new();
+    if let Some(until) = waiting.until {
+        let least = if waiting.more { "at least " } else { "" };
+        let (size, until) = (bytes(waiting.bytes), moment(until));
+        text += &format!("{least}{size} of {} wait until {until}\n", blobs(waiting.blobs));
+    }
+    if let Some(until) = trash.until {
+        let (size, until) = (bytes(trash.bytes), moment(until));
+        text += &format!("{size} of {} are in the trash until {until}\n", blobs(trash.blobs));
+    }
+    if !text.is_empty() {
+        text += &format!("{last_line}\n");
+    }
+    text
+}
+
+/// `portolan scrub`.
+pub(super) fn scrub(session: &mut Session<'_>) -> Result<Exit, Failure> {
+    let connection = session.connection()?;
+    session.terminal.progress("reading every blob; interrupting this does not stop the node from doing so");
+    let report: ScrubReport = connection.post("/api/v2.0/mesh/node/scrub", LONG)?;
+    session.terminal.answer(&scrub_text(&report), &report)?;
+    Ok(scrub_exit(&report))
+}
+
+/// What a scrub found, in one line.
+pub(super) fn scrub_text(report: &ScrubReport) -> String {
+    format!(
+        "{} blobs ({}) read: {} damaged, now in quarantine; {} missing; {} files nobody knows, now in the trash\n",
+        report.blobs,
+        bytes(report.bytes),
+        report.quarantined,
+        report.missing,
+        report.orphans
+    )
+}
+
+fn scrub_exit(report: &ScrubReport) -> Exit {
+    if report.quarantined + report.missing > 0 { Exit::VerificationFailed } else { Exit::Ok }
+}
+
+/// `portolan snapshot`.
+pub(super) fn snapshot(session: &mut Session<'_>) -> Result<Exit, Failure> {
+    #[derive(Deserialize)]
+    struct Made {
+        snapshot: Timestamp,
+    }
+    let made: Made = session.connection()?.post("/api/v2.0/mesh/node/snapshot", LONG)?;
+    let text = format!("snapshot of {}\n", moment(made.snapshot));
+    session.terminal.answer(&text, &json!({ "snapshot": made.snapshot }))?;
+    Ok(Exit::Ok)
+}
+
+/// `portolan rebuild-index`.
+pub(super) fn rebuild_index(session: &mut Session<'_>) -> Result<Exit, Failure> {
+    session.local_only()?;
+    let config = session.configuration(Vec::new())?.config;
+    let data = config.storage.data.clone();
+    let node = Connection::local(&data)?;
+    if node.ask(http::Method::GET, "/livez", bytes::Bytes::new(), SHORT).is_ok() {
+        let cause = format!("a node is running on {}", data.display());
+        return Err(Failure::new(Code::Conflict, cause).next("stop the node, then the same command"));
+    }
+    let question =
+        format!("Make the metadata in {} again from its newest good snapshot and the blobs?", data.display());
+    session.terminal.confirm(&question, session.global.yes)?;
+    session.terminal.progress("reading every blob");
+    let found = (session.host.rebuild_index)(config)
+        .map_err(|cause| Failure::new(Code::Rebuild, cause).next("portolan doctor"))?;
+    session.terminal.answer(&format!("{found}\n"), &json!({ "rebuilt": found }))?;
+    Ok(Exit::Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::connection::tests::canned;
+    use super::*;
+    use storage::meta::Waiting;
+    use storage::store::InTrash;
+
+    #[test]
+    fn a_dry_run_says_would() {
+        let report = GcReport { examined: 3, freed: 1, freed_bytes: 2048, ..GcReport::default() };
+        assert!(gc_text(&report, true).contains("1 blob (2.0 KiB) and 0 links would go"));
+        assert!(gc_text(&report, false).contains("1 blob (2.0 KiB) moved to the trash"));
+    }
+
+    #[test]
+    fn what_comes_back_later_is_told_with_its_time() {
+        assert_eq!(coming_text(&Coming::default()), "");
+        let waiting = Waiting { blobs: 3, bytes: 19 << 20, until: Some(Timestamp(3_600_000)), more: false };
+        let text = coming_text(&Coming { waiting, ..Coming::default() });
+        assert!(text.starts_with("19.0 MiB of 3 blobs wait until 1970-01-01T01:00:00Z\n"), "{text}");
+        let trash = InTrash { blobs: 1, bytes: 2048, until: Some(Timestamp(0)) };
+        let text = coming_text(&Coming { waiting: Waiting { more: true, ..waiting }, trash });
+        assert!(
+            text.starts_with("at least 19") && text.contains("\n2.0 KiB of 1 blob are in the trash until "),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn the_node_is_told_how_to_go_about_it() {
+        let report = serde_json::to_string(&GcReport::default()).unwrap();
+        let (connection, client) = canned(&[(200, &report), (200, &report)]);
+        let usual = Gc { dry_run: false, now: false, untagged: false, older_than: None, project: None };
+        usual.collect(&connection).unwrap();
+        let (older_than, project) = (Some("30d".parse().unwrap()), Some("shop".parse().unwrap()));
+        Gc { now: true, untagged: true, older_than, project, ..usual }.collect(&connection).unwrap();
+        let asked = client.asked.lock().unwrap().clone();
+        let all = "dry_run=false&now=true&untagged=true&older_than=30d&project=shop";
+        let expected = ["dry_run=false", all].map(|query| format!("POST /api/v2.0/mesh/node/gc?{query}"));
+        assert_eq!(asked, expected);
+    }
+
+    #[test]
+    fn damage_ends_a_scrub_with_its_own_code() {
+        assert_eq!(scrub_exit(&ScrubReport { blobs: 3, orphans: 1, ..ScrubReport::default() }), Exit::Ok);
+        assert_eq!(scrub_exit(&ScrubReport { quarantined: 1, ..ScrubReport::default() }), Exit::VerificationFailed);
+        assert_eq!(scrub_exit(&ScrubReport { missing: 1, ..ScrubReport::default() }), Exit::VerificationFailed);
+    }
+}

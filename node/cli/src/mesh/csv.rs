@@ -1,0 +1,215 @@
+//! Sites to invite, from a file: a table as spreadsheets write it, with commas, semicolons or tabs between the cells. No state.
+
+use std::path::Path;
+
+use csv::{ReaderBuilder, StringRecord};
+use serde_json::{Value, json};
+
+use crate::connection::unreadable;
+use crate::failure::{Code, Failure};
+use ground::config::text;
+
+/// Most bytes of the file: some thousand sites.
+const MOST: u64 = 1 << 20;
+
+/// Columns that say something here; others are whoever's who made the table.
+const COLUMNS: [&str; 4] = ["site", "labels", "projects", "authority"];
+
+/// What stands between cells, by the country and the program.
+const BETWEEN: [u8; 3] = [b',', b';', b'\t'];
+
+/// A row added after the last one. An open quotation mark swallows it. No text file contains it.
+const END: &str = "\0";
+
+/// What a file says.
+#[derive(Debug)]
+pub(super) struct Table {
+    /// The sites, as the node takes them.
+    pub(super) sites: Vec<Value>,
+    /// Columns that are filled and not read.
+    pub(super) ignored: Vec<String>,
+    has_projects: bool,
+}
+
+impl Table {
+    /// Whether an ignored column may have been meant to limit the projects.
+    pub(super) fn is_doubtful(&self) -> bool {
+        !self.has_projects && !self.ignored.is_empty()
+    }
+}
+
+/// The sites of a file.
+///
+/// # Errors
+/// [`Failure`], with the line.
+pub(super) fn sites(file: &Path) -> Result<Table, Failure> {
+    read(&text::read(file, MOST).map_err(|error| unreadable(file, &error))?).map_err(|cause| {
+        Failure::new(Code::Usage, format!("{}: {cause}", file.display()))
+            .next("a first line site,labels,projects,authority, then a line for each site")
+    })
+}
+
+/// A row, and the line it begins in.
+type Row = (u64, StringRecord);
+
+fn read(text: &str) -> Result<Table, String> {
+    if text.trim().is_empty() {
+        return Err("it is empty".into());
+    }
+    let text = &format!("{text}\n{END}");
+    // The heading tells what stands between cells. Above it there may be a title.
+    let heading = |rows: &Vec<Row>| rows.iter().position(|(_, row)| row.iter().any(|cell| name(cell) == "site"));
+    let found = BETWEEN.into_iter().map(|between| rows(text, between)).find_map(|rows| Some((heading(&rows)?, rows)));
+    let (at, mut rows) = found.ok_or("the column site is missing")?;
+    if let Some((line, _)) = rows.pop().filter(|(_, last)| last.get(0) != Some(END)) {
+        return Err(format!("line {line}: a quotation mark is not closed"));
+    }
+    let columns: Vec<String> = rows[at].1.iter().map(name).collect();
+    let missing = || COLUMNS.into_iter().filter(|name| !columns.iter().any(|column| column == name));
+    for column in &columns {
+        // Remarks are left out. So would be a mistyped column, and nobody would know.
+        if let Some(meant) = missing().find(|name| strsim::damerau_levenshtein(name, column) == 1) {
+            return Err(format!("there is no column {column:?}: did you mean {meant}?"));
+        }
+    }
+    if let Some(twice) = COLUMNS.iter().find(|name| columns.iter().filter(|column| column == *name).count() > 1) {
+        return Err(format!("there are two columns {twice}"));
+    }
+    let body = &rows[at + 1..];
+    let sites = body.iter().map(|(line, cells)| site(&columns, cells).map_err(|cause| format!("line {line}: {cause}")));
+    Ok(Table {
+        sites: sites.collect::<Result<_, _>>()?,
+        ignored: ignored(&rows[at].1, body),
+        has_projects: columns.iter().any(|column| column == "projects"),
+    })
+}
+
+/// The columns that are filled and not read, by heading or by number.
+fn ignored(headings: &StringRecord, body: &[Row]) -> Vec<String> {
+    let is_filled = |at: usize| body.iter().any(|(_, row)| row.get(at).is_some_and(|cell| !cell.trim().is_empty()));
+    headings
+        .iter()
+        .enumerate()
+        .filter(|(at, heading)| !COLUMNS.contains(&name(heading).as_str()) && is_filled(*at))
+        .map(|(at, heading)| match heading.trim() {
+            "" => format!("number {} (no heading)", at + 1),
+            heading => format!("{heading:?}"),
+        })
+        .collect()
+}
+
+fn name(cell: &str) -> String {
+    cell.trim().to_lowercase()
+}
+
+/// The rows that hold something. Text as it is here is never refused.
+fn rows(text: &str, between: u8) -> Vec<Row> {
+    let mut table =
+        ReaderBuilder::new().has_headers(false).flexible(true).delimiter(between).from_reader(text.as_bytes());
+    let rows = table.records().filter_map(Result::ok).map(|row| (row.position().map_or(0, |at| line(text, at)), row));
+    rows.filter(|(_, row)| row.iter().any(|cell| !cell.trim().is_empty())).collect()
+}
+
+/// The line a row begins in. Its position is that of the empty lines before it.
+fn line(text: &str, at: &csv::Position) -> u64 {
+    let rest = usize::try_from(at.byte()).ok().and_then(|at| text.as_bytes().get(at..)).unwrap_or_default();
+    at.line() + rest.iter().take_while(|byte| **byte == b'\n').count() as u64
+}
+
+fn site(columns: &[String], cells: &StringRecord) -> Result<Value, String> {
+    if cells.iter().skip(columns.len()).any(|cell| !cell.trim().is_empty()) {
+        return Err(format!("{} cells under {} columns", cells.len(), columns.len()));
+    }
+    let cell = |name: &str| {
+        let at = columns.iter().position(|known| known == name);
+        at.and_then(|at| cells.get(at)).map(str::trim).unwrap_or_default()
+    };
+    for name in COLUMNS {
+        if cell(name).contains(',') {
+            let text = cell(name);
+            return Err(format!(
+                "the cell {text:?} under {name} has a comma: put a semicolon or a space between several"
+            ));
+        }
+    }
+    // Several in one cell: semicolons or white space between them.
+    let several = |name: &str| {
+        let parts = cell(name).split(|c: char| c == ';' || c.is_whitespace()).filter(|part| !part.is_empty());
+        parts.map(str::to_owned).collect::<Vec<_>>()
+    };
+    let mut labels = serde_json::Map::new();
+    for label in several("labels") {
+        let (name, value) = label.split_once('=').ok_or_else(|| format!("{label:?} is no label NAME=VALUE"))?;
+        labels.insert(name.into(), value.into());
+    }
+    let projects = several("projects");
+    let authority = match cell("authority").to_lowercase().as_str() {
+        "" | "no" | "false" | "0" => false,
+        "yes" | "true" | "1" => true,
+        other => return Err(format!("authority is yes or no, not {other:?}")),
+    };
+    let site = cell("site");
+    if site.is_empty() {
+        return Err("the site has no name".into());
+    }
+    Ok(json!({ "site": site, "labels": labels, "projects": projects, "authority": authority }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_is_read_as_every_spreadsheet_writes_it() {
+        let expected = json!([
+            { "site": "shop-1", "labels": { "region": "north", "uplink": "pier-4" }, "projects": ["library", "shop*"], "authority": false },
+            { "site": "hub", "labels": {}, "projects": [], "authority": true },
+        ]);
+        for text in [
+            "site,labels,projects,authority\nshop-1,region=north;uplink=pier-4,library shop*,\nhub,,,yes\n",
+            "Site,Labels,Projects,Authority\n\nshop-1,region=north uplink=pier-4,library;shop*,no\n,,,\nhub,,,TRUE",
+            "SITE;LABELS;PROJECTS;AUTHORITY\nshop-1;\"region=north;uplink=pier-4\";library shop*;\nhub;;;yes\n",
+            "site\tlabels\tprojects\tauthority\nshop-1\tregion=north;uplink=pier-4\tlibrary shop*\t\nhub\t\t\tyes\n",
+            "Our sites, 2026,,,\n\nsite,labels,projects,authority\nshop-1,region=north;uplink=pier-4,library shop*\nhub,,,1",
+            "sep=;\nsite;Remarks;labels;projects;authority;\nshop-1;\"new, big\";region=north uplink=pier-4;library shop*;;\n\
+             hub;;;;yes;",
+            "site,labels,projects,authority\nshop-1,\"region=north\nuplink=pier-4\",\"library\nshop*\",\n\"hub\",,,yes",
+        ] {
+            assert_eq!(json!(read(text).unwrap().sites), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn what_is_wrong_is_told_with_its_line() {
+        for (text, cause) in [
+            ("", "empty"),
+            ("name\na", "column site is missing"),
+            ("labels\na=b", "column site is missing"),
+            ("site,label\na,b=c", "did you mean labels?"),
+            ("site,site\na,b", "two columns site"),
+            ("site,labels\na,b", "line 2: \"b\" is no label"),
+            ("site\na\n\nb,c", "line 4: 2 cells"),
+            ("site,authority\na,perhaps", "yes or no"),
+            ("site,labels\na,\"b=c,d=e\"", "line 2: the cell \"b=c,d=e\" under labels has a comma"),
+            ("site;projects\na;b,c", "under projects has a comma"),
+            ("site,labels\n,a=b", "no name"),
+            ("site\n\"a", "line 2: a quotation mark is not closed"),
+        ] {
+            let said = read(text).unwrap_err();
+            assert!(said.contains(cause), "{text:?}: {said}");
+        }
+    }
+
+    #[test]
+    fn filled_columns_that_are_not_read_are_named() {
+        for (text, named, is_doubtful) in [
+            ("site;Projekte\na;library", "\"Projekte\"", true),
+            ("site,\na,library", "number 2 (no heading)", true),
+            ("site,projects,Remarks\na,library,19\" rack", "\"Remarks\"", false),
+            ("site,Remarks\na,", "", false),
+        ] {
+            let table = read(text).unwrap();
+            assert_eq!((table.ignored.concat().as_str(), table.is_doubtful()), (named, is_doubtful), "{text}");
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! What each runtime is told, and that it is taken back.
+
+use super::*;
+use ground::world::scratch::Scratch;
+
+fn hub() -> Standing {
+    Standing { registry: "docker.io".into(), server: "https://registry-1.docker.io".into(), project: "hub".into() }
+}
+
+fn node() -> Node {
+    Node { url: "http://127.0.0.1:5000".into(), ca: None }
+}
+
+const PEM: &str = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+
+pub(super) fn secure_node() -> Node {
+    let ca = Written { path: "/etc/portolan/ca.crt".into(), text: PEM.into() };
+    Node { url: "https://reg.example:5000".into(), ca: Some(ca) }
+}
+
+fn at(runtime: Runtime, dir: &Scratch) -> Where {
+    Where { runtime, root: dir.root().to_owned() }
+}
+
+/// The files as those who read them document them: what they do not know is refused.
+mod documented {
+    #![allow(dead_code, reason = "that it can be read is what counts")]
+
+    use std::collections::BTreeMap;
+
+    use serde::Deserialize;
+
+    /// containerd: docs/hosts.md.
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub(super) struct HostsToml {
+        server: String,
+        host: BTreeMap<String, Host>,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Host {
+        capabilities: Vec<Capability>,
+        ca: Option<String>,
+        skip_verify: Option<bool>,
+        override_path: Option<bool>,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    enum Capability {
+        Pull,
+        Resolve,
+        Push,
+    }
+
+    /// podman and CRI-O: containers-registries.conf(5).
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields, rename_all = "kebab-case")]
+    pub(super) struct RegistriesConf {
+        unqualified_search_registries: Option<Vec<String>>,
+        short_name_mode: Option<String>,
+        registry: Vec<Registry>,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields, rename_all = "kebab-case")]
+    struct Registry {
+        prefix: Option<String>,
+        location: String,
+        insecure: Option<bool>,
+        blocked: Option<bool>,
+        mirror_by_digest_only: Option<bool>,
+        mirror: Option<Vec<PodmanMirror>>,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields, rename_all = "kebab-case")]
+    struct PodmanMirror {
+        location: String,
+        insecure: Option<bool>,
+        pull_from_mirror: Option<String>,
+    }
+
+    /// k3s: "Private Registry Configuration".
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub(super) struct RegistriesYaml {
+        mirrors: BTreeMap<String, K3sMirror>,
+        configs: Option<BTreeMap<String, K3sConfig>>,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct K3sMirror {
+        endpoint: Vec<String>,
+        rewrite: Option<BTreeMap<String, String>>,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct K3sConfig {
+        auth: Option<BTreeMap<String, String>>,
+        tls: Option<BTreeMap<String, String>>,
+    }
+}
+
+/// Whether the program that reads a file would understand it.
+fn understands(runtime: Runtime, text: &str) -> Result<(), String> {
+    match runtime {
+        Runtime::Containerd => toml::from_str::<documented::HostsToml>(text).map(drop).map_err(|e| e.to_string()),
+        Runtime::Podman | Runtime::Crio => {
+            toml::from_str::<documented::RegistriesConf>(text).map(drop).map_err(|e| e.to_string())
+        }
+        Runtime::K3s => serde_saphyr::from_str::<documented::RegistriesYaml>(text).map(drop).map_err(|e| e.to_string()),
+        Runtime::Docker => serde_json::from_str::<Value>(text).map(drop).map_err(|e| e.to_string()),
+    }
+}
+
+#[test]
+fn each_runtime_is_told_in_its_own_way_and_forgets_it_again() {
+    let dir = Scratch::new();
+    let quay = Standing { registry: "quay.io".into(), server: "https://quay.io".into(), project: "quay".into() };
+    for (runtime, path, says) in [
+        (Runtime::Containerd, "etc/containerd/certs.d/docker.io/hosts.toml", "[host.\"http://127.0.0.1:5000\"]"),
+        (Runtime::Podman, "etc/containers/registries.conf.d/50-portolan.conf", "location = \"127.0.0.1:5000/hub\""),
+        (Runtime::Crio, "etc/containers/registries.conf.d/50-portolan.conf", "location = \"127.0.0.1:5000/quay\""),
+        (
+            Runtime::K3s,
+            "etc/rancher/k3s/registries.yaml",
+            "  \"quay.io\":\n    endpoint:\n      - \"http://127.0.0.1:5000\"",
+        ),
+    ] {
+        let at = at(runtime, &dir);
+        for _ in 0..2 {
+            let files = at.files(&node(), &[hub(), quay.clone()]).unwrap();
+            files.iter().for_each(|file| put(file).unwrap());
+        }
+        let text = fs::read_to_string(dir.path(path)).unwrap();
+        assert!(text.contains(says), "{text}");
+        understands(runtime, &text).unwrap();
+        let unknown = if runtime == Runtime::K3s { "unknown: 1" } else { "unknown = 1" };
+        assert!(understands(runtime, &format!("{unknown}\n{text}")).unwrap_err().contains("unknown"));
+        assert!(at.remove().unwrap().contains(&dir.path(path)));
+        assert!(!dir.path(path).exists() && at.remove().unwrap().is_empty());
+    }
+    assert!(!dir.path("etc/containerd/certs.d/docker.io").exists());
+}
+
+#[test]
+fn containerd_is_told_whom_to_believe_also_for_the_nodes_own_images() {
+    let dir = Scratch::new();
+    let node = secure_node();
+    let files = at(Runtime::Containerd, &dir).files(&node, &[hub()]).unwrap();
+    let places: Vec<_> = files.iter().map(|file| file.path.clone()).collect();
+    let of = |name: &str| dir.path(&format!("etc/containerd/certs.d/{name}/hosts.toml"));
+    assert_eq!(places, [of("docker.io"), of("reg.example:5000")]);
+    for file in &files {
+        understands(Runtime::Containerd, &file.text).unwrap();
+        assert!(file.text.contains("  ca = \"/etc/portolan/ca.crt\"\n"), "{}", file.text);
+    }
+    assert!(files[1].text.contains("\"push\"") && !files[0].text.contains("\"push\""));
+}
+
+#[test]
+fn every_runtime_gets_the_ca_and_remove_takes_it_back() {
+    for runtime in Runtime::value_variants() {
+        let (path, says) = match runtime {
+            Runtime::Containerd => ("etc/containerd/certs.d/reg.example:5000/hosts.toml", "/etc/portolan/ca.crt"),
+            Runtime::Docker => ("etc/docker/certs.d/reg.example:5000/portolan-docker.crt", PEM),
+            Runtime::Podman | Runtime::Crio => ("etc/containers/certs.d/reg.example:5000/portolan-podman.crt", PEM),
+            Runtime::K3s => (K3S, "ca_file: \"/etc/portolan/ca.crt\""),
+        };
+        let dir = Scratch::new();
+        let at = at(*runtime, &dir);
+        let files = at.files(&secure_node(), &[hub()]).unwrap();
+        files.iter().for_each(|file| put(file).unwrap());
+        understands(*runtime, &files.last().unwrap().text).unwrap();
+        assert!(fs::read_to_string(dir.path(path)).unwrap().contains(says), "{runtime:?}");
+        assert_eq!(at.remove().unwrap().len(), files.len());
+        assert_eq!(dir.path(path).parent().unwrap().exists(), path == K3S);
+    }
+}
+
+#[test]
+fn the_ca_for_podman_does_not_hide_the_certificates_of_docker() {
+    let dir = Scratch::new();
+    fs::create_dir_all(dir.path("etc/docker/certs.d/reg.example:5000")).unwrap();
+    let podman = at(Runtime::Podman, &dir);
+    podman.files(&secure_node(), &[]).unwrap().iter().for_each(|file| put(file).unwrap());
+    assert!(!dir.path(PODMAN_HOSTS).exists());
+    assert!(at(Runtime::Docker, &dir).remove().unwrap().is_empty());
+    assert!(podman.remove().unwrap().contains(&dir.path("etc/docker/certs.d/reg.example:5000/portolan-podman.crt")));
+}
+
+#[test]
+fn a_ca_file_holds_certificates_and_no_key() {
+    let dir = Scratch::new();
+    let with_key = format!("{PEM}{}", PEM.replace("CERTIFICATE", "EC PRIVATE KEY"));
+    for (text, is_taken) in [(PEM, true), ("", false), (with_key.as_str(), false)] {
+        fs::write(dir.path("ca.crt"), text).unwrap();
+        assert_eq!(certificates(&dir.path("ca.crt")).is_ok(), is_taken, "{text}");
+    }
+}
+
+#[test]
+fn who_could_not_read_a_file_before_can_not_read_what_is_made_of_it() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let dir = Scratch::new();
+    let path = dir.path(K3S);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    let before = "configs:\n  other.example:\n    auth:\n      password: Anchor-4711\n";
+    fs::write(&path, before).unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
+    let at = at(Runtime::K3s, &dir);
+    at.files(&node(), &[hub()]).unwrap().iter().for_each(|file| put(file).unwrap());
+    let text = fs::read_to_string(&path).unwrap();
+    assert!(text.starts_with(before) && understands(Runtime::K3s, &text).is_ok(), "{text}");
+    for entry in fs::read_dir(path.parent().unwrap()).unwrap() {
+        let entry = entry.unwrap();
+        assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o777, 0o600, "{:?}", entry.path());
+    }
+    at.remove().unwrap();
+    assert_eq!(fs::read_to_string(&path).unwrap(), before);
+}
+
+#[test]
+fn what_the_daemon_was_told_before_stays_and_comes_back() {
+    let dir = Scratch::new();
+    let path = dir.path("etc/docker/daemon.json");
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    let before = r#"{ "log-level": "warn", "registry-mirrors": ["https://other.example"] }"#;
+    fs::write(&path, before).unwrap();
+    for _ in 0..2 {
+        let text = daemon(&fs::read_to_string(&path).unwrap(), "http://127.0.0.1:5005").unwrap();
+        put(&Written { path: path.clone(), text }).unwrap();
+    }
+    let now: Value = serde_json::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
+    let mirrors = json!(["http://127.0.0.1:5005", "https://other.example"]);
+    assert_eq!((&now["log-level"], &now["registry-mirrors"]), (&json!("warn"), &mirrors));
+    at(Runtime::Docker, &dir).remove().unwrap();
+    assert_eq!(fs::read_to_string(&path).unwrap(), before);
+    assert!(daemon("[]", "x").is_err() && daemon(r#"{"registry-mirrors":1}"#, "x").is_err());
+}
+
+#[test]
+fn a_file_that_somebody_changed_is_left_alone() {
+    let dir = Scratch::new();
+    let at = at(Runtime::Podman, &dir);
+    let file = at.registries(&secure_node(), &[hub()]);
+    put(&file).unwrap();
+    fs::write(&file.path, "# mine now\n").unwrap();
+    assert!(at.remove().is_err());
+    assert_eq!(fs::read_to_string(&file.path).unwrap(), "# mine now\n");
+    assert_eq!(reached("http://0.0.0.0:5000"), "http://127.0.0.1:5000");
+}

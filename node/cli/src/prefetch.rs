@@ -1,0 +1,69 @@
+//! `portolan prefetch`: images of other registries, fetched before anybody needs them.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::Session;
+use super::connection::{Connection, LONG};
+use super::exit::Exit;
+use super::failure::{Code, Failure};
+use super::transport::{API, segment, word};
+use super::words::{self, bytes};
+
+/// Fetch images of other registries or sites before anybody needs them.
+///
+/// All of an image comes, for the platforms its project names, with its signatures.
+#[derive(Debug, Args)]
+pub(super) struct Prefetch {
+    /// In a project that stands for a registry: hub/library/nginx:1.27.
+    #[arg(value_name = "PROJECT/REPOSITORY:TAG", required = true)]
+    images: Vec<String>,
+}
+
+/// Where something about an image of a project is asked for.
+pub(super) fn path(image: &str, what: &str) -> Result<String, Failure> {
+    let project = image.split_once('/').map(|(project, _)| project).filter(|project| !project.is_empty());
+    let project = project
+        .ok_or_else(|| Failure::new(Code::Usage, format!("{image:?} names no image")).next("PROJECT/REPOSITORY:TAG"))?;
+    Ok(format!("{API}/mesh/projects/{}/{what}?image={}", segment(project), segment(image)))
+}
+
+impl Prefetch {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let node = session.connection()?;
+        let mut all = Vec::new();
+        for image in &self.images {
+            session.terminal.progress(&format!("fetching {image}"));
+            all.push(fetch(&node, image)?);
+        }
+        let count = |one: &Value, field: &str| one[field].as_u64().unwrap_or_default();
+        let line = |one: &Value| {
+            let (came, here) =
+                (words::count(count(one, "blobs"), "blob", "blobs"), words::count(count(one, "here"), "was", "were"));
+            format!("{}: {came} came ({}), {here} here\n", word(one, "/image"), bytes(count(one, "bytes")))
+        };
+        session.terminal.answer(&all.iter().map(line).collect::<String>(), &all)?;
+        Ok(Exit::Ok)
+    }
+}
+
+fn fetch(node: &Connection, image: &str) -> Result<Value, Failure> {
+    let mut fetched: Value = node.post(&path(image, "prefetch")?, LONG)?;
+    fetched["image"] = json!(image);
+    Ok(fetched)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::connection::tests::canned;
+    use super::*;
+
+    #[test]
+    fn an_image_is_fetched_in_its_project() {
+        let (node, client) = canned(&[(200, r#"{"blobs":2,"bytes":1024,"here":1,"manifests":1}"#)]);
+        assert_eq!(fetch(&node, "hub/library/app:v1").unwrap()["image"], "hub/library/app:v1");
+        let asked = "POST /api/v2.0/mesh/projects/hub/prefetch?image=hub%2Flibrary%2Fapp%3Av1";
+        assert!(client.asked.lock().unwrap()[0].starts_with(asked));
+        assert_eq!(path("app:v1", "prefetch").unwrap_err().code, Code::Usage);
+    }
+}

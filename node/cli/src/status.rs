@@ -1,0 +1,207 @@
+//! `portolan status`: one screen.
+
+use protocol::Timestamp;
+use serde_json::json;
+
+use super::Session;
+use super::certificate;
+use super::connection::Connection;
+use super::doctor::checks::{Check, State};
+use super::doctor::facts::Mesh;
+use super::exit::Exit;
+use super::failure::Failure;
+use super::maintenance::{coming_text, gc_text, scrub_text};
+use super::terminal::{Terminal, Tone};
+use super::words::{ago, bytes, columns, count, period};
+use services::registry::maintenance::{LastRun, Status};
+
+/// Asks the node.
+pub(super) fn ask(connection: &Connection) -> Result<Status, Failure> {
+    connection.get("/api/v2.0/mesh/node/status")
+}
+
+/// `portolan status`.
+pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
+    let (connection, now) = (session.connection()?, session.host.clock.now());
+    let status = ask(&connection)?;
+    let has_tls = status.listen.iter().any(|url| url.starts_with("https://"));
+    let site: Mesh = if has_tls { connection.get("/api/v2.0/mesh/sites")? } else { Mesh::default() };
+    let https = site.https.as_ref().map(|https| certificate::check(https, now));
+    let mut wrong = degraded(&status);
+    if https.as_ref().is_some_and(|check| check.state == State::Fail) {
+        wrong.push("has no valid HTTPS certificate".into());
+    } else if site.https.as_ref().is_some_and(|https| https.problem.is_some()) {
+        wrong.push("can't renew its HTTPS certificate".into());
+    }
+    let text = screen(&status, https.as_ref(), &wrong, now, &session.terminal);
+    session.terminal.answer(&text, &json!({ "degraded": wrong, "node": status, "https": site.https }))?;
+    Ok(if wrong.is_empty() { Exit::Ok } else { Exit::Degraded })
+}
+
+/// Everything that is not as it should be; nothing when all is well.
+#[must_use]
+pub(super) fn degraded(status: &Status) -> Vec<String> {
+    let mut wrong = Vec::new();
+    if let Some(cause) = &status.read_only {
+        wrong.push(format!("takes no writes: {cause}"));
+    }
+    if let Some(cause) = &status.disk.refusing_uploads {
+        wrong.push(format!("refuses uploads: {cause}"));
+    }
+    if let Some(cause) = &status.out_of_mesh {
+        wrong.push(format!("takes no part in its mesh: {cause}"));
+    }
+    for ids in &status.contested_ids {
+        wrong.push(format!("one id for several, settled by the site whose block it is of: {ids}"));
+    }
+    wrong.extend(status.made_twice.iter().cloned());
+    if let Some(Ok(scrub)) = status.scrub.as_ref().map(|run| &run.outcome)
+        && scrub.quarantined + scrub.missing > 0
+    {
+        wrong.push(format!(
+            "the last scrub found {} damaged, {} missing",
+            count(scrub.quarantined, "blob", "blobs"),
+            scrub.missing
+        ));
+    }
+    if let Some(Err(error)) = status.scrub.as_ref().map(|run| &run.outcome) {
+        wrong.push(format!("the last scrub failed: {error}"));
+    }
+    if let Some(Err(error)) = status.gc.as_ref().map(|run| &run.outcome) {
+        wrong.push(format!("the last garbage collection failed: {error}"));
+    }
+    wrong
+}
+
+fn screen(status: &Status, https: Option<&Check>, wrong: &[String], now: Timestamp, terminal: &Terminal) -> String {
+    let (tone, health) = if wrong.is_empty() { (Tone::Good, "ok") } else { (Tone::Bad, "degraded") };
+    let mut rows = vec![row("node", health.into())];
+    rows.extend(wrong.iter().map(|one| row("", one.clone())));
+    rows.extend([
+        row("version", format!("{}, up {}", status.version, up(status))),
+        row("listen", status.listen.join(", ")),
+        row("data", status.data.clone()),
+        row("disk", disk(status)),
+    ]);
+    let coming = status.disk.coming.as_ref().map(coming_text).unwrap_or_default();
+    rows.extend(coming.lines().map(|line| row("", line.into())));
+    rows.extend([
+        row("content", content(status)),
+        row("uploads", format!("{} open", status.uploads)),
+        row("gc", last(status.gc.as_ref(), now, |report| gc_text(report, false))),
+        row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
+        row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
+    ]);
+    if let Some(check) = https {
+        rows.push(row(check.name, check.cause.clone()));
+        rows.extend(check.fix.iter().map(|fix| row("", format!("fix: {fix}"))));
+    }
+    let others = |line: &String| row("mesh", line.clone());
+    rows.extend(status.other_sites.iter().map(others));
+    if status.unscanned > 0 {
+        let text = format!(
+            "no images are scanned here, though {} for it (auto_scan)",
+            count(status.unscanned, "project asks", "projects ask")
+        );
+        rows.push(row("scans", text));
+    }
+    // Colours come last: a cell shows them as text.
+    columns(&rows).replacen(health, &terminal.word(tone, health), 1)
+}
+
+fn row(name: &str, text: String) -> Vec<String> {
+    vec![name.into(), text]
+}
+
+fn up(status: &Status) -> String {
+    period(std::time::Duration::from_secs(status.uptime_seconds))
+}
+
+fn disk(status: &Status) -> String {
+    let disk = &status.disk;
+    let ballast = if disk.ballast { "in place" } else { "given up" };
+    format!("{} of {} free, ballast {ballast}", bytes(disk.available), bytes(disk.total))
+}
+
+fn content(status: &Status) -> String {
+    let counts = &status.counts;
+    format!(
+        "{}, {}, {}, {}, {} ({})",
+        count(counts.projects, "project", "projects"),
+        count(counts.repositories, "repository", "repositories"),
+        count(counts.tags, "tag", "tags"),
+        count(counts.manifests, "manifest", "manifests"),
+        count(counts.blobs, "blob", "blobs"),
+        bytes(counts.bytes)
+    )
+}
+
+fn last<T>(run: Option<&LastRun<T>>, now: Timestamp, text: impl Fn(&T) -> String) -> String {
+    let Some(run) = run else { return "not since the node started".into() };
+    let what = match &run.outcome {
+        Ok(report) => text(report).trim_end().to_owned(),
+        Err(error) => format!("failed: {error}"),
+    };
+    format!("{}: {what}", ago(now, run.ended))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::connection::tests::canned;
+    use super::super::terminal::Format;
+    use super::super::terminal::tests::captured;
+    use super::*;
+    use services::registry::maintenance::ScrubReport;
+    use services::registry::testing::healthy;
+
+    #[test]
+    fn the_node_is_asked_and_its_answer_read() {
+        let status = serde_json::to_string(&healthy()).unwrap();
+        let (connection, client) = canned(&[(200, &status)]);
+        assert_eq!(ask(&connection).unwrap(), healthy());
+        assert_eq!(client.asked.lock().unwrap().concat(), "GET /api/v2.0/mesh/node/status");
+    }
+
+    #[test]
+    fn each_thing_that_is_wrong_is_told() {
+        assert!(degraded(&healthy()).is_empty());
+        let mut status = healthy();
+        status.read_only = Some("sync failed".into());
+        status.disk.refusing_uploads = Some("97% used".into());
+        status.out_of_mesh = Some("can't listen on 0.0.0.0:7420".into());
+        let damaged = ScrubReport { quarantined: 1, ..ScrubReport::default() };
+        status.scrub = Some(LastRun { ended: Timestamp(0), outcome: Ok(damaged) });
+        status.gc = Some(LastRun { ended: Timestamp(0), outcome: Err("no room".into()) });
+        assert_eq!(degraded(&status).len(), 5);
+    }
+
+    #[test]
+    fn one_screen_says_it_all() {
+        let (terminal, ..) = captured(Format::Table, false);
+        let shown = screen(&healthy(), None, &[], Timestamp(7_200_000), &terminal);
+        let expected = "\
+node      ok
+version   0.1.0, up 2h
+listen    127.0.0.1:5000
+data      portolan-data
+disk      5.0 GiB of 10.0 GiB free, ballast in place
+content   0 projects, 0 repositories, 0 tags, 0 manifests, 0 blobs (0 B)
+uploads   2 open
+gc        not since the node started
+scrub     not since the node started
+snapshot  60m ago
+";
+        assert_eq!(shown, expected);
+        let away = Status { other_sites: vec!["shop-2 is away, seen 4 min ago".into()], ..healthy() };
+        let shown = screen(&away, None, &degraded(&away), Timestamp(0), &terminal);
+        assert!(
+            shown.starts_with("node      ok") && shown.ends_with("mesh      shop-2 is away, seen 4 min ago\n"),
+            "{shown}"
+        );
+        let status = Status { unscanned: 2, ..healthy() };
+        assert!(
+            screen(&status, None, &[], Timestamp(0), &terminal)
+                .contains("scans     no images are scanned here, though 2")
+        );
+    }
+}

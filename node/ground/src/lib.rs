@@ -1,0 +1,6 @@
+//! What every other part of the node stands on: the configuration, the real clock, disk and network, logs, metrics and tasks.
+
+pub mod config;
+pub mod telemetry;
+pub mod workers;
+pub mod world;

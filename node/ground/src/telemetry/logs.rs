@@ -1,0 +1,62 @@
+//! Log lines: to standard error, for people or as JSON, filtered as the configuration says.
+
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::ParseError;
+
+use crate::config::{Log, LogFormat};
+
+/// Why logging could not be set up.
+#[derive(Debug, thiserror::Error)]
+pub enum LogError {
+    /// The filter is no level and no list of directives.
+    #[error("log.filter can't be read: {0}; write a level (info) or directives (info,node::http=debug)")]
+    Filter(#[from] ParseError),
+    /// Someone set a subscriber before.
+    #[error("logging was set up already")]
+    Twice,
+}
+
+/// Sets up logging for the whole process. Called once, by `main`.
+///
+/// # Errors
+/// [`LogError`].
+pub fn init(log: &Log) -> Result<(), LogError> {
+    let filter = EnvFilter::try_new(with_crate_names(&log.filter))?;
+    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let set = match log.format {
+        LogFormat::Text => {
+            let colour = std::io::IsTerminal::is_terminal(&std::io::stderr()) && std::env::var_os("NO_COLOR").is_none();
+            lines.with_ansi(colour).with_target(false).try_init()
+        }
+        LogFormat::Json => lines.json().flatten_event(true).try_init(),
+    };
+    set.map_err(|_| LogError::Twice)
+}
+
+/// Filters name a room as `node::ROOM`, whichever crate it is compiled in.
+fn with_crate_names(filter: &str) -> String {
+    let translated = filter.split(',').map(|directive| {
+        let Some(rest) = directive.trim_start().strip_prefix("node::") else { return directive.to_owned() };
+        match rest.split(|c: char| !c.is_ascii_lowercase()).next().unwrap_or_default() {
+            "" | "app" | "http" => directive.to_owned(),
+            "storage" | "cli" => format!("node_{rest}"),
+            "config" | "telemetry" | "workers" | "world" => format!("node_ground::{rest}"),
+            _ => format!("node_services::{rest}"),
+        }
+    });
+    translated.collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_crate_names;
+
+    #[test]
+    fn a_filter_finds_a_room_in_its_crate() {
+        assert_eq!(with_crate_names("node::telemetry::logs::tests"), module_path!());
+        assert_eq!(
+            with_crate_names("info,node=warn,node::http=debug,node::storage::audit=off,node::https=debug,mesh=off"),
+            "info,node=warn,node::http=debug,node_storage::audit=off,node_services::https=debug,mesh=off"
+        );
+    }
+}

@@ -1,0 +1,30 @@
+//! The real world behind the seams: disk, clock, randomness, and requests to others.
+//!
+//! Nothing else in the node asks the operating system for these. The room holds no state of its own: what a crash loses
+//! is what the caller did not sync.
+
+#[cfg(any(test, feature = "testing"))]
+pub mod certificates;
+mod clock;
+mod corrected;
+mod disk;
+mod entropy;
+#[cfg(any(test, feature = "testing"))]
+pub mod faulty;
+pub mod given;
+mod network;
+mod no_sync;
+pub mod outbound;
+#[cfg(any(test, feature = "testing"))]
+pub mod scratch;
+#[cfg(any(test, feature = "testing"))]
+pub mod stepped;
+#[cfg(any(test, feature = "testing"))]
+pub mod until;
+
+pub use clock::RealClock;
+pub use corrected::Corrected;
+pub use disk::RealDisk;
+pub use entropy::RealEntropy;
+pub use network::{Connecting, Network, RealNetwork, Resolving};
+pub use no_sync::NoSync;

@@ -1,0 +1,253 @@
+//! Who shows a name with a password, or with the secret of a robot. No state of its own.
+//!
+//! The answer to a wrong one takes the same work whether there is such an account or not: a person's password is hashed, or
+//! known as wrong, under any name a person could have; a robot's secret is compared with that of a robot or of none.
+//! A short secret of a robot could be guessed, so it takes the way of a password: the same hash, the same limits on guesses.
+
+use std::net::IpAddr;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::Timestamp;
+use sha2::{Digest as _, Sha256};
+use subtle::ConstantTimeEq;
+
+use super::{AuthError, Authenticator, live_robot, robot_name};
+use crate::auth::backoff::Backoff;
+use crate::auth::checked::{Checked, Known, Marks};
+use crate::auth::line::Full;
+use crate::auth::password::{self, Verifier};
+use crate::auth::{Principal, Secret};
+use crate::directory::{Book, RobotEntry, UserEntry, may_name_a_person};
+use storage::meta::Credential;
+
+/// How long a log-in is held where another guess came first, before its client is told to come back. Most clients give up
+/// after 15 s, and few of them try again by themselves.
+const HELD: Duration = Duration::from_secs(10);
+
+impl Authenticator {
+    pub(super) async fn by_password(
+        &self,
+        name: &str,
+        password: &Secret,
+        party: Option<IpAddr>,
+    ) -> Result<Principal, AuthError> {
+        // An empty password is never a password (CVE-2017-14623), and a huge one is work for us alone.
+        if password.reveal().is_empty() || password.reveal().len() > password::MAX_LEN {
+            return Err(AuthError::Invalid);
+        }
+        if let Some(robot) = self.by_robot_secret(name, password, self.parts.clock.now()) {
+            return Ok(robot);
+        }
+        // Under some prefixes a person's name may be a robot's, too: neither shuts the other out.
+        let mut claims = self
+            .parts
+            .directory
+            .read(|book| [self.as_person(book, name, password, party), self.as_robot(book, name, password, party)]);
+        if let [Some(person), Some(robot)] = &claims
+            && self.may_skip_guessers(&person.name, &robot.marks, party)
+        {
+            claims.reverse();
+        }
+        let mut refusal = None;
+        for claim in claims.iter().flatten() {
+            match self.check(claim, password, party).await {
+                Ok(principal) => return Ok(principal),
+                Err(AuthError::Invalid) if refusal.is_some() => {}
+                Err(error) => refusal = Some(error),
+            }
+        }
+        Err(refusal.unwrap_or_else(|| self.wrong_again(name, party)))
+    }
+
+    /// The log-in as that of a person; `None`: only a robot can have this name.
+    fn as_person(&self, book: &Book, name: &str, password: &Secret, party: Option<IpAddr>) -> Option<Claim> {
+        let user = book.person_called(name).cloned();
+        if user.is_none() && robot_name(book, name).is_some() && !may_name_a_person(name) {
+            return None;
+        }
+        // However it is spelled, it is one account to guess at.
+        let name = name.to_lowercase();
+        let marks = Marks::new(&self.checked_key, &name, user.as_ref(), password, party);
+        Some(Claim { name, marks, account: Account::Person(user) })
+    }
+
+    /// The log-in as that of a robot with a short secret; `None`: the form of the name or of the secret rules that out.
+    fn as_robot(&self, book: &Book, name: &str, secret: &Secret, party: Option<IpAddr>) -> Option<Claim> {
+        let name = robot_name(book, name).filter(|_| password::is_short_secret(secret))?;
+        let robot = book.robot_of(name).and_then(|robot| live_robot(book, robot.is.is.id, self.parts.clock.now()));
+        // People are counted under names in lower case, so this is none of theirs.
+        let name = format!("ROBOT {name}");
+        let marks = Marks::of_robot(&self.checked_key, &name, robot, secret, party);
+        Some(Claim { name, marks, account: Account::Robot(robot.cloned()) })
+    }
+
+    /// Checks a password within the limits on guesses.
+    async fn check(&self, claim: &Claim, password: &Secret, party: Option<IpAddr>) -> Result<Principal, AuthError> {
+        let name = &*claim.name;
+        // The verifier may have come from another site since this password was refused.
+        let is_unsure = self.checked().is_unsure(&claim.marks);
+        if let (true, Account::Person(user)) = (is_unsure, &claim.account)
+            && self.verifier_of(user.as_ref()).await?.is_some()
+        {
+            self.checked().forget_wrong(&claim.marks);
+        }
+        if self.find(&claim.marks) == Known::Wrong {
+            return Err(self.wrong_again(name, party));
+        }
+        let may_skip = self.may_skip_guessers(name, &claim.marks, party);
+        let begun = if may_skip { None } else { Some(self.begin_guess(name, party).await?) };
+        let outcome = match self.find(&claim.marks) {
+            Known::Right => Ok(self.known_right(claim)),
+            known @ (Known::WasRight | Known::Wrong | Known::Nothing) => {
+                self.hash(claim, password, party, known == Known::WasRight).await
+            }
+        };
+        let is_guess = matches!(outcome, Ok(Checking::Guessed));
+        if let Some(begun) = begun.filter(|_| !is_guess) {
+            self.failures().take_back(name, party, begun);
+        }
+        match outcome? {
+            Checking::Right(principal) => Ok(principal),
+            Checking::Guessed | Checking::Wrong => Err(AuthError::Invalid),
+        }
+    }
+
+    /// Whether a password need not wait among the guesses at the account `name`: see [`Backoff`].
+    fn may_skip_guessers(&self, name: &str, marks: &Marks, party: Option<IpAddr>) -> bool {
+        let is_flooded = self.failures().is_flooded(name, party, self.parts.clock.monotonic());
+        !is_flooded && self.checked().was_right_here(marks)
+    }
+
+    fn known_right(&self, claim: &Claim) -> Checking {
+        self.checked().was_taken_here(&claim.marks);
+        self.unchanged(&claim.account).map_or(Checking::Wrong, Checking::Right)
+    }
+
+    /// Hashes a password, unless somebody else's log-in has brought out meanwhile whether it is right.
+    async fn hash(
+        &self,
+        claim: &Claim,
+        password: &Secret,
+        party: Option<IpAddr>,
+        was_right: bool,
+    ) -> Result<Checking, AuthError> {
+        let Claim { name, marks, account } = claim;
+        let turn =
+            if was_right { self.line.sure_turn().await } else { self.line.turn((party, name.as_str().into())).await };
+        let turn = Some(turn.map_err(|Full| AuthError::Busy)?);
+        match self.find(marks) {
+            Known::Right => return Ok(self.known_right(claim)),
+            Known::Wrong => return Ok(Checking::Wrong),
+            Known::WasRight | Known::Nothing => {}
+        }
+        let (is_right, is_sure) = match account {
+            Account::Person(user) => {
+                let verifier = self.verifier_of(user.as_ref()).await?;
+                let is_sure = user.is_none() || verifier.is_some();
+                let matches = self.verify(verifier.unwrap_or_else(Verifier::of_nobody), password, turn).await?;
+                (matches && user.as_ref().is_some_and(|user| !user.is.disabled), is_sure)
+            }
+            Account::Robot(robot) => {
+                let (kept, secret) = (robot.as_ref().map_or([0; 32], |robot| robot.is.is.secret), password.clone());
+                (self.hashing(turn, move || password::matches_short_secret(kept, &secret)).await?, true)
+            }
+        };
+        let now = self.parts.clock.monotonic();
+        if !is_right {
+            let is_new = self.checked().was_wrong(marks, is_sure, now);
+            return Ok(if is_new { Checking::Guessed } else { Checking::Wrong });
+        }
+        let Some(principal) = self.unchanged(account) else { return Ok(Checking::Wrong) };
+        self.checked().was_right(marks, self.parts.rules.cache_ttl, now);
+        Ok(Checking::Right(principal))
+    }
+
+    /// The principal of an account, unless the account changed while its password was checked.
+    fn unchanged(&self, account: &Account) -> Option<Principal> {
+        self.parts.directory.read(|book| match account {
+            Account::Person(user) => {
+                let user = user.as_ref()?;
+                (book.user(&user.name)?.stamp() == user.stamp()).then(|| self.person(user))
+            }
+            Account::Robot(robot) => {
+                let before = &robot.as_ref()?.is.is;
+                let robot = live_robot(book, before.id, self.parts.clock.now())?;
+                (robot.is.is.secret == before.secret).then(|| self.robot(book, robot, Credential::RobotSecret))
+            }
+        })
+    }
+
+    /// The robot whose name and long secret these are. The work is the same when there is none of this name.
+    fn by_robot_secret(&self, name: &str, secret: &Secret, now: Timestamp) -> Option<Principal> {
+        self.parts.directory.read(|book| {
+            let robot = book.robot_of(robot_name(book, name)?);
+            let shown: [u8; 32] = Sha256::digest(secret.reveal().as_bytes()).into();
+            let is_right: bool = robot.map_or([0; 32], |robot| robot.is.is.secret).ct_eq(&shown).into();
+            let robot = live_robot(book, robot.filter(|_| is_right)?.is.is.id, now)?;
+            Some(self.robot(book, robot, Credential::RobotSecret))
+        })
+    }
+
+    /// Waits until a password that nobody showed for this account may be tried; gives back when that was.
+    async fn begin_guess(&self, name: &str, party: Option<IpAddr>) -> Result<Duration, AuthError> {
+        let mut held = Duration::ZERO;
+        loop {
+            let now = self.parts.clock.monotonic();
+            let begun = self.failures().begin(name, party, now);
+            let Err(wait) = begun else { return Ok(now) };
+            held += wait;
+            if held > HELD {
+                return Err(AuthError::Slow(wait));
+            }
+            self.parts.clock.sleep(wait).await;
+        }
+    }
+
+    /// The answer to what is wrong without a hash.
+    fn wrong_again(&self, name: &str, party: Option<IpAddr>) -> AuthError {
+        let wait = self.failures().answer(name, party, self.parts.clock.monotonic());
+        wait.map_or(AuthError::Invalid, AuthError::Slow)
+    }
+
+    fn find(&self, marks: &Marks) -> Known {
+        self.checked().find(marks, self.parts.clock.monotonic())
+    }
+
+    pub(super) fn checked(&self) -> MutexGuard<'_, Checked> {
+        self.checked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn failures(&self) -> MutexGuard<'_, Backoff> {
+        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// As if nobody had failed yet.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn forget_failures(&self) {
+        *self.failures() = Backoff::default();
+    }
+}
+
+/// The account that a name stands for; `None` when there is none.
+enum Account {
+    Person(Option<UserEntry>),
+    Robot(Option<RobotEntry>),
+}
+
+/// One reading of a log-in.
+struct Claim {
+    /// The name under which guesses are counted.
+    name: String,
+    marks: Marks,
+    account: Account,
+}
+
+/// What came of a password.
+#[derive(Debug)]
+enum Checking {
+    Right(Principal),
+    /// Wrong, and nobody showed it before.
+    Guessed,
+    Wrong,
+}

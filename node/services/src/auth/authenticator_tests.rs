@@ -1,0 +1,602 @@
+//! Stories of the authenticator: who is let in, for how long, and what ends it.
+
+use protocol::ProjectName;
+use protocol::record::governed::{Entity, MemberKey, Robot, User};
+use protocol::record::value::Value;
+use protocol::record::{Kind as RecordKind, RecordKey};
+use protocol::view::Topic;
+
+use super::*;
+use crate::auth::Action;
+use crate::auth::checked::{Known, Marks};
+use crate::directory::{Draft, NewProject, NewRobot, RobotChange};
+use crate::policy::{Gate, Permission, rights, roles};
+use ground::world::RealEntropy;
+use storage::blobs::memory::MemoryBlobs;
+use storage::meta::memory::MemoryMeta;
+use storage::uploads::testing::Yard;
+
+const PASSWORD: &str = "Correct horse 1";
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// An authenticator and the directory it asks.
+struct House {
+    auth: Authenticator,
+    directory: Arc<Directory>,
+    gate: Gate,
+    yard: Yard,
+}
+
+impl House {
+    async fn new() -> Self {
+        Self::with(rules()).await
+    }
+
+    async fn with(rules: AuthRules) -> Self {
+        let yard = Yard::new();
+        let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
+        let store = yard.store(Arc::new(MemoryMeta::default()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
+        let tasks = Tasks::new();
+        let directory = Directory::open(Arc::clone(&store), tasks.clone()).await.unwrap();
+        let entropy = Arc::new(RealEntropy);
+        let parts = OpenAuth { store, directory: Arc::clone(&directory), clock, entropy, tasks, rules };
+        let auth = Authenticator::open(parts, Some(Secret::new(PASSWORD))).await.unwrap().0;
+        let gate = Gate::new(Arc::clone(&directory));
+        Self { auth, directory, gate, yard }
+    }
+
+    async fn change<T>(&self, decide: impl Fn(&mut Draft<'_>) -> Result<T, DirectoryError>) -> T {
+        let act = Act { actor: "test".into(), at: self.now(), request: "r".into(), via: Via::default() };
+        self.directory.change(&act, decide).await.unwrap()
+    }
+
+    fn now(&self) -> Timestamp {
+        self.yard.clock.now()
+    }
+
+    /// A person whose password is [`PASSWORD`].
+    async fn person(&self, name: &str) -> u32 {
+        let verifier = self.auth.new_verifier(&Secret::new(PASSWORD), None).await.unwrap();
+        let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
+        self.change(|draft| draft.create_user(name, &profile, false, verifier.clone())).await
+    }
+
+    async fn project(&self, name: &str) -> ProjectName {
+        let new = NewProject {
+            name: name.parse().unwrap(),
+            public: false,
+            sparse: false,
+            metadata: Default::default(),
+            owner: None,
+            quota: None,
+            nonce: [name.len() as u8; 16],
+        };
+        self.change(|draft| draft.create_project(&new)).await;
+        new.name
+    }
+
+    /// A robot that may pull in its project, or everywhere; its id, name and secret.
+    async fn robot(&self, project: Option<&ProjectName>, days: Option<u32>) -> (u32, String, Secret) {
+        let (secret, kept) = self.auth.new_robot_secret();
+        let namespace = project.map_or("*", ProjectName::as_str);
+        let new = NewRobot {
+            name: "crane".into(),
+            project: project.cloned(),
+            permissions: vec![format!("{namespace} repository:pull")],
+            days,
+            description: String::new(),
+            creator: "u1".into(),
+            disabled: false,
+            secret: kept,
+        };
+        let id = self.change(|draft| draft.create_robot(&new)).await;
+        (id, self.directory.read(|book| full_name(book, book.robot_by_id(id).unwrap())), secret)
+    }
+
+    async fn enter(&self, credentials: &Credentials) -> Option<Principal> {
+        self.auth.authenticate(credentials, None).await.ok()
+    }
+
+    async fn lets_in(&self, credentials: &Credentials) -> bool {
+        self.enter(credentials).await.is_some()
+    }
+
+    /// Every way in that someone with a password or secret can open: it itself, a token, and for people a session.
+    async fn ways(&self, name: &str, secret: &str) -> Vec<Credentials> {
+        let shown = basic(name, secret);
+        let principal = self.enter(&shown).await.unwrap();
+        let token = Secret::new(self.auth.issue(&principal, vec![]).unwrap().token);
+        let session = self.auth.begin_session(&principal).map(Credentials::Session);
+        [shown, Credentials::Bearer(token)].into_iter().chain(session).collect()
+    }
+
+    async fn open_ways(&self, ways: &[Credentials]) -> Vec<bool> {
+        let mut open = Vec::new();
+        for way in ways {
+            open.push(self.lets_in(way).await);
+        }
+        open
+    }
+
+    fn admin(&self) -> UserEntry {
+        self.directory.read(|book| book.user_by_id(USER_ADMIN).cloned()).unwrap()
+    }
+}
+
+fn rules() -> AuthRules {
+    AuthRules { token_ttl: Duration::from_secs(300), cache_ttl: Duration::from_secs(60), password_checks: 1 }
+}
+
+fn basic(name: &str, password: &str) -> Credentials {
+    Credentials::Basic { name: name.into(), password: Secret::new(password) }
+}
+
+fn address(n: u8) -> Option<IpAddr> {
+    Some(IpAddr::from([192, 0, 2, n]))
+}
+
+#[tokio::test]
+async fn an_unknown_name_costs_a_hash_too() {
+    let house = House::new().await;
+    let auth = &house.auth;
+    let id = house.person("ann").await;
+    house.change(|draft| draft.set_disabled(id, true)).await;
+    // The one turn is taken: whoever needs a hash has to wait for it, known name or not.
+    let turn = auth.line.hold();
+    for (name, password) in [(ADMIN, "wrong"), ("nobody", "wrong"), ("ann", PASSWORD)] {
+        let credentials = basic(name, password);
+        let mut asked = Box::pin(auth.authenticate(&credentials, None));
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(asked.as_mut().poll(&mut context).is_pending(), "{name} was answered without a hash");
+    }
+    drop(turn);
+    for (name, password) in [("nobody", PASSWORD), (ADMIN, ""), ("", PASSWORD), ("admi", PASSWORD)] {
+        assert!(matches!(auth.authenticate(&basic(name, password), None).await, Err(AuthError::Invalid)), "{name}");
+    }
+    for spelled in [ADMIN, "Admin", "ADMIN"] {
+        let known = auth.authenticate(&basic(spelled, PASSWORD), None).await.unwrap();
+        assert_eq!(&**known.name(), ADMIN, "{spelled}");
+    }
+}
+
+#[tokio::test]
+async fn old_passwords_at_one_address_keep_nobody_out() {
+    let house = House::new().await;
+    house.person("ann").await;
+    let enter = async |name: &str, password: &str| house.auth.authenticate(&basic(name, password), address(1)).await;
+    // Each machine tries for ever: of other accounts, of hers, and of robots.
+    for round in 0..40 {
+        for machine in 0..3 {
+            for name in [format!("ci{machine}"), "ann".into(), "robot$ci".into()] {
+                let outcome = enter(&name, &format!("old {machine}")).await;
+                let is_told = matches!(outcome, Err(AuthError::Invalid | AuthError::Slow(_)));
+                assert!(is_told, "{name} {round}: {outcome:?}");
+            }
+        }
+    }
+    assert!(enter("ann", PASSWORD).await.is_ok());
+    let slow = enter("ann", "old 1").await;
+    assert!(matches!(slow, Err(AuthError::Slow(_))), "who is wrong so often is told to come back: {slow:?}");
+}
+
+#[tokio::test]
+async fn a_password_that_was_tried_costs_no_second_hash_under_any_name() {
+    let house = House::new().await;
+    house.person("ann").await;
+    let names = ["ann", "nobody", ADMIN];
+    for name in names {
+        assert!(house.auth.authenticate(&basic(name, "old"), address(1)).await.is_err());
+    }
+    let _turn = house.auth.line.hold();
+    for name in names {
+        let known = house.auth.authenticate(&basic(name, "old"), address(1)).await;
+        assert!(matches!(known, Err(AuthError::Invalid)), "{name}");
+        let credentials = basic(name, "old");
+        let mut elsewhere = Box::pin(house.auth.authenticate(&credentials, address(2)));
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(elsewhere.as_mut().poll(&mut context).is_pending(), "{name}: the answer tells what others tried");
+    }
+}
+
+#[tokio::test]
+async fn guesses_are_held_and_whose_password_was_right_before_is_not() {
+    let house = House::new().await;
+    house.person("ann").await;
+    let time = || house.yard.clock.monotonic();
+    let held = async |name: &str, password: &str| {
+        let begun = time();
+        let outcome = house.auth.authenticate(&basic(name, password), address(1)).await;
+        (outcome.is_ok(), time() - begun)
+    };
+    let seconds = Duration::from_secs;
+    assert_eq!(held("ann", PASSWORD).await, (true, seconds(0)));
+    // Too long ago to be taken for it, and yet no guess.
+    house.yard.clock.step(rules().cache_ttl);
+    for name in ["ann", "nobody"] {
+        while house.auth.failures().begin(name, address(1), time()).is_ok() {}
+    }
+    assert_eq!(held("ann", PASSWORD).await, (true, seconds(0)));
+    assert_eq!(held(ADMIN, PASSWORD).await, (true, seconds(0)), "who shares the address is not asked to wait");
+    for name in ["ann", "nobody"] {
+        while house.auth.failures().begin(name, address(1), time()).is_ok() {}
+        assert_eq!(held(name, "guess").await, (false, seconds(5)), "{name}");
+        assert_eq!(held(name, "guess").await, (false, seconds(0)), "{name}: it is known");
+    }
+}
+
+#[tokio::test]
+async fn an_easy_password_makes_no_new_administrator_and_changes_an_old_one() {
+    let house = House::new().await;
+    let parts = |house: &House| OpenAuth {
+        store: Arc::clone(&house.auth.parts.store),
+        directory: Arc::clone(&house.directory),
+        clock: Arc::clone(&house.auth.parts.clock),
+        entropy: Arc::new(RealEntropy),
+        tasks: Tasks::new(),
+        rules: rules(),
+    };
+    let (again, _) = Authenticator::open(parts(&house), Some(Secret::new("admin"))).await.unwrap();
+    assert!(again.authenticate(&basic(ADMIN, "admin"), None).await.is_ok());
+    let yard = Yard::new();
+    let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
+    let store = yard.store(Arc::new(MemoryMeta::default()), blobs);
+    let directory = Directory::open(Arc::clone(&store), Tasks::new()).await.unwrap();
+    let refused = Authenticator::open(OpenAuth { store, directory, ..parts(&house) }, Some(Secret::new("admin"))).await;
+    let why = refused.unwrap_err().to_string();
+    assert!(why.contains("PORTOLAN_ADMIN_PASSWORD") && why.contains("8 to 128"), "{why}");
+}
+
+#[tokio::test]
+async fn a_verified_password_is_remembered_for_a_while_and_no_longer() {
+    let house = House::new().await;
+    let (auth, password) = (&house.auth, Secret::new(PASSWORD));
+    auth.authenticate(&basic(ADMIN, PASSWORD), None).await.unwrap();
+    let known = |password: &Secret| {
+        let marks = Marks::new(&auth.checked_key, ADMIN, Some(&house.admin()), password, None);
+        auth.checked().find(&marks, house.yard.clock.monotonic())
+    };
+    assert_eq!(known(&password), Known::Right);
+    assert_eq!(known(&Secret::new(format!("{PASSWORD} "))), Known::Nothing);
+    house.yard.clock.step(Duration::from_secs(60));
+    assert_eq!(known(&password), Known::WasRight, "its time is over");
+    auth.authenticate(&basic(ADMIN, PASSWORD), None).await.unwrap();
+    let verifier = auth.new_verifier(&Secret::new("another"), None).await.unwrap();
+    house.change(|draft| draft.set_verifier(USER_ADMIN, verifier.clone())).await;
+    assert_eq!(known(&password), Known::Nothing, "of a password that is no more");
+    assert!(!house.lets_in(&basic(ADMIN, PASSWORD)).await);
+    assert!(house.lets_in(&basic(ADMIN, "another")).await);
+}
+
+#[tokio::test]
+async fn a_token_ends_with_its_time_its_audience_and_its_generation() {
+    let house = House::new().await;
+    let auth = &house.auth;
+    let admin = auth.authenticate(&Credentials::LocalOperator, None).await.unwrap();
+    let issued = auth.issue(&admin, vec![Scope::Catalog]).unwrap();
+    let bearer = Credentials::Bearer(Secret::new(issued.token));
+    let by_token = auth.authenticate(&bearer, None).await.unwrap();
+    assert!(by_token.scope_allows_catalog() && !by_token.scope_allows_administration());
+    assert!(matches!(auth.issue(&by_token, vec![]), Err(AuthError::Invalid)), "a token makes no token");
+    assert!(auth.begin_session(&by_token).is_none(), "nor a session");
+    let claims = |change: &dyn Fn(&mut Claims)| {
+        let mut claims = Claims {
+            audience: SERVICE.into(),
+            account: Some("u1".into()),
+            generation: house.admin().stamp(),
+            expires: issued.issued_at.plus(Duration::from_secs(10)),
+            scopes: Arc::new([]),
+        };
+        change(&mut claims);
+        Credentials::Bearer(Secret::new(auth.tokens.sign(&claims).unwrap()))
+    };
+    assert!(house.lets_in(&claims(&|_| {})).await);
+    let ended: [&dyn Fn(&mut Claims); 7] = [
+        &|c| c.expires = issued.issued_at,
+        &|c| c.audience = "another".into(),
+        &|c| c.generation += 1,
+        &|c| c.account = Some("u2".into()),
+        &|c| c.account = Some("r1".into()),
+        &|c| c.account = Some("admin".into()),
+        &|c| c.account = Some(String::new().into()),
+    ];
+    for change in ended {
+        assert!(!house.lets_in(&claims(change)).await);
+    }
+    house.yard.clock.step(Duration::from_secs(300));
+    assert!(!house.lets_in(&bearer).await, "five minutes are over");
+}
+
+#[tokio::test]
+async fn who_is_shut_out_finds_every_way_closed() {
+    let house = House::new().await;
+    let id = house.person("ann").await;
+    let ways = house.ways("ann", PASSWORD).await;
+    assert_eq!(ways.len(), 3);
+    assert_eq!(house.open_ways(&ways).await, [true; 3]);
+    let known = house.enter(&ways[0]).await.unwrap();
+    house.change(|draft| draft.set_disabled(id, true)).await;
+    assert_eq!(house.open_ways(&ways).await, [false; 3]);
+    assert!(house.auth.issue(&known, vec![]).is_err(), "also one who was let in just before");
+    assert!(house.auth.begin_session(&known).is_none());
+    house.change(|draft| draft.set_disabled(id, false)).await;
+    assert_eq!(house.open_ways(&ways).await, [true, false, false], "what was handed out before stays closed");
+}
+
+#[tokio::test]
+async fn a_new_password_and_the_end_of_an_account_close_every_way() {
+    let house = House::new().await;
+    let id = house.person("ann").await;
+    let ways = house.ways("ann", PASSWORD).await;
+    let verifier = house.auth.new_verifier(&Secret::new("another"), None).await.unwrap();
+    house.change(|draft| draft.set_verifier(id, verifier.clone())).await;
+    assert_eq!(house.open_ways(&ways).await, [false; 3]);
+    let ways = house.ways("ann", "another").await;
+    house.change(|draft| draft.delete_user(id)).await;
+    assert_eq!(house.open_ways(&ways).await, [false; 3]);
+    // Another person of that name is another person.
+    assert_ne!(house.person("ann").await, id);
+    assert_eq!(house.open_ways(&ways).await, [false; 3]);
+}
+
+#[tokio::test]
+async fn a_session_ends_when_it_is_ended_or_unused() {
+    let house = House::new().await;
+    let admin = house.enter(&basic(ADMIN, PASSWORD)).await.unwrap();
+    let (one, two) = (house.auth.begin_session(&admin).unwrap(), house.auth.begin_session(&admin).unwrap());
+    assert_ne!(one, two);
+    house.auth.end_session(&one);
+    assert!(!house.lets_in(&Credentials::Session(one)).await);
+    let minutes = |n: u64| Duration::from_secs(60 * n);
+    for _ in 0..3 {
+        house.yard.clock.step(minutes(59));
+        assert!(house.lets_in(&Credentials::Session(two.clone())).await);
+    }
+    house.change(|draft| draft.configure(&[("session_timeout".to_owned(), "5".to_owned())].into())).await;
+    house.yard.clock.step(minutes(5));
+    assert!(!house.lets_in(&Credentials::Session(two)).await, "five minutes are set now");
+}
+
+#[tokio::test]
+async fn a_robot_that_is_disabled_refreshed_or_deleted_is_out_at_once() {
+    let house = House::new().await;
+    let (id, name, secret) = house.robot(None, None).await;
+    assert_eq!(name, "robot$crane");
+    let change = |change: RobotChange| house.change(move |draft| draft.change_robot(id, &change));
+    let ways = house.ways(&name, secret.reveal()).await;
+    assert_eq!(house.open_ways(&ways).await, [true; 2], "a robot has no session");
+    change(RobotChange { disabled: Some(true), ..RobotChange::default() }).await;
+    assert_eq!(house.open_ways(&ways).await, [false; 2]);
+    change(RobotChange { disabled: Some(false), ..RobotChange::default() }).await;
+    assert_eq!(house.open_ways(&ways).await, [true, false]);
+    let (fresh, kept) = house.auth.new_robot_secret();
+    change(RobotChange { secret: Some(kept), ..RobotChange::default() }).await;
+    assert_eq!(house.open_ways(&ways).await, [false; 2]);
+    let ways = house.ways(&name, fresh.reveal()).await;
+    house.change(|draft| draft.delete_robot(id)).await;
+    assert_eq!(house.open_ways(&ways).await, [false; 2]);
+}
+
+#[tokio::test]
+async fn a_robot_whose_name_is_a_persons_shuts_nobody_out() {
+    let house = House::new().await;
+    let (robot, _, secret) = house.robot(None, None).await;
+    let person = house.person("the-crane").await;
+    let settings = [("robot_name_prefix".to_owned(), "\"the-\"".to_owned())].into();
+    house.change(|draft| draft.configure(&settings)).await;
+    let enter = async |secret: &str| house.enter(&basic("the-crane", secret)).await.map(|who| who.kind());
+    assert_eq!(enter(PASSWORD).await, Some(Kind::User(person)));
+    assert_eq!(enter(secret.reveal()).await, Some(Kind::Robot(robot)));
+    assert_eq!(enter("wrong").await, None);
+}
+
+#[tokio::test]
+async fn a_robot_lives_for_its_days() {
+    let house = House::new().await;
+    let (_, name, secret) = house.robot(None, Some(2)).await;
+    house.yard.clock.step(DAY * 2 - Duration::from_secs(60));
+    let ways = house.ways(&name, secret.reveal()).await;
+    house.yard.clock.step(Duration::from_secs(60));
+    assert_eq!(house.open_ways(&ways).await, [false; 2], "its token does not outlive it");
+}
+
+#[tokio::test]
+async fn a_robot_ends_with_its_project_also_when_another_of_that_name_comes() {
+    let house = House::new().await;
+    let shop = house.project("shop").await;
+    let (_, name, secret) = house.robot(Some(&shop), None).await;
+    assert_eq!(name, "robot$shop+crane");
+    let ways = house.ways(&name, secret.reveal()).await;
+    house.change(|draft| draft.delete_project(&shop, false)).await;
+    assert_eq!(house.open_ways(&ways).await, [false; 2]);
+    let new = NewProject {
+        name: shop.clone(),
+        public: false,
+        sparse: false,
+        metadata: Default::default(),
+        owner: None,
+        quota: None,
+        nonce: [99; 16],
+    };
+    house.change(|draft| draft.create_project(&new)).await;
+    assert_eq!(house.open_ways(&ways).await, [false; 2]);
+}
+
+#[tokio::test]
+async fn wrong_robot_secrets_are_told_nothing_and_counted() {
+    let house = House::new().await;
+    let (_, name, secret) = house.robot(None, None).await;
+    let right = secret.reveal();
+    // What is compared are hashes of one length, in constant time: how much of a guess is right shows nowhere.
+    let long = format!("{right}x");
+    for guess in ["x", &right[1..], &right[..right.len() - 1], long.as_str(), &right.to_lowercase()] {
+        let outcome = house.auth.authenticate(&basic(&name, guess), address(1)).await;
+        assert!(matches!(outcome, Err(AuthError::Invalid)));
+    }
+    let told = async |name: &str| {
+        let mut told = Vec::new();
+        for _ in 0..40 {
+            let outcome = house.auth.authenticate(&basic(name, "x"), address(2)).await;
+            told.push(matches!(outcome, Err(AuthError::Slow(_))));
+        }
+        told
+    };
+    let slowed = told(&name).await;
+    assert!(!slowed[0] && slowed[39], "who has an old secret is told to come back");
+    assert_eq!(slowed, told("robot$nobody").await, "whether there is such a robot or not");
+    assert_eq!(slowed, told("robot$shop+crane").await, "nor a project");
+    assert!(house.lets_in(&basic(&name, right)).await, "a robot of many machines is shut out by none of them");
+    assert!(house.auth.authenticate(&basic(ADMIN, PASSWORD), address(2)).await.is_ok(), "nor are people beside it");
+    for other in ["crane", "robot$", "robot$crane+", "robot$shop+crane", "ROBOT$crane"] {
+        assert!(!house.lets_in(&basic(other, right)).await, "{other}");
+    }
+}
+
+#[tokio::test]
+async fn a_short_robot_secret_is_guarded_as_a_password_is() {
+    const SHORT: &str = "Winch-07";
+    let house = House::new().await;
+    let (id, name, _) = house.robot(None, Some(1)).await;
+    let choose = async |secret: &str| {
+        let kept = house.auth.keep_robot_secret(&Secret::new(secret), None).await.unwrap();
+        house
+            .change(|draft| draft.change_robot(id, &RobotChange { secret: Some(kept), ..RobotChange::default() }))
+            .await;
+        kept
+    };
+    let long = SHORT.repeat(4);
+    assert_eq!(choose(&long).await, robot_secret_kept(&Secret::new(&*long)), "earlier versions can check it");
+    assert_ne!(choose(SHORT).await, choose(SHORT).await, "it is salted");
+    let time = || house.yard.clock.monotonic();
+    let held = async |name: &str, secret: &str| {
+        let begun = time();
+        let outcome = house.auth.authenticate(&basic(name, secret), address(1)).await;
+        (outcome.is_ok(), (time() - begun).as_secs())
+    };
+    assert_eq!(held(&name, SHORT).await, (true, 0));
+    for name in ["robot$nobody", name.as_str()] {
+        for n in 0..21 {
+            assert_eq!(held(name, &format!("Guess-{n:02}")).await, (false, if n < 20 { 0 } else { 5 }), "{name}: {n}");
+        }
+    }
+    assert_eq!(held(&name, SHORT).await, (true, 0), "the robot does not wait among those who guess");
+    choose("Winch-08").await;
+    assert_eq!(held(&name, "Winch-08").await, (true, 5), "a right guess waits as a wrong one does");
+    assert!(!held(&name, SHORT).await.0, "the secret of before");
+    house.yard.clock.step(DAY);
+    assert!(!held(&name, "Winch-08").await.0, "expired");
+}
+
+#[tokio::test]
+async fn rights_that_end_end_for_those_who_are_logged_in() {
+    let house = House::new().await;
+    let (ann, shop) = (house.person("ann").await, house.project("shop").await);
+    let crew = house.change(|draft| draft.create_group("crew", 3, "")).await;
+    house.change(|draft| draft.set_group_members(crew, [ann].into())).await;
+    let key = |entity| MemberKey { entity, repositories: None };
+    let by_group = key(Entity::Group(crew));
+    house.change(|draft| draft.add_member(&shop, &by_group, roles::DEVELOPER)).await;
+    let repository: protocol::RepositoryName = "shop/app".parse().unwrap();
+    let principal = house.enter(&basic("ann", PASSWORD)).await.unwrap();
+    let scope = Scope::Repository { name: repository.clone(), actions: vec![Action::Pull, Action::Push] };
+    let scopes = house.gate.grant(&principal, &[scope]);
+    let token = Credentials::Bearer(Secret::new(house.auth.issue(&principal, scopes).unwrap().token));
+    let may = async |action| {
+        let by_token = house.enter(&token).await.unwrap();
+        house.gate.allows(&by_token, action, &repository) && by_token.scope_allows(action, &repository)
+    };
+    assert!(may(Action::Push).await);
+    // Taken out of the group: the token is good still, and opens nothing (CVE-2025-23208).
+    house.change(|draft| draft.set_group_members(crew, [].into())).await;
+    assert!(!may(Action::Push).await && !may(Action::Pull).await);
+    let id = house.change(|draft| draft.add_member(&shop, &key(Entity::User(ann)), roles::MAINTAINER)).await;
+    assert!(may(Action::Push).await);
+    house.change(|draft| draft.change_member(&shop, id, roles::GUEST)).await;
+    assert!(!may(Action::Push).await && may(Action::Pull).await, "a lesser role at once");
+    house.change(|draft| draft.remove_member(&shop, id)).await;
+    assert!(!may(Action::Pull).await);
+}
+
+#[tokio::test]
+async fn who_is_no_administrator_any_more_has_to_log_in_again() {
+    let house = House::new().await;
+    let ann = house.person("ann").await;
+    house.change(|draft| draft.set_administrator(ann, true)).await;
+    let ways = house.ways("ann", PASSWORD).await;
+    assert!(house.gate.is_administrator(&house.enter(&ways[2]).await.unwrap()));
+    house.change(|draft| draft.set_administrator(ann, false)).await;
+    assert_eq!(house.open_ways(&ways).await, [true, false, false]);
+    assert!(!house.gate.is_administrator(&house.enter(&ways[0]).await.unwrap()));
+}
+
+#[tokio::test]
+async fn nobody_gives_a_robot_what_they_have_not() {
+    let house = House::new().await;
+    let (ann, shop, bank) = (house.person("ann").await, house.project("shop").await, house.project("bank").await);
+    let key = MemberKey { entity: Entity::User(ann), repositories: None };
+    house.change(|draft| draft.add_member(&shop, &key, roles::PROJECT_ADMIN)).await;
+    let (robot, ..) = house.robot(Some(&shop), None).await;
+    let (puller, ..) = house.robot(None, None).await;
+    let pull = Permission::from_words("repository", "pull").unwrap();
+    let push = Permission::from_words("repository", "push").unwrap();
+    let gives =
+        |who, permission, place: &str| house.directory.read(|book| rights::may_hand_on(book, who, permission, place));
+    let places = ["/", "*", shop.as_str(), bank.as_str()];
+    let all = |who, permission| places.map(|place| gives(who, permission, place));
+    assert_eq!(all(Kind::User(USER_ADMIN), push), [true; 4]);
+    assert_eq!(all(Kind::User(ann), push), [false, false, true, false]);
+    assert_eq!(all(Kind::Robot(robot), pull), [false, false, true, false]);
+    assert_eq!(all(Kind::Robot(robot), push), [false; 4]);
+    assert_eq!(all(Kind::Robot(puller), pull), [false, true, true, true]);
+    for permission in roles::PROJECT_VOCABULARY {
+        assert!(gives(Kind::User(ann), *permission, "shop"), "its administrator gives {permission}");
+    }
+    // What is open to all is nobody's to keep for later.
+    let public = crate::directory::ProjectChange { public: Some(true), ..Default::default() };
+    house.change(|draft| draft.change_project(&bank, &public)).await;
+    assert!(house.directory.read(|book| rights::allows(
+        book,
+        Kind::User(ann),
+        pull,
+        crate::policy::On::Project(&bank)
+    )));
+    assert!(!gives(Kind::User(ann), pull, "bank") && !gives(Kind::Anonymous, pull, "bank"));
+}
+
+#[tokio::test]
+async fn who_was_logged_in_is_not_another_who_has_the_same_id() {
+    let house = House::new().await;
+    let ben = house.person("ben").await;
+    let (robot, name, secret) = house.robot(None, None).await;
+    let (bens, cranes) = (house.ways("ben", PASSWORD).await, house.ways(&name, secret.reveal()).await);
+    let mesh_wide = |book: &Book, kind, name| Topic { scope: book.mesh_wide(), kind, key: RecordKey::named(name) };
+    // Another site made others with these ids, and earlier: by them the ids mean those.
+    let (created, generation) = (Timestamp(1), 1);
+    let ann = User { id: ben, generation, created, administrator: true, ..User::default() };
+    let topic = house.directory.read(|book| mesh_wide(book, RecordKind::USER, "ann"));
+    house.directory.hear(topic, Value::User(ann));
+    let spy = Robot { id: robot, generation, created, permissions: vec!["/ user:list".into()], ..Robot::default() };
+    let topic = house.directory.read(|book| mesh_wide(book, RecordKind::ROBOT, "spy"));
+    house.directory.hear(topic, Value::Robot(spy));
+    assert_eq!(house.directory.read(|book| book.user_by_id(ben).map(|user| user.name.to_string())), Some("ann".into()));
+    assert_eq!((house.open_ways(&bens).await, house.open_ways(&cranes).await), (vec![false; 3], vec![false; 2]));
+    assert!(!house.lets_in(&basic("ann", PASSWORD)).await, "nor is ben's password ann's");
+    house.directory.settle_ids().await.unwrap();
+    assert!(house.lets_in(&basic("ben", PASSWORD)).await && !house.lets_in(&basic("ann", PASSWORD)).await);
+    assert!(house.lets_in(&basic(&name, secret.reveal())).await);
+    assert_eq!(house.open_ways(&bens[1..]).await, [false; 2], "what was logged in before stays out");
+}
+
+#[tokio::test]
+async fn a_remembered_password_is_not_found_by_guesses_that_hang_up() {
+    for (from, early_guesses, waits) in [(1, 1, false), (1, crate::auth::backoff::EARLY_GUESSES, true), (2, 1, true)] {
+        let house = House::new().await;
+        let (right, time) = (basic(ADMIN, PASSWORD), || house.yard.clock.monotonic());
+        house.auth.authenticate(&right, address(1)).await.unwrap();
+        for _ in 0..early_guesses {
+            while house.auth.failures().begin(ADMIN, address(from), time()).is_ok() {}
+        }
+        let begun = time();
+        house.auth.authenticate(&right, address(from)).await.unwrap();
+        assert_eq!(time() > begun, waits, "from {from}, after {early_guesses} guesses that came too early");
+    }
+}

@@ -1,0 +1,320 @@
+//! Who and what is governed here: projects, people, groups, robots, roles, members, labels, quotas, settings.
+//!
+//! The records decide; the store keeps what is in force of them as entries; this room holds all entries in memory
+//! ([`Book`]), so that asking who may do what costs no read of a disk. State: the [`Directory`] owns the one book of a node.
+//! A change is decided purely on the book ([`Draft`]), done by the store only if nothing changed meanwhile, and is in the
+//! book before its caller hears of it: whoever was told that an account is shut out will not see it let in again.
+
+mod apart;
+mod book;
+mod contested;
+mod draft;
+mod entry;
+mod expression;
+mod labelled;
+mod labels;
+mod login_at;
+mod names;
+mod people;
+mod presets;
+mod projects;
+mod proxied;
+mod register;
+mod robots;
+mod taken_over;
+mod upstreams;
+mod verifiers;
+mod wording;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use protocol::ProjectName;
+use protocol::record::governed::Metadata;
+use protocol::record::{Action, MeshId, RecordId, ScopeId};
+use protocol::seam::Entropy;
+use protocol::trust::IdBlock;
+
+use ground::workers::Scope;
+use storage::Store;
+use storage::meta::{Act, Amend, Amended, MetaError, MetaStore, Via};
+
+pub use book::{Book, Contested, only_alike};
+pub use draft::{Draft, IdOf};
+pub use entry::{GroupEntry, LabelEntry, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
+pub use expression::Expression;
+pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
+pub use labels::NewLabel;
+pub use login_at::Sites;
+use people::verifier_name;
+pub use people::{Profile, USER_ADMIN, may_name_a_person};
+pub use presets::{KINDS, PRESETS, Preset};
+pub use projects::{MERGE, NewProject, ProjectChange};
+pub use proxied::{Freshness, OF_PROXIES, Proxied, UPSTREAMS, kept_upstreams};
+pub use robots::{MAX_PERMISSIONS, NewRobot, RobotChange};
+pub use taken_over::{BUILT_IN, Before, TakenOver};
+pub use upstreams::{KeptLogin, NewUpstream, UpstreamEntry, Upstreams, answers_at, namespace_of, origin};
+pub use verifiers::{Account, MayHold};
+pub use wording::is_hidden;
+
+/// Most entries read at once.
+const PAGE: usize = 4096;
+
+/// How often a change is decided again because another came first.
+const TRIES: usize = 16;
+
+/// Why something about who may do what was not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum DirectoryError {
+    /// There is no such thing.
+    #[error("there is no such {0}")]
+    Absent(&'static str),
+    /// One like it is there already.
+    #[error("{0} is there already")]
+    Exists(String),
+    /// What was asked for makes no sense.
+    #[error("{0}")]
+    Invalid(String),
+    /// It may not be done, whoever asks.
+    #[error("{0}")]
+    Refused(String),
+    /// What this site says of it would not count.
+    #[error(
+        "the grant of this site does not let it administer, so nothing was changed: do it at an authority (`portolan \
+         mesh sites` shows them)"
+    )]
+    NotHere,
+    /// The project has repositories.
+    #[error("the project holds {0} repositories: delete them first")]
+    Full(u64),
+    /// Something else needs it.
+    #[error("{0}")]
+    InUse(String),
+    /// Others changed it again and again meanwhile.
+    #[error("others are changing the same at the moment: try again")]
+    Contended,
+    /// The store.
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+}
+
+/// The directory of one node.
+#[derive(Debug)]
+pub struct Directory {
+    store: Arc<Store>,
+    book: RwLock<Book>,
+    /// One change at a time: they would only make each other decide again.
+    turn: tokio::sync::Mutex<()>,
+    scope: Scope,
+}
+
+impl Directory {
+    /// Reads everything that is in force. Changes run in `scope`, so that one whose caller goes away is in the book all
+    /// the same.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn open(store: Arc<Store>, scope: Scope) -> Result<Arc<Self>, MetaError> {
+        let block = store.meta().membership().ids();
+        Self::giving(block, store, scope).await
+    }
+
+    /// The same at a site that gives out ids of this block.
+    async fn giving(block: IdBlock, store: Arc<Store>, scope: Scope) -> Result<Arc<Self>, MetaError> {
+        let mesh = MeshId::of(&store.meta().membership().root);
+        let mut book = Book::new(mesh).giving(block);
+        for of in IdOf::ALL {
+            if let Some(bytes) = store.meta().local(of.local()).await? {
+                book.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
+            }
+        }
+        let this = Arc::new(Self { store, book: RwLock::new(book), turn: tokio::sync::Mutex::new(()), scope });
+        this.refresh().await?;
+        Ok(this)
+    }
+
+    /// Looks something up. Whoever asks must not wait meanwhile.
+    pub fn read<T>(&self, ask: impl FnOnce(&Book) -> T) -> T {
+        ask(&self.book.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Takes in what changed since, by this node's changes or by records of others.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn refresh(&self) -> Result<(), MetaError> {
+        loop {
+            let last = self.read(Book::last);
+            let entries = self.store.meta().entries(last, PAGE).await?;
+            let more = entries.len() == PAGE;
+            if !entries.is_empty() {
+                let mut book = self.book.write().unwrap_or_else(PoisonError::into_inner);
+                // Another refresh may have been faster, and have had newer ones.
+                let known = book.last();
+                book.take_all(entries.into_iter().filter(|entry| entry.at > known));
+            }
+            if !more {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Changes something: `decide` says what, on the book as it is then. It is asked again when something else changed
+    /// meanwhile.
+    ///
+    /// # Errors
+    /// What `decide` says, and [`DirectoryError`]; then nothing was changed.
+    pub async fn change<T, E: From<DirectoryError>>(
+        self: &Arc<Self>,
+        act: &Act,
+        decide: impl Fn(&mut Draft<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        if !self.may_govern() {
+            return Err(DirectoryError::NotHere.into());
+        }
+        self.settle(act, decide).await
+    }
+
+    /// [`Directory::change`], whatever the grant of this node says: for what is no word to others.
+    async fn settle<T, E: From<DirectoryError>>(
+        self: &Arc<Self>,
+        act: &Act,
+        decide: impl Fn(&mut Draft<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let _turn = self.turn.lock().await;
+        for _ in 0..TRIES {
+            let (value, amend) = self.read(|book| {
+                let mut draft = Draft::new(book, act.at);
+                let value = decide(&mut draft)?;
+                Ok::<_, E>((value, draft.amend(self.store.due(), act.clone())))
+            })?;
+            let Some(amend) = amend else { return Ok(value) };
+            let this = Arc::clone(self);
+            let amended = self.scope.run("change the directory", async move { this.amend(amend).await }).await;
+            let amended = amended.unwrap_or_else(|lost| Err(MetaError::Engine(lost.to_string())));
+            match amended.map_err(|error| E::from(error.into()))? {
+                Amended::Done => return Ok(value),
+                Amended::Stale => {}
+                Amended::Full(repositories) => return Err(DirectoryError::Full(repositories).into()),
+                Amended::Unknown => return Err(DirectoryError::Absent("project").into()),
+            }
+        }
+        Err(DirectoryError::Contended.into())
+    }
+
+    /// Whether what this node says of it would count: its grant lets it administer.
+    fn may_govern(&self) -> bool {
+        let meta = self.store.meta();
+        let (trust, own) = (meta.trust(), meta.membership().grant);
+        own == RecordId::NONE || trust.allows(&own, Action::Administer, &ScopeId::mesh_wide(trust.mesh()), None)
+    }
+
+    /// What `decide` would say now, and nothing is changed: for what should be refused before it costs something.
+    ///
+    /// # Errors
+    /// What `decide` says.
+    pub fn consider<T, E>(&self, decide: impl FnOnce(&mut Draft<'_>) -> Result<T, E>) -> Result<T, E> {
+        self.read(|book| decide(&mut Draft::new(book, self.store.now())))
+    }
+
+    /// Sees to it that the project is there that holds names of one component and that anyone may pull from.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn make_library(self: &Arc<Self>, entropy: &dyn Entropy) -> Result<(), DirectoryError> {
+        let name = ProjectName::library();
+        if self.read(|book| book.project(&name).is_some()) {
+            return Ok(());
+        }
+        let act = self.own_act("start");
+        let mut nonce = [0; 16];
+        entropy.fill(&mut nonce);
+        let metadata = Metadata::new();
+        let new = NewProject { name, public: true, sparse: false, metadata, owner: None, quota: None, nonce };
+        match self.change(&act, |draft| draft.create_project(&new)).await {
+            Ok(_) | Err(DirectoryError::Exists(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// What the node does by itself.
+    fn own_act(&self, request: &str) -> Act {
+        Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: Via::default() }
+    }
+
+    /// What a node governed, with a key for each of its projects to be made elsewhere: for what joins with what it has.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn before(meta: &dyn MetaStore, entropy: &dyn Entropy) -> Result<Before, MetaError> {
+        let mut book = Book::new(MeshId::of(&meta.membership().root));
+        loop {
+            let entries = meta.entries(book.last(), PAGE).await?;
+            let more = entries.len() == PAGE;
+            book.take_all(entries);
+            if !more {
+                break;
+            }
+        }
+        let mut verifiers = BTreeMap::new();
+        for user in book.users() {
+            let kept = meta.local(verifier_name(&user.name, &user.is)).await?;
+            verifiers
+                .extend(kept.filter(|kept| user.is.is_checked_by(kept)).map(|kept| (Arc::clone(&user.name), kept)));
+        }
+        let nonce = |project: &Arc<ProjectEntry>| {
+            let mut nonce = [0; 16];
+            entropy.fill(&mut nonce);
+            (project.name.clone(), nonce)
+        };
+        let nonces = book.projects().map(nonce).collect();
+        Ok(Before { book, verifiers, nonces })
+    }
+
+    /// Where the records are.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Takes in what another site is said to have said.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn hear(&self, topic: protocol::view::Topic, value: protocol::record::value::Value) {
+        let mut book = self.book.write().unwrap_or_else(PoisonError::into_inner);
+        let at = book.last();
+        book.take(storage::meta::Entry { at, topic, value: Some(value) });
+    }
+
+    async fn amend(&self, amend: Amend) -> Result<Amended, MetaError> {
+        let ids = amend.local.clone();
+        let amended = self.store.meta().amend(amend).await?;
+        if amended == Amended::Done {
+            let mut book = self.book.write().unwrap_or_else(PoisonError::into_inner);
+            for of in IdOf::ALL {
+                let given = ids.iter().find(|(name, _)| *name == of.local()).and_then(|(_, value)| value.as_ref());
+                if let Some(last) = given.and_then(|bytes| postcard::from_bytes(bytes).ok()) {
+                    book.given_out(of, last);
+                }
+            }
+        }
+        self.refresh().await?;
+        Ok(amended)
+    }
+
+    /// What this node keeps of a person's password; `None`: nobody can log in by one, for another was set elsewhere and
+    /// how that is checked is not here (yet).
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn verifier(&self, user: &UserEntry) -> Result<Option<Vec<u8>>, MetaError> {
+        let kept = self.store.meta().local(verifier_name(&user.name, &user.is)).await?;
+        Ok(kept.filter(|kept| user.is.is_checked_by(kept)))
+    }
+}
+
+fn damaged(what: &str) -> MetaError {
+    MetaError::Damaged(format!("{what} can't be read"))
+}

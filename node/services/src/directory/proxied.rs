@@ -1,0 +1,361 @@
+//! What makes a project stand for other registries, as it is set in the project's metadata. Decides only; no state.
+//!
+//! The names are Harbor's where Harbor has one. Which upstreams a project takes from is not set by its own administrators:
+//! it lets all who may pull there use what this site logs in with.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use protocol::Tag;
+use protocol::record::governed::Metadata;
+use protocol::record::value::Settings;
+
+use super::DirectoryError;
+use super::book::Book;
+use super::expression::Expression;
+use super::people::check_pattern;
+use ground::config::{ByteSize, Period};
+
+/// Ids of the upstreams a project takes from, in the order in which they are asked, with commas between them. Has a way of
+/// its own and is none of the names that clients set.
+pub const UPSTREAMS: &str = "proxy_upstreams";
+/// Which repositories are taken: patterns; unset, all.
+const ALLOW: &str = "proxy_cache_filter_pattern";
+/// How these patterns are written: `doublestar`, or `regex` for one regular expression that the whole name matches.
+const ALLOW_KIND: &str = "proxy_cache_filter_kind";
+/// Which repositories are not taken, though they are allowed: patterns, always written as doublestar.
+const DENY: &str = "proxy_cache_deny_pattern";
+/// When an upstream is asked again: see [`Freshness`].
+const FRESHNESS: &str = "proxy_cache_freshness";
+/// Tags that never name anything else: patterns. What is here of them is not asked for again.
+const IMMUTABLE: &str = "proxy_cache_immutable_tags";
+/// Which platforms of an index are fetched ahead: `linux/amd64`.
+const PLATFORMS: &str = "proxy_cache_platforms";
+/// What stays in the cache whatever room it takes: patterns of `repository:tag`.
+const PINS: &str = "proxy_cache_pins";
+/// How many bytes of the cache may be this project's.
+const BYTES: &str = "proxy_cache_bytes";
+/// Most kilobits a second from the upstreams, or -1.
+const SPEED: &str = "proxy_speed_kb";
+/// Most connections at once for one artifact, or -1.
+const CONNECTIONS: &str = "max_upstream_conn";
+/// Whether what is here is served though the upstream has it no more.
+const LOCAL_ON_NOT_FOUND: &str = "proxy_cache_local_on_not_found";
+/// Whether what says something about an artifact is asked for upstream, too.
+const REFERRERS: &str = "proxy_referrer_api";
+
+/// Names that say nothing about a project without upstreams.
+pub const OF_PROXIES: [&str; 8] = [ALLOW, ALLOW_KIND, DENY, FRESHNESS, IMMUTABLE, PLATFORMS, PINS, BYTES];
+
+const REGEX: &str = "regex";
+
+/// Most upstreams of a project.
+const MAX_UPSTREAMS: usize = 8;
+/// Most patterns or platforms under one name.
+const MAX_WORDS: usize = 32;
+
+/// When an upstream is asked what a tag names though something is here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Freshness {
+    /// At every pull.
+    #[default]
+    UpstreamFirst,
+    /// At a pull after this time; the one who pulls does not wait for the answer.
+    Ttl(Duration),
+    /// Never by itself: only for what is not here.
+    LocalFirst,
+    /// Never, and tags that are not here are not there: only what was fetched on purpose is served by tag.
+    Pinned,
+}
+
+impl FromStr for Freshness {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "upstream-first" => Ok(Self::UpstreamFirst),
+            "local-first" => Ok(Self::LocalFirst),
+            "pinned" => Ok(Self::Pinned),
+            _ => {
+                let period = text.strip_prefix("ttl=").and_then(|text| text.parse::<Period>().ok());
+                let period = period.filter(|period| !period.0.is_zero());
+                period
+                    .map(|period| Self::Ttl(period.0))
+                    .ok_or_else(|| "freshness is upstream-first, ttl=TIME (ttl=10m), local-first or pinned".to_owned())
+            }
+        }
+    }
+}
+
+impl fmt::Display for Freshness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UpstreamFirst => f.write_str("upstream-first"),
+            Self::Ttl(time) => write!(f, "ttl={}", Period(*time)),
+            Self::LocalFirst => f.write_str("local-first"),
+            Self::Pinned => f.write_str("pinned"),
+        }
+    }
+}
+
+/// How a project stands for other registries.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Proxied {
+    /// Which, by id, in the order in which they are asked.
+    pub upstreams: Vec<u32>,
+    /// When they are asked again.
+    pub freshness: Freshness,
+    /// Which repositories are taken; none: all.
+    pub allow: Vec<String>,
+    /// The regular expression that says so instead.
+    pub expression: Option<Expression>,
+    /// Which are not.
+    pub deny: Vec<String>,
+    /// Tags that never name anything else.
+    pub immutable: Vec<String>,
+    /// Platforms fetched ahead; none: all.
+    pub platforms: Vec<String>,
+    /// What stays in the cache: patterns of `repository:tag`.
+    pub pins: Vec<String>,
+    /// Most bytes of the cache.
+    pub bytes: Option<u64>,
+    /// Most bytes a second from upstreams.
+    pub speed: Option<u64>,
+    /// Most connections at once for one artifact.
+    pub connections: Option<u32>,
+    /// Whether what is here outlives its tag upstream.
+    pub local_on_not_found: bool,
+    /// Whether referrers are asked for upstream.
+    pub referrers: bool,
+}
+
+/// The words of a list with commas between them.
+fn words(text: &str) -> Vec<String> {
+    text.split(',').map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+}
+
+impl Proxied {
+    /// How a project is set; `None` when it stands for itself.
+    #[must_use]
+    pub fn of(settings: &Settings) -> Option<Self> {
+        let upstreams = Self::upstreams_of(settings);
+        if upstreams.is_empty() {
+            return None;
+        }
+        let text = |name: &str| settings.metadata.get(name).map(String::as_str);
+        // It was read when it was set; one that another build let pass and this one can't read takes nothing.
+        let expression = expression(&settings.metadata).unwrap_or_else(|_| Expression::read("[^ -~]").ok());
+        let list = |name: &str| text(name).map(words).unwrap_or_default();
+        let number = |name: &str| text(name).and_then(|text| text.parse::<u64>().ok());
+        Some(Self {
+            upstreams,
+            freshness: text(FRESHNESS).and_then(|text| text.parse().ok()).unwrap_or_default(),
+            allow: if expression.is_some() { Vec::new() } else { list(ALLOW) },
+            expression,
+            deny: list(DENY),
+            immutable: list(IMMUTABLE),
+            platforms: list(PLATFORMS),
+            pins: list(PINS),
+            bytes: text(BYTES).and_then(|text| text.parse::<ByteSize>().ok()).map(|size| size.0),
+            speed: number(SPEED).filter(|speed| *speed > 0).map(|kilobits| kilobits.saturating_mul(1000) / 8),
+            connections: number(CONNECTIONS).and_then(|most| u32::try_from(most).ok()),
+            local_on_not_found: text(LOCAL_ON_NOT_FOUND) == Some("true"),
+            referrers: text(REFERRERS) != Some("false"),
+        })
+    }
+
+    /// The upstreams a project takes from, by id, in their order.
+    #[must_use]
+    pub fn upstreams_of(settings: &Settings) -> Vec<u32> {
+        settings.metadata.get(UPSTREAMS).map(|text| ids(text)).unwrap_or_default()
+    }
+
+    /// What one of [`OF_PROXIES`] is set to by `value`, in the one spelling it is kept in.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`].
+    pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
+        let refused = |why: String| DirectoryError::Invalid(format!("{name}: {why}"));
+        let list = words(value);
+        if list.len() > MAX_WORDS {
+            return Err(refused(format!("at most {MAX_WORDS} of them")));
+        }
+        match name {
+            FRESHNESS => value.parse::<Freshness>().map(|kept| kept.to_string()).map_err(refused),
+            BYTES => match value.parse::<ByteSize>() {
+                Ok(size) if size.0 > 0 => Ok(size.to_string()),
+                Ok(_) => Err(refused("a project without room for a cache is none that stands for another".into())),
+                Err(error) => Err(refused(error.to_string())),
+            },
+            ALLOW_KIND if matches!(value, "doublestar" | REGEX) => Ok(value.to_owned()),
+            ALLOW_KIND => Err(refused("patterns are written as doublestar or regex".into())),
+            // Which of the two it is to be, the project as a whole says: see `check`.
+            ALLOW if list.iter().any(|pattern| check_pattern(pattern).is_err()) => {
+                Expression::read(value.trim()).map(|_| value.trim().to_owned()).map_err(refused)
+            }
+            ALLOW | DENY => {
+                list.iter().try_for_each(|pattern| check_pattern(pattern))?;
+                Ok(list.join(","))
+            }
+            IMMUTABLE => {
+                // What remains of the pattern without its stars has to be of what tags are made of.
+                let good = |word: &&String| word.replace('*', "x").parse::<Tag>().is_ok();
+                match list.iter().find(|word| !good(word)) {
+                    Some(bad) => Err(refused(format!("{bad:?} is no pattern over tags"))),
+                    None => Ok(list.join(",")),
+                }
+            }
+            PINS => {
+                let good = |word: &&String| {
+                    let parts = word.rsplit_once(':').filter(|(_, tag)| tag.replace('*', "x").parse::<Tag>().is_ok());
+                    parts.is_some_and(|(repository, _)| check_pattern(repository).is_ok())
+                };
+                match list.iter().find(|word| !good(word)) {
+                    Some(bad) => Err(refused(format!("{bad:?} is no pattern of REPOSITORY:TAG"))),
+                    None => Ok(list.join(",")),
+                }
+            }
+            PLATFORMS => {
+                let part =
+                    |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'.');
+                let good = |word: &&String| (2..=3).contains(&word.split('/').count()) && word.split('/').all(part);
+                match list.iter().find(|word| !good(word)) {
+                    Some(bad) => Err(refused(format!("{bad:?} is no platform: OS/ARCHITECTURE[/VARIANT]"))),
+                    None => Ok(list.join(",")),
+                }
+            }
+            _ => Err(DirectoryError::Invalid(format!("{name} can't be set about a project"))),
+        }
+    }
+}
+
+/// The upstreams of a project as they are kept.
+#[must_use]
+pub fn kept_upstreams(ids: &[u32]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+fn ids(text: &str) -> Vec<u32> {
+    text.split(',').filter_map(|id| id.parse().ok()).collect()
+}
+
+/// What is set about a project that stands for itself from now on: nothing that only a proxy needs.
+pub(super) fn forget(metadata: &mut Metadata) {
+    metadata.retain(|name, _| !OF_PROXIES.contains(&name.as_str()));
+}
+
+/// The regular expression of a project that has one.
+fn expression(metadata: &Metadata) -> Result<Option<Expression>, String> {
+    let text = metadata.get(ALLOW).filter(|text| !text.is_empty());
+    match text.filter(|_| metadata.get(ALLOW_KIND).is_some_and(|kind| kind == REGEX)) {
+        Some(text) => Expression::read(text).map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Whether the filter is written as the project says.
+fn check_filter(metadata: &Metadata) -> Result<(), DirectoryError> {
+    let is_regex = expression(metadata).map_err(|why| DirectoryError::Invalid(format!("{ALLOW}: {why}")))?.is_some();
+    let patterns = metadata.get(ALLOW).map(|text| words(text)).unwrap_or_default();
+    if is_regex { Ok(()) } else { patterns.iter().try_for_each(|pattern| check_pattern(pattern)) }
+}
+
+/// Whether a project may be set so, with the upstreams there are. Those it had `before` may be gone meanwhile.
+pub(super) fn check(book: &Book, before: Option<&Metadata>, metadata: &Metadata) -> Result<(), DirectoryError> {
+    let invalid = |text: String| Err(DirectoryError::Invalid(text));
+    let Some(text) = metadata.get(UPSTREAMS) else {
+        return match OF_PROXIES.iter().find(|name| metadata.contains_key(**name)) {
+            Some(name) => invalid(format!("{name} is for projects that stand for another registry")),
+            None => Ok(()),
+        };
+    };
+    check_filter(metadata)?;
+    if before.and_then(|before| before.get(UPSTREAMS)) == Some(text) {
+        return Ok(());
+    }
+    let ids = ids(text);
+    let distinct: std::collections::BTreeSet<_> = ids.iter().collect();
+    if ids.is_empty() || ids.len() > MAX_UPSTREAMS || distinct.len() < ids.len() || kept_upstreams(&ids) != *text {
+        return invalid(format!("a project takes from 1 to {MAX_UPSTREAMS} registries, each once"));
+    }
+    match ids.iter().find(|id| book.upstreams().get(**id).is_none()) {
+        Some(id) => invalid(format!("there is no registry {id} that a project could stand for")),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn what_is_set_is_kept_in_one_spelling_and_read_back() {
+        let mut settings = Settings::new(Timestamp(1), false, false);
+        assert_eq!(Proxied::of(&settings), None);
+        settings.metadata.insert(UPSTREAMS.into(), "3,1".into());
+        for (name, value, kept) in [
+            (FRESHNESS, "ttl=600s", "ttl=10m"),
+            (ALLOW, "library/**, bitnami/*", "library/**,bitnami/*"),
+            (DENY, "library/evil", "library/evil"),
+            (IMMUTABLE, "v*.*.*", "v*.*.*"),
+            (PLATFORMS, "linux/amd64, linux/arm/v7", "linux/amd64,linux/arm/v7"),
+            (PINS, "library/nginx:1.*, **:stable", "library/nginx:1.*,**:stable"),
+            (BYTES, "1024MiB", "1GiB"),
+        ] {
+            let normal = Proxied::normal(name, value).unwrap();
+            assert_eq!(normal, kept);
+            assert_eq!(Proxied::normal(name, &normal).unwrap(), kept);
+            settings.metadata.insert(name.into(), normal);
+        }
+        settings.metadata.insert(SPEED.into(), "80".into());
+        settings.metadata.insert(CONNECTIONS.into(), "-1".into());
+        let proxied = Proxied::of(&settings).unwrap();
+        assert_eq!((proxied.upstreams, proxied.freshness), (vec![3, 1], Freshness::Ttl(Duration::from_secs(600))));
+        assert_eq!((proxied.allow.len(), proxied.platforms.len(), proxied.bytes), (2, 2, Some(1 << 30)));
+        assert_eq!((proxied.speed, proxied.connections, proxied.referrers), (Some(10_000), None, true));
+    }
+
+    #[test]
+    fn a_filter_is_read_as_the_project_says() {
+        let set = |kind: &str, pattern: &str| {
+            let entries = [(UPSTREAMS, "1"), (ALLOW_KIND, kind), (ALLOW, pattern)];
+            entries.map(|(name, value)| (name.to_owned(), value.to_owned())).into_iter().collect::<Metadata>()
+        };
+        for (kind, pattern, is_good) in [
+            (REGEX, "^library/(nginx|redis)$", true),
+            (REGEX, "library/**", false),
+            (REGEX, "", true),
+            ("doublestar", "library/**,bitnami/*", true),
+            ("doublestar", "^library/(nginx|redis)$", false),
+        ] {
+            assert_eq!(check_filter(&set(kind, pattern)).is_ok(), is_good, "{kind} {pattern}");
+        }
+        let mut settings = Settings::new(Timestamp(1), false, false);
+        settings.metadata = set(REGEX, "library/(nginx|redis)");
+        let proxied = Proxied::of(&settings).unwrap();
+        assert!(proxied.allow.is_empty() && proxied.expression.unwrap().matches("library/redis"));
+        settings.metadata = set(REGEX, "(");
+        assert!(!Proxied::of(&settings).unwrap().expression.unwrap().matches("("), "what can't be read takes nothing");
+    }
+
+    #[test]
+    fn what_can_not_be_meant_is_refused() {
+        for (name, value) in [
+            (FRESHNESS, "sometimes"),
+            (FRESHNESS, "ttl=0s"),
+            (ALLOW, "Library/[ab"),
+            (ALLOW_KIND, "glob"),
+            (DENY, "Library/[ab]"),
+            (IMMUTABLE, "-x"),
+            (PLATFORMS, "linux"),
+            (PINS, "library/nginx"),
+            (BYTES, "0B"),
+            (UPSTREAMS, "1"),
+        ] {
+            assert!(matches!(Proxied::normal(name, value), Err(DirectoryError::Invalid(_))), "{name}={value}");
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! What a node governed before it joined, taken over into the mesh: people, groups, roles, and projects with what belongs to them.
+//! Decides only.
+//!
+//! What the mesh has stays the mesh's. Nobody gets the rights of somebody else of the same name, and nobody gets a right over more
+//! than was brought along: who administered that node administers no mesh by that. What is left out for it is told.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use protocol::ProjectName;
+use protocol::record::governed::{
+    CustomRole, Entity, Group, Label, Labelled, LabelledKey, Member, MemberKey, Robot, User,
+};
+use protocol::record::value::{Life, Project, Settings, Value};
+use protocol::record::{Kind, ScopeId};
+use protocol::view::Topic;
+use serde::{Deserialize, Serialize};
+
+use super::book::Book;
+use super::draft::{Draft, IdOf, Told};
+use super::entry::ProjectEntry;
+use super::people::{self, USER_ADMIN, verifier_name};
+use super::projects::{MERGE, quota_topic};
+use super::{Directory, DirectoryError, damaged};
+use storage::meta::{GovernedKind, MetaError};
+
+/// Roles up to this id are built in, and the same everywhere.
+pub const BUILT_IN: u32 = 5;
+
+/// Where this node keeps what came of it: in the same transaction, so that it is known whether it was done.
+const TAKEN: &str = "taken-over";
+/// Most lines of that.
+const MOST: usize = 1000;
+
+/// What was, before this node joined.
+#[derive(Debug)]
+pub struct Before {
+    /// What was in force.
+    pub book: Book,
+    /// How passwords were checked, by name of the person.
+    pub verifiers: BTreeMap<Arc<str>, Vec<u8>>,
+    /// Random: what opens the binding of each project's new name.
+    pub nonces: BTreeMap<ProjectName, [u8; 16]>,
+}
+
+/// What came of taking it over.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakenOver {
+    /// What was left out and why, a line each.
+    pub left: Vec<String>,
+    /// The projects that were made for it: with the people of before, and nobody else.
+    pub made: BTreeSet<ScopeId>,
+}
+
+/// What an id of before is now; what is not in it was left out.
+#[derive(Debug, Default)]
+struct Ids {
+    users: BTreeMap<u32, u32>,
+    groups: BTreeMap<u32, u32>,
+    roles: BTreeMap<u32, u32>,
+}
+
+impl Ids {
+    fn entity(&self, entity: Entity) -> Option<Entity> {
+        match entity {
+            Entity::User(id) => self.users.get(&id).copied().map(Entity::User),
+            Entity::Group(id) => self.groups.get(&id).copied().map(Entity::Group),
+        }
+    }
+
+    fn roles(&self, roles: &BTreeSet<u32>) -> Option<BTreeSet<u32>> {
+        let role = |id: &u32| if *id <= BUILT_IN { Some(*id) } else { self.roles.get(id).copied() };
+        roles.iter().map(role).collect()
+    }
+}
+
+impl Directory {
+    /// What came of [`Draft::take_over`]; `None`: it was not done.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn taken_over(&self) -> Result<Option<TakenOver>, MetaError> {
+        let kept = self.store.meta().local(TAKEN.into()).await?;
+        kept.map(|kept| postcard::from_bytes(&kept).map_err(|_| damaged(TAKEN))).transpose()
+    }
+}
+
+impl Draft<'_> {
+    /// Says here what was in force there, as far as the mesh has nothing of that name. [`Directory::taken_over`] knows afterwards
+    /// what came of it.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Refused`] when this site has no ids left.
+    pub fn take_over(&mut self, before: &Before) -> Result<TakenOver, DirectoryError> {
+        let (mut ids, mut left, mut made) = (Ids::default(), Vec::new(), BTreeSet::new());
+        self.take_over_people(before, &mut ids, &mut left)?;
+        self.take_over_groups(&before.book, &mut ids, &mut left)?;
+        self.take_over_roles(&before.book, &mut ids, &mut left)?;
+        for project in before.book.projects() {
+            if self.book.project(&project.name).is_some() {
+                left.extend(strangers(&before.book, project));
+                continue;
+            }
+            match before.nonces.get(&project.name) {
+                Some(nonce) if project.proxied.is_none() => {
+                    made.insert(self.take_over_project(&before.book, project, *nonce, &ids, &mut left)?);
+                }
+                Some(_) | None => left.push(format!(
+                    "project {}: it is a cache of another registry: make it anew, and it fills again",
+                    project.name
+                )),
+            }
+        }
+        let system = before.book.robots().filter(|robot| robot.scope.is_none());
+        left.extend(system.map(|robot| {
+            format!(
+                "robot {}: it had rights over all projects of this node: make it anew for what it is to do",
+                robot.is.name
+            )
+        }));
+        left.truncate(MOST);
+        let taken = TakenOver { left, made };
+        self.keep(TAKEN.into(), postcard::to_stdvec(&taken).ok());
+        Ok(taken)
+    }
+
+    fn take_over_people(
+        &mut self,
+        before: &Before,
+        ids: &mut Ids,
+        left: &mut Vec<String>,
+    ) -> Result<(), DirectoryError> {
+        let taken: BTreeSet<String> = self.book.users().map(|user| user.name.to_lowercase()).collect();
+        for user in before.book.users().filter(|user| user.is.id != USER_ADMIN) {
+            if self.book.is_user_said(&user.name) || taken.contains(&user.name.to_lowercase()) {
+                left.push(format!(
+                    "user {}: the mesh has one of that name. If that is the same person, give the roles of before again",
+                    user.name
+                ));
+                continue;
+            }
+            let id = self.id(IdOf::User)?;
+            let email = if self.book.is_taken(&user.is.email, 0) { String::new() } else { user.is.email.clone() };
+            let is = User { id, email, administrator: false, updated: self.now, ..user.is.clone() };
+            if user.is.administrator {
+                left.push(format!("user {}: administered this node, and does not administer the mesh", user.name));
+            }
+            self.tell(&people::told(&user.name, None, Some(&is)));
+            if let Some(verifier) = before.verifiers.get(&user.name) {
+                self.keep(verifier_name(&user.name, &is), Some(verifier.clone()));
+            }
+            self.put(self.mesh_wide(Kind::USER, &user.name), &Value::User(is));
+            ids.users.insert(user.is.id, id);
+        }
+        Ok(())
+    }
+
+    fn take_over_groups(&mut self, before: &Book, ids: &mut Ids, left: &mut Vec<String>) -> Result<(), DirectoryError> {
+        for group in before.groups() {
+            if self.book.is_group_said(&group.name) {
+                left.push(format!(
+                    "group {}: the mesh has one of that name: give it the roles of before again",
+                    group.name
+                ));
+                continue;
+            }
+            let id = self.id(IdOf::Group)?;
+            let members = group.is.members.iter().filter_map(|member| ids.users.get(member).copied()).collect();
+            self.put_group(&group.name, None, Group { id, members, updated: self.now, ..group.is.clone() });
+            ids.groups.insert(group.is.id, id);
+        }
+        Ok(())
+    }
+
+    fn take_over_roles(&mut self, before: &Book, ids: &mut Ids, left: &mut Vec<String>) -> Result<(), DirectoryError> {
+        for role in before.roles() {
+            let id = match self.book.role(&role.name) {
+                Some(known) if known.is.permissions == role.is.permissions => known.is.id,
+                Some(_) => {
+                    left.push(format!("role {}: the mesh has one of that name that allows something else", role.name));
+                    continue;
+                }
+                None => {
+                    let id = self.id(IdOf::Role)?;
+                    let is = CustomRole { id, updated: self.now, ..role.is.clone() };
+                    let (name, after) = (&*role.name, Some(&is));
+                    self.tell(&Told { kind: GovernedKind::Role, name, project: None, before: None, after });
+                    self.put(self.mesh_wide(Kind::ROLE, name), &Value::Role(is));
+                    id
+                }
+            };
+            ids.roles.insert(role.is.id, id);
+        }
+        Ok(())
+    }
+
+    fn take_over_project(
+        &mut self,
+        before: &Book,
+        old: &ProjectEntry,
+        nonce: [u8; 16],
+        ids: &Ids,
+        left: &mut Vec<String>,
+    ) -> Result<ScopeId, DirectoryError> {
+        let (name, now) = (&old.name, self.now);
+        let owner = before.user(&old.settings.owner).filter(|owner| ids.users.contains_key(&owner.is.id));
+        // Made now: of two projects of one name the mesh means the earlier, and a site that was away may know one.
+        let mut metadata = old.settings.metadata.clone();
+        metadata.remove(MERGE);
+        let settings = Settings {
+            id: self.id(IdOf::Project)?,
+            owner: owner.map_or("admin", |owner| &owner.name).to_owned(),
+            metadata,
+            ..Settings::new(now, old.settings.public, old.settings.sparse)
+        };
+        let scope = ScopeId::project(self.book.mesh(), name, &nonce);
+        let (project, after) = (Some(name), Some(&settings));
+        self.tell(&Told { kind: GovernedKind::Project, name: name.as_str(), project, before: None, after });
+        let value = Project { name: name.clone(), nonce, life: Life::Open(settings) };
+        self.put(Topic::project(scope), &Value::Project(value));
+        if let Some(quota) = before.quota(&old.scope) {
+            self.put(quota_topic(scope), &Value::Quota(quota));
+        }
+        for (key, member) in before.members(&old.scope) {
+            let (Some(entity), Some(roles)) = (ids.entity(key.entity), ids.roles(&member.roles)) else { continue };
+            let key = MemberKey { entity, repositories: key.repositories.clone() };
+            let is = Member { id: self.id(IdOf::Member)?, roles, created: member.created, updated: now };
+            self.put(Topic { scope, kind: Kind::MEMBER, key: key.to_key() }, &Value::Member(is));
+        }
+        self.take_over_robots(before, old, scope, left)?;
+        self.take_over_labels(before, old, scope)?;
+        Ok(scope)
+    }
+
+    /// Robots of a project, with the secrets they have; what they may do elsewhere is left out.
+    fn take_over_robots(
+        &mut self,
+        before: &Book,
+        old: &ProjectEntry,
+        scope: ScopeId,
+        left: &mut Vec<String>,
+    ) -> Result<(), DirectoryError> {
+        let own = format!("{} ", old.name);
+        for robot in before.robots().filter(|robot| robot.scope == Some(old.scope)) {
+            let is = &robot.is.is;
+            let permissions: Vec<String> = is.permissions.iter().filter(|one| one.starts_with(&own)).cloned().collect();
+            if permissions.len() < is.permissions.len() {
+                left.push(format!("robot {}+{}: what it may do in other projects", old.name, robot.is.name));
+            }
+            let is = Robot { id: self.id(IdOf::Robot)?, permissions, updated: self.now, ..is.clone() };
+            self.put_robot(Some(scope), &robot.is.name, None, Some(is));
+        }
+        Ok(())
+    }
+
+    /// Labels of a project, and which manifests have them.
+    fn take_over_labels(&mut self, before: &Book, old: &ProjectEntry, scope: ScopeId) -> Result<(), DirectoryError> {
+        let mut labels = BTreeMap::new();
+        for label in before.labels(Some(old.scope)) {
+            let is = Label { id: self.id(IdOf::Label)?, updated: self.now, ..label.is.clone() };
+            labels.insert(label.is.id, is.id);
+            self.put(Self::topic(scope, Kind::LABEL, &is.id.to_string()), &Value::Label(is));
+        }
+        for (repository, digest, label) in before.labelled().all(&old.scope) {
+            let Some(label) = labels.get(&label).copied() else { continue };
+            let key = LabelledKey { repository: repository.clone(), digest: *digest, label };
+            let topic = Topic { scope, kind: Kind::LABELLED, key: key.to_key() };
+            self.put(topic, &Value::Labelled(Labelled { at: self.now }));
+        }
+        Ok(())
+    }
+}
+
+/// Who had rights in a project that the mesh has already, and has none there; `None`: nobody.
+fn strangers(before: &Book, old: &ProjectEntry) -> Option<String> {
+    let members = before.members(&old.scope).filter(|(key, _)| key.entity != Entity::User(USER_ADMIN)).count();
+    let robots = before.robots().filter(|robot| robot.scope == Some(old.scope)).map(|robot| &*robot.is.name);
+    let robots = robots.collect::<Vec<_>>().join(", ");
+    let who = match (members, robots.as_str()) {
+        (0, "") => return None,
+        (_, "") => format!("{members} members"),
+        (0, _) => format!("robots {robots}"),
+        (_, _) => format!("{members} members and robots {robots}"),
+    };
+    Some(format!(
+        "project {}: the mesh has one of that name, with people of its own: {who} of before have no rights there",
+        old.name
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::trust::IdBlock;
+
+    use super::super::NewRobot;
+    use super::super::tests::{House, member};
+    use super::*;
+    use ground::world::RealEntropy;
+
+    /// A shop: ann works in the project `till`, ben administers it and the node, a robot pulls there and in another.
+    async fn shop() -> Before {
+        let shop = House::new().await;
+        shop.person("root").await.unwrap();
+        let (ann, ben) = (shop.person("ann").await.unwrap(), shop.person("ben").await.unwrap());
+        shop.change(|draft| draft.set_administrator(ben, true)).await.unwrap();
+        let till = shop.project("till").await;
+        let looker =
+            shop.change(|draft| draft.put_role("looker", ["repository:pull".into()].into(), "")).await.unwrap();
+        for (who, role) in [(ann, looker), (ben, 1)] {
+            shop.change(|draft| draft.add_member(&till, &member(Entity::User(who)), role)).await.unwrap();
+        }
+        let new = NewRobot {
+            name: "ci".into(),
+            project: Some(till.clone()),
+            permissions: vec!["till repository:pull".into(), "shop repository:pull".into()],
+            days: None,
+            description: String::new(),
+            disabled: false,
+            creator: "ben".into(),
+            secret: [7; 32],
+        };
+        shop.change(|draft| draft.create_robot(&new)).await.unwrap();
+        shop.robot("everywhere").await;
+        Directory::before(shop.store.meta(), &RealEntropy).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn everybody_has_what_they_had_and_nobody_more() {
+        let before = shop().await;
+        let mesh = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
+        // Another ben, who has nothing to do with the till.
+        mesh.person("ben").await.unwrap();
+        let taken = mesh.change(|draft| draft.take_over(&before)).await.unwrap();
+        assert_eq!(mesh.directory.taken_over().await.unwrap().as_ref(), Some(&taken));
+        let made = mesh.directory.read(|book| book.project(&"till".parse().unwrap()).unwrap().scope);
+        assert_eq!(taken.made, BTreeSet::from([made]));
+        let told: Vec<&str> = taken.left.iter().map(|line| line.split(':').next().unwrap()).collect();
+        assert_eq!(told, ["user ben", "robot till+ci", "robot everywhere"]);
+        let ann = mesh.directory.read(|book| {
+            let (till, ann) = (book.project(&"till".parse().unwrap()).unwrap(), book.user("ann").unwrap().clone());
+            let members: Vec<_> = book.members(&till.scope).collect();
+            assert_eq!(members.len(), 1);
+            assert_eq!(members[0].0.entity, Entity::User(ann.is.id));
+            let role = book.role_by_id(*members[0].1.roles.first().unwrap()).unwrap();
+            assert_eq!((&*role.name, role.is.id >= IdBlock::SIZE, ann.is.id > IdBlock::SIZE), ("looker", true, true));
+            let robot = book.robot(Some(till.scope), "ci").unwrap();
+            assert_eq!(
+                (&robot.is.is.permissions[..], robot.is.is.secret),
+                (&["till repository:pull".into()][..], [7; 32])
+            );
+            assert!(book.robot(None, "everywhere").is_none() && !book.user("ben").unwrap().is.administrator);
+            ann
+        });
+        assert_eq!(mesh.directory.verifier(&ann).await.unwrap(), Some(vec![1]), "and the password is the one it was");
+        // Who administered the shop does not administer the mesh.
+        let other = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
+        other.change(|draft| draft.take_over(&before)).await.unwrap();
+        assert!(other.directory.read(|book| !book.user("ben").unwrap().is.administrator));
+        // Where the mesh has such a project, those of before are strangers there, and that is told.
+        let third = House::of_block(IdBlock { first: IdBlock::SIZE, count: IdBlock::SIZE }).await;
+        third.project("till").await;
+        let taken = third.change(|draft| draft.take_over(&before)).await.unwrap();
+        let told = taken.left.iter().find(|line| line.starts_with("project till")).unwrap();
+        assert!(told.contains("2 members and robots ci") && taken.made.is_empty(), "{told}");
+    }
+}

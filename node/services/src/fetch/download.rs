@@ -1,0 +1,327 @@
+//! One download: from a source into an upload session, then a blob. Owns the session while it runs.
+//!
+//! A source that breaks off is followed by the next, from the byte reached. What all of them together leave undone stays in
+//! the session, saved after each MiB: a later download of the digest goes on from there, also after a crash.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::Digest;
+use protocol::seam::File;
+use protocol::tree::GROUP;
+use tokio::sync::{mpsc, watch};
+
+use super::source::{Opened, Pieces, Source, SourceError, Wanted};
+use super::{FetchError, Ground, Inner};
+use storage::blobs::OpenBlob;
+use storage::meta::{Act, Via};
+use storage::store::StoreError;
+use storage::uploads::{Begin, Staged, UploadError, Writer};
+
+/// Most bytes fetched again after the process was killed.
+const SAVED_EVERY: u64 = 1 << 20;
+
+/// Pieces between source and disk.
+const PIPE: usize = 4;
+
+/// Most bytes taken from the pipe before they are written.
+const GULP: usize = 256 * 1024;
+
+/// How often all sources are tried while each time brings something.
+const ROUNDS: usize = 32;
+
+/// How far a download has come.
+#[derive(Clone, Debug)]
+pub(super) enum State {
+    /// No source has answered.
+    Waiting,
+    /// It comes; so many bytes are in the file.
+    Coming {
+        /// The file, and how long it will be.
+        blob: OpenBlob,
+        /// Bytes that are there.
+        to: u64,
+    },
+    /// All of it came, and it is what its name says. A crash may still lose it.
+    Verified(OpenBlob),
+    /// The same, and it is durable.
+    Here(OpenBlob),
+    /// The same, but it could not be kept: who follows it has it all the same.
+    Unkept(OpenBlob, FetchError),
+    /// No more will come.
+    Failed(FetchError),
+}
+
+impl State {
+    /// What can be read, once something can.
+    pub(super) const fn blob(&self) -> Option<&OpenBlob> {
+        match self {
+            Self::Waiting | Self::Failed(_) => None,
+            Self::Coming { blob, .. } | Self::Verified(blob) | Self::Here(blob) | Self::Unkept(blob, _) => Some(blob),
+        }
+    }
+}
+
+/// The writer of a download, and where its bytes can be read.
+struct Desk {
+    writer: Writer,
+    file: Arc<dyn File>,
+}
+
+impl Inner {
+    /// Runs a download to its end, and tells all who follow.
+    pub(super) async fn download(&self, wanted: &Wanted, sources: &[Arc<dyn Source>], tell: &watch::Sender<State>) {
+        let outcome = self.bring(wanted, sources, tell).await;
+        let state = match outcome {
+            Ok(blob) => State::Here(blob),
+            Err(why) => {
+                tracing::warn!(digest = %wanted.digest, repository = %wanted.repository, %why, "a blob did not come");
+                self.downloads().remove(&(wanted.ground.clone(), wanted.digest));
+                match &*tell.borrow() {
+                    State::Verified(blob) => State::Unkept(blob.clone(), why),
+                    State::Waiting | State::Coming { .. } | State::Here(_) | State::Unkept(..) | State::Failed(_) => {
+                        State::Failed(why)
+                    }
+                }
+            }
+        };
+        tell.send_replace(state);
+    }
+
+    async fn bring(
+        &self,
+        wanted: &Wanted,
+        sources: &[Arc<dyn Source>],
+        tell: &watch::Sender<State>,
+    ) -> Result<OpenBlob, FetchError> {
+        let Ok(_place) = self.places(&wanted.ground).acquire().await else { return Err(FetchError::Absent) };
+        if let Some(blob) = self.ended(wanted).await? {
+            self.hand_round(wanted).await?;
+            return Ok(blob);
+        }
+        let mut desk = self.desk(wanted).await?;
+        if let Err(why) = self.fill(&mut desk, wanted, sources, tell).await {
+            let id = desk.writer.info().id.clone();
+            drop(desk);
+            if let Err(error) = self.parts.store.uploads().cancel_empty(&id).await {
+                tracing::debug!(%error, "the session of a download that failed stays until it expires");
+            }
+            return Err(why);
+        }
+        if desk.writer.agrees(&wanted.digest).await? {
+            // Nobody who pulls has to wait for this node's disk.
+            let blob = OpenBlob { file: Arc::clone(&desk.file), size: desk.writer.info().offset };
+            tell.send_replace(State::Verified(blob));
+        }
+        let Desk { writer, file } = desk;
+        let id = writer.info().id.clone();
+        match writer.finish(&wanted.digest).await {
+            Ok(staged) => {
+                let blob = OpenBlob { file, size: staged.size() };
+                self.keep(wanted, staged).await?;
+                Ok(blob)
+            }
+            Err(UploadError::DigestMismatch { actual, .. }) => {
+                sources.iter().for_each(|source| source.misled(wanted));
+                // Of no use to a later download.
+                self.parts.store.uploads().cancel(&id).await?;
+                Err(FetchError::Wrong(format!("it has {actual}")))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The blob, when the download before this one ended after somebody had looked for it in vain, and before he came here.
+    async fn ended(&self, wanted: &Wanted) -> Result<Option<OpenBlob>, FetchError> {
+        let store = &self.parts.store;
+        let named = store.meta().scope(&wanted.repository.project()).await.map_err(StoreError::from)?;
+        if wanted.project.is_some() && wanted.project != named {
+            return Err(FetchError::Absent);
+        }
+        let row = store.meta().blob(&wanted.repository, &wanted.digest).await.map_err(StoreError::from)?;
+        let Some(row) = row.filter(|row| row.quarantined.is_none()) else { return Ok(None) };
+        Ok(store.open(&wanted.digest)?.filter(|open| open.size == row.size))
+    }
+
+    /// The session an earlier download left, or a new one.
+    async fn desk(&self, wanted: &Wanted) -> Result<Desk, FetchError> {
+        let uploads = self.parts.store.uploads();
+        loop {
+            let mut writer = uploads.take_up(begin(wanted)).await?.saved_every(SAVED_EVERY);
+            let had = writer.info().offset;
+            match writer.share().await {
+                Ok(file) => return Ok(Desk { writer, file }),
+                // What a crash left was not whole: the session is gone, and the next one is another.
+                Err(UploadError::Unknown) if had > 0 => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Takes bytes from the sources, one after the other, until all are there.
+    async fn fill(
+        &self,
+        desk: &mut Desk,
+        wanted: &Wanted,
+        sources: &[Arc<dyn Source>],
+        tell: &watch::Sender<State>,
+    ) -> Result<(), FetchError> {
+        let mut why = FetchError::Absent;
+        for _ in 0..ROUNDS {
+            let before = desk.writer.info().offset;
+            for source in sources {
+                if wanted.size == Some(desk.writer.info().offset) {
+                    // An earlier download had all of it.
+                    return Ok(());
+                }
+                let opened = match source.open(wanted, desk.writer.info().offset).await {
+                    Ok(opened) => opened,
+                    Err(error) => {
+                        why = worse(why, error);
+                        continue;
+                    }
+                };
+                match self.take(desk, wanted, opened, tell).await? {
+                    Ok(()) => return Ok(()),
+                    Err(error) => why = worse(why, error),
+                }
+            }
+            if desk.writer.info().offset < before + GROUP as u64 {
+                break;
+            }
+        }
+        Err(why)
+    }
+
+    /// Takes what one source gives. The outer error is ours, the inner one the source's.
+    async fn take(
+        &self,
+        desk: &mut Desk,
+        wanted: &Wanted,
+        opened: Opened,
+        tell: &watch::Sender<State>,
+    ) -> Result<Result<(), SourceError>, FetchError> {
+        let Opened { size, at, pieces } = opened;
+        let from = desk.writer.info().offset;
+        let known = wanted.size.or_else(|| match &*tell.borrow() {
+            State::Coming { blob, .. } => Some(blob.size),
+            State::Waiting | State::Verified(_) | State::Here(_) | State::Unkept(..) | State::Failed(_) => None,
+        });
+        if at > from || from > size || known.is_some_and(|known| known != size) {
+            let why = format!("a source gives {size} bytes from {at}, wanted are {known:?} from {from}");
+            return Ok(Err(SourceError::Broken(why)));
+        }
+        let coming = |to| State::Coming { blob: OpenBlob { file: Arc::clone(&desk.file), size }, to };
+        tell.send_replace(coming(from));
+        let (mut pipe, mut skip, mut at) = (self.pump(pieces), from - at, from);
+        let ended = loop {
+            let Some(piece) = pipe.recv().await else { break Ok(()) };
+            let (mut next, mut gulped) = (Some(piece), 0);
+            let mut outcome = Ok(());
+            while let Some(piece) = next.take() {
+                match piece {
+                    Ok(mut bytes) => {
+                        let over = usize::try_from(skip).unwrap_or(usize::MAX).min(bytes.len());
+                        bytes = bytes.slice(over..);
+                        skip -= over as u64;
+                        if at + bytes.len() as u64 > size {
+                            outcome = Err(SourceError::Broken(format!("a source gives more than {size} bytes")));
+                            break;
+                        }
+                        at += bytes.len() as u64;
+                        gulped += bytes.len();
+                        desk.writer.append(bytes).await?;
+                    }
+                    Err(error) => outcome = Err(error),
+                }
+                if gulped < GULP && outcome.is_ok() {
+                    next = pipe.try_recv().ok();
+                }
+            }
+            tell.send_replace(coming(desk.writer.flush().await?));
+            if outcome.is_err() {
+                break outcome;
+            }
+        };
+        // Whatever else a source had to say after the last byte: the digest decides.
+        Ok(match ended {
+            _ if at == size => Ok(()),
+            Ok(()) => Err(SourceError::Broken(format!("a source ended at {at} of {size} bytes"))),
+            Err(error) => Err(error),
+        })
+    }
+
+    /// Reads a source ahead of the disk.
+    fn pump(&self, mut pieces: Box<dyn Pieces>) -> mpsc::Receiver<Result<Bytes, SourceError>> {
+        let (pipe, out) = mpsc::channel(PIPE);
+        self.parts.scope.spawn("bytes of a fetch", async move {
+            loop {
+                let piece = tokio::select! {
+                    piece = pieces.next() => piece.transpose(),
+                    () = pipe.closed() => return,
+                };
+                let Some(piece) = piece else { return };
+                let is_last = piece.is_err();
+                if pipe.send(piece).await.is_err() || is_last {
+                    return;
+                }
+            }
+        });
+        out
+    }
+
+    /// Makes it a blob of every repository that wants it.
+    async fn keep(&self, wanted: &Wanted, staged: Staged) -> Result<(), FetchError> {
+        self.parts.store.commit_fetched(staged, (&wanted.repository, wanted.project), self.act()).await?;
+        self.hand_round(wanted).await
+    }
+
+    /// Makes a blob that one repository has part of the others that want it, and ends the download.
+    async fn hand_round(&self, wanted: &Wanted) -> Result<(), FetchError> {
+        let key = (wanted.ground.clone(), wanted.digest);
+        let mut done = (wanted.repository.clone(), wanted.project);
+        loop {
+            let next = {
+                let mut downloads = self.downloads();
+                let left = downloads.get_mut(&key).and_then(|running| {
+                    running.repositories.remove(&done);
+                    running.repositories.first().cloned()
+                });
+                // Who comes from now on finds the blob.
+                if left.is_none() {
+                    downloads.remove(&key);
+                }
+                left
+            };
+            let Some((repository, project)) = next else { return Ok(()) };
+            self.parts.store.link_held((&repository, project), &wanted.digest, self.act()).await?;
+            done = (repository, project);
+        }
+    }
+
+    pub(super) fn act(&self) -> Act {
+        Act { actor: "portolan".into(), at: self.parts.clock.now(), request: "fetch".into(), via: Via::default() }
+    }
+}
+
+/// A principal of its own for each download: NUL stands in nobody's name.
+fn begin(wanted: &Wanted) -> Begin {
+    let Wanted { repository, digest, ground, .. } = wanted;
+    Begin { principal: owner(ground, digest).into(), repository: repository.clone(), algorithm: digest.algorithm() }
+}
+
+fn owner(ground: &Ground, digest: &Digest) -> String {
+    match ground {
+        Ground::Project(scope) => format!("\0fetch of {digest} for project {}", blake3::Hash::from_bytes(scope.0)),
+        Ground::Repository(scope, name) => format!("\0fetch of {digest} for {name} of project {scope}"),
+        Ground::Upstream(name) => format!("\0fetch of {digest} from {name}"),
+    }
+}
+
+/// Of two reasons the one that leaves more hope: who was not reached may have it.
+fn worse(known: FetchError, error: SourceError) -> FetchError {
+    match error {
+        SourceError::Absent(_) => known,
+        SourceError::Unreachable(why) | SourceError::Broken(why) => FetchError::Unreachable(why),
+    }
+}

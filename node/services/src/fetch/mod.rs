@@ -1,0 +1,215 @@
+//! The one place that obtains content which is not here.
+//!
+//! Who wants a blob joins the download of it that is on, or starts one ([`Fetch::blob`]): its bytes go to an upload session
+//! and to all who follow ([`Follower`]), each at its own pace, and become a blob of every repository that wanted it once the
+//! digest is verified. Where they come from is behind [`Source`]: `peers` here, registries outside in `proxy`. Manifests,
+//! which are small, come whole (`manifests`). What is here others are told (`holdings`).
+//!
+//! State: [`Fetch`] owns the table of downloads that are on. What a crash leaves of one is its upload session, which the
+//! next download of that digest goes on with.
+
+mod download;
+mod follower;
+mod holdings;
+mod manifests;
+mod peers;
+mod source;
+#[cfg(test)]
+pub(crate) mod tests;
+mod wanted;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use protocol::seam::Clock;
+use protocol::{Digest, RepositoryName};
+use tokio::sync::{Semaphore, watch};
+
+use crate::directory::Directory;
+use crate::mesh::Site;
+use ground::workers::{Lost, Scope};
+use storage::Store;
+use storage::locks::DigestLocks;
+use storage::store::StoreError;
+use storage::uploads::UploadError;
+
+pub use follower::Follower;
+pub use source::{Answer, Ground, Opened, Pieces, Source, SourceError, Wanted};
+
+/// Downloads at the same time, from other sites and as many from registries outside: who waits for one kind is not in the
+/// way of the other. Each takes about a MiB of memory; those above wait.
+const DOWNLOADS: usize = 128;
+
+/// Longest wait of a reader for the first word of any site. The download goes on without it.
+const BEGINS: Duration = Duration::from_secs(30);
+
+/// The same for registries outside, which take only so many at once: longer than anybody waits for his turn there.
+const BEGINS_OUTSIDE: Duration = Duration::from_secs(150);
+
+/// After this who wants a blob of known length from outside is told that it comes, whatever it waits for.
+const EARLY: Duration = Duration::from_secs(4);
+
+/// Why content that is not here did not come.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum FetchError {
+    /// Whoever could be asked does not have it.
+    #[error("it is not here, and whoever could be asked does not have it")]
+    Absent,
+    /// Somebody who may have it can't be asked.
+    #[error("it is not here, and can't be had at the moment: {0}")]
+    Unreachable(String),
+    /// What came was something else.
+    #[error("what came did not have the digest it was asked for by: {0}")]
+    Wrong(String),
+    /// There is no room for it, or the disk failed.
+    #[error("it can't be kept here: {0}")]
+    Unkept(String),
+}
+
+impl From<UploadError> for FetchError {
+    fn from(error: UploadError) -> Self {
+        Self::Unkept(error.to_string())
+    }
+}
+
+impl From<StoreError> for FetchError {
+    fn from(error: StoreError) -> Self {
+        Self::Unkept(error.to_string())
+    }
+}
+
+impl From<Lost> for FetchError {
+    fn from(lost: Lost) -> Self {
+        Self::Unkept(lost.to_string())
+    }
+}
+
+/// What a fetch is made of.
+#[derive(Debug)]
+pub struct OpenFetch {
+    /// Where content goes.
+    pub store: Arc<Store>,
+    /// Which projects there are.
+    pub directory: Arc<Directory>,
+    /// The way to other sites.
+    pub site: Arc<Site>,
+    /// Where downloads run.
+    pub scope: Scope,
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+}
+
+/// See the module. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Fetch(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    parts: OpenFetch,
+    downloads: Mutex<BTreeMap<Key, Running>>,
+    places: Semaphore,
+    places_outside: Semaphore,
+    /// One at a time for each manifest.
+    turns: DigestLocks,
+    shunned: peers::Shunned,
+    touched: holdings::Touched,
+}
+
+/// Which download: two of one digest have nothing to do with each other when their grounds differ.
+type Key = (Ground, Digest);
+
+/// A repository that is to have a blob, and the scope of its project when that is known.
+type Whose = (RepositoryName, Option<ScopeId>);
+
+/// A download that is on.
+#[derive(Debug)]
+struct Running {
+    state: watch::Receiver<download::State>,
+    /// Who is to have the blob once it is here.
+    repositories: BTreeSet<Whose>,
+}
+
+impl Fetch {
+    /// Nothing is being fetched yet.
+    #[must_use]
+    pub fn new(parts: OpenFetch) -> Self {
+        Self(Arc::new(Inner {
+            parts,
+            downloads: Mutex::default(),
+            places: Semaphore::new(DOWNLOADS),
+            places_outside: Semaphore::new(DOWNLOADS),
+            turns: DigestLocks::default(),
+            shunned: peers::Shunned::default(),
+            touched: holdings::Touched::default(),
+        }))
+    }
+
+    /// A blob while it comes: joins the download that is on, or starts one from these sources, tried in this order.
+    ///
+    /// # Errors
+    /// [`FetchError`], when it is clear before its first byte that none will come, or none did in time.
+    pub async fn blob(&self, wanted: Wanted, sources: Vec<Arc<dyn Source>>) -> Result<Follower, FetchError> {
+        let begins = match &wanted.ground {
+            Ground::Project(_) | Ground::Repository(..) => BEGINS,
+            Ground::Upstream(_) => BEGINS_OUTSIDE,
+        };
+        // Of another site it is soon known whether it has it, and then a refusal says more than a body that ends too early.
+        let size = wanted.size.filter(|_| matches!(wanted.ground, Ground::Upstream(_)));
+        let clock = &self.0.parts.clock;
+        let state = self.join(wanted, sources);
+        let (early, late) = (clock.sleep(EARLY), clock.sleep(begins));
+        tokio::select! {
+            biased;
+            follower = Follower::begin(state.clone()) => follower,
+            // Clients wait for bytes much longer than for the head of an answer.
+            () = early, if size.is_some() => Ok(Follower::early(state, size.unwrap_or_default())),
+            () = late => Err(FetchError::Unreachable(format!("nothing came of it within {} s", begins.as_secs()))),
+        }
+    }
+
+    fn join(&self, wanted: Wanted, sources: Vec<Arc<dyn Source>>) -> watch::Receiver<download::State> {
+        let key = (wanted.ground.clone(), wanted.digest);
+        let mut downloads = self.0.downloads();
+        // One whose task was lost has nobody to end it.
+        if let Some(running) = downloads.get_mut(&key).filter(|running| running.state.has_changed().is_ok()) {
+            running.repositories.insert((wanted.repository, wanted.project));
+            return running.state.clone();
+        }
+        let (tell, state) = watch::channel(download::State::Waiting);
+        let repositories = [(wanted.repository.clone(), wanted.project)].into();
+        downloads.insert(key, Running { state: state.clone(), repositories });
+        drop(downloads);
+        let inner = Arc::clone(&self.0);
+        self.0.parts.scope.spawn("fetch of a blob", async move {
+            tokio::select! {
+                () = inner.download(&wanted, &sources, &tell) => {}
+                () = inner.parts.scope.stopping() => return,
+            }
+            if let Some(image) = &wanted.image {
+                Self(inner).touch(&wanted.repository, image);
+            }
+        });
+        state
+    }
+
+    /// How many downloads are on.
+    #[must_use]
+    pub fn running(&self) -> usize {
+        self.0.downloads().len()
+    }
+}
+
+impl Inner {
+    const fn places(&self, ground: &Ground) -> &Semaphore {
+        match ground {
+            Ground::Project(_) | Ground::Repository(..) => &self.places,
+            Ground::Upstream(_) => &self.places_outside,
+        }
+    }
+
+    fn downloads(&self) -> MutexGuard<'_, BTreeMap<Key, Running>> {
+        self.downloads.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

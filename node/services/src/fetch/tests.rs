@@ -1,0 +1,327 @@
+//! Downloads from sources that do as they are told: well, in parts, wrongly, or not at all.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use protocol::Timestamp;
+use protocol::record::ScopeId;
+use protocol::seam::Entropy;
+use protocol::tree::GROUP;
+use tokio::sync::Notify;
+
+use super::*;
+use crate::mesh::OpenSite;
+use crate::mesh::certificates::Certificates;
+use crate::mesh::records::Records;
+use ground::world::faulty::Call;
+use ground::world::{RealClock, RealDisk, RealEntropy};
+use storage::blobs::memory::MemoryBlobs;
+use storage::identity::Papers;
+use storage::meta::memory::MemoryMeta;
+use storage::meta::{Act, Project};
+use storage::uploads::testing::{Yard, content};
+
+/// What a source does once it was asked.
+#[derive(Clone, Debug)]
+enum Step {
+    Give(Bytes),
+    /// Waits until the test says so.
+    Wait(Arc<Notify>),
+    /// Gives this from the byte asked for on.
+    Rest(Bytes),
+    Break,
+}
+
+#[derive(Debug)]
+struct Scripted {
+    size: u64,
+    scripts: Mutex<VecDeque<Vec<Step>>>,
+    asked: Mutex<Vec<u64>>,
+    blamed: AtomicUsize,
+}
+
+struct Playing(VecDeque<Step>);
+
+impl Pieces for Playing {
+    fn next(&mut self) -> Answer<'_, Option<Bytes>> {
+        Box::pin(async move {
+            loop {
+                match self.0.front().cloned() {
+                    None => return Ok(None),
+                    Some(Step::Wait(go)) => go.notified().await,
+                    Some(Step::Give(bytes)) => {
+                        self.0.pop_front();
+                        return Ok(Some(bytes));
+                    }
+                    Some(Step::Rest(bytes)) => {
+                        self.0.pop_front();
+                        return Ok(Some(bytes));
+                    }
+                    Some(Step::Break) => return Err(SourceError::Broken("reset".into())),
+                }
+                self.0.pop_front();
+            }
+        })
+    }
+}
+
+impl Scripted {
+    fn new(size: usize, scripts: impl IntoIterator<Item = Vec<Step>>) -> Arc<Self> {
+        let scripts = Mutex::new(scripts.into_iter().collect());
+        Arc::new(Self { size: size as u64, scripts, asked: Mutex::default(), blamed: AtomicUsize::default() })
+    }
+}
+
+impl Source for Scripted {
+    fn open<'a>(&'a self, _: &'a Wanted, from: u64) -> Answer<'a, Opened> {
+        self.asked.lock().unwrap().push(from);
+        let script = self.scripts.lock().unwrap().pop_front();
+        Box::pin(async move {
+            let mut script = script.ok_or_else(|| SourceError::Absent("the script".into()))?;
+            for step in &mut script {
+                if let Step::Rest(bytes) = step {
+                    *bytes = bytes.slice(from as usize..);
+                }
+            }
+            Ok(Opened { size: self.size, at: from, pieces: Box::new(Playing(script.into())) })
+        })
+    }
+
+    fn misled(&self, _: &Wanted) {
+        self.blamed.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+/// A site of its own that can fetch.
+pub(crate) struct Place {
+    pub(crate) fetch: Fetch,
+    pub(crate) store: Arc<Store>,
+    pub(crate) directory: Arc<Directory>,
+    pub(crate) yard: Yard,
+}
+
+pub(crate) async fn place() -> Place {
+    let yard = Yard::new();
+    let blobs = MemoryBlobs::new(Arc::new(RealClock::new()));
+    let store = yard.store(Arc::new(MemoryMeta::default()), Arc::new(blobs));
+    place_over(yard, store).await
+}
+
+/// The same over a store without projects.
+pub(crate) async fn place_over(yard: Yard, store: Arc<Store>) -> Place {
+    let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
+    let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() };
+    for name in ["a", "b"] {
+        let project = Project { name: name.parse().unwrap(), public: true, sparse: true, created: Timestamp(1) };
+        assert!(store.meta().create_project(project, act.clone()).await.unwrap());
+    }
+    let directory = Directory::open(Arc::clone(&store), yard.scope.clone()).await.unwrap();
+    let records = Records::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&clock)).await.unwrap();
+    let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
+    let papers = Papers { fs: Arc::new(RealDisk), data: yard.dir.root().into(), entropy: Arc::clone(&entropy) };
+    let (time, kept) = (Arc::new(ground::world::Corrected::new(Arc::clone(&clock))), Arc::clone(&store));
+    let certificates =
+        Certificates::open(papers.clone(), Vec::new(), None, Arc::clone(&clock), Arc::clone(&entropy)).unwrap();
+    let advertised = Vec::new();
+    let site = Site::new(OpenSite { store: kept, records, papers, time, entropy, certificates, advertised });
+    let (scope, parts) = (yard.scope.clone(), Arc::clone(&store));
+    let (book, directory) = (Arc::clone(&directory), directory);
+    let fetch = Fetch::new(OpenFetch { store: parts, directory: book, site, scope, clock });
+    Place { fetch, store, directory, yard }
+}
+
+fn wanted(repository: &str, bytes: &[u8], ground: u8) -> Wanted {
+    Wanted {
+        repository: repository.parse().unwrap(),
+        project: None,
+        digest: Digest::sha256(bytes),
+        size: Some(bytes.len() as u64),
+        root: None,
+        image: None,
+        ground: Ground::Project(ScopeId([ground; 32])),
+    }
+}
+
+fn give(bytes: &[u8]) -> Step {
+    Step::Give(Bytes::copy_from_slice(bytes))
+}
+
+fn sources(of: &[&Arc<Scripted>]) -> Vec<Arc<dyn Source>> {
+    of.iter().map(|source| Arc::clone(source) as Arc<dyn Source>).collect()
+}
+
+/// All a reader gets, once it is kept too.
+async fn read(follower: Follower) -> Result<Vec<u8>, FetchError> {
+    let all = follow(follower.clone()).await?;
+    follower.whole().await.map(|_| all)
+}
+
+/// All a reader gets.
+async fn follow(mut follower: Follower) -> Result<Vec<u8>, FetchError> {
+    let mut all = vec![0; follower.size() as usize];
+    let mut at = 0;
+    while at < follower.size() {
+        let to = follower.beyond(at).await?;
+        follower.file().unwrap().read_full_at(&mut all[at as usize..to as usize], at).unwrap();
+        at = to;
+    }
+    Ok(all)
+}
+
+#[tokio::test]
+async fn many_read_one_download_while_it_comes() {
+    let place = place().await;
+    let (bytes, go) = (content(5 * GROUP + 100), Arc::new(Notify::new()));
+    let (first, rest) = bytes.split_at(3 * GROUP);
+    let source = Scripted::new(bytes.len(), [vec![give(first), Step::Wait(Arc::clone(&go)), give(rest)]]);
+    let begin = || place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&source]));
+    let mut early = begin().await.unwrap();
+    assert_eq!(early.beyond(0).await.unwrap(), 3 * GROUP as u64, "what is there can be read");
+    let others: Vec<Follower> = vec![begin().await.unwrap(), begin().await.unwrap()];
+    let elsewhere = place.fetch.blob(wanted("b/y", &bytes, 1), sources(&[&source])).await.unwrap();
+    go.notify_one();
+    for follower in others.into_iter().chain([early, elsewhere]) {
+        assert_eq!(read(follower).await.unwrap(), bytes);
+    }
+    assert_eq!(*source.asked.lock().unwrap(), [0], "it came once");
+    let digest = Digest::sha256(&bytes);
+    for repository in ["a/x", "b/y"] {
+        let linked = place.store.meta().blob(&repository.parse().unwrap(), &digest).await.unwrap();
+        assert_eq!(linked.map(|row| row.size), Some(bytes.len() as u64), "{repository}");
+    }
+    assert_eq!(place.fetch.running(), 0);
+}
+
+#[tokio::test]
+async fn who_comes_when_it_has_just_ended_gets_what_is_here() {
+    let place = place().await;
+    let bytes = content(2 * GROUP);
+    let source = Scripted::new(bytes.len(), [vec![give(&bytes)]]);
+    for _ in 0..2 {
+        // The second one looked for it before the first download ended.
+        let follower = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&source])).await.unwrap();
+        assert_eq!(read(follower).await.unwrap(), bytes);
+        assert_eq!(place.fetch.running(), 0);
+    }
+    assert_eq!(*source.asked.lock().unwrap(), [0], "nobody was asked twice");
+}
+
+#[tokio::test]
+async fn the_last_group_waits_for_the_digest_and_a_wrong_blob_is_never_whole() {
+    let place = place().await;
+    let bytes = content(3 * GROUP);
+    let mut wrong = bytes.clone();
+    *wrong.last_mut().unwrap() ^= 1;
+    for (given, size) in [(wrong, 3 * GROUP), (content(10), 10)] {
+        let right = if size == 10 { b"0123456789".to_vec() } else { bytes.clone() };
+        let source = Scripted::new(size, [vec![give(&given)]]);
+        let mut at = 0;
+        let why = match place.fetch.blob(wanted("a/x", &right, 1), sources(&[&source])).await {
+            Ok(mut follower) => loop {
+                match follower.beyond(at).await {
+                    Ok(to) => at = to,
+                    Err(why) => break why,
+                }
+            },
+            // It was over before anybody looked.
+            Err(why) => why,
+        };
+        assert!(matches!(why, FetchError::Wrong(_)), "{why}");
+        assert!(at <= (size - size.min(GROUP)) as u64, "{at}");
+        assert_eq!(source.blamed.load(Ordering::SeqCst), 1);
+        let digest = Digest::sha256(&right);
+        assert!(
+            place.store.meta().held(&digest).await.unwrap().is_none() && place.store.open(&digest).unwrap().is_none()
+        );
+        assert_eq!(place.store.uploads().count(), 0, "nothing is left of it");
+        // Another source brings it all the same.
+        let source = Scripted::new(size, [vec![give(&right)]]);
+        let follower = place.fetch.blob(wanted("a/x", &right, 1), sources(&[&source])).await.unwrap();
+        assert_eq!(read(follower).await.unwrap(), right);
+    }
+}
+
+#[tokio::test]
+async fn nobody_who_pulls_waits_for_the_disk_or_fails_with_it() {
+    let place = place().await;
+    place.yard.disk.fail(Call::Sync, "uploads", 0, std::io::ErrorKind::StorageFull);
+    let bytes = content(3 * GROUP);
+    let source = Scripted::new(bytes.len(), [vec![give(&bytes)]]);
+    let follower = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&source])).await.unwrap();
+    assert_eq!(follow(follower.clone()).await.unwrap(), bytes);
+    assert!(follower.whole().await.is_err(), "it is not kept");
+}
+
+#[tokio::test]
+async fn who_breaks_off_is_followed_by_the_next_from_that_byte_and_later_from_the_last_mebibyte() {
+    let place = place().await;
+    let bytes = content((2 << 20) + 5 * GROUP);
+    let most = (2 << 20) + GROUP;
+    let one = Scripted::new(bytes.len(), [vec![give(&bytes[..GROUP]), Step::Break]]);
+    let two = Scripted::new(bytes.len(), [vec![give(&bytes[GROUP..most]), Step::Break]]);
+    let follower = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&one, &two])).await.unwrap();
+    let why = read(follower).await.unwrap_err();
+    assert!(matches!(why, FetchError::Unreachable(_)), "{why}");
+    assert_eq!(two.asked.lock().unwrap()[0], GROUP as u64);
+    let three = Scripted::new(bytes.len(), [vec![Step::Rest(Bytes::copy_from_slice(&bytes))]]);
+    let follower = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&three])).await.unwrap();
+    assert_eq!(read(follower).await.unwrap(), bytes);
+    assert_eq!(place.store.uploads().count(), 0);
+    let asked = three.asked.lock().unwrap()[0] as usize;
+    assert!(most - asked <= 1 << 20, "no more than the last MiB is fetched again: {asked} of {most}");
+}
+
+#[tokio::test]
+async fn downloads_that_bring_nothing_leave_nothing() {
+    let place = place().await;
+    for number in 0..20 {
+        let bytes = content(2 * GROUP + number);
+        let silent = Scripted::new(bytes.len(), []);
+        let torn = Scripted::new(bytes.len(), [vec![give(&bytes[..GROUP]), Step::Break]]);
+        let follower = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&silent, &torn])).await;
+        if let Ok(follower) = follower {
+            assert!(read(follower).await.is_err());
+        }
+        let none = Scripted::new(bytes.len(), []);
+        assert!(place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&none])).await.is_err());
+    }
+    assert_eq!(place.store.uploads().count(), 0, "each would keep a place from whoever pushes");
+}
+
+#[tokio::test]
+async fn a_source_that_gives_another_length_or_more_than_it_said_is_not_taken() {
+    let place = place().await;
+    let bytes = content(2 * GROUP);
+    let other = Scripted::new(bytes.len() + 1, [vec![give(&bytes)]]);
+    let more = Scripted::new(bytes.len(), [vec![give(&bytes), give(b"more")]]);
+    let right = Scripted::new(bytes.len(), [vec![give(&bytes)]]);
+    let follower = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&other, &more, &right])).await.unwrap();
+    assert_eq!(read(follower).await.unwrap(), bytes);
+}
+
+#[tokio::test]
+async fn a_digest_that_somebody_only_knows_brings_nobody_the_bytes_of_others() {
+    let place = place().await;
+    let (bytes, go) = (content(3 * GROUP), Arc::new(Notify::new()));
+    let source =
+        Scripted::new(bytes.len(), [vec![give(&bytes[..GROUP]), Step::Wait(Arc::clone(&go)), give(&bytes[GROUP..])]]);
+    let own = place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&source])).await.unwrap();
+    let none = Scripted::new(bytes.len(), []);
+    let other = place.fetch.blob(wanted("b/y", &bytes, 2), sources(&[&none])).await;
+    assert!(matches!(other, Err(FetchError::Absent)), "{other:?}");
+    go.notify_one();
+    assert_eq!(read(own).await.unwrap(), bytes);
+    assert!(place.store.meta().blob(&"b/y".parse().unwrap(), &Digest::sha256(&bytes)).await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn who_knows_the_length_can_follow_before_there_is_anything() {
+    let place = place().await;
+    let bytes = content(3 * GROUP);
+    let source = Scripted::new(bytes.len(), [vec![give(&bytes)]]);
+    let state = place.fetch.join(wanted("a/x", &bytes, 1), sources(&[&source]));
+    let follower = Follower::early(state, bytes.len() as u64);
+    assert!(follower.file().is_none());
+    assert_eq!(read(follower).await.unwrap(), bytes);
+}

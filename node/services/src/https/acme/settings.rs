@@ -1,0 +1,82 @@
+//! `[http.acme]` with the files that it names, read once at the start.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use instant_acme::ExternalAccountKey;
+use protocol::seam::{Access, FileSystem};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+
+use super::stored::Subject;
+use ground::config;
+use ground::world::outbound::{HttpClient, OutboundHttp, Trust};
+
+/// The largest file: room for a system's whole bundle of roots.
+const MAX_FILE: usize = 1 << 20;
+
+/// A file named in `[http.acme]` can't be used.
+#[derive(Debug, thiserror::Error)]
+#[error("http.acme.{key}: {path} {problem}")]
+pub struct SettingsError {
+    key: &'static str,
+    path: PathBuf,
+    problem: String,
+}
+
+/// See the module.
+pub struct Settings {
+    pub(super) subject: Subject,
+    pub(super) contact: Option<String>,
+    pub(super) binding: Option<ExternalAccountKey>,
+    /// Whether the challenge is HTTP-01, not TLS-ALPN-01.
+    pub(super) by_http: bool,
+    pub(super) client: Arc<dyn OutboundHttp>,
+}
+
+impl Settings {
+    /// The settings of a configuration that has passed its checks.
+    ///
+    /// # Errors
+    /// [`SettingsError`].
+    pub fn read(config: &config::Acme, fs: &dyn FileSystem) -> Result<Self, SettingsError> {
+        let trust = config.roots.as_deref().map(|path| file(fs, "roots", path, roots)).transpose()?;
+        let key = config.eab_key_file.as_deref().map(|path| file(fs, "eab_key_file", path, mac_key)).transpose()?;
+        let mut names = config.dns_names().unwrap_or_default();
+        names.sort();
+        names.dedup();
+        Ok(Self {
+            subject: Subject { directory: config.directory_url().into(), names },
+            contact: config.email.as_ref().map(|email| format!("mailto:{email}")),
+            binding: config.eab_id.clone().zip(key).map(|(id, key)| ExternalAccountKey::new(id, &key)),
+            by_http: config.http_listen.is_some(),
+            client: Arc::new(HttpClient::new(trust.unwrap_or(Trust::System))),
+        })
+    }
+}
+
+fn file<T>(
+    fs: &dyn FileSystem,
+    key: &'static str,
+    path: &Path,
+    parse: fn(&[u8]) -> Result<T, &'static str>,
+) -> Result<T, SettingsError> {
+    let mut bytes = vec![0; MAX_FILE + 1];
+    let parsed = match fs.open(path, Access::Read).and_then(|file| file.read_full_at(&mut bytes, 0)) {
+        Ok(length) if length > MAX_FILE => Err("is larger than 1 MiB".into()),
+        Ok(length) => parse(&bytes[..length]).map_err(String::from),
+        Err(error) => Err(format!("can't be read: {error}")),
+    };
+    parsed.map_err(|problem| SettingsError { key, path: path.into(), problem })
+}
+
+fn roots(pem: &[u8]) -> Result<Trust, &'static str> {
+    CertificateDer::from_pem_slice(pem).map(|_| Trust::Only(pem.to_vec())).map_err(|_| "holds no certificate in PEM")
+}
+
+/// Takes both alphabets of base64, with or without padding.
+fn mac_key(bytes: &[u8]) -> Result<Vec<u8>, &'static str> {
+    let text = String::from_utf8_lossy(bytes).trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
+    BASE64_URL_SAFE_NO_PAD.decode(text).ok().filter(|key| !key.is_empty()).ok_or("holds no key in base64")
+}

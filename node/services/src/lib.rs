@@ -1,0 +1,10 @@
+//! What a node does, without its HTTP server and its command line. `docs/architecture.md` gives the order of the rooms.
+
+pub mod auth;
+pub mod directory;
+pub mod fetch;
+pub mod https;
+pub mod mesh;
+pub mod policy;
+pub mod proxy;
+pub mod registry;

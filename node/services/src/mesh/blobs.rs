@@ -1,0 +1,102 @@
+//! The blobs of this node as the mesh asks for them: a port over the store. Owns no state.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mesh::ports::{Answer, BlobRights, BlobSource, Held};
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+use protocol::tree::{GROUP, outboard_len};
+use protocol::{Digest, RepositoryName};
+
+use super::site::Site;
+use ground::workers::{Scope, breathe};
+use storage::Store;
+use storage::blobs::OpenBlob;
+
+/// Most repositories of one blob that are compared with a [`repository_scope`].
+const MOST_REPOSITORIES: usize = 1024;
+
+/// What a request for a blob names in place of a project's scope, to get the blob only from this repository.
+#[must_use]
+pub fn repository_scope(project: &ScopeId, repository: &RepositoryName) -> ScopeId {
+    ScopeId(blake3::derive_key("portolan repository scope 1", &[&project.0, repository.as_str().as_bytes()].concat()))
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct SiteBlobs {
+    /// What is here.
+    pub store: Arc<Store>,
+    /// Who may have what.
+    pub site: Arc<Site>,
+    /// Where reads run that wait for the disk.
+    pub scope: Scope,
+}
+
+impl SiteBlobs {
+    /// Reads inline what is in memory, else on the blocking pool.
+    async fn part(&self, open: Option<OpenBlob>, offset: u64, limit: usize) -> io::Result<Bytes> {
+        let Some(OpenBlob { file, size }) = open else { return Err(io::ErrorKind::NotFound.into()) };
+        let left = usize::try_from(size.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let mut part = vec![0; limit.min(left)];
+        match file.read_cached_at(&mut part, offset) {
+            Ok(read) if read == part.len() => return Ok(part.into()),
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) => return Err(error),
+        }
+        let read = self.scope.run_blocking("read for a peer", move || {
+            let read = file.read_full_at(&mut part, offset)?;
+            part.truncate(read);
+            io::Result::Ok(part)
+        });
+        Ok(read.await.map_err(io::Error::other)??.into())
+    }
+}
+
+impl BlobSource for SiteBlobs {
+    fn held<'a>(&'a self, digest: &'a Digest) -> Answer<'a, Option<Held>> {
+        Box::pin(async move {
+            let row = self.store.meta().held(digest).await.map_err(io::Error::other)?;
+            let row = row.filter(|row| row.quarantined.is_none());
+            Ok(row.map(|row| Held { size: row.size, root: row.root }))
+        })
+    }
+
+    fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> Answer<'a, Bytes> {
+        Box::pin(async move { self.part(self.store.open(digest).map_err(io::Error::other)?, offset, limit).await })
+    }
+
+    fn read_tree<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> Answer<'a, Bytes> {
+        Box::pin(async move {
+            let open = self.store.open_tree(digest).map_err(io::Error::other)?;
+            let blob = self.store.open(digest).map_err(io::Error::other)?;
+            if blob.is_some_and(|blob| blob.size <= GROUP as u64 || outboard_len(blob.size) <= offset) {
+                return Ok(Bytes::new());
+            }
+            self.part(open, offset, limit).await
+        })
+    }
+}
+
+impl BlobRights for SiteBlobs {
+    fn may_give<'a>(&'a self, peer: &'a NodeKey, scope: &'a ScopeId, digest: &'a Digest) -> Answer<'a, bool> {
+        Box::pin(async move {
+            let (roster, meta) = (self.site.records().present(), self.store.meta());
+            if roster.may_hold(peer, scope) && self.site.is_in(scope, digest).await.map_err(io::Error::other)? {
+                return Ok(true);
+            }
+            for repository in meta.blob_repositories(digest, MOST_REPOSITORIES).await.map_err(io::Error::other)? {
+                let project = meta.scope(&repository.project()).await.map_err(io::Error::other)?;
+                if let Some(project) = project.filter(|project| repository_scope(project, &repository) == *scope) {
+                    return Ok(roster.may_hold(peer, &project));
+                }
+            }
+            breathe().await;
+            Ok(false)
+        })
+    }
+}

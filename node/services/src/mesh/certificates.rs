@@ -1,0 +1,129 @@
+//! The certificate this node shows clients, when it is the mesh's own CA that vouches for it.
+//!
+//! Owns the right to vouch for this site's names, which is kept in `identity/ca`, and the certificate in use, which is made anew
+//! by whoever is served next once two thirds of its time are over: neither the uplink nor a restart is needed.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use protocol::canonical;
+use protocol::record::MeshId;
+use protocol::seam::{Clock, Entropy};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+
+use super::ca::{Authority, Certified, NotCertified, Shown};
+use crate::https::{Source, Status, Validity};
+use ground::config::Host;
+use storage::identity::{IdentityError, Papers};
+
+/// See the module.
+#[derive(Debug)]
+pub struct Certificates {
+    wanted: Vec<Host>,
+    papers: Papers,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+    provider: CryptoProvider,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    authority: Option<Arc<Authority>>,
+    shown: Option<Shown>,
+}
+
+impl Certificates {
+    /// Reads what is kept. `begins`: the mesh that this node began, whose CA it makes when there is none.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub fn open(
+        papers: Papers,
+        wanted: Vec<Host>,
+        begins: Option<MeshId>,
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
+    ) -> Result<Arc<Self>, IdentityError> {
+        let kept =
+            papers.ca()?.map(|bytes| canonical::decode(&bytes).ok().and_then(|kept| Authority::of_kept(kept).ok()));
+        let authority = match kept {
+            Some(authority) => Some(Arc::new(authority.ok_or_else(|| papers.damaged_ca())?)),
+            None => None,
+        };
+        let state = Mutex::new(State { authority, shown: None });
+        let provider = ring::default_provider();
+        let certificates = Arc::new(Self { wanted, papers, clock, entropy, provider, state });
+        if let Some(mesh) = begins.filter(|_| certificates.authority().is_none()) {
+            let made = Authority::of_mesh(&mesh, certificates.clock.now(), &*certificates.entropy);
+            if let Err(error) = made.and_then(|made| certificates.keep(made)) {
+                tracing::error!(%error, "the CA of this mesh can't be made: no site gets an HTTPS certificate of it");
+            }
+        }
+        Ok(certificates)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// By what this site vouches for names, once it may.
+    #[must_use]
+    pub fn authority(&self) -> Option<Arc<Authority>> {
+        self.state().authority.clone()
+    }
+
+    /// Vouches by this from now on; it is kept first.
+    ///
+    /// # Errors
+    /// [`NotCertified::Kept`].
+    pub fn keep(&self, authority: Authority) -> Result<(), NotCertified> {
+        self.papers.keep_ca(&canonical::encode(&authority.keep())).map_err(std::io::Error::other)?;
+        *self.state() = State { authority: Some(Arc::new(authority)), shown: None };
+        Ok(())
+    }
+
+    /// Lets another site vouch for these names; `None`: this one may not yet, or can't.
+    #[must_use]
+    pub fn certify(&self, key: &[u8], subject: &str, names: Vec<String>) -> Option<Certified> {
+        let certified = self.authority()?.certify(key, subject, names, self.clock.now(), &*self.entropy);
+        certified
+            .inspect_err(|error| tracing::warn!(%error, subject, "a site gets no right to HTTPS certificates"))
+            .ok()
+    }
+
+    /// What to show now: the certificate in use, or a new one when it is time.
+    fn shown(&self) -> Option<Arc<CertifiedKey>> {
+        let (mut state, now) = (self.state(), self.clock.now());
+        let is_due = state.shown.as_ref().is_none_or(|shown| shown.due <= now);
+        if let Some(authority) = state.authority.clone().filter(|_| is_due) {
+            match authority.show(&self.wanted, now, &*self.entropy, &self.provider) {
+                Ok(shown) => {
+                    let left_out: Vec<String> = shown.left_out.iter().map(ToString::to_string).collect();
+                    if !left_out.is_empty() {
+                        let names = left_out.join(", ");
+                        tracing::warn!(names, "an authority has to let this site use these names: a label https=NAME");
+                    }
+                    tracing::info!("this site has a new HTTPS certificate, by the mesh's own CA");
+                    state.shown = Some(shown);
+                }
+                Err(error) => tracing::error!(%error, "no new HTTPS certificate: the old one stays, if there is one"),
+            }
+        }
+        state.shown.as_ref().map(|shown| Arc::clone(&shown.key))
+    }
+}
+
+impl Source for Certificates {
+    fn status(&self) -> Status {
+        let validity = self.shown().and_then(|key| Validity::of(&key));
+        Status { source: "mesh".into(), validity, problem: None, next_attempt: None }
+    }
+}
+
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.shown()
+    }
+}

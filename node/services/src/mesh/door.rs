@@ -1,0 +1,53 @@
+//! Who may come in: what the grants that are shown, and all that is known of trust here, say of a peer. Owns no state.
+
+use std::sync::Arc;
+
+use mesh::hello::{Door, Verdict};
+use mesh::ports::{Answer, RecordStore as _};
+use protocol::identity::NodeKey;
+use protocol::record::{Held, MeshId};
+use protocol::seam::Clock;
+use protocol::trust::Handshake;
+
+use super::records::Records;
+use storage::Store;
+
+/// See the module.
+#[derive(Debug)]
+pub struct SiteDoor {
+    /// What is known.
+    pub store: Arc<Store>,
+    /// The same, and the roster made of it.
+    pub records: Arc<Records>,
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+}
+
+impl Door for SiteDoor {
+    fn mesh(&self) -> MeshId {
+        MeshId::of(&self.store.meta().membership().root)
+    }
+
+    fn chain(&self) -> Vec<Held> {
+        self.store.meta().membership().chain.clone()
+    }
+
+    fn judge(&self, peer: NodeKey, chain: Vec<Held>) -> Answer<'_, Verdict> {
+        Box::pin(async move {
+            let meta = self.store.meta();
+            let trust = meta.trust();
+            // A chain that holds in itself may be news here: a site taken in by another authority a moment ago.
+            if chain.iter().any(|held| trust.grant(&held.record.id()).is_none()) {
+                // On a full disk it is judged by what is known: its earlier grant may be good still.
+                if let Err(error) = self.records.take_in(chain).await {
+                    tracing::warn!(?peer, %error, "new grants of a peer can't be kept");
+                }
+            }
+            Ok(match meta.trust().handshake(&peer, self.clock.now(), false) {
+                Handshake::Full(grant) => Verdict::Full(grant),
+                Handshake::RenewOnly => Verdict::RenewOnly,
+                Handshake::Refused => Verdict::Refused("no grant of it counts here"),
+            })
+        })
+    }
+}

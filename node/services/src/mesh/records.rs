@@ -1,0 +1,167 @@
+//! The records of this node as the mesh asks for them: a port over the store. Owns the present roster.
+//!
+//! What others said is in the metadata and in the directory before the mesh hears that it is kept: whoever is told by a
+//! peer that an account is shut out finds it shut out here.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use mesh::ports::{Answer, Memory, RecordStore, Stored, TakenIn};
+use protocol::ProjectName;
+use protocol::broadcast::Sheet;
+use protocol::record::{Held, RecordId, ScopeId};
+use protocol::roster::Roster;
+use protocol::seam::Clock;
+use protocol::trust::Trust;
+use tokio::sync::watch;
+
+use super::roster::SiteRoster;
+use crate::directory::Directory;
+use storage::Store;
+use storage::meta::MetaError;
+
+/// The setting that keeps what the mesh wants to find again.
+const MEMORY: &str = "mesh.memory";
+
+/// How often grants are looked at that begin and lapse with time alone.
+const LOOK: Duration = Duration::from_secs(600);
+
+/// See the module.
+#[derive(Debug)]
+pub struct Records {
+    store: Arc<Store>,
+    directory: Arc<Directory>,
+    clock: Arc<dyn Clock>,
+    roster: Mutex<Arc<SiteRoster>>,
+    /// Of the roster too: it changes with time alone when a grant lapses.
+    changes: watch::Sender<u64>,
+}
+
+fn io(error: MetaError) -> std::io::Error {
+    std::io::Error::other(error)
+}
+
+impl Records {
+    /// The records of a store.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn open(
+        store: Arc<Store>,
+        directory: Arc<Directory>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Arc<Self>, MetaError> {
+        let (trust, me) = (store.meta().trust(), store.meta().author());
+        let scopes = store.meta().scopes().await?;
+        let roster = Mutex::new(Arc::new(SiteRoster::new(me, trust, &scopes, clock.now())));
+        Ok(Arc::new(Self { store, directory, clock, roster, changes: watch::Sender::new(0) }))
+    }
+
+    /// The roster as of now.
+    #[must_use]
+    pub fn present(&self) -> Arc<SiteRoster> {
+        Arc::clone(&self.roster.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Follows the store for as long as it is polled: makes the roster anew when trust or the projects changed, then
+    /// tells of the commit. Grants begin and lapse with time, so now and then it looks without a commit.
+    pub async fn follow(&self) {
+        let mut commits = self.store.meta().commits();
+        let mut look = self.clock.sleep(LOOK);
+        loop {
+            tokio::select! {
+                changed = commits.changed() => if changed.is_err() {
+                    return;
+                },
+                () = &mut look => {
+                    look = self.clock.sleep(LOOK);
+                    self.renew(true).await;
+                }
+            }
+            // A verdict on a site, or a conflict that somebody settled, changes accounts without a word about them.
+            if let Err(error) = self.directory.refresh().await {
+                tracing::warn!(%error, "what changed about accounts can't be read");
+            }
+            self.renew(false).await;
+            self.changes.send_modify(|changes| *changes += 1);
+        }
+    }
+
+    async fn renew(&self, by_time: bool) {
+        let meta = self.store.meta();
+        let (trust, scopes) = match meta.scopes().await {
+            Ok(scopes) => (meta.trust(), scopes),
+            Err(error) => return tracing::warn!(%error, "the projects of the mesh can't be read"),
+        };
+        let known = self.present();
+        if !by_time && known.is_of(&trust, scopes.len()) {
+            return;
+        }
+        let roster = SiteRoster::new(meta.author(), trust, &scopes, self.clock.now());
+        if by_time && roster.keys() == known.keys() {
+            return;
+        }
+        *self.roster.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(roster);
+    }
+
+    /// The scope of a project of this name that is private.
+    #[must_use]
+    pub fn private(&self, name: &str) -> Option<ScopeId> {
+        let name: ProjectName = name.parse().ok()?;
+        self.directory.read(|book| book.project(&name).filter(|project| !project.settings.public).map(|one| one.scope))
+    }
+
+    /// Who may say what.
+    #[must_use]
+    pub fn trust(&self) -> Arc<Trust> {
+        self.store.meta().trust()
+    }
+}
+
+impl RecordStore for Records {
+    fn roster(&self) -> Arc<dyn Roster + Send + Sync> {
+        self.present()
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<Stored>, u64)> {
+        Box::pin(async move {
+            let (held, last) = self.store.meta().kept(after, limit).await.map_err(io)?;
+            Ok((held.iter().map(Stored::of).collect(), last))
+        })
+    }
+
+    fn sheets(&self, records: Vec<RecordId>) -> Answer<'_, Vec<Sheet>> {
+        Box::pin(async move {
+            let held = self.store.meta().held_records(records).await.map_err(io)?;
+            Ok(held.iter().map(Sheet::of).collect())
+        })
+    }
+
+    fn take_in(&self, heard: Vec<Held>) -> Answer<'_, TakenIn> {
+        Box::pin(async move {
+            let taken = self.store.meta().take_in(heard, self.store.due()).await.map_err(io)?;
+            self.directory.refresh().await.map_err(io)?;
+            self.renew(false).await;
+            Ok(TakenIn { taken: taken.taken, strangers: taken.strangers })
+        })
+    }
+
+    fn remember(&self, memory: Memory) -> Answer<'_, ()> {
+        Box::pin(async move {
+            let bytes = postcard::to_allocvec(&memory).map_err(std::io::Error::other)?;
+            self.store.meta().put_setting(MEMORY, bytes).await.map_err(io)
+        })
+    }
+
+    fn recall(&self) -> Answer<'_, Memory> {
+        Box::pin(async move {
+            let bytes = self.store.meta().setting(MEMORY).await.map_err(io)?;
+            // Of a version that wrote it otherwise: it is only a memory.
+            Ok(bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
+        })
+    }
+}

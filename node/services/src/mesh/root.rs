@@ -1,0 +1,244 @@
+//! What only the root may say, as text that goes to the machine with the root key and comes back signed. Pure.
+//!
+//! That machine needs no node. It is shown what it signs as read from the very bytes it signs, never as somebody described
+//! them; a request says nothing else.
+
+use std::fmt;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use protocol::broadcast::Sheet;
+use protocol::identity::{NodeKey, NodeSecret};
+use protocol::record::value::Value;
+use protocol::record::{Held, Incarnation, Kind, Malformed, MeshId, Parcel, ScopeId};
+use protocol::seam::Entropy;
+use protocol::trust::{Revocation, Target, Verdict, Word};
+use protocol::{Timestamp, canonical};
+use serde::{Deserialize, Serialize};
+
+use super::enrolment::fingerprint;
+
+/// What a request begins with.
+const ASKED: &str = "portolan-root-request-1.";
+
+/// What comes back begins with this.
+const SIGNED: &str = "portolan-root-signed-1.";
+
+/// Most characters of either.
+pub const MAX_TEXT: usize = 1024 * 1024;
+
+/// Text that is neither.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoWords {
+    /// No request.
+    #[error("this is no request: it is one line that `portolan mesh root request` printed")]
+    Request,
+    /// Nothing signed.
+    #[error("this is nothing the root has signed: it is one line that `portolan mesh root sign` printed")]
+    Signed,
+    /// For another root.
+    #[error("this is for the root key of another mesh")]
+    Root,
+}
+
+/// What the root is asked to say.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Request {
+    /// The root.
+    pub root: NodeKey,
+    /// When it was asked, by the clock of the site that asks: an offline machine may have none.
+    pub at: Timestamp,
+    /// The words.
+    pub words: Vec<Word>,
+}
+
+/// What the root has said.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Signed(pub Vec<Sheet>);
+
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{ASKED}{}", BASE64.encode(canonical::encode(self)))
+    }
+}
+
+impl fmt::Display for Signed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{SIGNED}{}", BASE64.encode(canonical::encode(self)))
+    }
+}
+
+fn bytes(text: &str, prefix: &str) -> Option<Vec<u8>> {
+    let text = text.trim();
+    BASE64.decode(text.strip_prefix(prefix).filter(|_| text.len() <= MAX_TEXT)?).ok()
+}
+
+impl FromStr for Request {
+    type Err = NoWords;
+
+    fn from_str(text: &str) -> Result<Self, NoWords> {
+        let bytes = bytes(text, ASKED).ok_or(NoWords::Request)?;
+        canonical::decode(&bytes).map_err(|_| NoWords::Request)
+    }
+}
+
+impl FromStr for Signed {
+    type Err = NoWords;
+
+    fn from_str(text: &str) -> Result<Self, NoWords> {
+        let bytes = bytes(text, SIGNED).ok_or(NoWords::Signed)?;
+        canonical::decode(&bytes).map_err(|_| NoWords::Signed)
+    }
+}
+
+impl Request {
+    /// What is asked for, a line each.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        self.words.iter().map(|word| line(word.kind, &word.value)).collect()
+    }
+
+    /// Says it all, as the root.
+    ///
+    /// # Errors
+    /// [`NoWords::Root`]; [`NoWords::Request`] when something in it can't be said.
+    pub fn sign(self, root: &NodeSecret, entropy: &dyn Entropy) -> Result<Signed, NoWords> {
+        if root.key() != self.root {
+            return Err(NoWords::Root);
+        }
+        let said = self.words.into_iter().map(|word| {
+            let mut life = [0; 8];
+            entropy.fill(&mut life);
+            word.by_root(root, Incarnation(u64::from_le_bytes(life)), self.at)
+        });
+        let said: Vec<Held> = said.collect::<Result<_, Malformed>>().map_err(|_| NoWords::Request)?;
+        Ok(Signed(said.iter().map(Sheet::of).collect()))
+    }
+}
+
+impl Signed {
+    /// The records, when each is the word of this root about who is in its mesh.
+    ///
+    /// # Errors
+    /// [`NoWords`].
+    pub fn open(self, root: &NodeKey) -> Result<Vec<Held>, NoWords> {
+        let scope = ScopeId::trust(&MeshId::of(root));
+        let read = |Sheet { record, value }| {
+            let record = Parcel::parse(record).ok()?.open().ok()?;
+            record.check_value(value.as_deref()).ok()?;
+            Some(Held { record, value: Some(value?.into()) })
+        };
+        let held: Vec<Held> = self.0.into_iter().map(read).collect::<Option<_>>().ok_or(NoWords::Signed)?;
+        let is_its = |held: &Held| held.record.author() == *root && held.record.scope() == scope;
+        if held.is_empty() || !held.iter().all(is_its) { Err(NoWords::Root) } else { Ok(held) }
+    }
+}
+
+/// What was said, a line each.
+#[must_use]
+pub fn lines(said: &[Held]) -> Vec<String> {
+    let read = |held: &Held| Some(line(held.record.body()?.kind, held.value.as_deref()?));
+    said.iter().filter_map(read).collect()
+}
+
+/// What a word says, as read from its bytes.
+fn line(kind: Kind, value: &[u8]) -> String {
+    match Value::read(kind, value) {
+        Ok(Value::Grant(grant)) => {
+            let rights: Vec<String> = grant.rights.iter().map(|right| format!("{:?}", right.action)).collect();
+            format!(
+                "site {} ({}) is let in until {} with the rights {}",
+                grant.site,
+                fingerprint(&grant.node),
+                day(grant.not_after),
+                rights.join(", ").to_lowercase()
+            )
+        }
+        Ok(Value::Revocation(Revocation { target, verdict })) => {
+            let whom = match target {
+                Target::Node(node) => format!("the node {}", fingerprint(&node)),
+                Target::Grant(grant) => format!("the grant {grant}"),
+            };
+            let how = match verdict {
+                Verdict::Retired { .. } => "is retired: what it wrote stands".to_owned(),
+                Verdict::Narrowed { .. } => "ends, and what it wrote stands in part".to_owned(),
+                Verdict::Compromised(verdict) => {
+                    format!("is compromised since {}: only what is endorsed stands", day(verdict.since))
+                }
+            };
+            format!("{whom} {how}")
+        }
+        Ok(Value::Suspension(suspension)) if suspension.lifted => {
+            format!("the node {} is suspended no more", fingerprint(&suspension.node))
+        }
+        Ok(_) | Err(_) => format!("something this version does not know: {kind}"),
+    }
+}
+
+fn day(at: Timestamp) -> String {
+    let moment = i64::try_from(at.as_secs()).ok().and_then(|secs| time::OffsetDateTime::from_unix_timestamp(secs).ok());
+    moment.map_or_else(|| "for ever".into(), |moment| moment.date().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::trust::{Grant, Handshake, Suspension, Trust};
+
+    use super::*;
+    use ground::world::RealEntropy;
+
+    const NOW: Timestamp = Timestamp(1_795_000_000_000);
+
+    fn request(root: &NodeSecret) -> (Request, NodeKey) {
+        let node = NodeSecret::from_seed([2; 32]).key();
+        let grant = Grant::of_first_site(node, "harbour".into(), NOW);
+        let words = vec![Word::grant(&grant, Vec::new())];
+        (Request { root: root.key(), at: NOW, words }, node)
+    }
+
+    #[test]
+    fn what_the_root_signs_is_shown_travels_as_text_and_counts() {
+        let root = NodeSecret::from_seed([1; 32]);
+        let (request, node) = request(&root);
+        let carried: Request = format!("{request}\n").parse().unwrap();
+        assert_eq!(carried, request);
+        let lines = carried.lines();
+        assert!(
+            lines[0].contains("site harbour") && lines[0].contains("issue") && lines[0].contains("2027-"),
+            "{lines:?}"
+        );
+        let signed = carried.sign(&root, &RealEntropy).unwrap().to_string();
+        let held = signed.parse::<Signed>().unwrap().open(&root.key()).unwrap();
+        assert!(matches!(Trust::evaluate(root.key(), &held).handshake(&node, NOW, false), Handshake::Full(_)));
+        assert_eq!(super::lines(&held), request.lines());
+        assert_eq!(signed.parse::<Request>(), Err(NoWords::Request));
+    }
+
+    #[test]
+    fn another_roots_word_and_a_changed_one_are_refused() {
+        let (root, other) = (NodeSecret::from_seed([1; 32]), NodeSecret::from_seed([3; 32]));
+        let (request, _) = request(&root);
+        assert_eq!(request.clone().sign(&other, &RealEntropy), Err(NoWords::Root));
+        let signed = request.sign(&root, &RealEntropy).unwrap();
+        assert_eq!(signed.clone().open(&other.key()).unwrap_err(), NoWords::Root);
+        let mut changed = signed.clone();
+        *changed.0[0].value.as_mut().unwrap().last_mut().unwrap() ^= 1;
+        assert_eq!(changed.open(&root.key()).unwrap_err(), NoWords::Signed);
+        assert_eq!(Signed(Vec::new()).open(&root.key()).unwrap_err(), NoWords::Root);
+    }
+
+    #[test]
+    fn each_act_is_told_in_words() {
+        let node = NodeKey([7; 32]);
+        let lifted = canonical::encode(&Suspension { node, lifted: true, last: Vec::new() });
+        assert!(line(Kind::SUSPENSION, &lifted).ends_with("is suspended no more"));
+        let verdict = Verdict::Retired { farewell: None };
+        let retired = canonical::encode(&Revocation { target: Target::Node(node), verdict });
+        assert_eq!(
+            line(Kind::REVOCATION, &retired),
+            "the node 0707-0707-0707-0707-0707 is retired: what it wrote stands"
+        );
+        assert!(line(Kind::GRANT, b"?").starts_with("something"));
+    }
+}

@@ -1,0 +1,394 @@
+//! This site among others: whom it invites and takes in, and what it says of their rights.
+//!
+//! Owns the handle of the running member, once there is one. Grants and revocations are records, written through the store
+//! like everything else. What it does is in the files below: inviting sites (`inviting`) and taking them in (`welcome`)
+//! with ids of their own (`ids`), machines that ask ([`enrolment`]), new grants ([`renewal`]), rights that end
+//! ([`ending`], [`leaving`]), the root's word ([`rooted`]), what is seen of all sites ([`shown`], [`ping`]), what time it is
+//! ([`time`]), and for which names a site vouches ([`certify`]).
+
+mod arrivals;
+pub mod certify;
+pub mod ending;
+pub mod enrolment;
+mod ids;
+mod inviting;
+pub mod leaving;
+pub mod names;
+pub mod ping;
+pub mod renewal;
+pub mod rooted;
+pub mod shown;
+pub mod time;
+mod welcome;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+
+use mesh::endpoint::Address;
+use mesh::member::Member;
+use protocol::canonical;
+use protocol::identity::NodeKey;
+use protocol::record::{Action, Kind, RecordId, RecordKey, ScopeId};
+use protocol::seam::{Clock, Entropy};
+use protocol::trust::{Grant, Over, Trust};
+use protocol::view::Topic;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+
+use super::certificates::Certificates;
+use super::records::Records;
+use super::services::Exchanges;
+use super::tries::Tries;
+use ground::world::Corrected;
+use storage::Store;
+use storage::identity::{IdentityError, Papers};
+use storage::meta::{Act, Governed, GovernedKind, MetaError, Operation, Via, What};
+
+pub use inviting::Invite;
+use inviting::MAX_INVITATIONS;
+
+/// Fewest characters by which a site is meant that is named by its key.
+const MIN_KEY: usize = 8;
+
+/// Why something about the mesh was not done.
+#[derive(Debug, thiserror::Error)]
+pub enum MeshError {
+    /// A word that can't be.
+    #[error("{0}")]
+    Invalid(String),
+    /// Of several sites some can't be invited, so none was.
+    #[error("nobody was invited: {0}")]
+    Several(String),
+    /// There is no such site.
+    #[error("no site is called {0:?}: `portolan mesh sites` shows them")]
+    NoSite(String),
+    /// No machine with this fingerprint asks to be let in.
+    #[error("no machine {0:?} asks to be let in, or more than one: `portolan mesh pending` shows them")]
+    NoMachine(String),
+    /// No invitation or key is called so.
+    #[error("no invitation and no enrolment key is called {0:?}: `portolan mesh pending` shows them")]
+    NoInvitation(String),
+    /// A site of that name is there, or invited.
+    #[error("a site called {0:?} is there or invited already: each has a name of its own")]
+    Taken(String),
+    /// This node's grant does not say so.
+    #[error("this site may not do that: its grant has no right to issue. Ask at an authority (`portolan mesh sites`)")]
+    NotAllowed,
+    /// Another authority suspended this one.
+    #[error("this site is suspended by another authority: it may do that again when the root says so")]
+    Suspended,
+    /// That site does not stand below this one; who may judge it.
+    #[error("this site may not judge that one: {0}")]
+    NotBelow(String),
+    /// Only authorities are suspended.
+    #[error("{0:?} is no authority this site may suspend: `portolan mesh revoke` ends the rights of a site below")]
+    NotSuspended(String),
+    /// All ids are shared out.
+    #[error(
+        "this site has no block of ids left to give another: invite it at the first site, or let the root make one an authority \
+         (`portolan mesh root request authority SITE`)"
+    )]
+    NoIds,
+    /// Too many invitations are open.
+    #[error("{MAX_INVITATIONS} invitations are open: wait until some are used or expire")]
+    TooMany,
+    /// The node has no endpoint.
+    #[error(
+        "this node takes no part in a mesh: set mesh.listen and start it again, or see what `portolan status` says"
+    )]
+    NoEndpoint,
+    /// Another site was not reached, or did not answer.
+    #[error("{0}")]
+    Unreached(String),
+    /// The files that say who this node is.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The store.
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+}
+
+/// What a site is made of.
+#[derive(Debug)]
+pub struct OpenSite {
+    /// What is kept.
+    pub store: Arc<Store>,
+    /// The records as the mesh sees them, and the roster.
+    pub records: Arc<Records>,
+    /// Who this node is.
+    pub papers: Papers,
+    /// Time, which others may put right.
+    pub time: Arc<Corrected>,
+    /// Randomness.
+    pub entropy: Arc<dyn Entropy>,
+    /// What it shows clients.
+    pub certificates: Arc<Certificates>,
+    /// Where others are told to find this node.
+    pub advertised: Vec<Address>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Site {
+    store: Arc<Store>,
+    records: Arc<Records>,
+    papers: Papers,
+    clock: Arc<dyn Clock>,
+    /// The same clock, to put it right.
+    time: Arc<Corrected>,
+    /// What others say when the machine's own is ahead.
+    ahead: time::Ahead,
+    entropy: Arc<dyn Entropy>,
+    certificates: Arc<Certificates>,
+    advertised: Vec<Address>,
+    /// What this site's name means now, if it has one.
+    named: Mutex<Vec<Address>>,
+    member: OnceLock<Arc<Member>>,
+    /// The source of the main listener's certificate, if it has TLS.
+    https: OnceLock<Arc<dyn crate::https::Source>>,
+    /// Why it takes no part, though it should.
+    kept_out: Mutex<Option<String>>,
+    /// What the node does for others; it holds this site itself.
+    exchanges: OnceLock<Weak<Exchanges>>,
+    /// One change of invitations and grants at a time.
+    turn: tokio::sync::Mutex<()>,
+    /// One renewal of this site's own grant at a time.
+    renewing: tokio::sync::Mutex<()>,
+    /// Its own grant is to be looked at now.
+    look: Notify,
+    /// Who showed secrets that were none.
+    tries: Mutex<Tries>,
+    /// Whether it is about to leave.
+    leaves: AtomicBool,
+}
+
+impl Site {
+    /// The site of a store.
+    #[must_use]
+    pub fn new(parts: OpenSite) -> Arc<Self> {
+        let OpenSite { store, records, papers, time, entropy, certificates, advertised } = parts;
+        let clock = Arc::<Corrected>::clone(&time);
+        // A box without a battery clock begins in 1970: the grants it lives by were written since.
+        if let Some(moment) = store.meta().trust().passed(&store.meta().membership().grant) {
+            time.has_passed(moment);
+        }
+        Arc::new(Self {
+            store,
+            records,
+            papers,
+            clock,
+            time,
+            ahead: time::Ahead::default(),
+            entropy,
+            certificates,
+            advertised,
+            named: Mutex::default(),
+            member: OnceLock::new(),
+            https: OnceLock::new(),
+            kept_out: Mutex::default(),
+            exchanges: OnceLock::new(),
+            turn: tokio::sync::Mutex::default(),
+            renewing: tokio::sync::Mutex::default(),
+            look: Notify::new(),
+            tries: Mutex::default(),
+            leaves: AtomicBool::default(),
+        })
+    }
+
+    /// Says what the node does for others: once, before it takes part.
+    pub fn does(&self, exchanges: &Arc<Exchanges>) {
+        drop(self.exchanges.set(Arc::downgrade(exchanges)));
+    }
+
+    /// What the node does for others.
+    pub(super) fn exchanges(&self) -> Option<Arc<Exchanges>> {
+        self.exchanges.get()?.upgrade()
+    }
+
+    /// The node takes part from now on.
+    pub fn takes_part(&self, member: Arc<Member>) {
+        drop(self.member.set(member));
+    }
+
+    /// Notes why the node takes no part in its mesh, though it should; or that it does.
+    pub fn is_kept_out(&self, why: Option<String>) {
+        *self.kept_out.lock().unwrap_or_else(PoisonError::into_inner) = why;
+    }
+
+    /// Why the node takes no part in its mesh, though it should.
+    #[must_use]
+    pub fn kept_out(&self) -> Option<String> {
+        self.kept_out.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The running member, if the node takes part.
+    #[must_use]
+    pub fn member(&self) -> Option<&Arc<Member>> {
+        self.member.get()
+    }
+
+    fn running(&self) -> Result<&Arc<Member>, MeshError> {
+        self.member.get().ok_or(MeshError::NoEndpoint)
+    }
+
+    /// The records of this site and the roster.
+    #[must_use]
+    pub const fn records(&self) -> &Arc<Records> {
+        &self.records
+    }
+
+    /// What this site shows clients, when the mesh's own CA vouches for it.
+    #[must_use]
+    pub const fn certificates(&self) -> &Arc<Certificates> {
+        &self.certificates
+    }
+
+    /// Names the source of the certificate that this site serves, for its status.
+    pub fn serves_https(&self, source: Arc<dyn crate::https::Source>) {
+        let _ = self.https.set(source);
+    }
+
+    /// Its time.
+    pub(super) const fn clock(&self) -> &Arc<dyn Clock> {
+        &self.clock
+    }
+
+    /// Whether this site's own grant lets it take others in.
+    #[must_use]
+    pub fn may_issue(&self) -> bool {
+        self.issues().is_ok()
+    }
+
+    /// The grant this site issues others under.
+    fn issues(&self) -> Result<RecordId, MeshError> {
+        let own = self.is_authority()?;
+        let is_suspended = self.records.trust().is_suspended(&self.store.meta().author());
+        if is_suspended { Err(MeshError::Suspended) } else { Ok(own) }
+    }
+
+    /// The same also while another authority suspends this one: it may still stop that one, and ask the root about it.
+    fn is_authority(&self) -> Result<RecordId, MeshError> {
+        let trust = self.records.trust();
+        let own = self.store.meta().membership().grant;
+        if trust.allows(&own, Action::Issue, &ScopeId::trust(trust.mesh()), None) {
+            Ok(own)
+        } else {
+            Err(MeshError::NotAllowed)
+        }
+    }
+
+    /// What this site is called.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let trust = self.records.trust();
+        trust.grant(&self.store.meta().membership().grant).map(|grant| grant.site.clone()).unwrap_or_default()
+    }
+
+    /// The key of the node of a site.
+    #[must_use]
+    pub fn key_of(&self, site: &str) -> Option<NodeKey> {
+        self.node_of(&self.records.trust(), site).ok()
+    }
+
+    /// The node of a site, by its name or the beginning of its key. One that is in goes before those that were.
+    fn node_of(&self, trust: &Trust, site: &str) -> Result<NodeKey, MeshError> {
+        let is_key = |node: &NodeKey| site.len() >= MIN_KEY && node.to_string().starts_with(site);
+        let named = names(trust).into_iter().filter(|(node, name)| name == site || is_key(node)).map(|(node, _)| node);
+        let (mut there, gone): (Vec<NodeKey>, Vec<NodeKey>) = named.partition(|node| trust.lasting(node).is_some());
+        if there.len() > 1 {
+            return Err(MeshError::Invalid(format!(
+                "{} sites are called {site:?}: say which by the beginning of its key, from `portolan mesh sites --output json`",
+                there.len()
+            )));
+        }
+        there.pop().or_else(|| gone.into_iter().next()).ok_or_else(|| MeshError::NoSite(site.into()))
+    }
+
+    fn named(&self) -> std::sync::MutexGuard<'_, Vec<Address>> {
+        self.named.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The name of this site means this now; nothing, when that can't be found out: then what it meant last counts.
+    fn is_named(&self, at: Vec<Address>) {
+        if !at.is_empty() {
+            *self.named() = at;
+        }
+    }
+
+    /// What a grant says of projects: all sites read it, also those that are not for them. So one that is private is named by its
+    /// scope, which says nothing to others.
+    fn veiled(&self, over: &[Over]) -> Vec<Over> {
+        let veil = |one: &Over| match one {
+            Over::Projects(name) => self.records.private(name).map_or_else(|| one.clone(), Over::Scope),
+            Over::Everything | Over::Scope(_) => one.clone(),
+        };
+        over.iter().map(veil).collect()
+    }
+
+    /// Writes a grant, and tells of it.
+    async fn write_grant(&self, grant: &Grant, operation: Operation) -> Result<RecordId, MeshError> {
+        let request = if operation == Operation::Create { "join" } else { "renew" };
+        let after = json!({ "node": grant.node.to_string(), "labels": grant.labels, "grant_ends": grant.not_after.0 });
+        let told = told(operation, &grant.site, Some(after));
+        let (topic, value) = (self.topic(Kind::GRANT, &grant.node), canonical::encode(grant));
+        Ok(self.store.meta().testify(topic, Some(value), self.store.due(), self.own_act(request), Some(told)).await?)
+    }
+
+    /// What is said of a node in the trust scope.
+    fn topic(&self, kind: Kind, node: &NodeKey) -> Topic {
+        Topic { scope: ScopeId::trust(self.records.trust().mesh()), kind, key: RecordKey::hash(&node.0) }
+    }
+
+    fn own_act(&self, request: &str) -> Act {
+        Act { actor: "portolan".into(), at: self.clock.now(), request: request.into(), via: Via::default() }
+    }
+
+    fn random(&self) -> u64 {
+        let mut bytes = [0; 8];
+        self.entropy.fill(&mut bytes);
+        u64::from_le_bytes(bytes)
+    }
+
+    /// Whether bytes of this digest are part of something in a scope here.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn is_in(&self, scope: &ScopeId, digest: &protocol::Digest) -> Result<bool, MetaError> {
+        self.store.meta().is_in_project(digest, scope).await
+    }
+
+    /// Which of these are here whole.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn has(&self, scope: &ScopeId, digests: &[protocol::Digest]) -> Result<Vec<bool>, MetaError> {
+        let mut had = Vec::with_capacity(digests.len());
+        for digest in digests {
+            let is_here = self.store.meta().held(digest).await?.is_some_and(|row| row.quarantined.is_none());
+            ground::workers::breathe().await;
+            had.push(is_here && self.is_in(scope, digest).await?);
+        }
+        Ok(had)
+    }
+}
+
+/// What each node's site is called, by its newest grant.
+pub(super) fn names(trust: &Trust) -> BTreeMap<NodeKey, String> {
+    trust.nodes().filter_map(|node| Some((node, newest(trust, &node)?.site.clone()))).collect()
+}
+
+/// The names of sites that are in. Those of others are free again: whatever takes a site's place is called as it was.
+fn taken(trust: &Trust) -> BTreeSet<String> {
+    names(trust).into_iter().filter(|(node, _)| trust.lasting(node).is_some()).map(|(_, name)| name).collect()
+}
+
+fn newest<'a>(trust: &'a Trust, node: &NodeKey) -> Option<&'a Grant> {
+    trust.grants_of(node).filter_map(|id| trust.grant(&id)).max_by_key(|grant| (grant.not_after, grant.serial))
+}
+
+/// An event about a site.
+fn told(operation: Operation, site: &str, after: Option<Value>) -> What {
+    let (kind, name, after) = (GovernedKind::Site, site.to_owned(), after.map(|after| after.to_string()));
+    What::Governed(Box::new(Governed { kind, operation, name, project: None, before: None, after }))
+}

@@ -1,0 +1,166 @@
+//! When records arrived here, to ten minutes. What a stolen box writes it can date before its theft, but it can't have it arrive
+//! before. Owns the marks, which are kept in the node's settings.
+
+use std::time::Duration;
+
+use protocol::Timestamp;
+
+use super::{MeshError, Site};
+use storage::meta::MetaError;
+
+/// The setting that keeps the marks.
+const ARRIVALS: &str = "mesh.arrivals";
+
+/// How often a mark is made, if anything arrived.
+const EVERY: Duration = Duration::from_secs(10 * 60);
+
+/// Most marks. When there are more, every other one of the older half goes: of what is long past less need be known.
+const MOST: usize = 1024;
+
+/// At each of these moments all up to that place of the store had arrived. Ascending.
+type Marks = Vec<(Timestamp, u64)>;
+
+/// What is known of when records arrived, seen from one moment: up to the first place before it, behind the second after it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Seen {
+    before: u64,
+    after: u64,
+}
+
+impl Seen {
+    /// From nowhere: nothing is known.
+    pub(super) const UNKNOWN: Self = Self { before: 0, after: u64::MAX };
+
+    fn from(marks: &Marks, moment: Timestamp) -> Self {
+        let next = marks.partition_point(|(at, _)| *at <= moment);
+        let before = next.checked_sub(1).and_then(|last| marks.get(last)).map_or(0, |(_, place)| *place);
+        Self { before, after: marks.get(next).map_or(u64::MAX, |(_, place)| *place) }
+    }
+
+    /// Whether what arrived by this place did so before the moment; `None`: it may have.
+    pub(super) const fn had_arrived(self, place: u64) -> Option<bool> {
+        if place <= self.before {
+            Some(true)
+        } else if place > self.after {
+            Some(false)
+        } else {
+            None
+        }
+    }
+
+    /// Whether one of the two places lies between these: then what is known is not the same for all between them.
+    pub(super) const fn divides(self, first: u64, last: u64) -> bool {
+        (first < self.before && self.before < last) || (first < self.after && self.after < last)
+    }
+}
+
+/// Adds a mark; whether anything had arrived since the last. `quiet`: when nothing had yet.
+fn mark(marks: &mut Marks, quiet: Option<Timestamp>, now: Timestamp, place: u64) -> bool {
+    let last = marks.last().copied();
+    // A clock that is behind the last mark says nothing.
+    if last.is_some_and(|(at, last)| last >= place || at >= now) {
+        return false;
+    }
+    if let (Some((at, last)), Some(quiet)) = (last, quiet)
+        && at < quiet
+    {
+        marks.push((quiet, last));
+    }
+    marks.push((now, place));
+    if marks.len() > MOST {
+        let mut number = 0;
+        marks.retain(|_| {
+            number += 1;
+            number > MOST / 2 || number % 2 == 0
+        });
+    }
+    true
+}
+
+impl Site {
+    /// Notes when records arrive, for as long as it is polled.
+    pub async fn mark_arrivals(&self) {
+        let mut quiet = None;
+        loop {
+            if let Err(error) = self.mark_arrival(&mut quiet).await {
+                tracing::warn!(%error, "when records arrived could not be noted");
+            }
+            self.clock.sleep(EVERY).await;
+        }
+    }
+
+    /// Makes a mark if anything has arrived; else notes when nothing had.
+    pub async fn mark_arrival(&self, quiet: &mut Option<Timestamp>) -> Result<(), MetaError> {
+        let Some(picture) = (match self.member.get() {
+            Some(member) => member.picture().await,
+            None => None,
+        }) else {
+            return Ok(());
+        };
+        // Cut off, it can't tell what had been written and was only late.
+        if picture.agreed.is_none_or(|ago| ago > 2 * EVERY) {
+            *quiet = None;
+            return Ok(());
+        }
+        let (mut marks, now) = (self.arrivals().await?, self.clock.now());
+        if mark(&mut marks, *quiet, now, picture.place) {
+            let bytes = postcard::to_allocvec(&marks).unwrap_or_default();
+            self.store.meta().put_setting(ARRIVALS, bytes).await?;
+        }
+        *quiet = Some(now);
+        Ok(())
+    }
+
+    /// The clock is right: marks of later than now were made when it was not.
+    pub(super) async fn forget_later_arrivals(&self) -> Result<(), MetaError> {
+        let (mut marks, now) = (self.arrivals().await?, self.clock.now());
+        if marks.last().is_some_and(|(at, _)| *at > now) {
+            marks.retain(|(at, _)| *at <= now);
+            self.store.meta().put_setting(ARRIVALS, postcard::to_allocvec(&marks).unwrap_or_default()).await?;
+        }
+        Ok(())
+    }
+
+    async fn arrivals(&self) -> Result<Marks, MetaError> {
+        let bytes = self.store.meta().setting(ARRIVALS).await?;
+        Ok(bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
+    }
+
+    /// What had arrived at that moment.
+    pub(super) async fn seen_at(&self, moment: Timestamp) -> Result<Seen, MeshError> {
+        Ok(Seen::from(&self.arrivals().await?, moment))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_arrived_is_told_by_the_marks_around_a_moment() {
+        let mut marks = Marks::new();
+        assert_eq!(Seen::from(&marks, Timestamp(5)).had_arrived(7), None, "nothing is known");
+        for (at, place) in [(10, 100), (20, 100), (30, 300)] {
+            assert_eq!(mark(&mut marks, None, Timestamp(at), place), at != 20);
+        }
+        let seen = Seen::from(&marks, Timestamp(25));
+        assert_eq!([100, 101, 300, 301].map(|place| seen.had_arrived(place)), [Some(true), None, None, Some(false)]);
+        assert!(seen.divides(50, 101) && seen.divides(200, 400) && !seen.divides(100, 300) && !seen.divides(0, 100));
+        assert_eq!(Seen::from(&marks, Timestamp(30)).had_arrived(999), None, "since the last mark");
+        assert_eq!(Seen::from(&marks, Timestamp(9)).had_arrived(100), None, "before the first");
+        // For a long time nothing came.
+        assert!(mark(&mut marks, Some(Timestamp(900)), Timestamp(910), 400));
+        assert_eq!(Seen::from(&marks, Timestamp(500)).had_arrived(301), Some(false));
+    }
+
+    #[test]
+    fn marks_are_bounded_and_the_latest_are_the_closest() {
+        let mut marks = Marks::new();
+        (1..10_000).for_each(|n| assert!(mark(&mut marks, None, Timestamp(n), n)));
+        assert!(marks.len() <= MOST && marks.is_sorted());
+        assert!(marks[marks.len() - 100..].windows(2).all(|two| two[1].0.0 - two[0].0.0 == 1));
+        let before = marks.clone();
+        assert!(!mark(&mut marks, None, Timestamp(50), 200_000), "the clock is behind");
+        assert_eq!(marks, before);
+    }
+}

@@ -1,0 +1,237 @@
+//! The site's part with machines that ask by an enrolment key. Owns no state: the list is kept in the node's settings.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use mesh::endpoint::Address;
+use mesh::join::{Admission, Refusal, Secret};
+use protocol::Timestamp;
+use protocol::identity::NodeKey;
+use protocol::record::RecordId;
+use protocol::trust::Grant;
+use serde::Serialize;
+
+use super::ids::free_ids;
+use super::inviting::{MAX_INVITED, check};
+use super::welcome::not_now;
+use super::{MeshError, Operation, Site, taken};
+use crate::mesh::enrolment::{Enrolment, Heard, Key, Machine, fingerprint};
+use crate::mesh::invitation::Token;
+use storage::meta::MetaError;
+
+/// The setting that keeps the list.
+const ENROLMENT: &str = "mesh.enrolment";
+
+/// A key to make.
+#[derive(Clone, Debug)]
+pub struct Enrol {
+    /// What it is called, for people.
+    pub name: String,
+    /// Facts about all sites that come by it.
+    pub labels: BTreeMap<String, String>,
+    /// Which projects they are for: names, or beginnings of names followed by `*`; none: all.
+    pub projects: Vec<String>,
+    /// How long it is good.
+    pub good_for: Duration,
+    /// Where this node can be reached, when not as configured.
+    pub addresses: Vec<Address>,
+}
+
+/// Who is asked for, and who asks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct PendingShown {
+    /// Machines that wait to be approved.
+    pub machines: Vec<MachineShown>,
+    /// Invitations nobody has taken up yet.
+    pub invitations: Vec<OpenShown>,
+    /// Enrolment keys that are good.
+    pub keys: Vec<OpenShown>,
+}
+
+/// A machine that waits.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct MachineShown {
+    /// What to compare with what the machine shows.
+    pub fingerprint: String,
+    /// By which key it asks.
+    pub key: String,
+    /// From where.
+    pub from: Option<IpAddr>,
+    /// Since when, in milliseconds since 1970.
+    pub since: u64,
+}
+
+/// Something that lets others come.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct OpenShown {
+    /// The site's name, or the key's.
+    pub name: String,
+    /// Until when it is good, in milliseconds since 1970.
+    pub expires: u64,
+}
+
+impl Site {
+    async fn enrolment(&self, now: Timestamp) -> Result<Enrolment, MeshError> {
+        let Some(bytes) = self.store.meta().setting(ENROLMENT).await? else { return Ok(Enrolment::default()) };
+        let mut enrolment: Enrolment = postcard::from_bytes(&bytes)
+            .map_err(|_| MetaError::Damaged("the list of machines that ask can't be read".into()))?;
+        enrolment.tidy(now);
+        Ok(enrolment)
+    }
+
+    async fn keep_enrolment(&self, enrolment: &Enrolment) -> Result<(), MeshError> {
+        let bytes = postcard::to_allocvec(enrolment).map_err(|error| MetaError::Engine(error.to_string()))?;
+        Ok(self.store.meta().put_setting(ENROLMENT, bytes).await?)
+    }
+
+    /// Makes a key by which any number of machines may ask; the token for all of them.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn enrol(&self, enrol: Enrol) -> Result<Token, MeshError> {
+        self.issues()?;
+        self.running()?;
+        let over = check(&enrol.name, &enrol.labels, &enrol.projects, false)?;
+        let addresses = self.reached_at(enrol.addresses)?;
+        let _turn = self.turn.lock().await;
+        let now = self.clock.now();
+        let mut enrolment = self.enrolment(now).await?;
+        let (secret, expires) = (self.secret(), now.plus(enrol.good_for.min(MAX_INVITED)));
+        let key = Key { name: enrol.name, labels: enrol.labels, over, secret: secret.hash(), expires };
+        let name = key.name.clone();
+        if !enrolment.add(key) {
+            return Err(MeshError::Taken(name));
+        }
+        self.keep_enrolment(&enrolment).await?;
+        Ok(self.token(addresses, secret, expires))
+    }
+
+    /// A newcomer without an invitation: it asks by a key, or is nobody.
+    pub(super) async fn enrolled(
+        &self,
+        newcomer: NodeKey,
+        secret: &Secret,
+        from: Option<IpAddr>,
+        now: Timestamp,
+    ) -> Result<Admission, Refusal> {
+        let mut enrolment = self.enrolment(now).await.map_err(not_now)?;
+        let at = match enrolment.hear(secret, newcomer, from, now) {
+            Heard::Unknown => return Err(Refusal::NotInvited),
+            Heard::Full => return Err(Refusal::NotNow),
+            Heard::Waits(changed) => {
+                if changed {
+                    tracing::info!(fingerprint = fingerprint(&newcomer), ?from, "a machine asks to be let in");
+                    self.keep_enrolment(&enrolment).await.map_err(not_now)?;
+                }
+                return Err(Refusal::Waits);
+            }
+            Heard::Approved(at) => at,
+        };
+        let machine = enrolment.machines.get_mut(at).ok_or(Refusal::NotNow)?;
+        let grant = match machine.grant {
+            Some(grant) => grant,
+            None => {
+                let grant = self.grant_to(machine, now).await.map_err(not_now)?;
+                machine.grant = Some(grant);
+                self.keep_enrolment(&enrolment).await.map_err(not_now)?;
+                grant
+            }
+        };
+        self.admission(grant).await.map_err(not_now)
+    }
+
+    async fn grant_to(&self, machine: &Machine, now: Timestamp) -> Result<RecordId, MeshError> {
+        self.issues()?;
+        let trust = self.records.trust();
+        let ids = free_ids(&trust, self.shared_ids(&trust), false).ok_or(MeshError::NoIds)?;
+        let (site, labels) = (machine.site.clone().unwrap_or_default(), machine.labels.clone());
+        let grant = Grant::of_invited(machine.node, site, labels, &self.veiled(&machine.over), false, ids, now);
+        self.write_grant(&grant, Operation::Create).await
+    }
+
+    /// Lets a machine in that waits; what its site is called. It hears of it when it asks next.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn approve(
+        &self,
+        asked: &str,
+        site: Option<String>,
+        labels: BTreeMap<String, String>,
+    ) -> Result<String, MeshError> {
+        self.issues()?;
+        let _turn = self.turn.lock().await;
+        let mut enrolment = self.enrolment(self.clock.now()).await?;
+        let mut taken = taken(&self.records.trust());
+        taken.extend(self.invitations().await?.into_iter().filter(|open| open.used.is_none()).map(|open| open.site));
+        let approved = enrolment.machines.iter().filter(|machine| machine.grant.is_none());
+        taken.extend(approved.filter_map(|machine| machine.site.clone()));
+        let machine = enrolment.waiting(asked).ok_or_else(|| MeshError::NoMachine(asked.into()))?;
+        let site = site.unwrap_or_else(|| format!("site-{:.8}", machine.node.to_string()));
+        machine.labels.extend(labels);
+        check(&site, &machine.labels, &[], false)?;
+        if taken.contains(&site) {
+            return Err(MeshError::Taken(site));
+        }
+        machine.site = Some(site.clone());
+        self.keep_enrolment(&enrolment).await?;
+        Ok(site)
+    }
+
+    /// Turns a machine away that waits. It may ask again as long as its key is good.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn deny(&self, asked: &str) -> Result<(), MeshError> {
+        let _turn = self.turn.lock().await;
+        let mut enrolment = self.enrolment(self.clock.now()).await?;
+        let node = enrolment.waiting(asked).ok_or_else(|| MeshError::NoMachine(asked.into()))?.node;
+        enrolment.machines.retain(|machine| machine.node != node);
+        self.keep_enrolment(&enrolment).await
+    }
+
+    /// Takes an invitation back that nobody has used, or an enrolment key with all who ask by it.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn withdraw(&self, name: &str) -> Result<(), MeshError> {
+        let _turn = self.turn.lock().await;
+        let mut invitations = self.invitations().await?;
+        let before = invitations.len();
+        invitations.retain(|invitation| invitation.used.is_some() || invitation.site != name);
+        if invitations.len() < before {
+            return self.keep(&invitations).await;
+        }
+        let mut enrolment = self.enrolment(self.clock.now()).await?;
+        let before = enrolment.keys.len();
+        enrolment.keys.retain(|key| key.name != name);
+        if enrolment.keys.len() == before {
+            return Err(MeshError::NoInvitation(name.into()));
+        }
+        enrolment.machines.retain(|machine| machine.key != name || machine.site.is_some());
+        self.keep_enrolment(&enrolment).await
+    }
+
+    /// Who is asked for, and who asks.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn pending(&self) -> Result<PendingShown, MeshError> {
+        let now = self.clock.now();
+        let enrolment = self.enrolment(now).await?;
+        let machine = |machine: &Machine| MachineShown {
+            fingerprint: fingerprint(&machine.node),
+            key: machine.key.clone(),
+            from: machine.from,
+            since: machine.first.0,
+        };
+        let open = self.invitations().await?.into_iter();
+        let open = open.filter(|invitation| invitation.used.is_none() && now <= invitation.expires);
+        Ok(PendingShown {
+            machines: enrolment.machines.iter().filter(|machine| machine.site.is_none()).map(machine).collect(),
+            invitations: open.map(|open| OpenShown { name: open.site, expires: open.expires.0 }).collect(),
+            keys: enrolment.keys.into_iter().map(|key| OpenShown { name: key.name, expires: key.expires.0 }).collect(),
+        })
+    }
+}

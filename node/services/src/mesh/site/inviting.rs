@@ -1,0 +1,228 @@
+//! Inviting sites. Owns the invitations of this node, which are kept in its settings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mesh::endpoint::Address;
+use mesh::join::Secret;
+use protocol::Timestamp;
+use protocol::trust::Over;
+
+use super::ids::{blocks, free_blocks};
+use super::{MeshError, Site, taken};
+use crate::mesh::invitation::{Invitation, MAX_ADDRESSES, Token};
+use storage::meta::MetaError;
+
+/// The setting that keeps invitations.
+const INVITATIONS: &str = "mesh.invitations";
+
+/// Most invitations kept; used and expired ones make room.
+pub(super) const MAX_INVITATIONS: usize = 1024;
+
+/// Most sites invited at once.
+const MAX_AT_ONCE: usize = 256;
+
+/// Longest an invitation is good.
+pub(super) const MAX_INVITED: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
+/// Most characters of the name of a site, of a label's name, and of its value.
+const MAX_WORD: usize = 63;
+
+/// Most labels of a site.
+const MAX_LABELS: usize = 32;
+
+/// A site to invite.
+#[derive(Clone, Debug)]
+pub struct Invite {
+    /// What it is to be called.
+    pub site: String,
+    /// Facts about it.
+    pub labels: BTreeMap<String, String>,
+    /// Which projects it is for: names, or beginnings of names followed by `*`; none: all.
+    pub projects: Vec<String>,
+    /// Whether it is to take others in.
+    pub authority: bool,
+    /// How long the invitation is good.
+    pub good_for: Duration,
+    /// Where this node can be reached, when not as configured.
+    pub addresses: Vec<Address>,
+}
+
+/// Invitations while some are added: all that has to be looked at for each.
+struct Adding {
+    invitations: Vec<Invitation>,
+    names: BTreeSet<String>,
+    /// Blocks of ids that are left when all that are invited come.
+    blocks: usize,
+}
+
+impl Site {
+    /// Invites a site; the token to hand to its machine.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn invite(&self, invite: Invite) -> Result<Token, MeshError> {
+        self.issues()?;
+        self.running()?;
+        let _turn = self.turn.lock().await;
+        let mut adding = self.adding().await?;
+        let token = self.add(&mut adding, invite)?;
+        self.keep(&adding.invitations).await?;
+        Ok(token)
+    }
+
+    /// Invites several sites, or none of them when one can't be.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn invite_all(&self, invites: Vec<Invite>) -> Result<Vec<(String, Token)>, MeshError> {
+        self.issues()?;
+        self.running()?;
+        if invites.is_empty() || invites.len() > MAX_AT_ONCE {
+            return Err(MeshError::Invalid(format!("1 to {MAX_AT_ONCE} sites are invited at once")));
+        }
+        let _turn = self.turn.lock().await;
+        let mut adding = self.adding().await?;
+        let (mut tokens, mut wrong) = (Vec::new(), Vec::new());
+        for invite in invites {
+            let site = invite.site.clone();
+            match self.add(&mut adding, invite) {
+                Ok(token) => tokens.push((site, token)),
+                Err(why) => wrong.push(format!("{site:?}: {why}")),
+            }
+        }
+        if !wrong.is_empty() {
+            return Err(MeshError::Several(wrong.join("; ")));
+        }
+        self.keep(&adding.invitations).await?;
+        Ok(tokens)
+    }
+
+    async fn adding(&self) -> Result<Adding, MeshError> {
+        let (trust, now) = (self.records.trust(), self.clock.now());
+        let mut invitations = self.invitations().await?;
+        invitations.retain(|invitation| invitation.used.is_some() || now <= invitation.expires);
+        let open = || invitations.iter().filter(|invitation| invitation.used.is_none());
+        let promised: usize = open().map(|open| blocks(open.authority)).sum();
+        let names = taken(&trust).into_iter().chain(open().map(|open| open.site.clone())).collect();
+        let blocks = free_blocks(&trust, self.shared_ids(&trust)).len().saturating_sub(promised);
+        Ok(Adding { invitations, names, blocks })
+    }
+
+    fn add(&self, adding: &mut Adding, invite: Invite) -> Result<Token, MeshError> {
+        let over = check(&invite.site, &invite.labels, &invite.projects, invite.authority)?;
+        let addresses = self.reached_at(invite.addresses)?;
+        if !adding.names.insert(invite.site.clone()) {
+            return Err(MeshError::Taken(invite.site));
+        }
+        adding.blocks = adding.blocks.checked_sub(blocks(invite.authority)).ok_or(MeshError::NoIds)?;
+        let invitations = &mut adding.invitations;
+        if invitations.len() >= MAX_INVITATIONS {
+            let used = invitations.iter().position(|invitation| invitation.used.is_some());
+            invitations.remove(used.ok_or(MeshError::TooMany)?);
+        }
+        let (secret, expires) = (self.secret(), self.clock.now().plus(invite.good_for.min(MAX_INVITED)));
+        invitations.push(Invitation {
+            site: invite.site,
+            labels: invite.labels,
+            over,
+            authority: invite.authority,
+            secret: secret.hash(),
+            expires,
+            used: None,
+        });
+        Ok(self.token(addresses, secret, expires))
+    }
+
+    pub(super) fn secret(&self) -> Secret {
+        let mut secret = Secret([0; 32]);
+        self.entropy.fill(&mut secret.0);
+        secret
+    }
+
+    pub(super) fn token(&self, addresses: Vec<Address>, secret: Secret, expires: Timestamp) -> Token {
+        let meta = self.store.meta();
+        Token { root: meta.membership().root, inviter: meta.author(), addresses, secret, expires }
+    }
+
+    /// Where a newcomer is told to go.
+    pub(super) fn reached_at(&self, asked: Vec<Address>) -> Result<Vec<Address>, MeshError> {
+        let own = || self.named().iter().chain(&self.advertised).take(MAX_ADDRESSES).copied().collect();
+        let addresses: Vec<Address> = if asked.is_empty() { own() } else { asked };
+        if addresses.is_empty() || addresses.len() > MAX_ADDRESSES {
+            return Err(MeshError::Invalid(format!(
+                "where to reach this node is not known: give 1 to {MAX_ADDRESSES} addresses, or set mesh.advertise"
+            )));
+        }
+        Ok(addresses)
+    }
+
+    pub(super) async fn invitations(&self) -> Result<Vec<Invitation>, MeshError> {
+        let Some(bytes) = self.store.meta().setting(INVITATIONS).await? else { return Ok(Vec::new()) };
+        postcard::from_bytes(&bytes).map_err(|_| MetaError::Damaged("the invitations can't be read".into()).into())
+    }
+
+    pub(super) async fn keep(&self, invitations: &[Invitation]) -> Result<(), MeshError> {
+        let bytes = postcard::to_allocvec(invitations).map_err(|error| MetaError::Engine(error.to_string()))?;
+        Ok(self.store.meta().put_setting(INVITATIONS, bytes).await?)
+    }
+}
+
+/// Checks what is said of a site, and says over what it is to have rights.
+pub(super) fn check(
+    site: &str,
+    labels: &BTreeMap<String, String>,
+    projects: &[String],
+    authority: bool,
+) -> Result<Vec<Over>, MeshError> {
+    let is_word = |text: &str| {
+        (1..=MAX_WORD).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c))
+    };
+    if !is_word(site) {
+        return Err(MeshError::Invalid(format!("a site's name has 1 to {MAX_WORD} letters, digits and -_.:/")));
+    }
+    if labels.len() > MAX_LABELS {
+        return Err(MeshError::Invalid(format!("a site has at most {MAX_LABELS} labels")));
+    }
+    if let Some((name, value)) = labels.iter().find(|(name, value)| !is_word(name) || !is_word(value)) {
+        let label = format!("{name:.80}={value:.80}");
+        return Err(MeshError::Invalid(format!(
+            "{label:?} is no label: write NAME=VALUE, of 1 to {MAX_WORD} letters, digits and -_.:/ each"
+        )));
+    }
+    if authority && !projects.is_empty() {
+        return Err(MeshError::Invalid("an authority has all projects: leave the projects out".into()));
+    }
+    if projects.is_empty() {
+        return Ok(vec![Over::Everything]);
+    }
+    let is_pattern = |text: &String| is_word(text.strip_suffix('*').filter(|rest| !rest.is_empty()).unwrap_or(text));
+    if projects.len() > MAX_LABELS {
+        return Err(MeshError::Invalid(format!("at most {MAX_LABELS} projects: names, or beginnings of names and *")));
+    }
+    if let Some(wrong) = projects.iter().find(|text| !is_pattern(text) || text.contains(char::is_uppercase)) {
+        let wrong = format!("{wrong:.80}");
+        return Err(MeshError::Invalid(format!(
+            "{wrong:?} names no project: write a name in lower case, or the beginning of names and *"
+        )));
+    }
+    Ok(projects.iter().map(|pattern| Over::Projects(pattern.clone())).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_label_or_project_is_named() {
+        let checked = |value: &str, project: &str| {
+            let labels = BTreeMap::from([("town".to_owned(), value.to_owned())]);
+            check("shop", &labels, &[project.to_owned()], false).map(drop).map_err(|error| error.to_string())
+        };
+        assert_eq!(checked("Bonn", "shop*"), Ok(()));
+        for (value, project, named) in [("Köln", "a", "town=Köln"), ("a", "Library", "Library"), ("a", "c=d", "c=d")]
+        {
+            assert!(checked(value, project).unwrap_err().contains(named), "{named}");
+        }
+    }
+}

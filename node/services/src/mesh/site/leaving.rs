@@ -1,0 +1,279 @@
+//! How a site leaves by itself: it says how far its records go, and an authority that has them all takes it out. Owns no
+//! state.
+//!
+//! ```text
+//! question = the farewell, as records travel
+//! answer   = 0 it is out | 1 not all of it is here yet: ask again | 2 not here
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use mesh::hello::NotMet;
+use mesh::link::{Broken, Code, End, Exchange, Recv, Send};
+use protocol::broadcast::Sheet;
+use protocol::canonical;
+use protocol::identity::NodeKey;
+use protocol::record::{Held, Incarnation, Kind, Parcel, Position};
+use protocol::trust::{Farewell, Revocation, Target, Verdict};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{MeshError, Operation, Site, newest, told};
+use storage::meta::{Act, MetaError, MetaStore};
+
+/// The head of the exchange.
+pub const HEAD: &[u8] = b"leave/1";
+
+/// The setting with the grant under which this site was let go, when it was.
+const LEFT: &str = "mesh.left";
+
+/// Most bytes of the question.
+const MAX_ASK: usize = 64 * 1024;
+
+/// How long a site tries to leave.
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// How long it waits for what it wrote to arrive.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// After so many rounds in which all who answer shut the door, this site is out: an authority retired it, which nobody could
+/// tell it.
+const SHUT: usize = 2;
+
+/// How long requests that were on their way have to come to their end before that is looked at.
+const SETTLES: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Answer {
+    Out,
+    NotYet,
+    NotHere,
+}
+
+/// A farewell, said.
+struct Words {
+    /// How far this site's records go when it is the last of them.
+    places: Vec<Position>,
+    /// As it travels.
+    question: Vec<u8>,
+}
+
+/// Ends the time in which nothing is changed, however the leaving ends.
+struct Stays<'a>(&'a AtomicBool);
+
+impl Drop for Stays<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::SeqCst);
+    }
+}
+
+impl Site {
+    /// Takes this site out of the mesh, once an authority has all it wrote; what that authority's site is called. The node
+    /// goes on serving what it has. Nothing is changed here meanwhile: the mesh would never take it in.
+    ///
+    /// # Errors
+    /// [`MeshError`]; then it is still in.
+    pub async fn leave(&self, act: Act) -> Result<String, MeshError> {
+        self.leaves.store(true, Ordering::SeqCst);
+        let _stays = Stays(&self.leaves);
+        let above = self.take_leave_of(act).await?;
+        // The verdict itself may never come to who is cut off by it.
+        let meta = self.store.meta();
+        meta.put_setting(LEFT, meta.membership().grant.0.to_vec()).await?;
+        Ok(above)
+    }
+
+    /// As if it were leaving.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn begins_to_leave(&self) {
+        self.leaves.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether this site is about to leave.
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        self.leaves.load(Ordering::SeqCst)
+    }
+
+    async fn take_leave_of(&self, act: Act) -> Result<String, MeshError> {
+        let member = self.running()?;
+        let (meta, me) = (self.store.meta(), self.store.meta().author());
+        let trust = self.records.trust();
+        let is_above = |node: &NodeKey| trust.lasting(node).is_some_and(|grant| trust.is_above(&grant, &me));
+        let authorities = self.authorities(&trust, &meta.membership().grant, is_above);
+        if authorities.is_empty() {
+            return Err(MeshError::Invalid(format!(
+                "no site stands above this one, so the root lets it go: `portolan mesh root request retire {}`",
+                self.name()
+            )));
+        }
+        let name_of = |authority: &NodeKey| newest(&trust, authority).map(|grant| grant.site.clone());
+        let end = self.clock.monotonic() + WITHIN;
+        let (mut heard_out, mut said, mut shut) = (BTreeSet::new(), None, 0);
+        while self.clock.monotonic() < end {
+            // What was on its way when nothing more was let in may have come after it.
+            let is_last = self.last_words(&mut said, &act).await?;
+            let Some(Words { question, .. }) = said.as_ref().filter(|_| is_last) else {
+                self.clock.sleep(SETTLES).await;
+                continue;
+            };
+            let (mut refused, mut heard) = (None, false);
+            for authority in &authorities {
+                let asked = async {
+                    match member.link(*authority).await {
+                        Ok(link) => {
+                            heard = true;
+                            let (send, recv) = link.open(HEAD).await.ok()?;
+                            heard_out.insert(*authority);
+                            ask(send, recv, question).await
+                        }
+                        // Who is out is cut off, and the answer may be lost with that.
+                        Err(NotMet::RefusedByPeer(Code::NOT_ADMITTED)) if heard_out.contains(authority) => {
+                            Some(Answer::Out)
+                        }
+                        Err(NotMet::RefusedByPeer(Code::NOT_ADMITTED)) => {
+                            // Whose grant has lapsed is still let in to renew it.
+                            match member.link_to_renew(*authority).await {
+                                Ok(link) => {
+                                    heard = true;
+                                    link.close(Code::DONE);
+                                }
+                                Err(NotMet::RefusedByPeer(Code::NOT_ADMITTED)) => refused = Some(*authority),
+                                Err(_) => {}
+                            }
+                            None
+                        }
+                        Err(_) => None,
+                    }
+                };
+                let answer = tokio::select! {
+                    answer = asked => answer,
+                    () = self.clock.sleep(WITHIN / 4) => None,
+                };
+                // The verdict itself may have come before that.
+                let is_out = || meta.trust().sound_grants(&me).next().is_none();
+                if answer == Some(Answer::Out) || is_out() {
+                    return Ok(name_of(authority).unwrap_or_default());
+                }
+            }
+            if heard {
+                shut = 0;
+            } else if let Some(authority) = refused {
+                shut += 1;
+                if shut == SHUT {
+                    return Ok(name_of(&authority).unwrap_or_default());
+                }
+            }
+            self.clock.sleep(AGAIN).await;
+        }
+        Err(MeshError::Unreached(
+            "no authority was reached that has all this site wrote: try again when the mesh is (`portolan mesh status`)"
+                .into(),
+        ))
+    }
+
+    /// Says farewell, unless the last one still is all there is; whether it is.
+    async fn last_words(&self, said: &mut Option<Words>, act: &Act) -> Result<bool, MeshError> {
+        let (meta, me) = (self.store.meta(), self.store.meta().author());
+        let last = self.places_of(me).await?;
+        if said.as_ref().is_some_and(|words| words.places == last) {
+            return Ok(true);
+        }
+        let value = canonical::encode(&Farewell { last: last.clone() });
+        let topic = self.topic(Kind::FAREWELL, &me);
+        let farewell = meta.testify(topic, Some(value), self.store.due(), act.clone(), None).await?;
+        let held = meta.held_records(vec![farewell]).await?;
+        let at = held.first().and_then(|held| Some(held.record.body()?.position));
+        let at = at.ok_or_else(|| MetaError::Damaged("the farewell of this site is not kept".into()))?;
+        let mut places: BTreeMap<_, _> = last.iter().map(|place| (place.incarnation, place.seq)).collect();
+        places.insert(at.incarnation, at.seq);
+        let places = places.into_iter().map(|(incarnation, seq)| Position { incarnation, seq }).collect();
+        *said = Some(Words { places, question: canonical::encode(&held.first().map(Sheet::of)) });
+        Ok(false)
+    }
+
+    /// Takes a site out that says farewell.
+    ///
+    /// # Errors
+    /// What went wrong with the link.
+    pub(crate) async fn take_leave(&self, peer: NodeKey, exchange: Exchange) -> Result<(), MeshError> {
+        let broken = |error: Broken| MeshError::Unreached(error.to_string());
+        let Exchange { mut send, mut recv, .. } = exchange;
+        recv.allow(2 * MAX_ASK as u64);
+        let frame = recv.next_within(MAX_ASK).await.map_err(broken)?.unwrap_or_default();
+        let answer = match read(&frame, &peer) {
+            Some((held, farewell)) => self.farewell(peer, held, farewell).await?,
+            None => Answer::NotHere,
+        };
+        send.send(canonical::encode(&answer).into()).await.map_err(broken)?;
+        send.finish().await.map_err(broken)
+    }
+
+    async fn farewell(&self, peer: NodeKey, held: Held, farewell: Farewell) -> Result<Answer, MeshError> {
+        let Ok(own) = self.issues() else { return Ok(Answer::NotHere) };
+        let trust = self.records.trust();
+        if !trust.is_above(&own, &peer) {
+            return Ok(Answer::NotHere);
+        }
+        // Places are given out without gaps, so as many as the last one's number is all of them.
+        let mut here: BTreeMap<Incarnation, u64> = BTreeMap::new();
+        let last: BTreeMap<Incarnation, u64> =
+            farewell.last.iter().map(|position| (position.incarnation, position.seq)).collect();
+        self.each_of(peer, |record| {
+            let position = record.body().map(|body| body.position);
+            if let Some(position) = position.filter(|at| last.get(&at.incarnation).is_some_and(|last| at.seq <= *last))
+            {
+                *here.entry(position.incarnation).or_default() += 1;
+            }
+        })
+        .await?;
+        if last.iter().any(|(life, last)| here.get(life).is_none_or(|count| count < last)) {
+            return Ok(Answer::NotYet);
+        }
+        let _turn = self.turn.lock().await;
+        let (id, meta) = (held.record.id(), self.store.meta());
+        meta.take_in(vec![held], self.store.due()).await?;
+        let site = newest(&trust, &peer).map(|grant| grant.site.clone()).unwrap_or_default();
+        let verdict = Verdict::Retired { farewell: Some(id) };
+        let value = canonical::encode(&Revocation { target: Target::Node(peer), verdict });
+        let told = told(Operation::Delete, &site, Some(json!({ "ended": "left" })));
+        let (topic, act) = (self.topic(Kind::REVOCATION, &peer), self.own_act("leave"));
+        meta.testify(topic, Some(value), self.store.due(), act, Some(told)).await?;
+        tracing::info!(site, "a site has left the mesh");
+        Ok(Answer::Out)
+    }
+}
+
+/// Whether this node was let go from the mesh it is in, which may not have been told it otherwise.
+///
+/// # Errors
+/// [`MetaError`].
+pub async fn has_left(meta: &dyn MetaStore) -> Result<bool, MetaError> {
+    Ok(meta.setting(LEFT).await?.is_some_and(|grant| grant == meta.membership().grant.0))
+}
+
+async fn ask(mut send: Send, mut recv: Recv, question: &[u8]) -> Option<Answer> {
+    recv.allow(1024);
+    send.send(question.to_vec().into()).await.ok()?;
+    send.finish().await.ok()?;
+    match recv.next_within(16).await {
+        Ok(answer) => canonical::decode(&answer?).ok(),
+        // Who is out is cut off, and that may be faster than the answer.
+        Err(Broken::Ended(End::Theirs(Code::DROPPED))) => Some(Answer::Out),
+        Err(_) => None,
+    }
+}
+
+/// A farewell that the node itself has signed.
+fn read(frame: &[u8], by: &NodeKey) -> Option<(Held, Farewell)> {
+    let sheet: Option<Sheet> = canonical::decode(frame).ok()?;
+    let Sheet { record, value } = sheet?;
+    let (record, value) = (Parcel::parse(record).ok()?.open().ok()?, value?);
+    record.check_value(Some(&value)).ok()?;
+    let is_farewell = record.author() == *by && record.body()?.kind == Kind::FAREWELL;
+    let farewell = canonical::decode(&value).ok()?;
+    is_farewell.then(|| (Held { record, value: Some(Arc::from(value)) }, farewell))
+}

@@ -1,0 +1,138 @@
+//! Sites whose address changes have a name (`mesh.advertise`): it is looked up while they are not there. What it leads to is tried
+//! like any address: who answers has to prove its key. Owns nothing; names are kept in the node's settings.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use mesh::endpoint::Address;
+use mesh::member::{Picture, SiteSeen};
+use protocol::identity::NodeKey;
+use protocol::roster::Roster as _;
+
+use super::Site;
+use ground::world::Network;
+use storage::meta::MetaError;
+
+/// The setting that keeps them.
+const NAMES: &str = "mesh.names";
+
+/// How often it is looked whether somebody is missing.
+const LOOK: Duration = Duration::from_secs(30);
+
+/// How long an answer may take.
+const WITHIN: Duration = Duration::from_secs(5);
+
+/// Most sites whose names are kept, and most looked up in one go.
+const MOST: usize = 1024;
+const AT_ONCE: usize = 16;
+
+/// Most addresses that one name may mean.
+const MOST_MEANT: usize = 4;
+
+/// `quic:NAME:PORT`, as a site says it of itself.
+#[must_use]
+pub fn said(name: &str) -> String {
+    format!("quic:{name}")
+}
+
+/// The name and port in such a word; nothing when it is an address.
+fn named(word: &str) -> Option<(&str, u16)> {
+    let at = word.strip_prefix("quic:").filter(|at| at.parse::<SocketAddr>().is_err())?;
+    let (name, port) = at.rsplit_once(':')?;
+    Some((name, port.parse().ok()?)).filter(|_| ground::config::is_name(name))
+}
+
+/// What a name means now.
+async fn meant(network: &dyn Network, name: &str, port: u16) -> Vec<Address> {
+    let found = network.resolve(name).await.unwrap_or_else(|error| {
+        tracing::debug!(name, %error, "the name of a site means nothing now");
+        Vec::new()
+    });
+    let at = found.into_iter().take(MOST_MEANT).map(|ip| SocketAddr::new(ip, port));
+    at.flat_map(|at| [Address::Quic(at), Address::Tcp(at)]).collect()
+}
+
+impl Site {
+    /// Looks up the names of sites that are missing, and this site's own for its invitations, for as long as it is polled.
+    pub async fn follow_names(&self, network: &dyn Network, own: &[String]) {
+        loop {
+            let mut at = Vec::new();
+            for (name, port) in own.iter().filter_map(|own| own.rsplit_once(':')) {
+                at.extend(self.in_time(meant(network, name, port.parse().unwrap_or(0))).await);
+            }
+            // A machine often means itself by its own name.
+            at.retain(|(Address::Quic(at) | Address::Tcp(at))| !at.ip().is_loopback() && !at.ip().is_unspecified());
+            self.is_named(at);
+            if let Err(error) = self.look_up(network).await {
+                tracing::warn!(%error, "the names of other sites can't be kept");
+            }
+            self.clock.sleep(LOOK).await;
+        }
+    }
+
+    async fn in_time(&self, looked_up: impl Future<Output = Vec<Address>>) -> Vec<Address> {
+        tokio::select! {
+            at = looked_up => at,
+            () = self.clock.sleep(WITHIN) => Vec::new(),
+        }
+    }
+
+    async fn look_up(&self, network: &dyn Network) -> Result<(), MetaError> {
+        let Some(member) = self.member() else { return Ok(()) };
+        let Some(picture) = member.picture().await else { return Ok(()) };
+        let meta = self.store.meta();
+        let kept = meta.setting(NAMES).await?;
+        let mut names: BTreeMap<NodeKey, Vec<String>> =
+            kept.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();
+        let roster = self.records.present();
+        let before = names.clone();
+        names.retain(|site, _| roster.place(site).is_some());
+        learn(&mut names, &picture);
+        if names != before {
+            meta.put_setting(NAMES, postcard::to_allocvec(&names).unwrap_or_default()).await?;
+        }
+        let is_cut_off = picture.sites.iter().all(|site| site.link.is_none());
+        let is_missing =
+            |site: &&SiteSeen| site.link.is_none() && (is_cut_off || !site.fresh) && names.contains_key(&site.key);
+        let mut missing: Vec<&SiteSeen> = picture.sites.iter().filter(is_missing).collect();
+        if !missing.is_empty() {
+            // Each has its turn.
+            let turn = usize::try_from(self.random() % missing.len() as u64).unwrap_or(0);
+            missing.rotate_left(turn);
+        }
+        for site in missing.into_iter().take(AT_ONCE) {
+            for (name, port) in names.get(&site.key).into_iter().flatten().filter_map(|word| named(word)) {
+                let at = self.in_time(meant(network, name, port)).await;
+                member.is_at(site.key, at).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Notes what sites say they are called.
+fn learn(names: &mut BTreeMap<NodeKey, Vec<String>>, picture: &Picture) {
+    for site in &picture.sites {
+        let Some(status) = &site.status else { continue };
+        let said: Vec<String> = status.fields.addresses.iter().filter(|word| named(word).is_some()).cloned().collect();
+        if said.is_empty() {
+            names.remove(&site.key);
+        } else if names.len() < MOST || names.contains_key(&site.key) {
+            names.insert(site.key, said);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_word_is_a_name_or_an_address() {
+        assert_eq!(named(&said("hub.example.org:7420")), Some(("hub.example.org", 7420)));
+        for other in ["quic:10.0.0.1:7420", "quic:[::1]:7420", "tcp:hub:7420", "quic:hub", "quic:a b:1", "quic:hub:x"] {
+            assert_eq!(named(other), None, "{other}");
+        }
+    }
+}

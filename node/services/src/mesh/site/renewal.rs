@@ -1,0 +1,291 @@
+//! New grants: this site's own, got from an authority before the old one lapses or after; and those of others, given here.
+//! Owns no state.
+//!
+//! A grant that lapsed ends no record and no right, only handshakes: so a new one needs nothing but to be written and shown.
+//! Also one that comes another way (from the root, or by reconciliation after its answer was lost) is taken up.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mesh::join::Admission;
+use mesh::link::{Exchange, Link};
+use mesh::renew::{self, NotRenewed};
+use protocol::Timestamp;
+use protocol::identity::NodeKey;
+use protocol::record::{Action, Incarnation, Kind, RecordId, ScopeId};
+use protocol::trust::{Grant, Handshake, RENEW_DAYS, Trust};
+
+use super::ids::free_ids;
+use super::inviting::check;
+use super::{MeshError, Operation, Site};
+use storage::meta::{Membership, MetaError};
+
+/// Facts about a site, by their names.
+pub type Labels = BTreeMap<String, String>;
+
+/// How often a site looks at its own grant.
+const LOOK: Duration = Duration::from_secs(60 * 60);
+
+/// The same when it has lapsed.
+const AGAIN: Duration = Duration::from_secs(60);
+
+/// Most authorities asked in one go.
+const ASKED: usize = 8;
+
+/// How long one may take to answer.
+const ANSWER: Duration = Duration::from_secs(30);
+
+/// An authority renews a little earlier than a site asks: clocks differ.
+const SLACK_DAYS: u64 = 10;
+
+/// How it stands with this site's own grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnGrant {
+    /// It lasts.
+    Lasts,
+    /// There is a new one.
+    Renewed,
+    /// It is to be renewed, and nobody did.
+    Due,
+    /// It has lapsed, and nobody renewed it.
+    Lapsed,
+    /// It was ended: there is nothing to renew.
+    Ended,
+}
+
+impl Site {
+    /// Sees to this site's own grant for as long as it is polled.
+    pub async fn keep_grant(&self) {
+        loop {
+            let trust = self.records.trust();
+            let wait = match self.see_to_grant().await {
+                Ok(OwnGrant::Lapsed) => AGAIN,
+                Ok(OwnGrant::Lasts | OwnGrant::Renewed | OwnGrant::Due | OwnGrant::Ended) => LOOK,
+                Err(error) => {
+                    tracing::error!(%error, "the grant of this site can't be seen to");
+                    LOOK
+                }
+            };
+            tokio::select! {
+                () = self.clock.sleep(wait) => {}
+                () = self.look.notified() => {}
+                // The root may have given it another one, by way of any site.
+                () = self.trust_changed(&trust) => {}
+            }
+        }
+    }
+
+    /// Ready once acts of trust came after these.
+    pub(super) async fn trust_changed(&self, known: &Arc<Trust>) {
+        let mut commits = self.store.meta().commits();
+        while Arc::ptr_eq(known, &self.records.trust()) {
+            if commits.changed().await.is_err() {
+                // The store is closed: nothing comes any more.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Renews this site's own grant if it is time.
+    ///
+    /// # Errors
+    /// [`MeshError`], when the store or the disk fails; that nobody answers is no error.
+    pub async fn see_to_grant(&self) -> Result<OwnGrant, MeshError> {
+        let _renewing = self.renewing.lock().await;
+        self.take_up_best().await?;
+        let (trust, me, now) = (self.records.trust(), self.store.meta().author(), self.clock.now());
+        let own = self.store.meta().membership().grant;
+        let Some(grant) = trust.grant(&own).filter(|_| trust.handshake(&me, now, false) != Handshake::Refused) else {
+            return Ok(OwnGrant::Ended);
+        };
+        if !grant.ends_within(RENEW_DAYS, now) {
+            return Ok(OwnGrant::Lasts);
+        }
+        if self.renew_by_root(&trust, &own, now).await? || self.renew_somewhere(&trust, &own).await {
+            return Ok(OwnGrant::Renewed);
+        }
+        let days = grant.not_after.since(now).as_secs() / (24 * 60 * 60);
+        if grant.ends_within(RENEW_DAYS - SLACK_DAYS, now) {
+            tracing::warn!(days, "the grant of this site ends, and no authority was reached that renews it");
+        }
+        Ok(if grant.ends_within(0, now) { OwnGrant::Lapsed } else { OwnGrant::Due })
+    }
+
+    async fn renew_somewhere(&self, trust: &Trust, own: &RecordId) -> bool {
+        let Some(member) = self.member.get() else { return false };
+        for authority in self.authorities(trust, own, |_| true) {
+            let asked = match member.link_to_renew(authority).await {
+                Ok(link) => self.renew_over(&link).await,
+                Err(why) => Err(MeshError::Unreached(why.to_string())),
+            };
+            match asked {
+                Ok(()) => return true,
+                Err(why) => tracing::debug!(?authority, %why, "an authority did not renew the grant of this site"),
+            }
+        }
+        false
+    }
+
+    /// A peer received this site to renew its grant only: over this link, or at another authority.
+    pub(crate) async fn lapsed(&self, link: Link) {
+        let renewed = {
+            let _renewing = self.renewing.lock().await;
+            self.renew_over(&link).await
+        };
+        if let Err(why) = renewed {
+            tracing::debug!(peer = ?link.peer(), %why, "the grant of this site has lapsed, and this peer gives no new one");
+            self.look.notify_one();
+        }
+    }
+
+    /// Asks who is at the other end for a grant, and takes it up.
+    async fn renew_over(&self, link: &Link) -> Result<(), MeshError> {
+        let (meta, root) = (self.store.meta(), *self.records.trust().root());
+        let asked = tokio::select! {
+            asked = renew::ask(link, root, meta.author(), meta.membership().grant) => asked.map_err(|why| MeshError::Unreached(why.to_string())),
+            () = self.clock.sleep(ANSWER) => Err(MeshError::Unreached("it did not answer in time".into())),
+        };
+        meta.take_in(asked?, self.store.due()).await?;
+        if self.take_up_best().await? {
+            tracing::info!(authority = ?link.peer(), "the grant of this site was renewed");
+            Ok(())
+        } else {
+            Err(MeshError::Unreached("it gave this site the grant it has".into()))
+        }
+    }
+
+    /// Writes by, and shows, the grant of its own that lasts longest and allows what the present one does; whether that is
+    /// another than before.
+    async fn take_up_best(&self) -> Result<bool, MeshError> {
+        let (meta, trust) = (self.store.meta(), self.records.trust());
+        let present = meta.membership().grant;
+        let Some(best) = best(&trust, &meta.author(), &present).filter(|best| *best != present) else {
+            return Ok(false);
+        };
+        let path = trust.path(&best);
+        let chain = meta.held_records(path.clone()).await?;
+        if chain.len() != path.len() || chain.iter().any(|held| held.value.is_none()) {
+            return Err(MetaError::Damaged("a grant above this site's own is not here".into()).into());
+        }
+        let Some(membership) = Membership::by(*trust.root(), chain) else { return Ok(false) };
+        // The file first: a node that shows a grant shows it after a crash, too.
+        self.papers.replace(&membership)?;
+        meta.adopt(membership);
+        Ok(true)
+    }
+
+    /// A site whose grant is the root's renews it by itself as long as the root key is on this machine.
+    async fn renew_by_root(&self, trust: &Trust, own: &RecordId, now: Timestamp) -> Result<bool, MeshError> {
+        let Some(grant) = trust.grant(own).filter(|_| trust.path(own).len() == 1) else { return Ok(false) };
+        let Some(root) = self.papers.root()?.filter(|root| root.key() == *trust.root()) else { return Ok(false) };
+        let heads = self.heads(Kind::GRANT, &grant.node).await?;
+        let fresh = grant.renewed(grant.ids, now).by_root(&root, Incarnation(self.random()), now, heads);
+        let fresh = fresh.map_err(|error| MeshError::Invalid(error.to_string()))?;
+        self.store.meta().take_in(vec![fresh], self.store.due()).await?;
+        let renewed = self.take_up_best().await?;
+        if renewed {
+            tracing::info!("the grant of this site was renewed by the root key, which is still on this machine");
+        }
+        Ok(renewed)
+    }
+
+    /// The heads of what is said of a node.
+    pub(super) async fn heads(&self, kind: Kind, node: &NodeKey) -> Result<Vec<RecordId>, MeshError> {
+        let heads = self.store.meta().heads(&self.topic(kind, node)).await?;
+        Ok(heads.iter().map(|held| held.record.id()).collect())
+    }
+
+    /// Authorities that suit: who gave this site its present grant first, the others in any order.
+    pub(super) fn authorities(&self, trust: &Trust, own: &RecordId, suits: impl Fn(&NodeKey) -> bool) -> Vec<NodeKey> {
+        let (me, everywhere) = (self.store.meta().author(), ScopeId::trust(trust.mesh()));
+        let issuer = trust.path(own).iter().rev().nth(1).and_then(|id| Some(trust.grant(id)?.node));
+        let issues = |node: &NodeKey| {
+            trust.lasting(node).is_some_and(|grant| trust.allows(&grant, Action::Issue, &everywhere, None))
+        };
+        let others = trust.nodes().filter(|node| *node != me && Some(*node) != issuer);
+        let mut others: Vec<NodeKey> = others.filter(issues).collect();
+        if !others.is_empty() {
+            let turn = usize::try_from(self.random() % others.len() as u64).unwrap_or(0);
+            others.rotate_left(turn);
+        }
+        issuer.into_iter().chain(others).filter(suits).take(ASKED).collect()
+    }
+
+    /// Answers a site that asks for its next grant.
+    ///
+    /// # Errors
+    /// What went wrong with the link.
+    pub(crate) async fn renew_peer(&self, peer: NodeKey, mut exchange: Exchange) -> Result<(), NotRenewed> {
+        let present = renew::hear(&mut exchange).await?;
+        let admission = self.renewed(peer, &present).await.unwrap_or_else(|error| {
+            tracing::warn!(?peer, %error, "a site's grant could not be renewed");
+            None
+        });
+        Ok(renew::answer(exchange, admission).await?)
+    }
+
+    async fn renewed(&self, peer: NodeKey, present: &RecordId) -> Result<Option<Admission>, MeshError> {
+        let Ok(own) = self.issues() else { return Ok(None) };
+        let _turn = self.turn.lock().await;
+        let (trust, now) = (self.records.trust(), self.clock.now());
+        let Some(last) = best(&trust, &peer, present) else { return Ok(None) };
+        let Some(grant) = trust.grant(&last) else { return Ok(None) };
+        // Authorities that renew each other would come ever further from the root.
+        let issues = trust.allows(&last, Action::Issue, &ScopeId::trust(trust.mesh()), None);
+        if issues && !trust.is_above(&own, &peer) {
+            return Ok(None);
+        }
+        // Who asks too early, or again, gets what there is.
+        if !grant.ends_within(RENEW_DAYS + SLACK_DAYS, now) {
+            return self.admission(last).await.map(Some);
+        }
+        let fresh = self.next_grant(&trust, &own, grant, issues)?;
+        let id = self.write_grant(&fresh, Operation::Update).await?;
+        tracing::info!(site = fresh.site, "a site's grant was renewed");
+        self.admission(id).await.map(Some)
+    }
+}
+
+impl Site {
+    /// A grant that follows this one. Who gave that may have had other ids to give.
+    fn next_grant(&self, trust: &Trust, own: &RecordId, grant: &Grant, issues: bool) -> Result<Grant, MeshError> {
+        let shared = trust.ids(own);
+        let ids = if shared.includes(grant.ids) { Some(grant.ids) } else { free_ids(trust, shared, issues) };
+        Ok(grant.renewed(ids.ok_or(MeshError::NoIds)?, self.clock.now()))
+    }
+
+    /// Changes facts about a site, by a new grant; an empty value takes one away. All there are then.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn label(&self, site: &str, changes: Labels) -> Result<Labels, MeshError> {
+        let own = self.issues()?;
+        let _turn = self.turn.lock().await;
+        let trust = self.records.trust();
+        let node = self.node_of(&trust, site)?;
+        let not_below = || self.not_below(&trust, &node);
+        let last = trust.lasting(&node).ok_or_else(not_below)?;
+        let issues = trust.allows(&last, Action::Issue, &ScopeId::trust(trust.mesh()), None);
+        let grant = trust.grant(&last).filter(|_| !issues || trust.is_above(&own, &node)).ok_or_else(not_below)?;
+        let mut labels = grant.labels.clone();
+        labels.extend(changes);
+        labels.retain(|_, value| !value.is_empty());
+        check(site, &labels, &[], false)?;
+        let fresh = Grant { labels: labels.clone(), ..self.next_grant(&trust, &own, grant, issues)? };
+        self.write_grant(&fresh, Operation::Update).await?;
+        Ok(labels)
+    }
+}
+
+/// The grant of a node that lasts longest, of those that allow what its present one does. Any authority could give it one
+/// of little worth that lasts for ever.
+fn best(trust: &Trust, node: &NodeKey, present: &RecordId) -> Option<RecordId> {
+    let old = trust.grant(present).filter(|_| trust.sound_grants(node).any(|grant| grant == *present));
+    let is_no_less = |id: &RecordId| {
+        let rights = trust.grant(id).map(|grant| &grant.rights);
+        old.is_none_or(|old| rights.is_some_and(|rights| old.rights.iter().all(|right| rights.contains(right))))
+    };
+    let lasts = |id: &RecordId| trust.grant(id).map(|grant| (grant.not_after, grant.serial));
+    trust.sound_grants(node).filter(is_no_less).max_by_key(|id| (lasts(id), id == present))
+}

@@ -1,0 +1,195 @@
+//! What time it is, as the mesh says: asked of the sites this one is connected with, for a machine whose clock is behind.
+//! Owns no state; the site's clock keeps what was heard.
+//!
+//! Who answers says what the clock of its own machine says, or nothing while that one is behind itself: so no time is handed
+//! on, and nobody hears an echo of what it said.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use mesh::link::{Broken, Exchange, Link};
+use protocol::hearsay::{Said, agreed};
+use protocol::identity::NodeKey;
+use protocol::roster::Roster as _;
+use protocol::seam::Clock as _;
+use protocol::{Timestamp, canonical};
+
+use super::Site;
+use storage::meta::redate::redate;
+
+/// The head of the exchange.
+pub const HEAD: &[u8] = b"time/1";
+
+/// Most bytes of an answer.
+const MAX_SAID: usize = 16;
+
+/// Most sites asked, authorities first.
+const ASKED: usize = 7;
+
+/// How long one may take to answer.
+const WITHIN: Duration = Duration::from_secs(3);
+
+/// A clock that is off by less is right: records that are as little ahead wait for it.
+const SLACK: Duration = Duration::from_secs(5);
+
+/// How soon it is looked whether there is anybody to ask.
+const SOON: Duration = Duration::from_secs(2);
+
+/// How soon others are asked again while the clock is off.
+const LATER: Duration = Duration::from_secs(60);
+
+/// The same when it is right, and the longest wait while too few answer.
+const SELDOM: Duration = Duration::from_secs(30 * 60);
+
+/// What others say of this machine's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnClock {
+    /// Nothing: there is nobody.
+    Alone,
+    /// Too few answer.
+    Unknown,
+    /// It is off, one way or the other.
+    Off,
+    /// It is right.
+    Right,
+}
+
+/// What others say of a clock that is ahead. Who says so first may be behind and not know it yet; it will at the next look.
+#[derive(Debug, Default)]
+pub(super) struct Ahead {
+    seconds: AtomicU64,
+    suspected: AtomicBool,
+}
+
+impl Ahead {
+    /// Notes by how many seconds; by how many for certain.
+    fn note(&self, seconds: u64) -> u64 {
+        let certain = if self.suspected.swap(seconds > 0, Ordering::Relaxed) { seconds } else { 0 };
+        self.seconds.store(certain, Ordering::Relaxed);
+        certain
+    }
+}
+
+impl Site {
+    /// Compares this machine's clock with others for as long as it is polled.
+    pub async fn keep_time(&self) {
+        let mut patience = SOON;
+        loop {
+            let wait = match self.compare_clocks().await {
+                OwnClock::Alone => {
+                    patience = SOON;
+                    SOON
+                }
+                OwnClock::Unknown => {
+                    let wait = patience;
+                    patience = (patience * 2).min(SELDOM);
+                    wait
+                }
+                OwnClock::Off => LATER,
+                OwnClock::Right => {
+                    self.write_again().await;
+                    SELDOM
+                }
+            };
+            self.clock.sleep(wait).await;
+        }
+    }
+
+    /// Asks the sites this one is connected with, and puts its own clock right when it is behind.
+    pub async fn compare_clocks(&self) -> OwnClock {
+        let said = self.ask_the_time().await;
+        let Some(told) = said.as_deref().and_then(agreed) else {
+            self.ahead.note(0);
+            return if said.is_none() { OwnClock::Alone } else { OwnClock::Unknown };
+        };
+        let system = self.time.system();
+        let (behind, ahead) = (told.since(system), system.since(told));
+        let was_behind = self.time.behind() > SLACK;
+        let certain = self.ahead.note(if ahead > SLACK { ahead.as_secs() } else { 0 });
+        // Hearsay takes this site up to the end of its own grant: what lies beyond, the next grant has to prove.
+        let end = self.records.trust().grant(&self.store.meta().membership().grant).map(|grant| grant.not_after);
+        let right = (behind > SLACK).then(|| end.map_or(told, |end| told.min(end)));
+        self.time.is_told(right);
+        if right.is_some() && !was_behind {
+            tracing::warn!(
+                seconds = behind.as_secs(),
+                "the clock of this machine is behind: the time of other sites is taken"
+            );
+        }
+        if certain > 0 {
+            tracing::warn!(seconds = certain, "the clock of this machine is ahead of other sites': set it");
+        }
+        if behind > SLACK || ahead > SLACK { OwnClock::Off } else { OwnClock::Right }
+    }
+
+    /// What was written while this clock was ahead nobody else takes: it is written again, now that it is right.
+    async fn write_again(&self) {
+        self.time.is_right();
+        if let Err(error) = self.forget_later_arrivals().await {
+            tracing::warn!(%error, "marks of a clock that was ahead can't be removed");
+        }
+        match redate(self.store.meta(), self.time.now(), self.store.due()).await {
+            Ok(0) => {}
+            Ok(records) => tracing::warn!(records, "what was written while the clock was ahead is written again"),
+            Err(error) => {
+                tracing::warn!(%error, "what was written while the clock was ahead can't be written again now")
+            }
+        }
+    }
+
+    /// By how many seconds this machine's clock is behind; less than zero when it is ahead, as others say.
+    pub(super) fn seconds_behind(&self) -> i64 {
+        let behind = Some(self.time.behind()).filter(|behind| *behind > SLACK).map_or(0, |behind| behind.as_secs());
+        let ahead = self.ahead.seconds.load(Ordering::Relaxed);
+        i64::try_from(behind).unwrap_or(i64::MAX) - i64::try_from(ahead).unwrap_or(i64::MAX)
+    }
+
+    /// What those say that this site is connected with; `None`: it is with nobody.
+    async fn ask_the_time(&self) -> Option<Vec<Said>> {
+        let member = self.member.get()?;
+        let roster = self.records.present();
+        let is_authority = |key: &NodeKey| roster.place(key).is_some_and(|place| place.is_authority);
+        let picture = member.picture().await;
+        let linked = picture.iter().flat_map(|picture| &picture.sites).filter(|site| site.link.is_some());
+        let mut sites: Vec<(bool, NodeKey)> = linked.map(|site| (is_authority(&site.key), site.key)).collect();
+        if sites.is_empty() {
+            return None;
+        }
+        sites.sort_unstable_by_key(|(authority, key)| (!authority, *key));
+        let mut heard = Vec::new();
+        for (authority, site) in sites.into_iter().take(ASKED) {
+            let Some(link) = member.connected(site).await else { continue };
+            let said = tokio::select! {
+                said = ask(&link) => said,
+                () = self.clock.sleep(WITHIN) => None,
+            };
+            heard.extend(said.map(|moment| (moment, self.clock.monotonic(), authority)));
+        }
+        let now = self.clock.monotonic();
+        let as_of_now = |(moment, at, authority): (Timestamp, Duration, bool)| Said {
+            moment: moment.plus(now.saturating_sub(at)),
+            authority,
+        };
+        Some(heard.into_iter().map(as_of_now).collect())
+    }
+
+    /// Tells a peer what the clock of this machine says, if that is worth anything.
+    ///
+    /// # Errors
+    /// What went wrong with the link.
+    pub(crate) async fn tell_the_time(&self, exchange: Exchange) -> Result<(), Broken> {
+        let moment = Some(self.time.system()).filter(|_| self.time.behind().is_zero());
+        let mut send = exchange.send;
+        send.send(canonical::encode(&moment).into()).await?;
+        send.finish().await
+    }
+}
+
+/// What the clock of a peer says; nothing from one that has none or does not know the question.
+async fn ask(link: &Link) -> Option<Timestamp> {
+    let (send, mut recv) = link.open(HEAD).await.ok()?;
+    send.finish().await.ok()?;
+    recv.allow(4 * MAX_SAID as u64);
+    let said = recv.next_within(MAX_SAID).await.ok()??;
+    canonical::decode::<Option<Timestamp>>(&said).ok()?
+}

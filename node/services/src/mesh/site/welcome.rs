@@ -1,0 +1,132 @@
+//! Taking in who was invited. Owns no state.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use mesh::join::{self, Admission, Others, Refusal, Secret};
+use mesh::link::{Code, Link};
+use protocol::Timestamp;
+use protocol::broadcast::Sheet;
+use protocol::identity::NodeKey;
+use protocol::record::RecordId;
+use protocol::trust::Grant;
+
+use super::ids::free_ids;
+use super::{MeshError, Operation, Site};
+use crate::mesh::invitation::{self, Invitation};
+use crate::mesh::tries::Tries;
+use storage::meta::MetaError;
+
+impl Site {
+    /// Serves a newcomer: it shows its secret, and is let in or not.
+    ///
+    /// # Errors
+    /// What went wrong with the link.
+    pub async fn welcome(&self, link: Link) -> Result<(), join::NotJoined> {
+        let newcomer = link.peer();
+        let (secret, reply) = match join::hear(&link).await {
+            Ok(heard) => heard,
+            Err(why) => {
+                link.close(Code::MALFORMED);
+                return Err(why);
+            }
+        };
+        let outcome = self.admit(newcomer, &secret, link.remote().map(|remote| remote.ip())).await;
+        match outcome {
+            Ok(admission) => {
+                tracing::info!(?newcomer, "a site was taken in");
+                let others = self.others().await.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "a newcomer was told of no other site");
+                    Others::default()
+                });
+                reply.admit(admission, &others).await?;
+            }
+            Err(refusal) => {
+                if refusal == Refusal::Waits {
+                    tracing::debug!(?newcomer, "a machine waits to be approved");
+                } else {
+                    tracing::warn!(?newcomer, remote = ?link.remote(), %refusal, "a newcomer was refused");
+                }
+                reply.refuse(refusal).await?;
+            }
+        }
+        // The newcomer ends the link when it has read the answer.
+        link.closed().await;
+        Ok(())
+    }
+
+    async fn admit(&self, newcomer: NodeKey, secret: &Secret, from: Option<IpAddr>) -> Result<Admission, Refusal> {
+        let _turn = self.turn.lock().await;
+        let now = self.clock.now();
+        if self.tries().is_shut(from, now) {
+            return Err(Refusal::NotInvited);
+        }
+        let trust = self.records.trust();
+        if trust.grants_of(&newcomer).next().is_some() && trust.lasting(&newcomer).is_none() {
+            return Err(Refusal::Ended);
+        }
+        let mut invitations = self.invitations().await.map_err(not_now)?;
+        let Some(at) = invitation::shown(&invitations, secret, &newcomer, now) else {
+            let outcome = self.enrolled(newcomer, secret, from, now).await;
+            if matches!(outcome, Err(Refusal::NotInvited)) {
+                self.tries().failed(from, now);
+            }
+            return outcome;
+        };
+        let invitation = invitations.get_mut(at).ok_or(Refusal::NotInvited)?;
+        let grant = match &invitation.used {
+            Some((_, grant)) => *grant,
+            None => {
+                let grant = self.grant(newcomer, invitation, now).await.map_err(not_now)?;
+                invitation.used = Some((newcomer, grant));
+                self.keep(&invitations).await.map_err(not_now)?;
+                grant
+            }
+        };
+        self.admission(grant).await.map_err(not_now)
+    }
+
+    fn tries(&self) -> std::sync::MutexGuard<'_, Tries> {
+        self.tries.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    async fn grant(&self, node: NodeKey, invitation: &Invitation, now: Timestamp) -> Result<RecordId, MeshError> {
+        self.issues()?;
+        let trust = self.records.trust();
+        let ids = free_ids(&trust, self.shared_ids(&trust), invitation.authority).ok_or(MeshError::NoIds)?;
+        let Invitation { site, labels, over, authority, .. } = invitation.clone();
+        let grant = Grant::of_invited(node, site, labels, &self.veiled(&over), authority, ids, now);
+        self.write_grant(&grant, Operation::Create).await
+    }
+
+    pub(super) async fn admission(&self, grant: RecordId) -> Result<Admission, MeshError> {
+        let meta = self.store.meta();
+        let chain = meta.held_records(self.records.trust().path(&grant)).await?;
+        Ok(Admission { root: meta.membership().root, chain: chain.iter().map(Sheet::of).collect() })
+    }
+
+    /// Sites for a newcomer to turn to when this one has no place for it.
+    async fn others(&self) -> Result<Others, MetaError> {
+        let Some(member) = self.member() else { return Ok(Others::default()) };
+        let (trust, mut others, mut known) = (self.records.trust(), Others::default(), BTreeSet::new());
+        let mut room = join::MAX_ANSWER / 2;
+        for (site, at) in member.some_there(join::MAX_OTHERS).await {
+            let path = trust.lasting(&site).map(|grant| trust.path(&grant)).unwrap_or_default();
+            let new: Vec<RecordId> = path.into_iter().filter(|grant| !known.contains(grant)).collect();
+            let sheets: Vec<Sheet> = self.store.meta().held_records(new.clone()).await?.iter().map(Sheet::of).collect();
+            let size: usize =
+                sheets.iter().map(|sheet| sheet.record.len() + sheet.value.as_ref().map_or(0, Vec::len)).sum();
+            let Some(left) = room.checked_sub(size) else { break };
+            room = left;
+            known.extend(new);
+            others.grants.extend(sheets);
+            others.sites.push((site, at));
+        }
+        Ok(others)
+    }
+}
+
+pub(super) fn not_now(error: MeshError) -> Refusal {
+    tracing::error!(%error, "a newcomer can't be taken in");
+    Refusal::NotNow
+}

@@ -1,0 +1,290 @@
+//! Who this node is at one upstream: the login as configured, from a file, or from a helper. Owns the login that was read
+//! last, in memory, for a short while: so a rotated secret is taken up without a restart.
+//!
+//! Here alone it is decided where a login may go. Whoever wants it says for which place; it is given for the registry it was
+//! meant for (scheme, host, port) and for hosts that give out tokens for that one, whatever file or store it came from.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use protocol::seam::{Access, Clock, FileSystem};
+use serde::Deserialize;
+use tokio::sync::Mutex;
+
+use super::error::UpstreamError;
+use super::guard::{Guard, Guards};
+use super::helper;
+use super::place::Origin;
+use super::preset::Preset;
+use super::terms::{Credentials, Login, Secret, Terms};
+use ground::workers::Scope;
+
+/// Largest file of credentials.
+const MAX_FILE: u64 = 256 * 1024;
+/// How long what a file says is believed without looking again.
+const FILE_TIME: Duration = Duration::from_secs(10);
+/// And what a helper says: it may ask somebody far away.
+const HELPER_TIME: Duration = Duration::from_secs(300);
+/// After a refusal a file is looked at again each time, and a helper asked no more often than this.
+const REFUSED_TIME: Duration = Duration::from_secs(5);
+/// The name that helpers give an identity token.
+const TOKEN: &str = "<token>";
+
+/// Where the login of one upstream is kept.
+pub(super) struct Keyring {
+    source: Credentials,
+    origin: Origin,
+    given_for: Option<Origin>,
+    /// Hosts beside its own that give out tokens for it, in lower case.
+    realms: Vec<String>,
+    guards: Guards,
+    fs: Arc<dyn FileSystem>,
+    clock: Arc<dyn Clock>,
+    scope: Scope,
+    last: Mutex<Option<(Duration, Option<Login>)>>,
+}
+
+/// A login as it was found, and whether what it was found in says that it is for this registry.
+type Found = Option<(Login, Named)>;
+
+/// How a file or a helper speaks of the registry that a login is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Named {
+    /// With scheme, host and port.
+    Whole,
+    /// By its host and port alone: nobody meant that the secret may go there in the clear.
+    Host,
+    /// Not at all.
+    No,
+}
+
+impl Keyring {
+    pub(super) fn new(
+        terms: &Terms,
+        guards: Guards,
+        fs: Arc<dyn FileSystem>,
+        clock: Arc<dyn Clock>,
+        scope: Scope,
+    ) -> Self {
+        let Terms { credentials, origin, given_for, realms, .. } = terms.clone();
+        let realms = realms.iter().map(|realm| realm.to_ascii_lowercase()).collect();
+        Self { source: credentials, origin, given_for, realms, guards, fs, clock, scope, last: Mutex::default() }
+    }
+
+    /// Whether a place may hear who this node is: the registry, its host at another port, a host that was allowed to give out
+    /// tokens for it. Never in the clear what was meant for TLS.
+    pub(super) fn is_for(&self, place: &Origin) -> bool {
+        let with_port = place.with_port();
+        // A realm without a port stands for every port of its host.
+        let bracketed = with_port.rsplit_once(':').map_or("", |(host, _)| host);
+        let names = [place.host(), bracketed, with_port.as_str()];
+        let is_known =
+            place.host() == self.origin.host() || self.realms.iter().any(|known| names.contains(&known.as_str()));
+        (is_known || !self.guards.has(Guard::Realm)) && !self.is_downgrade(place)
+    }
+
+    /// Whether a place is asked in the clear though the registry is not.
+    pub(super) fn is_downgrade(&self, place: &Origin) -> bool {
+        self.guards.has(Guard::Downgrade) && self.origin.is_secure() && !place.is_secure()
+    }
+
+    /// The login to show at a place now; `refused` when the one before was not taken. `None`: anonymous.
+    pub(super) async fn login(&self, place: &Origin, refused: bool) -> Result<Option<Login>, UpstreamError> {
+        if !self.is_for(place) {
+            return Ok(None);
+        }
+        let (usual, after_refusal) = match &self.source {
+            Credentials::Anonymous => return Ok(None),
+            Credentials::Fixed(login) => return Ok(Some(login.clone())),
+            Credentials::File(_) => (FILE_TIME, Duration::ZERO),
+            Credentials::Helper(_) => (HELPER_TIME, REFUSED_TIME),
+        };
+        let time = if refused { after_refusal } else { usual };
+        // Held while it is read: who comes meanwhile gets the same.
+        let mut last = self.last.lock().await;
+        let now = self.clock.monotonic();
+        if let Some((at, login)) = &*last
+            && now.saturating_sub(*at) < time
+        {
+            return Ok(login.clone());
+        }
+        let read = match &self.source {
+            Credentials::File(path) => self.file(path.clone()).await,
+            Credentials::Helper(program) => self.helper(program).await,
+            Credentials::Anonymous | Credentials::Fixed(_) => Ok(None),
+        };
+        let read = read.and_then(|found| found.map(|found| self.meant(found)).transpose());
+        let login = read.map_err(|cause| UpstreamError::Credentials { host: self.origin.host().into(), cause })?;
+        *last = Some((now, login.clone()));
+        Ok(login)
+    }
+
+    /// A login that was found, unless it is another registry's.
+    fn meant(&self, (login, named): (Login, Named)) -> Result<Login, String> {
+        let is_named = named == Named::Whole || (named == Named::Host && self.origin.is_secure());
+        if is_named || self.given_for.as_ref() == Some(&self.origin) {
+            return Ok(login);
+        }
+        let given_for = self.given_for.as_ref().map_or_else(|| "another registry".to_owned(), ToString::to_string);
+        Err(format!(
+            "what this node logs in with was put there for {given_for}: to have it used here, write {} above it in its file, in \
+             a line of its own",
+            self.origin
+        ))
+    }
+
+    async fn file(&self, path: PathBuf) -> Result<Found, String> {
+        let (fs, shown) = (Arc::clone(&self.fs), path.display().to_string());
+        let text = self.scope.run_blocking("credentials of an upstream", move || read_credentials(&*fs, &path)).await;
+        let text = text.map_err(|lost| lost.to_string())?.map_err(|error| format!("{shown}: {error}"))?;
+        parse(&text, &self.origin).map_err(|cause| format!("{shown}: {cause}"))
+    }
+
+    async fn helper(&self, program: &Path) -> Result<Found, String> {
+        let asked = if Preset::of_namespace(self.origin.host()) == Some(Preset::DockerHub) {
+            "https://index.docker.io/v1/".to_owned()
+        } else {
+            self.origin.authority()
+        };
+        let said = helper::get(program, &asked, &*self.clock, &self.scope).await?;
+        let said: Said = serde_json::from_slice(&said).map_err(|_| {
+            // Helpers say what is wrong where the answer should be; it may hold a secret, so it is not repeated.
+            format!("{} has no login for {asked}", program.display())
+        })?;
+        let is_named = said.server.is_some_and(|server| is_for(&server, &self.origin));
+        Ok(Some((login(said.username, said.secret), if is_named { Named::Host } else { Named::No })))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Said {
+    username: String,
+    secret: String,
+    /// For which registry, where a helper says so.
+    #[serde(rename = "ServerURL")]
+    server: Option<String>,
+}
+
+fn login(name: String, secret: String) -> Login {
+    if name == TOKEN {
+        Login::Identity(Secret::new(secret))
+    } else {
+        Login::Password { name, secret: Secret::new(secret) }
+    }
+}
+
+/// The text of a file in the directory of credentials. Blocks on the disk.
+pub(crate) fn read_credentials(fs: &dyn FileSystem, path: &Path) -> std::io::Result<String> {
+    let file = fs.open(path, Access::Read)?;
+    let len = file.len()?;
+    if len > MAX_FILE {
+        return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "too large for a file of credentials"));
+    }
+    let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
+    let read = file.read_full_at(&mut bytes, 0)?;
+    bytes.truncate(read);
+    ground::config::text::decode(&bytes)
+}
+
+/// Docker's `config.json`, as far as it holds logins.
+#[derive(Deserialize)]
+struct DockerConfig {
+    #[serde(default)]
+    auths: std::collections::BTreeMap<String, Entry>,
+}
+
+#[derive(Deserialize)]
+struct Entry {
+    auth: Option<Secret>,
+    username: Option<String>,
+    password: Option<Secret>,
+    identitytoken: Option<Secret>,
+}
+
+impl<'de> Deserialize<'de> for Secret {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer).map(Self::new)
+    }
+}
+
+/// The login for `origin` in a file of either form; `None` when it has none for it.
+fn parse(text: &str, origin: &Origin) -> Result<Found, &'static str> {
+    let text = text.trim();
+    if !text.starts_with('{') {
+        let (url, pair) = match text.split_once('\n') {
+            Some((url, pair)) if url.contains("://") => (Some(url.trim()), pair.trim()),
+            Some(_) | None => (None, text),
+        };
+        let (name, secret) =
+            pair.split_once(':').ok_or("it holds neither NAME:PASSWORD nor a config.json of Docker")?;
+        let named = match url.map(str::parse::<Origin>) {
+            None => Named::No,
+            Some(Ok(named)) if named.is_secure() == origin.is_secure() && is_for(&named.authority(), origin) => {
+                Named::Whole
+            }
+            Some(Ok(_)) => return Err("its first line names another registry"),
+            Some(Err(_)) => return Err("its first line is no URL of a registry: https://HOST[:PORT]"),
+        };
+        return Ok(Some((login(name.to_owned(), secret.to_owned()), named)));
+    }
+    let config: DockerConfig = serde_json::from_str(text).map_err(|_| "it is no config.json of Docker")?;
+    let Some((key, entry)) = config.auths.into_iter().find(|(key, _)| is_for(key, origin)) else { return Ok(None) };
+    let named = if key.starts_with("http://") { Named::Whole } else { Named::Host };
+    if let Some(token) = entry.identitytoken.filter(|token| !token.reveal().is_empty()) {
+        return Ok(Some((Login::Identity(token), named)));
+    }
+    if let (Some(name), Some(secret)) = (entry.username, entry.password) {
+        return Ok(Some((Login::Password { name, secret }, named)));
+    }
+    // Docker leaves an empty entry where a credential store has the secret: nobody is logged in by this file.
+    let Some(auth) = entry.auth else { return Ok(None) };
+    let pair = BASE64_STANDARD.decode(auth.reveal()).ok().and_then(|pair| String::from_utf8(pair).ok());
+    let pair = pair.ok_or("its auth for this registry can't be read")?;
+    let (name, secret) = pair.split_once(':').ok_or("its auth for this registry can't be read")?;
+    Ok(Some((login(name.to_owned(), secret.to_owned()), named)))
+}
+
+/// Whether a key of `auths` means this registry: some are URLs, and Docker Hub goes by several names.
+fn is_for(key: &str, origin: &Origin) -> bool {
+    let host = key.split_once("://").map_or(key, |(_, rest)| rest).split('/').next().unwrap_or_default();
+    let hub = |host: &str| Preset::of_namespace(host) == Some(Preset::DockerHub);
+    host.eq_ignore_ascii_case(&origin.authority()) || (hub(host) && hub(origin.host()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn password(name: &str, secret: &str, named: Named) -> Found {
+        Some((Login::Password { name: name.into(), secret: Secret::new(secret) }, named))
+    }
+
+    #[test]
+    fn logins_are_read_from_files_of_both_forms() {
+        let at = |host: &str, text: &str| parse(text, &host.parse().unwrap());
+        assert_eq!(at("a.test", "ann:pass:word\n"), Ok(password("ann", "pass:word", Named::No)));
+        assert_eq!(at("a.test", "https://a.test\nann:pw\n"), Ok(password("ann", "pw", Named::Whole)));
+        for elsewhere in ["http://a.test\nann:pw", "https://a.test:5000\nann:pw", "https://a b\nann:pw"] {
+            assert!(at("a.test", elsewhere).is_err(), "{elsewhere}");
+        }
+        assert_eq!(at("a.test", "<token>:t"), Ok(Some((Login::Identity(Secret::new("t")), Named::No))));
+        let config = r#"{"auths": {
+            "https://index.docker.io/v1/": {"auth": "YW5uOnB3"},
+            "a.test:5000": {"username": "bob", "password": "x", "auth": ""},
+            "b.test": {"auth": "YW5uOnB3", "identitytoken": "t"},
+            "c.test": {}
+        }, "credsStore": "desktop"}"#;
+        assert_eq!(at("registry-1.docker.io", config), Ok(password("ann", "pw", Named::Host)));
+        assert_eq!(at("a.test:5000", config), Ok(password("bob", "x", Named::Host)));
+        assert_eq!(at("a.test", config), Ok(None), "another port is another registry");
+        assert_eq!(at("b.test", config), Ok(Some((Login::Identity(Secret::new("t")), Named::Host))));
+        assert_eq!(at("c.test", config), Ok(None), "a credential store has it");
+        assert!(at("c.test", "{").is_err() && at("c.test", "").is_err());
+        let shown = format!("{:?}", password("ann", "hidden", Named::No));
+        assert_eq!(shown, r#"Some((Password { name: "ann", secret: [secret] }, No))"#);
+    }
+}

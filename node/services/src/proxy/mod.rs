@@ -1,0 +1,186 @@
+//! Registries outside the mesh: [`Upstream`] asks one of them for manifests, blobs and lists.
+//!
+//! What comes back is a stranger's word. Manifests are held against their digest here; a blob's bytes are held against it
+//! by whoever takes them (`fetch`), since only all of them can be. Each wait has an end and each answer a size. The room
+//! keeps nothing on disk: connections, tokens and what it knows of an upstream's health go with the process.
+//!
+//! What an upstream can do, and what is done against it, is told by the tests in `hostile`.
+
+mod ask;
+mod blobs;
+mod block;
+mod catalog;
+mod challenge;
+mod connection;
+mod dial;
+mod error;
+mod guard;
+mod health;
+mod helper;
+#[cfg(test)]
+pub(crate) mod hostile;
+mod keyring;
+mod manifests;
+mod name;
+mod pace;
+mod ping;
+mod place;
+mod pool;
+mod preset;
+mod referrers;
+#[cfg(test)]
+pub(crate) mod stage;
+mod tags;
+mod terms;
+mod tls;
+mod tokens;
+mod within;
+
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use protocol::seam::{Clock, Entropy, FileSystem};
+
+pub use blobs::Incoming;
+pub use block::{AddressBlock, BlockError};
+pub use catalog::Catalog;
+pub use error::{Fault, Stage, UpstreamError};
+pub use health::Allowance;
+pub(crate) use keyring::read_credentials;
+pub use manifests::{Described, Here, ManifestAnswer, Validators};
+pub use name::RemoteName;
+pub use pace::Pace;
+pub use place::{Origin, OriginError};
+pub use preset::{Preset, PresetError};
+pub use tags::Page;
+pub use terms::{ClientCertificate, Credentials, Limits, Login, Patience, Secret, Terms, Through, Trust};
+
+use dial::Dial;
+use ground::workers::Scope;
+use ground::world::Network;
+use guard::Guards;
+use health::Health;
+use keyring::Keyring;
+use pool::Pool;
+use tokens::Tokens;
+
+/// What an upstream needs of the world.
+#[derive(Clone, Debug)]
+pub struct Seams {
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+    /// Randomness, for pauses that are not everybody's.
+    pub entropy: Arc<dyn Entropy>,
+    /// Where files of credentials are.
+    pub fs: Arc<dyn FileSystem>,
+    /// Names and connections.
+    pub network: Arc<dyn Network>,
+    /// The owner of its tasks.
+    pub scope: Scope,
+}
+
+/// One registry outside the mesh. Clones are the same upstream: they share connections, tokens and limits.
+#[derive(Clone)]
+pub struct Upstream(Arc<Inner>);
+
+struct Inner {
+    terms: Terms,
+    seams: Seams,
+    guards: Guards,
+    pool: Arc<Pool>,
+    tokens: Tokens,
+    health: Mutex<Health>,
+    allowance: Mutex<Option<Allowance>>,
+    requests: Mutex<Pace>,
+    bytes: Mutex<Pace>,
+    failures: AtomicU64,
+    last_error: Mutex<Option<UpstreamError>>,
+}
+
+/// How an upstream does and what it cost so far: for metrics and for people.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Standing {
+    /// Requests sent, those for tokens included.
+    pub requests: u64,
+    /// Bytes of bodies that came.
+    pub bytes: u64,
+    /// Requests that got no answer, or an error of its own.
+    pub failures: u64,
+    /// Whether it is left alone for now.
+    pub resting: bool,
+    /// What it says is left of its rate limit.
+    pub allowance: Option<Allowance>,
+    /// Connections in use.
+    pub connections: u64,
+    /// Requests that had to wait: for a connection, or by the limit of requests.
+    pub waits: u64,
+    /// How long, all together.
+    pub waited: Duration,
+}
+
+impl Upstream {
+    /// An upstream under these terms. Nothing is connected to yet; the system's certificates are read.
+    ///
+    /// # Errors
+    /// [`UpstreamError::Terms`] when the certificates of the terms can't be used.
+    pub fn new(terms: Terms, seams: Seams) -> Result<Self, UpstreamError> {
+        Self::guarded(terms, seams, Guards::default())
+    }
+
+    fn guarded(terms: Terms, seams: Seams, guards: Guards) -> Result<Self, UpstreamError> {
+        let (clock, scope) = (Arc::clone(&seams.clock), seams.scope.clone());
+        let dial = Dial::new(&terms, Arc::clone(&seams.network), Arc::clone(&clock), guards)?;
+        let pool = Pool::new(dial, Arc::clone(&clock), (&terms.limits, terms.patience), guards, scope.clone());
+        let keyring = Keyring::new(&terms, guards, Arc::clone(&seams.fs), Arc::clone(&clock), scope);
+        Ok(Self(Arc::new(Inner {
+            tokens: Tokens::new(terms.origin.clone(), keyring, clock, guards),
+            pool,
+            health: Mutex::default(),
+            allowance: Mutex::default(),
+            requests: Mutex::new(Pace::new(terms.limits.requests_per_minute, Duration::from_secs(60))),
+            bytes: Mutex::new(Pace::new(terms.limits.bytes_per_second, Duration::from_secs(1))),
+            failures: AtomicU64::default(),
+            last_error: Mutex::default(),
+            terms,
+            seams,
+            guards,
+        })))
+    }
+
+    /// Why the last request failed; `None`: it was answered, or there was none.
+    #[must_use]
+    pub fn last_error(&self) -> Option<UpstreamError> {
+        self.0.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The terms it was made with.
+    #[must_use]
+    pub fn terms(&self) -> &Terms {
+        &self.0.terms
+    }
+
+    /// How it does.
+    #[must_use]
+    pub fn standing(&self) -> Standing {
+        let inner = &*self.0;
+        let health = *inner.health.lock().unwrap_or_else(PoisonError::into_inner);
+        Standing {
+            requests: inner.pool.requests.load(Ordering::Relaxed),
+            bytes: inner.pool.bytes.load(Ordering::Relaxed),
+            failures: inner.failures.load(Ordering::Relaxed),
+            resting: health.is_resting(inner.seams.clock.monotonic()),
+            allowance: *inner.allowance.lock().unwrap_or_else(PoisonError::into_inner),
+            connections: inner.pool.in_use(),
+            waits: inner.pool.waits.load(Ordering::Relaxed),
+            waited: Duration::from_millis(inner.pool.waited.load(Ordering::Relaxed)),
+        }
+    }
+}
+
+impl fmt::Debug for Upstream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Upstream({})", self.0.terms.origin)
+    }
+}

@@ -1,0 +1,359 @@
+//! The connections of one upstream: how many are in use, which are kept for the next request, and one request with its
+//! answer. Owns the idle connections; nothing here outlives the process.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, response};
+use http_body_util::Full;
+use hyper::body::{Body as _, Incoming};
+use protocol::seam::Clock;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::connection::Connection;
+use super::dial::{Dial, hostile};
+use super::error::{Fault, Stage, UpstreamError};
+use super::guard::{Guard, Guards};
+use super::place::{Origin, Place};
+use super::terms::{Limits, Patience};
+use super::within::within;
+use ground::workers::Scope;
+
+/// Most idle connections, all origins together, and how long they are kept.
+const MAX_IDLE: usize = 8;
+const IDLE_TIME: Duration = Duration::from_secs(30);
+/// What is read of an answer nobody wants, so that its connection can be used again.
+const LEFTOVER: u64 = 16 * 1024;
+/// What upstreams are told about this node.
+const AGENT: HeaderValue = HeaderValue::from_static(concat!("portolan/", env!("CARGO_PKG_VERSION")));
+
+/// What an answer is for: each kind has connections of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Size {
+    /// Manifests, tokens, lists.
+    Small,
+    /// Blobs.
+    Large,
+}
+
+/// One request, without its host.
+#[derive(Clone, Debug)]
+pub(super) struct Question {
+    pub(super) method: Method,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+    pub(super) size: Size,
+}
+
+/// All connections under the terms of one upstream.
+pub(super) struct Pool {
+    dial: Dial,
+    clock: Arc<dyn Clock>,
+    patience: Patience,
+    guards: Guards,
+    all: usize,
+    small: Arc<Semaphore>,
+    large: Arc<Semaphore>,
+    idle: Mutex<BTreeMap<Origin, Vec<Connection>>>,
+    scope: Scope,
+    pub(super) requests: AtomicU64,
+    pub(super) bytes: AtomicU64,
+    pub(super) waits: AtomicU64,
+    /// In milliseconds.
+    pub(super) waited: AtomicU64,
+}
+
+/// The head of an answer, and its body on the way.
+pub(super) struct Answer {
+    pub(super) head: response::Parts,
+    pub(super) body: Body,
+}
+
+/// A body on its way, with the connection it comes over.
+pub(super) struct Body {
+    incoming: Incoming,
+    connection: Option<Connection>,
+    pub(super) origin: Origin,
+    pool: Arc<Pool>,
+    _turn: OwnedSemaphorePermit,
+}
+
+impl Pool {
+    pub(super) fn new(
+        dial: Dial,
+        clock: Arc<dyn Clock>,
+        (limits, patience): (&Limits, Patience),
+        guards: Guards,
+        scope: Scope,
+    ) -> Arc<Self> {
+        let all = limits.connections.clamp(2, 1024);
+        let small = (all / 4).max(1);
+        Arc::new(Self {
+            dial,
+            clock,
+            patience,
+            guards,
+            all,
+            small: Arc::new(Semaphore::new(small)),
+            large: Arc::new(Semaphore::new(all - small)),
+            idle: Mutex::default(),
+            scope,
+            requests: AtomicU64::default(),
+            bytes: AtomicU64::default(),
+            waits: AtomicU64::default(),
+            waited: AtomicU64::default(),
+        })
+    }
+
+    /// Sends a question to a place and gives back the head of the answer.
+    pub(super) async fn ask(self: &Arc<Self>, to: &Place, question: &Question) -> Result<Answer, UpstreamError> {
+        let turn = self.turn(to, question.size).await?;
+        let request = request(to, question)?;
+        let limit = match question.size {
+            Size::Small => self.patience.answer,
+            Size::Large => self.patience.answer.max(Patience::FIRST),
+        };
+        while let Some(mut connection) = self.rested(&to.origin) {
+            if !connection.is_fresh().await {
+                continue;
+            }
+            // It may have been given up in this very moment; then another one is asked the same.
+            if let Ok(answer) = self.answered(to, &mut connection, request.clone(), limit).await? {
+                return Ok(self.begun(to, turn, connection, answer));
+            }
+        }
+        let broken = |error| UpstreamError::Broken { host: to.origin.host().into(), source: Arc::new(error) };
+        let mut connection =
+            Connection::open(self.dial.connect(&to.origin).await?, self.guards).await.map_err(broken)?;
+        let answer = self.answered(to, &mut connection, request, limit).await?.map_err(broken)?;
+        Ok(self.begun(to, turn, connection, answer))
+    }
+
+    /// Waits for one of the connections: who came first goes first.
+    async fn turn(&self, to: &Place, size: Size) -> Result<OwnedSemaphorePermit, UpstreamError> {
+        let (turns, limit) = match size {
+            Size::Small => (&self.small, self.patience.turn),
+            Size::Large => (&self.large, self.patience.turn.max(Patience::QUEUE)),
+        };
+        if let Ok(turn) = Arc::clone(turns).try_acquire_owned() {
+            return Ok(turn);
+        }
+        let began = self.clock.monotonic();
+        let turn = within(&*self.clock, &to.origin, Stage::Turn, limit, Arc::clone(turns).acquire_owned()).await;
+        self.note_wait(self.clock.monotonic().saturating_sub(began));
+        // The semaphore is never closed.
+        turn?.map_err(|_| late(&to.origin, Stage::Turn, limit))
+    }
+
+    /// Counts a request that had to wait for its turn.
+    pub(super) fn note_wait(&self, time: Duration) {
+        self.waits.fetch_add(1, Ordering::Relaxed);
+        self.waited.fetch_add(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Connections in use.
+    pub(super) fn in_use(&self) -> u64 {
+        self.all.saturating_sub(self.small.available_permits() + self.large.available_permits()) as u64
+    }
+
+    async fn answered(
+        &self,
+        to: &Place,
+        connection: &mut Connection,
+        request: Request<Full<Bytes>>,
+        limit: Duration,
+    ) -> Result<hyper::Result<http::Response<Incoming>>, UpstreamError> {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        let sent = Box::pin(connection.send(request));
+        if self.guards.has(Guard::Answer) {
+            within(&*self.clock, &to.origin, Stage::Answer, limit, sent).await
+        } else {
+            Ok(sent.await)
+        }
+    }
+
+    fn begun(
+        self: &Arc<Self>,
+        to: &Place,
+        turn: OwnedSemaphorePermit,
+        connection: Connection,
+        answer: http::Response<Incoming>,
+    ) -> Answer {
+        let (head, incoming) = answer.into_parts();
+        let (origin, pool) = (to.origin.clone(), Arc::clone(self));
+        Answer { head, body: Body { incoming, connection: Some(connection), origin, pool, _turn: turn } }
+    }
+
+    /// An idle connection there, the one used last.
+    fn rested(&self, origin: &Origin) -> Option<Connection> {
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let connection = idle.get_mut(origin).and_then(Vec::pop);
+        idle.retain(|_, there| !there.is_empty());
+        connection
+    }
+
+    /// Keeps a connection for the next request, and sees to it that it does not stay for ever.
+    fn rest(self: &Arc<Self>, origin: &Origin, mut connection: Connection) {
+        connection.used = self.clock.monotonic();
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        if idle.values().map(Vec::len).sum::<usize>() >= MAX_IDLE {
+            return;
+        }
+        let first = idle.is_empty();
+        idle.entry(origin.clone()).or_default().push(connection);
+        drop(idle);
+        if first {
+            self.scope.spawn("idle connections to an upstream", sweep(Arc::downgrade(self), self.scope.clone()));
+        }
+    }
+
+    /// Ends the connections nobody used for a while; says whether any are left.
+    fn swept(&self) -> bool {
+        let now = self.clock.monotonic();
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        for there in idle.values_mut() {
+            there.retain(|connection| now.saturating_sub(connection.used) < IDLE_TIME);
+        }
+        idle.retain(|_, there| !there.is_empty());
+        !idle.is_empty()
+    }
+}
+
+async fn sweep(pool: Weak<Pool>, scope: Scope) {
+    while let Some(pause) = pool.upgrade().map(|pool| pool.clock.sleep(IDLE_TIME)) {
+        tokio::select! {
+            () = pause => {}
+            () = scope.stopping() => return,
+        }
+        if !pool.upgrade().is_some_and(|pool| pool.swept()) {
+            return;
+        }
+    }
+}
+
+fn request(to: &Place, question: &Question) -> Result<Request<Full<Bytes>>, UpstreamError> {
+    let unspeakable = |_| hostile(&to.origin, Fault::Redirect);
+    let mut request = Request::new(Full::new(question.body.clone()));
+    *request.method_mut() = question.method.clone();
+    *request.uri_mut() = to.path.parse().map_err(unspeakable)?;
+    *request.headers_mut() = question.headers.clone();
+    let host = HeaderValue::try_from(to.origin.authority()).map_err(|_| hostile(&to.origin, Fault::Redirect))?;
+    request.headers_mut().insert(HOST, host);
+    request.headers_mut().insert(USER_AGENT, AGENT);
+    request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+    Ok(request)
+}
+
+pub(super) fn late(who: &Origin, stage: Stage, limit: Duration) -> UpstreamError {
+    UpstreamError::Late { host: who.host().into(), stage, limit }
+}
+
+impl Body {
+    /// The next bytes; `None` at the end, when the connection is kept for others.
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, UpstreamError> {
+        loop {
+            let Some(connection) = &mut self.connection else { return Ok(None) };
+            match connection.read(&mut self.incoming).await {
+                Some(Ok(frame)) => {
+                    // Trailers say nothing to us.
+                    let Ok(bytes) = frame.into_data() else { continue };
+                    self.pool.bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+                    return Ok(Some(bytes));
+                }
+                Some(Err(error)) => {
+                    self.connection = None;
+                    return Err(UpstreamError::Broken { host: self.origin.host().into(), source: Arc::new(error) });
+                }
+                None => {
+                    if let Some(mut connection) = self.connection.take()
+                        && connection.is_fresh().await
+                    {
+                        self.pool.rest(&self.origin, connection);
+                    }
+                    return Ok(None);
+                }
+            }
+        }
+    }
+
+    /// What `Content-Length` says.
+    pub(super) fn length(&self) -> Option<u64> {
+        self.incoming.size_hint().exact()
+    }
+}
+
+impl Answer {
+    /// Where it came from.
+    pub(super) const fn origin(&self) -> &Origin {
+        &self.body.origin
+    }
+
+    pub(super) const fn status(&self) -> StatusCode {
+        self.head.status
+    }
+
+    pub(super) fn fault(&self, fault: Fault) -> UpstreamError {
+        hostile(self.origin(), fault)
+    }
+
+    /// A header that counts: said once, or each time the same.
+    pub(super) fn header(&self, name: &'static str) -> Result<Option<&str>, UpstreamError> {
+        let mut values = self.head.headers.get_all(name).iter();
+        let Some(first) = values.next() else { return Ok(None) };
+        if self.body.pool.guards.has(Guard::Twice) && values.any(|value| value != first) {
+            return Err(self.fault(Fault::Twice(name)));
+        }
+        first.to_str().map(Some).map_err(|_| self.fault(Fault::Unreadable(name)))
+    }
+
+    /// Refuses what is packed: nobody asked for it, and it may be a bomb.
+    pub(super) fn plain(&self) -> Result<(), UpstreamError> {
+        match self.header(CONTENT_ENCODING.as_str())? {
+            None | Some("" | "identity") => Ok(()),
+            Some(_) if !self.body.pool.guards.has(Guard::Encoding) => Ok(()),
+            Some(other) => Err(self.fault(Fault::Encoding(other.chars().take(40).collect()))),
+        }
+    }
+
+    /// All of a small body.
+    pub(super) async fn whole(mut self, limit: u64) -> Result<Bytes, UpstreamError> {
+        self.plain()?;
+        let pool = Arc::clone(&self.body.pool);
+        let limit = if pool.guards.has(Guard::Size) { limit } else { u64::MAX };
+        let too_large = self.fault(Fault::TooLarge(limit));
+        if self.body.length().is_some_and(|length| length > limit) {
+            return Err(too_large);
+        }
+        let origin = self.origin().clone();
+        let all = async {
+            let mut all = BytesMut::new();
+            while let Some(bytes) = self.body.next().await? {
+                if (all.len() + bytes.len()) as u64 > limit {
+                    return Err(too_large);
+                }
+                all.extend_from_slice(&bytes);
+            }
+            Ok(all.freeze())
+        };
+        if !pool.guards.has(Guard::Drip) {
+            return all.await;
+        }
+        within(&*pool.clock, &origin, Stage::Body, pool.patience.small, Box::pin(all)).await?
+    }
+
+    /// Lets go of an answer whose head was enough. When its body is short and has come already, it is read, so that the
+    /// connection can be used again.
+    pub(super) async fn leave(self) {
+        if self.body.length().is_some_and(|length| length <= LEFTOVER) {
+            tokio::select! {
+                biased;
+                _ = Box::pin(self.whole(LEFTOVER)) => {}
+                () = tokio::task::yield_now() => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,621 @@
+//! Artifacts as people look at them: listed, with what their manifests and configs say; their tags; and deleted with what
+//! speaks about them. No state.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
+
+use super::describe::{self, Described, Room};
+use super::mirror::Image;
+use super::shelf::{MAX_PAGE, part, proven};
+use super::{Fault, ManifestError, Registry, ShelfError, cached};
+use crate::directory::LabelEntry;
+use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
+use ground::workers::breathe;
+use storage::meta::{
+    ArtifactOrder, ArtifactView, DeletedManifest, DeletedTag, Page, PublishManifest, RepositoryKey, RepositoryView,
+    Shown, Slice, StoredManifest, TagView,
+};
+use storage::store::Small;
+
+/// To see artifacts in a list.
+pub const LIST_ARTIFACTS: Permission = Permission::new(Resource::Artifact, Verb::List);
+/// To see one.
+pub const READ_ARTIFACT: Permission = Permission::new(Resource::Artifact, Verb::Read);
+const DELETE: Permission = Permission::new(Resource::Artifact, Verb::Delete);
+const CREATE_TAG: Permission = Permission::new(Resource::Tag, Verb::Create);
+const LIST_TAGS: Permission = Permission::new(Resource::Tag, Verb::List);
+const DELETE_TAG: Permission = Permission::new(Resource::Tag, Verb::Delete);
+const LIST_ACCESSORIES: Permission = Permission::new(Resource::Accessory, Verb::List);
+const READ_ADDITION: Permission = Permission::new(Resource::ArtifactAddition, Verb::Read);
+
+/// Most artifacts, or tags, looked through for one answer: some tens of megabytes.
+pub const MAX_LOOKED: usize = 50_000;
+
+/// Most accessories of one artifact that are shown, or deleted with it.
+const MAX_ACCESSORIES: usize = 1000;
+
+/// How far accessories of accessories are followed.
+const MAX_DEPTH: usize = 4;
+
+/// What of an artifact is to be shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct With {
+    /// Its tags.
+    pub tags: bool,
+    /// Its labels.
+    pub labels: bool,
+    /// What speaks about it.
+    pub accessories: bool,
+}
+
+/// An artifact with what is known of it.
+#[derive(Clone, Debug)]
+pub struct Artifact {
+    /// What its row says.
+    pub view: ArtifactView,
+    /// Where it is.
+    pub repository: Arc<RepositoryView>,
+    /// The tags that name it: all, or where an answer would be too long the first hundred.
+    pub tags: Vec<TagView>,
+    /// What its manifest and its config say.
+    pub described: Described,
+    /// What speaks about it, the first hundred of them.
+    pub accessories: Vec<ArtifactView>,
+    /// Its labels, by id.
+    pub labels: Vec<LabelEntry>,
+}
+
+/// Which artifacts are looked through, and what is to be known of each.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Survey {
+    /// Every manifest; otherwise those that stand for themselves.
+    pub all: bool,
+    /// Their tags.
+    pub tags: bool,
+    /// Their types, for which their manifests are read.
+    pub types: bool,
+}
+
+/// An artifact that is looked at, to see whether it is wanted.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    /// What its row says.
+    pub view: ArtifactView,
+    /// Where it is.
+    pub repository: Arc<RepositoryView>,
+    /// Its tags, when they were asked for.
+    pub tags: Vec<Tag>,
+    /// Its media type and kind, when they were asked for.
+    pub types: Option<(String, String)>,
+}
+
+impl Registry {
+    /// A page of the artifacts of a repository that stand for themselves, the one pushed last first.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownRepository`].
+    pub async fn artifacts(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        page: u64,
+        size: usize,
+    ) -> Result<Shown<Candidate>, ShelfError> {
+        proven(permit, LIST_ARTIFACTS, name)?;
+        let repository = Arc::new(self.repository_view(name).await?);
+        let cached = self.cached_artifacts(name, false).await?;
+        let slice = if cached.is_empty() { part(page, size) } else { Slice { offset: 0, limit: MAX_LOOKED } };
+        let shown = self.listed_artifacts(name, slice).await?;
+        let Shown { items, total } = match shown {
+            Some(shown) if cached.is_empty() => shown,
+            None if cached.is_empty() => return Err(ShelfError::UnknownRepository),
+            // What was pushed before the project stood for others comes last.
+            shown => {
+                let own = shown.into_iter().flat_map(|shown| shown.items);
+                cached::page(cached.into_iter().chain(own).collect(), part(page, size))
+            }
+        };
+        let candidate = |view| Candidate { view, repository: Arc::clone(&repository), tags: Vec::new(), types: None };
+        Ok(Shown { items: items.into_iter().map(candidate).collect(), total })
+    }
+
+    /// All artifacts of a repository, the one pushed last first, to be chosen from.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownRepository`], [`ShelfError::TooMany`].
+    pub async fn survey(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        survey: Survey,
+    ) -> Result<Vec<Candidate>, ShelfError> {
+        proven(permit, LIST_ARTIFACTS, name)?;
+        let repository = Arc::new(self.repository_view(name).await?);
+        let mut found = Vec::new();
+        self.look_through(&repository, survey, &mut found).await?;
+        Ok(found)
+    }
+
+    /// All artifacts of a project that are seen, to be chosen from: repository by repository, in each the one pushed last
+    /// first.
+    ///
+    /// # Errors
+    /// [`ShelfError::TooMany`].
+    pub async fn survey_project(
+        &self,
+        permit: &ProjectPermit,
+        sight: &Sight,
+        survey: Survey,
+    ) -> Result<Vec<Candidate>, ShelfError> {
+        let seen = self.directory.read(|book| sight.repositories(book, LIST_ARTIFACTS, Some(permit.name())));
+        if seen.is_nothing() {
+            return Ok(Vec::new());
+        }
+        let find = storage::meta::FindRepositories {
+            projects: Some(Arc::new([permit.name().clone()].into())),
+            wanted: Some(Arc::new(seen)),
+            by: RepositoryKey::Name,
+            ..storage::meta::FindRepositories::containing(String::new(), Slice { offset: 0, limit: MAX_LOOKED })
+        };
+        let Shown { items, total } = self.store.meta().find_repositories(find).await.map_err(Fault::from)?;
+        if total > items.len() as u64 {
+            return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
+        }
+        let mut found = Vec::new();
+        for repository in items {
+            self.look_through(&Arc::new(repository), survey, &mut found).await?;
+        }
+        Ok(found)
+    }
+
+    async fn look_through(
+        &self,
+        repository: &Arc<RepositoryView>,
+        survey: Survey,
+        found: &mut Vec<Candidate>,
+    ) -> Result<(), ShelfError> {
+        let (meta, name) = (self.store.meta(), &repository.name);
+        let room = Slice { offset: 0, limit: MAX_LOOKED - found.len() };
+        let shown = if survey.all {
+            meta.artifacts(name, ArtifactOrder::Digest, room).await.map_err(Fault::from)?
+        } else {
+            self.listed_artifacts(name, room).await?
+        };
+        // It may have gone since it was seen.
+        let Shown { items: mut views, total } = shown.unwrap_or(Shown { items: Vec::new(), total: 0 });
+        views.extend(self.cached_artifacts(name, survey.all).await?);
+        if total > views.len() as u64 || views.len() > room.limit {
+            return Err(ShelfError::TooMany { what: "artifacts", most: MAX_LOOKED });
+        }
+        if survey.all {
+            views.sort_unstable_by_key(|view| std::cmp::Reverse((view.pushed, view.id)));
+        }
+        let mut tags = if survey.tags { self.tags_by_digest(name).await? } else { HashMap::new() };
+        for view in views {
+            let tags = tags.remove(&view.digest).unwrap_or_default();
+            let types = if survey.types { Some(self.types(name, &view).await?) } else { None };
+            breathe().await;
+            found.push(Candidate { view, repository: Arc::clone(repository), tags, types });
+        }
+        Ok(())
+    }
+
+    pub(super) async fn tags_by_digest(&self, name: &RepositoryName) -> Result<HashMap<Digest, Vec<Tag>>, ShelfError> {
+        let all = Slice { offset: 0, limit: MAX_LOOKED };
+        let shown = self.store.meta().shown_tags(name, all).await.map_err(Fault::from)?;
+        let mut tags: HashMap<_, Vec<_>> = HashMap::new();
+        for image in self.images(name) {
+            tags.insert(image.digest, image.tags);
+        }
+        let Some(shown) = shown else { return Ok(tags) };
+        if shown.total > shown.items.len() as u64 {
+            return Err(ShelfError::TooMany { what: "tags", most: MAX_LOOKED });
+        }
+        for TagView { digest, name, .. } in shown.items {
+            tags.entry(digest).or_default().push(name);
+        }
+        Ok(tags)
+    }
+
+    async fn types(&self, name: &RepositoryName, view: &ArtifactView) -> Result<(String, String), ShelfError> {
+        let stored = self.stored(name, &Reference::Digest(view.digest)).await?;
+        Ok(stored.map(|stored| describe::types(&stored)).unwrap_or_default())
+    }
+
+    /// The artifacts of a page with all that is to be shown of them. What their manifests and configs say is left out
+    /// when a page would be too long.
+    ///
+    /// # Errors
+    /// [`Fault`].
+    pub async fn details(
+        &self,
+        permit: &ProjectPermit,
+        candidates: Vec<Candidate>,
+        with: With,
+    ) -> Result<Vec<Artifact>, ShelfError> {
+        let mut room = Room::default();
+        let mut artifacts = Vec::with_capacity(candidates.len());
+        let mut cached = (None, Vec::new());
+        for Candidate { view, repository, .. } in candidates {
+            if permit.name().as_str() != repository.name.project_str() {
+                return Err(ShelfError::Unproven(permit.permission()));
+            }
+            if cached.0.as_ref() != Some(&repository.name) {
+                cached = (Some(repository.name.clone()), self.images(&repository.name));
+            }
+            artifacts.push(self.detailed(view, repository, with, (&mut room, &cached.1)).await?);
+            breathe().await;
+        }
+        Ok(artifacts)
+    }
+
+    /// The artifact a reference names.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`].
+    pub async fn artifact(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        with: With,
+    ) -> Result<Artifact, ShelfError> {
+        proven(permit, READ_ARTIFACT, name)?;
+        let view = self.look_up(name, reference).await?;
+        let repository = Arc::new(self.repository_view(name).await?);
+        self.detailed(view, repository, with, (&mut Room::default(), &self.images(name))).await
+    }
+
+    pub(super) async fn resolve(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<ArtifactView, ShelfError> {
+        let found = self.store.meta().artifact(name, reference).await.map_err(Fault::from)?;
+        found.ok_or(ShelfError::UnknownArtifact)
+    }
+
+    async fn detailed(
+        &self,
+        view: ArtifactView,
+        repository: Arc<RepositoryView>,
+        with: With,
+        (room, cached): (&mut Room, &[Image]),
+    ) -> Result<Artifact, ShelfError> {
+        let (meta, name) = (self.store.meta(), &repository.name);
+        let (mut tags, mut accessories) = (Vec::new(), Vec::new());
+        if with.tags {
+            tags = meta.tags_of(name, &view.digest, room.tags()).await.map_err(Fault::from)?;
+            room.has_tags(tags.len());
+            tags.extend(cached.iter().filter(|image| image.digest == view.digest).flat_map(cached::tags));
+        }
+        if with.accessories {
+            accessories = self.views(name, &self.about(name, &view.digest, MAX_PAGE).await?).await?;
+            accessories.extend(self.attached_accessories(name, &view.digest).await?);
+            accessories.extend(self.cached_accessories(name, &view.digest, cached).await?);
+        }
+        let labels = if with.labels {
+            self.directory.read(|book| book.labels_on(name, &view.digest).cloned().collect())
+        } else {
+            Vec::new()
+        };
+        let mut described = Described::default();
+        if room.takes(view.size)
+            && let Some(stored) = self.stored(name, &Reference::Digest(view.digest)).await?
+        {
+            described = Described::read(&stored);
+            self.add_config(name, &mut described, room).await?;
+            for child in described.children.iter_mut().filter(|_| room.takes_child()) {
+                let view = meta.artifact(name, &Reference::Digest(child.digest)).await.map_err(Fault::from)?;
+                child.id = view.map_or(0, |view| view.id);
+            }
+        }
+        Ok(Artifact { view, repository, tags, described, accessories, labels })
+    }
+
+    /// Adds what the config says, when its kind has one that is shown.
+    async fn add_config(
+        &self,
+        name: &RepositoryName,
+        described: &mut Described,
+        room: &mut Room,
+    ) -> Result<(), ShelfError> {
+        let Some((digest, size)) = described.config.filter(|_| described.shows_config()) else { return Ok(()) };
+        if size <= describe::MAX_CONFIG
+            && room.takes(size)
+            && let Some(bytes) = self.config(name, &digest).await?
+        {
+            described.extra = describe::extra(&described.kind, &bytes);
+        }
+        Ok(())
+    }
+
+    /// A config as part of a repository: what others hold is not for those who may look here.
+    pub(super) async fn config(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<bytes::Bytes>, ShelfError> {
+        let row = self.store.meta().blob(name, digest).await.map_err(Fault::from)?;
+        if row.is_none_or(|row| row.quarantined.is_some()) {
+            return Ok(None);
+        }
+        let read = self.store.read_small(digest, describe::MAX_CONFIG, &self.scope).await.map_err(Fault::from)?;
+        Ok(match read {
+            Small::Whole(bytes) => Some(bytes),
+            Small::TooLarge | Small::Damaged | Small::Absent => None,
+        })
+    }
+
+    /// How an image was built, as its config says it.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::NoAddition`] for what is no image.
+    pub async fn build_history(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<serde_json::Value, ShelfError> {
+        let described = self.described(permit, name, reference).await?;
+        let no_addition = || ShelfError::NoAddition(described.kind.clone());
+        let (digest, _) = described.config.filter(|_| described.is_image()).ok_or_else(no_addition)?;
+        let bytes = self.config(name, &digest).await?;
+        bytes.and_then(|bytes| describe::history(&bytes)).ok_or_else(no_addition)
+    }
+
+    /// What the manifest of an artifact says, for one who wants to know more about it.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`].
+    pub async fn described(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Described, ShelfError> {
+        Ok(Described::read(&self.manifest_for_addition(permit, name, reference).await?))
+    }
+
+    pub(super) async fn manifest_for_addition(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<StoredManifest, ShelfError> {
+        proven(permit, READ_ADDITION, name)?;
+        self.stored(name, reference).await?.ok_or(ShelfError::UnknownArtifact)
+    }
+
+    /// An artifact and what speaks about it: a page (its number, from 1, and its size) by digest, or all of it.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`].
+    pub async fn accessories(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        subject: &Reference,
+        page: Option<(u64, usize)>,
+    ) -> Result<(ArtifactView, Shown<ArtifactView>), ShelfError> {
+        proven(permit, LIST_ACCESSORIES, name)?;
+        let subject = self.look_up(name, subject).await?;
+        let own = self.about(name, &subject.digest, MAX_ACCESSORIES).await?;
+        let mut others = self.attached_accessories(name, &subject.digest).await?;
+        others.extend(self.cached_accessories(name, &subject.digest, &self.images(name)).await?);
+        let total = own.len() + others.len();
+        let all = Slice { offset: 0, limit: total };
+        let Slice { offset, limit } = page.map_or(all, |(number, size)| part(number, size));
+        let offset = usize::try_from(offset).unwrap_or(usize::MAX);
+        let shown = own.get(offset..).unwrap_or_default();
+        let shown = &shown[..limit.min(shown.len())];
+        let mut items = self.views(name, shown).await?;
+        // What is attached by a tag, or cached, comes last.
+        items.extend(others.into_iter().skip(offset.saturating_sub(own.len())).take(limit - shown.len()));
+        Ok((subject, Shown { items, total: total as u64 }))
+    }
+
+    /// The digests of what speaks about a manifest, pushed here.
+    pub(super) async fn about(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+        most: usize,
+    ) -> Result<Vec<Digest>, ShelfError> {
+        let (mut about, mut after) = (Vec::new(), None);
+        loop {
+            let page = Page { after, limit: most - about.len() };
+            let listing = self.store.meta().referring(name, subject, page).await.map_err(Fault::from)?;
+            after = listing.items.last().map(ToString::to_string);
+            about.extend(listing.items);
+            if !listing.more || after.is_none() || about.len() >= most {
+                return Ok(about);
+            }
+            breathe().await;
+        }
+    }
+
+    async fn views(&self, name: &RepositoryName, digests: &[Digest]) -> Result<Vec<ArtifactView>, ShelfError> {
+        let mut views = Vec::with_capacity(digests.len());
+        for digest in digests {
+            // It may have gone since its digest was read.
+            views.extend(self.store.meta().artifact(name, &Reference::Digest(*digest)).await.map_err(Fault::from)?);
+            breathe().await;
+        }
+        Ok(views)
+    }
+
+    /// The tags of an artifact, at most [`MAX_LOOKED`], by name.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`].
+    pub async fn tags_of(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<(Arc<RepositoryView>, ArtifactView, Vec<TagView>), ShelfError> {
+        proven(permit, LIST_TAGS, name)?;
+        let artifact = self.look_up(name, reference).await?;
+        let repository = Arc::new(self.repository_view(name).await?);
+        let mut tags = self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).await.map_err(Fault::from)?;
+        tags.extend(self.images(name).iter().filter(|image| image.digest == artifact.digest).flat_map(cached::tags));
+        Ok((repository, artifact, tags))
+    }
+
+    /// Makes a tag for an artifact that is here: the manifest is published again, under one more name.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::TagExists`], whatever the tag names; [`ShelfError::OfAnother`].
+    pub async fn create_tag(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        tag: Tag,
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        proven(permit, CREATE_TAG, name)?;
+        self.is_own(name)?;
+        let stored = self.store.meta().manifest(name, reference).await.map_err(Fault::from)?;
+        let stored = stored.ok_or(ShelfError::UnknownArtifact)?;
+        // Of two who ask at once one makes it: whether it is there is found by the transaction that writes it.
+        match self.publish_stored(permit, name, stored, (vec![tag], true), request).await {
+            Err(ShelfError::Manifest(ManifestError::TagExists(tag))) => Err(ShelfError::TagExists(tag)),
+            done => done,
+        }
+    }
+
+    /// Publishes in `name` a manifest that is here already, in this or another repository, under tags that may have to
+    /// be new.
+    pub(super) async fn publish_stored(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        stored: StoredManifest,
+        (tags, tags_are_new): (Vec<Tag>, bool),
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        let StoredManifest { digest, media_type, bytes } = stored;
+        let parsed = parse(&bytes, &media_type)?;
+        let act = self.act(permit.actor(), request);
+        let publish = PublishManifest::of(name, digest, &parsed, bytes, self.store.due(), act);
+        let (sparse, quota) = (permit.project().settings.sparse, self.quota_of(permit.name()));
+        Ok(self
+            .publish(PublishManifest {
+                project: Some(permit.project().scope),
+                tags,
+                tags_are_new,
+                sparse,
+                quota,
+                ..publish
+            })
+            .await?)
+    }
+
+    /// Removes a tag of an artifact; the artifact stays.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::UnknownTag`], also for a tag of another artifact.
+    pub async fn remove_tag(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        tag: &Tag,
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        proven(permit, DELETE_TAG, name)?;
+        let artifact = match self.resolve(name, reference).await {
+            Err(ShelfError::UnknownArtifact) => {
+                self.is_own(name)?;
+                return Err(ShelfError::UnknownArtifact);
+            }
+            found => found?,
+        };
+        let named = self.resolve(name, &Reference::Tag(tag.clone())).await;
+        match named {
+            Ok(named) if named.digest == artifact.digest => {}
+            Ok(_) | Err(ShelfError::UnknownArtifact) => return Err(ShelfError::UnknownTag),
+            Err(error) => return Err(error),
+        }
+        let act = self.act(permit.actor(), request);
+        self.store.make_room();
+        match self.store.meta().delete_tag(name, tag, self.store.due(), act).await.map_err(Fault::from)? {
+            DeletedTag::Done(_) => Ok(()),
+            DeletedTag::Absent => Err(ShelfError::UnknownTag),
+            DeletedTag::NotHome(site) => Err(ShelfError::NotHome(site)),
+        }
+    }
+
+    /// Deletes an artifact with its tags, what speaks about it, and the children of an index that have no tag of their
+    /// own. What another index keeps alive keeps what speaks about it. A cache lets go of it; the next pull brings it again.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Needed`] for the child of an index; [`ShelfError::NotHome`].
+    pub async fn delete_artifact(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        proven(permit, DELETE, name)?;
+        let root = match self.resolve(name, reference).await {
+            Err(ShelfError::UnknownArtifact) => {
+                let was_cached = self.delete_cached(permit.actor(), name, Some(reference), request).await?;
+                return if was_cached { Ok(()) } else { Err(ShelfError::UnknownArtifact) };
+            }
+            found => found?,
+        };
+        if let Some(index) = self.store.meta().named_by(name, &root.digest).await.map_err(Fault::from)? {
+            return Err(ShelfError::Needed(index));
+        }
+        self.store.make_room();
+        let mut doomed = vec![(root.digest, 0_usize)];
+        while let Some((digest, depth)) = doomed.pop() {
+            let goes_along = if depth < MAX_DEPTH { self.goes_along(name, &digest).await? } else { Vec::new() };
+            let act = self.act(permit.actor(), request);
+            let gone = self.store.meta().delete_manifest(name, &digest, self.store.due(), act.clone()).await;
+            let gone = gone.map_err(Fault::from)?;
+            if matches!(gone, DeletedManifest::Done { .. }) {
+                self.forget_labels(name, &digest, &act).await;
+            }
+            match gone {
+                DeletedManifest::Done { kept_by: None, .. } => {
+                    let detached = if depth < MAX_DEPTH { self.detach(name, &digest, &act).await? } else { Vec::new() };
+                    doomed.extend(goes_along.into_iter().chain(detached).map(|digest| (digest, depth + 1)));
+                }
+                DeletedManifest::Done { kept_by: Some(_), .. } => {}
+                DeletedManifest::Absent if depth > 0 => {}
+                DeletedManifest::Absent => return Err(ShelfError::UnknownArtifact),
+                DeletedManifest::NotHome(site) => return Err(ShelfError::NotHome(site)),
+            }
+        }
+        Ok(())
+    }
+
+    /// What goes with an artifact: what speaks about it, and its children that have no tag.
+    async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ShelfError> {
+        let mut goes = self.about(name, digest, MAX_ACCESSORIES).await?;
+        for child in self.children(name, digest).await? {
+            if self.store.meta().tags_of(name, &child, 1).await.map_err(Fault::from)?.is_empty() {
+                goes.push(child);
+            }
+        }
+        Ok(goes)
+    }
+
+    async fn children(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ShelfError> {
+        let Some(stored) = self.stored(name, &Reference::Digest(*digest)).await? else { return Ok(Vec::new()) };
+        let parsed = parse(&stored.bytes, &stored.media_type)?;
+        Ok(parsed.children().iter().map(|child| child.digest).collect())
+    }
+}
+
+/// Reads a manifest that was taken once.
+pub(super) fn parse(bytes: &[u8], media_type: &MediaType) -> Result<Manifest, ShelfError> {
+    Ok(Manifest::parse(bytes, Some(media_type)).map_err(ManifestError::from)?)
+}

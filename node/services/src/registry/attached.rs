@@ -1,0 +1,139 @@
+//! Signatures, attestations and SBOMs that cosign attaches to an image by a tag (`sha256-<hex>.sig`) and not by a `subject`.
+//! No state: the tags are the only link.
+
+use std::collections::HashSet;
+
+use protocol::{Digest, Reference, RepositoryName, Tag};
+
+use super::artifacts::MAX_LOOKED;
+use super::describe::COSIGN_SIGNATURE;
+use super::{Fault, Registry};
+use ground::workers::breathe;
+use storage::meta::{Act, ArtifactOrder, ArtifactView, DeletedTag, Page, Shown, Slice};
+
+const PREFIX: &str = "sha256-";
+const SIGNATURE: &str = ".sig";
+const SUFFIXES: [&str; 3] = [SIGNATURE, ".att", ".sbom"];
+
+/// Tags read at once.
+const PAGE: usize = 64;
+
+/// The manifest that a tag attaches something to.
+fn subject_of(tag: &Tag) -> Option<Digest> {
+    let rest = tag.as_str().strip_prefix(PREFIX)?;
+    let hex = SUFFIXES.iter().find_map(|suffix| rest.strip_suffix(suffix))?;
+    format!("sha256:{hex}").parse().ok()
+}
+
+impl Registry {
+    /// The manifests attached to `subject`, each with the tag that attaches it.
+    pub(super) async fn attached(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Vec<(Tag, ArtifactView)>, Fault> {
+        let (stem, mut attached) = (subject.to_string().replace(':', "-"), Vec::new());
+        for suffix in SUFFIXES {
+            // A SHA-512 digest is too long for a tag.
+            let Ok(tag) = format!("{stem}{suffix}").parse::<Tag>() else { continue };
+            let found = self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await?;
+            attached.extend(found.map(|view| (tag, view)));
+        }
+        Ok(attached)
+    }
+
+    /// Whether an attached manifest is shown below `subject`. One that has another tag, or a `subject` field, is shown there.
+    async fn is_accessory(&self, name: &RepositoryName, subject: &Digest, view: &ArtifactView) -> Result<bool, Fault> {
+        Ok(view.digest != *subject
+            && view.subject.is_none()
+            && self.store.meta().tags_of(name, &view.digest, 2).await?.len() == 1)
+    }
+
+    /// The attached manifests that are shown as accessories of `subject`.
+    pub(super) async fn attached_accessories(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Vec<ArtifactView>, Fault> {
+        let mut accessories = Vec::new();
+        for (tag, mut view) in self.attached(name, subject).await? {
+            if self.is_accessory(name, subject, &view).await? {
+                if tag.as_str().ends_with(SIGNATURE) {
+                    // Its manifest has the types of an image.
+                    view.artifact_type = COSIGN_SIGNATURE.parse().ok();
+                }
+                accessories.push(view);
+            }
+        }
+        Ok(accessories)
+    }
+
+    /// All attached accessories of a repository, among its first [`MAX_LOOKED`] tags of that form.
+    async fn all_attached_accessories(&self, name: &RepositoryName) -> Result<HashSet<Digest>, Fault> {
+        let (meta, mut found) = (self.store.meta(), HashSet::new());
+        let mut after = PREFIX.to_owned();
+        for _ in 0..MAX_LOOKED.div_ceil(PAGE) {
+            let Some(page) = meta.tags(name, Page { after: Some(after), limit: PAGE }).await? else { break };
+            for tag in &page.items {
+                if let Some(subject) = subject_of(tag)
+                    && meta.artifact(name, &Reference::Digest(subject)).await?.is_some()
+                    && let Some(view) = meta.artifact(name, &Reference::Tag(tag.clone())).await?
+                    && self.is_accessory(name, &subject, &view).await?
+                {
+                    found.insert(view.digest);
+                }
+            }
+            let Some(last) = page.items.last().filter(|last| page.more && last.as_str().starts_with(PREFIX)) else {
+                break;
+            };
+            after = last.to_string();
+            breathe().await;
+        }
+        Ok(found)
+    }
+
+    /// A part of a repository's artifacts without the attached accessories, newest first; `None`: no such repository.
+    pub(super) async fn listed_artifacts(
+        &self,
+        name: &RepositoryName,
+        slice: Slice,
+    ) -> Result<Option<Shown<ArtifactView>>, Fault> {
+        let (meta, hidden) = (self.store.meta(), self.all_attached_accessories(name).await?);
+        if hidden.is_empty() {
+            return Ok(meta.artifacts(name, ArtifactOrder::Newest, slice).await?);
+        }
+        let (mut items, mut offset) = (Vec::new(), 0);
+        let mut skip = usize::try_from(slice.offset).unwrap_or(usize::MAX);
+        let limit = skip.saturating_add(slice.limit).saturating_add(hidden.len()).min(MAX_LOOKED);
+        loop {
+            let read = meta.artifacts(name, ArtifactOrder::Newest, Slice { offset, limit }).await?;
+            let Some(Shown { items: mut read, total }) = read else { return Ok(None) };
+            offset += limit as u64;
+            read.retain(|view| !hidden.contains(&view.digest));
+            let (skipped, room) = (skip.min(read.len()), slice.limit - items.len());
+            skip -= skipped;
+            items.extend(read.into_iter().skip(skipped).take(room));
+            if items.len() == slice.limit || offset >= total {
+                return Ok(Some(Shown { items, total: total.saturating_sub(hidden.len() as u64) }));
+            }
+            breathe().await;
+        }
+    }
+
+    /// Removes the tags that attach something to a deleted manifest; gives back the manifests that have no tag left.
+    pub(super) async fn detach(
+        &self,
+        name: &RepositoryName,
+        deleted: &Digest,
+        act: &Act,
+    ) -> Result<Vec<Digest>, Fault> {
+        let (meta, mut untagged) = (self.store.meta(), Vec::new());
+        for (tag, view) in self.attached(name, deleted).await? {
+            let outcome = meta.delete_tag(name, &tag, self.store.due(), act.clone()).await?;
+            if matches!(outcome, DeletedTag::Done(_)) && meta.tags_of(name, &view.digest, 1).await?.is_empty() {
+                untagged.push(view.digest);
+            }
+        }
+        Ok(untagged)
+    }
+}

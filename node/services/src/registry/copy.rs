@@ -1,0 +1,142 @@
+//! Copies of artifacts between repositories of this node: content by reference, then manifest by manifest through the one
+//! way in which manifests are published. No state: a copy that failed half-way is begun again and finds what is there.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use protocol::{Digest, Reference, RepositoryName, Tag};
+
+use super::artifacts::parse;
+use super::shelf::proven;
+use super::{Fault, Registry, ShelfError};
+use crate::policy::{Permission, ProjectPermit, Resource, Verb};
+use storage::meta::{MountBlob, StoredManifest};
+
+const CREATE: Permission = Permission::new(Resource::Artifact, Verb::Create);
+/// To copy from a repository.
+pub const PULL: Permission = Permission::new(Resource::Repository, Verb::Pull);
+
+/// Most manifests of one copy: an index, its children, and all that speaks about them.
+const MAX_COPIED: usize = 2000;
+
+/// Most accessories copied along with one manifest.
+const MAX_ACCESSORIES: usize = 1000;
+
+/// What is to be copied, and whence.
+#[derive(Debug)]
+pub struct Source<'a> {
+    /// Proof that it may be pulled there.
+    pub permit: &'a ProjectPermit,
+    /// Where it is.
+    pub repository: &'a RepositoryName,
+    /// What.
+    pub reference: &'a Reference,
+}
+
+impl Registry {
+    /// Copies an artifact with its children, what speaks about them, and its tags. The tag it is asked for by names it in
+    /// `to` whatever it named there before; the others do where they are free.
+    ///
+    /// # Errors
+    /// [`ShelfError::OfAnother`]; [`ShelfError::UnknownArtifact`]; [`ShelfError::Accessory`]; [`ShelfError::TooMany`]; what
+    /// publishing refuses.
+    pub async fn copy_artifact(
+        &self,
+        permit: &ProjectPermit,
+        to: &RepositoryName,
+        source: Source<'_>,
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        proven(permit, CREATE, to)?;
+        self.is_own(to)?;
+        proven(source.permit, PULL, source.repository)?;
+        let from = source.repository;
+        let root = self.resolve(from, source.reference).await?;
+        if root.subject.is_some() {
+            return Err(ShelfError::Accessory);
+        }
+        let mut tags = HashMap::from([(root.digest, self.tags_for(to, &source, &root.digest).await?)]);
+        for digest in self.in_order(from, to, root.digest, &mut tags).await? {
+            let found = self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(Fault::from)?;
+            let stored = found.ok_or(ShelfError::UnknownArtifact)?;
+            let tags = tags.remove(&digest).unwrap_or_default();
+            self.copy_blobs(permit, from, to, &stored, request).await?;
+            self.publish_stored(permit, to, stored, (tags, false), request).await?;
+        }
+        Ok(())
+    }
+
+    /// The tags of an artifact that go along with it.
+    async fn tags_for(&self, to: &RepositoryName, source: &Source<'_>, root: &Digest) -> Result<Vec<Tag>, ShelfError> {
+        let mut tags = self.tags_by_digest(source.repository).await?.remove(root).unwrap_or_default();
+        let there = self.tags_by_digest(to).await?;
+        let is_free = |tag: &Tag| !there.iter().any(|(digest, tags)| digest != root && tags.contains(tag));
+        tags.retain(|tag| matches!(source.reference, Reference::Tag(asked) if asked == tag) || is_free(tag));
+        Ok(tags)
+    }
+
+    /// Every manifest to be copied: children before what names them, and what speaks about one after it. Adds to `tags`
+    /// those that attach signatures and the like; what is attached in `to` already is not replaced.
+    async fn in_order(
+        &self,
+        from: &RepositoryName,
+        to: &RepositoryName,
+        root: Digest,
+        tags: &mut HashMap<Digest, Vec<Tag>>,
+    ) -> Result<Vec<Digest>, ShelfError> {
+        enum Step {
+            Look(Digest),
+            Take(Digest),
+        }
+        let (mut order, mut seen, mut steps) = (Vec::new(), HashSet::new(), vec![Step::Look(root)]);
+        while let Some(step) = steps.pop() {
+            let digest = match step {
+                Step::Take(digest) => {
+                    order.push(digest);
+                    continue;
+                }
+                Step::Look(digest) if seen.insert(digest) => digest,
+                Step::Look(_) => continue,
+            };
+            ground::workers::breathe().await;
+            if seen.len() > MAX_COPIED {
+                return Err(ShelfError::TooMany { what: "manifests", most: MAX_COPIED });
+            }
+            let found = self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(Fault::from)?;
+            // A sparse index names children that are not here; publishing says whether it may.
+            let Some(stored) = found else { continue };
+            steps.extend(self.about(from, &digest, MAX_ACCESSORIES).await?.into_iter().map(Step::Look));
+            let there = self.attached(to, &digest).await?;
+            for (tag, view) in self.attached(from, &digest).await? {
+                if view.digest != root && there.iter().all(|(taken, by)| *taken != tag || by.digest == view.digest) {
+                    tags.entry(view.digest).or_default().push(tag);
+                    steps.push(Step::Look(view.digest));
+                }
+            }
+            steps.push(Step::Take(digest));
+            let parsed = parse(&stored.bytes, &stored.media_type)?;
+            steps.extend(parsed.children().iter().map(|child| Step::Look(child.digest)));
+        }
+        Ok(order)
+    }
+
+    /// Makes the blobs a manifest names part of `to`. Those that are not in `from` are left to publishing to judge.
+    async fn copy_blobs(
+        &self,
+        permit: &ProjectPermit,
+        from: &RepositoryName,
+        to: &RepositoryName,
+        stored: &StoredManifest,
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        let parsed = parse(&stored.bytes, &stored.media_type)?;
+        let blobs: HashSet<Digest> = parsed.blobs().map(|blob| blob.digest).collect();
+        for digest in blobs {
+            let (from, to) = (from.clone(), to.clone());
+            let act = self.act(permit.actor(), request);
+            let mount = MountBlob { from, to, digest, lease: self.store.lease_end(), act };
+            self.store.meta().mount_blob(mount).await.map_err(Fault::from)?;
+        }
+        Ok(())
+    }
+}

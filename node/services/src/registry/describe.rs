@@ -1,0 +1,384 @@
+//! What a manifest and its config say of an artifact: its kind, its children, and what is worth showing. Reads what was
+//! pushed, which is anyone's to have written. No state.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use protocol::{Digest, media_type};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use storage::meta::StoredManifest;
+
+/// Longest config that is read to be shown, in bytes.
+pub(super) const MAX_CONFIG: u64 = 256 * 1024;
+
+/// Bytes of manifests and configs that are read for one answer.
+const MAX_READ: u64 = 8 << 20;
+
+/// Children of indexes that are looked up for one answer.
+const MAX_CHILDREN: usize = 2000;
+
+/// Tags that are shown in one answer, and those that each artifact may show whatever the others have.
+const MAX_TAGS: (usize, usize) = (10_000, 100);
+
+/// What may still be read for an answer.
+#[derive(Debug)]
+pub(super) struct Room {
+    bytes: u64,
+    children: usize,
+    tags: usize,
+}
+
+impl Default for Room {
+    fn default() -> Self {
+        Self { bytes: MAX_READ, children: MAX_CHILDREN, tags: MAX_TAGS.0 }
+    }
+}
+
+impl Room {
+    pub(super) const fn takes(&mut self, size: u64) -> bool {
+        let fits = size <= self.bytes;
+        if fits {
+            self.bytes -= size;
+        }
+        fits
+    }
+
+    /// Most tags of the next artifact.
+    pub(super) fn tags(&self) -> usize {
+        self.tags.max(MAX_TAGS.1)
+    }
+
+    pub(super) const fn has_tags(&mut self, count: usize) {
+        self.tags = self.tags.saturating_sub(count);
+    }
+
+    pub(super) const fn takes_child(&mut self) -> bool {
+        let fits = self.children > 0;
+        if fits {
+            self.children -= 1;
+        }
+        fits
+    }
+}
+
+/// What a manifest says.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Described {
+    /// `IMAGE`, `CHART` and the like, as Harbor calls them.
+    pub kind: String,
+    /// The media type of its config; its own when it has none.
+    pub media_type: String,
+    /// What it says its artifact type is.
+    pub artifact_type: Option<String>,
+    /// Its annotations.
+    pub annotations: BTreeMap<String, String>,
+    /// Its config, and the length of that.
+    pub config: Option<(Digest, u64)>,
+    /// The children of an index.
+    pub children: Vec<Child>,
+    /// What of its config is shown.
+    pub extra: Map<String, Value>,
+}
+
+/// A child of an index.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+pub struct Child {
+    /// Its digest.
+    pub digest: Digest,
+    /// Its number; 0 when it is not here, or too many are.
+    #[serde(skip)]
+    pub id: u32,
+    /// What it runs on.
+    #[serde(default)]
+    pub platform: Option<Platform>,
+    /// What the index says of it.
+    #[serde(default)]
+    pub annotations: Option<BTreeMap<String, String>>,
+    /// Where else it may be.
+    #[serde(default)]
+    pub urls: Option<Vec<String>>,
+}
+
+/// What a child runs on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Platform {
+    /// The processor.
+    pub architecture: String,
+    /// The operating system.
+    pub os: String,
+    /// Its version.
+    #[serde(rename = "os.version")]
+    pub os_version: String,
+    /// What it must be able to do.
+    #[serde(rename = "os.features")]
+    pub os_features: Vec<String>,
+    /// The processor's variant.
+    pub variant: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Body {
+    artifact_type: Option<String>,
+    config: Option<Config>,
+    // Read one by one: what one of them says wrong is not the others' fault.
+    manifests: Vec<Value>,
+    annotations: Option<BTreeMap<String, String>>,
+}
+
+/// What of a body says its kind: the rest, which may be long, is passed over.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Types<'a> {
+    #[serde(borrow)]
+    artifact_type: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    config: Option<ConfigType<'a>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ConfigType<'a> {
+    #[serde(borrow)]
+    media_type: Cow<'a, str>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Config {
+    media_type: String,
+    digest: Digest,
+    size: u64,
+}
+
+impl Described {
+    /// Reads a manifest. What of it can't be read says nothing.
+    #[must_use]
+    pub fn read(stored: &StoredManifest) -> Self {
+        let own = stored.media_type.as_str();
+        let body: Body = serde_json::from_slice(&stored.bytes).unwrap_or_default();
+        let config = body.config;
+        let of_config = config.as_ref().map(|config| config.media_type.as_str());
+        let (media_type, kind) = media_type_and_kind(own, of_config, body.artifact_type.as_deref());
+        let children = body.manifests.into_iter().filter_map(|child| serde_json::from_value(child).ok());
+        Self {
+            kind,
+            children: children.collect(),
+            media_type,
+            artifact_type: body.artifact_type,
+            annotations: body.annotations.unwrap_or_default(),
+            config: config.map(|config| (config.digest, config.size)),
+            extra: Map::new(),
+        }
+    }
+
+    /// Whether it is one image, and no index of many.
+    #[must_use]
+    pub fn is_image(&self) -> bool {
+        self.kind == "IMAGE" && self.config.is_some()
+    }
+
+    /// Whether it is a chart.
+    #[must_use]
+    pub fn is_chart(&self) -> bool {
+        self.kind == "CHART" && self.config.is_some()
+    }
+
+    /// Whether something of its config is shown.
+    pub(super) fn shows_config(&self) -> bool {
+        self.is_image() || self.is_chart()
+    }
+}
+
+/// The media type and the kind of a manifest, as [`Described::read`] finds them, for one of thousands.
+pub(super) fn types(stored: &StoredManifest) -> (String, String) {
+    let Types { artifact_type, config } = serde_json::from_slice(&stored.bytes).unwrap_or_default();
+    let of_config = config.as_ref().map(|config| &*config.media_type);
+    media_type_and_kind(stored.media_type.as_str(), of_config, artifact_type.as_deref())
+}
+
+fn media_type_and_kind(own: &str, of_config: Option<&str>, artifact_type: Option<&str>) -> (String, String) {
+    let media_type = of_config.unwrap_or(own);
+    // The empty config says nothing of the kind.
+    let said = artifact_type.filter(|_| media_type == media_type::OCI_EMPTY);
+    let is_index = matches!(own, media_type::OCI_INDEX | media_type::DOCKER_LIST);
+    (media_type.to_owned(), if is_index { "IMAGE".to_owned() } else { kind(said.unwrap_or(media_type)) })
+}
+
+/// What Harbor calls an artifact whose config has this media type.
+fn kind(media_type: &str) -> String {
+    match media_type {
+        "application/vnd.oci.image.config.v1+json" | "application/vnd.docker.container.image.v1+json" => "IMAGE".into(),
+        "application/vnd.cncf.helm.config.v1+json" => "CHART".into(),
+        "application/vnd.wasm.config.v1+json" => "WASM".into(),
+        other => {
+            // application/vnd.{organisation}.{type}.config.{version}
+            let rest = other.strip_prefix("application/vnd.").and_then(|rest| rest.split_once('.'));
+            let parts = rest.and_then(|(_, rest)| rest.rsplit_once(".config."));
+            let named = parts.filter(|(name, version)| !name.is_empty() && !version.contains('.'));
+            named.map_or_else(|| "UNKNOWN".into(), |(name, _)| name.to_uppercase())
+        }
+    }
+}
+
+/// The UTF-16 unit of the `\uXXXX` that the text begins with.
+fn escaped_unit(text: &[u8]) -> Option<u16> {
+    let digits = text.strip_prefix(br"\u")?.get(..4)?;
+    u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+}
+
+/// The members of a config. Half a surrogate pair becomes the replacement character, as in Go.
+fn members(config: &[u8]) -> Option<Map<String, Value>> {
+    if let Ok(members) = serde_json::from_slice(config) {
+        return Some(members);
+    }
+    let (mut text, mut at) = (config.to_vec(), 0_usize);
+    while at < text.len() {
+        at += match (escaped_unit(&text[at..]), text.get(at + 6..).and_then(escaped_unit)) {
+            (Some(0xD800..=0xDBFF), Some(0xDC00..=0xDFFF)) => 12,
+            (Some(0xD800..=0xDFFF), _) => {
+                text[at + 2..at + 6].copy_from_slice(b"fffd");
+                6
+            }
+            _ if text[at] == b'\\' => 2,
+            _ => 1,
+        };
+    }
+    serde_json::from_slice(&text).ok()
+}
+
+/// What of a config is shown: of an image what Harbor shows, of a chart all.
+pub(super) fn extra(kind: &str, config: &[u8]) -> Map<String, Value> {
+    let Some(mut config) = members(config) else { return Map::new() };
+    if kind != "IMAGE" {
+        return config;
+    }
+    let shown = ["architecture", "author", "config", "created", "os"];
+    shown.iter().filter_map(|name| config.remove_entry(*name)).collect()
+}
+
+/// The steps by which an image was built; `None` when its config is none.
+pub(super) fn history(config: &[u8]) -> Option<Value> {
+    let mut config = members(config)?;
+    Some(config.remove("history").filter(Value::is_array).unwrap_or_else(|| Value::Array(Vec::new())))
+}
+
+/// The artifact type of a signature by cosign.
+pub(super) const COSIGN_SIGNATURE: &str = "application/vnd.dev.cosign.artifact.sig.v1+json";
+
+/// What Harbor calls an artifact that speaks about another.
+#[must_use]
+pub fn accessory_kind(artifact_type: Option<&str>) -> &'static str {
+    match artifact_type {
+        Some(COSIGN_SIGNATURE | "application/vnd.dev.sigstore.bundle.v0.3+json") => "signature.cosign",
+        Some("application/vnd.cncf.notary.signature") => "signature.notation",
+        Some("application/vnd.goharbor.harbor.sbom.v1") => "sbom.harbor",
+        Some(_) | None => "subject.accessory",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn read(media_type: &str, body: &Value) -> Described {
+        let bytes = Bytes::from(body.to_string());
+        let digest = Digest::sha256(&bytes);
+        Described::read(&StoredManifest { digest, media_type: media_type.parse().unwrap(), bytes })
+    }
+
+    #[test]
+    fn kinds_are_called_as_harbor_calls_them() {
+        for (config, expected) in [
+            ("application/vnd.oci.image.config.v1+json", "IMAGE"),
+            ("application/vnd.docker.container.image.v1+json", "IMAGE"),
+            ("application/vnd.cncf.helm.config.v1+json", "CHART"),
+            ("application/vnd.cncf.model.config.v1+json", "MODEL"),
+            ("application/vnd.unknown.config.v1+json", "UNKNOWN"),
+            ("text/plain", "UNKNOWN"),
+        ] {
+            assert_eq!(kind(config), expected, "{config}");
+        }
+    }
+
+    #[test]
+    fn types_are_the_same_whether_all_is_read_or_they_alone() {
+        let config = |of: &str| json!({ "mediaType": of, "digest": Digest::sha256(b"c"), "size": 1 });
+        let empty = config(media_type::OCI_EMPTY);
+        for body in [
+            json!({}),
+            json!({ "config": config("application/vnd.oci.image.config.v1+json"), "annotations": { "a": "b" } }),
+            json!({ "config": empty, "artifactType": "application/vnd.cncf.helm.config.v1+json" }),
+            json!({ "config": empty }),
+            json!({ "config": empty, "artifactType": "a \"quoted\" word" }),
+        ] {
+            for own in [media_type::OCI_MANIFEST, media_type::OCI_INDEX] {
+                let bytes = Bytes::from(body.to_string());
+                let digest = Digest::sha256(&bytes);
+                let stored = StoredManifest { digest, media_type: own.parse().unwrap(), bytes };
+                let all = Described::read(&stored);
+                assert_eq!(types(&stored), (all.media_type, all.kind), "{own}: {body}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_index_tells_what_its_children_run_on() {
+        let child = Digest::sha256(b"child");
+        let body = json!({ "manifests": [
+            { "digest": child, "platform": { "os": "linux", "architecture": "arm64", "os.version": "1" } },
+            { "digest": "nonsense" },
+        ] });
+        let described = read(media_type::OCI_INDEX, &body);
+        assert_eq!((described.kind.as_str(), described.media_type.as_str()), ("IMAGE", media_type::OCI_INDEX));
+        assert!(!described.is_image());
+        let [only] = &described.children[..] else { panic!("{described:?}") };
+        assert_eq!((only.digest, only.platform.as_ref().unwrap().os_version.as_str()), (child, "1"));
+    }
+
+    #[test]
+    fn of_an_image_config_only_what_is_harmless_is_shown() {
+        let config =
+            json!({ "os": "linux", "architecture": "amd64", "history": [{ "created_by": "x" }], "rootfs": {} });
+        let shown = extra("IMAGE", config.to_string().as_bytes());
+        assert_eq!(Value::Object(shown), json!({ "os": "linux", "architecture": "amd64" }));
+        assert_eq!(history(config.to_string().as_bytes()).unwrap()[0]["created_by"], "x");
+        assert_eq!(history(b"{\"history\":7}"), Some(json!([])));
+        assert_eq!((history(b"no"), extra("IMAGE", b"[]").len()), (None, 0));
+    }
+
+    #[test]
+    fn half_a_surrogate_pair_costs_one_character() {
+        for (written, read) in [
+            (r"a\ud83d", "a\u{fffd}"),
+            (r"\ude00\ud83d\ude00", "\u{fffd}\u{1f600}"),
+            (r"\\ud83d\ud83d", "\\ud83d\u{fffd}"),
+        ] {
+            let shown = extra("IMAGE", format!(r#"{{"os":"linux","author":"{written}"}}"#).as_bytes());
+            assert_eq!(Value::Object(shown), json!({ "os": "linux", "author": read }));
+        }
+    }
+
+    #[test]
+    fn an_answer_reads_no_more_than_it_has_room_for() {
+        let mut room = Room::default();
+        assert!(room.takes(MAX_READ) && !room.takes(1) && room.takes(0));
+        room.has_tags(MAX_TAGS.0 - 1);
+        assert_eq!(room.tags(), MAX_TAGS.1);
+        assert_eq!((0..MAX_CHILDREN + 5).filter(|_| room.takes_child()).count(), MAX_CHILDREN);
+    }
+
+    proptest! {
+        #[test]
+        fn any_config_is_read_or_says_nothing(bytes in "[\\[\\]{}\":,a-z0-9]{0,60}", media_type in "[a-z./+-]{0,60}") {
+            let _ = (extra("IMAGE", bytes.as_bytes()), history(bytes.as_bytes()), kind(&media_type));
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Which sites hold an image whole: asked of each. No state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mesh::exchange::{MAX_ASKED, have};
+use mesh::member::Member;
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+use protocol::{Digest, Manifest, Reference, RepositoryName};
+use serde::Serialize;
+use tokio::sync::mpsc;
+
+use super::shelf::proven;
+use super::{Fault, Registry, ShelfError};
+use crate::mesh::some;
+use crate::policy::{AdminPermit, Permission, ProjectPermit};
+use ground::workers::breathe;
+
+/// How long a site may take, with the way there.
+const ANSWER: Duration = Duration::from_secs(8);
+
+/// Most manifests looked into for one image.
+const MAX_MANIFESTS: usize = 1024;
+
+/// What an image is made of. Only a caller who may read the image gets one.
+#[derive(Clone, Debug)]
+pub struct ImageParts {
+    scope: ScopeId,
+    digest: Digest,
+    parts: Arc<[Digest]>,
+}
+
+/// Who holds an image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Holders {
+    /// What it is.
+    pub digest: Digest,
+    /// Sites that hold it whole, by name.
+    pub complete: Vec<String>,
+    /// Sites that may hold it and do not, or not all of it.
+    pub incomplete: Vec<String>,
+    /// Sites that may hold it and did not answer.
+    pub silent: Vec<String>,
+    /// All of them by name, each with why.
+    pub sites: Vec<Holder>,
+}
+
+/// A site that may hold an image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Holder {
+    /// What it is called.
+    pub site: String,
+    /// `whole`, `partly`, `lacks` or `away`. Administrators also see the sites that are not for the project, as `lacks`.
+    pub state: &'static str,
+    /// Seconds since it was last there, when it is away.
+    pub seen: Option<u64>,
+    /// Why it has not all of it.
+    pub reason: Option<String>,
+}
+
+/// What a site says of the parts of an image: how many there are, how many it has, and whether the manifest is among them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Parts {
+    all: usize,
+    had: usize,
+    manifest: bool,
+}
+
+impl Parts {
+    fn of(parts: &[Digest], had: &[bool], image: &Digest) -> Self {
+        let manifest = parts.iter().zip(had).any(|(part, had)| part == image && *had);
+        Self { all: parts.len(), had: had.iter().filter(|had| **had).count(), manifest }
+    }
+
+    fn told(self) -> (&'static str, Option<String>) {
+        let Self { all, had, manifest } = self;
+        if had == all {
+            ("whole", None)
+        } else if !manifest {
+            ("lacks", Some("its manifest has not come there yet".into()))
+        } else if had == 1 {
+            ("lacks", Some("its layers come when somebody pulls there".into()))
+        } else {
+            ("partly", Some(format!("{had} of {all} parts are there; the others come when somebody pulls there")))
+        }
+    }
+}
+
+impl Registry {
+    /// The work of reading all manifests of an image. It may take long, so the caller chooses where it runs.
+    pub fn image_parts(
+        &self,
+        (permit, permission): (&ProjectPermit, Permission),
+        name: RepositoryName,
+        reference: Reference,
+    ) -> impl Future<Output = Result<ImageParts, ShelfError>> + Send + use<> {
+        let (this, scope, proof) = (self.clone(), permit.project().scope, proven(permit, permission, &name));
+        async move {
+            proof?;
+            let found = this.store.meta().manifest(&name, &reference).await.map_err(Fault::from)?;
+            let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
+            let parts = this.parts_of(&name, digest).await?.into_iter().collect();
+            // The name may have gone to another project while this waited for its turn.
+            let is_same = this.store.meta().scope(&name.project()).await.map_err(Fault::from)? == Some(scope);
+            is_same.then_some(ImageParts { scope, digest, parts }).ok_or(ShelfError::UnknownArtifact)
+        }
+    }
+
+    /// The sites that never get an image, because they are not for its project.
+    pub async fn sites_without_right(&self, _permit: &AdminPermit, image: &ImageParts) -> Vec<Holder> {
+        let roster = self.mesh.records().present();
+        let is_excluded = |node: &NodeKey| roster.place(node).is_some() && !roster.may_hold(node, &image.scope);
+        let reason = Some("this site was not invited for the project".to_owned());
+        let holder =
+            |node| Holder { site: self.mesh.name_of(node), state: "lacks", seen: None, reason: reason.clone() };
+        self.mesh.neighbours(is_excluded).await.iter().map(holder).collect()
+    }
+
+    /// Why a pull of something that was pushed to the mesh would give it, or would not. Who did not log in hears of no sites.
+    ///
+    /// # Errors
+    /// [`ShelfError`].
+    pub async fn why_from_sites(&self, image: &ImageParts, names_sites: bool) -> Result<String, ShelfError> {
+        let parts = &image.parts;
+        let had = self.mesh.has(&image.scope, parts).await.map_err(Fault::from)?;
+        let missing = had.iter().filter(|had| !**had).count();
+        if missing == 0 {
+            return Ok("all of it is here: nobody is asked".into());
+        }
+        if !names_sites {
+            return Ok(format!("{missing} of its {} parts are not here: other sites are asked", parts.len()));
+        }
+        let holders = self.holders(image).await?;
+        let list = |names: &[String]| some(names.iter().map(String::as_str));
+        let missing = format!("{missing} of its {} parts are not here", parts.len());
+        Ok(match (&*holders.complete, &*holders.silent) {
+            ([], []) => format!("{missing}, and no site has all of it"),
+            ([], away) => format!("{missing}, and no site that can be reached has all of it; away: {}", list(away)),
+            (there, _) => format!("{missing}: they come from {}", list(there)),
+        })
+    }
+
+    /// Asks every site that may hold an image whether it does.
+    ///
+    /// # Errors
+    /// [`ShelfError`].
+    pub async fn holders(&self, image: &ImageParts) -> Result<Holders, ShelfError> {
+        let ImageParts { scope, digest, parts } = image.clone();
+        let here = self.mesh.has(&scope, &parts).await.map_err(Fault::from)?;
+        let mut sites = vec![holder(self.mesh.name(), Some(Parts::of(&parts, &here, &digest)), None)];
+        let roster = self.mesh.records().present();
+        let peers = self.mesh.neighbours(|node| roster.may_hold(node, &scope)).await;
+        let picture = match self.mesh.member() {
+            Some(member) => member.picture().await,
+            None => None,
+        };
+        let seen = |peer: &NodeKey| {
+            let site = picture.iter().flat_map(|picture| &picture.sites).find(|site| site.key == *peer)?;
+            Some(site.seen?.latest()?.0.as_secs())
+        };
+        let (answers, mut answered) = mpsc::channel(peers.len().max(1));
+        if let Some(member) = self.mesh.member() {
+            for peer in peers {
+                let (member, parts, answers) = (Arc::clone(member), Arc::clone(&parts), answers.clone());
+                let late = self.clock.sleep(ANSWER);
+                self.scope.spawn("who holds an image", async move {
+                    let has = tokio::select! {
+                        has = what_of(&member, peer, scope, &parts, &digest) => has,
+                        () = late => None,
+                    };
+                    let _ = answers.send((peer, has)).await;
+                });
+            }
+        }
+        drop(answers);
+        while let Some((peer, has)) = answered.recv().await {
+            sites.push(holder(self.mesh.name_of(&peer), has, seen(&peer)));
+        }
+        sites.sort_unstable_by(|a, b| a.site.cmp(&b.site));
+        let named = |is: &dyn Fn(&str) -> bool| {
+            sites.iter().filter(|site| is(site.state)).map(|site| site.site.clone()).collect()
+        };
+        let (complete, silent) = (named(&|state| state == "whole"), named(&|state| state == "away"));
+        let incomplete = named(&|state| matches!(state, "partly" | "lacks"));
+        Ok(Holders { digest, complete, incomplete, silent, sites })
+    }
+
+    /// Everything an image is made of, as far as its manifests are here.
+    async fn parts_of(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<Digest>, ShelfError> {
+        let (mut parts, mut next) = (BTreeSet::from([digest]), vec![digest]);
+        let mut looked = 0;
+        while let Some(manifest) = next.pop() {
+            looked += 1;
+            breathe().await;
+            if looked > MAX_MANIFESTS {
+                return Err(ShelfError::TooMany { what: "manifests", most: MAX_MANIFESTS });
+            }
+            let found = self.store.meta().manifest(name, &Reference::Digest(manifest)).await.map_err(Fault::from)?;
+            let Some(found) = found else { continue };
+            let Ok(parsed) = Manifest::parse(&found.bytes, Some(&found.media_type)) else { continue };
+            parts.extend(parsed.required_blobs().map(|blob| blob.digest));
+            next.extend(parsed.children().iter().map(|child| child.digest).filter(|child| parts.insert(*child)));
+        }
+        Ok(parts)
+    }
+}
+
+fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> Holder {
+    match has.map(Parts::told) {
+        Some((state, reason)) => Holder { site, state, seen: None, reason },
+        None => Holder { site, state: "away", seen, reason: Some("it can't be reached".into()) },
+    }
+}
+
+/// What a site has of it; `None` when it does not say.
+async fn what_of(member: &Member, peer: NodeKey, scope: ScopeId, parts: &[Digest], image: &Digest) -> Option<Parts> {
+    let link = member.link(peer).await.ok()?;
+    let mut had = Vec::with_capacity(parts.len());
+    for few in parts.chunks(MAX_ASKED) {
+        had.extend(have(&link, &scope, few).await.ok()?);
+    }
+    Some(Parts::of(parts, &had, image))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_site_lacks_has_a_reason() {
+        let parts = [Digest::sha256(b"manifest"), Digest::sha256(b"config"), Digest::sha256(b"layer")];
+        for (had, state, reason) in [
+            ([true, true, true], "whole", None),
+            ([true, true, false], "partly", Some("2 of 3 parts")),
+            ([true, false, false], "lacks", Some("somebody pulls")),
+            ([false, true, true], "lacks", Some("manifest")),
+        ] {
+            let told = holder("shop".into(), Some(Parts::of(&parts, &had, &parts[0])), Some(9));
+            assert_eq!((told.state, told.seen), (state, None));
+            assert_eq!(told.reason.is_some(), reason.is_some(), "{told:?}");
+            assert!(
+                reason.is_none_or(|reason| told.reason.as_deref().unwrap_or_default().contains(reason)),
+                "{told:?}"
+            );
+        }
+        assert_eq!(holder("shop".into(), None, Some(9)).seen, Some(9));
+    }
+}

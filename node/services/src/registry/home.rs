@@ -1,0 +1,146 @@
+//! Tags of projects that have a home: what is pushed elsewhere is kept whole there, and acknowledged when the home has
+//! committed its tags. No state.
+
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use protocol::{Manifest, ProjectName, Reference};
+
+use super::manifests::ManifestError;
+use super::{Fault, Registry};
+use crate::mesh::forward::NotForwarded;
+use crate::mesh::home::{Deciding, Home, Tagging, Verdict};
+use storage::meta::{Act, Credential, PublishManifest, Via};
+
+/// How long the home may need to hear of what it is to tag, and to get it.
+const COMING: Duration = Duration::from_secs(30);
+
+/// Between two tries.
+const AGAIN: Duration = Duration::from_millis(200);
+
+/// How long tags committed at the home are waited for here, so that who pushed them finds them.
+const HEARD: Duration = Duration::from_secs(5);
+
+impl Registry {
+    /// Keeps a manifest here without its tags, and has the home of its project commit them.
+    pub(super) async fn publish_at(&self, home: String, publish: PublishManifest) -> Result<(), ManifestError> {
+        let tagging = Tagging {
+            request: publish.act.request.to_string(),
+            actor: publish.act.actor.to_string(),
+            repository: publish.repository.clone(),
+            digest: publish.digest,
+            tags: publish.tags.clone(),
+            are_new: publish.tags_are_new,
+        };
+        let tagging = match &publish.project {
+            Some(project) => tagging.within(project),
+            None => tagging,
+        };
+        self.publish_here(PublishManifest { tags: Vec::new(), tags_are_new: false, ..publish }).await?;
+        let until = self.clock.monotonic() + COMING;
+        loop {
+            match self.mesh.tag_at(&home, &tagging).await {
+                Ok(Verdict::Done) => break,
+                Ok(Verdict::Exists(tag)) => return Err(ManifestError::TagExists(tag)),
+                Ok(Verdict::Refused(why)) => return Err(ManifestError::RefusedAtHome(home, why)),
+                Ok(Verdict::NotYet) if self.clock.monotonic() < until => self.clock.sleep(AGAIN).await,
+                Ok(Verdict::NotYet) => return Err(ManifestError::HomeAway(home)),
+                Err(
+                    NotForwarded::Unreachable(_)
+                    | NotForwarded::Alone
+                    | NotForwarded::NoSite(_)
+                    | NotForwarded::Lost(_)
+                    | NotForwarded::TooLong,
+                ) => return Err(ManifestError::HomeAway(home)),
+            }
+        }
+        tokio::select! {
+            heard = self.hears_of(&tagging) => heard,
+            () = self.clock.sleep(HEARD) => Ok(()),
+        }
+    }
+
+    /// Ready when the tags name here what they name at the home.
+    async fn hears_of(&self, tagging: &Tagging) -> Result<(), ManifestError> {
+        for tag in &tagging.tags {
+            let reference = Reference::Tag(tag.clone());
+            loop {
+                let named = self.store.meta().manifest(&tagging.repository, &reference).await.map_err(Fault::from)?;
+                if named.is_some_and(|named| named.digest == tagging.digest) {
+                    break;
+                }
+                self.clock.sleep(Duration::from_millis(20)).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn tag_here(&self, scope: ScopeId, tagging: Tagging) -> Result<Verdict, ManifestError> {
+        let Tagging { request, actor, repository, digest, tags, are_new } = tagging;
+        if !self.fetch.manifest(&repository, &digest).await? {
+            return Ok(Verdict::NotYet);
+        }
+        let found = self.store.meta().manifest(&repository, &Reference::Digest(digest)).await.map_err(Fault::from)?;
+        let Some(found) = found else { return Ok(Verdict::NotYet) };
+        let parsed = Manifest::parse(&found.bytes, Some(&found.media_type))?;
+        let project = self.store.meta().project(&repository.project()).await.map_err(Fault::from)?;
+        let project = project.ok_or(ManifestError::NoProject)?;
+        let via = Via { credential: Credential::Site, address: None };
+        let act = Act { actor: actor.into(), at: self.clock.now(), request: request.into(), via };
+        let publish = PublishManifest::of(&repository, digest, &parsed, found.bytes, self.store.due(), act);
+        let (sparse, quota) = (project.sparse, self.quota_of(&project.name));
+        let publish = PublishManifest { project: Some(scope), tags, tags_are_new: are_new, sparse, quota, ..publish };
+        let mut published = self.publish_here(publish.clone()).await;
+        if let Err(ManifestError::Missing { blobs, children }) = &published
+            && self.bring(&repository, blobs, children).await?
+        {
+            published = self.publish_here(publish).await;
+        }
+        match published {
+            Ok(()) => Ok(Verdict::Done),
+            Err(ManifestError::Missing { .. }) => Ok(Verdict::NotYet),
+            Err(ManifestError::TagExists(tag)) => Ok(Verdict::Exists(tag)),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Home for Registry {
+    fn scope(&self, project: &ProjectName) -> Option<ScopeId> {
+        self.directory.read(|book| book.project(project).map(|project| project.scope))
+    }
+
+    fn tag(&self, project: ScopeId, tagging: Tagging) -> Deciding<'_> {
+        Box::pin(async move {
+            if self.is_leaving() {
+                return Verdict::NotYet;
+            }
+            self.tag_here(project, tagging).await.unwrap_or_else(|error| match error {
+                // It is on its way, or will be.
+                ManifestError::Fetch(why) => {
+                    tracing::info!(%why, "what another site wants tagged did not come yet");
+                    Verdict::NotYet
+                }
+                // What happened is for this site's log.
+                ManifestError::Fault(fault) => {
+                    tracing::error!(error = %fault, "tags of another site could not be committed");
+                    Verdict::Refused("the store there failed".into())
+                }
+                ManifestError::Unknown
+                | ManifestError::Invalid(_)
+                | ManifestError::DigestMismatch { .. }
+                | ManifestError::Missing { .. }
+                | ManifestError::WrongSize { .. }
+                | ManifestError::NoProject
+                | ManifestError::NotHome(_)
+                | ManifestError::Mirror(_)
+                | ManifestError::HomeAway(_)
+                | ManifestError::RefusedAtHome(..)
+                | ManifestError::TagExists(_)
+                | ManifestError::TooManyTags { .. }
+                | ManifestError::TooManyChildren
+                | ManifestError::OverQuota { .. } => Verdict::Refused(error.to_string()),
+            })
+        })
+    }
+}

@@ -1,0 +1,287 @@
+//! The mesh, for administrators: who is in it, who is invited, whose rights end. Owns nothing: the site does.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use protocol::Timestamp;
+use protocol::record::ScopeId;
+use protocol::record::governed::Entity;
+use protocol::roster::Roster as _;
+use serde::Serialize;
+use serde_json::json;
+
+use super::Registry;
+use crate::auth::full_name;
+use crate::directory::Book;
+use crate::mesh::root::{Request, Signed};
+use crate::mesh::{
+    Ended, Ending, Enrol, Invite, Labels, MeshError, MeshShown, PendingShown, Pinged, RootAct, Site, Written,
+};
+use crate::policy::AdminPermit;
+use storage::audit::{Draft, Resource, Told};
+use storage::meta::Operation;
+
+/// Most names of a list of secrets.
+const MAX_NAMED: usize = 1000;
+
+/// What came of an ending, and what is left to do by hand.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct EndedSite {
+    /// The site, and whom it had let in.
+    #[serde(flatten)]
+    pub ended: Ended,
+    /// Whose secrets the site may know; empty when it was not in other hands.
+    pub rotate: Rotate,
+}
+
+/// What would come of ending a site that fell into other hands.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Outlook {
+    /// What it wrote that is here, by project; what is said of the mesh itself has no project.
+    pub written: Vec<InProject>,
+    /// Sites it had let in: some may have to be invited anew.
+    pub issued: Vec<String>,
+}
+
+/// What a site wrote in a project.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct InProject {
+    /// Which.
+    pub project: Option<String>,
+    /// How much.
+    #[serde(flatten)]
+    pub written: Written,
+}
+
+/// Accounts whose secrets are to be changed, at most a thousand of each.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Rotate {
+    /// Robots of the system, and of projects the site had.
+    pub robots: Vec<String>,
+    /// Administrators, and members of projects the site had.
+    pub people: Vec<String>,
+}
+
+impl Registry {
+    /// This site among others: for requests that travel.
+    #[must_use]
+    pub const fn site(&self) -> &Arc<Site> {
+        &self.mesh
+    }
+
+    /// The mesh as this site sees it.
+    pub async fn mesh(&self, _permit: &AdminPermit) -> MeshShown {
+        self.mesh.shown().await
+    }
+
+    /// Whether this site is about to leave its mesh: until that is decided nothing is changed here.
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        self.mesh.is_leaving()
+    }
+
+    /// Invites a site; the token to hand to its machine.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn invite(&self, _permit: &AdminPermit, invite: Invite) -> Result<String, MeshError> {
+        Ok(self.mesh.invite(invite).await?.to_string())
+    }
+
+    /// Invites several sites, or none; each with its token.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn invite_all(
+        &self,
+        _permit: &AdminPermit,
+        invites: Vec<Invite>,
+    ) -> Result<Vec<(String, String)>, MeshError> {
+        let tokens = self.mesh.invite_all(invites).await?;
+        Ok(tokens.into_iter().map(|(site, token)| (site, token.to_string())).collect())
+    }
+
+    /// Makes a key by which machines may ask to be let in; the token for all of them.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn enrol(&self, _permit: &AdminPermit, enrol: Enrol) -> Result<String, MeshError> {
+        Ok(self.mesh.enrol(enrol).await?.to_string())
+    }
+
+    /// Machines that ask, and what lets others come.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn pending(&self, _permit: &AdminPermit) -> Result<PendingShown, MeshError> {
+        self.mesh.pending().await
+    }
+
+    /// Lets a machine in that asks; what its site is called.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn approve(
+        &self,
+        permit: &AdminPermit,
+        machine: &str,
+        site: Option<String>,
+        labels: BTreeMap<String, String>,
+        request: &Arc<str>,
+    ) -> Result<String, MeshError> {
+        let site = self.mesh.approve(machine, site, labels).await?;
+        self.note_site(permit, &site, json!({ "approved": machine }), request);
+        Ok(site)
+    }
+
+    /// Turns a machine away that asks.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn deny(&self, _permit: &AdminPermit, machine: &str) -> Result<(), MeshError> {
+        self.mesh.deny(machine).await
+    }
+
+    /// Takes back an invitation, or an enrolment key.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn withdraw(&self, _permit: &AdminPermit, name: &str) -> Result<(), MeshError> {
+        self.mesh.withdraw(name).await
+    }
+
+    /// Ends a site's rights, at once and everywhere it is heard of.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn end_site(
+        &self,
+        permit: &AdminPermit,
+        site: &str,
+        ending: Ending,
+        request: &Arc<str>,
+    ) -> Result<EndedSite, MeshError> {
+        // As long as it is in the roster.
+        let had = self.scopes_of(site);
+        let ended = self.mesh.end(site, ending, self.act(permit.actor(), request)).await?;
+        self.hear_of_accounts().await;
+        let rotate = match ending {
+            Ending::Retired => Rotate::default(),
+            Ending::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had)),
+        };
+        Ok(EndedSite { ended, rotate })
+    }
+
+    /// What would come of ending a site that fell into other hands. Changes nothing.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn outlook(&self, _permit: &AdminPermit, site: &str, since: Timestamp) -> Result<Outlook, MeshError> {
+        let (written, issued) = self.mesh.would_void(site, since).await?;
+        let mut by_project: BTreeMap<Option<String>, Written> = BTreeMap::new();
+        self.directory.read(|book| {
+            for (scope, some) in &written {
+                let count =
+                    by_project.entry(book.project_of(scope).map(|project| project.name.to_string())).or_default();
+                (count.stands, count.void) = (count.stands + some.stands, count.void + some.void);
+            }
+        });
+        let written = by_project.into_iter().map(|(project, written)| InProject { project, written }).collect();
+        Ok(Outlook { written, issued })
+    }
+
+    /// The projects a site may hold.
+    fn scopes_of(&self, site: &str) -> BTreeSet<ScopeId> {
+        let Some(node) = self.mesh.key_of(site) else { return BTreeSet::new() };
+        let roster = self.mesh.records().present();
+        self.directory.read(|book| {
+            let scopes = book.projects().map(|project| project.scope);
+            scopes.filter(|scope| roster.may_hold(&node, scope)).collect()
+        })
+    }
+
+    /// Changes facts about a site.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn label_site(&self, _permit: &AdminPermit, site: &str, labels: Labels) -> Result<Labels, MeshError> {
+        self.mesh.label(site, labels).await
+    }
+
+    /// Stops another authority until the root speaks.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn suspend_site(&self, permit: &AdminPermit, site: &str, request: &Arc<str>) -> Result<(), MeshError> {
+        self.mesh.suspend(site, self.act(permit.actor(), request)).await
+    }
+
+    /// Takes this site out of the mesh; what the authority is called that did it.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn leave_mesh(&self, permit: &AdminPermit, request: &Arc<str>) -> Result<String, MeshError> {
+        self.mesh.leave(self.act(permit.actor(), request)).await
+    }
+
+    /// Asks a site whether it is there.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn ping_site(&self, _permit: &AdminPermit, site: &str) -> Result<Pinged, MeshError> {
+        self.mesh.ping(site).await
+    }
+
+    /// A request for the machine that has the root key.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn ask_root(
+        &self,
+        permit: &AdminPermit,
+        what: RootAct,
+        site: &str,
+        request: &Arc<str>,
+    ) -> Result<Request, MeshError> {
+        self.mesh.request(what, site, self.act(permit.actor(), request)).await
+    }
+
+    /// Takes in what the root has said; what that was.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn hear_root(
+        &self,
+        permit: &AdminPermit,
+        signed: Signed,
+        request: &Arc<str>,
+    ) -> Result<Vec<String>, MeshError> {
+        let said = self.mesh.hear_root(signed).await?;
+        self.note_site(permit, "root", json!({ "said": said }), request);
+        Ok(said)
+    }
+
+    /// Notes what is no record of this site's own.
+    fn note_site(&self, permit: &AdminPermit, name: &str, after: serde_json::Value, request: &Arc<str>) {
+        let told = Told { after: Some(after), ..Told::done(Operation::Update, Resource::Site, name) };
+        self.audit_sink().note(Draft { act: self.act(permit.actor(), request), told });
+    }
+}
+
+/// Whose secrets a site may know that had these projects.
+fn to_rotate(book: &Book, had: &BTreeSet<ScopeId>) -> Rotate {
+    let robots = book.robots().filter(|robot| robot.scope.is_none_or(|scope| had.contains(&scope)));
+    let members: BTreeSet<u32> = had
+        .iter()
+        .flat_map(|scope| book.members(scope))
+        .filter_map(|(key, _)| match key.entity {
+            Entity::User(id) => Some(id),
+            Entity::Group(_) => None,
+        })
+        .collect();
+    let people = book.users().filter(|user| user.is.administrator || members.contains(&user.is.id));
+    Rotate {
+        robots: robots.take(MAX_NAMED).map(|robot| full_name(book, robot)).collect(),
+        people: people.take(MAX_NAMED).map(|user| user.name.to_string()).collect(),
+    }
+}

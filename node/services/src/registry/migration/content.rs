@@ -1,0 +1,195 @@
+//! The content of a project, said again in the project the mesh has of that name. Owns no state.
+//!
+//! First the records ([`Voice`]), then the bytes, which lie here, get their rows.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::record::{Held, HybridTime, Kind, MAX_ACTOR, RecordId};
+use protocol::{Digest, Manifest, Reference, RepositoryName, Timestamp};
+use tokio::sync::mpsc;
+
+use super::{Migration, MigrationError, Progress};
+use crate::directory::ProjectEntry;
+use crate::registry::repeated::Voice;
+use storage::meta::{LinkBlob, MetaStore, PublishManifest, RecordAt};
+
+/// Records said again in one transaction.
+const PAGE: usize = 256;
+
+/// Manifests whose bytes get their rows at the same time.
+const AT_ONCE: usize = 8;
+
+/// What follows the name of who pushed before this node joined.
+const BEFORE: &str = " (before joining)";
+
+/// A manifest whose bytes are wanted, and when it was pushed.
+type Item = (RepositoryName, Digest, Timestamp);
+
+impl Migration {
+    /// Brings all of a project, from where it was left.
+    pub(super) async fn bring(
+        self: &Arc<Self>,
+        earlier: &dyn MetaStore,
+        old: &ProjectEntry,
+        new: &Arc<ProjectEntry>,
+        progress: &mut Progress,
+    ) -> Result<(), MigrationError> {
+        let begun = progress.at.take().filter(|(name, ..)| *name == old.name);
+        let (mut count, time, id) =
+            begun.map_or((0, HybridTime::default(), RecordId([0; 32])), |(_, n, time, id)| (n, time, id));
+        let mut after = RecordAt { scope: old.scope, time, id };
+        loop {
+            let page = earlier.records(Some(after), PAGE).await?;
+            let ours: Vec<&Held> = page.items.iter().take_while(|held| held.record.scope() == old.scope).collect();
+            let is_last = !page.more || ours.len() < page.items.len();
+            if let Some(last) = ours.last() {
+                after = RecordAt::of(last);
+                count += self.bring_page(earlier, new, &ours).await?;
+                progress.at = Some((old.name.clone(), count, after.time, after.id));
+                self.keep(progress).await?;
+                self.show(|shown| {
+                    let moved = shown.projects.iter_mut().find(|project| project.name == old.name.as_str());
+                    moved.into_iter().for_each(|project| project.manifests = count);
+                });
+            }
+            if is_last {
+                break;
+            }
+        }
+        count += self.bring_children(old).await?;
+        self.describe(earlier, old).await?;
+        progress.at = None;
+        progress.done.insert(old.name.clone(), count);
+        self.keep(progress).await?;
+        tracing::info!(project = %old.name, manifests = count, "the content of before is in the mesh");
+        Ok(())
+    }
+
+    async fn bring_page(
+        self: &Arc<Self>,
+        earlier: &dyn MetaStore,
+        new: &Arc<ProjectEntry>,
+        page: &[&Held],
+    ) -> Result<u64, MigrationError> {
+        let (store, now) = (&self.parts.store, self.parts.clock.now());
+        let voice = Voice { from: earlier, into: store.meta(), secret: &self.parts.secret, now };
+        let said = voice.repeat(new, page, before).await?;
+        if !said.is_empty() {
+            store.meta().take_in(said, store.due()).await?;
+        }
+        let manifest = |held: &&Held| {
+            let body = held.record.body().filter(|body| body.kind == Kind::MANIFEST)?;
+            let (repository, digest) = body.key.as_manifest()?;
+            Some((repository, digest, held.record.time().moment()))
+        };
+        self.give_rows(page.iter().filter_map(manifest).collect()).await
+    }
+
+    /// Gives rows to the bytes of manifests that are alive now; how many had none.
+    async fn give_rows(self: &Arc<Self>, items: Vec<Item>) -> Result<u64, MigrationError> {
+        let mut seen = BTreeSet::new();
+        let (tell, mut told) = mpsc::channel(AT_ONCE);
+        let (mut running, mut count) = (0, 0);
+        for item in items.into_iter().filter(|(repository, digest, _)| seen.insert((repository.clone(), *digest))) {
+            if running == AT_ONCE {
+                running -= 1;
+                count += came(told.recv().await)?;
+            }
+            running += 1;
+            let (this, tell) = (Arc::clone(self), tell.clone());
+            self.parts.scope.spawn("content of before", async move {
+                let outcome = this.give_row(&item).await;
+                drop(tell.send(outcome).await);
+            });
+        }
+        for _ in 0..running {
+            count += came(told.recv().await)?;
+        }
+        Ok(count)
+    }
+
+    /// Gives rows to a manifest and to what it names; whether it had none.
+    async fn give_row(&self, (repository, digest, at): &Item) -> Result<bool, MigrationError> {
+        let (store, reference) = (&self.parts.store, Reference::Digest(*digest));
+        let Ok(earlier) = &self.parts.earlier else { return Ok(false) };
+        let is_absent = store.meta().absent_manifest(repository, &reference).await?.is_some();
+        // What another site had first comes from there; its layers may lie here alone.
+        if !is_absent && store.meta().manifest(repository, &reference).await?.is_none() {
+            return Ok(false);
+        }
+        let Some(known) = earlier.manifest(repository, &reference).await? else { return Ok(false) };
+        let Ok(parsed) = Manifest::parse(&known.bytes, Some(&known.media_type)) else { return Ok(false) };
+        for blob in parsed.blobs() {
+            if store.meta().blob(repository, &blob.digest).await?.is_some() {
+                continue;
+            }
+            let row = earlier.held(&blob.digest).await?.filter(|row| row.quarantined.is_none());
+            if let Some(row) = row {
+                let (repository, act) = (repository.clone(), self.act());
+                let (size, root, lease) = (row.size, row.root, store.lease_end());
+                let link = LinkBlob { repository, project: None, digest: blob.digest, size, root, lease, act };
+                if !store.adopt(link).await? {
+                    tracing::warn!(digest = %blob.digest, "a blob of before is not on this disk any more");
+                }
+            }
+        }
+        if !is_absent {
+            return Ok(false);
+        }
+        let act = storage::meta::Act { at: *at, ..self.act() };
+        let receive = PublishManifest::of(repository, *digest, &parsed, known.bytes, store.due(), act);
+        Ok(store.receive(PublishManifest { sparse: true, ..receive }).await?)
+    }
+
+    /// Manifests that live by others alone, which name them, have no record that counts.
+    async fn bring_children(self: &Arc<Self>, old: &ProjectEntry) -> Result<u64, MigrationError> {
+        let (mut after, mut count) = (None, 0);
+        loop {
+            let page = self.parts.store.meta().absent_manifests(after.take(), PAGE).await?;
+            let ours = page.items.iter().filter(|(repository, _)| repository.project() == old.name);
+            let now = self.parts.clock.now();
+            count +=
+                self.give_rows(ours.map(|(repository, digest)| (repository.clone(), *digest, now)).collect()).await?;
+            after = page.items.into_iter().last();
+            if !page.more || after.is_none() {
+                return Ok(count);
+            }
+        }
+    }
+
+    /// What people said of repositories.
+    async fn describe(&self, earlier: &dyn MetaStore, old: &ProjectEntry) -> Result<(), MigrationError> {
+        use storage::meta::{RepositoryOrder, Slice};
+        let (mut offset, limit) = (0, PAGE);
+        loop {
+            let slice = Slice { offset, limit };
+            let page = earlier.shown_repositories(Some(&old.name), RepositoryOrder::Name, slice).await?;
+            for repository in page.items.iter().filter(|repository| !repository.description.is_empty()) {
+                let known = self.parts.store.meta().repository(&repository.name).await?;
+                if known.is_some_and(|known| known.description.is_empty()) {
+                    let (name, text) = (&repository.name, repository.description.clone());
+                    self.parts.store.meta().describe_repository(name, text, self.act()).await?;
+                }
+            }
+            if page.items.len() < limit {
+                return Ok(());
+            }
+            offset += limit as u64;
+        }
+    }
+}
+
+/// What a task said; one that said nothing was ended with the node.
+fn came(told: Option<Result<bool, MigrationError>>) -> Result<u64, MigrationError> {
+    told.transpose().map(|came| u64::from(came == Some(true)))
+}
+
+/// Who pushed it, told apart from somebody of that name in the mesh.
+fn before(actor: &str) -> String {
+    let mut end = actor.len().min(MAX_ACTOR - BEFORE.len());
+    while !actor.is_char_boundary(end) {
+        end -= 1;
+    }
+    format!("{}{BEFORE}", &actor[..end])
+}

@@ -1,0 +1,169 @@
+//! Blobs of upstreams: linked when a manifest of the repository names them and they are here, else brought by `fetch`, to
+//! everybody who wants them at once. No state.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use protocol::Digest;
+use protocol::record::ScopeId;
+
+use super::shelf::{Named, Shelf};
+use super::source::FromUpstream;
+use super::{Inner, Mirror, MirrorError, Place};
+use crate::directory::ProjectEntry;
+use crate::fetch::{FetchError, Follower, Ground, Source, Wanted};
+use storage::store::StoreError;
+
+/// A download of so many bytes leaves something behind when the process is killed.
+const LARGE: u64 = 1 << 20;
+
+/// A blob that was found.
+#[derive(Clone, Debug)]
+pub enum Piece {
+    /// It is part of the repository since.
+    Linked,
+    /// It comes.
+    Coming(Follower),
+}
+
+impl Mirror {
+    /// The length of a blob that is not part of the repository yet, when a manifest of it says so.
+    pub(in crate::registry) fn size(&self, place: &Place, digest: &Digest) -> Option<u64> {
+        self.0.said_of(place, digest).map(|named| named.size)
+    }
+
+    /// The length of a blob by the word of an upstream, for one that no manifest here names.
+    ///
+    /// # Errors
+    /// [`MirrorError`], when no upstream has it and one can't be asked.
+    pub(in crate::registry) async fn size_there(
+        &self,
+        place: &Place,
+        digest: &Digest,
+    ) -> Result<Option<u64>, MirrorError> {
+        place.taken()?;
+        let mut why = None;
+        for upstream in &place.upstreams {
+            let said = match self.client(upstream).await {
+                Ok(client) => client.blob_size(&place.remote, digest).await,
+                Err(error) => Err(error),
+            };
+            match said {
+                Ok(Some(size)) => return Ok(Some(size)),
+                Ok(None) => {}
+                Err(error) => why = Some(error),
+            }
+        }
+        why.map_or(Ok(None), |error| Err(error.into()))
+    }
+
+    /// Somebody is given a blob of the cache.
+    pub(in crate::registry) fn hit(&self, place: &Place, digest: &Digest, size: u64) {
+        self.0.numbers.hits.fetch_add(1, Ordering::Relaxed);
+        self.0.numbers.served.fetch_add(size, Ordering::Relaxed);
+        self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
+    }
+
+    /// A blob that is not part of the repository yet.
+    ///
+    /// # Errors
+    /// [`MirrorError`].
+    pub(in crate::registry) async fn blob(&self, place: &Place, digest: &Digest) -> Result<Piece, MirrorError> {
+        place.taken()?;
+        let named = self.0.said_of(place, digest);
+        if let Some(named) = named
+            && self.may_link(place, digest).await?
+            && self
+                .0
+                .parts
+                .store
+                .link_held((&place.repository, Some(place.scope)), digest, self.0.act())
+                .await
+                .map_err(MirrorError::from)?
+        {
+            self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, named.size, now));
+            return Ok(Piece::Linked);
+        }
+        self.0.numbers.misses.fetch_add(1, Ordering::Relaxed);
+        // What a crash leaves of a download is found again by who knows the image: a client may ask for the layer alone.
+        if named.is_some_and(|named| named.size >= LARGE) && self.0.unwritten.swap(false, Ordering::Relaxed) {
+            self.0.write().await;
+        }
+        let ids = crate::directory::kept_upstreams(&place.proxied.upstreams);
+        // Who only knows a digest shares no download with others, unless anybody may have what these bring.
+        let is_public =
+            self.0.parts.directory.read(|book| book.project_of(&place.scope).is_some_and(|it| it.settings.public));
+        let ground = if named.is_some() && is_public { ids } else { format!("{ids} {}", place.repository) };
+        let wanted = Wanted {
+            repository: place.repository.clone(),
+            project: Some(place.scope),
+            digest: *digest,
+            size: named.map(|named| named.size),
+            root: None,
+            image: named.map(|named| named.by),
+            ground: Ground::Upstream(ground.into()),
+        };
+        let share = self.0.shares.of(place.repository.project(), &place.proxied);
+        let source = |upstream: &_| {
+            let (mirror, upstream) = (Arc::clone(&self.0), Arc::clone(upstream));
+            let (repository, share) = (place.remote.clone(), Arc::clone(&share));
+            Arc::new(FromUpstream { mirror, upstream, repository, share }) as Arc<dyn Source>
+        };
+        let begun = self.0.parts.fetch.blob(wanted, place.upstreams.iter().map(source).collect()).await;
+        let follower = begun.map_err(|error| failed(error, place))?;
+        let size = follower.size();
+        self.0.numbers.served.fetch_add(size, Ordering::Relaxed);
+        self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
+        Ok(Piece::Coming(follower))
+    }
+
+    /// Whether bytes that are here may become part of this repository: anybody may have them, or they came from the same
+    /// upstreams and one of these has them in this repository. A manifest is no proof: whoever can push there can name any digest.
+    async fn may_link(&self, place: &Place, digest: &Digest) -> Result<bool, MirrorError> {
+        if self.0.is_held_by(digest, |project, _| project.settings.public).await? {
+            return Ok(true);
+        }
+        // What was pushed to a project before it stood for others did not come from them.
+        let came_from_there = |project: &ProjectEntry, shelf: &Shelf| {
+            let upstreams = project.proxied.as_ref().map(|proxied| &proxied.upstreams);
+            upstreams == Some(&place.proxied.upstreams) && shelf.names(&project.scope, digest)
+        };
+        Ok(self.0.is_held_by(digest, came_from_there).await?
+            && matches!(Box::pin(self.size_there(place, digest)).await, Ok(Some(_))))
+    }
+}
+
+impl Inner {
+    fn said_of(&self, place: &Place, digest: &Digest) -> Option<Named> {
+        let shelf = self.shelf();
+        place.repositories().find_map(|name| shelf.named((place.scope, name), digest))
+    }
+
+    /// Whether one of the chosen projects holds a blob.
+    async fn is_held_by(
+        &self,
+        digest: &Digest,
+        is_chosen: impl Fn(&ProjectEntry, &Shelf) -> bool,
+    ) -> Result<bool, MirrorError> {
+        let open: Vec<ScopeId> = {
+            let shelf = self.shelf();
+            let open = |project: &&Arc<ProjectEntry>| is_chosen(project, &shelf);
+            self.parts.directory.read(|book| book.projects().filter(open).map(|project| project.scope).collect())
+        };
+        for project in open {
+            if self.parts.store.meta().is_in_project(digest, &project).await.map_err(StoreError::from)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Why a blob did not come, as an upstream's.
+pub(super) fn failed(error: FetchError, place: &Place) -> MirrorError {
+    match error {
+        FetchError::Absent => MirrorError::Absent(place.names()),
+        FetchError::Unreachable(why) | FetchError::Wrong(why) => MirrorError::Broken(why),
+        FetchError::Unkept(why) => MirrorError::Here(why),
+    }
+}

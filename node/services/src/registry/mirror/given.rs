@@ -1,0 +1,118 @@
+//! For which registry an operator's files of credentials are. One that names no registry is for the one with which it was used
+//! first, whatever its upstream is said to be later: who may change an upstream has no claim to its password.
+//! Every file is also bound to the [`Exposure`] of its first use; the operator widens that in `NAME.allow` beside it.
+//!
+//! State: [`Given`] owns what is known of each file, and writes it down before it counts.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use protocol::record::governed;
+
+use super::clients::{operators, terms_of};
+use super::{Exposure, Inner, Mirror};
+use crate::directory::UpstreamEntry;
+use crate::proxy::{Origin, UpstreamError, read_credentials};
+use storage::note::Note;
+
+/// What the note is called.
+const NAME: &str = "logins";
+
+/// By the name of the file: the registry it is for. By [`exposure_key`]: the settings it is for.
+#[derive(Debug)]
+pub(super) struct Given {
+    note: Note,
+    known: Mutex<BTreeMap<String, String>>,
+}
+
+/// No file has a slash in its name.
+fn exposure_key(name: &str) -> String {
+    format!("{name}/exposure")
+}
+
+impl Given {
+    /// What was written down last. Blocks on the disk.
+    pub(super) fn open(beside: &Note) -> Self {
+        let note = beside.beside(NAME);
+        let known = note.read().unwrap_or_else(|error| {
+            tracing::warn!(%error, "for which registries files of credentials are can't be read: they are noted anew");
+            None
+        });
+        let known = known.as_deref().and_then(|text| postcard::from_bytes(text).ok()).unwrap_or_default();
+        Self { note, known: Mutex::new(known) }
+    }
+
+    fn exposure(&self, name: &str) -> Option<String> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&exposure_key(name)).cloned()
+    }
+
+    fn of(&self, name: &str) -> Option<Origin> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(name)?.parse().ok()
+    }
+}
+
+impl Mirror {
+    /// Notes where a file of credentials is used before its upstream is changed or gone.
+    pub(in crate::registry) async fn settle_login(&self, upstream: &governed::Upstream) {
+        self.0.given_for(upstream).await;
+    }
+}
+
+impl Inner {
+    /// [`Inner::given_for`], refused when the upstream's settings would show the login to more than the operator allowed.
+    pub(super) async fn file_login_for(&self, upstream: &governed::Upstream) -> Result<Option<Origin>, UpstreamError> {
+        let (Some(origin), Some(directory)) = (self.given_for(upstream).await, &self.parts.own.credentials) else {
+            return Ok(None);
+        };
+        let (now, first) = (Exposure::of(upstream), self.given.exposure(&upstream.name).unwrap_or_default());
+        if now.beyond(&first).is_empty() {
+            return Ok(Some(origin));
+        }
+        let name = format!("{}.allow", upstream.name);
+        let (fs, path) = (Arc::clone(&self.parts.fs), directory.join(&name));
+        let read = self.parts.scope.run_blocking("read allowed settings", move || read_credentials(&*fs, &path)).await;
+        let allowed = read.ok().and_then(Result::ok).unwrap_or_default();
+        let missing = now.beyond(&format!("{first}\n{allowed}"));
+        if missing.is_empty() {
+            return Ok(Some(origin));
+        }
+        let cause = format!(
+            "the upstream's settings changed after its login file was first used: to accept that, write these lines \
+             into a readable file {name} beside it: {}",
+            missing.join(", ")
+        );
+        Err(UpstreamError::Credentials { host: origin.host().into(), cause })
+    }
+
+    /// For which registry the file or helper of an upstream is: the one it was used with first, which may be now.
+    async fn given_for(&self, upstream: &governed::Upstream) -> Option<Origin> {
+        operators(upstream, &self.parts.own, &*self.parts.fs)?;
+        if self.given.exposure(&upstream.name).is_some() {
+            return self.given.of(&upstream.name);
+        }
+        let origin = terms_of(upstream).ok()?.origin;
+        let text = {
+            let mut known = self.given.known.lock().unwrap_or_else(PoisonError::into_inner);
+            known.entry(upstream.name.clone()).or_insert_with(|| origin.to_string());
+            known.entry(exposure_key(&upstream.name)).or_insert_with(|| Exposure::of(upstream).text());
+            postcard::to_stdvec(&*known).unwrap_or_default()
+        };
+        let note = self.given.note.clone();
+        let written = self.parts.scope.run_blocking("note what a login is for", move || note.write(&text)).await;
+        if let Ok(Err(error)) = written {
+            tracing::warn!(upstream = upstream.name, %error, "for which registry its login is can't be written down");
+        }
+        self.given.of(&upstream.name)
+    }
+
+    /// The same for all upstreams that have a file.
+    pub(super) async fn settle_logins(&self) {
+        if self.parts.own.credentials.is_none() {
+            return;
+        }
+        let all: Vec<UpstreamEntry> = self.parts.directory.read(|book| book.upstreams().all().cloned().collect());
+        for upstream in all.iter().filter(|upstream| self.given.exposure(&upstream.name).is_none()) {
+            self.given_for(upstream).await;
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Looks after the caches: writes down what they hold, has the store keep it, and lets go of what there is no room for.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use protocol::{RepositoryName, Tag};
+
+use super::shelf::Victim;
+use super::{Inner, Mirror};
+use crate::directory::Proxied;
+use crate::policy::rights::matches;
+use storage::store::StoreError;
+
+/// How long the store keeps what is in a cache without being told again: longer than a machine is switched off.
+const KEPT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// It is told again when less than this is left.
+const AGAIN: Duration = Duration::from_secs(180 * 24 * 60 * 60);
+/// Seconds between two times that what the caches hold is written down.
+const WRITTEN_EVERY: u64 = 30;
+/// How often room is made in one turn while the disk stays short of it.
+const ROUNDS: usize = 8;
+/// Most pieces the store is told of in one turn.
+const TURN: usize = 1000;
+
+impl Mirror {
+    /// One turn: to be taken now and then. `last`: the store closes after it.
+    pub async fn look_after(&self, last: bool) {
+        let inner = &self.0;
+        let now = inner.parts.clock.monotonic().as_secs();
+        let is_due = last || now >= inner.write_at.load(Ordering::Relaxed);
+        if is_due && inner.changes.load(Ordering::Relaxed) > 0 {
+            inner.write_at.store(now + WRITTEN_EVERY, Ordering::Relaxed);
+            let changes = inner.changes.swap(0, Ordering::Relaxed);
+            if inner.write().await {
+                // Not before: of what is not written down nobody knows after a crash, and it should not stay for long.
+                if let Err(error) = inner.extend().await {
+                    tracing::warn!(%error, "the store can't be told what to keep for the caches");
+                }
+            } else {
+                inner.changes.fetch_add(changes, Ordering::Relaxed);
+            }
+        }
+        inner.make_room().await;
+        inner.settle_logins().await;
+    }
+}
+
+impl Inner {
+    /// Writes down what the caches hold; whether that worked.
+    pub(super) async fn write(self: &Arc<Self>) -> bool {
+        let this = Arc::clone(self);
+        let written = self.parts.scope.run_blocking("write what the caches hold", move || {
+            let text = this.shelf().to_bytes();
+            this.parts.note.write(&text)
+        });
+        match written.await {
+            Ok(Ok(())) => true,
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "what the caches hold can't be written down");
+                false
+            }
+            Err(_) => false,
+        }
+    }
+
+    async fn extend(&self) -> Result<(), StoreError> {
+        let now = self.parts.clock.now();
+        let until = now.plus(KEPT);
+        let lapsing = self.shelf().lapsing(now.plus(AGAIN), TURN);
+        // What a project had that is gone is let go of when room is made.
+        for lapsing in lapsing.into_iter().filter(|lapsing| self.proxied(&lapsing.project).is_some()) {
+            let mut is_here = false;
+            for repository in &lapsing.repositories {
+                let whose = (repository, lapsing.project);
+                is_here |= self.parts.store.keep_cached(whose, &lapsing.digest, until, self.act()).await?;
+            }
+            if is_here {
+                self.shelf().kept(&lapsing.project, &lapsing.digest, until);
+            } else if self.parts.fetch.running() == 0 {
+                // It did not come, or somebody removed it.
+                self.shelf().gone(&lapsing.project, &lapsing.digest);
+            }
+        }
+        Ok(())
+    }
+
+    /// How a project that is a cache is set.
+    fn proxied(&self, project: &ScopeId) -> Option<Arc<Proxied>> {
+        self.parts.directory.read(|book| book.project_of(project)?.proxied.clone())
+    }
+
+    async fn make_room(&self) {
+        let projects = self.shelf().projects();
+        for project in &projects {
+            let Some(proxied) = self.proxied(project) else {
+                let all = self.shelf().over(project, 0, |_, _| false);
+                self.let_go(all).await;
+                self.shelf().forget(project);
+                continue;
+            };
+            if let Some(most) = proxied.bytes {
+                let victims = self.shelf().over(project, most, pinned(&proxied));
+                self.let_go(victims).await;
+            }
+        }
+        if let Some(most) = self.parts.most {
+            self.shrink(most).await;
+        }
+        self.relieve().await;
+    }
+
+    /// Sees to it that all caches together have at most so many bytes: each gives its part of what is too much.
+    async fn shrink(&self, most: u64) {
+        let held = self.shelf().all_bytes();
+        if held <= most {
+            return;
+        }
+        let projects = self.shelf().projects();
+        for project in &projects {
+            let Some(proxied) = self.proxied(project) else { continue };
+            let share = u128::from(self.shelf().bytes(project)) * u128::from(most) / u128::from(held.max(1));
+            let share = u64::try_from(share).unwrap_or(u64::MAX);
+            let victims = self.shelf().over(project, share, pinned(&proxied));
+            self.let_go(victims).await;
+        }
+    }
+
+    /// Gives room back while the disk is short of it, whatever the caches may take: before anybody's push is refused.
+    async fn relieve(&self) {
+        // What others hold too frees nothing, and how much went is known only from the disk.
+        for _ in 0..ROUNDS {
+            let (short, held) = (self.parts.store.short_of_room(), self.shelf().all_bytes());
+            if short == 0 || held == 0 {
+                return;
+            }
+            let evicted = self.numbers.evicted.load(Ordering::Relaxed);
+            self.shrink(held.saturating_sub(short)).await;
+            let (left, evicted) = (self.shelf().all_bytes(), self.numbers.evicted.load(Ordering::Relaxed) - evicted);
+            tracing::warn!(short, evicted, left, "the disk is nearly full: caches of other registries give room back");
+            if left == held {
+                // The rest is pinned.
+                return;
+            }
+        }
+    }
+
+    async fn let_go(&self, victims: Vec<Victim>) {
+        for Victim { project, digest, repositories } in victims {
+            for repository in &repositories {
+                match self.parts.store.drop_cached((repository, project), &digest).await {
+                    Ok(freed) => drop(self.numbers.evicted.fetch_add(freed, Ordering::Relaxed)),
+                    Err(error) => {
+                        tracing::warn!(%digest, %repository, %error, "a cache can't let go of something");
+                        return;
+                    }
+                }
+            }
+            self.note(|shelf, _| shelf.gone(&project, &digest));
+        }
+    }
+}
+
+/// Which tags of a project stay: patterns of `repository:tag`.
+fn pinned(proxied: &Proxied) -> impl Fn(&RepositoryName, &Tag) -> bool + '_ {
+    move |repository, tag| {
+        let name = format!("{}:{tag}", repository.path());
+        proxied.pins.iter().any(|pattern| matches(pattern, &name))
+    }
+}

@@ -1,0 +1,135 @@
+//! Lists of upstreams: tags, and what refers to a manifest. Without the upstream they are what is known here. No state.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use protocol::manifest::{MAX_BYTES, ManifestKind};
+use protocol::media_type::OCI_INDEX;
+use protocol::{Descriptor, Digest, Manifest, Tag};
+use serde_json::json;
+
+use super::{Inner, Mirror, MirrorError, Place};
+use crate::proxy::UpstreamError;
+use storage::meta::{Listing, Page, Referrer};
+
+impl Mirror {
+    /// Tags by name, of all upstreams and those known here. `None`: nobody knows such a repository.
+    ///
+    /// # Errors
+    /// [`MirrorError`] when no upstream answers and none are known here.
+    pub(in crate::registry) async fn tags(
+        &self,
+        place: &Place,
+        page: &Page,
+    ) -> Result<Option<Listing<Tag>>, MirrorError> {
+        place.taken()?;
+        let last = page.after.as_deref();
+        let after: Option<Tag> = last.and_then(|last| last.parse().ok());
+        let here: BTreeSet<Tag> =
+            place.repositories().flat_map(|name| self.0.shelf().tags((place.scope, name))).collect();
+        let (mut known, mut more) = (!here.is_empty(), false);
+        // What follows the end of a page that has more is not complete.
+        let mut whole_to: Option<Tag> = None;
+        let mut all: BTreeSet<Tag> =
+            here.into_iter().filter(|tag| last.is_none_or(|last| tag.as_str() > last)).collect();
+        let mut why = None;
+        for upstream in &place.upstreams {
+            let listed = match self.client(upstream).await {
+                Ok(client) => client.tags(&place.remote, after.as_ref(), page.limit).await,
+                Err(error) => Err(error),
+            };
+            match listed {
+                Ok(Some(listed)) => {
+                    known = true;
+                    if listed.more {
+                        more = true;
+                        let end = listed.tags.last().cloned();
+                        whole_to = [whole_to, end].into_iter().flatten().min();
+                    }
+                    all.extend(listed.tags);
+                }
+                Ok(None) => {}
+                Err(error) => why = Some(error),
+            }
+        }
+        match why {
+            Some(error) if !known => return Err(error.into()),
+            Some(_) | None if !known => return Ok(None),
+            Some(_) | None => {}
+        }
+        let mut items: Vec<Tag> =
+            all.into_iter().take_while(|tag| whole_to.as_ref().is_none_or(|end| tag <= end)).collect();
+        more |= items.len() > page.limit;
+        items.truncate(page.limit);
+        Ok(Some(Listing { items, more }))
+    }
+
+    /// What refers to a manifest. Kept as an index under the tag that the specification has for it, so that signatures are
+    /// found when the upstream is not.
+    ///
+    /// # Errors
+    /// [`MirrorError`].
+    pub(in crate::registry) async fn referrers(
+        &self,
+        place: &Place,
+        subject: &Digest,
+    ) -> Result<Vec<Referrer>, MirrorError> {
+        place.taken()?;
+        if !place.proxied.referrers {
+            return Ok(Vec::new());
+        }
+        let hash: String = subject.hex().chars().take(64).collect();
+        let tag: Option<Tag> = format!("{}-{hash}", subject.algorithm()).parse().ok();
+        let Some(tag) = tag else { return Ok(Vec::new()) };
+        let mut why = None;
+        for upstream in &place.upstreams {
+            let listed = match self.client(upstream).await {
+                Ok(client) => client.referrers(&place.remote, subject, None).await,
+                Err(error) => Err(error),
+            };
+            match listed {
+                Ok(listed) if listed.is_empty() => {}
+                Ok(listed) => {
+                    self.0.remember(place, &tag, &listed).await;
+                    return Ok(listed.into_iter().map(referrer).collect());
+                }
+                Err(error) => why = Some(error),
+            }
+        }
+        match why {
+            None => Ok(Vec::new()),
+            Some(error) => self.0.remembered(place, &tag, error).await,
+        }
+    }
+}
+
+impl Inner {
+    async fn remember(&self, place: &Place, tag: &Tag, listed: &[Descriptor]) {
+        let index = json!({ "schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": listed });
+        let bytes = Bytes::from(index.to_string());
+        let digest = Digest::sha256(&bytes);
+        let last = self.last(place, tag).await.ok().flatten();
+        if bytes.len() > MAX_BYTES || last.is_some_and(|last| last.digest == digest) {
+            return;
+        }
+        self.cache(place, &digest, &bytes, &ManifestKind::Index.media_type()).await;
+        self.checked(place, tag, digest);
+        self.observe(place, tag, digest).await;
+    }
+
+    async fn remembered(&self, place: &Place, tag: &Tag, error: UpstreamError) -> Result<Vec<Referrer>, MirrorError> {
+        let last = self.last(place, tag).await?;
+        let here = match &last {
+            Some(last) => self.local(place, &last.digest).await?,
+            None => None,
+        };
+        let index = here.and_then(|here| Manifest::parse(&here.bytes, Some(&here.media_type)).ok());
+        let index = index.ok_or(MirrorError::Upstream(error))?;
+        Ok(index.children().iter().cloned().map(referrer).collect())
+    }
+}
+
+fn referrer(said: Descriptor) -> Referrer {
+    let Descriptor { media_type, digest, size, artifact_type, annotations } = said;
+    Referrer { digest, media_type, size, artifact_type, annotations }
+}

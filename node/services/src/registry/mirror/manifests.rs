@@ -1,0 +1,307 @@
+//! Manifests of upstreams: from here when they are here, else asked for once for all who want them. No state.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use protocol::manifest::{MAX_BYTES, ManifestKind};
+use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
+
+use super::shelf::Whose;
+use super::verified::Read;
+use super::{Inner, Mirror, MirrorError, Place};
+use crate::proxy::{Here, ManifestAnswer, Upstream, UpstreamError};
+use storage::meta::StoredManifest;
+use storage::store::StoreError;
+
+/// What a question to the upstreams brought.
+#[derive(Clone, Debug)]
+pub(super) struct Brought {
+    pub(super) digest: Digest,
+    /// `None`: it is what was known before.
+    pub(super) manifest: Option<StoredManifest>,
+}
+
+/// A manifest that was found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// All of it.
+    Here(StoredManifest),
+    /// What an upstream says of it to who asks for no more.
+    Described {
+        /// Its digest.
+        digest: Digest,
+        /// What it is.
+        media_type: MediaType,
+        /// Its length in bytes.
+        size: u64,
+    },
+}
+
+/// An answer for a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Served {
+    /// What was found.
+    pub found: Found,
+    /// What whoever gets it should know.
+    pub warning: Option<String>,
+}
+
+impl From<StoredManifest> for Served {
+    fn from(manifest: StoredManifest) -> Self {
+        Self { found: Found::Here(manifest), warning: None }
+    }
+}
+
+/// What a manifest is when only its bytes are known: those of OCI need not say so themselves.
+fn read(bytes: &[u8]) -> Option<Manifest> {
+    let kinds = [None, Some(ManifestKind::Image.media_type()), Some(ManifestKind::Index.media_type())];
+    kinds.iter().find_map(|kind| Manifest::parse(bytes, kind.as_ref()).ok())
+}
+
+/// What a manifest names, with lengths.
+pub(super) fn parts(manifest: &Manifest) -> Vec<(Digest, u64)> {
+    manifest.blobs().chain(manifest.children()).map(|part| (part.digest, part.size)).collect()
+}
+
+impl Mirror {
+    /// What a reference names. `head`: no more of it is wanted than what it is.
+    ///
+    /// # Errors
+    /// [`MirrorError`].
+    pub(in crate::registry) async fn manifest(
+        &self,
+        place: &Place,
+        reference: &Reference,
+        head: bool,
+    ) -> Result<Served, MirrorError> {
+        place.taken()?;
+        let digest = match reference {
+            Reference::Tag(tag) => return self.by_tag(place, tag, head).await,
+            Reference::Digest(digest) => digest,
+        };
+        if let Some(here) = self.0.local(place, digest).await? {
+            self.0.numbers.hits.fetch_add(1, Ordering::Relaxed);
+            return Ok(here.into());
+        }
+        if head {
+            return self.0.described(place, reference).await;
+        }
+        let brought = self.0.bring(place, reference, None).await?;
+        Ok(self.0.given(place, brought, None).await?.into())
+    }
+}
+
+impl Inner {
+    /// A manifest that is in the cache, and wanted.
+    pub(super) async fn local(&self, place: &Place, digest: &Digest) -> Result<Option<StoredManifest>, MirrorError> {
+        for repository in place.repositories() {
+            if let Some(read) = self.read(repository, digest).await? {
+                self.wanted((place.scope, repository), &read);
+                return Ok(Some(read.manifest.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    fn wanted(&self, whose: Whose<'_>, read: &Read) {
+        let manifest = (read.manifest.digest, read.size());
+        self.note(|shelf, now| {
+            if shelf.manifest(whose, manifest, &read.parts, read.subject, now) {
+                self.unwritten.store(true, Ordering::Relaxed);
+            }
+        });
+    }
+
+    /// A manifest that is in the cache, held against its digest: now, or a while ago.
+    pub(super) async fn read(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Arc<Read>>, MirrorError> {
+        let store = &self.parts.store;
+        // Also of one that is known: it may have gone from this repository, or been found damaged.
+        let row = store.meta().blob(repository, digest).await.map_err(StoreError::from)?;
+        if row.is_none_or(|row| row.quarantined.is_some() || row.size > MAX_BYTES as u64) {
+            return Ok(None);
+        }
+        if let Some(known) = self.verified.get(digest) {
+            return Ok(Some(known));
+        }
+        let Some(bytes) = store.read_whole(digest, MAX_BYTES as u64, &self.parts.scope).await? else { return Ok(None) };
+        let Some(parsed) = read(&bytes) else { return Ok(None) };
+        let manifest = StoredManifest { digest: *digest, media_type: parsed.kind().media_type(), bytes };
+        let read = Arc::new(Read::of(manifest, &parsed));
+        self.verified.keep(Arc::clone(&read));
+        Ok(Some(read))
+    }
+
+    /// What came of a question, to one who has `copy`. Who joined the question of another hears what that one did not know:
+    /// "the same" may be something he does not have.
+    pub(super) async fn given(
+        self: &Arc<Self>,
+        place: &Place,
+        brought: Brought,
+        copy: Option<&StoredManifest>,
+    ) -> Result<StoredManifest, MirrorError> {
+        let Brought { digest, manifest } = brought;
+        if let Some(known) = manifest.or_else(|| copy.filter(|copy| copy.digest == digest).cloned()) {
+            return Ok(known);
+        }
+        if let Some(here) = self.local(place, &digest).await? {
+            return Ok(here);
+        }
+        // By digest nobody is told "the same".
+        let brought = self.bring(place, &Reference::Digest(digest), None).await?;
+        brought.manifest.ok_or_else(|| MirrorError::Absent(place.names()))
+    }
+
+    /// Asks the upstreams, or joins who does. `known` is what it named last and can be served.
+    pub(super) async fn bring(
+        self: &Arc<Self>,
+        place: &Place,
+        reference: &Reference,
+        known: Option<Digest>,
+    ) -> Result<Brought, MirrorError> {
+        let key = place.key(reference);
+        if let Some(why) = self.known_absent(&key) {
+            return Err(why);
+        }
+        let question = || {
+            let (mirror, place, reference) = (Arc::clone(self), place.clone(), reference.clone());
+            async move {
+                let brought = Box::pin(mirror.question(&place, &reference, known)).await;
+                if let Err(why) = &brought {
+                    mirror.note_absent(place.key(&reference), why);
+                }
+                brought
+            }
+        };
+        self.manifests.ask(&self.parts.scope, key, question).await?
+    }
+
+    /// Asks one upstream after the other until one has it.
+    async fn question(
+        &self,
+        place: &Place,
+        reference: &Reference,
+        known: Option<Digest>,
+    ) -> Result<Brought, MirrorError> {
+        self.numbers.misses.fetch_add(1, Ordering::Relaxed);
+        let mut why = MirrorError::Absent(place.names());
+        for upstream in &place.upstreams {
+            let said = match self.client(upstream).await {
+                Ok(client) => ask(&client, place, reference, known).await,
+                Err(error) => Err(error),
+            };
+            match said {
+                Ok(Some(Said::Same(digest))) => return Ok(Brought { digest, manifest: None }),
+                Ok(Some(Said::Here(here))) => return Ok(self.keep(place, reference, here).await),
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::info!(upstream = upstream.name, repository = %place.repository, %reference, %error, "an upstream did not give a manifest");
+                    why = worse(why, error);
+                }
+            }
+        }
+        Err(why)
+    }
+
+    /// What the first upstream that has it says of a manifest.
+    pub(super) async fn described(&self, place: &Place, reference: &Reference) -> Result<Served, MirrorError> {
+        let key = place.key(reference);
+        if let Some(why) = self.known_absent(&key) {
+            return Err(why);
+        }
+        let mut why = MirrorError::Absent(place.names());
+        for upstream in &place.upstreams {
+            let said = match self.client(upstream).await {
+                Ok(client) => client.head(&place.remote, reference).await,
+                Err(error) => Err(error),
+            };
+            match said {
+                Ok(Some(said)) => {
+                    // Docker and containerd go on by digest: who asks for the tag next is to find what they pulled.
+                    if let Reference::Tag(tag) = reference {
+                        self.named(place, tag, said.digest).await;
+                    }
+                    let found = Found::Described { digest: said.digest, media_type: said.media_type, size: said.size };
+                    return Ok(Served { found, warning: None });
+                }
+                Ok(None) => {}
+                Err(error) => why = worse(why, error),
+            }
+        }
+        self.note_absent(key, &why);
+        Err(why)
+    }
+
+    /// Puts a manifest into the cache. Without room it is served all the same.
+    async fn keep(&self, place: &Place, reference: &Reference, here: Here) -> Brought {
+        let Here { bytes, digest, media_type, .. } = here;
+        self.cache(place, &digest, &bytes, &media_type).await;
+        if let Reference::Tag(tag) = reference {
+            self.named(place, tag, digest).await;
+        }
+        Brought { digest, manifest: Some(StoredManifest { digest, media_type, bytes }) }
+    }
+
+    pub(super) async fn cache(&self, place: &Place, digest: &Digest, bytes: &Bytes, media_type: &MediaType) {
+        let kept = self.parts.store.cache((&place.repository, place.scope), digest, bytes.clone(), self.act()).await;
+        match (kept, Manifest::parse(bytes, Some(media_type))) {
+            (Ok(true), Ok(parsed)) => {
+                let (media_type, bytes) = (media_type.clone(), bytes.clone());
+                let read = Read::of(StoredManifest { digest: *digest, media_type, bytes }, &parsed);
+                self.wanted(place.whose(), &read);
+                self.verified.keep(Arc::new(read));
+            }
+            (Ok(_), _) => {}
+            (Err(error), _) => tracing::warn!(%digest, %error, "a manifest of an upstream is served and can't be kept"),
+        }
+    }
+
+    /// Notes what a tag names, now that an upstream said so.
+    async fn named(&self, place: &Place, tag: &Tag, digest: Digest) {
+        let before = self.last(place, tag).await.ok().flatten();
+        self.checked(place, tag, digest);
+        if before.is_none_or(|before| before.digest != digest) {
+            self.observe(place, tag, digest).await;
+        }
+    }
+}
+
+/// What an upstream says of a reference.
+enum Said {
+    /// It names what is known.
+    Same(Digest),
+    /// It names this.
+    Here(Here),
+}
+
+/// Asks with one cheap request where the answer is likely to be the old one.
+async fn ask(
+    client: &Upstream,
+    place: &Place,
+    reference: &Reference,
+    known: Option<Digest>,
+) -> Result<Option<Said>, UpstreamError> {
+    let mut exact = reference.clone();
+    if let Some(known) = known {
+        match client.head(&place.remote, reference).await? {
+            Some(said) if said.digest == known => return Ok(Some(Said::Same(known))),
+            // By digest: between two questions a tag may move.
+            Some(said) => exact = Reference::Digest(said.digest),
+            None => return Ok(None),
+        }
+    }
+    Ok(match client.manifest(&place.remote, &exact, None).await? {
+        ManifestAnswer::Here(here) => Some(Said::Here(here)),
+        ManifestAnswer::Absent | ManifestAnswer::NotModified => None,
+    })
+}
+
+/// Of two reasons the one that leaves more hope: who was not reached may have it.
+fn worse(known: MirrorError, error: UpstreamError) -> MirrorError {
+    let was_passing = matches!(&known, MirrorError::Upstream(before) if before.is_passing());
+    if was_passing && !error.is_passing() { known } else { MirrorError::Upstream(error) }
+}

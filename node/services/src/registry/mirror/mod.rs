@@ -1,0 +1,451 @@
+//! Content of other registries, as projects that stand for them serve it: what is here is served from here, what is not is
+//! taken from upstream once and kept.
+//!
+//! A tag is asked for as the project says (`freshness`); what an upstream said of it is an observation
+//! ([`protocol::record::governed::Observed`]), never a tag. Manifests and blobs are the upstream's, byte for byte. An upstream that does not answer,
+//! or not soon, breaks no pull of what is here; whoever gets an older answer is told so.
+//!
+//! State: [`Mirror`] owns the clients of upstreams, the questions that are on, what was asked when, and the `Shelf`: what
+//! its caches hold. The shelf is written to a file now and then. What a crash loses of it is noted again when it is wanted, or
+//! let go of by the store a day later.
+
+mod blobs;
+mod clients;
+mod exposure;
+mod flights;
+mod freshness;
+mod given;
+mod keeper;
+mod lists;
+mod manifests;
+mod prefetch;
+mod shares;
+mod shelf;
+mod shown;
+mod source;
+mod tags;
+#[cfg(test)]
+mod tests;
+mod verified;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::record::{ScopeId, governed};
+use protocol::seam::{Clock, Entropy, FileSystem};
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
+
+use super::upstreams::{UpstreamLogin, login_at};
+use crate::directory::{Directory, Proxied, UpstreamEntry};
+use crate::fetch::Fetch;
+use crate::policy::rights::matches;
+use crate::proxy::{AddressBlock, RemoteName, Seams, Standing, Upstream, UpstreamError};
+use ground::workers::{Lost, Scope};
+use ground::world::Network;
+use storage::Store;
+use storage::meta::{Act, Via};
+use storage::note::Note;
+use storage::store::StoreError;
+
+use self::clients::Clients;
+use self::flights::Flights;
+use self::given::Given;
+use self::shares::Shares;
+use self::shelf::{Shelf, Whose};
+use self::verified::Verified;
+
+pub use self::blobs::Piece;
+pub use self::clients::Own;
+pub(super) use self::exposure::Exposure;
+pub use self::manifests::{Found, Served};
+pub use self::prefetch::Prefetched;
+pub(super) use self::shelf::Image;
+pub use self::tags::Plan;
+
+/// How long somebody waits for an upstream while what he wants is here.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a tag is not asked for again in the background, when that brought nothing: an upstream that is away is not asked
+/// at every pull.
+const BACKGROUND: Duration = Duration::from_secs(5);
+/// How long "there is no such thing" is believed.
+const ABSENT: Duration = Duration::from_secs(20);
+/// Most things that are known to be absent, and most tags of which is known when they were asked for.
+const MOST_KNOWN: usize = 100_000;
+
+/// Why an upstream's content can't be had.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum MirrorError {
+    /// No upstream has it.
+    #[error("it is not here, and {0} has nothing of that name")]
+    Absent(String),
+    /// The project does not take it.
+    #[error("the project does not take {0} from its upstream: its settings say which repositories it takes")]
+    NotTaken(String),
+    /// It is not here, and is not fetched by itself.
+    #[error("the project serves what was fetched ahead, and this was not: `portolan prefetch` does that")]
+    Pinned,
+    /// An upstream can't be asked, or does not answer.
+    #[error("it is not here, and can't be had: {0}")]
+    Upstream(#[from] UpstreamError),
+    /// It began to come and did not end, or was not what its name says.
+    #[error("it is not here, and did not come whole: {0}")]
+    Broken(String),
+    /// This node.
+    #[error("it can't be kept or read here: {0}")]
+    Here(String),
+}
+
+impl From<StoreError> for MirrorError {
+    fn from(error: StoreError) -> Self {
+        Self::Here(error.to_string())
+    }
+}
+
+impl From<Lost> for MirrorError {
+    fn from(lost: Lost) -> Self {
+        Self::Here(lost.to_string())
+    }
+}
+
+/// What a mirror is made of.
+#[derive(Debug)]
+pub struct OpenMirror {
+    /// Where content is.
+    pub store: Arc<Store>,
+    /// Which projects stand for what.
+    pub directory: Arc<Directory>,
+    /// What brings blobs.
+    pub fetch: Fetch,
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+    /// Randomness.
+    pub entropy: Arc<dyn Entropy>,
+    /// The disk.
+    pub fs: Arc<dyn FileSystem>,
+    /// The way out.
+    pub network: Arc<dyn Network>,
+    /// Where its work runs.
+    pub scope: Scope,
+    /// What this node knows of upstreams.
+    pub own: Own,
+    /// Most bytes of all caches; `None`: as much as there is room.
+    pub most: Option<u64>,
+    /// Where the shelf is written.
+    pub note: Note,
+}
+
+/// See the module. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Mirror(Arc<Inner>);
+
+/// A repository of a project, whatever that project's name means later, and a tag or digest in it as text.
+type Key = (ScopeId, RepositoryName, String);
+
+/// A tag of such a repository.
+type TagKey = (ScopeId, RepositoryName, Tag);
+
+/// What was asked of tags, and when.
+type Asked = BTreeMap<TagKey, Checked>;
+
+/// What an upstream said of a tag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Checked {
+    digest: Digest,
+    at: Timestamp,
+}
+
+#[derive(Debug)]
+struct Inner {
+    parts: OpenMirror,
+    clients: Clients,
+    given: Given,
+    asked: Mutex<Asked>,
+    /// Which tags were asked for without anybody waiting, and until when that is enough, in monotonic time.
+    background: Mutex<BTreeMap<TagKey, Duration>>,
+    verified: Verified,
+    shares: Shares,
+    /// What is known to be absent, until a monotonic time.
+    absent: Mutex<BTreeMap<Key, (Duration, MirrorError)>>,
+    manifests: Flights<Key, Result<manifests::Brought, MirrorError>>,
+    shelf: Mutex<Shelf>,
+    /// Counts changes of the shelf.
+    changes: AtomicU64,
+    /// Whether it has manifests that are not written down.
+    unwritten: AtomicBool,
+    /// When it is written next, in monotonic seconds.
+    write_at: AtomicU64,
+    numbers: Numbers,
+    /// How many tags were written for all sites in which hour, by monotonic time.
+    told: Mutex<(u64, u32)>,
+}
+
+/// What was done so far.
+#[derive(Debug, Default)]
+struct Numbers {
+    hits: AtomicU64,
+    misses: AtomicU64,
+    stale: AtomicU64,
+    served: AtomicU64,
+    evicted: AtomicU64,
+}
+
+/// How the caches do.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Requests answered from here.
+    pub hits: u64,
+    /// Requests for which an upstream was needed.
+    pub misses: u64,
+    /// Requests answered with what an upstream could not confirm.
+    pub stale: u64,
+    /// Bytes given to clients of what is an upstream's.
+    pub served: u64,
+    /// Bytes taken from upstreams.
+    pub fetched: u64,
+    /// Requests to upstreams.
+    pub requests: u64,
+    /// Bytes that went for want of room.
+    pub evicted: u64,
+    /// Bytes in the caches.
+    pub held: u64,
+    /// How each upstream does that was asked, by name.
+    pub upstreams: Vec<(String, Standing)>,
+}
+
+/// A repository that stands for one of other registries.
+#[derive(Clone, Debug)]
+pub(super) struct Place {
+    pub(super) repository: RepositoryName,
+    /// The short name of the same repository: a cache may have taken something under it.
+    pub(super) short: Option<RepositoryName>,
+    pub(super) remote: RemoteName,
+    pub(super) scope: ScopeId,
+    pub(super) proxied: Arc<Proxied>,
+    pub(super) upstreams: Vec<UpstreamEntry>,
+}
+
+impl Place {
+    /// A tag or digest in it, as questions are kept by.
+    fn key(&self, reference: &Reference) -> Key {
+        (self.scope, self.repository.clone(), reference.to_string())
+    }
+
+    fn tag_key(&self, tag: &Tag) -> TagKey {
+        (self.scope, self.repository.clone(), tag.clone())
+    }
+
+    /// It, as caches know it.
+    fn whose(&self) -> Whose<'_> {
+        (self.scope, &self.repository)
+    }
+
+    /// Its upstreams as people know them.
+    fn names(&self) -> String {
+        let names: Vec<&str> = self.upstreams.iter().map(|upstream| upstream.name.as_str()).collect();
+        if names.is_empty() { "its upstream, which was deleted,".into() } else { names.join(", ") }
+    }
+
+    /// The names under which a cache may have something of it.
+    pub(super) fn repositories(&self) -> impl Iterator<Item = &RepositoryName> {
+        std::iter::once(&self.repository).chain(&self.short)
+    }
+
+    pub(super) fn taken(&self) -> Result<(), MirrorError> {
+        let remote = self.remote.as_str();
+        // Whoever wrote a pattern may have meant either name.
+        let names = || std::iter::once(remote).chain(self.short.as_ref().map(RepositoryName::path));
+        let meets = |patterns: &[String]| patterns.iter().any(|pattern| names().any(|name| matches(pattern, name)));
+        let allowed = match &self.proxied.expression {
+            Some(expression) => names().any(|name| expression.matches(name)),
+            None => self.proxied.allow.is_empty() || meets(&self.proxied.allow),
+        };
+        if allowed && !meets(&self.proxied.deny) { Ok(()) } else { Err(MirrorError::NotTaken(remote.to_owned())) }
+    }
+}
+
+impl Mirror {
+    /// A mirror with what its caches held when it was written last. Blocks on the disk.
+    #[must_use]
+    pub fn open(parts: OpenMirror) -> Self {
+        let shelf = parts.note.read().unwrap_or_else(|error| {
+            tracing::warn!(%error, "what the caches hold can't be read: it is noted anew as it is wanted");
+            None
+        });
+        let scope = |name: &ProjectName| parts.directory.read(|book| book.project(name).map(|project| project.scope));
+        let shelf = shelf.as_deref().map(|bytes| Shelf::from_bytes(bytes, scope)).unwrap_or_default();
+        Self(Arc::new(Inner {
+            given: Given::open(&parts.note),
+            parts,
+            clients: Clients::default(),
+            asked: Mutex::default(),
+            background: Mutex::default(),
+            verified: Verified::default(),
+            shares: Shares::default(),
+            absent: Mutex::default(),
+            manifests: Flights::default(),
+            shelf: Mutex::new(shelf),
+            changes: AtomicU64::default(),
+            unwritten: AtomicBool::default(),
+            write_at: AtomicU64::default(),
+            numbers: Numbers::default(),
+            told: Mutex::default(),
+        }))
+    }
+
+    /// Of what a repository stands for; `None`: it is its own. One with two names gets the whole one first, so that patterns,
+    /// lists and the store know one repository.
+    pub(super) fn place(&self, repository: &RepositoryName) -> Option<Place> {
+        self.0.parts.directory.read(|book| {
+            let project = book.project(&repository.project())?;
+            let proxied = project.proxied.clone()?;
+            let upstreams = proxied.upstreams.iter().filter_map(|id| book.upstreams().get(*id).cloned()).collect();
+            let (repository, short) = match book.both_names(repository) {
+                Some([whole, short]) => (whole, Some(short)),
+                None => (repository.clone(), None),
+            };
+            let remote = repository.path().parse().ok()?;
+            Some(Place { repository, short, remote, scope: project.scope, proxied, upstreams })
+        })
+    }
+
+    /// The client of an upstream, for who tries it.
+    ///
+    /// # Errors
+    /// [`UpstreamError`].
+    pub(super) async fn client(&self, upstream: &UpstreamEntry) -> Result<Upstream, UpstreamError> {
+        self.0.client(upstream).await
+    }
+
+    /// Whether an upstream answers that may not be known yet. `is_known`: it is one as it is, which may see what the operator
+    /// has for it.
+    pub(super) async fn ping(
+        &self,
+        is: &governed::Upstream,
+        login: Option<UpstreamLogin>,
+        is_known: bool,
+    ) -> Result<(), UpstreamError> {
+        let (seams, own) = (self.0.seams(), &self.0.parts.own);
+        let (own, given_for) = if is_known {
+            (own.clone(), self.0.file_login_for(is).await?)
+        } else {
+            (Own { credentials: None, ..own.clone() }, None)
+        };
+        Upstream::new(clients::terms(is, login, &own, given_for, &*seams.fs)?, seams)?.ping().await
+    }
+
+    /// Whether a host is a name that has private addresses and no others. A site without an uplink does not wait long for that.
+    pub(super) async fn is_private_name(&self, host: &str) -> bool {
+        const PATIENCE: Duration = Duration::from_secs(5);
+        if host.parse::<IpAddr>().is_ok() {
+            return false;
+        }
+        let found = tokio::select! {
+            found = self.0.parts.network.resolve(host) => found.unwrap_or_default(),
+            () = self.0.parts.clock.sleep(PATIENCE) => Vec::new(),
+        };
+        let is_private = |address: &IpAddr| AddressBlock::PRIVATE.iter().any(|block| block.contains(*address));
+        !found.is_empty() && found.iter().all(is_private)
+    }
+
+    /// By what this node logs in at an upstream has changed.
+    pub(super) fn close(&self, id: u32) {
+        self.0.clients.close(id);
+    }
+
+    /// Why the last request to an upstream failed; `None`: it did not.
+    pub(super) fn last_error(&self, upstream: &UpstreamEntry) -> Option<UpstreamError> {
+        self.0.clients.open(upstream)?.last_error()
+    }
+
+    /// How upstreams do that were asked.
+    #[must_use]
+    pub fn standings(&self) -> Vec<(UpstreamEntry, Standing)> {
+        self.0.clients.standings()
+    }
+
+    /// How the caches do.
+    #[must_use]
+    pub fn totals(&self) -> Totals {
+        let (numbers, standings) = (&self.0.numbers, self.standings());
+        let (fetched, requests) = self.0.clients.totals();
+        let read = |number: &AtomicU64| number.load(Ordering::Relaxed);
+        Totals {
+            hits: read(&numbers.hits),
+            misses: read(&numbers.misses),
+            stale: read(&numbers.stale),
+            served: read(&numbers.served),
+            fetched,
+            requests,
+            evicted: read(&numbers.evicted),
+            held: self.0.shelf().all_bytes(),
+            upstreams: standings.into_iter().map(|(is, how)| (is.name.clone(), how)).collect(),
+        }
+    }
+}
+
+impl Inner {
+    fn shelf(&self) -> MutexGuard<'_, Shelf> {
+        self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes something on the shelf, which is written again soon.
+    fn note(&self, note: impl FnOnce(&mut Shelf, Timestamp)) {
+        note(&mut self.shelf(), self.parts.clock.now());
+        self.changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn act(&self) -> Act {
+        Act { actor: "portolan".into(), at: self.parts.clock.now(), request: "mirror".into(), via: Via::default() }
+    }
+
+    async fn client(&self, upstream: &UpstreamEntry) -> Result<Upstream, UpstreamError> {
+        if let Some(client) = self.clients.open(upstream) {
+            return Ok(client);
+        }
+        let parts = &self.parts;
+        let login = login_at(&parts.store, &parts.directory, upstream).await;
+        let login = login.map_err(|error| UpstreamError::Terms(error.to_string()))?;
+        let terms = clients::terms(upstream, login, &parts.own, self.file_login_for(upstream).await?, &*parts.fs)?;
+        self.clients.make(upstream, terms, self.seams())
+    }
+
+    fn seams(&self) -> Seams {
+        let parts = &self.parts;
+        Seams {
+            clock: Arc::clone(&parts.clock),
+            entropy: Arc::clone(&parts.entropy),
+            fs: Arc::clone(&parts.fs),
+            network: Arc::clone(&parts.network),
+            scope: parts.scope.clone(),
+        }
+    }
+
+    /// Whether it was found to be absent just now.
+    fn known_absent(&self, key: &Key) -> Option<MirrorError> {
+        let now = self.parts.clock.monotonic();
+        let absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
+        absent.get(key).filter(|(until, _)| *until > now).map(|(_, why)| why.clone())
+    }
+
+    fn note_absent(&self, key: Key, why: &MirrorError) {
+        let is_lasting = match why {
+            MirrorError::Absent(_) => true,
+            MirrorError::Upstream(error) => matches!(error, UpstreamError::Denied { .. }),
+            MirrorError::NotTaken(_) | MirrorError::Pinned | MirrorError::Broken(_) | MirrorError::Here(_) => false,
+        };
+        if !is_lasting {
+            return;
+        }
+        let now = self.parts.clock.monotonic();
+        let mut absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
+        if absent.len() >= MOST_KNOWN {
+            absent.retain(|_, (until, _)| *until > now);
+        }
+        if absent.len() < MOST_KNOWN {
+            absent.insert(key, (now + ABSENT, why.clone()));
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Content fetched ahead: all of an image, for the platforms of its project, with what refers to it. No state.
+
+use std::collections::BTreeSet;
+
+use protocol::{Digest, Manifest, Reference};
+use serde::{Deserialize, Serialize};
+
+use super::blobs::{Piece, failed};
+use super::{Found, Mirror, MirrorError, Place};
+use storage::meta::StoredManifest;
+use storage::store::StoreError;
+
+/// Most manifests of one image: an index with its children and what refers to them.
+const MOST: usize = 1000;
+
+/// What was fetched, or was here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prefetched {
+    /// Manifests.
+    pub manifests: u64,
+    /// Blobs that came.
+    pub blobs: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// Blobs that were here.
+    pub here: u64,
+}
+
+/// A child of an index, as far as it says for which machines it is.
+#[derive(Deserialize)]
+struct Child {
+    digest: Digest,
+    platform: Option<Platform>,
+}
+
+#[derive(Deserialize)]
+struct Platform {
+    #[serde(default)]
+    os: String,
+    #[serde(default)]
+    architecture: String,
+    variant: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Index {
+    #[serde(default)]
+    manifests: Vec<Child>,
+}
+
+/// The children of an index for these platforms; all without any. What is for no platform (what a builder attested) comes with
+/// all alone.
+fn wanted(index: &[u8], platforms: &[String]) -> Vec<Digest> {
+    let Ok(index) = serde_json::from_slice::<Index>(index) else { return Vec::new() };
+    let fits = |child: &Child| {
+        let Some(Platform { os, architecture, variant }) = &child.platform else { return false };
+        let plain = format!("{os}/{architecture}");
+        let full = variant.as_ref().map(|variant| format!("{plain}/{variant}"));
+        platforms.iter().any(|wanted| *wanted == plain || Some(wanted) == full.as_ref())
+    };
+    index.manifests.iter().filter(|child| platforms.is_empty() || fits(child)).map(|child| child.digest).collect()
+}
+
+impl Mirror {
+    /// Fetches all of an image, whatever the project's freshness says.
+    ///
+    /// # Errors
+    /// [`MirrorError`]; what came stays.
+    pub(in crate::registry) async fn prefetch(
+        &self,
+        place: &Place,
+        reference: &Reference,
+    ) -> Result<Prefetched, MirrorError> {
+        place.taken()?;
+        let mut fetched = Prefetched::default();
+        let first = match reference {
+            Reference::Digest(digest) => *digest,
+            Reference::Tag(_) => self.0.bring(place, reference, None).await?.digest,
+        };
+        let (mut seen, mut waiting) = (BTreeSet::from([first]), vec![first]);
+        while let Some(digest) = waiting.pop() {
+            let served = self.manifest(place, &Reference::Digest(digest), false).await?;
+            let Found::Here(StoredManifest { bytes, media_type, .. }) = served.found else { continue };
+            let Ok(manifest) = Manifest::parse(&bytes, Some(&media_type)) else { continue };
+            fetched.manifests += 1;
+            self.fetch_blobs(place, &manifest, &mut fetched).await?;
+            let referrers = self.referrers(place, &digest).await.unwrap_or_default();
+            let more =
+                wanted(&bytes, &place.proxied.platforms).into_iter().chain(referrers.iter().map(|one| one.digest));
+            for next in more {
+                if seen.len() < MOST && seen.insert(next) {
+                    waiting.push(next);
+                }
+            }
+        }
+        Ok(fetched)
+    }
+
+    /// Three at a time: one waits for the uplink while another is written.
+    async fn fetch_blobs(&self, place: &Place, of: &Manifest, fetched: &mut Prefetched) -> Result<(), MirrorError> {
+        let blobs: Vec<Digest> = of.blobs().map(|blob| blob.digest).collect();
+        for some in blobs.chunks(3) {
+            let one = |at: usize| async move {
+                match some.get(at) {
+                    Some(digest) => self.fetch_blob(place, digest).await,
+                    None => Ok(Prefetched::default()),
+                }
+            };
+            let (a, b, c) = tokio::join!(one(0), one(1), one(2));
+            for came in [a?, b?, c?] {
+                fetched.blobs += came.blobs;
+                fetched.bytes += came.bytes;
+                fetched.here += came.here;
+            }
+        }
+        Ok(())
+    }
+
+    async fn fetch_blob(&self, place: &Place, digest: &Digest) -> Result<Prefetched, MirrorError> {
+        let row = self.0.parts.store.meta().blob(&place.repository, digest).await;
+        let row = row.map_err(|error| MirrorError::from(StoreError::from(error)))?;
+        let here = Prefetched { here: 1, ..Prefetched::default() };
+        if let Some(row) = row.filter(|row| row.quarantined.is_none()) {
+            self.hit(place, digest, row.size);
+            return Ok(here);
+        }
+        match self.blob(place, digest).await? {
+            Piece::Linked => Ok(here),
+            Piece::Coming(follower) => {
+                let blob = follower.whole().await.map_err(|error| failed(error, place))?;
+                Ok(Prefetched { blobs: 1, bytes: blob.size, ..Prefetched::default() })
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_platforms_of_the_project_come() {
+        let child = |n: u8, platform: &str| format!(r#"{{"digest":"{}","platform":{platform}}}"#, Digest::sha256(&[n]));
+        let index = format!(
+            r#"{{"manifests":[{},{},{}]}}"#,
+            child(1, r#"{"os":"linux","architecture":"amd64"}"#),
+            child(2, r#"{"os":"linux","architecture":"arm","variant":"v7"}"#),
+            child(3, r#"{"os":"unknown","architecture":"unknown"}"#)
+        );
+        let of = |platforms: &[&str]| {
+            let platforms: Vec<String> = platforms.iter().map(|word| (*word).to_owned()).collect();
+            wanted(index.as_bytes(), &platforms)
+        };
+        let [amd, arm, none] = [1, 2, 3].map(|n| Digest::sha256(&[n]));
+        assert_eq!(of(&[]), [amd, arm, none]);
+        assert_eq!(of(&["linux/amd64"]), [amd]);
+        assert_eq!(of(&["linux/arm/v7", "linux/arm64"]), [arm]);
+        assert_eq!(of(&["linux/arm"]), [arm]);
+    }
+}

@@ -1,0 +1,94 @@
+//! The caches as people look at them, and what they have them let go of. Looking is no use: it keeps nothing longer. No state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::record::ScopeId;
+use protocol::{Digest, MediaType, ProjectName, RepositoryName};
+
+use super::{Image, Mirror, MirrorError};
+use storage::meta::StoredManifest;
+
+/// A manifest in a cache.
+#[derive(Clone, Debug)]
+pub(in crate::registry) struct Shown {
+    /// All of it.
+    pub(in crate::registry) manifest: StoredManifest,
+    /// Its artifact type, or the media type of its config.
+    pub(in crate::registry) artifact_type: Option<MediaType>,
+}
+
+impl Mirror {
+    /// The names of a repository, the one it is listed by first.
+    fn names(&self, repository: &RepositoryName) -> Vec<RepositoryName> {
+        let both = self.0.parts.directory.read(|book| book.both_names(repository));
+        both.map_or_else(|| vec![repository.clone()], Vec::from)
+    }
+
+    /// The project that has a name now.
+    fn scope_of(&self, project: &ProjectName) -> Option<ScopeId> {
+        self.0.parts.directory.read(|book| book.project(project).map(|project| project.scope))
+    }
+
+    /// The images of a repository, the one that came last first.
+    pub(in crate::registry) fn images(&self, repository: &RepositoryName) -> Vec<Image> {
+        let Some(scope) = self.scope_of(&repository.project()) else { return Vec::new() };
+        let (names, shelf) = (self.names(repository), self.0.shelf());
+        let mut images: Vec<Image> = Vec::new();
+        for name in &names {
+            let more = shelf.images((scope, name));
+            images.extend(
+                more.into_iter()
+                    .filter(|one| images.iter().all(|image| image.digest != one.digest))
+                    .collect::<Vec<_>>(),
+            );
+        }
+        images
+    }
+
+    /// The repositories a project's cache has something of.
+    pub(in crate::registry) fn repositories(&self, project: &ProjectName) -> BTreeSet<RepositoryName> {
+        let all = self.scope_of(project).map(|scope| self.0.shelf().repositories(&scope)).unwrap_or_default();
+        all.into_iter().filter_map(|name| self.names(&name).into_iter().next()).collect()
+    }
+
+    /// A manifest that a repository has in its cache.
+    ///
+    /// # Errors
+    /// [`MirrorError::Here`].
+    pub(in crate::registry) async fn shown(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Shown>, MirrorError> {
+        let mut read = None;
+        for name in self.names(repository) {
+            read = read.or(self.0.read(&name, digest).await?);
+        }
+        Ok(read.map(|read| Shown { manifest: read.manifest.clone(), artifact_type: read.artifact_type.clone() }))
+    }
+
+    /// Lets a repository go of an image and of what no other image of it needs; without one, of all it has. Gives the room back
+    /// at once. `None`: there is no such thing; else the bytes that became free.
+    ///
+    /// # Errors
+    /// [`MirrorError::Here`]; then a part may be gone, and the next try goes on.
+    pub(in crate::registry) async fn let_go(
+        &self,
+        repository: &RepositoryName,
+        image: Option<&Digest>,
+    ) -> Result<Option<u64>, MirrorError> {
+        let Some(scope) = self.scope_of(&repository.project()) else { return Ok(None) };
+        let (inner, mut freed) = (Arc::clone(&self.0), 0);
+        let mut had = false;
+        for name in self.names(repository) {
+            let going = inner.shelf().going((scope, &name), image);
+            had |= !going.is_empty();
+            for digest in going {
+                freed += inner.parts.store.drop_cached((&name, scope), &digest).await?;
+                inner.note(|shelf, _| shelf.left((scope, &name), &digest));
+            }
+        }
+        Ok(had.then_some(freed))
+    }
+}

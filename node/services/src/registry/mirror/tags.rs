@@ -1,0 +1,228 @@
+//! What a tag of an upstream names: asked for as the project says, and remembered. An observation of this site is a record, so
+//! that it outlives the process and other sites hear of it; when it was asked last is known in memory.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use protocol::record::governed::Observed;
+use protocol::record::value::Value;
+use protocol::record::{Kind, RecordKey};
+use protocol::view::Topic;
+use protocol::{Digest, Reference, RepositoryName, Tag};
+
+use super::freshness::{self, Known};
+use super::manifests::Brought;
+use super::{BACKGROUND, Checked, Inner, MOST_KNOWN, Mirror, MirrorError, PATIENCE, Place, Served};
+use crate::directory::Freshness;
+use crate::policy::rights::matches;
+use storage::meta::StoredManifest;
+use storage::store::StoreError;
+
+/// Most tags of upstreams written for all sites in an hour.
+const TOLD_AN_HOUR: u32 = 1000;
+
+/// What would be done at a pull of a tag, and why: for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// What it named last, and how long ago an upstream said so.
+    pub known: Option<(Digest, Duration)>,
+    /// Whether that is here.
+    pub is_here: bool,
+    /// What follows, in words.
+    pub then: &'static str,
+}
+
+impl Mirror {
+    pub(super) async fn by_tag(&self, place: &Place, tag: &Tag, head: bool) -> Result<Served, MirrorError> {
+        let inner = &self.0;
+        let (known, here) = inner.known(place, tag).await?;
+        let Some(copy) = here else {
+            if freshness::plan(place.proxied.freshness, known) == freshness::Plan::Nothing {
+                return Err(MirrorError::Pinned);
+            }
+            let reference = Reference::Tag(tag.clone());
+            if head {
+                return inner.described(place, &reference).await;
+            }
+            let brought = inner.bring(place, &reference, None).await?;
+            return Ok(inner.given(place, brought, None).await?.into());
+        };
+        match freshness::plan(place.proxied.freshness, known) {
+            freshness::Plan::Serve | freshness::Plan::Nothing => {}
+            freshness::Plan::ServeAndAsk if !inner.is_due(place, tag) => {}
+            freshness::Plan::ServeAndAsk => {
+                let (mirror, place, tag, digest) = (Arc::clone(inner), place.clone(), tag.clone(), copy.digest);
+                let stop = inner.parts.scope.clone();
+                // Who pulls next has what comes of it.
+                inner.parts.scope.spawn("ask an upstream again", async move {
+                    let reference = Reference::Tag(tag.clone());
+                    tokio::select! {
+                        said = mirror.bring(&place, &reference, Some(digest)) => mirror.heard(&place, &tag, &said),
+                        () = stop.stopping() => {}
+                    }
+                });
+            }
+            freshness::Plan::Ask => return self.confirmed(place, tag, copy).await,
+        }
+        inner.numbers.hits.fetch_add(1, Ordering::Relaxed);
+        Ok(copy.into())
+    }
+
+    /// What a tag names by the upstream's word, if that comes soon; else the copy, with a word on it.
+    async fn confirmed(&self, place: &Place, tag: &Tag, copy: StoredManifest) -> Result<Served, MirrorError> {
+        let (inner, reference) = (&self.0, Reference::Tag(tag.clone()));
+        let said = tokio::select! {
+            said = inner.bring(place, &reference, Some(copy.digest)) => said,
+            () = inner.parts.clock.sleep(PATIENCE) => return Ok(inner.stale(copy, "does not answer in time", place)),
+        };
+        inner.heard(place, tag, &said);
+        let given = match said {
+            Ok(brought) => inner.given(place, brought, Some(&copy)).await,
+            Err(why) => Err(why),
+        };
+        match given {
+            Ok(manifest) => {
+                inner.numbers.hits.fetch_add(u64::from(manifest.digest == copy.digest), Ordering::Relaxed);
+                Ok(manifest.into())
+            }
+            Err(MirrorError::Absent(_)) if place.proxied.local_on_not_found => {
+                Ok(inner.stale(copy, "has no such tag any more", place))
+            }
+            Err(why @ (MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned)) => Err(why),
+            Err(MirrorError::Upstream(error)) => Ok(inner.stale(copy, &format!("can't be asked ({error})"), place)),
+            Err(MirrorError::Broken(error) | MirrorError::Here(error)) => {
+                Ok(inner.stale(copy, &format!("was not asked ({error})"), place))
+            }
+        }
+    }
+
+    /// What would be done at a pull of a tag.
+    ///
+    /// # Errors
+    /// [`MirrorError`].
+    pub(in crate::registry) async fn plan(&self, place: &Place, tag: &Tag) -> Result<Plan, MirrorError> {
+        place.taken()?;
+        let (known, here) = self.0.known(place, tag).await?;
+        let last = self.0.last(place, tag).await?;
+        let then = match freshness::plan(place.proxied.freshness, known) {
+            freshness::Plan::Serve => "it is served from here, and nobody is asked",
+            freshness::Plan::ServeAndAsk => {
+                "it is served from here at once, and the upstream is asked for the next pull"
+            }
+            freshness::Plan::Ask if here.is_some() => {
+                "the upstream is asked whether it names the same; if it does not answer within 2 s, what is here is served"
+            }
+            freshness::Plan::Ask => "it is not here: the upstream is asked, and what comes is kept",
+            freshness::Plan::Nothing => "it is not here, and this project serves only what was fetched ahead",
+        };
+        Ok(Plan { known: last.map(|last| (last.digest, known.age)), is_here: here.is_some(), then })
+    }
+}
+
+impl Inner {
+    pub(super) fn topic(place: &Place, repository: &RepositoryName, tag: &Tag) -> Topic {
+        Topic { scope: place.scope, kind: Kind::UPSTREAM_TAG, key: RecordKey::tag(repository, tag) }
+    }
+
+    /// What is known of a tag, and the manifest it named last, when that is here.
+    async fn known(&self, place: &Place, tag: &Tag) -> Result<(Known, Option<StoredManifest>), MirrorError> {
+        let last = self.last(place, tag).await?;
+        let here = match &last {
+            Some(last) => self.local(place, &last.digest).await?,
+            None => None,
+        };
+        let age = last.map_or(Duration::MAX, |last| self.parts.clock.now().since(last.at));
+        let is_immutable = place.proxied.immutable.iter().any(|pattern| matches(pattern, tag.as_str()));
+        Ok((Known { is_here: here.is_some(), age, is_immutable }, here))
+    }
+
+    /// Whether a tag is to be asked for while nobody waits for the answer: once for all who pull it meanwhile.
+    fn is_due(&self, place: &Place, tag: &Tag) -> bool {
+        let now = self.parts.clock.monotonic();
+        let rest = match place.proxied.freshness {
+            Freshness::Ttl(ttl) => ttl.min(BACKGROUND),
+            Freshness::UpstreamFirst | Freshness::LocalFirst | Freshness::Pinned => BACKGROUND,
+        };
+        let mut background = self.background.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = place.tag_key(tag);
+        if background.get(&key).is_some_and(|until| *until > now) {
+            return false;
+        }
+        if background.len() >= MOST_KNOWN {
+            // It costs a question each.
+            background.clear();
+        }
+        background.insert(key, now + rest);
+        true
+    }
+
+    /// What a tag named last, by this site's memory or by the records.
+    pub(super) async fn last(&self, place: &Place, tag: &Tag) -> Result<Option<Checked>, MirrorError> {
+        let key = place.tag_key(tag);
+        if let Some(known) = self.asked.lock().unwrap_or_else(PoisonError::into_inner).get(&key) {
+            return Ok(Some(*known));
+        }
+        let mut heads = Vec::new();
+        for repository in place.repositories() {
+            let topic = Self::topic(place, repository, tag);
+            heads.extend(self.parts.store.meta().heads(&topic).await.map_err(StoreError::from)?);
+        }
+        let said = heads.iter().filter_map(|held| match Value::read(Kind::UPSTREAM_TAG, held.value.as_deref()?) {
+            Ok(Value::Observed(Observed { digest, at })) => Some(Checked { digest, at }),
+            _ => None,
+        });
+        Ok(said.max_by_key(|said| said.at))
+    }
+
+    /// An upstream said just now what a tag names.
+    pub(super) fn checked(&self, place: &Place, tag: &Tag, digest: Digest) {
+        let at = self.parts.clock.now();
+        let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        if asked.len() >= MOST_KNOWN {
+            // The records know what they named; that they were asked for is forgotten, and costs a question each.
+            asked.clear();
+        }
+        asked.insert(place.tag_key(tag), Checked { digest, at });
+        drop(asked);
+        self.note(|shelf, _| shelf.tag(place.whose(), tag, digest));
+    }
+
+    /// Notes that an upstream confirmed what is known.
+    fn heard(&self, place: &Place, tag: &Tag, said: &Result<Brought, MirrorError>) {
+        if let Ok(Brought { digest, manifest: None }) = said {
+            self.checked(place, tag, *digest);
+        }
+    }
+
+    /// Writes what a tag names, for later and for other sites. Without it a restart costs a question.
+    pub(super) async fn observe(&self, place: &Place, tag: &Tag, digest: Digest) {
+        if !self.may_tell() {
+            return;
+        }
+        let value = Value::Observed(Observed { digest, at: self.parts.clock.now() });
+        if let Err(error) =
+            self.parts.directory.observe(Self::topic(place, &place.repository, tag), &value, self.act()).await
+        {
+            tracing::warn!(repository = %place.repository, %tag, %error, "what an upstream's tag names can't be written");
+        }
+    }
+
+    /// Every site keeps such a word for good, and whoever may pull has this one ask for as many tags as there are. What is beyond the
+    /// bound is known here alone.
+    pub(super) fn may_tell(&self) -> bool {
+        let hour = self.parts.clock.monotonic().as_secs() / 3600;
+        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        if told.0 != hour {
+            *told = (hour, 0);
+        }
+        told.1 += 1;
+        told.1 <= TOLD_AN_HOUR
+    }
+
+    fn stale(&self, copy: StoredManifest, why: &str, place: &Place) -> Served {
+        self.numbers.stale.fetch_add(1, Ordering::Relaxed);
+        let warning = format!("{} {why}: this is what the tag named when it was asked last", place.names());
+        Served { warning: Some(warning), ..copy.into() }
+    }
+}

@@ -1,0 +1,385 @@
+//! A cache before an upstream that does as a test says, with a clock that is moved by hand.
+
+use bytes::Bytes;
+use protocol::Reference;
+use tokio::sync::Semaphore;
+
+use super::*;
+use crate::directory::{KeptLogin, NewUpstream, ProjectChange, UPSTREAMS};
+use crate::fetch::tests::Place as Site;
+use crate::proxy::hostile::{self, Asked, Evil, INDEX, MANIFEST, answer, head, index};
+use crate::proxy::stage::{soon, until};
+use ground::world::{RealDisk, RealEntropy};
+use storage::RoomLimits;
+use storage::blobs::files::FileBlobs;
+use storage::meta::memory::MemoryMeta;
+use storage::uploads::testing::Yard;
+
+struct Hub {
+    mirror: Mirror,
+    place: Place,
+    site: Site,
+    evil: Evil,
+}
+
+fn known() -> Digest {
+    Digest::sha256(MANIFEST.as_bytes())
+}
+
+/// The answer to `HEAD` for [`MANIFEST`].
+fn described() -> Vec<u8> {
+    let (digest, length) = (known().to_string(), MANIFEST.len().to_string());
+    head(200, &[("content-type", INDEX), ("content-length", &length), ("docker-content-digest", &digest)])
+}
+
+fn tag() -> Reference {
+    "v1".parse().unwrap()
+}
+
+impl Hub {
+    async fn new(freshness: &str, play: impl Fn(&Asked) -> Vec<hostile::Act> + Send + Sync + 'static) -> Self {
+        let set = [("proxy_cache_freshness", freshness)];
+        Self::over(crate::fetch::tests::place().await, &set, Evil::new(play).await).await
+    }
+
+    /// The project `a` of a site stands for an upstream.
+    async fn over(site: Site, set: &[(&str, &str)], evil: Evil) -> Self {
+        let upstream = NewUpstream {
+            name: "there".into(),
+            kind: "docker-registry".into(),
+            url: "http://registry.test".into(),
+            ..NewUpstream::default()
+        };
+        let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Via::default() };
+        let (book, project) = (&site.directory, "a".parse().unwrap());
+        let made = book.change(&act, |draft| draft.create_upstream(&upstream, KeptLogin::Gone)).await;
+        let mut metadata = vec![(UPSTREAMS.to_owned(), Some(made.unwrap().to_string()))];
+        metadata.extend(set.iter().map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))));
+        let change = ProjectChange { metadata, ..ProjectChange::default() };
+        book.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
+        let mirror = Mirror::open(OpenMirror {
+            store: Arc::clone(&site.store),
+            directory: Arc::clone(&site.directory),
+            fetch: site.fetch.clone(),
+            clock: Arc::new(evil.clock.clone()),
+            entropy: Arc::new(RealEntropy),
+            fs: Arc::new(RealDisk),
+            network: evil.network(),
+            scope: site.yard.scope.clone(),
+            own: Own { credentials: Some(site.yard.dir.path("operators")), through: None },
+            most: None,
+            note: Note::at(Arc::new(RealDisk), site.yard.dir.root(), "caches"),
+        });
+        let place = mirror.place(&"a/library/app".parse().unwrap()).unwrap();
+        Self { mirror, place, site, evil }
+    }
+
+    async fn pull(&self) -> Result<Served, MirrorError> {
+        soon(self.mirror.manifest(&self.place, &tag(), false)).await
+    }
+
+    fn asked(&self, method: &str) -> usize {
+        self.evil.asked().iter().filter(|asked| asked.is(method)).count()
+    }
+}
+
+fn digest_of(served: &Served) -> Digest {
+    match &served.found {
+        Found::Here(manifest) => manifest.digest,
+        Found::Described { digest, .. } => *digest,
+    }
+}
+
+#[tokio::test]
+async fn who_joins_the_question_of_one_who_has_a_copy_gets_it_all_the_same() {
+    let go = Arc::new(Semaphore::new(0));
+    let told = Arc::clone(&go);
+    let hub = Hub::new("upstream-first", move |asked| match asked {
+        _ if asked.is("HEAD ") => vec![hostile::Act::Wait(Arc::clone(&told)), hostile::Act::Say(described())],
+        _ => index(MANIFEST),
+    })
+    .await;
+    // He saw the copy; the other one looked before it was there.
+    let reference = tag();
+    let mut first = Box::pin(hub.mirror.0.bring(&hub.place, &reference, Some(known())));
+    tokio::select! {
+        biased;
+        _ = &mut first => panic!("nobody answered yet"),
+        () = std::future::ready(()) => {}
+    }
+    let later = async {
+        until(|| hub.asked("HEAD ") == 1).await;
+        go.add_permits(1);
+    };
+    let (first, second, ()) = Box::pin(soon(async { tokio::join!(first, hub.pull(), later) })).await;
+    assert!(first.unwrap().manifest.is_none(), "it is the same");
+    assert_eq!(digest_of(&second.unwrap()), known());
+    assert_eq!((hub.asked("HEAD "), hub.asked("GET ")), (1, 1));
+}
+
+#[tokio::test]
+async fn what_was_verified_is_served_without_reading_it_and_no_longer_than_the_repository_has_it() {
+    let hub = Hub::new("local-first", |asked| match asked.number {
+        0 => index(MANIFEST),
+        _ => answer(404, &[], "{}"),
+    })
+    .await;
+    hub.pull().await.unwrap();
+    // Whoever read the disk now would find nothing.
+    hub.site.store.blobs().remove(&known()).await.unwrap();
+    for _ in 0..3 {
+        assert_eq!(digest_of(&hub.pull().await.unwrap()), known());
+    }
+    assert_eq!(hub.evil.asked().len(), 1);
+    hub.site.store.drop_cached((&hub.place.repository, hub.place.scope), &known()).await.unwrap();
+    assert!(matches!(hub.pull().await, Err(MirrorError::Absent(_))), "it went, and its upstream has it no more");
+}
+
+#[tokio::test]
+async fn an_upstream_that_is_away_is_not_asked_at_every_pull() {
+    let hub = Hub::new("ttl=60s", |asked| match asked.number {
+        0 => index(MANIFEST),
+        _ => answer(429, &[("retry-after", "900")], ""),
+    })
+    .await;
+    hub.pull().await.unwrap();
+    hub.evil.clock.advance(Duration::from_secs(120));
+    for questions in 2..=3 {
+        for _ in 0..20 {
+            assert_eq!(digest_of(&hub.pull().await.unwrap()), known(), "it is served meanwhile");
+            tokio::task::yield_now().await;
+        }
+        until(|| hub.mirror.totals().misses == questions).await;
+        hub.evil.clock.advance(BACKGROUND);
+    }
+    assert_eq!(hub.evil.asked().len(), 2);
+}
+
+/// An index whose bytes are its own.
+fn another(name: &str) -> String {
+    MANIFEST.replace("\"manifests\"", &format!("\"annotations\":{{\"name\":\"{name}\"}},\"manifests\""))
+}
+
+#[tokio::test]
+async fn of_a_tag_that_changes_between_two_questions_one_answer_is_given_whole() {
+    let hub = Hub::new("upstream-first", |asked| match asked {
+        _ if asked.number == 0 => index(MANIFEST),
+        // It moved since the first pull, and moves again before the next question.
+        _ if asked.is("HEAD ") => {
+            let digest = Digest::sha256(another("second").as_bytes()).to_string();
+            vec![hostile::Act::Say(head(200, &[("content-type", INDEX), ("docker-content-digest", &digest)]))]
+        }
+        _ => index(&another("third")),
+    })
+    .await;
+    hub.pull().await.unwrap();
+    let Found::Here(manifest) = hub.pull().await.unwrap().found else { panic!("it was asked for whole") };
+    assert_eq!(manifest.digest, Digest::sha256(another("third").as_bytes()));
+    assert_eq!(manifest.digest, Digest::sha256(&manifest.bytes));
+}
+
+#[tokio::test]
+async fn an_index_of_ten_thousand_children_is_given_as_it_is_and_asks_for_none() {
+    let child = |n: u32| {
+        let digest = Digest::sha256(&n.to_le_bytes());
+        format!(r#"{{"mediaType":"{INDEX}","digest":"{digest}","size":7}}"#)
+    };
+    let children: Vec<String> = (0..10_000).map(child).collect();
+    let body = MANIFEST.replace("[]", &format!("[{}]", children.join(",")));
+    let given = body.clone();
+    let hub = Hub::new("ttl=1h", move |_| index(&given)).await;
+    for _ in 0..2 {
+        let Found::Here(manifest) = hub.pull().await.unwrap().found else { panic!("it was asked for whole") };
+        assert!(manifest.bytes == body.as_bytes());
+    }
+    assert_eq!(hub.evil.asked().len(), 1);
+}
+
+/// What a test puts somewhere: half a MiB.
+fn piece(seed: u32) -> Bytes {
+    (0..128 * 1024_u32).flat_map(|at| (at ^ (seed << 20)).to_le_bytes()).collect()
+}
+
+#[tokio::test]
+async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
+    const DISK: u64 = 16 << 20;
+    let yard = Yard::new();
+    let (fs, clock) = (Arc::new(yard.disk.clone()), Arc::new(yard.clock.clone()));
+    let blobs = FileBlobs::open(fs, yard.dir.root(), clock, yard.scope.clone(), yard.health.clone()).unwrap();
+    yard.disk.set_size(DISK, yard.dir.root().into());
+    // Refused from 12 MiB on.
+    let limits = RoomLimits { ballast: 0, refuse_uploads_at: 75, keep_free: 0 };
+    let store = yard.store_within(Arc::new(MemoryMeta::default()), Arc::new(blobs), limits);
+    let site = crate::fetch::tests::place_over(yard, store).await;
+    let hub = Hub::over(site, &[("proxy_cache_pins", "library/app:keep")], Evil::new(|_| Vec::new()).await).await;
+    let (store, act, cached) = (&hub.site.store, hub.mirror.0.act(), (&hub.place.repository, hub.place.scope));
+    for seed in 0..16 {
+        let (bytes, digest) = (piece(seed), Digest::sha256(&piece(seed)));
+        assert!(store.cache(cached, &digest, bytes.clone(), act.clone()).await.unwrap());
+        let at = Timestamp(seed.into());
+        hub.mirror.0.note(|shelf, _| shelf.blob(hub.place.whose(), digest, bytes.len() as u64, at));
+    }
+    let of = |seed: u32| Digest::sha256(&piece(seed));
+    hub.mirror.0.note(|shelf, _| shelf.tag(hub.place.whose(), &"keep".parse().unwrap(), of(0)));
+    let pushed: RepositoryName = "b/x".parse().unwrap();
+    let scope = store.meta().scope(&pushed.project()).await.unwrap().unwrap();
+    // The oldest but one is part of an image of somebody, too.
+    assert!(store.link_held((&pushed, None), &of(1), act.clone()).await.unwrap());
+    hub.mirror.look_after(false).await;
+    assert_eq!(hub.mirror.totals().evicted, 0, "there is room");
+    for seed in 100..112 {
+        assert!(store.cache((&pushed, scope), &of(seed), piece(seed), act.clone()).await.unwrap());
+        hub.mirror.look_after(false).await;
+        assert_eq!(store.short_of_room(), 0, "after push {seed}");
+    }
+    let here = |digest: Digest| store.open(&digest).unwrap().is_some();
+    assert!(here(of(0)) && here(of(1)), "what is pinned, and what others hold");
+    assert!(!here(of(2)) && here(of(15)), "what was wanted least went");
+    assert!((100..112).all(|seed| here(of(seed))));
+}
+
+#[tokio::test]
+async fn who_may_pull_has_no_more_tags_written_for_all_sites_than_the_hour_allows() {
+    let hub = Hub::new("local-first", |_| index(MANIFEST)).await;
+    assert!((0..1000).all(|_| hub.mirror.0.may_tell()));
+    hub.pull().await.unwrap();
+    let topic = Inner::topic(&hub.place, &hub.place.repository, &"v1".parse().unwrap());
+    assert!(hub.site.store.meta().heads(&topic).await.unwrap().is_empty(), "it is known here alone");
+    assert_eq!(digest_of(&hub.pull().await.unwrap()), known());
+    assert_eq!(hub.asked("GET "), 1);
+}
+
+#[tokio::test]
+async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
+    let evil = Evil::new(|asked| match asked.header("authorization") {
+        Some(_) => index(MANIFEST),
+        None => answer(401, &[("www-authenticate", "Basic realm=\"here\"")], ""),
+    })
+    .await;
+    let hub = Hub::over(crate::fetch::tests::place().await, &[("proxy_cache_freshness", "upstream-first")], evil).await;
+    let operators = hub.site.yard.dir.path("operators");
+    std::fs::create_dir(&operators).unwrap();
+    std::fs::write(operators.join("there"), "ann:secret").unwrap();
+    let who_saw = || -> Vec<String> {
+        let asked = hub.evil.asked();
+        let saw = asked.iter().filter(|asked| asked.header("authorization").is_some());
+        saw.map(|asked| asked.host().to_owned()).collect()
+    };
+    assert!(hub.pull().await.is_ok());
+    assert_eq!(who_saw().iter().filter(|host| *host != "registry.test").count(), 0);
+    let seen = who_saw().len();
+    assert!(seen > 0);
+    let act = Act { actor: "test".into(), at: Timestamp(2), request: "r".into(), via: Via::default() };
+    let is = hub.place.upstreams[0].clone();
+    let moved = NewUpstream { url: "http://elsewhere.test".into(), ..NewUpstream::from(&*is) };
+    let change = hub.site.directory.change(&act, |draft| draft.change_upstream(is.id, &moved, KeptLogin::AsItIs));
+    change.await.unwrap();
+    // Also by a node that starts anew and knows what was written down.
+    let parts = &hub.mirror.0.parts;
+    let again = Mirror::open(OpenMirror {
+        store: Arc::clone(&parts.store),
+        directory: Arc::clone(&parts.directory),
+        fetch: parts.fetch.clone(),
+        clock: Arc::clone(&parts.clock),
+        entropy: Arc::clone(&parts.entropy),
+        fs: Arc::clone(&parts.fs),
+        network: Arc::clone(&parts.network),
+        scope: parts.scope.clone(),
+        own: parts.own.clone(),
+        most: None,
+        note: parts.note.clone(),
+    });
+    for mirror in [&hub.mirror, &again] {
+        let place = mirror.place(&"a/library/app".parse().unwrap()).unwrap();
+        let refused = soon(mirror.manifest(&place, &"v2".parse().unwrap(), false)).await;
+        assert!(refused.is_err(), "{refused:?}");
+        // Nor does a trial of the same place get it that is not the upstream's own.
+        assert!(soon(mirror.ping(&place.upstreams[0], None, true)).await.is_err());
+        assert!(soon(mirror.ping(&place.upstreams[0], None, false)).await.is_ok(), "it answers, and wants a login");
+    }
+    assert_eq!(who_saw().len(), seen, "elsewhere nobody heard the password");
+}
+
+#[tokio::test]
+async fn a_layer_that_broke_off_comes_though_its_upstream_gives_no_parts_and_says_no_length() {
+    let bytes: Vec<u8> = (0..300_000_u32).map(|at| (at * 7 + at / 251) as u8).collect();
+    let digest = Digest::sha256(&bytes);
+    let kind = "application/vnd.oci.image.manifest.v1+json";
+    // As Go writes an image without layers.
+    let image = format!(
+        r#"{{"schemaVersion":2,"mediaType":"{kind}","config":{{"mediaType":"a/b","digest":"{digest}","size":300000,"annotations":null}},"layers":null}}"#
+    );
+    let whole = bytes.clone();
+    let hub = Hub::new("upstream-first", move |asked| match asked {
+        _ if asked.is("/manifests/") => answer(200, &[("content-type", kind)], &image),
+        _ if asked.header("range").is_some() => answer(416, &[], ""),
+        _ => {
+            let mut said = head(200, &[("transfer-encoding", "chunked")]);
+            said.extend(format!("{:x}\r\n", whole.len()).as_bytes());
+            if asked.number == 1 {
+                said.extend(&whole[..100_000]);
+                return vec![hostile::Act::Say(said), hostile::Act::Close];
+            }
+            said.extend(&whole);
+            said.extend(b"\r\n0\r\n\r\n");
+            vec![hostile::Act::Say(said)]
+        }
+    })
+    .await;
+    hub.pull().await.unwrap();
+    let Piece::Coming(follower) = soon(hub.mirror.blob(&hub.place, &digest)).await.unwrap() else { panic!("not here") };
+    assert_eq!(soon(follower.whole()).await.unwrap().size, 300_000);
+    assert_eq!(hub.asked("HEAD "), 0, "the manifest says how long it is");
+}
+
+#[tokio::test]
+async fn a_login_from_a_file_goes_to_a_new_realm_only_when_the_operator_allows_it() {
+    for file in ["ann:secret", "http://registry.test\nann:secret"] {
+        let hub = Hub::new("upstream-first", |asked| match asked {
+            _ if asked.is("/token") => answer(200, &[], r#"{"token":"t"}"#),
+            _ if asked.header("authorization").is_some() => index(MANIFEST),
+            _ => answer(401, &[("www-authenticate", "Bearer realm=\"http://elsewhere.test/token\"")], ""),
+        })
+        .await;
+        let operators = hub.site.yard.dir.path("operators");
+        std::fs::create_dir(&operators).unwrap();
+        std::fs::write(operators.join("there"), file).unwrap();
+        hub.mirror.0.settle_logins().await;
+        let realms = ["elsewhere.test".to_owned()].into();
+        let wider = Arc::new(governed::Upstream { realms, ..(*hub.place.upstreams[0]).clone() });
+        let refused = soon(hub.mirror.ping(&wider, None, true)).await.unwrap_err().to_string();
+        assert!(refused.contains("there.allow") && refused.contains("realm elsewhere.test"), "{refused}");
+        assert!(hub.mirror.client(&wider).await.is_err() && hub.evil.asked().is_empty());
+        std::fs::write(operators.join("there.allow"), "realm elsewhere.test\n").unwrap();
+        soon(hub.mirror.ping(&wider, None, true)).await.unwrap();
+        assert!(hub.evil.asked().iter().any(|asked| asked.is("/token") && asked.header("authorization").is_some()));
+    }
+}
+
+#[tokio::test]
+async fn what_a_private_project_held_before_it_had_an_upstream_is_not_given_through_another() {
+    for is_public in [false, true] {
+        let (digest, kind) = (Digest::sha256(b"secret"), "application/vnd.oci.image.manifest.v1+json");
+        let image = format!(
+            r#"{{"schemaVersion":2,"mediaType":"{kind}","config":{{"mediaType":"a/b","digest":"{digest}","size":6}},"layers":[]}}"#
+        );
+        let hub = Hub::new("upstream-first", move |asked| {
+            if asked.is("/manifests/") { answer(200, &[("content-type", kind)], &image) } else { answer(404, &[], "") }
+        })
+        .await;
+        let pushed: RepositoryName = "b/x".parse().unwrap();
+        let (store, act, project) = (&hub.site.store, hub.mirror.0.act(), pushed.project());
+        let scope = store.meta().scope(&project).await.unwrap().unwrap();
+        assert!(store.cache((&pushed, scope), &digest, Bytes::from_static(b"secret"), act.clone()).await.unwrap());
+        let metadata = vec![(UPSTREAMS.to_owned(), Some(hub.place.upstreams[0].id.to_string()))];
+        let change = ProjectChange { public: Some(is_public), metadata, ..ProjectChange::default() };
+        hub.site.directory.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
+        hub.pull().await.unwrap();
+        let is_given = match soon(hub.mirror.blob(&hub.place, &digest)).await {
+            Ok(Piece::Linked) => true,
+            Ok(Piece::Coming(follower)) => soon(follower.whole()).await.is_ok(),
+            Err(_) => false,
+        };
+        assert_eq!(is_given, is_public);
+    }
+}

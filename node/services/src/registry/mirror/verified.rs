@@ -1,0 +1,122 @@
+//! Manifests that were read and held against their digest a while ago, so that a pull of what everybody wants reads, hashes
+//! and parses nothing.
+//!
+//! State: [`Verified`] owns them, a bounded number of bytes in memory. Which repositories have them is not known here: who
+//! serves one asks the store for that first.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use protocol::{Digest, Manifest, MediaType};
+
+use super::manifests::parts;
+use storage::meta::StoredManifest;
+
+/// Most bytes of what is kept, as far as they are counted.
+const MOST: usize = 16 << 20;
+/// What an entry costs beside its bytes, and each thing it names.
+const EACH: usize = 256;
+
+/// A manifest that is what its name says.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Read {
+    pub(super) manifest: StoredManifest,
+    /// What it names, with lengths.
+    pub(super) parts: Vec<(Digest, u64)>,
+    /// What it speaks about.
+    pub(super) subject: Option<Digest>,
+    /// Its artifact type, or the media type of its config.
+    pub(super) artifact_type: Option<MediaType>,
+}
+
+impl Read {
+    /// Of one that was held against its digest by the caller.
+    pub(super) fn of(manifest: StoredManifest, parsed: &Manifest) -> Self {
+        let (subject, artifact_type) =
+            (parsed.subject().map(|subject| subject.digest), parsed.artifact_type().cloned());
+        Self { manifest, parts: parts(parsed), subject, artifact_type }
+    }
+
+    /// Its length in bytes.
+    pub(super) const fn size(&self) -> u64 {
+        self.manifest.bytes.len() as u64
+    }
+
+    const fn cost(&self) -> usize {
+        self.manifest.bytes.len() + (self.parts.len() + 1) * EACH
+    }
+}
+
+/// What was wanted lately, and what was wanted before that: when there is no room the latter goes at once.
+#[derive(Debug, Default)]
+struct Halves {
+    young: HashMap<Digest, Arc<Read>>,
+    old: HashMap<Digest, Arc<Read>>,
+    /// Of the young ones.
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Verified(Mutex<Halves>);
+
+impl Verified {
+    pub(super) fn get(&self, digest: &Digest) -> Option<Arc<Read>> {
+        let mut halves = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(read) = halves.young.get(digest) {
+            return Some(Arc::clone(read));
+        }
+        let read = halves.old.remove(digest)?;
+        halves.keep(Arc::clone(&read));
+        Some(read)
+    }
+
+    pub(super) fn keep(&self, read: Arc<Read>) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).keep(read);
+    }
+}
+
+impl Halves {
+    fn keep(&mut self, read: Arc<Read>) {
+        let cost = read.cost();
+        if cost > MOST / 2 {
+            return;
+        }
+        if self.bytes + cost > MOST / 2 {
+            self.old = std::mem::take(&mut self.young);
+            self.bytes = 0;
+        }
+        if self.young.insert(read.manifest.digest, read).is_none() {
+            self.bytes += cost;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    fn manifest(n: u32, len: usize) -> Arc<Read> {
+        let bytes = Bytes::from(vec![b' '; len]);
+        let media_type = protocol::media_type::OCI_INDEX.parse().unwrap();
+        let manifest = StoredManifest { digest: Digest::sha256(&n.to_be_bytes()), media_type, bytes };
+        Arc::new(Read { manifest, parts: Vec::new(), subject: None, artifact_type: None })
+    }
+
+    #[test]
+    fn what_is_wanted_stays_and_memory_is_bounded() {
+        let (verified, popular) = (Verified::default(), manifest(0, 10));
+        verified.keep(Arc::clone(&popular));
+        for n in 1..200 {
+            verified.keep(manifest(n, 1 << 20));
+            assert_eq!(verified.get(&popular.manifest.digest), Some(Arc::clone(&popular)), "{n}");
+            let halves = verified.0.lock().unwrap();
+            let all: usize = halves.young.values().chain(halves.old.values()).map(|read| read.cost()).sum();
+            assert!(all <= MOST, "{all}");
+        }
+        assert_eq!(verified.get(&manifest(1, 0).manifest.digest), None);
+        verified.keep(manifest(999, MOST));
+        assert_eq!(verified.get(&manifest(999, 0).manifest.digest), None, "one alone does not take all the room");
+    }
+}

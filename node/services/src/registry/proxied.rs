@@ -1,0 +1,252 @@
+//! Reads as clients ask for them: what was pushed here, and where the project stands for other registries, what they have.
+
+use std::collections::BTreeSet;
+
+use protocol::{Digest, Manifest, MediaType, ProjectName, Reference, RepositoryName, Tag};
+
+use super::blobs::{Blob, BlobError, Readable};
+use super::manifests::ManifestError;
+use super::mirror::{MirrorError, Piece, Place, Plan, Prefetched, Served};
+use super::{Fault, Listing, Page, Referrer, Registry, TagError};
+use crate::directory::{ProjectEntry, Proxied};
+use crate::fetch::FetchError;
+use crate::policy::{Permit, ProjectPermit, Pull};
+use ground::workers::breathe;
+
+/// Most manifests of one image that are fetched ahead from other sites.
+const MAX_MANIFESTS: usize = 1000;
+
+/// A project that stands for a registry, to who names that registry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StandIn {
+    /// The project.
+    pub project: ProjectName,
+    /// Whether those without an account are given what it has.
+    pub open: bool,
+}
+
+/// What is done at a pull, and why.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WhyPull {
+    /// The upstreams that would be asked, and whether each is left alone for now.
+    pub upstreams: Vec<(String, bool)>,
+    /// The upstreams whose last request failed, each with the cause.
+    pub failures: Vec<(String, String)>,
+    /// What follows; `None`: it was pushed here, and nobody is asked.
+    pub plan: Option<Plan>,
+}
+
+impl Registry {
+    /// The projects that stand for the registry runtimes call so: those that ask it first and were made first before others.
+    #[must_use]
+    pub fn stand_ins(&self, ns: &str) -> Vec<StandIn> {
+        self.directory.read(|book| {
+            let Some(upstream) = book.upstreams().meant_by(ns) else { return Vec::new() };
+            let stands = book.projects().filter_map(|project| {
+                let at = Proxied::upstreams_of(&project.settings).iter().position(|id| *id == upstream.id)?;
+                Some(((at, project.settings.id), project))
+            });
+            let mut stands: Vec<_> = stands.collect();
+            stands.sort_unstable_by_key(|(rank, _)| *rank);
+            let stand_in = |project: &ProjectEntry| StandIn {
+                project: project.name.clone(),
+                open: upstream.open && project.settings.public,
+            };
+            stands.into_iter().map(|(_, project)| stand_in(project)).collect()
+        })
+    }
+
+    /// The manifest a reference names. `head`: no more is wanted than what it is.
+    ///
+    /// # Errors
+    /// [`ManifestError`].
+    pub async fn read_manifest(
+        &self,
+        permit: &Permit<Pull>,
+        reference: &Reference,
+        head: bool,
+    ) -> Result<Served, ManifestError> {
+        let repository = permit.repository();
+        let Some(place) = self.mirror.place(repository) else {
+            return Ok(self.manifest(permit, reference).await?.into());
+        };
+        // What was pushed before the project stood for others is its own.
+        for name in place.repositories() {
+            if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(Fault::from)? {
+                return Ok(own.into());
+            }
+        }
+        Ok(self.mirror.manifest(&place, reference, head).await?)
+    }
+
+    /// Refuses a blob of a repository that the project's patterns exclude, unless a manifest that was pushed here needs it.
+    pub(super) async fn check_taken(&self, place: &Place, digest: &Digest) -> Result<(), BlobError> {
+        let Err(excluded) = place.taken() else { return Ok(()) };
+        for name in place.repositories() {
+            if self.store.meta().pinned_by(name, digest).await.map_err(Fault::from)?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(excluded.into())
+    }
+
+    pub(super) async fn mirrored_blob(&self, place: &Place, digest: &Digest) -> Result<Readable, BlobError> {
+        self.check_taken(place, digest).await?;
+        for name in place.repositories() {
+            match self.open_blob_of(name, digest).await {
+                Ok(open) => {
+                    self.mirror.hit(place, digest, open.size);
+                    return Ok(Readable::Here(open));
+                }
+                Err(BlobError::Unknown | BlobError::Damaged) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        match self.mirror.blob(place, digest).await {
+            Ok(Piece::Linked) => Ok(Readable::Here(self.open_blob_of(&place.repository, digest).await?)),
+            Ok(Piece::Coming(follower)) => Ok(Readable::Coming(follower)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) fn mirrored_size(&self, repository: &RepositoryName, digest: &Digest) -> Option<Blob> {
+        let place = self.mirror.place(repository).filter(|place| place.taken().is_ok())?;
+        Some(Blob { digest: *digest, size: self.mirror.size(&place, digest)? })
+    }
+
+    /// Tags of a repository that stands for another; `None`: it does not.
+    pub(super) async fn mirrored_tags(
+        &self,
+        repository: &RepositoryName,
+        page: &Page,
+    ) -> Option<Result<Listing<Tag>, TagError>> {
+        let place = self.mirror.place(repository)?;
+        Some(match self.mirror.tags(&place, page).await {
+            Ok(listing) => listing.ok_or(TagError::UnknownRepository),
+            Err(error) => Err(error.into()),
+        })
+    }
+
+    /// What refers to a manifest of another registry; `None`: the repository stands for none.
+    pub(super) async fn mirrored_referrers(
+        &self,
+        repository: &RepositoryName,
+        subject: &Digest,
+        artifact_type: Option<&MediaType>,
+        page: &Page,
+    ) -> Option<Result<Listing<Referrer>, MirrorError>> {
+        let place = self.mirror.place(repository)?;
+        let all = match self.mirror.referrers(&place, subject).await {
+            Ok(all) => all,
+            Err(MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned) => Vec::new(),
+            // That nothing refers to it would be believed: an image without a signature is another thing than one whose
+            // signature can't be asked for.
+            Err(error) => return Some(Err(error)),
+        };
+        let mut named: Vec<(String, Referrer)> = all.into_iter().map(|one| (one.digest.to_string(), one)).collect();
+        named.retain(|(name, one)| {
+            page.after.as_ref().is_none_or(|after| name > after)
+                && artifact_type.is_none_or(|wanted| one.artifact_type.as_ref() == Some(wanted))
+        });
+        named.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        let more = named.len() > page.limit;
+        named.truncate(page.limit);
+        Some(Ok(Listing { items: named.into_iter().map(|(_, one)| one).collect(), more }))
+    }
+
+    /// Fetches an image ahead, from upstreams or from other sites; `None`: there is no such image. An upstream's image keeps
+    /// coming when the caller goes away.
+    ///
+    /// # Errors
+    /// [`BlobError`].
+    pub async fn prefetch(
+        &self,
+        permit: &ProjectPermit,
+        repository: &RepositoryName,
+        reference: Reference,
+    ) -> Result<Option<Prefetched>, BlobError> {
+        if repository.project() != *permit.name() {
+            return Ok(None);
+        }
+        let Some(place) = self.mirror.place(repository) else {
+            return Box::pin(self.prefetch_from_sites(repository, reference)).await;
+        };
+        let mirror = self.mirror.clone();
+        let work = self.scope.run("prefetch", async move { mirror.prefetch(&place, &reference).await });
+        Ok(Some(work.await.map_err(Fault::from)??))
+    }
+
+    /// All platforms of a pushed image, one blob at a time.
+    async fn prefetch_from_sites(
+        &self,
+        repository: &RepositoryName,
+        reference: Reference,
+    ) -> Result<Option<Prefetched>, BlobError> {
+        let (meta, mut fetched) = (self.store.meta(), Prefetched::default());
+        let (mut seen, mut waiting) = (BTreeSet::new(), vec![reference]);
+        while let Some(reference) = waiting.pop() {
+            breathe().await;
+            let absent = meta.absent_manifest(repository, &reference).await.map_err(Fault::from)?;
+            if let Some(digest) = absent
+                && !self.fetch.manifest(repository, &digest).await?
+            {
+                return Err(FetchError::Absent.into());
+            }
+            let Some(stored) = meta.manifest(repository, &reference).await.map_err(Fault::from)? else { continue };
+            let Ok(manifest) = Manifest::parse(&stored.bytes, Some(&stored.media_type)) else { continue };
+            fetched.manifests += 1;
+            let blobs: BTreeSet<Digest> = manifest.required_blobs().map(|blob| blob.digest).collect();
+            for digest in &blobs {
+                breathe().await;
+                let row = meta.blob(repository, digest).await.map_err(Fault::from)?;
+                if row.is_some_and(|row| row.quarantined.is_none()) {
+                    fetched.here += 1;
+                    continue;
+                }
+                let wanted = self.fetch.wanted(repository, digest).await?.ok_or(BlobError::Unknown)?;
+                let follower = self.fetch.from_sites(wanted).await?;
+                fetched.bytes += follower.whole().await?.size;
+                fetched.blobs += 1;
+            }
+            for child in manifest.children() {
+                if seen.len() < MAX_MANIFESTS && seen.insert(child.digest) {
+                    waiting.push(Reference::Digest(child.digest));
+                }
+            }
+        }
+        Ok((fetched.manifests > 0).then_some(fetched))
+    }
+
+    /// What would be done at a pull of a tag.
+    ///
+    /// # Errors
+    /// [`ManifestError`].
+    pub async fn why_pull(
+        &self,
+        _permit: &ProjectPermit,
+        repository: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<WhyPull, ManifestError> {
+        let own = self.store.meta().manifest(repository, &Reference::Tag(tag.clone())).await.map_err(Fault::from)?;
+        let Some(place) = self.mirror.place(repository).filter(|_| own.is_none()) else {
+            return own
+                .map(|_| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })
+                .ok_or(ManifestError::Unknown);
+        };
+        let standings = self.mirror.standings();
+        let rests = |id: u32| standings.iter().any(|(is, how)| is.id == id && how.resting);
+        let upstreams = place.upstreams.iter().map(|is| (is.name.clone(), rests(is.id))).collect();
+        let failures = place
+            .upstreams
+            .iter()
+            .filter_map(|is| Some((is.name.clone(), self.mirror.last_error(is)?.to_string())))
+            .collect();
+        Ok(WhyPull { upstreams, failures, plan: Some(self.mirror.plan(&place, tag).await?) })
+    }
+
+    /// The caches of other registries' content.
+    #[must_use]
+    pub const fn mirror(&self) -> &super::Mirror {
+        &self.mirror
+    }
+}

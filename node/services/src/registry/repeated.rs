@@ -1,0 +1,113 @@
+//! What was said in one project, said again in the one that its name means. Decides, signs, and keeps nothing.
+//!
+//! Manifests and tags become records of this node, with the times and the people of before, and without predecessors: nobody in the
+//! other project had seen them. So of a tag that both have, the later push counts, and both are kept and shown. What was said again
+//! once is not said a second time, also when somebody has deleted it since.
+
+use std::sync::Arc;
+
+use protocol::identity::NodeSecret;
+use protocol::record::value::{TagMode, Tagged, Value};
+use protocol::record::{Draft, Held, HybridTime, Incarnation, Kind, Position};
+use protocol::view::Topic;
+use protocol::{Timestamp, canonical};
+
+use crate::directory::ProjectEntry;
+use storage::meta::{MetaError, MetaStore, TagVersion};
+
+/// Versions of a tag looked through for one that is there.
+const HISTORY: usize = 1000;
+
+/// Who says it again, and where it was said.
+pub(super) struct Voice<'a> {
+    /// Where it was said.
+    pub(super) from: &'a dyn MetaStore,
+    /// Where it is said again.
+    pub(super) into: &'a dyn MetaStore,
+    /// What this node signs with.
+    pub(super) secret: &'a NodeSecret,
+    /// Now: nothing is said of later.
+    pub(super) now: Timestamp,
+}
+
+impl Voice<'_> {
+    /// What these records of one project say in another, as far as it counts and is not said there; `actor` names who said it.
+    pub(super) async fn repeat(
+        &self,
+        project: &ProjectEntry,
+        records: &[&Held],
+        actor: impl Fn(&str) -> String,
+    ) -> Result<Vec<Held>, MetaError> {
+        let Some(first) = records.first() else { return Ok(Vec::new()) };
+        let grant = self.into.membership().grant;
+        // A life of its own for these records, and another each time: less may be left to say after a crash.
+        let mut seed = [first.record.id().0, grant.0, project.scope.0].concat();
+        seed.extend(self.now.0.to_le_bytes());
+        let [a, b, c, d, e, f, g, h, ..] = blake3::derive_key("portolan said again 1", &seed);
+        let incarnation = Incarnation(u64::from_le_bytes([a, b, c, d, e, f, g, h]));
+        let mut said: Vec<Held> = Vec::new();
+        for held in records {
+            let Some((topic, value)) = self.anew(project, held).await? else { continue };
+            let Some(body) = held.record.body() else { continue };
+            let draft = Draft {
+                scope: topic.scope,
+                time: held.record.time().min(HybridTime::at(self.now)),
+                kind: topic.kind,
+                key: topic.key,
+                value: Some(&value),
+                position: Position { incarnation, seq: said.len() as u64 + 1 },
+                grant,
+                actor: &actor(&body.actor),
+                prev: Vec::new(),
+            };
+            let record = draft.sign(self.secret);
+            let record =
+                record.map_err(|error| MetaError::Damaged(format!("a record can't be said again: {error}")))?;
+            said.push(Held { record, value: Some(Arc::from(value)) });
+        }
+        Ok(said)
+    }
+
+    /// What a record says in another project; `None`: nothing that is not said there, or what counts no more.
+    async fn anew(&self, project: &ProjectEntry, held: &Held) -> Result<Option<(Topic, Vec<u8>)>, MetaError> {
+        let Some(old) = Topic::of(&held.record) else { return Ok(None) };
+        if !matches!(old.kind, Kind::MANIFEST | Kind::TAG) {
+            return Ok(None);
+        }
+        let heads = self.from.heads(&old).await?;
+        let is_live = heads.first().is_some_and(|live| live.record.id() == held.record.id());
+        let Some(value) = held.value.as_deref().filter(|_| is_live) else { return Ok(None) };
+        let topic = Topic { scope: project.scope, ..old };
+        let there = self.into.heads(&topic).await?;
+        match Value::read(topic.kind, value) {
+            Ok(Value::Pushed(_)) => {
+                let is_there = there.iter().any(|head| head.value.is_some());
+                Ok((!is_there && !self.was_said(&there, held).await?).then(|| (topic, value.to_vec())))
+            }
+            Ok(Value::Tagged(Tagged { digest: Some(digest), .. })) => {
+                let Some((repository, tag)) = topic.key.as_tag() else { return Ok(None) };
+                let names_one = there.iter().any(|head| TagVersion::read(head).is_ok_and(|head| head.digest.is_some()));
+                if !there.is_empty() {
+                    let (at, history) =
+                        (held.record.time().moment(), self.into.tag_history(&repository, &tag, HISTORY).await?);
+                    // Where they went on from the same image, they went on; and what was said again once, was said.
+                    if history.iter().any(|was| was.digest == Some(digest) && (names_one || was.at == at)) {
+                        return Ok(None);
+                    }
+                }
+                let home = matches!(project.settings.mode, TagMode::Home(_));
+                let tagged = Tagged { digest: Some(digest), epoch: project.settings.epoch, home };
+                Ok(Some((topic, canonical::encode(&tagged))))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether this node said a record again before, and somebody deleted what it said: these are the heads.
+    async fn was_said(&self, heads: &[Held], held: &Held) -> Result<bool, MetaError> {
+        let deleted = heads.iter().filter_map(|head| head.record.body()).flat_map(|body| body.prev.clone()).collect();
+        let (me, time) = (self.secret.key(), held.record.time());
+        let is_it = |was: &Held| was.record.author() == me && was.record.time() == time;
+        Ok(self.into.held_records(deleted).await?.iter().any(is_it))
+    }
+}

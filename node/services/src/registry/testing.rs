@@ -1,0 +1,44 @@
+//! For tests: the status of a healthy node, and chart archives.
+#![allow(missing_docs, clippy::unwrap_used, clippy::new_without_default, reason = "for tests only")]
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use protocol::Timestamp;
+use storage::meta::Counts;
+
+use super::maintenance::{DiskStatus, Status};
+
+pub fn healthy() -> Status {
+    Status {
+        version: "0.1.0".into(),
+        started: Timestamp(0),
+        uptime_seconds: 7200,
+        listen: vec!["127.0.0.1:5000".into()],
+        data: "portolan-data".into(),
+        read_only: None,
+        counts: Counts::default(),
+        disk: DiskStatus { total: 10 << 30, available: 5 << 30, refusing_uploads: None, ballast: true, coming: None },
+        uploads: 2,
+        gc: None,
+        scrub: None,
+        snapshot: Some(Timestamp(3_600_000)),
+        out_of_mesh: None,
+        other_sites: Vec::new(),
+        contested_ids: vec![],
+        made_twice: vec![],
+        unscanned: 0,
+        silent_proxy: None,
+    }
+}
+
+/// An archive of these files.
+pub fn packed(files: &[(&str, &[u8])]) -> Vec<u8> {
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::best()));
+    for (path, bytes) in files {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(bytes.len() as u64);
+        header.set_mode(0o644);
+        archive.append_data(&mut header, path, *bytes).unwrap();
+    }
+    archive.into_inner().unwrap().finish().unwrap()
+}

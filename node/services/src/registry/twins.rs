@@ -1,0 +1,289 @@
+//! Two projects of one name, made while sites did not hear of each other. The name means the earlier; so each site says again there
+//! what it had said in the later, and nothing that was acknowledged is lost from sight.
+//!
+//! That must show nothing to people who could not see it. Where it would, it waits for the word of an administrator of the system
+//! ([`Registry::merge_project`]). State: which of them this site is done with, in a setting.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use protocol::identity::NodeSecret;
+use protocol::record::governed::{Entity, Member};
+use protocol::record::value::{Life, Settings, TagMode, Value};
+use protocol::record::{Action, Held, HybridTime, Kind, RecordId, ScopeId};
+use protocol::seam::Clock;
+use protocol::trust::Trust;
+use protocol::view::Topic;
+use protocol::{Digest, ProjectName, RepositoryName};
+
+use super::Registry;
+use super::projects::still_administers;
+use super::repeated::Voice;
+use crate::directory::{BUILT_IN, Book, Directory, DirectoryError, MERGE, ProjectChange, ProjectEntry};
+use crate::mesh::Site;
+use crate::policy::AdminPermit;
+use storage::Store;
+use storage::meta::{Act, BringOver, MetaError, RecordAt, Via};
+
+/// Where it is kept which are done.
+const DONE: &str = "twins";
+
+/// Most that are remembered; the oldest are looked at again, which changes nothing.
+const MOST: usize = 10_000;
+
+/// Between two looks.
+const LOOK: Duration = Duration::from_secs(5);
+
+/// Records looked at in one go.
+const PAGE: usize = 256;
+
+/// The permission to see what is in a project.
+const PULL: &str = "repository:pull";
+
+/// A later project, and the one its name means.
+type Pair = (ScopeId, ScopeId);
+
+/// See the module.
+#[derive(Debug)]
+pub struct Twins {
+    store: Arc<Store>,
+    directory: Arc<Directory>,
+    site: Arc<Site>,
+    secret: NodeSecret,
+    clock: Arc<dyn Clock>,
+    /// What waits, why, and what ends it.
+    waits: Mutex<BTreeMap<ProjectName, String>>,
+}
+
+impl Twins {
+    /// Nothing was looked at yet.
+    #[must_use]
+    pub fn new(
+        store: Arc<Store>,
+        directory: Arc<Directory>,
+        site: Arc<Site>,
+        secret: NodeSecret,
+        clock: Arc<dyn Clock>,
+    ) -> Arc<Self> {
+        Arc::new(Self { store, directory, site, secret, clock, waits: Mutex::default() })
+    }
+
+    /// Sees to them as long as it is polled.
+    pub async fn follow(self: Arc<Self>) {
+        let mut seen: Option<(_, Arc<Trust>)> = None;
+        loop {
+            // What is said of projects and their people changes the book; what this site may do follows from trust.
+            let (last, trust) = (self.directory.read(Book::last), self.store.meta().trust());
+            let is_same = seen.as_ref().is_some_and(|(seen, by)| *seen == last && Arc::ptr_eq(by, &trust));
+            if !is_same && self.site.member().is_some() && !self.site.is_leaving() {
+                match self.look().await {
+                    Ok(()) => seen = Some((last, trust)),
+                    Err(error) => {
+                        tracing::warn!(%error, "projects of one name could not be brought together: again soon")
+                    }
+                }
+            }
+            self.clock.sleep(LOOK).await;
+        }
+    }
+
+    /// A line for each that waits, for people.
+    #[must_use]
+    pub fn waiting(&self) -> Vec<String> {
+        let waits = self.waits.lock().unwrap_or_else(PoisonError::into_inner);
+        waits.iter().map(|(name, why)| format!("project {name} was made twice: {why}")).collect()
+    }
+
+    async fn look(&self) -> Result<(), MetaError> {
+        let meta = self.store.meta();
+        let mut done = self.done().await?;
+        let mut waits = BTreeMap::new();
+        for (name, scope) in meta.scopes().await? {
+            let meant = self.directory.read(|book| book.project(&name).filter(|meant| meant.scope != scope).cloned());
+            let Some(meant) = meant else { continue };
+            if done.contains(&(scope, meant.scope)) {
+                continue;
+            }
+            let Some(later) = self.open(&scope).await? else { continue };
+            let why = self.directory.read(|book| withheld(book, &meant, &scope, &later));
+            let why = why.map(|why| format!("{why}. To show both as one: portolan project merge {name}"));
+            if let Some(why) = why.or_else(|| self.shut(&meant)) {
+                if self.has_said(&scope).await? {
+                    waits.insert(name, why);
+                }
+                continue;
+            }
+            self.repeat(&scope, &meant).await?;
+            done.insert((scope, meant.scope));
+            self.keep(&done).await?;
+        }
+        *self.waits.lock().unwrap_or_else(PoisonError::into_inner) = waits;
+        Ok(())
+    }
+
+    /// How the project of a scope is set; `None`: nobody made one there that counts, or it was deleted.
+    async fn open(&self, scope: &ScopeId) -> Result<Option<Settings>, MetaError> {
+        let heads = self.store.meta().heads(&Topic::project(*scope)).await?;
+        let read = |held: &Held| match Value::read(Topic::project(*scope).kind, held.value.as_deref()?) {
+            Ok(Value::Project(project)) => Some(project.life),
+            _ => None,
+        };
+        let lives: Vec<Life> = heads.iter().filter_map(read).collect();
+        let mut open = lives.iter().map(|life| if let Life::Open(settings) = life { Some(settings) } else { None });
+        let is_open = !lives.is_empty() && open.clone().all(|settings| settings.is_some());
+        Ok(open.next().flatten().filter(|_| is_open).cloned())
+    }
+
+    /// Why this site can't write to a project.
+    fn shut(&self, project: &ProjectEntry) -> Option<String> {
+        let meta = self.store.meta();
+        let (trust, grant) = (meta.trust(), meta.membership().grant);
+        let may = |action| trust.allows(&grant, action, &project.scope, Some(&project.name));
+        if !may(Action::Push) || !may(Action::Tag) {
+            return Some("what this site pushed to the later is shown when it may write to the earlier, too".into());
+        }
+        match &project.settings.mode {
+            TagMode::Home(site) if *site != self.site.name() => Some(format!(
+                "tags of the earlier are written at {site} alone, so what this site pushed to the later is not shown. Take that \
+                 back for a while, or push it again"
+            )),
+            TagMode::Home(_) | TagMode::Converge => None,
+        }
+    }
+
+    /// Whether this site wrote anything there.
+    async fn has_said(&self, scope: &ScopeId) -> Result<bool, MetaError> {
+        let (meta, me) = (self.store.meta(), self.secret.key());
+        let mut after = RecordAt { scope: *scope, time: HybridTime::default(), id: RecordId([0; 32]) };
+        loop {
+            let page = meta.records(Some(after), PAGE).await?;
+            let there: Vec<&Held> = page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
+            let is_content = |held: &&Held| {
+                let kind = held.record.body().map(|body| body.kind);
+                held.record.author() == me && matches!(kind, Some(Kind::MANIFEST | Kind::TAG))
+            };
+            if there.iter().any(is_content) {
+                return Ok(true);
+            }
+            match there.last() {
+                Some(last) if page.more && there.len() == page.items.len() => after = RecordAt::of(last),
+                Some(_) | None => return Ok(false),
+            }
+        }
+    }
+
+    /// Says again what this site had said; others do so for themselves.
+    async fn repeat(&self, scope: &ScopeId, meant: &ProjectEntry) -> Result<(), MetaError> {
+        let (meta, me) = (self.store.meta(), self.secret.key());
+        let mut after = RecordAt { scope: *scope, time: HybridTime::default(), id: RecordId([0; 32]) };
+        let mut count = 0;
+        loop {
+            let page = meta.records(Some(after), PAGE).await?;
+            let there: Vec<&Held> = page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
+            let own: Vec<&Held> = there.iter().copied().filter(|held| held.record.author() == me).collect();
+            let voice = Voice { from: meta, into: meta, secret: &self.secret, now: self.clock.now() };
+            let said = voice.repeat(meant, &own, str::to_owned).await?;
+            count += said.len();
+            if !said.is_empty() {
+                meta.take_in(said, self.store.due()).await?;
+            }
+            // Also of what was said before a crash.
+            for (repository, digest) in own.iter().filter_map(|held| manifest_of(held)) {
+                let (from, due) = (*scope, self.store.due());
+                let act = Act {
+                    actor: "portolan".into(),
+                    at: self.clock.now(),
+                    request: "project made twice".into(),
+                    via: Via::default(),
+                };
+                meta.bring_over(BringOver { repository, digest, from, due, act }).await?;
+            }
+            match there.last() {
+                Some(last) if page.more && there.len() == page.items.len() => after = RecordAt::of(last),
+                Some(_) | None => break,
+            }
+        }
+        tracing::info!(project = %meant.name, records = count, "two projects of one name are one: what was said here is said there");
+        Ok(())
+    }
+
+    async fn done(&self) -> Result<BTreeSet<Pair>, MetaError> {
+        let kept = self.store.meta().setting(DONE).await?;
+        Ok(kept.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
+    }
+
+    async fn keep(&self, done: &BTreeSet<Pair>) -> Result<(), MetaError> {
+        let some: Vec<&Pair> = done.iter().take(MOST).collect();
+        let bytes = postcard::to_stdvec(&some).map_err(|error| MetaError::Engine(error.to_string()))?;
+        self.store.meta().put_setting(DONE, bytes).await
+    }
+}
+
+/// The manifest a record speaks about.
+fn manifest_of(held: &Held) -> Option<(RepositoryName, Digest)> {
+    let topic = Topic::of(&held.record).filter(|topic| topic.kind == Kind::MANIFEST)?;
+    topic.key.as_manifest()
+}
+
+impl Registry {
+    /// Has everything that was pushed to other projects of this name shown in the one it means, whoever sees it then; or, when
+    /// not `merges`, nothing more of it.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn merge_project(
+        &self,
+        permit: &AdminPermit,
+        name: &ProjectName,
+        merges: bool,
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
+        let metadata = vec![(MERGE.to_owned(), merges.then(|| "true".to_owned()))];
+        let change = ProjectChange { metadata, ..ProjectChange::default() };
+        let act = self.act(permit.actor(), request);
+        let decide = |draft: &mut crate::directory::Draft<'_>| {
+            still_administers(draft.book, permit)?;
+            draft.change_project(name, &change)
+        };
+        self.directory.change(&act, decide).await
+    }
+}
+
+/// Whether an administrator said that all projects of its name are one.
+pub(super) fn is_merged(project: &ProjectEntry) -> bool {
+    project.settings.metadata.get(MERGE).is_some_and(|merge| merge == "true")
+}
+
+/// Why the images of the later project may not be shown in the earlier without anybody's word; `None`: everybody who sees them
+/// there could see them.
+fn withheld(book: &Book, meant: &ProjectEntry, later: &ScopeId, settings: &Settings) -> Option<&'static str> {
+    if settings.public || is_merged(meant) {
+        return None;
+    }
+    if meant.settings.public {
+        return Some("the later is private and the earlier is public");
+    }
+    let pulls = |member: &Member| {
+        let may = |role: &u32| {
+            let custom = || book.role_by_id(*role).is_some_and(|role| role.is.permissions.contains(PULL));
+            *role <= BUILT_IN || custom()
+        };
+        member.roles.iter().all(may)
+    };
+    let could = |entity| {
+        let mut members = book.members(later);
+        members.any(|(key, member)| key.entity == entity && key.repositories.is_none() && pulls(member))
+    };
+    has_others(book, &meant.scope, could).then_some("the earlier has members or robots that could not see the later")
+}
+
+/// Whether a project has members other than those, and than who administers the system, or robots of its own.
+pub(super) fn has_others(book: &Book, scope: &ScopeId, expected: impl Fn(Entity) -> bool) -> bool {
+    let administers = |entity| match entity {
+        Entity::User(id) => book.user_by_id(id).is_some_and(|user| user.is.administrator),
+        Entity::Group(_) => false,
+    };
+    let is_other = |entity| !expected(entity) && !administers(entity);
+    book.members(scope).any(|(key, _)| is_other(key.entity)) || book.robots().any(|robot| robot.scope == Some(*scope))
+}

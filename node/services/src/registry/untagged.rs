@@ -1,0 +1,151 @@
+//! What builds leave behind: manifests that nothing names any more, deleted when they are old enough. No state.
+//!
+//! They are deleted by records, so it is enough that one site does it. Whether nothing names one is decided again in the
+//! transaction that deletes it. A manifest that never had a tag may be a part of an index that is still being pushed: it
+//! waits for that as long as a blob does.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Timestamp};
+
+use super::{Fault, Registry};
+use ground::workers::breathe;
+use storage::meta::{Act, Page};
+
+/// Names and manifests read at once.
+const PAGE: usize = 256;
+
+/// Versions of a tag that are asked when it moved on from a manifest.
+const HISTORY: usize = 1000;
+
+/// Which untagged manifests go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Untagged {
+    /// Those that were pushed, and had their last tag, at least so long ago.
+    pub older_than: Duration,
+    /// Those of this project alone.
+    pub project: Option<ProjectName>,
+}
+
+/// What goes along with what was deleted: pushed no later than this.
+type Along = BTreeMap<Digest, Timestamp>;
+
+impl Registry {
+    /// Deletes what `untagged` means; gives back how many manifests. A dry run counts those that go first, not what only
+    /// they name.
+    ///
+    /// # Errors
+    /// [`Fault`]; what was deleted so far is.
+    pub(super) async fn delete_untagged(&self, untagged: &Untagged, dry_run: bool, act: &Act) -> Result<u64, Fault> {
+        let below = untagged.project.as_ref().map(|project| format!("{project}/"));
+        let (mut after, mut deleted) = (below.clone(), 0);
+        loop {
+            let page = self.store.meta().repositories(Page { after: after.take(), limit: PAGE }).await?;
+            for repository in &page.items {
+                let is_meant = below.as_ref().is_none_or(|below| repository.as_str().starts_with(below));
+                if !is_meant || self.scope.is_stopping() {
+                    return Ok(deleted);
+                }
+                deleted += self.delete_untagged_of(repository, untagged.older_than, dry_run, act).await?;
+            }
+            after = page.items.last().map(ToString::to_string).filter(|_| page.more);
+            if after.is_none() {
+                return Ok(deleted);
+            }
+        }
+    }
+
+    async fn delete_untagged_of(
+        &self,
+        repository: &RepositoryName,
+        older_than: Duration,
+        dry_run: bool,
+        act: &Act,
+    ) -> Result<u64, Fault> {
+        let (mut along, mut left, mut deleted) = (Along::new(), None, 0);
+        loop {
+            let (mut after, before) = (None, deleted);
+            loop {
+                let page = self.store.meta().untagged(repository, after, PAGE).await?;
+                for (digest, pushed) in &page.items {
+                    let mut goes = along.get(digest).is_some_and(|by| pushed <= by);
+                    if !goes {
+                        let left = match &left {
+                            Some(left) => left,
+                            None => left.insert(self.left_by_tags(repository).await?),
+                        };
+                        goes = self.is_old_enough(*pushed, left.get(digest), older_than);
+                    }
+                    if goes && (dry_run || self.delete_one(repository, (digest, *pushed), &mut along, act).await?) {
+                        deleted += 1;
+                    }
+                }
+                after = page.items.last().map(|(digest, _)| *digest);
+                if !page.more || self.scope.is_stopping() {
+                    break;
+                }
+            }
+            // What only the deleted ones named is untagged from then on.
+            if deleted == before || dry_run || self.scope.is_stopping() {
+                return Ok(deleted);
+            }
+        }
+    }
+
+    fn is_old_enough(&self, pushed: Timestamp, left: Option<&Timestamp>, older_than: Duration) -> bool {
+        let was_tagged = left.is_some();
+        let since = left.map_or(pushed, |left| pushed.max(*left));
+        let now = self.clock.now();
+        (was_tagged || self.store.is_past_lease(pushed, now)) && since.plus(older_than) <= now
+    }
+
+    /// When tags last moved on from what they named, or were deleted.
+    async fn left_by_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Timestamp>, Fault> {
+        let mut left: BTreeMap<Digest, Timestamp> = BTreeMap::new();
+        let mut after = None;
+        loop {
+            let tags = self.store.meta().tags_ever(repository, Page { after, limit: PAGE }).await?;
+            after = tags.items.last().map(ToString::to_string);
+            for tag in tags.items {
+                breathe().await;
+                let mut next: Option<Timestamp> = None;
+                for version in self.store.meta().tag_history(repository, &tag, HISTORY).await? {
+                    if let (Some(digest), Some(next)) = (version.digest, next) {
+                        let last = left.entry(digest).or_insert(next);
+                        *last = next.max(*last);
+                    }
+                    next = Some(version.at);
+                }
+            }
+            if !tags.more {
+                return Ok(left);
+            }
+        }
+    }
+
+    /// Deletes a manifest, if nothing names it still; then its parts and what speaks about it go along.
+    async fn delete_one(
+        &self,
+        repository: &RepositoryName,
+        (digest, pushed): (&Digest, Timestamp),
+        along: &mut Along,
+        act: &Act,
+    ) -> Result<bool, Fault> {
+        let meta = self.store.meta();
+        let stored = meta.manifest(repository, &Reference::Digest(*digest)).await?;
+        let about = meta.referring(repository, digest, Page { after: None, limit: HISTORY }).await?;
+        self.store.make_room();
+        let act = Act { at: self.clock.now(), ..act.clone() };
+        if !meta.delete_untagged(repository, digest, pushed, self.store.due(), act.clone()).await? {
+            return Ok(false);
+        }
+        let parsed = stored.and_then(|stored| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok());
+        // A part that was pushed again since may be meant for another index.
+        along.extend(parsed.iter().flat_map(Manifest::children).map(|child| (child.digest, pushed)));
+        let detached = self.detach(repository, digest, &act).await?;
+        along.extend(about.items.into_iter().chain(detached).map(|referrer| (referrer, Timestamp(u64::MAX))));
+        self.forget_labels(repository, digest, &act).await;
+        Ok(true)
+    }
+}

@@ -1,0 +1,143 @@
+//! Checking a back-up, and making a data directory from it.
+//!
+//! The metadata is the first file to be made and has another name until everything is compared and durable. So after a
+//! crash no node starts on the directory, and the next restore knows that all files in it are its own to remove.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use protocol::seam::{Access, File, FileSystem};
+
+use super::archive::{self, Unpack};
+use super::{BackupError, BackupReport, Progress, about, each_file, unless_absent};
+use crate::blobs::files::{blob_path, tree_of};
+use crate::layout::{self, InBackup, LOCK, METADATA, OF_THE_DISK, UNFINISHED_RESTORE};
+use crate::meta::redb::{MetadataCopy, mark_as_copy};
+
+/// Reads a whole back-up and compares it with its checksum. Writes nothing.
+///
+/// # Errors
+/// [`BackupError`].
+pub fn check(input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
+    archive::read(input, None, progress)
+}
+
+/// Makes the data directory `data`, which is empty or not there, from a back-up.
+///
+/// # Errors
+/// [`BackupError`]; once anything was unpacked, no node starts on the directory until a restore succeeds or the directory is removed.
+pub fn restore(
+    fs: &dyn FileSystem,
+    data: &Path,
+    input: &mut dyn Read,
+    progress: Progress<'_>,
+) -> Result<BackupReport, BackupError> {
+    refuse_unless_free(fs, data)?;
+    fs.create_dir_all(data).map_err(about(data))?;
+    let _lock = match fs.lock(&data.join(LOCK)) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(BackupError::NotEmpty(data.to_owned())),
+        outcome => outcome.map_err(about(data))?,
+    };
+    // Again, now that nobody else can begin here.
+    let was_begun = refuse_unless_free(fs, data)?;
+    let unfinished = data.join(UNFINISHED_RESTORE);
+    let metadata = fs.open(&unfinished, Access::Create).map_err(about(&unfinished))?;
+    let mut target = Target { fs, data, metadata, open: None, folders: BTreeSet::new() };
+    target.clear()?;
+    let report = target.fill(input, progress).inspect_err(|error| {
+        // Gives the room back if it can; the next restore removes what is left.
+        drop(target.clear());
+        if !was_begun && matches!(error, BackupError::NotABackup | BackupError::TooNew(_)) {
+            drop(fs.remove_file(&unfinished));
+        }
+    })?;
+    fs.rename_no_replace(&unfinished, &data.join(METADATA)).map_err(about(data))?;
+    let parent = data.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    [data, parent].iter().try_for_each(|folder| fs.sync_dir(folder).map_err(about(folder)))?;
+    Ok(report)
+}
+
+/// Whether an earlier restore was begun there.
+fn refuse_unless_free(fs: &dyn FileSystem, data: &Path) -> Result<bool, BackupError> {
+    let entries = unless_absent(fs.list(data)).map_err(about(data))?.unwrap_or_default();
+    let names = || entries.iter().map(|entry| entry.name.as_str());
+    let was_begun = names().any(|name| name == UNFINISHED_RESTORE) && !names().any(|name| name == METADATA);
+    if was_begun || names().all(|name| name == LOCK || OF_THE_DISK.contains(&name)) {
+        Ok(was_begun)
+    } else {
+        Err(BackupError::NotEmpty(data.to_owned()))
+    }
+}
+
+/// The directory being filled.
+struct Target<'a> {
+    fs: &'a dyn FileSystem,
+    data: &'a Path,
+    metadata: Arc<dyn File>,
+    /// The file being written.
+    open: Option<(PathBuf, Arc<dyn File>)>,
+    /// Folders that got a new name, and are to be synced.
+    folders: BTreeSet<PathBuf>,
+}
+
+impl Target<'_> {
+    /// Removes what a restore wrote.
+    fn clear(&self) -> Result<(), BackupError> {
+        self.metadata.set_len(0).and_then(|()| self.fs.sync_dir(self.data)).map_err(about(self.data))?;
+        for (name, _) in layout::ENTRIES.iter().filter(|(_, in_backup)| *in_backup != InBackup::LeftOut) {
+            each_file(self.fs, &self.data.join(name), &mut |path| self.fs.remove_file(path).map_err(about(path)))?;
+        }
+        Ok(())
+    }
+
+    fn fill(&mut self, input: &mut dyn Read, progress: Progress<'_>) -> Result<BackupReport, BackupError> {
+        let report = archive::read(input, Some(self), progress)?;
+        self.sync_open_file()?;
+        let blobs = self.data.join("blobs");
+        let damaged: BTreeSet<_> = report.contents.damaged.iter().collect();
+        MetadataCopy::open(Arc::clone(&self.metadata))?.each_blob(|digest, row| {
+            let path = blob_path(&blobs, digest);
+            if damaged.contains(digest) {
+                // The node finds it missing, and takes it again from the next push or from another site.
+                for path in [tree_of(&path), path] {
+                    unless_absent(self.fs.remove_file(&path)).map_err(about(&path))?;
+                }
+            } else if self.fs.file_len(&path).map_err(about(&path))? != Some(row.size) {
+                return Err(BackupError::Damaged(format!("it lacks the blob {digest}")));
+            }
+            Ok(())
+        })?;
+        mark_as_copy(Arc::clone(&self.metadata))?;
+        self.folders.iter().try_for_each(|folder| self.fs.sync_dir(folder).map_err(about(folder)))?;
+        Ok(report)
+    }
+
+    fn sync_open_file(&mut self) -> Result<(), BackupError> {
+        self.open.take().map_or(Ok(()), |(path, file)| file.sync().map_err(about(&path)))
+    }
+}
+
+impl Unpack for Target<'_> {
+    fn begin(&mut self, name: &Path) -> Result<(), BackupError> {
+        self.sync_open_file()?;
+        for folder in name.ancestors().skip(1).map(|folder| self.data.join(folder)) {
+            if self.folders.insert(folder.clone()) {
+                self.fs.create_dir_all(&folder).map_err(about(&folder))?;
+            }
+        }
+        let path = self.data.join(name);
+        let file = if name == Path::new(METADATA) {
+            Arc::clone(&self.metadata)
+        } else {
+            self.fs.open(&path, Access::CreateNew).map_err(about(&path))?
+        };
+        self.open = Some((path, file));
+        Ok(())
+    }
+
+    fn write(&mut self, bytes: &[u8], at: u64) -> Result<(), BackupError> {
+        self.open.as_ref().map_or(Ok(()), |(path, file)| file.write_all_at(bytes, at).map_err(about(path)))
+    }
+}

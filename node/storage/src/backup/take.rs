@@ -1,0 +1,207 @@
+//! Taking a back-up: one snapshot of the metadata, and every blob that it names.
+//!
+//! The node is not held up, so it may collect a blob between the snapshot and the copy. Then a newer snapshot is taken, which
+//! no longer names that blob, and only what is new in it is copied. The first snapshot that lacks nothing goes into the
+//! back-up. A blob that two snapshots name and that was absent after both is lost at the node, and is listed as damaged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use protocol::seam::{Access, File, FileSystem};
+use protocol::{Digest, Hasher, Timestamp};
+
+use super::archive::{self, ArchiveWriter};
+use super::{BackupContents, BackupError, BackupHeader, BackupReport, Progress, about, each_file, unless_absent};
+use crate::audit::log::{Segment, segments};
+use crate::blobs::files::{blob_path, tree_of};
+use crate::identity;
+use crate::layout::{self, InBackup, LOCK, METADATA};
+use crate::meta::redb::{MetadataCopy, newest};
+
+/// Most snapshots one back-up takes. Each round copies only what came during the round before.
+const ROUNDS: usize = 20;
+
+/// Most damaged blobs a back-up lists.
+const MOST_DAMAGED: usize = 100_000;
+
+/// The node that is backed up.
+pub struct BackupSource<'a> {
+    /// The disk.
+    pub fs: &'a dyn FileSystem,
+    /// Its data directory.
+    pub data: &'a Path,
+    /// Has the node take a snapshot of its metadata. Not called when the node is stopped.
+    pub snapshot: &'a dyn Fn() -> Result<(), String>,
+}
+
+/// Writes a back-up to `out`. A stopped node can't start meanwhile; a running one goes on as ever.
+///
+/// # Errors
+/// [`BackupError`]; what was written by then has no checksum, and no restore takes it.
+pub fn take(
+    source: &BackupSource<'_>,
+    now: Timestamp,
+    out: &mut dyn Write,
+    progress: Progress<'_>,
+) -> Result<BackupReport, BackupError> {
+    if !source.has(Path::new(METADATA))? {
+        return Err(BackupError::NoNode(source.data.to_owned()));
+    }
+    if source.has(&Path::new("earlier").join(METADATA))? {
+        return Err(BackupError::Joining);
+    }
+    let lock = match source.fs.lock(&source.data.join(LOCK)) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
+        outcome => Some(outcome.map_err(about(source.data))?),
+    };
+    let mut state = source.state(lock.is_none())?;
+    let header = BackupHeader {
+        format: archive::FORMAT,
+        taken: now,
+        written_by: env!("CARGO_PKG_VERSION").into(),
+        metadata_format: state.metadata.format(),
+        restored_by: archive::FIRST_READER.into(),
+        served_by: state.metadata.first_reader().into(),
+    };
+    let mut archive = ArchiveWriter::begin(out, &header, progress)?;
+    let mut copied = CopiedBlobs::default();
+    for _ in 0..ROUNDS {
+        if let Some(contents) = copied.add_missing(source, &state.metadata, &mut archive)? {
+            for found in &state.files {
+                archive.add(&found.name, (&*found.file, found.len), |_| ())?;
+            }
+            let key = identity::key_file(Path::new(""));
+            let has_node_key = state.files.iter().any(|found| found.name == key);
+            return archive.finish(BackupContents { has_node_key, ..contents });
+        }
+        state = source.state(lock.is_none())?;
+        if state.metadata.format() != header.metadata_format {
+            return Err(BackupError::NoSnapshot("it was upgraded during the back-up".into()));
+        }
+    }
+    Err(BackupError::TooManyChanges(ROUNDS))
+}
+
+/// A file that is held open, so that its bytes stay whatever the node does to its name.
+struct OpenFile {
+    name: PathBuf,
+    file: Arc<dyn File>,
+    len: u64,
+}
+
+/// The node at one moment, but for its blobs.
+struct NodeState {
+    metadata: MetadataCopy,
+    files: Vec<OpenFile>,
+}
+
+impl BackupSource<'_> {
+    fn has(&self, name: &Path) -> Result<bool, BackupError> {
+        let path = self.data.join(name);
+        Ok(self.fs.file_len(&path).map_err(about(&path))?.is_some())
+    }
+
+    /// Opens a file of the data directory by its whole path; `None` when it is not there.
+    fn open(&self, path: &Path) -> Result<Option<OpenFile>, BackupError> {
+        let Some(file) = unless_absent(self.fs.open(path, Access::Read)).map_err(about(path))? else { return Ok(None) };
+        let name = path.strip_prefix(self.data).unwrap_or(path).to_owned();
+        Ok(Some(OpenFile { name, len: file.len().map_err(about(path))?, file }))
+    }
+
+    fn state(&self, is_running: bool) -> Result<NodeState, BackupError> {
+        let path = if is_running {
+            (self.snapshot)().map_err(BackupError::NoSnapshot)?;
+            newest(self.fs, &self.data.join("snapshots"))?
+        } else {
+            Some(self.data.join(METADATA))
+        };
+        let found = path.map(|path| self.open(&path)).transpose()?.flatten();
+        let found = found.ok_or_else(|| BackupError::NoSnapshot("its file is gone".into()))?;
+        // After the snapshot: the log has to reach at least to the entry that the metadata knows as its last.
+        let mut files = self.audit_log()?;
+        for (name, _) in layout::ENTRIES.iter().filter(|(_, in_backup)| *in_backup == InBackup::AsFound) {
+            each_file(self.fs, &self.data.join(name), &mut |path| self.open(path).map(|file| files.extend(file)))?;
+        }
+        let metadata = MetadataCopy::open(Arc::clone(&found.file))?;
+        files.push(OpenFile { name: METADATA.into(), ..found });
+        Ok(NodeState { metadata, files })
+    }
+
+    /// The files of the audit log. A purge begins a new file before it changes others, so the same names before and after
+    /// mean that the files fit each other.
+    fn audit_log(&self) -> Result<Vec<OpenFile>, BackupError> {
+        let folder = self.data.join("audit");
+        let paths = || -> Result<Vec<PathBuf>, BackupError> {
+            let found = segments(self.fs, &folder).map_err(about(&folder))?;
+            Ok(found.iter().map(|segment| folder.join(Segment::name(segment.first))).collect())
+        };
+        for _ in 0..ROUNDS {
+            let before = paths()?;
+            let files = before.iter().filter_map(|path| self.open(path).transpose()).collect::<Result<_, _>>()?;
+            if paths()? == before {
+                return Ok(files);
+            }
+        }
+        Err(BackupError::TooManyChanges(ROUNDS))
+    }
+}
+
+/// What became of the blobs of the rounds so far.
+#[derive(Default)]
+struct CopiedBlobs {
+    /// Those in the back-up, and whether their bytes have their digest.
+    written: BTreeMap<Digest, bool>,
+    /// Those that had no file, with the time of their push: a blob that was collected and pushed again has another.
+    absent: BTreeSet<(Digest, Timestamp)>,
+}
+
+impl CopiedBlobs {
+    /// Copies what the metadata names and the back-up lacks. `None`: a blob was gone, and it takes a newer snapshot.
+    fn add_missing(
+        &mut self,
+        source: &BackupSource<'_>,
+        metadata: &MetadataCopy,
+        archive: &mut ArchiveWriter<'_>,
+    ) -> Result<Option<BackupContents>, BackupError> {
+        let (mut contents, mut is_complete) = (BackupContents::default(), true);
+        metadata.each_blob(|digest, row| {
+            match self.copy(source, digest, archive)? {
+                Some(true) => {
+                    contents.blobs += 1;
+                    contents.blob_bytes += row.size;
+                }
+                None if self.absent.insert((*digest, row.committed)) => is_complete = false,
+                _ if contents.damaged.len() == MOST_DAMAGED => return Err(BackupError::TooMuchDamage(MOST_DAMAGED)),
+                None | Some(false) => contents.damaged.push(*digest),
+            }
+            Ok(())
+        })?;
+        Ok(is_complete.then_some(contents))
+    }
+
+    /// Copies a blob with its tree, once. Whether it is whole; `None` when it has no file.
+    fn copy(
+        &mut self,
+        source: &BackupSource<'_>,
+        digest: &Digest,
+        archive: &mut ArchiveWriter<'_>,
+    ) -> Result<Option<bool>, BackupError> {
+        if let Some(is_whole) = self.written.get(digest) {
+            return Ok(Some(*is_whole));
+        }
+        let path = blob_path(&source.data.join("blobs"), digest);
+        // The tree first: it is removed after its blob.
+        let tree = source.open(&tree_of(&path))?;
+        let Some(blob) = source.open(&path)? else { return Ok(None) };
+        let mut hasher = Hasher::new(digest.algorithm());
+        archive.add(&blob.name, (&*blob.file, blob.len), |bytes| hasher.update(bytes))?;
+        if let Some(tree) = tree {
+            archive.add(&tree.name, (&*tree.file, tree.len), |_| ())?;
+        }
+        let is_whole = hasher.finish() == *digest;
+        self.written.insert(*digest, is_whole);
+        Ok(Some(is_whole))
+    }
+}

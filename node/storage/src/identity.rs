@@ -1,0 +1,690 @@
+//! Who this node is: the secret key it signs with, and the mesh it is in, in files of their own.
+//!
+//! Owns `identity/` in the data directory:
+//!
+//! - `node.key`, drawn at the first start and never replaced;
+//! - `root.key`, drawn with it: a node begins as the first site of a mesh of its own. It is to be exported ([`sealed`]) and
+//!   kept elsewhere, and nothing needs it here from day to day;
+//! - `mesh`: the public root key, and the grants that let this node in; written anew with each new grant;
+//! - `ca`: by what this site vouches for its names to clients, and the key to it;
+//! - `acme`: the ACME account, and the certificate with its key;
+//! - `seeds`: where the site was that let it in, and others, for the first time it goes there;
+//! - `mesh.next`, `seeds.next`: who it is about to be, when it joins another mesh with what it has ([`decide`]).
+//!
+//! All are durable before anything is signed with them. They stand beside the metadata, not in it: a copy of the metadata
+//! gives nobody the right to speak as this node. A crash while they are made leaves no record either; the next start
+//! makes what is missing.
+
+pub mod sealed;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use protocol::Timestamp;
+use protocol::identity::{NodeKey, NodeSecret};
+use protocol::record::{Held, Incarnation, Malformed, Parcel};
+use protocol::seam::{Access, Entropy, FileSystem};
+use protocol::trust::{Grant, MAX_LEVEL, Trust};
+
+use super::meta::{Author, Membership};
+
+/// The folder in the data directory.
+const FOLDER: &str = "identity";
+/// The node's key in it.
+const NODE: Key = Key { file: "node.key", heading: "portolan node key 1" };
+/// The one it will have, once it is who it was decided to be.
+const NEXT_NODE: Key = Key { file: "node.key.next", heading: NODE.heading };
+/// The root key.
+const ROOT: Key = Key { file: "root.key", heading: "portolan root key 1" };
+/// The mesh.
+const MESH: &str = "mesh";
+/// Where those are who let this node in.
+const SEEDS: &str = "seeds";
+/// What follows the name of a file that is decided to take the place of the one that is there.
+const NEXT: &str = ".next";
+/// By what this site vouches for its names.
+const CA: &str = "ca";
+/// What that begins with.
+const CA_HEADING: &str = "portolan ca 1\n";
+/// The ACME account and certificate.
+const ACME: &str = "acme";
+/// What the file of the mesh begins with.
+const MESH_HEADING: &str = "portolan mesh 1";
+/// More than any of the files has: a grant is at most 68 KiB, twice that in digits.
+const MOST: u64 = 2 * 70 * 1024 * MAX_LEVEL as u64;
+
+/// A secret key as it is kept.
+#[derive(Clone, Copy)]
+struct Key {
+    file: &'static str,
+    heading: &'static str,
+}
+
+/// Why the node does not know who it is.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    /// The key was to be somewhere else.
+    #[error("{0} is not there, where storage.key says that the key of this node is")]
+    NoKey(String),
+    /// There are records, and no key or no mesh.
+    #[error(
+        "{0} is missing, and the metadata beside it holds records signed by this node: put the file back from a copy. A \
+         node without it can't go on with what it wrote"
+    )]
+    Missing(String),
+    /// The file is there and is not what it should be.
+    #[error("{0} is damaged: put the file back from a copy")]
+    Damaged(String),
+    /// The disk.
+    #[error("{0} can't be read or made: {1}")]
+    Disk(String, io::Error),
+    /// It is in a mesh already.
+    #[error("{0} is there: this node is in a mesh already. Another one needs a data directory of its own (--data)")]
+    InAMesh(String),
+    /// The mesh could not be begun.
+    #[error("the first grant of this node can't be signed: {0}")]
+    Grant(#[from] Malformed),
+}
+
+/// Opens who a data directory is, or makes it when nothing was signed yet: `signed` tells whether there is metadata.
+///
+/// # Errors
+/// [`IdentityError`].
+pub fn open(
+    fs: &dyn FileSystem,
+    data: &Path,
+    entropy: &Arc<dyn Entropy>,
+    now: Timestamp,
+    signed: bool,
+) -> Result<Author, IdentityError> {
+    open_by(None, fs, data, entropy, now, signed)
+}
+
+/// The same, with the node's key in this file, if one is given: one that the machine unseals for the node alone.
+///
+/// # Errors
+/// [`IdentityError`].
+pub fn open_by(
+    key: Option<&Path>,
+    fs: &dyn FileSystem,
+    data: &Path,
+    entropy: &Arc<dyn Entropy>,
+    now: Timestamp,
+    signed: bool,
+) -> Result<Author, IdentityError> {
+    let folder = Folder { fs, data, entropy: &**entropy };
+    let node = folder.node_key(key)?;
+    let mesh = folder.mesh()?;
+    // Whoever is in a mesh had a key: a new one would be nobody there.
+    if (node.is_none() && (signed || mesh.is_some())) || (signed && mesh.is_none()) {
+        let missing = if node.is_none() { NODE.file } else { MESH };
+        return Err(IdentityError::Missing(folder.path(missing).display().to_string()));
+    }
+    let node = node.map_or_else(|| folder.make_key(NODE), Ok)?;
+    let membership = match mesh {
+        Some(mesh) => mesh,
+        None => {
+            let root = folder.key(ROOT)?.map_or_else(|| folder.make_key(ROOT), Ok)?;
+            folder.begin_mesh(&root, node.key(), now)?
+        }
+    };
+    let shown = || folder.path(MESH).display().to_string();
+    let trust = Trust::evaluate(membership.root, &membership.chain);
+    if !trust.grants_of(&node.key()).any(|grant| grant == membership.grant) {
+        return Err(IdentityError::Damaged(shown()));
+    }
+    // A crash may have come between the moment a file got its name and the sync of that.
+    folder.sync_names().map_err(|error| IdentityError::Disk(shown(), error))?;
+    Ok(Author::new(node, membership, Arc::clone(entropy)))
+}
+
+/// Who this node is, as far as that changes while it runs. Cheap to clone; owns nothing but the way to the files.
+#[derive(Clone, Debug)]
+pub struct Papers {
+    /// The disk.
+    pub fs: Arc<dyn FileSystem>,
+    /// The data directory.
+    pub data: PathBuf,
+    /// For the keys.
+    pub entropy: Arc<dyn Entropy>,
+}
+
+impl Papers {
+    fn folder(&self) -> Folder<'_> {
+        Folder { fs: &*self.fs, data: &self.data, entropy: &*self.entropy }
+    }
+
+    /// The secret root key, if it is still on this machine.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub fn root(&self) -> Result<Option<NodeSecret>, IdentityError> {
+        self.folder().key(ROOT)
+    }
+
+    /// Takes the root key off this machine: it is somewhere else, and was read back there.
+    ///
+    /// # Errors
+    /// [`IdentityError::Disk`].
+    pub fn remove_root(&self) -> Result<(), IdentityError> {
+        let folder = self.folder();
+        let removed = self.fs.remove_file(&folder.path(ROOT.file)).and_then(|()| folder.sync_names());
+        folder.at(ROOT.file, removed)
+    }
+
+    /// By what this site vouches for its names to clients, as it was kept.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub fn ca(&self) -> Result<Option<Vec<u8>>, IdentityError> {
+        self.folder().read(CA, |bytes| bytes_of(std::str::from_utf8(bytes).ok()?.strip_prefix(CA_HEADING)?.trim_end()))
+    }
+
+    /// What is kept of it can't be used.
+    #[must_use]
+    pub fn damaged_ca(&self) -> IdentityError {
+        IdentityError::Damaged(self.folder().path(CA).display().to_string())
+    }
+
+    /// Keeps it, durably, in place of what was there.
+    ///
+    /// # Errors
+    /// [`IdentityError::Disk`]; then the old one is there.
+    pub fn keep_ca(&self, bytes: &[u8]) -> Result<(), IdentityError> {
+        self.put(CA, &format!("{CA_HEADING}{}\n", digits(bytes)))
+    }
+
+    /// The stored ACME account and certificate.
+    ///
+    /// # Errors
+    /// [`IdentityError`]; [`IdentityError::Damaged`] when `parse` refuses the file.
+    pub fn acme<T>(&self, parse: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>, IdentityError> {
+        self.folder().read(ACME, parse)
+    }
+
+    /// Replaces the ACME account and certificate, durably.
+    ///
+    /// # Errors
+    /// [`IdentityError::Disk`].
+    pub fn keep_acme(&self, text: &str) -> Result<(), IdentityError> {
+        self.put(ACME, text)
+    }
+
+    /// Has the node show these grants from its next start on; durable when it returns.
+    ///
+    /// # Errors
+    /// [`IdentityError::Disk`]; then the old ones are there.
+    pub fn replace(&self, membership: &Membership) -> Result<(), IdentityError> {
+        self.put(MESH, &mesh_text(membership))
+    }
+
+    fn put(&self, file: &str, text: &str) -> Result<(), IdentityError> {
+        self.folder().put(file, text)
+    }
+}
+
+/// Whether a node knows its mesh.
+///
+/// # Errors
+/// [`IdentityError::Disk`].
+pub fn is_in_a_mesh(fs: &dyn FileSystem, data: &Path) -> Result<bool, IdentityError> {
+    let path = data.join(FOLDER).join(MESH);
+    let len = fs.file_len(&path).map_err(|error| IdentityError::Disk(path.display().to_string(), error))?;
+    Ok(len.is_some())
+}
+
+/// The key of a node that is about to join a mesh, made when there is none.
+///
+/// # Errors
+/// [`IdentityError`]; [`IdentityError::InAMesh`] when it is in one already.
+pub fn newcomer(
+    key: Option<&Path>,
+    fs: &dyn FileSystem,
+    data: &Path,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<NodeSecret, IdentityError> {
+    let folder = Folder { fs, data, entropy: &**entropy };
+    if folder.mesh()?.is_some() {
+        return Err(IdentityError::InAMesh(folder.path(MESH).display().to_string()));
+    }
+    folder.node_key(key)?.map_or_else(|| folder.make_key(NODE), Ok)
+}
+
+/// Makes the node a member of a mesh, durably, and notes where those are who let it in: lines of a key and addresses.
+///
+/// # Errors
+/// [`IdentityError`].
+pub fn join(
+    fs: &dyn FileSystem,
+    data: &Path,
+    entropy: &Arc<dyn Entropy>,
+    membership: &Membership,
+    seeds: &str,
+) -> Result<(), IdentityError> {
+    let folder = Folder { fs, data, entropy: &**entropy };
+    // It may be there: of a try that was cut short before the line that counts.
+    folder.put(SEEDS, seeds)?;
+    folder.at(MESH, folder.make(MESH, &mesh_text(membership)))
+}
+
+/// The secret key of a node that has one.
+///
+/// # Errors
+/// [`IdentityError`]; [`IdentityError::Missing`] when it has none.
+pub fn secret(
+    key: Option<&Path>,
+    fs: &dyn FileSystem,
+    data: &Path,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<NodeSecret, IdentityError> {
+    let folder = Folder { fs, data, entropy: &**entropy };
+    folder.node_key(key)?.ok_or_else(|| IdentityError::Missing(folder.path(NODE.file).display().to_string()))
+}
+
+/// Where a node has its key when it is nowhere else.
+#[must_use]
+pub fn key_file(data: &Path) -> PathBuf {
+    data.join(FOLDER).join(NODE.file)
+}
+
+/// Another key for this node, kept beside the one it has: it may have to show it twice until it hears that it is let in.
+///
+/// # Errors
+/// [`IdentityError`].
+pub fn another_key(fs: &dyn FileSystem, data: &Path, entropy: &Arc<dyn Entropy>) -> Result<NodeSecret, IdentityError> {
+    let folder = Folder { fs, data, entropy: &**entropy };
+    folder.key(NEXT_NODE)?.map_or_else(|| folder.make_key(NEXT_NODE), Ok)
+}
+
+/// Notes beside who this node is who it will be: a member of another mesh, under [`another_key`] if that was let in. When this
+/// returns, it is decided and durable, and [`take_on`] carries it out.
+///
+/// # Errors
+/// [`IdentityError::Disk`]; then nothing is decided.
+pub fn decide(
+    fs: &dyn FileSystem,
+    data: &Path,
+    entropy: &Arc<dyn Entropy>,
+    membership: &Membership,
+    seeds: &str,
+    another_key: bool,
+) -> Result<(), IdentityError> {
+    let folder = Folder { fs, data, entropy: &**entropy };
+    // It may be of a try that was not decided.
+    if !another_key && folder.key(NEXT_NODE)?.is_some() {
+        let removed = fs.remove_file(&folder.path(NEXT_NODE.file)).and_then(|()| folder.sync_names());
+        folder.at(NEXT_NODE.file, removed)?;
+    }
+    folder.put(&format!("{SEEDS}{NEXT}"), seeds)?;
+    folder.put(&format!("{MESH}{NEXT}"), &mesh_text(membership))
+}
+
+/// Who this node was decided to be and is not yet.
+///
+/// # Errors
+/// [`IdentityError`].
+pub fn decided(
+    fs: &dyn FileSystem,
+    data: &Path,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<Option<Membership>, IdentityError> {
+    Folder { fs, data, entropy: &**entropy }.read(&format!("{MESH}{NEXT}"), parse_mesh)
+}
+
+/// The secret key of a node once it is who it was decided to be.
+///
+/// # Errors
+/// [`IdentityError`]; [`IdentityError::Missing`] when it has none.
+pub fn decided_secret(
+    key: Option<&Path>,
+    fs: &dyn FileSystem,
+    data: &Path,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<NodeSecret, IdentityError> {
+    let next = Folder { fs, data, entropy: &**entropy }.key(NEXT_NODE)?;
+    next.map_or_else(|| secret(key, fs, data, entropy), Ok)
+}
+
+/// Becomes who it was decided to be. Who it was goes to the data directory `aside`, but for the node's own key where that
+/// stays the same. Where a crash ended this it can be done again.
+///
+/// # Errors
+/// [`IdentityError::Disk`].
+pub fn take_on(
+    fs: &dyn FileSystem,
+    data: &Path,
+    aside: &Path,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<(), IdentityError> {
+    let folder = Folder { fs, data, entropy: &**entropy };
+    let is_there = |file: &str| Ok::<_, io::Error>(fs.file_len(&folder.path(file))?.is_some());
+    let taken = || {
+        fs.create_dir_all(&aside.join(FOLDER))?;
+        let set_aside = |file: &str| match is_there(file)? {
+            true => fs.rename(&folder.path(file), &aside.join(FOLDER).join(file)),
+            false => Ok(()),
+        };
+        for file in [MESH, ROOT.file, CA] {
+            set_aside(file)?;
+        }
+        for file in [SEEDS, NODE.file] {
+            let next = format!("{file}{NEXT}");
+            if is_there(&next)? {
+                set_aside(file)?;
+                fs.rename(&folder.path(&next), &folder.path(file))?;
+            }
+        }
+        fs.sync_dir(&aside.join(FOLDER))?;
+        fs.sync_dir(aside)?;
+        folder.sync_names()?;
+        // The last: as long as it is there, all of this is done again.
+        fs.rename(&folder.path(&format!("{MESH}{NEXT}")), &folder.path(MESH))?;
+        folder.sync_names()
+    };
+    folder.at(MESH, taken())
+}
+
+/// What [`join`] noted of where others are.
+///
+/// # Errors
+/// [`IdentityError::Disk`].
+pub fn seeds(fs: &dyn FileSystem, data: &Path, entropy: &Arc<dyn Entropy>) -> Result<Option<String>, IdentityError> {
+    Folder { fs, data, entropy: &**entropy }.read(SEEDS, |bytes| String::from_utf8(bytes.to_vec()).ok())
+}
+
+struct Folder<'a> {
+    fs: &'a dyn FileSystem,
+    data: &'a Path,
+    entropy: &'a dyn Entropy,
+}
+
+impl Folder<'_> {
+    fn path(&self, file: &str) -> PathBuf {
+        self.data.join(FOLDER).join(file)
+    }
+
+    fn at<T>(&self, file: &str, outcome: io::Result<T>) -> Result<T, IdentityError> {
+        outcome.map_err(|error| IdentityError::Disk(self.path(file).display().to_string(), error))
+    }
+
+    fn read<T>(&self, file: &str, parse: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>, IdentityError> {
+        let Some(bytes) = self.at(file, read(self.fs, &self.path(file)))? else { return Ok(None) };
+        let damaged = || IdentityError::Damaged(self.path(file).display().to_string());
+        parse(&bytes).map(Some).ok_or_else(damaged)
+    }
+
+    fn key(&self, key: Key) -> Result<Option<NodeSecret>, IdentityError> {
+        self.read(key.file, |bytes| parse_key(key.heading, bytes))
+    }
+
+    /// The node's key: the one in that file, which has to be there, or its own.
+    fn node_key(&self, elsewhere: Option<&Path>) -> Result<Option<NodeSecret>, IdentityError> {
+        let Some(path) = elsewhere else { return self.key(NODE) };
+        let shown = || path.display().to_string();
+        let bytes = read(self.fs, path).map_err(|error| IdentityError::Disk(shown(), error))?;
+        let bytes = bytes.ok_or_else(|| IdentityError::NoKey(shown()))?;
+        parse_key(NODE.heading, &bytes).map(Some).ok_or_else(|| IdentityError::Damaged(shown()))
+    }
+
+    fn mesh(&self) -> Result<Option<Membership>, IdentityError> {
+        self.read(MESH, parse_mesh)
+    }
+
+    fn make_key(&self, key: Key) -> Result<NodeSecret, IdentityError> {
+        let mut seed = [0; 32];
+        self.entropy.fill(&mut seed);
+        let secret = NodeSecret::from_seed(seed);
+        self.at(key.file, self.make(key.file, &key_text(key.heading, &secret)))?;
+        Ok(secret)
+    }
+
+    /// This node lets itself in as the first.
+    fn begin_mesh(&self, root: &NodeSecret, node: NodeKey, now: Timestamp) -> Result<Membership, IdentityError> {
+        let grant = Grant::of_first_site(node, format!("site-{:.8}", node.to_string()), now);
+        let mut life = [0; 8];
+        self.entropy.fill(&mut life);
+        let held = grant.by_root(root, Incarnation(u64::from_le_bytes(life)), now, Vec::new())?;
+        let (root, grant) = (root.key(), held.record.id());
+        let membership = Membership { root, grant, chain: vec![held] };
+        self.at(MESH, self.make(MESH, &mesh_text(&membership)))?;
+        Ok(membership)
+    }
+
+    /// Makes a file, whole and durable, in place of what was there.
+    fn put(&self, file: &str, text: &str) -> Result<(), IdentityError> {
+        let replaced = self.write_part(file, text).and_then(|part| {
+            self.fs.rename(&part, &self.path(file))?;
+            self.sync_names()
+        });
+        self.at(file, replaced)
+    }
+
+    /// Makes a file, whole and durable under its name.
+    fn make(&self, file: &str, text: &str) -> io::Result<()> {
+        let part = self.write_part(file, text)?;
+        self.fs.rename_no_replace(&part, &self.path(file))?;
+        self.sync_names()
+    }
+
+    /// Writes what is to have that name beside it, durably; what an earlier try left half made is written over.
+    fn write_part(&self, file: &str, text: &str) -> io::Result<PathBuf> {
+        let part = self.path(&format!("{file}.part"));
+        self.fs.create_dir_all(&self.data.join(FOLDER))?;
+        let file = self.fs.open(&part, Access::Create)?;
+        file.set_len(0)?;
+        file.write_all_at(text.as_bytes(), 0)?;
+        file.sync()?;
+        Ok(part)
+    }
+
+    fn sync_names(&self) -> io::Result<()> {
+        self.fs.sync_dir(&self.data.join(FOLDER))?;
+        self.fs.sync_dir(self.data)
+    }
+}
+
+fn read(fs: &dyn FileSystem, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    let Some(len) = fs.file_len(path)? else { return Ok(None) };
+    let file = fs.open(path, Access::Read)?;
+    let mut bytes = vec![0; usize::try_from(len.min(MOST)).map_err(io::Error::other)?];
+    let read = file.read_full_at(&mut bytes, 0)?;
+    bytes.truncate(read);
+    Ok(Some(bytes))
+}
+
+/// The seed, and the public key it gives, which shows damage to either.
+fn key_text(heading: &str, secret: &NodeSecret) -> String {
+    // A node key prints 32 bytes as hexadecimal digits, whatever they are.
+    format!("{heading}\nseed {}\nkey {}\n", NodeKey(secret.seed()), secret.key())
+}
+
+fn parse_key(heading: &str, bytes: &[u8]) -> Option<NodeSecret> {
+    let mut lines = std::str::from_utf8(bytes).ok()?.lines();
+    if lines.next()? != heading {
+        return None;
+    }
+    let seed: NodeKey = lines.next()?.strip_prefix("seed ")?.parse().ok()?;
+    let secret = NodeSecret::from_seed(seed.0);
+    (lines.next()?.strip_prefix("key ")? == secret.key().to_string() && lines.next().is_none()).then_some(secret)
+}
+
+/// The root, then each grant with its value; signatures and hashes show damage.
+fn mesh_text(membership: &Membership) -> String {
+    let mut text = format!("{MESH_HEADING}\nroot {}\n", membership.root);
+    for held in &membership.chain {
+        let value = held.value.as_deref().unwrap_or_default();
+        text.push_str(&format!("grant {} {}\n", digits(held.record.as_bytes()), digits(value)));
+    }
+    text
+}
+
+fn parse_mesh(bytes: &[u8]) -> Option<Membership> {
+    let mut lines = std::str::from_utf8(bytes).ok()?.lines();
+    if lines.next()? != MESH_HEADING {
+        return None;
+    }
+    let root: NodeKey = lines.next()?.strip_prefix("root ")?.parse().ok()?;
+    let grant = |line: &str| {
+        let (record, value) = line.strip_prefix("grant ")?.split_once(' ')?;
+        let record = Parcel::parse(bytes_of(record)?).ok()?.open().ok()?;
+        let value = bytes_of(value)?;
+        record.check_value(Some(&value)).ok()?;
+        Some(Held { record, value: Some(Arc::from(value)) })
+    };
+    Membership::by(root, lines.map(grant).collect::<Option<_>>()?)
+}
+
+fn digits(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut text, byte| {
+        text.push(char::from(DIGITS[usize::from(byte >> 4)]));
+        text.push(char::from(DIGITS[usize::from(byte & 15)]));
+        text
+    })
+}
+
+const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
+fn bytes_of(digits: &str) -> Option<Vec<u8>> {
+    let digit = |digit: &u8| DIGITS.iter().position(|known| known == digit);
+    let (pairs, rest) = digits.as_bytes().as_chunks::<2>();
+    let byte = |[high, low]: &[u8; 2]| u8::try_from(digit(high)? << 4 | digit(low)?).ok();
+    if rest.is_empty() { pairs.iter().map(byte).collect() } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ground::world::faulty::{Call, Faulty};
+    use ground::world::scratch::Scratch;
+    use ground::world::{RealDisk, RealEntropy};
+
+    fn open_in(dir: &Scratch, signed: bool) -> Result<(NodeKey, NodeKey), IdentityError> {
+        let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
+        let author = open(&RealDisk, dir.root(), &entropy, Timestamp(1000), signed)?;
+        Ok((author.key(), author.membership().root))
+    }
+
+    #[test]
+    fn a_node_begins_as_the_first_site_of_its_own_mesh_and_stays_in_it() {
+        let dir = Scratch::new();
+        let (key, root) = open_in(&dir, false).unwrap();
+        assert_ne!(key, root);
+        assert_eq!(open_in(&dir, true).unwrap(), (key, root));
+        assert_eq!(open_in(&dir, false).unwrap(), (key, root));
+        assert_ne!(open_in(&Scratch::new(), false).unwrap().1, root);
+        std::fs::remove_file(dir.path("identity/root.key")).unwrap();
+        assert_eq!(open_in(&dir, true).unwrap(), (key, root), "the root key is kept elsewhere");
+    }
+
+    #[test]
+    fn a_key_that_the_machine_unseals_need_not_lie_in_the_data_directory() {
+        let dir = Scratch::new();
+        let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
+        let (key, _) = open_in(&dir, false).unwrap();
+        let sealed = dir.path("unsealed");
+        let open = |at: &Path| open_by(Some(at), &RealDisk, dir.root(), &entropy, Timestamp(1000), true);
+        assert!(matches!(open(&sealed).unwrap_err(), IdentityError::NoKey(_)));
+        std::fs::rename(dir.path("identity/node.key"), &sealed).unwrap();
+        assert_eq!(open(&sealed).unwrap().key(), key);
+        for signed in [true, false] {
+            assert!(matches!(open_in(&dir, signed).unwrap_err(), IdentityError::Missing(_)));
+        }
+        assert!(!dir.path("identity/node.key").exists(), "it is not written down, and no other is made in its place");
+        // The key of another node: its grants are others.
+        let other = Scratch::new();
+        open_in(&other, false).unwrap();
+        assert!(matches!(open(&other.path("identity/node.key")).unwrap_err(), IdentityError::Damaged(_)));
+        std::fs::write(&sealed, "nothing").unwrap();
+        assert!(matches!(open(&sealed).unwrap_err(), IdentityError::Damaged(_)));
+    }
+
+    #[test]
+    fn what_an_earlier_crash_left_half_made_is_made_again() {
+        for left in ["node.key", "root.key", "mesh"] {
+            let dir = Scratch::new();
+            open_in(&dir, false).unwrap();
+            let whole = dir.path("identity").join(left);
+            std::fs::rename(&whole, whole.with_extension("part")).unwrap();
+            if left != "mesh" {
+                // It is made after both keys.
+                std::fs::remove_file(dir.path("identity/mesh")).unwrap();
+            }
+            let made = open_in(&dir, false).unwrap();
+            assert_eq!(open_in(&dir, true).unwrap(), made, "{left}");
+        }
+    }
+
+    #[test]
+    fn missing_or_damaged_files_beside_records_are_told() {
+        let dir = Scratch::new();
+        let missing = open_in(&dir, true).unwrap_err();
+        assert!(matches!(missing, IdentityError::Missing(_)) && missing.to_string().contains("put the file back"));
+        assert!(!dir.path("identity").exists(), "nothing is made in its place");
+        open_in(&dir, false).unwrap();
+        for name in ["node.key", "mesh"] {
+            let file = dir.path("identity").join(name);
+            let whole = std::fs::read(&file).unwrap();
+            // But for the end of the last line, without which nothing is missing.
+            for at in (0..whole.len() - 1).step_by(7) {
+                let mut bytes = whole.clone();
+                bytes[at] ^= 1;
+                std::fs::write(&file, &bytes).unwrap();
+                assert!(matches!(open_in(&dir, true).unwrap_err(), IdentityError::Damaged(_)), "{name} {at}");
+                std::fs::write(&file, &whole[..at]).unwrap();
+                assert!(matches!(open_in(&dir, false).unwrap_err(), IdentityError::Damaged(_)), "{name} {at}");
+            }
+            std::fs::remove_file(&file).unwrap();
+            assert!(matches!(open_in(&dir, true).unwrap_err(), IdentityError::Missing(_)), "{name}");
+            std::fs::write(&file, &whole).unwrap();
+        }
+    }
+
+    #[test]
+    fn who_was_cut_short_while_it_joined_joins_again() {
+        let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
+        let root = NodeSecret::from_seed([9; 32]);
+        for cut in 0..8 {
+            let (dir, disk) = (Scratch::new(), Faulty::default());
+            let secret = newcomer(None, &disk, dir.root(), &entropy).unwrap();
+            let grant = Grant::of_first_site(secret.key(), "shop".into(), Timestamp(1000));
+            let chain = vec![grant.by_root(&root, Incarnation(1), Timestamp(1000), Vec::new()).unwrap()];
+            let membership = Membership::by(root.key(), chain).unwrap();
+            let join = || join(&disk, dir.root(), &entropy, &membership, "seeds");
+            disk.fail(Call::SyncDir, "", cut / 2, io::ErrorKind::Other);
+            disk.fail(Call::Rename, "", cut % 2, io::ErrorKind::Other);
+            let first = join();
+            disk.heal();
+            if first.is_err() {
+                assert_eq!(newcomer(None, &disk, dir.root(), &entropy).unwrap().key(), secret.key(), "cut {cut}");
+                join().unwrap();
+            }
+            assert!(is_in_a_mesh(&disk, dir.root()).unwrap());
+        }
+    }
+
+    #[test]
+    fn a_new_grant_replaces_the_old_one_and_the_root_key_can_go() {
+        let dir = Scratch::new();
+        let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
+        let author = open(&RealDisk, dir.root(), &entropy, Timestamp(1000), false).unwrap();
+        let papers = Papers { fs: Arc::new(RealDisk), data: dir.root().into(), entropy: Arc::clone(&entropy) };
+        let root = papers.root().unwrap().unwrap();
+        let next = Grant::of_first_site(author.key(), "one".into(), Timestamp(5000));
+        let held = next.by_root(&root, Incarnation(3), Timestamp(5000), Vec::new()).unwrap();
+        papers.replace(&Membership::by(root.key(), vec![held.clone()]).unwrap()).unwrap();
+        papers.remove_root().unwrap();
+        assert!(papers.root().unwrap().is_none());
+        let again = open(&RealDisk, dir.root(), &entropy, Timestamp(9000), true).unwrap();
+        assert!(again.key() == author.key() && again.membership().grant == held.record.id());
+    }
+
+    #[test]
+    fn a_grant_of_another_node_opens_nothing() {
+        let (one, two) = (Scratch::new(), Scratch::new());
+        open_in(&one, false).unwrap();
+        open_in(&two, false).unwrap();
+        std::fs::copy(one.path("identity/mesh"), two.path("identity/mesh")).unwrap();
+        assert!(matches!(open_in(&two, true).unwrap_err(), IdentityError::Damaged(_)));
+    }
+}

@@ -1,0 +1,436 @@
+//! The rows that follow from the view: projects, tags, and which manifests are held. Owns no state.
+//!
+//! Nothing else writes these rows, so that what is served is what the records say, whoever said it. A manifest's row is
+//! made when its bytes come ([`super::publish`]); here it is decided whether it stays. It does while it is *alive*, by
+//! the definition of [`View::pinned`] in `protocol`: it has an undeleted version of its own, a tag names it (also by a
+//! head that lost), or a manifest does that is alive. Who names whom is kept both ways, so that a record costs what it
+//! touches. Names are taken from the records' claims; two authors who lie can name each other's manifests in a circle,
+//! which then stay: too much is held, never too little.
+//!
+//! Each project has rows of its own, whatever its name means ([`tables::StoredRepository`]). Two open projects of one name are
+//! a conflict: the name means the one made first, and what is in the other is held on to and shown to nobody. So is, until
+//! someone answers, what stands in a project that was deleted while pushes were unseen, or whose making turned out to count
+//! for nothing ([`View::is_let_go`]).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::record::value::{BlobClaim, Life, Value};
+use protocol::record::{Kind as RecordKind, RecordId, Records as _, ScopeId};
+use protocol::view::{Changed, Topic, View};
+use protocol::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
+
+use super::failure::Failure;
+use super::set::Set;
+use super::tables::{self, Kind, ProjectNumber, StoredRepository};
+use super::writing::Writing;
+use crate::meta::Project;
+use crate::meta::rows::{ManifestRow, PartsRow, ProjectRow, TagRow};
+
+/// Why a manifest is looked at again. The greater includes the lesser.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    /// Something else that named it, or names it now: of no matter to one that lives by itself.
+    Named,
+    /// What is said of itself, or where it stands.
+    Said,
+}
+
+/// A project that a change touches.
+#[derive(Clone, Debug)]
+pub(super) struct Touched {
+    /// Its name, whoever has it now.
+    pub(super) name: ProjectName,
+    /// Under which its rows stand.
+    pub(super) number: ProjectNumber,
+    /// Whether everything in it is held on to.
+    pub(super) is_held: bool,
+}
+
+impl Touched {
+    /// Where the rows of a repository stand; `None`: a record of this project speaks of another's.
+    fn repository(&self, name: &RepositoryName) -> Option<StoredRepository> {
+        let is_its = name.project_str() == self.name.as_str();
+        is_its.then(|| StoredRepository { project: self.number, name: name.clone() })
+    }
+}
+
+/// What one change leads to, while it is followed.
+#[derive(Debug, Default)]
+struct Open {
+    projects: BTreeMap<ScopeId, Touched>,
+    manifests: BTreeMap<(ScopeId, StoredRepository, Digest), Cause>,
+}
+
+impl Open {
+    fn look_at(&mut self, scope: ScopeId, at: &StoredRepository, digest: Digest, cause: Cause) {
+        let known = self.manifests.entry((scope, at.clone(), digest)).or_insert(cause);
+        *known = cause.max(*known);
+    }
+}
+
+impl Writing<'_> {
+    /// Brings the rows in line with what changed; what is not alive any more is leased until `due`.
+    pub(super) fn follow(&mut self, changed: &Changed, due: Timestamp) -> Result<(), Failure> {
+        let mut open = Open::default();
+        let touched: BTreeSet<ScopeId> =
+            changed.topics.iter().map(|topic| topic.scope).chain(changed.projects.iter().copied()).collect();
+        for scope in touched {
+            self.follow_scope(scope, changed, &mut open)?;
+        }
+        for topic in &changed.topics {
+            let Some(project) = open.projects.get(&topic.scope).cloned() else { continue };
+            if let Some((repository, tag)) = topic.key.as_tag().filter(|_| topic.kind == RecordKind::TAG) {
+                self.follow_tag(topic.scope, &project, &repository, &tag, &mut open)?;
+            } else if let Some((repository, digest)) = topic.key.as_manifest()
+                && topic.kind == RecordKind::MANIFEST
+                && let Some(at) = project.repository(&repository)
+            {
+                open.look_at(topic.scope, &at, digest, Cause::Said);
+            }
+        }
+        self.follow_entries(changed)?;
+        self.settle(open, due)
+    }
+
+    /// Follows what a scope is: its project's row, and whether everything in it is held on to. It is when the project is
+    /// open, or anything in it ever counted, and it is not let go of. That is kept, because finding it out of a closed one
+    /// counts all that is in it, and because anyone with a grant can make scopes under a name: where nothing counts, pushes
+    /// to the project of that name must not look.
+    fn follow_scope(&mut self, scope: ScopeId, changed: &Changed, open: &mut Open) -> Result<(), Failure> {
+        let found = self.view(|view, set, _| {
+            let facts = view.facts(&scope);
+            let is_let_go = facts.is_closed() && view.is_let_go(set, &scope);
+            let is_open = facts.is_open();
+            facts.name.map(|name| (name, is_open, is_let_go))
+        })?;
+        let Some((name, is_open, is_let_go)) = found else { return Ok(()) };
+        let number = self.number_project(&scope)?;
+        let key = tables::named(&name, &scope);
+        let was = self.tables.held_scopes.has(&key)?;
+        let is_held = !is_let_go && (was || is_open || self.anything_counts(scope, changed)?);
+        if is_held && !was {
+            self.tables.held_scopes.mark(&key)?;
+        } else if was && !is_held {
+            self.tables.held_scopes.remove(&key)?;
+        }
+        let speaks_of_project = changed.projects.contains(&scope) || changed.topics.contains(&Topic::project(scope));
+        if (is_held || was) && speaks_of_project {
+            self.follow_project(&name)?;
+        }
+        let project = Touched { name, number, is_held };
+        if is_held != was {
+            self.look_at_all(scope, &project, open)?;
+        }
+        open.projects.insert(scope, project);
+        Ok(())
+    }
+
+    /// Under what number the rows of a project stand; given to it when it has none.
+    pub(super) fn number_project(&mut self, scope: &ScopeId) -> Result<ProjectNumber, Failure> {
+        let number = ProjectNumber(self.tables.topic(&Topic::project(*scope), &mut self.totals.numbers)?);
+        if !self.tables.numbered_scopes.has(&number.key())? {
+            self.tables.numbered_scopes.put_raw(&number.key(), &scope.0)?;
+        }
+        Ok(number)
+    }
+
+    /// Follows all that is said in a project, as if all of it were new.
+    pub(super) fn follow_all(&mut self, scope: ScopeId, project: Touched, due: Timestamp) -> Result<(), Failure> {
+        let mut open = Open::default();
+        self.look_at_all(scope, &project, &mut open)?;
+        open.projects.insert(scope, project);
+        self.settle(open, due)
+    }
+
+    /// The row of the project a name means, and by which repositories are found.
+    fn follow_project(&mut self, name: &ProjectName) -> Result<(), Failure> {
+        let scopes = self.held_under(name)?;
+        let meant = self.view(|view, set, _| {
+            let meant = view.open_among(&scopes).first().copied()?;
+            Some((meant, shown(view, set, meant)?))
+        })?;
+        let key = name.as_str().as_bytes();
+        let before = self.tables.projects.get::<ProjectRow>(key)?.map(|row| row.scope);
+        let scope = meant.as_ref().map(|(scope, _)| *scope);
+        self.follow_project_entry(before, scope)?;
+        match meant {
+            Some((scope, project)) => self.tables.projects.put(key, &ProjectRow { project, scope })?,
+            None => drop(self.tables.projects.remove(key)?),
+        }
+        if before != scope {
+            for (scope, is_meant) in [(before, false), (scope, true)] {
+                if let Some(scope) = scope {
+                    let number = self.number_project(&scope)?;
+                    self.name_project(name, number, is_meant)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether any of the tags and manifests of a scope that changed says something; any of all, when its name may have
+    /// become known only now.
+    fn anything_counts(&mut self, scope: ScopeId, changed: &Changed) -> Result<bool, Failure> {
+        if changed.projects.contains(&scope) {
+            return self.view(|view, _, _| !view.repositories(&scope).is_empty());
+        }
+        let of_content = |topic: &&Topic| matches!(topic.kind, RecordKind::TAG | RecordKind::MANIFEST);
+        let mut topics = changed.topics.iter().filter(|topic| topic.scope == scope).filter(of_content);
+        self.view(|view, _, _| topics.any(|topic| view.topic(topic).heads > 0))
+    }
+
+    /// Looks again at every tag and manifest of a project.
+    fn look_at_all(&mut self, scope: ScopeId, project: &Touched, open: &mut Open) -> Result<(), Failure> {
+        let (tags, manifests) = self.view(|_, set, _| {
+            let tags: BTreeSet<_> =
+                set.keys(&scope, RecordKind::TAG).into_iter().filter_map(|key| key.as_tag()).collect();
+            let manifests = set.keys(&scope, RecordKind::MANIFEST).into_iter().filter_map(|key| key.as_manifest());
+            (tags, manifests.collect::<BTreeSet<_>>())
+        })?;
+        for (repository, tag) in tags {
+            self.follow_tag(scope, project, &repository, &tag, open)?;
+        }
+        for (repository, digest) in manifests {
+            if let Some(at) = project.repository(&repository) {
+                open.look_at(scope, &at, digest, Cause::Said);
+            }
+        }
+        Ok(())
+    }
+
+    /// What a tag names, by its heads; nothing where nothing is held on to.
+    fn follow_tag(
+        &mut self,
+        scope: ScopeId,
+        project: &Touched,
+        repository: &RepositoryName,
+        tag: &Tag,
+        open: &mut Open,
+    ) -> Result<(), Failure> {
+        let Some(at) = project.repository(repository) else { return Ok(()) };
+        let (live, losers) = if project.is_held {
+            self.view(|view, set, _| named_by(view, set, &Topic::tag(scope, repository, tag)))?
+        } else {
+            (None, BTreeSet::new())
+        };
+        let (old, live) = self.put_tag(&at, tag, live)?;
+        let lost = self.tables.losers.digests(&tables::losers(&at, tag))?;
+        for digest in lost.difference(&losers) {
+            self.tables.losers.remove(&tables::loser(&at, tag, digest))?;
+            self.tables.losers_of.remove(&tables::tag_of(&at, digest, tag))?;
+        }
+        for digest in losers.difference(&lost) {
+            self.tables.losers.mark(&tables::loser(&at, tag, digest))?;
+            self.tables.losers_of.mark(&tables::tag_of(&at, digest, tag))?;
+        }
+        let moved = [old, live].into_iter().flatten().filter(|_| old != live);
+        for digest in moved.chain(lost.symmetric_difference(&losers).copied()) {
+            open.look_at(scope, &at, digest, Cause::Named);
+        }
+        Ok(())
+    }
+
+    /// Writes what a tag names, and since when; gives back what it named before, and what it does now.
+    fn put_tag(
+        &mut self,
+        at: &StoredRepository,
+        tag: &Tag,
+        live: Option<(Digest, Timestamp)>,
+    ) -> Result<(Option<Digest>, Option<Digest>), Failure> {
+        let key = tables::tag(at, tag);
+        let row: Option<TagRow> = self.tables.tags.get(&key)?;
+        let (old, new) = (row.as_ref().map(|row| row.digest), live.map(|(digest, _)| digest));
+        if let Some((digest, pushed)) = live
+            && row.as_ref().map(|row| (row.digest, row.pushed)) != live
+        {
+            // By a record of another site, the first word of it.
+            self.note_repository(at, Timestamp(0))?;
+            let (id, pulled) = match &row {
+                Some(row) => (row.id, row.pulled),
+                None => (self.next_id()?, None),
+            };
+            self.tables.tags.put(&key, &TagRow { digest, id, pushed, pulled })?;
+        }
+        if old == new {
+            return Ok((old, new));
+        }
+        if let Some(old) = &old {
+            self.tables.tags_of.remove(&tables::tag_of(at, old, tag))?;
+            self.shelve(at, old)?;
+        }
+        match &new {
+            Some(digest) => {
+                self.tables.tags_of.mark(&tables::tag_of(at, digest, tag))?;
+                self.shelve(at, digest)?;
+            }
+            None => drop(self.tables.tags.remove(&key)?),
+        }
+        self.change_repository(at, |row| {
+            row.tags = (row.tags + u64::from(old.is_none())).saturating_sub(u64::from(new.is_none()));
+        })?;
+        Ok((old, new))
+    }
+
+    fn held_under(&self, name: &ProjectName) -> Result<Vec<ScopeId>, Failure> {
+        Ok(self.tables.held_scopes.page(&tables::names(name), None, usize::MAX, tables::read_named)?.items)
+    }
+
+    /// Decides of each of these whether it is alive, and of all whose life hangs on it.
+    fn settle(&mut self, mut open: Open, due: Timestamp) -> Result<(), Failure> {
+        // What only seems to be over: its turn may come before that of what names it from now on.
+        let mut over = BTreeSet::new();
+        while let Some(((scope, at, digest), cause)) = open.manifests.pop_first() {
+            let topic = Topic::manifest(scope, &at.name, &digest);
+            let is_held = open.projects.get(&scope).is_some_and(|project| project.is_held);
+            let is_own = is_held && self.view(|view, _, _| view.topic(&topic).live.is_some())?;
+            if is_own && cause == Cause::Named {
+                continue;
+            }
+            let (key, is_alive) = (tables::item(&at, &digest), is_own || self.is_named(&at, &digest)?);
+            let is_here = self.tables.manifests.has(&key)?;
+            if is_alive && !is_here {
+                self.tables.absent.mark(&tables::absent(&at, &digest))?;
+            } else {
+                self.tables.absent.remove(&tables::absent(&at, &digest))?;
+            }
+            let named = if is_alive {
+                over.remove(&(at.clone(), digest));
+                self.names(&topic)?
+            } else {
+                if is_here {
+                    over.insert((at.clone(), digest));
+                }
+                BTreeSet::new()
+            };
+            let before = self.tables.children.digests(&key)?;
+            for child in before.symmetric_difference(&named) {
+                let (down, up) = (tables::pin(&at, &digest, child), tables::pin(&at, child, &digest));
+                if named.contains(child) {
+                    self.tables.children.mark(&down)?;
+                    self.tables.parents.mark(&up)?;
+                } else {
+                    self.tables.children.remove(&down)?;
+                    self.tables.parents.remove(&up)?;
+                }
+                self.shelve(&at, child)?;
+                open.look_at(scope, &at, *child, Cause::Named);
+            }
+        }
+        for (at, digest) in over {
+            self.drop_manifest(&at, &digest, due)?;
+        }
+        Ok(())
+    }
+
+    /// Whether a tag or a live manifest names it.
+    fn is_named(&self, at: &StoredRepository, digest: &Digest) -> Result<bool, Failure> {
+        let key = tables::item(at, digest);
+        Ok(self.tables.tags_of.any(&key)? || self.tables.losers_of.any(&key)? || self.tables.parents.any(&key)?)
+    }
+
+    /// The manifests that the heads of a manifest name; when it has none, what described it last.
+    fn names(&mut self, topic: &Topic) -> Result<BTreeSet<Digest>, Failure> {
+        self.view(|view, set, _| {
+            let mut says: Vec<RecordId> = view.heads(topic);
+            if says.is_empty() {
+                says.extend(view.topic(topic).said.map(|rank| rank.id));
+            }
+            let mut named = BTreeSet::new();
+            for id in says {
+                if let Some(Value::Pushed(pushed)) = read(set, topic, &id) {
+                    named.extend(pushed.children);
+                }
+            }
+            named
+        })
+    }
+
+    /// The content roots that records of a manifest claim for blobs, with their lengths.
+    pub(super) fn claims_of(&mut self, topic: &Topic) -> Result<Vec<BlobClaim>, Failure> {
+        self.view(|view, set, _| {
+            let mut claims = Vec::new();
+            for id in view.heads(topic) {
+                if let Some(Value::Pushed(pushed)) = read(set, topic, &id) {
+                    claims.extend(pushed.blobs);
+                }
+            }
+            claims
+        })
+    }
+
+    /// Removes a manifest from its repository, with what it holds there.
+    pub(super) fn drop_manifest(
+        &mut self,
+        at: &StoredRepository,
+        digest: &Digest,
+        due: Timestamp,
+    ) -> Result<(), Failure> {
+        let key = tables::item(at, digest);
+        let row: ManifestRow = self.tables.manifests.promised(&key)?;
+        let parts: PartsRow = self.tables.parts.promised(&key)?;
+        if let Some(subject) = &row.subject {
+            self.tables.referrers.remove(&tables::referrer(at, subject, digest))?;
+        }
+        self.put_on_shelf(at, &row, digest, false)?;
+        self.change_repository(at, |row| row.manifests = row.manifests.saturating_sub(1))?;
+        self.tables.manifests.remove(&key)?;
+        self.tables.parts.remove(&key)?;
+        for blob in &parts.blobs {
+            self.unpin(at, blob, digest, due)?;
+        }
+        if !self.let_go(at, digest, Kind::Manifest)? {
+            self.orphan(digest, due)?;
+        }
+        if !self.tables.holders.any(&tables::holders(digest, Kind::Manifest))? {
+            self.tables.manifest_bytes.remove(&digest.to_key())?;
+        }
+        Ok(())
+    }
+
+    /// Ends the pin of a manifest on a blob. When it was the last, the bytes are kept until `due`: older candidates of
+    /// the link may be due before, and whoever was told that the blob exists relies on that time.
+    fn unpin(&mut self, at: &StoredRepository, blob: &Digest, by: &Digest, due: Timestamp) -> Result<(), Failure> {
+        let was_pinned = self.tables.pins.remove(&tables::pin(at, blob, by))?;
+        if self.tables.pinned_by(at, blob)?.is_none()
+            && let Some((link, row)) = self.tables.linked(at, blob)?
+        {
+            if was_pinned {
+                self.discount(at.project, blob, row.size)?;
+            }
+            self.keep_until(blob, due)?;
+            self.nominate(link.lease.max(due), blob, Some(at))?;
+        }
+        Ok(())
+    }
+}
+
+/// A project as it is shown: what is in force of it.
+fn shown(view: &View<&Set<'_, '_>>, set: &Set<'_, '_>, scope: ScopeId) -> Option<Project> {
+    let Some(Value::Project(project)) = view.in_force(set, &Topic::project(scope)) else { return None };
+    let Life::Open(settings) = project.life else { return None };
+    let (public, sparse, created) = (settings.public, settings.sparse, settings.created);
+    Some(Project { name: project.name, public, sparse, created })
+}
+
+/// What the live version of a tag names, and since when, and what its other heads name.
+fn named_by(
+    view: &View<&Set<'_, '_>>,
+    set: &Set<'_, '_>,
+    topic: &Topic,
+) -> (Option<(Digest, Timestamp)>, BTreeSet<Digest>) {
+    let heads = view.heads(topic);
+    let mut named = heads.iter().filter_map(|id| {
+        let held = set.get(id)?;
+        match Value::read(topic.kind, held.value.as_deref()?) {
+            Ok(Value::Tagged(tagged)) => Some((tagged.digest?, held.record.time().moment())),
+            _ => None,
+        }
+    });
+    let live = named.next();
+    let losers = named.map(|(digest, _)| digest).filter(|digest| live.is_none_or(|(live, _)| live != *digest));
+    (live, losers.collect())
+}
+
+fn read(set: &Set<'_, '_>, topic: &Topic, id: &RecordId) -> Option<Value> {
+    Value::read(topic.kind, set.get(id)?.value.as_deref()?).ok()
+}

@@ -1,0 +1,403 @@
+//! Reads: each in a read transaction of its own, on the calling thread, beside whatever is being written.
+//!
+//! Owns no state. A read opens only the tables it needs: opening one costs as much as a lookup.
+
+use protocol::record::{Held, RecordId, ScopeId};
+use protocol::view::{ProjectFacts, Topic, TopicView};
+use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
+
+use super::failure::Failure;
+use super::records::{self, Library};
+use super::tables::{self, Kind, StoredCandidate, StoredRepository, TOTALS, View};
+use crate::meta::rows::{self, HeldRow, LinkRow, ManifestRow, PartsRow, ProjectRow, TagRow, Totals};
+use crate::meta::{
+    BlobRow, Candidate, Conflict, Counts, Event, LinkOf, Listing, MAX_HEADS, Page, Project, RecordAt, Referrer,
+    StoredManifest, TagVersion, TextRoom, Verdict, pushed_as,
+};
+
+/// What [`crate::meta::MetaStore::hold_blob`] finds before it decides whether to write.
+#[derive(Debug)]
+pub(super) enum Hold {
+    /// Nothing to write: this is the answer.
+    Known(Option<BlobRow>),
+    /// The lease has to be made longer first.
+    Extend,
+}
+
+impl View {
+    pub(super) fn setting(&self, name: &str) -> Result<Option<Vec<u8>>, Failure> {
+        Ok(self.settings()?.raw(name.as_bytes())?.map(Vec::from))
+    }
+
+    pub(super) fn project(&self, name: &ProjectName) -> Result<Option<Project>, Failure> {
+        Ok(self.projects()?.get::<ProjectRow>(name.as_str().as_bytes())?.map(|row| row.project))
+    }
+
+    pub(super) fn project_page(&self, page: &Page) -> Result<Listing<Project>, Failure> {
+        self.projects()?.page(&[], after(page), page.limit, |_, value| {
+            rows::decode::<ProjectRow>(value).map(|row| Some(row.project))
+        })
+    }
+
+    pub(super) fn project_bytes(&self, name: &ProjectName) -> Result<u64, Failure> {
+        Ok(self.project_totals(name)?.bytes)
+    }
+
+    pub(super) fn scope(&self, name: &ProjectName) -> Result<Option<ScopeId>, Failure> {
+        Ok(self.projects()?.get::<ProjectRow>(name.as_str().as_bytes())?.map(|row| row.scope))
+    }
+
+    /// The digest a reference names.
+    pub(super) fn referred(&self, at: &StoredRepository, reference: &Reference) -> Result<Option<Digest>, Failure> {
+        match reference {
+            Reference::Digest(digest) => Ok(Some(*digest)),
+            Reference::Tag(tag) => Ok(self.tags()?.get::<TagRow>(&tables::tag(at, tag))?.map(|row| row.digest)),
+        }
+    }
+
+    pub(super) fn manifest(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<StoredManifest>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(None) };
+        let Some(digest) = self.referred(&at, reference)? else { return Ok(None) };
+        let Some(row) = self.manifests()?.get::<ManifestRow>(&tables::item(&at, &digest))? else {
+            return Ok(None);
+        };
+        let (table, key) = (self.manifest_bytes()?, digest.to_key());
+        let Some(bytes) = table.raw(&key)? else { return Err(table.damaged(&key, "the bytes are gone")) };
+        Ok(Some(StoredManifest { digest, media_type: row.media_type, bytes }))
+    }
+
+    /// Whether the bytes of a manifest are held for a project, whatever its name means.
+    pub(super) fn holds_manifest(&self, link: &LinkOf, digest: &Digest) -> Result<bool, Failure> {
+        let Some(project) = self.project_number(&link.project)? else { return Ok(false) };
+        let at = StoredRepository { project, name: link.repository.clone() };
+        self.manifests()?.has(&tables::item(&at, digest))
+    }
+
+    pub(super) fn absent_page(
+        &self,
+        after: Option<&(RepositoryName, Digest)>,
+        limit: usize,
+    ) -> Result<Listing<(RepositoryName, Digest)>, Failure> {
+        // Behind those of all projects of that name.
+        let after = after.map(|(name, digest)| tables::join(&[&tables::absent_by_name(name, digest), &[u8::MAX; 9]]));
+        let named = self.named_projects()?;
+        let (mut listing, table) = (Listing { items: Vec::new(), more: false }, self.absent()?);
+        table.scan(&[], after.as_deref(), |key, _| {
+            let read = tables::read_absent(key).ok_or_else(|| table.damaged(key, "the manifest can't be read"))?;
+            let (StoredRepository { project, name }, digest) = read;
+            if named.number(name.project_str().as_bytes())? != Some(project.0) {
+                return Ok(true);
+            }
+            listing.more = listing.items.len() == limit;
+            if !listing.more {
+                listing.items.push((name, digest));
+            }
+            Ok(!listing.more)
+        })?;
+        Ok(listing)
+    }
+
+    pub(super) fn absent_manifest(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<Digest>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(None) };
+        let Some(digest) = self.referred(&at, reference)? else { return Ok(None) };
+        Ok(self.absent()?.has(&tables::absent(&at, &digest))?.then_some(digest))
+    }
+
+    pub(super) fn pinned_by(&self, repository: &RepositoryName, blob: &Digest) -> Result<Option<Digest>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(None) };
+        let (pins, prefix) = (self.pins()?, tables::item(&at, blob));
+        let Some(by) = pins.first(&prefix)? else { return Ok(None) };
+        Digest::from_key(&by).map(Some).ok_or_else(|| pins.damaged(&prefix, "the pinning digest can't be read"))
+    }
+
+    pub(super) fn pinned_blobs(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<Digest>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(Vec::new()) };
+        Ok(self.parts()?.get::<PartsRow>(&tables::item(&at, manifest))?.unwrap_or_default().blobs)
+    }
+
+    pub(super) fn named_by(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<Digest>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(None) };
+        let (parents, key) = (self.parents()?, tables::item(&at, digest));
+        let Some(parent) = parents.first(&key)? else { return Ok(None) };
+        Digest::from_key(&parent).map(Some).ok_or_else(|| parents.damaged(&key, "the digest can't be read"))
+    }
+
+    pub(super) fn blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<BlobRow>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(None) };
+        if !self.links()?.has(&tables::item(&at, digest))? {
+            return Ok(None);
+        }
+        Ok(Some(self.held()?.promised::<HeldRow>(&digest.to_key())?.blob))
+    }
+
+    pub(super) fn held_row(&self, digest: &Digest) -> Result<Option<BlobRow>, Failure> {
+        Ok(self.held()?.get::<HeldRow>(&digest.to_key())?.map(|row| row.blob))
+    }
+
+    pub(super) fn all_held(&self, after: Option<&Digest>, limit: usize) -> Result<Listing<(Digest, BlobRow)>, Failure> {
+        let after = after.map(Digest::to_key);
+        self.held()?.page(&[], after.as_deref(), limit, |key, value| {
+            let digest = Digest::from_key(key).ok_or("the key is no digest")?;
+            Ok(Some((digest, rows::decode::<HeldRow>(value)?.blob)))
+        })
+    }
+
+    pub(super) fn blob_repositories(&self, digest: &Digest, limit: usize) -> Result<Vec<RepositoryName>, Failure> {
+        let (holders, named) = (self.holders()?, self.named_projects()?);
+        let mut found = Vec::new();
+        holders.scan(&tables::holders(digest, Kind::Blob), None, |key, _| {
+            let at = tables::read_by_name(key).ok_or_else(|| holders.damaged(key, "the repository can't be read"))?;
+            if named.number(at.name.project_str().as_bytes())? == Some(at.project.0) {
+                found.push(at.name);
+            }
+            Ok(found.len() < limit)
+        })?;
+        Ok(found)
+    }
+
+    pub(super) fn is_in_project(&self, digest: &Digest, scope: &ScopeId) -> Result<bool, Failure> {
+        let Some(project) = self.project_number(scope)? else { return Ok(false) };
+        let Some(name) = self.facts()?.get::<ProjectFacts>(&scope.0)?.and_then(|facts| facts.name) else {
+            return Ok(false);
+        };
+        let (holders, mut is_there) = (self.holders()?, false);
+        for kind in [Kind::Blob, Kind::Manifest] {
+            // Names below the project follow each other.
+            let below = tables::join(&[&tables::holders(digest, kind), name.as_str().as_bytes(), b"/"]);
+            holders.scan(&below, None, |rest, _| {
+                is_there = rest.ends_with(&project.key());
+                Ok(!is_there)
+            })?;
+            if is_there {
+                break;
+            }
+        }
+        Ok(is_there)
+    }
+
+    pub(super) fn tag_page(&self, repository: &RepositoryName, page: &Page) -> Result<Option<Listing<Tag>>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(None) };
+        if !self.repositories()?.has(&at.key())? {
+            return Ok(None);
+        }
+        let prefix = tables::repository(&at);
+        let listing = self.tags()?.page(&prefix, after(page), page.limit, |tag, _| {
+            let tag = tables::text(tag).and_then(|tag| tag.parse().ok());
+            tag.map(Some).ok_or_else(|| "the tag can't be read".into())
+        })?;
+        Ok(Some(listing))
+    }
+
+    pub(super) fn tag_history(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        limit: usize,
+    ) -> Result<Vec<TagVersion>, Failure> {
+        let project = self.projects()?.get::<ProjectRow>(repository.project_str().as_bytes())?;
+        let Some(ProjectRow { scope, .. }) = project else { return Ok(Vec::new()) };
+        let Some(number) = self.topic(&Topic::tag(scope, repository, tag))? else { return Ok(Vec::new()) };
+        let (numbers, records) = (self.numbers()?, self.records()?);
+        let library = Library { numbers: &numbers, records: &records };
+        let version = |number: &u64| {
+            let held = library.promised(*number)?;
+            TagVersion::read(&held).map_err(|why| records.damaged(&number.to_be_bytes(), why))
+        };
+        let mut versions = self.kept()?.versions_of(number)?;
+        versions.sort_unstable_by(|one, other| other.cmp(one));
+        versions.iter().take(limit).map(|(_, number)| version(number)).collect()
+    }
+
+    pub(super) fn deleted_manifest(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<MediaType>, Failure> {
+        let project = self.projects()?.get::<ProjectRow>(repository.project_str().as_bytes())?;
+        let Some(ProjectRow { scope, .. }) = project else { return Ok(None) };
+        let Some(number) = self.topic(&Topic::manifest(scope, repository, digest))? else { return Ok(None) };
+        let view = self.kept()?.view_of(number)?.unwrap_or_default();
+        let Some(said) = view.said.filter(|_| view.is_deleted()) else { return Ok(None) };
+        let (numbers, records) = (self.numbers()?, self.records()?);
+        Ok(pushed_as(&Library { numbers: &numbers, records: &records }.promised_id(&said.id)?))
+    }
+
+    /// The number of a topic.
+    pub(super) fn topic(&self, topic: &Topic) -> Result<Option<u64>, Failure> {
+        self.topics()?.number(&records::topic(topic))
+    }
+
+    pub(super) fn record_page(&self, after: Option<&RecordAt>, limit: usize) -> Result<Listing<Held>, Failure> {
+        let after = after.map(|at| records::moment(&at.scope, at.time, &at.id));
+        let (numbers, records) = (self.numbers()?, self.records()?);
+        let library = Library { numbers: &numbers, records: &records };
+        let ids = self.moments()?.page(&[], after.as_deref(), limit, |key, _| {
+            records::read_moment(key).map(Some).ok_or_else(|| "the time can't be read".into())
+        })?;
+        let items = ids.items.iter().map(|id| library.promised_id(id)).collect::<Result<_, _>>()?;
+        Ok(Listing { items, more: ids.more })
+    }
+
+    pub(super) fn arrived(&self, after: u64, limit: usize) -> Result<(Vec<Held>, u64), Failure> {
+        let (numbers, records) = (self.numbers()?, self.records()?);
+        let library = Library { numbers: &numbers, records: &records };
+        let page = self.arrivals()?.page(&[], Some(&after.to_be_bytes()), limit, |seq, number| {
+            let read = |bytes| records::read_number(bytes).ok_or("the number can't be read");
+            Ok(Some((read(seq)?, read(number)?)))
+        })?;
+        let last = page.items.last().map_or(after, |(seq, _)| *seq);
+        let held = page.items.iter().map(|(_, number)| library.promised(*number)).collect::<Result<_, _>>()?;
+        Ok((held, last))
+    }
+
+    pub(super) fn held_records(&self, ids: &[RecordId]) -> Result<Vec<Held>, Failure> {
+        let (numbers, records) = (self.numbers()?, self.records()?);
+        let library = Library { numbers: &numbers, records: &records };
+        ids.iter().filter_map(|id| library.get(id).transpose()).collect()
+    }
+
+    pub(super) fn scopes(&self) -> Result<Vec<(ProjectName, ScopeId)>, Failure> {
+        let page = self.names()?.page(&[], None, usize::MAX, |key, _| {
+            let (name, scope) = key.split_last_chunk::<32>().ok_or("the scope can't be read")?;
+            let name = name.strip_suffix(b"\0").and_then(tables::text).ok_or("the name can't be read")?;
+            Ok(Some((name.parse().map_err(|_| "the name is none")?, ScopeId(*scope))))
+        })?;
+        Ok(page.items)
+    }
+
+    pub(super) fn heads(&self, topic: &Topic) -> Result<Vec<Held>, Failure> {
+        let Some(number) = self.topic(topic)? else { return Ok(Vec::new()) };
+        let kept = self.kept()?;
+        let mut heads = kept.heads_of(number, false, usize::MAX)?;
+        heads.extend(kept.heads_of(number, true, usize::MAX)?);
+        let (numbers, records) = (self.numbers()?, self.records()?);
+        let library = Library { numbers: &numbers, records: &records };
+        heads.iter().map(|head| library.promised_id(&head.id)).collect()
+    }
+
+    pub(super) fn conflicts(&self, limit: usize) -> Result<Vec<Conflict>, Failure> {
+        let (numbers, records, kept, topics) = (self.numbers()?, self.records()?, self.kept()?, self.topics()?);
+        let library = Library { numbers: &numbers, records: &records };
+        let mut conflicts = Vec::new();
+        topics.scan(&[], None, |key, number| {
+            let Some(number) = records::read_number(number) else {
+                return Err(topics.damaged(key, "its number can't be read"));
+            };
+            let Some(view) = kept.view_of(number)?.filter(TopicView::is_conflict) else { return Ok(true) };
+            let topic = records::read_topic(key).ok_or_else(|| topics.damaged(key, "the topic can't be read"))?;
+            let shown = kept.heads_of(number, false, MAX_HEADS)?;
+            let heads = shown.iter().map(|head| library.promised_id(&head.id)).collect::<Result<_, _>>()?;
+            conflicts.extend(Some(Conflict { topic, heads, count: view.heads }).filter(Conflict::is_disputed));
+            Ok(conflicts.len() < limit)
+        })?;
+        Ok(conflicts)
+    }
+
+    pub(super) fn repository_page(&self, page: &Page) -> Result<Listing<RepositoryName>, Failure> {
+        self.named_repositories()?.page(&[], after(page), page.limit, |name, _| repository_name(name))
+    }
+
+    pub(super) fn referrer_page(
+        &self,
+        repository: &RepositoryName,
+        subject: &Digest,
+        artifact_type: Option<&MediaType>,
+        page: &Page,
+    ) -> Result<Listing<Referrer>, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(Listing { items: Vec::new(), more: false }) };
+        let prefix = tables::referrers(&at, subject);
+        let mut room = TextRoom::default();
+        self.referrers()?.page_while(
+            &prefix,
+            after(page),
+            page.limit,
+            |entry| room.takes(entry),
+            |_, value| {
+                let row: Referrer = rows::decode(value)?;
+                Ok((artifact_type.is_none() || row.artifact_type.as_ref() == artifact_type).then_some(row))
+            },
+        )
+    }
+
+    pub(super) fn hold(&self, repository: &RepositoryName, digest: &Digest, until: Timestamp) -> Result<Hold, Failure> {
+        let Some(at) = self.named(repository)? else { return Ok(Hold::Known(None)) };
+        let key = tables::item(&at, digest);
+        let Some(link) = self.links()?.get::<LinkRow>(&key)? else { return Ok(Hold::Known(None)) };
+        let blob = self.held()?.promised::<HeldRow>(&digest.to_key())?.blob;
+        // Nobody can rely on damaged bytes: they have to be pushed again, and that leases.
+        if blob.quarantined.is_some() || link.lease >= until || self.pins()?.any(&key)? {
+            return Ok(Hold::Known(Some(blob)));
+        }
+        Ok(Hold::Extend)
+    }
+
+    pub(super) fn due(
+        &self,
+        now: Timestamp,
+        after: Option<&Candidate>,
+        limit: usize,
+    ) -> Result<Vec<Candidate>, Failure> {
+        let tables = self.all()?;
+        let after = after.map_or(Ok(None), |after| tables.candidate(after))?.map(|after| after.key());
+        let mut due = Vec::new();
+        tables.candidates.scan(&[], after.as_deref(), |key, _| {
+            let found = StoredCandidate::read(key);
+            let found = found.ok_or_else(|| tables.candidates.damaged(key, "the candidate can't be read"))?;
+            if found.due > now || due.len() == limit {
+                return Ok(false);
+            }
+            let link = found.link.map(|at| {
+                let scope = tables.numbered_scopes.raw(&at.project.key())?;
+                let scope = scope.and_then(|scope| Some(ScopeId(scope.as_ref().try_into().ok()?)));
+                let project = scope.ok_or_else(|| tables.candidates.damaged(key, "its project has no scope"))?;
+                Ok::<_, Failure>(LinkOf { repository: at.name, project })
+            });
+            due.push(Candidate { due: found.due, digest: found.digest, link: link.transpose()? });
+            Ok(true)
+        })?;
+        Ok(due)
+    }
+
+    pub(super) fn verdict(&self, candidate: &Candidate, now: Timestamp) -> Result<Verdict, Failure> {
+        let tables = self.all()?;
+        match tables.candidate(candidate)? {
+            Some(candidate) => tables.judge(&candidate, now),
+            None => Ok(Verdict::Needed),
+        }
+    }
+
+    pub(super) fn events(&self, limit: usize) -> Result<Vec<Event>, Failure> {
+        Ok(self.outbox()?.page(&[], None, limit, |_, value| rows::decode(value).map(Some))?.items)
+    }
+
+    pub(super) fn counts(&self) -> Result<Counts, Failure> {
+        let totals: Totals = self.totals()?.get(TOTALS)?.unwrap_or_default();
+        Ok(Counts {
+            projects: self.projects()?.count()?,
+            repositories: self.named_repositories()?.count()?,
+            manifests: self.manifests()?.count()?,
+            tags: self.tags()?.count()?,
+            blobs: self.held()?.count()?,
+            bytes: totals.bytes,
+            candidates: self.candidates()?.count()?,
+            outbox: self.outbox()?.count()?,
+        })
+    }
+}
+
+fn after(page: &Page) -> Option<&[u8]> {
+    page.after.as_deref().map(str::as_bytes)
+}
+
+fn repository_name(name: &[u8]) -> Result<Option<RepositoryName>, String> {
+    let name = tables::text(name).and_then(|name| name.parse().ok());
+    name.map(Some).ok_or_else(|| "the repository can't be read".into())
+}

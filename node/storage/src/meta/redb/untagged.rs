@@ -1,0 +1,90 @@
+//! Manifests that nobody would miss: how they are found, and deleted if they still are when it is done. Owns no state.
+
+use protocol::record::Kind;
+use protocol::view::Topic;
+use protocol::{Digest, RepositoryName, Tag, Timestamp};
+use redb::ReadableTable;
+
+use super::failure::Failure;
+use super::records;
+use super::tables::{self, StoredRepository, Tables, View};
+use super::writing::Writing;
+use crate::meta::rows::{self, ManifestRow};
+use crate::meta::{Act, DeletedManifest, Listing, Page};
+
+impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
+    /// Whether nothing names a manifest, and it speaks about nothing that is alive.
+    fn is_missed_by_nobody(&self, at: &StoredRepository, digest: &Digest, row: &ManifestRow) -> Result<bool, Failure> {
+        let key = tables::item(at, digest);
+        if self.tags_of.any(&key)? || self.losers_of.any(&key)? || self.parents.any(&key)? {
+            return Ok(false);
+        }
+        let Some(subject) = &row.subject else { return Ok(true) };
+        Ok(!self.manifests.has(&tables::item(at, subject))? && !self.absent.has(&tables::absent(at, subject))?)
+    }
+}
+
+impl View {
+    /// See [`crate::meta::MetaStore::tags_ever`].
+    pub(super) fn tags_ever(&self, repository: &RepositoryName, page: &Page) -> Result<Listing<Tag>, Failure> {
+        let Some((scope, _)) = self.all()?.named(repository)? else {
+            return Ok(Listing { items: Vec::new(), more: false });
+        };
+        let prefix = tables::join(&[&records::of_kind(&scope, Kind::TAG), repository.as_str().as_bytes(), b"\0"]);
+        let after = page.after.as_ref().map(String::as_bytes);
+        self.topics()?.page(&prefix, after, page.limit, |tag, _| Ok(tables::text(tag).and_then(|tag| tag.parse().ok())))
+    }
+
+    /// See [`crate::meta::MetaStore::untagged`].
+    pub(super) fn untagged(
+        &self,
+        repository: &RepositoryName,
+        after: Option<&Digest>,
+        limit: usize,
+    ) -> Result<Listing<(Digest, Timestamp)>, Failure> {
+        let (tables, kept) = (self.all()?, self.kept()?);
+        let mut listing = Listing { items: Vec::new(), more: false };
+        let Some((scope, at)) = tables.named(repository)? else { return Ok(listing) };
+        let after = after.map(Digest::to_key);
+        tables.manifests.scan(&tables::repository(&at), after.as_deref(), |key, value| {
+            let digest = Digest::from_key(key);
+            let digest = digest.ok_or_else(|| tables.manifests.damaged(key, "the digest can't be read"))?;
+            let row = rows::decode(value).map_err(|why| tables.manifests.damaged(key, &why))?;
+            if !tables.is_missed_by_nobody(&at, &digest, &row)? {
+                return Ok(true);
+            }
+            listing.more = listing.items.len() == limit;
+            if !listing.more {
+                let topic = self.topic(&Topic::manifest(scope, repository, &digest))?;
+                let said = topic.map_or(Ok(None), |topic| kept.view_of(topic))?.and_then(|view| view.said);
+                listing.items.push((digest, said.map_or(row.pushed, |said| said.time.moment())));
+            }
+            Ok(!listing.more)
+        })?;
+        Ok(listing)
+    }
+}
+
+impl Writing<'_> {
+    /// See [`crate::meta::MetaStore::delete_untagged`].
+    pub(super) fn delete_untagged(
+        &mut self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        pushed: Timestamp,
+        due: Timestamp,
+        act: &Act,
+    ) -> Result<bool, Failure> {
+        let Some((scope, at)) = self.tables.named(repository)? else { return Ok(false) };
+        let Some(row) = self.tables.manifests.get::<ManifestRow>(&tables::item(&at, digest))? else { return Ok(false) };
+        if !self.tables.is_missed_by_nobody(&at, digest, &row)? {
+            return Ok(false);
+        }
+        let topic = Topic::manifest(scope, repository, digest);
+        let said = self.view(|view, _, _| view.topic(&topic).said)?;
+        if said.map_or(row.pushed, |said| said.time.moment()) > pushed {
+            return Ok(false);
+        }
+        Ok(matches!(self.delete_manifest(repository, digest, due, act)?, DeletedManifest::Done { .. }))
+    }
+}

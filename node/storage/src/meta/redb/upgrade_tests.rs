@@ -1,0 +1,170 @@
+//! A store as the first released program wrote it, made by turning the upgrade round, is opened again.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::{Reference, RepositoryName};
+
+use super::super::memory_disk::MemoryDisk;
+use super::super::tables::{FORMAT_SETTING, View};
+use super::super::{OpenRedb, RedbMeta};
+use super::*;
+use crate::Health;
+use crate::meta::contract::{Site, act, at, blob, manifest, needed, repository, tag};
+use crate::meta::{Amend, Amended, MetaStore, Write, check, tests_author};
+use ground::workers::Scope;
+
+const PATH: &str = "/data/meta.redb";
+
+fn open(disk: &MemoryDisk) -> (Site, RedbMeta, Scope) {
+    let scope = Scope::new();
+    let options = OpenRedb {
+        fs: Arc::new(disk.clone()),
+        path: PATH.into(),
+        cache: 1 << 20,
+        sync: true,
+        health: Health::new(),
+        author: tests_author(),
+        scope: scope.clone(),
+    };
+    let meta = RedbMeta::open(options).unwrap();
+    (Site { meta: Arc::new(meta.clone()) }, meta, scope)
+}
+
+impl OldKey {
+    /// The key of then.
+    fn aged(self, name: impl Fn(&[u8]) -> Vec<u8>, key: &[u8]) -> Vec<u8> {
+        match self {
+            Self::Repository => key[8..].to_vec(),
+            Self::Project if key.len() == 8 => name(key),
+            Self::Project => tables::join(&[&name(&key[..8]), b"\0", &key[8..]]),
+            Self::Absent => key[..key.len() - 8].to_vec(),
+            Self::Holder => key[..key.len() - 9].to_vec(),
+            Self::Candidate if tables::split_digest(&key[8..]).unwrap().1.is_empty() => key.to_vec(),
+            Self::Candidate => key[..key.len() - 9].to_vec(),
+        }
+    }
+}
+
+/// Writes everything as the first released program did, where projects of one name shared their rows.
+fn age(meta: &RedbMeta) {
+    let transaction = meta.shared.begin_write().unwrap();
+    let mut writing = Writing::begin(&transaction, &meta.shared.author, meta.shared.trust()).unwrap();
+    let names: BTreeMap<Vec<u8>, Vec<u8>> = {
+        let scopes = View(meta.shared.begin_read().unwrap()).scopes().unwrap();
+        let number = |scope| writing.tables.project_number(scope).unwrap().unwrap().key().to_vec();
+        scopes.iter().map(|(name, scope)| (number(scope), name.as_str().into())).collect()
+    };
+    for (name, into, old) in MOVES {
+        let table: Definition = TableDefinition::new(name);
+        let mut to = transaction.open_table(table).unwrap();
+        let rows = into(&mut writing.tables);
+        let all = rows.page(&[], None, usize::MAX, |key, value| Ok(Some((key.to_vec(), value.to_vec())))).unwrap();
+        for (key, value) in all.items {
+            let aged = old.aged(|number| names[number].clone(), &key);
+            to.insert(&*aged, &*value).unwrap();
+        }
+        rows.remove_below(&[]).unwrap();
+    }
+    let tables = &mut writing.tables;
+    for added in [&mut tables.named_projects, &mut tables.named_repositories, &mut tables.numbered_scopes] {
+        added.remove_below(&[]).unwrap();
+    }
+    tables.settings.put_raw(FORMAT_SETTING.as_bytes(), b"7").unwrap();
+    drop(writing);
+    transaction.commit().unwrap();
+}
+
+async fn told(meta: &dyn MetaStore, name: &str) -> Vec<String> {
+    let (name, whole) = (repository(name), crate::meta::Slice { offset: 0, limit: 99 });
+    vec![
+        format!("{:?}", meta.repository(&name).await.unwrap()),
+        format!("{:?}", meta.shown_tags(&name, whole).await.unwrap()),
+        format!("{:?}", meta.artifacts(&name, crate::meta::ArtifactOrder::Newest, whole).await.unwrap()),
+        format!("{:?}", meta.manifest(&name, &Reference::Tag(tag("t"))).await.unwrap()),
+        format!("{:?}", meta.referrers(&name, &blob("image"), None, crate::meta::contract::all()).await.unwrap()),
+        format!("{:?}", meta.blob(&name, &blob("layer")).await.unwrap()),
+        format!("{:?}", meta.project_totals(&name.project()).await.unwrap()),
+        format!("{:?}", meta.counts().await.unwrap()),
+        format!("{:?}", meta.candidates(at(u64::MAX), None, 99).await.unwrap()),
+    ]
+}
+
+async fn push(site: &Site, name: &str) {
+    site.link(name, "layer", 50).await;
+    let mut image = manifest(name, "image");
+    (image.tags, image.blobs) = (vec![tag("t")], vec![needed("layer")]);
+    site.published(image).await;
+    let mut signature = manifest(name, "signature");
+    signature.subject = Some(blob("image"));
+    site.published(signature).await;
+    site.meta.describe_repository(&repository(name), format!("of {name}"), act(12)).await.unwrap();
+}
+
+#[tokio::test]
+async fn what_the_first_released_program_wrote_opens_whole() {
+    let disk = MemoryDisk::default();
+    let (site, meta, scope) = open(&disk);
+    for project in ["shop", "shop-2"] {
+        site.project(project).await;
+        push(&site, &format!("{project}/till")).await;
+    }
+    site.link("shop/till", "loose", 700).await;
+    let before = [told(&meta, "shop/till").await, told(&meta, "shop-2/till").await];
+    age(&meta);
+    drop((site, meta));
+    assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
+    let old = disk.bytes(Path::new(PATH));
+    // Whatever is cut off is done again.
+    for _ in 0..2 {
+        disk.put(Path::new(PATH), old.clone());
+        let (site, meta, scope) = open(&disk);
+        assert_eq!([told(&meta, "shop/till").await, told(&meta, "shop-2/till").await], before);
+        assert_eq!(check::rows_follow_records(&meta).await.unwrap().differences, [""; 0]);
+        push(&site, "shop/new").await;
+        drop((site, meta));
+        assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
+    }
+}
+
+#[tokio::test]
+async fn projects_that_shared_their_rows_get_what_their_records_keep() {
+    let disk = MemoryDisk::default();
+    let (site, meta, scope) = open(&disk);
+    site.project("app").await;
+    push(&site, "app/plans").await;
+    let last = meta.entries(0, 99).await.unwrap().last().unwrap().at;
+    let writes = vec![Write::Close { project: "app".parse().unwrap(), full: true }];
+    let close = Amend { at: last, writes, local: vec![], tell: vec![], due: at(400), act: act(20) };
+    assert_eq!(meta.amend(close).await.unwrap(), Amended::Done);
+    let project = crate::meta::Project { name: "app".parse().unwrap(), public: true, sparse: false, created: at(30) };
+    assert!(meta.create_project(project, act(30)).await.unwrap());
+    site.link_at("app/web", "pushed", 900, 40).await;
+    let image = crate::meta::contract::image("app/web");
+    for part in ["config", "layer"] {
+        site.link_at("app/web", part, 900, 40).await;
+    }
+    let image = site.published(image).await;
+    age(&meta);
+    drop((site, meta));
+    assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
+    let (site, meta, scope) = open(&disk);
+    let plans: RepositoryName = repository("app/plans");
+    assert_eq!(meta.repository(&plans).await.unwrap(), None);
+    assert_eq!(meta.blob(&plans, &blob("layer")).await.unwrap(), None);
+    let web = repository("app/web");
+    assert!(meta.manifest(&web, &Reference::Digest(image)).await.unwrap().is_some());
+    for part in ["config", "layer", "pushed"] {
+        assert!(meta.blob(&web, &blob(part)).await.unwrap().is_some(), "{part}");
+    }
+    assert_eq!(check::rows_follow_records(&meta).await.unwrap().differences, [""; 0]);
+    // What nobody keeps can be collected, and nothing waits for ever.
+    for candidate in meta.candidates(at(u64::MAX), None, 99).await.unwrap() {
+        meta.collect(&candidate, at(u64::MAX)).await.unwrap();
+    }
+    assert_eq!(meta.candidates(at(u64::MAX), None, 99).await.unwrap(), []);
+    assert!(meta.held(&blob("signature")).await.unwrap().is_none());
+    drop((site, meta));
+    assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
+}

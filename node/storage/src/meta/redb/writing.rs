@@ -1,0 +1,359 @@
+//! One write transaction, as the intents see it: what several of them do alike.
+//!
+//! Owns the figures kept up in [`Totals`], the author's pen and what is trusted, while the transaction runs; nothing of
+//! them survives when that is not committed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::record::ScopeId;
+use protocol::trust::Trust;
+use protocol::view::Topic;
+use protocol::{Digest, RepositoryName, Timestamp};
+use redb::{ReadableTable, WriteTransaction};
+
+use super::failure::Failure;
+use super::records;
+use super::tables::{
+    self, CLOCK, Kind, PEN, ProjectNumber, StoredCandidate, StoredRepository, TOTALS, Tables, Writable,
+};
+use crate::meta::author::{Author, Pen};
+use crate::meta::rows::{HeldRow, LinkRow, ProjectRow, Totals, UsageRow};
+use crate::meta::{Act, BlobRow, Candidate, Event, LinkOf, Verdict, Waiting, What};
+
+/// All tables, open for writing, the totals, and who writes.
+#[derive(Debug)]
+pub(super) struct Writing<'t> {
+    pub(super) tables: Tables<Writable<'t>>,
+    pub(super) totals: Totals,
+    pub(super) author: &'t Author,
+    pub(super) pen: Pen,
+    /// Who may write what, by the acts of trust in this transaction.
+    pub(super) trust: Arc<Trust>,
+    before: (Totals, Option<Pen>),
+}
+
+/// What a transaction leaves behind when it is committed.
+#[derive(Debug)]
+pub(super) struct Ended {
+    /// Whether there is anything to commit.
+    pub(super) changed: bool,
+    /// What is trusted from then on.
+    pub(super) trust: Arc<Trust>,
+}
+
+impl<'t> Writing<'t> {
+    /// Opens what a transaction works on.
+    pub(super) fn begin(
+        transaction: &'t WriteTransaction,
+        author: &'t Author,
+        trust: Arc<Trust>,
+    ) -> Result<Self, Failure> {
+        let tables = Tables::write(transaction)?;
+        let totals = tables.totals.get(TOTALS)?.unwrap_or_default();
+        let before: Option<Pen> = tables.author.get(PEN)?;
+        let pen = match before {
+            Some(pen) => pen,
+            // A new store, or one that lost sight of what it wrote: a new life begins.
+            None => author.take_up(tables.author.get(CLOCK)?.unwrap_or_default()),
+        };
+        Ok(Self { tables, totals, author, pen, trust, before: (totals, before) })
+    }
+
+    /// Closes it.
+    pub(super) fn end(mut self) -> Result<Ended, Failure> {
+        if self.totals != self.before.0 {
+            self.tables.totals.put(TOTALS, &self.totals)?;
+        }
+        if Some(self.pen) != self.before.1 {
+            self.tables.author.put(PEN, &self.pen)?;
+            self.tables.author.put(CLOCK, &self.pen.last)?;
+        }
+        Ok(Ended { changed: self.tables.changed(), trust: self.trust })
+    }
+
+    /// Notes that something was pushed to a repository.
+    pub(super) fn note_repository(&mut self, at: &StoredRepository, time: Timestamp) -> Result<(), Failure> {
+        if self.tables.repositories.has(&at.key())? { Ok(()) } else { self.make_repository(at, time) }
+    }
+
+    /// Notes an event, of the project that has the name now.
+    pub(super) fn tell(&mut self, act: &Act, what: What) -> Result<(), Failure> {
+        let scope = self.scope_told(&what)?;
+        self.tell_in(scope, act, what)
+    }
+
+    /// The scope of the project that has the name now.
+    pub(super) fn scope_told(&self, what: &What) -> Result<Option<ScopeId>, Failure> {
+        what.project().map_or(Ok(None), |project| self.tables.meant(project.as_str()))
+    }
+
+    /// Notes an event of a project with this scope.
+    pub(super) fn tell_in(&mut self, scope: Option<ScopeId>, act: &Act, what: What) -> Result<(), Failure> {
+        let seq = self.totals.next_event.max(1);
+        self.totals.next_event = seq + 1;
+        self.tables.outbox.put(&tables::position(seq), &Event { seq, act: act.clone(), what, scope })
+    }
+
+    /// Lets the next event have a position no lower than `at_least`.
+    pub(super) fn raise_events(&mut self, at_least: u64) {
+        self.totals.next_event = self.totals.next_event.max(at_least);
+    }
+
+    /// Notes a candidate.
+    pub(super) fn nominate(
+        &mut self,
+        due: Timestamp,
+        digest: &Digest,
+        link: Option<&StoredRepository>,
+    ) -> Result<(), Failure> {
+        self.tables.candidates.mark(&StoredCandidate { due, digest: *digest, link: link.cloned() }.key())
+    }
+
+    /// Makes a repository a holder of bytes that are durable. The row of the bytes is written when it is new or ends a
+    /// quarantine; else it stays as it is.
+    pub(super) fn hold(
+        &mut self,
+        at: &StoredRepository,
+        digest: &Digest,
+        kind: Kind,
+        fresh: BlobRow,
+    ) -> Result<BlobRow, Failure> {
+        let key = digest.to_key();
+        let old: Option<HeldRow> = self.tables.held.get(&key)?;
+        let blob = match &old {
+            Some(row) if row.blob.quarantined.is_none() => row.blob.clone(),
+            Some(_) | None => fresh,
+        };
+        let keep = old.as_ref().map_or(Timestamp(0), |old| old.keep);
+        let row = HeldRow { blob: blob.clone(), keep };
+        if old.as_ref() != Some(&row) {
+            self.tables.held.put(&key, &row)?;
+        }
+        if old.is_none() {
+            self.totals.bytes += blob.size;
+        }
+        let holder = tables::holder(digest, kind, at);
+        if !self.tables.holders.has(&holder)? {
+            self.tables.holders.mark(&holder)?;
+            // A blob counts from when a manifest pins it; one that comes after its manifest, at once.
+            if kind == Kind::Manifest || self.tables.pins.any(&tables::item(at, digest))? {
+                self.count(at.project, digest, blob.size)?;
+            }
+        }
+        Ok(blob)
+    }
+
+    /// Ends what [`Writing::hold`] began; whether anybody still holds the bytes.
+    pub(super) fn let_go(&mut self, at: &StoredRepository, digest: &Digest, kind: Kind) -> Result<bool, Failure> {
+        let row: HeldRow = self.tables.held.promised(&digest.to_key())?;
+        if self.tables.holders.remove(&tables::holder(digest, kind, at))?
+            && (kind == Kind::Manifest || self.tables.pins.any(&tables::item(at, digest))?)
+        {
+            self.discount(at.project, digest, row.blob.size)?;
+        }
+        self.tables.is_held(digest)
+    }
+
+    /// Keeps bytes nobody holds any more until `due`, when GC looks at them.
+    pub(super) fn orphan(&mut self, digest: &Digest, due: Timestamp) -> Result<(), Failure> {
+        self.keep_until(digest, due)?;
+        self.nominate(due, digest, None)
+    }
+
+    /// Something that named these bytes was deleted: they stay until then.
+    pub(super) fn keep_until(&mut self, digest: &Digest, due: Timestamp) -> Result<(), Failure> {
+        let key = digest.to_key();
+        let row: HeldRow = self.tables.held.promised(&key)?;
+        if row.keep >= due {
+            return Ok(());
+        }
+        self.tables.held.put(&key, &HeldRow { keep: due, ..row })
+    }
+
+    /// Notes that something is published in a repository: as a manifest, or as a linked blob that one pins.
+    pub(super) fn count(&mut self, project: ProjectNumber, digest: &Digest, size: u64) -> Result<(), Failure> {
+        let key = tables::counted(project, digest);
+        let times = self.tables.counted.number(&key)?.unwrap_or_default();
+        if times == 0 {
+            self.change_usage(project, |usage| usage.bytes = usage.bytes.saturating_add(size))?;
+        }
+        self.tables.counted.put_raw(&key, &(times + 1).to_be_bytes())
+    }
+
+    /// Ends what [`Writing::count`] noted.
+    pub(super) fn discount(&mut self, project: ProjectNumber, digest: &Digest, size: u64) -> Result<(), Failure> {
+        let key = tables::counted(project, digest);
+        match self.tables.counted.number(&key)?.unwrap_or_default() {
+            0 => Err(self.tables.counted.damaged(&key, "what was published is not counted")),
+            1 => {
+                self.tables.counted.remove(&key)?;
+                self.change_usage(project, |usage| usage.bytes = usage.bytes.saturating_sub(size))
+            }
+            times => self.tables.counted.put_raw(&key, &(times - 1).to_be_bytes()),
+        }
+    }
+
+    /// Changes what a project uses.
+    pub(super) fn change_usage(
+        &mut self,
+        project: ProjectNumber,
+        change: impl FnOnce(&mut UsageRow),
+    ) -> Result<(), Failure> {
+        let key = project.key();
+        let mut usage: UsageRow = self.tables.usage.get(&key)?.unwrap_or_default();
+        change(&mut usage);
+        self.tables.usage.put(&key, &usage)
+    }
+}
+
+impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
+    /// The scope of the project that has a name.
+    pub(super) fn meant(&self, name: &str) -> Result<Option<ScopeId>, Failure> {
+        Ok(self.projects.get::<ProjectRow>(name.as_bytes())?.map(|row| row.scope))
+    }
+
+    /// What a project uses.
+    pub(super) fn usage_of(&self, scope: &ScopeId) -> Result<UsageRow, Failure> {
+        let Some(project) = self.project_number(scope)? else { return Ok(UsageRow::default()) };
+        Ok(self.usage.get(&project.key())?.unwrap_or_default())
+    }
+
+    /// A repository, there or not, of the project that has its name; `None`: there is no such project.
+    pub(super) fn named(&self, name: &RepositoryName) -> Result<Option<(ScopeId, StoredRepository)>, Failure> {
+        let Some(scope) = self.meant(name.project_str())? else { return Ok(None) };
+        Ok(Some((scope, self.stored(&scope, name)?)))
+    }
+
+    /// A repository of a project whose record is here.
+    pub(super) fn stored(&self, scope: &ScopeId, name: &RepositoryName) -> Result<StoredRepository, Failure> {
+        let project = self.project_number(scope)?;
+        let project = project.ok_or_else(|| self.topics.damaged(&scope.0, "the project has no number"))?;
+        Ok(StoredRepository { project, name: name.clone() })
+    }
+
+    /// Under what number the rows of a project stand: that of what is said of it. `None`: nothing is.
+    pub(super) fn project_number(&self, scope: &ScopeId) -> Result<Option<ProjectNumber>, Failure> {
+        Ok(self.topics.number(&records::topic(&Topic::project(*scope)))?.map(ProjectNumber))
+    }
+
+    /// A blob of a repository: its link, and the row of its bytes.
+    pub(super) fn linked(&self, at: &StoredRepository, digest: &Digest) -> Result<Option<(LinkRow, BlobRow)>, Failure> {
+        let Some(link) = self.links.get::<LinkRow>(&tables::item(at, digest))? else { return Ok(None) };
+        let held: HeldRow = self.held.promised(&digest.to_key())?;
+        Ok(Some((link, held.blob)))
+    }
+
+    /// A manifest of the repository that needs a blob.
+    pub(super) fn pinned_by(&self, at: &StoredRepository, digest: &Digest) -> Result<Option<Digest>, Failure> {
+        let prefix = tables::item(at, digest);
+        match self.pins.first(&prefix)? {
+            Some(by) => match Digest::from_key(&by) {
+                Some(by) => Ok(Some(by)),
+                None => Err(self.pins.damaged(&prefix, "the pinning digest can't be read")),
+            },
+            None => Ok(None),
+        }
+    }
+
+    /// Whether any repository holds bytes.
+    pub(super) fn is_held(&self, digest: &Digest) -> Result<bool, Failure> {
+        Ok(self.holders.any(&tables::holders(digest, Kind::Blob))?
+            || self.holders.any(&tables::holders(digest, Kind::Manifest))?)
+    }
+
+    /// A candidate as it stands here; `None` when nothing was ever said of its project, so that it has no rows.
+    pub(super) fn candidate(&self, candidate: &Candidate) -> Result<Option<StoredCandidate>, Failure> {
+        let Candidate { due, digest, link } = candidate;
+        let link = match link {
+            None => None,
+            Some(LinkOf { repository, project }) => match self.project_number(project)? {
+                Some(project) => Some(StoredRepository { project, name: repository.clone() }),
+                None => return Ok(None),
+            },
+        };
+        Ok(Some(StoredCandidate { due: *due, digest: *digest, link }))
+    }
+
+    /// What is to be done with a candidate. The candidate is a hint: links, pins and leases decide.
+    pub(super) fn judge(&self, candidate: &StoredCandidate, now: Timestamp) -> Result<Verdict, Failure> {
+        let digest = &candidate.digest;
+        match &candidate.link {
+            Some(at) => self.judge_link(at, digest, now),
+            None => match self.held.get::<HeldRow>(&digest.to_key())? {
+                None => Ok(Verdict::Needed),
+                Some(_) if self.is_held(digest)? => Ok(Verdict::Needed),
+                Some(row) if row.keep > now => Ok(Verdict::Leased(row.keep)),
+                Some(row) => Ok(Verdict::Free { size: row.blob.size }),
+            },
+        }
+    }
+
+    fn judge_link(&self, at: &StoredRepository, digest: &Digest, now: Timestamp) -> Result<Verdict, Failure> {
+        let Some((link, blob)) = self.linked(at, digest)? else { return Ok(Verdict::Needed) };
+        if self.pinned_by(at, digest)?.is_some() {
+            return Ok(Verdict::Needed);
+        }
+        let until = link.lease.max(self.held.promised::<HeldRow>(&digest.to_key())?.keep);
+        if until > now {
+            return Ok(Verdict::Leased(until));
+        }
+        let shared = self.other_holder(at, digest)?;
+        Ok(if shared { Verdict::Unlink } else { Verdict::Free { size: blob.size } })
+    }
+
+    /// What waits for a lease to end, of the first `limit` candidates.
+    pub(super) fn waiting(&self, now: Timestamp, limit: usize) -> Result<Waiting, Failure> {
+        let (mut waiting, mut seen, mut looked_at) = (Waiting::default(), BTreeSet::new(), 0);
+        self.candidates.scan(&[], None, |key, _| {
+            if looked_at == limit {
+                waiting.more = true;
+                return Ok(false);
+            }
+            looked_at += 1;
+            let found = StoredCandidate::read(key);
+            let found = found.ok_or_else(|| self.candidates.damaged(key, "the candidate can't be read"))?;
+            let until = match self.judge(&found, now) {
+                Ok(Verdict::Leased(until)) if Waiting::is_cache_lease(until, now) => return Ok(true),
+                Ok(Verdict::Leased(until)) => until,
+                // A run leaves what it can't judge, and says so.
+                Ok(Verdict::Needed | Verdict::Unlink | Verdict::Free { .. }) | Err(Failure::Damaged(_)) => {
+                    return Ok(true);
+                }
+                Err(failure) => return Err(failure),
+            };
+            if !self.is_needed(&found.digest)? {
+                let row: HeldRow = self.held.promised(&found.digest.to_key())?;
+                waiting.add(seen.insert(found.digest).then_some(row.blob.size), until);
+            }
+            Ok(true)
+        })?;
+        Ok(waiting)
+    }
+
+    /// Whether a manifest anywhere needs bytes, or is made of them.
+    fn is_needed(&self, digest: &Digest) -> Result<bool, Failure> {
+        let mut is_needed = self.holders.any(&tables::holders(digest, Kind::Manifest))?;
+        if !is_needed {
+            self.holders.scan(&tables::holders(digest, Kind::Blob), None, |holder, _| {
+                if let Some(at) = tables::read_by_name(holder) {
+                    is_needed = self.pins.any(&tables::item(&at, digest))?;
+                }
+                Ok(!is_needed)
+            })?;
+        }
+        Ok(is_needed)
+    }
+
+    /// Whether the bytes of a linked blob are held by anyone but this link.
+    fn other_holder(&self, at: &StoredRepository, digest: &Digest) -> Result<bool, Failure> {
+        let mut other = self.holders.any(&tables::holders(digest, Kind::Manifest))?;
+        if !other {
+            self.holders.scan(&tables::holders(digest, Kind::Blob), None, |holder, _| {
+                other = tables::read_by_name(holder).as_ref() != Some(at);
+                Ok(!other)
+            })?;
+        }
+        Ok(other)
+    }
+}

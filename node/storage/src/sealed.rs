@@ -1,0 +1,74 @@
+//! Secrets this node has to know again, as they are kept in its metadata: sealed under a key that follows from the one it
+//! signs with. That key stands in a file beside the metadata, so a copy of the metadata alone gives nothing away. No state.
+
+use std::fmt;
+
+use protocol::identity::NodeSecret;
+use protocol::seam::Entropy;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+
+/// What the key of secrets is derived for.
+const CONTEXT: &str = "portolan secrets kept by a node 1";
+
+/// Seals and opens. Shows nothing when printed.
+#[derive(Clone)]
+pub struct Sealer([u8; 32]);
+
+impl fmt::Debug for Sealer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Sealer")
+    }
+}
+
+impl Sealer {
+    /// The one of the node that signs with this.
+    #[must_use]
+    pub fn of(secret: &NodeSecret) -> Self {
+        Self(blake3::derive_key(CONTEXT, &secret.seed()))
+    }
+
+    fn key(&self) -> Option<LessSafeKey> {
+        UnboundKey::new(&CHACHA20_POLY1305, &self.0).ok().map(LessSafeKey::new)
+    }
+
+    /// Seals a secret: it can be opened again for the same purpose alone. `None` when the library refuses, which it does
+    /// for texts of many gigabytes.
+    #[must_use]
+    pub fn seal(&self, entropy: &dyn Entropy, purpose: &str, secret: &[u8]) -> Option<Vec<u8>> {
+        let mut nonce = [0; NONCE_LEN];
+        entropy.fill(&mut nonce);
+        let mut sealed = secret.to_vec();
+        let aad = Aad::from(purpose.as_bytes());
+        self.key()?.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), aad, &mut sealed).ok()?;
+        Some([&nonce[..], &sealed].concat())
+    }
+
+    /// Opens what [`Sealer::seal`] made; `None` for anything else, and for another purpose.
+    #[must_use]
+    pub fn open(&self, purpose: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, rest) = sealed.split_first_chunk::<NONCE_LEN>()?;
+        let mut rest = rest.to_vec();
+        let aad = Aad::from(purpose.as_bytes());
+        let open = self.key()?.open_in_place(Nonce::assume_unique_for_key(*nonce), aad, &mut rest).ok()?;
+        Some(open.to_vec())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ground::world::RealEntropy;
+
+    #[test]
+    fn a_secret_opens_for_its_node_and_its_purpose_alone() {
+        let [ours, other] = [1, 2].map(|seed| Sealer::of(&NodeSecret::from_seed([seed; 32])));
+        let sealed = ours.seal(&RealEntropy, "https://reg.example", b"pa55").unwrap();
+        assert!(!sealed.windows(4).any(|part| part == b"pa55"));
+        assert_eq!(ours.open("https://reg.example", &sealed).as_deref(), Some(&b"pa55"[..]));
+        assert_eq!(ours.open("https://evil.example", &sealed), None);
+        assert_eq!(other.open("https://reg.example", &sealed), None);
+        assert_eq!(ours.open("https://reg.example", &sealed[..sealed.len() - 1]), None);
+        assert_eq!(ours.open("https://reg.example", b"short"), None);
+        assert_ne!(ours.seal(&RealEntropy, "", b"pa55"), ours.seal(&RealEntropy, "", b"pa55"));
+    }
+}

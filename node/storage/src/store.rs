@@ -1,0 +1,552 @@
+//! The facade over the engines: the one verified way in for bytes, the one for manifests, and garbage collection.
+//!
+//! Order of durability: staged bytes are synced before they get their name, the name is synced before a row points at
+//! it, and a row is gone before its bytes lose their name. Commit and collection of one digest exclude each other by
+//! the digest's lock; who comes second sees what the first left.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use protocol::seam::Clock;
+use protocol::{Digest, RepositoryName, Timestamp};
+
+use self::told::Told;
+use super::blobs::{BlobStore, BlobStoreError, OpenBlob, Staged, Trash};
+use super::health::Health;
+use super::locks::DigestLocks;
+use super::meta::{Act, BlobRow, LinkBlob, MetaError, MetaStore, PublishManifest, Published, Waiting};
+use super::room::Room;
+use super::uploads::{UploadError, Uploads};
+use ground::workers::Scope;
+
+pub use super::reading::Small;
+
+/// Candidates looked at to say what waits: some milliseconds.
+const LOOKED_AT: usize = 4096;
+
+/// Waits between tries of a write that found the queue full: longer, all together, than a full queue takes.
+const BUSY_WAITS: [Duration; 4] =
+    [Duration::from_millis(50), Duration::from_millis(150), Duration::from_millis(300), Duration::from_millis(500)];
+
+/// Why the store could not keep or give what was asked.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    /// The metadata engine.
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+    /// The blob engine.
+    #[error(transparent)]
+    Blobs(#[from] BlobStoreError),
+    /// The staging area.
+    #[error(transparent)]
+    Uploads(#[from] UploadError),
+}
+
+/// How long things wait for GC.
+#[derive(Clone, Copy, Debug)]
+pub struct Leases {
+    /// A pushed or mounted blob waits this long for a manifest.
+    pub blob: Duration,
+    /// A blob said to exist stays at least this long.
+    pub exists: Duration,
+    /// Removed bytes stay in the trash this long.
+    pub trash: Duration,
+}
+
+/// The engines a store is made of.
+#[derive(Debug)]
+pub struct Engines {
+    /// What is known.
+    pub meta: Arc<dyn MetaStore>,
+    /// The bytes.
+    pub blobs: Arc<dyn BlobStore>,
+    /// Bytes on their way in.
+    pub uploads: Uploads,
+    /// Shared by all of them.
+    pub health: Health,
+    /// The ballast, for when deletes and GC find no room to commit.
+    pub room: Room,
+}
+
+/// What is wrong with a blob, as far as its finder could see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Damage {
+    /// Its bytes are not there, or not as many as its row says.
+    Length,
+    /// As many, but others, or the disk does not give them.
+    Content,
+}
+
+/// How a run of garbage collection goes about it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Haste {
+    /// It only reports.
+    Dry,
+    /// What was deleted has its time, unless the disk is nearly full.
+    None,
+    /// What was deleted gives its room back now.
+    Now,
+}
+
+/// What lies in the trash, whence it comes back to the disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct InTrash {
+    /// Blobs.
+    pub blobs: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// When the last of them is gone.
+    pub until: Option<Timestamp>,
+}
+
+/// Room that is on its way back to the disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Coming {
+    /// What nothing needs any more, while somebody may rely on it.
+    pub waiting: Waiting,
+    /// What was taken.
+    pub trash: InTrash,
+}
+
+/// What a run of garbage collection did, or would do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct GcReport {
+    /// Candidates looked at.
+    pub examined: u64,
+    /// Links removed whose bytes stay for others.
+    pub unlinked: u64,
+    /// Blobs freed.
+    pub freed: u64,
+    /// Their bytes (in the trash until its time is over, or until the disk is full).
+    pub freed_bytes: u64,
+    /// Candidates that wait for a lease to end.
+    pub leased: u64,
+    /// Files removed from the trash for good.
+    pub trash_removed: u64,
+    /// Their bytes.
+    pub trash_bytes: u64,
+    /// Manifests deleted because nothing named them.
+    #[serde(default)]
+    pub untagged: u64,
+    /// What comes back later.
+    #[serde(default)]
+    pub coming: Coming,
+}
+
+/// Everything a node keeps.
+#[derive(Debug)]
+pub struct Store {
+    engines: Engines,
+    locks: DigestLocks,
+    leases: Leases,
+    clock: Arc<dyn Clock>,
+    told: Told,
+    /// See [`Store::spare`].
+    spared: Mutex<Spared>,
+}
+
+/// Which bytes stay though no row points at them: rows are still to come that do.
+#[derive(Clone, Debug)]
+pub enum Spared {
+    /// None.
+    Nothing,
+    /// All there are.
+    All,
+    /// Those that have a row there.
+    RowsOf(Arc<dyn MetaStore>),
+}
+
+/// Whether it is certain that the metadata took nothing. After a failure of the disk or the engine it is not: what was
+/// written may be there after a restart, so its bytes stay.
+fn nothing_written<T>(outcome: &Result<T, MetaError>, written: impl FnOnce(&T) -> bool) -> bool {
+    match outcome {
+        Ok(answer) => !written(answer),
+        Err(MetaError::Full | MetaError::Busy) => true,
+        Err(MetaError::ReadOnly(_) | MetaError::Damaged(_) | MetaError::Engine(_)) => false,
+    }
+}
+
+impl Store {
+    /// A store over `engines`.
+    #[must_use]
+    pub fn new(engines: Engines, leases: Leases, clock: Arc<dyn Clock>) -> Self {
+        let told = Told::new(clock.now());
+        Self { engines, locks: DigestLocks::default(), leases, clock, told, spared: Mutex::new(Spared::Nothing) }
+    }
+
+    /// Has these bytes stay until something else is said. What nobody needs any more is left to the next scrub after that.
+    pub fn spare(&self, spared: Spared) {
+        *self.spared.lock().unwrap_or_else(PoisonError::into_inner) = spared;
+    }
+
+    async fn is_spared(&self, digest: &Digest) -> bool {
+        let spared = self.spared.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        match spared {
+            Spared::Nothing => false,
+            Spared::All => true,
+            // Where it can't be told, it stays.
+            Spared::RowsOf(meta) => meta.held(digest).await.map_or(true, |row| row.is_some()),
+        }
+    }
+
+    /// Removes bytes no row points at, unless they are spared; whether it did. The caller holds the digest's lock.
+    async fn remove(&self, digest: &Digest) -> Result<bool, BlobStoreError> {
+        if self.is_spared(digest).await { Ok(false) } else { self.engines.blobs.remove(digest).await }
+    }
+
+    /// What is known.
+    #[must_use]
+    pub fn meta(&self) -> &dyn MetaStore {
+        &*self.engines.meta
+    }
+
+    /// The bytes, for scrub and rebuild.
+    #[must_use]
+    pub fn blobs(&self) -> &dyn BlobStore {
+        &*self.engines.blobs
+    }
+
+    /// Bytes on their way in.
+    #[must_use]
+    pub const fn uploads(&self) -> &Uploads {
+        &self.engines.uploads
+    }
+
+    /// Whether the store may be written to.
+    #[must_use]
+    pub const fn health(&self) -> &Health {
+        &self.engines.health
+    }
+
+    /// Wall-clock time, as the store sees it.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// Sees to it that a delete can be committed on a full disk: gives the ballast up when there is next to no room.
+    pub fn make_room(&self) {
+        if let Err(error) = self.engines.room.release_when_low() {
+            tracing::warn!(%error, "no room could be made by giving up the ballast");
+        }
+    }
+
+    /// Bytes that caches have to give up so that uploads are not refused soon.
+    #[must_use]
+    pub fn short_of_room(&self) -> u64 {
+        self.engines.room.short_by()
+    }
+
+    /// Opens the bytes of a blob; `None` when they are not here.
+    ///
+    /// # Errors
+    /// [`StoreError::Blobs`] when the disk fails.
+    pub fn open(&self, digest: &Digest) -> Result<Option<OpenBlob>, StoreError> {
+        Ok(self.engines.blobs.open(digest)?)
+    }
+
+    /// Opens the tree over a blob; `None` when there is none.
+    ///
+    /// # Errors
+    /// [`StoreError::Blobs`] when the disk fails.
+    pub fn open_tree(&self, digest: &Digest) -> Result<Option<OpenBlob>, StoreError> {
+        Ok(self.engines.blobs.open_tree(digest)?)
+    }
+
+    /// Reads a blob of at most `most` bytes, whether a row points at it or not, and holds it against its name.
+    ///
+    /// # Errors
+    /// [`StoreError::Blobs`] when it can't be opened, or the work was lost. Bytes the disk refuses are
+    /// [`Small::Damaged`].
+    pub async fn read_small(&self, digest: &Digest, most: u64, scope: &Scope) -> Result<Small, StoreError> {
+        let Some(blob) = self.open(digest)? else { return Ok(Small::Absent) };
+        Ok(Small::read(blob, digest, most, scope).await.map_err(BlobStoreError::from)?)
+    }
+
+    /// A blob as a pusher sees it, who will rely on it; see [`MetaStore::hold_blob`].
+    ///
+    /// # Errors
+    /// [`StoreError::Meta`].
+    pub async fn hold(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<BlobRow>, StoreError> {
+        let until = self.clock.now().plus(self.leases.exists);
+        // Before the look: a delete that comes after it finds this.
+        self.told.note(repository, digest, until, self.clock.now());
+        let row = self.meta().hold_blob(repository, digest, until, until.plus(self.leases.exists)).await?;
+        if row.is_none() {
+            self.told.forget(repository, digest);
+        }
+        Ok(row)
+    }
+
+    /// Room that is on its way back to the disk.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn coming(&self) -> Result<Coming, StoreError> {
+        let waiting = self.meta().waiting(self.clock.now(), LOOKED_AT).await?;
+        let Trash { files, bytes, newest } = self.engines.blobs.in_trash().await?;
+        let until = newest.map(|newest| newest.plus(self.leases.trash));
+        Ok(Coming { waiting, trash: InTrash { blobs: files, bytes, until } })
+    }
+
+    /// Whether uploads are refused for want of room, or will be at once.
+    #[must_use]
+    pub fn is_tight(&self) -> bool {
+        self.engines.room.is_tight()
+    }
+
+    /// When a blob pushed now may be collected, if no manifest names it by then.
+    #[must_use]
+    pub fn lease_end(&self) -> Timestamp {
+        self.clock.now().plus(self.leases.blob)
+    }
+
+    /// Whether what was pushed then has waited for a manifest that names it as long as it may.
+    #[must_use]
+    pub fn is_past_lease(&self, pushed: Timestamp, now: Timestamp) -> bool {
+        pushed.plus(self.leases.blob) <= now
+    }
+
+    /// When content that loses its last holder now may be collected.
+    #[must_use]
+    pub fn due(&self) -> Timestamp {
+        self.clock.now().plus(self.leases.exists)
+    }
+
+    /// Makes staged bytes a blob of `repository`; `false` when its project is not there, or is another than the one they are
+    /// for. When it returns `true`, the blob survives a power cut.
+    ///
+    /// What the metadata would refuse is asked before the bytes leave their session, which then stays for another try;
+    /// should it refuse all the same, the session is over and the bytes go.
+    ///
+    /// # Errors
+    /// [`StoreError`]; then nothing is promised, and nothing a row points at is missing.
+    pub async fn commit_blob(
+        &self,
+        staged: Staged,
+        (repository, project): (&RepositoryName, Option<ScopeId>),
+        act: Act,
+    ) -> Result<bool, StoreError> {
+        let lease = self.lease_end();
+        self.commit(staged, (repository, project), lease, act).await
+    }
+
+    /// The same for bytes that this site got by itself: nobody was promised that they stay beyond what needs them.
+    ///
+    /// # Errors
+    /// As [`Store::commit_blob`].
+    pub async fn commit_fetched(
+        &self,
+        staged: Staged,
+        (repository, project): (&RepositoryName, Option<ScopeId>),
+        act: Act,
+    ) -> Result<bool, StoreError> {
+        let lease = self.lease_of_fetched(repository, staged.digest()).await?;
+        self.commit(staged, (repository, project), lease, act).await
+    }
+
+    /// What no manifest needs is somebody's to keep ([`Store::keep_cached`]), and has time until then.
+    async fn lease_of_fetched(&self, repository: &RepositoryName, digest: &Digest) -> Result<Timestamp, StoreError> {
+        let is_named = self.meta().pinned_by(repository, digest).await?.is_some();
+        Ok(if is_named { self.due() } else { self.lease_end() })
+    }
+
+    async fn commit(
+        &self,
+        staged: Staged,
+        (repository, project): (&RepositoryName, Option<ScopeId>),
+        lease: Timestamp,
+        act: Act,
+    ) -> Result<bool, StoreError> {
+        let (digest, size, root) = (*staged.digest(), staged.size(), staged.root());
+        let _lock = self.locks.lock(&digest).await;
+        self.engines.uploads.admit()?;
+        let named = self.meta().scope(&repository.project()).await?;
+        if named.is_none() || project.is_some() && project != named {
+            return Ok(false);
+        }
+        self.place(staged).await?;
+        let link = LinkBlob { repository: repository.clone(), project, digest, size, root, lease, act };
+        let linked = self.link(link).await;
+        if nothing_written(&linked, |linked| *linked) {
+            self.leave_none(&digest).await;
+        }
+        Ok(linked?)
+    }
+
+    /// Links a blob; comes again while too many writes wait: the client's upload is over by now.
+    async fn link(&self, link: LinkBlob) -> Result<bool, MetaError> {
+        for wait in BUSY_WAITS {
+            match self.meta().link_blob(link.clone()).await {
+                Err(MetaError::Busy) => self.clock.sleep(wait).await,
+                outcome => return outcome,
+            }
+        }
+        self.meta().link_blob(link).await
+    }
+
+    /// Nothing was written about these bytes: they go, unless another holds them. The caller holds the digest's lock.
+    async fn leave_none(&self, digest: &Digest) {
+        let gone = async {
+            if self.meta().held(digest).await?.is_none() {
+                self.remove(digest).await?;
+            }
+            Ok::<(), StoreError>(())
+        };
+        if let Err(error) = gone.await {
+            tracing::warn!(%digest, %error, "bytes no row points at stay until the next scrub");
+        }
+    }
+
+    /// Gives staged bytes their name. A row vouches for bytes that are there already; without one, or when a scrub
+    /// found them damaged, the bytes just verified take their place. The caller holds the digest's lock.
+    async fn place(&self, staged: Staged) -> Result<(), StoreError> {
+        let vouched = self.meta().held(staged.digest()).await?.is_some_and(|row| row.quarantined.is_none());
+        Ok(self.engines.blobs.commit(staged, !vouched).await?)
+    }
+
+    /// Publishes a manifest: its bytes first, then everything that follows from it in one transaction.
+    ///
+    /// # Errors
+    /// [`StoreError`]; then nothing is promised.
+    pub async fn publish(&self, publish: PublishManifest) -> Result<Published, StoreError> {
+        let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
+        let digest = publish.digest;
+        let _lock = self.locks.lock(&digest).await;
+        self.place(staged).await?;
+        let (repository, blobs) = (publish.repository.clone(), publish.blobs.clone());
+        let published = self.meta().publish_manifest(publish).await;
+        if matches!(published, Ok(Published::Done { .. })) {
+            blobs.iter().for_each(|blob| self.told.forget(&repository, &blob.digest));
+        }
+        if nothing_written(&published, |published| matches!(published, Published::Done { .. })) {
+            self.leave_none(&digest).await;
+        }
+        Ok(published?)
+    }
+
+    /// Takes in a manifest that others published; `false` when nothing keeps it (any more). See
+    /// [`MetaStore::receive_manifest`].
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn receive(&self, publish: PublishManifest) -> Result<bool, StoreError> {
+        let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
+        let digest = publish.digest;
+        let _lock = self.locks.lock(&digest).await;
+        self.place(staged).await?;
+        let received = self.meta().receive_manifest(publish).await;
+        if nothing_written(&received, |received| *received) {
+            self.leave_none(&digest).await;
+        }
+        Ok(received?)
+    }
+
+    /// Makes bytes that are here a blob of another repository; `false` when they are gone, or the project they are for is. The caller
+    /// knows by whose word they belong there.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn link_held(
+        &self,
+        (repository, project): (&RepositoryName, Option<ScopeId>),
+        digest: &Digest,
+        act: Act,
+    ) -> Result<bool, StoreError> {
+        let _lock = self.locks.lock(digest).await;
+        let row = self.meta().held(digest).await?.filter(|row| row.quarantined.is_none());
+        let Some(BlobRow { size, root, .. }) = row else { return Ok(false) };
+        let (lease, repository) = (self.lease_of_fetched(repository, digest).await?, repository.clone());
+        Ok(self.link(LinkBlob { repository, project, digest: *digest, size, root, lease, act }).await?)
+    }
+
+    /// Takes a damaged blob out of service: row first, so that nobody is served while the bytes move aside. `row` is
+    /// what the damage was seen under. It is judged again under the digest's lock, so that a blob pushed again
+    /// meanwhile stays; returns whether it was taken out.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub(crate) async fn quarantine(
+        &self,
+        digest: &Digest,
+        row: &BlobRow,
+        damage: Damage,
+        act: Act,
+    ) -> Result<bool, StoreError> {
+        let _lock = self.locks.lock(digest).await;
+        if self.meta().held(digest).await?.as_ref() != Some(row) || row.quarantined.is_some() {
+            return Ok(false);
+        }
+        let still = match damage {
+            Damage::Length => !self.is_whole(digest, row)?,
+            // A push keeps bytes of the right length that a row vouches for: they are those that were read.
+            Damage::Content => true,
+        };
+        if still {
+            self.meta().quarantine(digest, act).await?;
+            self.engines.blobs.quarantine(digest).await?;
+        }
+        Ok(still)
+    }
+
+    /// Takes a blob out of service whose bytes a reader found missing, or of another length than its row says; returns
+    /// whether it still was so.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn take_out_if_not_whole(&self, digest: &Digest) -> Result<bool, StoreError> {
+        let Some(row) = self.meta().held(digest).await? else { return Ok(false) };
+        let act = Act { actor: "portolan".into(), at: self.now(), request: "read".into(), via: Default::default() };
+        self.quarantine(digest, &row, Damage::Length, act).await
+    }
+
+    fn is_whole(&self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
+        Ok(self.engines.blobs.open(digest)?.is_some_and(|open| open.size == row.size))
+    }
+
+    /// For a rebuild: brings bytes back from the trash that a row points at and that are not whole where they should
+    /// be; what is there instead moves aside. Returns whether there were any in the trash, of the right length.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub(crate) async fn revive(&self, digest: &Digest, row: &BlobRow) -> Result<bool, StoreError> {
+        let _lock = self.locks.lock(digest).await;
+        self.engines.blobs.quarantine(digest).await?;
+        Ok(self.engines.blobs.revive(digest).await? && self.is_whole(digest, row)?)
+    }
+
+    /// Links bytes found on the disk, for a rebuild or a migration; `false` when they are not there or the project is not. Their
+    /// digest was checked, and their name was listed, so it survives a power cut.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn adopt(&self, link: LinkBlob) -> Result<bool, StoreError> {
+        let _lock = self.locks.lock(&link.digest).await;
+        if self.engines.blobs.open(&link.digest)?.is_none() {
+            return Ok(false);
+        }
+        Ok(self.meta().link_blob(link).await?)
+    }
+
+    /// Removes bytes no row points at; returns whether there were any.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub(crate) async fn remove_orphan(&self, digest: &Digest) -> Result<bool, StoreError> {
+        let _lock = self.locks.lock(digest).await;
+        if self.meta().held(digest).await?.is_some() {
+            return Ok(false);
+        }
+        Ok(self.remove(digest).await?)
+    }
+}
+
+mod cached;
+mod collection;
+#[cfg(test)]
+mod collection_tests;
+mod second_chance;
+#[cfg(test)]
+mod tests;
+mod told;

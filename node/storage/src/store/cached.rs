@@ -1,0 +1,167 @@
+//! Content of other registries in a repository: it is part of it because this site keeps a copy, not because a record says
+//! so. It stays by its lease alone, which its cache makes long, and goes when its cache lets go of it. What a manifest that was
+//! pushed needs, stays whatever a cache wants.
+
+use bytes::Bytes;
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName, Timestamp};
+
+use super::{Store, StoreError};
+use crate::meta::{Act, BlobRow, Candidate, LinkBlob, LinkOf, Verdict};
+use crate::reading::Small;
+use ground::workers::Scope;
+
+impl Store {
+    /// Makes small content that was held against its digest part of a repository; `false` when its project is not there.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn cache(
+        &self,
+        (repository, project): (&RepositoryName, ScopeId),
+        digest: &Digest,
+        bytes: Bytes,
+        act: Act,
+    ) -> Result<bool, StoreError> {
+        let staged = self.engines.uploads.stage(bytes, digest).await?;
+        self.commit_blob(staged, (repository, Some(project)), act).await
+    }
+
+    /// All of a piece of content that has at most so many bytes, held against its digest; `None` when it is longer, damaged
+    /// or not here.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn read_whole(&self, digest: &Digest, most: u64, scope: &Scope) -> Result<Option<Bytes>, StoreError> {
+        Ok(match self.read_small(digest, most, scope).await? {
+            Small::Whole(bytes) => Some(bytes),
+            Small::TooLarge | Small::Damaged | Small::Absent => None,
+        })
+    }
+
+    /// Keeps what is part of a repository at least until then; `false` when it is not (any more).
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn keep_cached(
+        &self,
+        (repository, project): (&RepositoryName, ScopeId),
+        digest: &Digest,
+        until: Timestamp,
+        act: Act,
+    ) -> Result<bool, StoreError> {
+        let _lock = self.locks.lock(digest).await;
+        let row = self.meta().blob(repository, digest).await?.filter(|row| row.quarantined.is_none());
+        let Some(BlobRow { size, root, .. }) = row else { return Ok(false) };
+        let link = LinkBlob {
+            repository: repository.clone(),
+            project: Some(project),
+            digest: *digest,
+            size,
+            root,
+            lease: until,
+            act,
+        };
+        Ok(self.meta().link_blob(link).await?)
+    }
+
+    /// Lets a repository go of content, however long it was to be kept; gives back the bytes that became free, on the disk, too.
+    /// What a manifest of the repository needs, and what others hold, stays.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn drop_cached(
+        &self,
+        (repository, project): (&RepositoryName, ScopeId),
+        digest: &Digest,
+    ) -> Result<u64, StoreError> {
+        let link = Some(LinkOf { repository: repository.clone(), project });
+        let candidate = Candidate { due: Timestamp(0), digest: *digest, link };
+        let _lock = self.locks.lock(digest).await;
+        // Judged as at the end of time, when every lease is over.
+        let verdict = self.meta().collect(&candidate, Timestamp(u64::MAX)).await?;
+        let Verdict::Free { size } = verdict else { return Ok(0) };
+        if self.is_spared(digest).await {
+            return Ok(0);
+        }
+        self.engines.blobs.discard(digest).await?;
+        Ok(size)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::blobs::memory::MemoryBlobs;
+    use crate::meta::memory::MemoryMeta;
+    use crate::meta::{MetaStore as _, Project};
+    use crate::store::Spared;
+    use crate::uploads::testing::Yard;
+
+    fn act() -> Act {
+        Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
+    }
+
+    async fn scope_of(store: &Store, repository: &RepositoryName) -> ScopeId {
+        store.meta().scope(&repository.project()).await.unwrap().unwrap()
+    }
+
+    #[tokio::test]
+    async fn what_is_cached_stays_as_long_as_its_cache_wants_and_what_others_hold_stays_beyond() {
+        let (yard, meta) = (Yard::new(), Arc::new(MemoryMeta::default()));
+        for name in ["hub", "shop"] {
+            let name = name.parse().unwrap();
+            let project = Project { name, public: true, sparse: false, created: Timestamp(1) };
+            assert!(meta.create_project(project, act()).await.unwrap());
+        }
+        let store = yard.store(meta, Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone()))));
+        let names: [RepositoryName; 2] = ["hub/library/app", "shop/app"].map(|name| name.parse().unwrap());
+        let scopes = [scope_of(&store, &names[0]).await, scope_of(&store, &names[1]).await];
+        let [hub, shop] = [(&names[0], scopes[0]), (&names[1], scopes[1])];
+        let bytes = Bytes::from_static(b"a layer");
+        let digest = Digest::sha256(&bytes);
+        assert!(!store.keep_cached(hub, &digest, Timestamp(9), act()).await.unwrap(), "it is not there");
+        assert!(store.cache(hub, &digest, bytes.clone(), act()).await.unwrap());
+        let long = store.lease_end().plus(std::time::Duration::from_secs(1 << 30));
+        assert!(store.keep_cached(hub, &digest, long, act()).await.unwrap());
+        assert!(store.cache(shop, &digest, bytes.clone(), act()).await.unwrap());
+        assert_eq!(store.drop_cached(hub, &digest).await.unwrap(), 0, "another repository holds it");
+        assert!(store.meta().blob(hub.0, &digest).await.unwrap().is_none() && store.open(&digest).unwrap().is_some());
+        assert_eq!(store.drop_cached(shop, &digest).await.unwrap(), 7);
+        assert!(store.open(&digest).unwrap().is_none() && store.meta().held(&digest).await.unwrap().is_none());
+        assert_eq!(store.drop_cached(shop, &digest).await.unwrap(), 0);
+        let other = (shop.0, hub.1);
+        assert!(!store.cache(other, &digest, bytes, act()).await.unwrap(), "the name is another project's by now");
+        assert!(store.open(&digest).unwrap().is_none());
+    }
+
+    #[tokio::test]
+    async fn bytes_that_rows_are_still_to_come_for_stay_when_a_cache_lets_go() {
+        let (yard, meta, earlier) = (Yard::new(), Arc::new(MemoryMeta::default()), Arc::new(MemoryMeta::default()));
+        for meta in [&meta, &earlier] {
+            let project = Project { name: "hub".parse().unwrap(), public: true, sparse: false, created: Timestamp(1) };
+            assert!(meta.create_project(project, act()).await.unwrap());
+        }
+        let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
+        let hub: RepositoryName = "hub/library/app".parse().unwrap();
+        let (known, other) = (Bytes::from_static(b"of before"), Bytes::from_static(b"of today"));
+        let before = yard.store(Arc::<MemoryMeta>::clone(&earlier), Arc::<MemoryBlobs>::clone(&blobs));
+        assert!(
+            before
+                .cache((&hub, scope_of(&before, &hub).await), &Digest::sha256(&known), known.clone(), act())
+                .await
+                .unwrap()
+        );
+        let store = yard.store(meta, blobs);
+        store.spare(Spared::RowsOf(earlier));
+        let hub = (&hub, scope_of(&store, &hub).await);
+        for (bytes, freed) in [(known, 0), (other, 8)] {
+            let digest = Digest::sha256(&bytes);
+            assert!(store.cache(hub, &digest, bytes, act()).await.unwrap());
+            assert_eq!(store.drop_cached(hub, &digest).await.unwrap(), freed);
+            assert_eq!(store.open(&digest).unwrap().is_some(), freed == 0);
+        }
+    }
+}

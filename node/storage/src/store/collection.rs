@@ -1,0 +1,146 @@
+//! Garbage collection: which candidates a run looks at, what it takes, and when that comes back to the disk. No state.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use protocol::{Digest, Timestamp};
+
+use super::{GcReport, Haste, Store, StoreError};
+use crate::meta::{Candidate, MetaError, Verdict};
+
+/// Candidates looked at between two looks at the clock.
+const GC_BATCH: usize = 256;
+
+impl Store {
+    /// Looks at every candidate that is due and takes what nobody needs. Runs beside pushes and pulls; its cost
+    /// follows the garbage, not the store. A dry one only reports, judging each candidate as if it were the only one:
+    /// bytes that two repositories let go at once are told as links only. Ends early, with what it did so far, once
+    /// `stop` says so: asked before each candidate.
+    ///
+    /// # Errors
+    /// [`StoreError`]; what was taken so far stays taken. A candidate whose rows are damaged is logged and left.
+    pub async fn collect_garbage(
+        &self,
+        haste: Haste,
+        stop: impl Fn() -> bool + Send + Sync,
+    ) -> Result<GcReport, StoreError> {
+        let (mut report, dry_run) = (GcReport::default(), haste == Haste::Dry);
+        let in_haste = haste == Haste::Now || (!dry_run && self.is_tight());
+        if !dry_run {
+            // First, for on a full disk it may be what lets the run commit at all; at the end its error counts.
+            if let Err(error) = self.empty_trash(&mut report, in_haste).await {
+                tracing::warn!(%error, "the trash could not be emptied");
+            }
+        }
+        let now = self.clock.now();
+        // What a delete left is no candidate that is due; in haste it is looked at all the same.
+        let due = if in_haste { Timestamp(u64::MAX) } else { now };
+        // What pushers were told before a restart is not known. Only an administrator's order passes over that.
+        let doubt = in_haste.then_some(if haste == Haste::Now { Duration::ZERO } else { self.leases.exists });
+        let mut after = None;
+        // A link may be a candidate more than once (its push, a later delete); a real run takes it the first time. As
+        // many entries as there is garbage.
+        let mut foreseen = BTreeSet::new();
+        loop {
+            if !dry_run {
+                // A batch writes, and may itself be what makes room scarce.
+                self.make_room();
+            }
+            let batch = self.meta().candidates(due, after.take(), GC_BATCH).await?;
+            for candidate in &batch {
+                if stop() {
+                    return Ok(report);
+                }
+                if dry_run && !foreseen.insert((candidate.digest, candidate.link.clone())) {
+                    continue;
+                }
+                report.examined += 1;
+                let verdict = match haste {
+                    Haste::Dry => self.meta().judge(candidate, now).await.map_err(StoreError::from),
+                    Haste::None | Haste::Now => self.collect_one(candidate, now, doubt).await,
+                };
+                match verdict {
+                    Ok(Verdict::Needed) => {}
+                    Ok(Verdict::Leased(_)) => report.leased += 1,
+                    Ok(Verdict::Unlink) => report.unlinked += 1,
+                    Ok(Verdict::Free { size }) => {
+                        report.freed += 1;
+                        report.freed_bytes += size;
+                    }
+                    // It stays a candidate, and what comes after it is no worse for it.
+                    Err(StoreError::Meta(MetaError::Damaged(what))) => {
+                        tracing::error!(digest = %candidate.digest, %what, "a candidate can't be judged: left as it is");
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            if batch.len() < GC_BATCH {
+                break;
+            }
+            after = batch.into_iter().last();
+        }
+        if !dry_run {
+            self.empty_trash(&mut report, in_haste).await?;
+        }
+        report.coming = self.coming().await?;
+        Ok(report)
+    }
+
+    /// Removes for good what was in the trash for its time; in haste all of it: room is worth more than a second chance.
+    async fn empty_trash(&self, report: &mut GcReport, in_haste: bool) -> Result<(), StoreError> {
+        let now = self.clock.now();
+        let before = if in_haste {
+            // Also what a clock that was ahead said goes there later.
+            Timestamp(u64::MAX)
+        } else {
+            Timestamp(now.0.saturating_sub(u64::try_from(self.leases.trash.as_millis()).unwrap_or(u64::MAX)))
+        };
+        let (files, bytes) = self.engines.blobs.empty_trash(before).await?;
+        report.trash_removed += files;
+        report.trash_bytes += bytes;
+        Ok(())
+    }
+
+    /// `doubt` is given in haste: for how long after a restart every older blob counts as relied on.
+    async fn collect_one(
+        &self,
+        candidate: &Candidate,
+        now: Timestamp,
+        doubt: Option<Duration>,
+    ) -> Result<Verdict, StoreError> {
+        let _lock = self.locks.lock(&candidate.digest).await;
+        if let Some(doubt) = doubt {
+            match self.meta().judge(candidate, now).await? {
+                Verdict::Leased(until) if !self.end_keep(&candidate.digest, until, doubt, now).await? => {
+                    return Ok(Verdict::Leased(until));
+                }
+                // It is looked at again when it is due.
+                Verdict::Needed if candidate.due > now => return Ok(Verdict::Needed),
+                Verdict::Leased(_) | Verdict::Needed | Verdict::Unlink | Verdict::Free { .. } => {}
+            }
+        }
+        let verdict = self.meta().collect(candidate, now).await?;
+        if matches!(verdict, Verdict::Free { .. }) {
+            if self.is_spared(&candidate.digest).await {
+                return Ok(Verdict::Unlink);
+            }
+            self.engines.blobs.remove(&candidate.digest).await?;
+        }
+        Ok(verdict)
+    }
+
+    /// Lets go of what only a delete keeps until then, unless a pusher was told shortly before that it exists.
+    async fn end_keep(
+        &self,
+        digest: &Digest,
+        until: Timestamp,
+        doubt: Duration,
+        now: Timestamp,
+    ) -> Result<bool, StoreError> {
+        let Some(row) = self.meta().held(digest).await? else { return Ok(false) };
+        if self.told.may_be_relied_on(digest, row.committed, doubt, now) {
+            return Ok(false);
+        }
+        Ok(self.meta().end_keep(digest, until).await?)
+    }
+}

@@ -1,0 +1,193 @@
+//! Garbage collection through the store: what a run frees, when it ends, and what holds it up.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use protocol::Manifest;
+use protocol::seam::Space;
+
+use super::*;
+use crate::blobs::memory::MemoryBlobs;
+use crate::meta::memory::MemoryMeta;
+use crate::meta::redb::{OpenRedb, RedbMeta};
+use crate::meta::{Project, PublishManifest, Published};
+use crate::uploads::testing::Yard;
+use ground::world::scratch::Scratch;
+use ground::world::stepped::Stepped;
+
+fn repository() -> RepositoryName {
+    "a/b".parse().unwrap()
+}
+
+fn act() -> Act {
+    Act { actor: "alice".into(), at: Timestamp(1), request: "r".into(), via: Default::default() }
+}
+
+async fn store(yard: &Yard, meta: Arc<dyn MetaStore>) -> Arc<Store> {
+    store_over(yard, meta, MemoryBlobs::new(Arc::new(yard.clock.clone()))).await
+}
+
+async fn store_over(yard: &Yard, meta: Arc<dyn MetaStore>, blobs: MemoryBlobs) -> Arc<Store> {
+    let store = yard.store(meta, Arc::new(blobs));
+    let project = Project { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
+    assert!(store.meta().create_project(project, act()).await.unwrap());
+    store
+}
+
+/// Pushes that many blobs of ten bytes which nobody will name, and lets their leases end.
+async fn garbage(yard: &Yard, store: &Store, count: usize) -> Vec<Digest> {
+    let mut all = Vec::new();
+    for n in 0..count {
+        let bytes = Bytes::from(format!("{n:010}"));
+        let digest = Digest::sha256(&bytes);
+        let staged = yard.uploads.stage(bytes, &digest).await.unwrap();
+        assert!(store.commit_blob(staged, (&repository(), None), act()).await.unwrap());
+        all.push(digest);
+    }
+    yard.clock.step(Duration::from_secs(3 * 3600));
+    all
+}
+
+#[tokio::test]
+async fn a_full_disk_gets_its_bytes_back_at_once() {
+    let yard = Yard::new();
+    let store = store(&yard, Arc::new(MemoryMeta::default())).await;
+    garbage(&yard, &store, 1).await;
+    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    assert_eq!((report.freed, report.trash_removed), (1, 0), "with room to spare the trash has its time");
+    garbage(&yard, &store, 0).await;
+    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    assert_eq!((report.freed, report.trash_removed, report.trash_bytes), (0, 1, 10));
+    garbage(&yard, &store, 2).await;
+    yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
+    let report = store.collect_garbage(Haste::Dry, || false).await.unwrap();
+    assert_eq!((report.freed, report.trash_removed), (2, 0), "a dry run takes nothing");
+    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    assert_eq!((report.freed, report.trash_removed, report.trash_bytes), (2, 2, 20));
+}
+
+#[tokio::test]
+async fn a_full_disk_gets_bytes_back_that_went_to_the_trash_by_a_clock_that_was_wrong() {
+    let (yard, ahead) = (Yard::new(), Stepped::default());
+    ahead.step(Duration::from_secs(10 * 365 * 86_400));
+    let store = store_over(&yard, Arc::new(MemoryMeta::default()), MemoryBlobs::new(Arc::new(ahead))).await;
+    garbage(&yard, &store, 1).await;
+    assert_eq!(store.collect_garbage(Haste::None, || false).await.unwrap().freed, 1);
+    yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
+    yard.clock.step(Duration::from_secs(1));
+    assert_eq!(store.collect_garbage(Haste::None, || false).await.unwrap().trash_removed, 1);
+}
+
+/// Pushes an image of one layer; gives its digest.
+async fn image(yard: &Yard, store: &Store, layer: &[u8]) -> Digest {
+    let act = || Act { at: yard.clock.now(), ..act() };
+    let mut named = Vec::new();
+    for bytes in [b"{}", layer] {
+        let (bytes, digest) = (Bytes::copy_from_slice(bytes), Digest::sha256(bytes));
+        named.push(format!("{{\"mediaType\":\"a/b\",\"digest\":\"{digest}\",\"size\":{}}}", bytes.len()));
+        let staged = yard.uploads.stage(bytes, &digest).await.unwrap();
+        // Docker asks for each blob before and after it sends it.
+        store.hold(&repository(), &digest).await.unwrap();
+        assert!(store.commit_blob(staged, (&repository(), None), act()).await.unwrap());
+        assert!(store.hold(&repository(), &digest).await.unwrap().is_some());
+    }
+    let kind = "application/vnd.oci.image.manifest.v1+json";
+    let (config, layer) = (&named[0], &named[1]);
+    let body = format!("{{\"schemaVersion\":2,\"mediaType\":\"{kind}\",\"config\":{config},\"layers\":[{layer}]}}");
+    let (digest, parsed) = (Digest::sha256(body.as_bytes()), Manifest::parse(body.as_bytes(), None).unwrap());
+    let publish = PublishManifest::of(&repository(), digest, &parsed, body.into(), store.due(), act());
+    assert!(matches!(store.publish(publish).await.unwrap(), Published::Done { .. }));
+    digest
+}
+
+#[tokio::test]
+async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relies_on_it() {
+    let layer = b"a layer of an image";
+    for (haste, is_full, is_told, is_gone) in [
+        (Haste::None, false, false, false),
+        (Haste::Now, false, false, true),
+        (Haste::Now, false, true, false),
+        (Haste::None, true, false, true),
+        (Haste::None, true, true, false),
+        (Haste::Dry, true, false, false),
+    ] {
+        let yard = Yard::new();
+        let store = store(&yard, Arc::new(MemoryMeta::default())).await;
+        let pushed = image(&yard, &store, layer).await;
+        let layer = Digest::sha256(layer);
+        if is_told {
+            assert!(store.hold(&repository(), &layer).await.unwrap().is_some());
+        }
+        store.meta().delete_manifest(&repository(), &pushed, store.due(), act()).await.unwrap();
+        if is_full {
+            yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
+        }
+        let report = store.collect_garbage(haste, || false).await.unwrap();
+        let case = format!("{haste:?}, full: {is_full}, told: {is_told}: {report:?}");
+        assert_eq!(store.open(&layer).unwrap().is_none(), is_gone, "{case}");
+        assert_eq!(report.coming.trash, InTrash::default(), "{case}");
+        let waits = report.coming.waiting;
+        assert_eq!(waits.until.is_none(), is_gone, "{case}");
+        yard.clock.step(Duration::from_secs(3600));
+        yard.disk.set_space(Some(Space { total: 1 << 40, available: 1 << 39 }));
+        store.collect_garbage(Haste::None, || false).await.unwrap();
+        assert!(store.open(&layer).unwrap().is_none(), "an hour later, by the lease of what exists: {case}");
+    }
+}
+
+#[tokio::test]
+async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
+    for (emptied, found) in [(false, 3), (true, 0)] {
+        let yard = Yard::new();
+        let store = store(&yard, Arc::new(MemoryMeta::default())).await;
+        let pushed = image(&yard, &store, b"a layer").await;
+        store.meta().delete_manifest(&repository(), &pushed, store.due(), act()).await.unwrap();
+        yard.clock.step(Duration::from_secs(3600));
+        assert_eq!(store.collect_garbage(Haste::None, || false).await.unwrap().coming.trash.blobs, 3);
+        if emptied {
+            store.collect_garbage(Haste::Now, || false).await.unwrap();
+        }
+        store.take_from_trash(&repository(), &pushed, &act(), &yard.scope).await.unwrap();
+        let mut back = usize::from(store.open(&pushed).unwrap().is_some());
+        for blob in [Digest::sha256(b"{}"), Digest::sha256(b"a layer")] {
+            back += usize::from(store.meta().blob(&repository(), &blob).await.unwrap().is_some());
+        }
+        assert_eq!(back, found);
+    }
+}
+
+#[tokio::test]
+async fn a_run_ends_when_asked() {
+    let yard = Yard::new();
+    let store = store(&yard, Arc::new(MemoryMeta::default())).await;
+    garbage(&yard, &store, 5).await;
+    let asked = AtomicUsize::new(0);
+    let report = store.collect_garbage(Haste::None, || asked.fetch_add(1, Ordering::SeqCst) == 2).await.unwrap();
+    assert_eq!((report.examined, report.freed), (2, 2));
+    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    assert_eq!(report.freed, 3, "the next one goes on");
+}
+
+#[tokio::test]
+async fn a_damaged_candidate_holds_up_no_other() {
+    let (yard, dir) = (Yard::new(), Scratch::new());
+    let path = dir.path("meta.redb");
+    let meta = RedbMeta::open(OpenRedb {
+        fs: Arc::new(yard.disk.clone()),
+        path: Path::new(&path).into(),
+        cache: 1 << 20,
+        sync: false,
+        health: yard.health.clone(),
+        author: crate::meta::tests_author(),
+        scope: yard.scope.clone(),
+    });
+    let meta = meta.unwrap();
+    let store = store(&yard, Arc::new(meta.clone())).await;
+    let all = garbage(&yard, &store, 5).await;
+    meta.damage_held(&all[1]).await;
+    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    assert_eq!((report.examined, report.freed), (5, 4));
+    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    assert_eq!((report.examined, report.freed), (1, 0), "it stays a candidate");
+}

@@ -1,0 +1,218 @@
+//! Repositories, artifacts and what hangs on them, on the wire.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Ignored, Time};
+
+/// A repository.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Repository {
+    pub id: i64,
+    pub project_id: i64,
+    pub name: String,
+    pub description: String,
+    pub artifact_count: i64,
+    pub pull_count: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub creation_time: Option<Time>,
+    pub update_time: Time,
+}
+
+/// What to change about a repository: its description.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct RepositoryReq {
+    pub id: Option<Ignored>,
+    pub project_id: Option<Ignored>,
+    pub name: Option<Ignored>,
+    pub description: Option<String>,
+    pub artifact_count: Option<Ignored>,
+    pub pull_count: Option<Ignored>,
+    pub creation_time: Option<Ignored>,
+    pub update_time: Option<Ignored>,
+}
+
+/// A manifest with what is known about it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Artifact {
+    pub id: i64,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub media_type: String,
+    pub manifest_media_type: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub artifact_type: Option<String>,
+    pub project_id: i64,
+    pub repository_id: i64,
+    pub repository_name: String,
+    pub digest: String,
+    pub size: i64,
+    pub icon: String,
+    pub push_time: Time,
+    pub pull_time: Time,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub extra_attrs: Option<BTreeMap<String, Value>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub annotations: Option<BTreeMap<String, String>>,
+    pub references: Vec<Reference>,
+    pub tags: Vec<Tag>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub addition_links: Option<BTreeMap<String, AdditionLink>>,
+    pub labels: Vec<Label>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scan_overview: Option<BTreeMap<String, NativeReportSummary>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sbom_overview: Option<SbomOverview>,
+    pub accessories: Vec<Accessory>,
+    pub inherited_accessories: Vec<Accessory>,
+}
+
+/// A tag.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Tag {
+    pub id: i64,
+    pub repository_id: i64,
+    pub artifact_id: i64,
+    pub name: String,
+    pub push_time: Time,
+    pub pull_time: Time,
+    pub immutable: bool,
+}
+
+/// A tag to make: its name.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct TagReq {
+    pub id: Option<Ignored>,
+    pub repository_id: Option<Ignored>,
+    pub artifact_id: Option<Ignored>,
+    pub name: Option<String>,
+    pub push_time: Option<Ignored>,
+    pub pull_time: Option<Ignored>,
+    pub immutable: Option<Ignored>,
+}
+
+/// A manifest that says something about another.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Accessory {
+    pub id: i64,
+    pub artifact_id: i64,
+    pub subject_artifact_id: i64,
+    pub subject_artifact_digest: String,
+    pub subject_artifact_repo: String,
+    pub size: i64,
+    pub digest: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub icon: String,
+    pub creation_time: Time,
+}
+
+/// A child of an index.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Reference {
+    pub parent_id: i64,
+    pub child_id: i64,
+    pub child_digest: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub platform: Option<Platform>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub annotations: Option<BTreeMap<String, String>>,
+    pub urls: Vec<String>,
+}
+
+/// What a child runs on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Platform {
+    pub architecture: String,
+    pub os: String,
+    #[serde(rename = "os.version")]
+    pub os_version: String,
+    #[serde(rename = "os.features")]
+    pub os_features: Vec<String>,
+    pub variant: String,
+}
+
+/// Where more about an artifact is.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct AdditionLink {
+    pub href: String,
+    pub absolute: bool,
+}
+
+/// What a scan found, in short.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct NativeReportSummary {
+    pub report_id: String,
+    pub scan_status: String,
+    pub severity: String,
+    pub duration: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub summary: Option<VulnerabilitySummary>,
+    pub start_time: Time,
+    pub end_time: Time,
+    pub complete_percent: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scanner: Option<Scanner>,
+}
+
+/// How many of what severity.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct VulnerabilitySummary {
+    pub total: i64,
+    pub fixable: i64,
+    pub summary: BTreeMap<String, i64>,
+}
+
+/// Where the list of contents of an artifact is.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct SbomOverview {
+    pub start_time: Time,
+    pub end_time: Time,
+    pub scan_status: String,
+    pub sbom_digest: String,
+    pub report_id: String,
+    pub duration: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scanner: Option<Scanner>,
+}
+
+/// Who scanned.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Scanner {
+    pub name: String,
+    pub vendor: String,
+    pub version: String,
+}
+
+/// A label.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Label {
+    pub id: i64,
+    pub name: String,
+    pub description: String,
+    pub color: String,
+    pub scope: String,
+    pub project_id: i64,
+    pub creation_time: Time,
+    pub update_time: Time,
+}
+
+/// A label to make, to change or to put on.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct LabelReq {
+    pub id: Option<i64>,
+    pub name: Option<String>,
+    pub description: Option<String>,
+    pub color: Option<String>,
+    pub scope: Option<String>,
+    pub project_id: Option<i64>,
+    pub creation_time: Option<Ignored>,
+    pub update_time: Option<Ignored>,
+    pub deleted: Option<Ignored>,
+}

@@ -1,0 +1,232 @@
+//! Projects, their metadata and their members, on the wire.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Ignored, Time};
+
+/// A project, as one who may see it sees it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Project {
+    pub project_id: i64,
+    pub owner_id: i64,
+    pub name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registry_id: Option<i64>,
+    /// Ours: the registries it stands for, by name, in the order in which they are asked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub registries: Vec<String>,
+    /// Ours: the URL of the first of them, when anyone may pull its content through the project.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirror_of: Option<String>,
+    pub creation_time: Time,
+    pub update_time: Time,
+    pub deleted: bool,
+    pub owner_name: String,
+    pub togglable: bool,
+    pub current_user_role_id: i64,
+    pub current_user_role_ids: Vec<i64>,
+    pub repo_count: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<ProjectMetadata>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cve_allowlist: Option<CveAllowlist>,
+}
+
+/// A project to make, or what to change about one. Clients send the whole object they were given back: what is
+/// not theirs to set is read and not obeyed.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ProjectReq {
+    pub project_name: Option<String>,
+    pub public: Option<bool>,
+    pub metadata: Option<ProjectMetadata>,
+    pub cve_allowlist: Option<CveAllowlist>,
+    pub storage_limit: Option<i64>,
+    pub registry_id: Option<i64>,
+    pub registries: Option<Vec<String>>,
+    pub mirror_of: Option<Ignored>,
+    pub project_id: Option<Ignored>,
+    pub owner_id: Option<Ignored>,
+    pub name: Option<Ignored>,
+    pub creation_time: Option<Ignored>,
+    pub update_time: Option<Ignored>,
+    pub deleted: Option<Ignored>,
+    pub owner_name: Option<Ignored>,
+    pub togglable: Option<Ignored>,
+    pub current_user_role_id: Option<Ignored>,
+    pub current_user_role_ids: Option<Ignored>,
+    pub repo_count: Option<Ignored>,
+    pub chart_count: Option<Ignored>,
+    pub count_limit: Option<Ignored>,
+}
+
+/// What is set about a project. Truth values and numbers are text here.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ProjectMetadata {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub enable_content_trust: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub enable_content_trust_cosign: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prevent_vul: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub severity: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub auto_scan: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub auto_sbom_generation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reuse_sys_cve_allowlist: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_speed_kb: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_upstream_conn: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_local_on_not_found: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_referrer_api: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_filter_pattern: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_filter_kind: Option<String>,
+    /// Ours: which repositories are not taken from the other registry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_deny_pattern: Option<String>,
+    /// Ours: when it is asked again: `upstream-first`, `ttl=10m`, `local-first`, `pinned`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_freshness: Option<String>,
+    /// Ours: tags that never name anything else.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_immutable_tags: Option<String>,
+    /// Ours: which platforms are fetched ahead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_platforms: Option<String>,
+    /// Ours: what stays in its cache.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_pins: Option<String>,
+    /// Ours: how much room its cache may take.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_cache_bytes: Option<String>,
+    /// Ours: whether indexes may be kept without all of their children.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sparse: Option<String>,
+    /// Ours: the site that alone commits tags. Set once the project is there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tag_home: Option<String>,
+}
+
+/// The numbers of a project.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct ProjectSummary {
+    pub repo_count: i64,
+    pub project_admin_count: i64,
+    pub maintainer_count: i64,
+    pub developer_count: i64,
+    pub guest_count: i64,
+    pub limited_guest_count: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<ProjectSummaryQuota>,
+}
+
+/// What a project may hold, and holds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct ProjectSummaryQuota {
+    pub hard: BTreeMap<String, i64>,
+    pub used: BTreeMap<String, i64>,
+}
+
+/// Whether a project can be deleted, and why not.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct ProjectDeletable {
+    pub deletable: bool,
+    pub message: String,
+}
+
+/// Vulnerabilities that are not counted.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct CveAllowlist {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub project_id: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub items: Option<Vec<CveAllowlistItem>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub creation_time: Option<Time>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub update_time: Option<Time>,
+}
+
+/// One of them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct CveAllowlistItem {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cve_id: Option<String>,
+}
+
+/// A member to add: a user or a group, and a role.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ProjectMember {
+    pub role_id: Option<i64>,
+    pub member_user: Option<MemberUser>,
+    pub member_group: Option<MemberGroup>,
+    pub id: Option<Ignored>,
+}
+
+/// A user by number or name.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct MemberUser {
+    pub user_id: Option<i64>,
+    pub username: Option<String>,
+}
+
+/// A group by number, by name and kind, or by its name in a directory.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct MemberGroup {
+    pub id: Option<i64>,
+    pub group_name: Option<String>,
+    pub group_type: Option<i64>,
+    pub ldap_group_dn: Option<String>,
+}
+
+/// The role a member gets.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct RoleRequest {
+    pub role_id: Option<i64>,
+    pub id: Option<Ignored>,
+    pub member_group: Option<Ignored>,
+    pub member_user: Option<Ignored>,
+    pub project_id: Option<Ignored>,
+    pub entity_id: Option<Ignored>,
+    pub entity_name: Option<Ignored>,
+    pub entity_type: Option<Ignored>,
+    pub role_name: Option<Ignored>,
+}
+
+/// A member of a project.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct ProjectMemberEntity {
+    pub id: i64,
+    pub project_id: i64,
+    pub entity_name: String,
+    pub role_name: String,
+    pub role_id: i64,
+    pub entity_id: i64,
+    pub entity_type: String,
+}

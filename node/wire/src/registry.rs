@@ -1,0 +1,205 @@
+//! Registries that content is taken from, on the wire. Harbor's names; ours beside them are said only when they are set.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{Hidden, Ignored, Time};
+
+/// A registry, as one who may see it sees it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Registry {
+    pub id: i64,
+    pub name: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub url: String,
+    pub description: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub credential: Option<RegistryCredential>,
+    pub insecure: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_certificate: Option<String>,
+    /// `healthy`, `unhealthy`; absent while this node has not asked it for anything.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<String>,
+    pub creation_time: Time,
+    pub update_time: Time,
+    #[serde(flatten)]
+    pub ours: RegistryOurs,
+}
+
+/// What Harbor has no names for.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RegistryOurs {
+    /// Hosts beside its own that give out tokens for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub realms: Option<Vec<String>>,
+    /// Whether it may stand at a private address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub private_address: Option<bool>,
+    /// Whether anyone may pull what it has through this node, without an account.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public: Option<bool>,
+    /// Most connections at once; 0: no bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_connections: Option<u32>,
+    /// Most requests a minute; 0: no bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requests_per_minute: Option<u32>,
+    /// Most bytes a second; 0: no bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes_per_second: Option<u64>,
+}
+
+/// By what one logs in, without the secret.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct RegistryCredential {
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub access_key: String,
+    pub access_secret: String,
+}
+
+/// By what one shall log in.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct RegistryCredentialReq {
+    #[serde(rename = "type")]
+    pub kind: Option<String>,
+    pub access_key: Option<String>,
+    pub access_secret: Option<Hidden>,
+}
+
+macro_rules! requests {
+    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $of:ty,)* })+) => {
+        $(
+            $(#[$doc])*
+            #[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+            #[serde(deny_unknown_fields, default)]
+            pub struct $name {
+                $($(#[$field_doc])* pub $field: Option<$of>,)*
+                pub realms: Option<Vec<String>>,
+                pub private_address: Option<bool>,
+                pub public: Option<bool>,
+                pub max_connections: Option<u32>,
+                pub requests_per_minute: Option<u32>,
+                pub bytes_per_second: Option<u64>,
+            }
+
+            impl $name {
+                /// What Harbor has no names for.
+                pub fn ours(&self) -> RegistryOurs {
+                    RegistryOurs {
+                        realms: self.realms.clone(),
+                        private_address: self.private_address,
+                        public: self.public,
+                        max_connections: self.max_connections,
+                        requests_per_minute: self.requests_per_minute,
+                        bytes_per_second: self.bytes_per_second,
+                    }
+                }
+            }
+        )+
+    };
+}
+
+requests! {
+    /// A registry to make. Clients send the whole object they were given back.
+    RegistryReq {
+        name: String,
+        #[serde(rename = "type")]
+        kind: String,
+        url: String,
+        description: String,
+        credential: RegistryCredentialReq,
+        insecure: bool,
+        ca_certificate: String,
+        id: Ignored,
+        status: Ignored,
+        creation_time: Ignored,
+        update_time: Ignored,
+    }
+
+    /// What is to be different about a registry.
+    RegistryUpdate {
+        name: String,
+        description: String,
+        url: String,
+        credential_type: String,
+        access_key: String,
+        access_secret: Hidden,
+        insecure: bool,
+        ca_certificate: String,
+        credential: RegistryCredentialReq,
+        status: Ignored,
+        creation_time: Ignored,
+        update_time: Ignored,
+        id: Ignored,
+        #[serde(rename = "type")]
+        kind: Ignored,
+    }
+
+    /// A registry to be tried: one that is known, or one that is described.
+    RegistryPing {
+        id: i64,
+        #[serde(rename = "type")]
+        kind: String,
+        url: String,
+        credential_type: String,
+        access_key: String,
+        access_secret: Hidden,
+        insecure: bool,
+        ca_certificate: String,
+        credential: RegistryCredentialReq,
+        status: Ignored,
+        creation_time: Ignored,
+        update_time: Ignored,
+        name: Ignored,
+        description: Ignored,
+    }
+}
+
+/// What can be done with a kind of registry.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct RegistryInfo {
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub description: String,
+    pub supported_resource_filters: Vec<FilterStyle>,
+    pub supported_triggers: Vec<String>,
+}
+
+/// By what copies from a registry can be narrowed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct FilterStyle {
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub style: String,
+    pub values: Vec<String>,
+}
+
+/// What is known of a kind of registry before one is described.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct RegistryProviderInfo {
+    pub endpoint_pattern: RegistryProviderEndpointPattern,
+}
+
+/// Where registries of a kind are.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct RegistryProviderEndpointPattern {
+    pub endpoint_type: String,
+    pub endpoints: Vec<RegistryEndpoint>,
+}
+
+/// A place where a registry is.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct RegistryEndpoint {
+    pub key: String,
+    pub value: String,
+}
+
+/// Kinds of registries, by name.
+pub type RegistryProviderInfos = BTreeMap<String, RegistryProviderInfo>;

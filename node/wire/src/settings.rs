@@ -1,0 +1,99 @@
+//! What is set about the whole installation, on the wire. An item is here when it exists; setting any other is refused.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// One item: its value, and whether it can be set here.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Item<T> {
+    pub value: T,
+    pub editable: bool,
+}
+
+/// Every item by its name, whatever its value is.
+pub type InternalConfig = BTreeMap<String, Item<Value>>;
+
+/// What to set; what is absent stays.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Configurations {
+    pub auth_mode: Option<String>,
+    pub primary_auth_mode: Option<bool>,
+    pub project_creation_restriction: Option<String>,
+    pub read_only: Option<bool>,
+    pub self_registration: Option<bool>,
+    pub token_expiration: Option<i64>,
+    pub robot_token_duration: Option<i64>,
+    pub robot_name_prefix: Option<String>,
+    pub notification_enable: Option<bool>,
+    pub quota_per_project_enable: Option<bool>,
+    pub storage_per_project: Option<i64>,
+    pub audit_log_forward_endpoint: Option<String>,
+    pub skip_audit_log_database: Option<bool>,
+    pub session_timeout: Option<i64>,
+    pub scanner_skip_update_pulltime: Option<bool>,
+    pub banner_message: Option<String>,
+    pub disabled_audit_log_event_types: Option<String>,
+}
+
+/// What is set.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct ConfigurationsResponse {
+    pub audit_log_forward_endpoint: Item<String>,
+    pub auth_mode: Item<String>,
+    pub banner_message: Item<String>,
+    pub disabled_audit_log_event_types: Item<String>,
+    pub http_authproxy_admin_groups: Item<String>,
+    pub http_authproxy_admin_usernames: Item<String>,
+    pub http_authproxy_endpoint: Item<String>,
+    pub http_authproxy_server_certificate: Item<String>,
+    pub http_authproxy_skip_search: Item<bool>,
+    pub http_authproxy_tokenreview_endpoint: Item<String>,
+    pub http_authproxy_verify_cert: Item<bool>,
+    pub ldap_base_dn: Item<String>,
+    pub ldap_filter: Item<String>,
+    pub ldap_group_admin_dn: Item<String>,
+    pub ldap_group_attach_parallel: Item<bool>,
+    pub ldap_group_attribute_name: Item<String>,
+    pub ldap_group_base_dn: Item<String>,
+    pub ldap_group_membership_attribute: Item<String>,
+    pub ldap_group_search_filter: Item<String>,
+    pub ldap_group_search_scope: Item<i64>,
+    pub ldap_scope: Item<i64>,
+    pub ldap_search_dn: Item<String>,
+    pub ldap_timeout: Item<i64>,
+    pub ldap_uid: Item<String>,
+    pub ldap_url: Item<String>,
+    pub ldap_verify_cert: Item<bool>,
+    pub notification_enable: Item<bool>,
+    pub oidc_admin_group: Item<String>,
+    pub oidc_auto_onboard: Item<bool>,
+    pub oidc_client_id: Item<String>,
+    pub oidc_endpoint: Item<String>,
+    pub oidc_extra_redirect_parms: Item<String>,
+    pub oidc_group_filter: Item<String>,
+    pub oidc_groups_claim: Item<String>,
+    pub oidc_logout: Item<bool>,
+    pub oidc_name: Item<String>,
+    pub oidc_scope: Item<String>,
+    pub oidc_user_claim: Item<String>,
+    pub oidc_verify_cert: Item<bool>,
+    pub primary_auth_mode: Item<bool>,
+    pub project_creation_restriction: Item<String>,
+    pub quota_per_project_enable: Item<bool>,
+    pub read_only: Item<bool>,
+    pub robot_name_prefix: Item<String>,
+    pub robot_token_duration: Item<i64>,
+    pub scanner_skip_update_pulltime: Item<bool>,
+    pub self_registration: Item<bool>,
+    pub session_timeout: Item<i64>,
+    pub skip_audit_log_database: Item<bool>,
+    pub storage_per_project: Item<i64>,
+    pub token_expiration: Item<i64>,
+    pub uaa_client_id: Item<String>,
+    pub uaa_endpoint: Item<String>,
+    pub uaa_verify_cert: Item<bool>,
+}

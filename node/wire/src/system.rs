@@ -1,0 +1,219 @@
+//! Quotas, acts, numbers, health, schedules, on the wire.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Ignored, Time};
+
+/// What something may hold, and holds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Quota {
+    pub id: i64,
+    #[serde(rename = "ref")]
+    pub reference: BTreeMap<String, Value>,
+    pub hard: BTreeMap<String, i64>,
+    pub used: BTreeMap<String, i64>,
+    pub creation_time: Time,
+    pub update_time: Time,
+}
+
+/// What something may hold from now on.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct QuotaUpdateReq {
+    pub hard: Option<BTreeMap<String, i64>>,
+    #[serde(rename = "ref")]
+    pub reference: Option<Ignored>,
+    pub id: Option<Ignored>,
+    pub used: Option<Ignored>,
+    pub creation_time: Option<Ignored>,
+    pub update_time: Option<Ignored>,
+}
+
+/// One act, as older clients read it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct AuditLog {
+    pub id: i64,
+    pub username: String,
+    pub resource: String,
+    pub resource_type: String,
+    pub operation: String,
+    pub op_time: Time,
+}
+
+/// One act.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct AuditLogExt {
+    pub id: i64,
+    pub username: String,
+    pub resource: String,
+    pub resource_type: String,
+    pub operation: String,
+    pub operation_description: String,
+    pub operation_result: bool,
+    pub op_time: Time,
+}
+
+/// A kind of act that is written down.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct AuditLogEventType {
+    pub event_type: String,
+}
+
+/// How much there is, of what one may see.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Statistic {
+    pub private_project_count: i64,
+    pub private_repo_count: i64,
+    pub public_project_count: i64,
+    pub public_repo_count: i64,
+    pub total_project_count: i64,
+    pub total_repo_count: i64,
+    pub total_storage_consumption: i64,
+}
+
+/// What a word was found in.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct SearchResult {
+    pub project: Vec<super::project::Project>,
+    pub repository: Vec<SearchRepository>,
+}
+
+/// A repository a word was found in.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct SearchRepository {
+    pub project_id: i64,
+    pub project_name: String,
+    pub project_public: bool,
+    pub repository_name: String,
+    pub pull_count: i64,
+    pub artifact_count: i64,
+}
+
+/// What this node is. Who did not log in is shown less.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct GeneralInfo {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub banner_message: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub current_time: Option<Time>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registry_url: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub external_url: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub auth_mode: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub primary_auth_mode: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub project_creation_restriction: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub self_registration: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub has_ca_root: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub harbor_version: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registry_storage_provider_name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_only: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notification_enable: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oidc_provider_name: Option<String>,
+}
+
+/// Whether all is well.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct OverallHealthStatus {
+    pub status: String,
+    pub components: Vec<ComponentHealthStatus>,
+}
+
+/// Whether one part is well.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct ComponentHealthStatus {
+    pub name: String,
+    pub status: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// The disks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct SystemInfo {
+    pub storage: Vec<Storage>,
+}
+
+/// One disk, in bytes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Storage {
+    pub total: u64,
+    pub free: u64,
+}
+
+/// When something runs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct ScheduleTime {
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub cron: String,
+    pub next_scheduled_time: Time,
+}
+
+/// When something shall run.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ScheduleTimeReq {
+    #[serde(rename = "type")]
+    pub kind: Option<String>,
+    pub cron: Option<String>,
+    pub next_scheduled_time: Option<Ignored>,
+}
+
+/// Something that runs by itself.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct Schedule {
+    pub id: i64,
+    pub status: String,
+    pub creation_time: Time,
+    pub update_time: Time,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<ScheduleTime>,
+    pub parameters: BTreeMap<String, Value>,
+}
+
+/// Something that shall run by itself.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ScheduleReq {
+    pub id: Option<Ignored>,
+    pub status: Option<Ignored>,
+    pub creation_time: Option<Ignored>,
+    pub update_time: Option<Ignored>,
+    pub schedule: Option<ScheduleTimeReq>,
+    pub parameters: Option<BTreeMap<String, Value>>,
+    pub job_name: Option<Ignored>,
+    pub job_kind: Option<Ignored>,
+    pub job_parameters: Option<Ignored>,
+    pub job_status: Option<Ignored>,
+    pub deleted: Option<Ignored>,
+}
+
+/// One run.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+pub struct ExecHistory {
+    pub id: i64,
+    pub job_name: String,
+    pub job_kind: String,
+    pub job_parameters: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<ScheduleTime>,
+    pub job_status: String,
+    pub deleted: bool,
+    pub creation_time: Time,
+    pub update_time: Time,
+}
