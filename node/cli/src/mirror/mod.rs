@@ -30,6 +30,7 @@ const OURS: &str = "# Written by `portolan mirror setup`; `portolan mirror remov
 
 /// Where a running node writes the address of its main listener, and of the one for mirrors, in its data directory.
 pub const ADDRESS: &str = "address";
+/// The file with the address of the listener for mirrors.
 pub const MIRROR_ADDRESS: &str = "address.mirror";
 
 /// The files that have all there is to say.
