@@ -229,7 +229,7 @@ impl Authenticator {
                 let found = self.parts.directory.read(|book| match kind {
                     "u" => {
                         let user = live_user(book, id).filter(|user| user.stamp() == claims.generation)?;
-                        Some(self.principal(Kind::User(id), &user.name, Credential::Token))
+                        Some(self.person(user, Credential::Token))
                     }
                     "r" => {
                         let robot = live_robot(book, id, now)?;
@@ -251,19 +251,30 @@ impl Authenticator {
         let (user, stamp) = self.sessions.find(id, idle, now).ok_or(AuthError::Invalid)?;
         let found = directory.read(|book| {
             let user = live_user(book, user).filter(|user| user.stamp() == stamp)?;
-            Some(self.principal(Kind::User(user.is.id), &user.name, Credential::Session))
+            Some(self.person(user, Credential::Session))
         });
         found.ok_or(AuthError::Invalid)
     }
 
-    /// A person whose password was checked.
-    fn person(&self, user: &UserEntry) -> Principal {
-        let principal = self.principal(Kind::User(user.is.id), &user.name, Credential::Password);
+    fn person(&self, user: &UserEntry, credential: Credential) -> Principal {
+        let principal = self.principal(Kind::User(user.is.id), &user.name, credential);
         Principal { generation: user.stamp(), ..principal }
     }
 
     fn robot(&self, book: &Book, robot: &RobotEntry, credential: Credential) -> Principal {
-        self.principal(Kind::Robot(robot.is.is.id), &full_name(book, robot).into(), credential)
+        let principal = self.principal(Kind::Robot(robot.is.is.id), &full_name(book, robot).into(), credential);
+        Principal { generation: robot.stamp(), ..principal }
+    }
+
+    /// Whether the account is still as it was when its credentials were checked. Tokens, sessions and this site's word to
+    /// another site all ask this, so that none of them outlives a password that changed during the request.
+    fn is_unchanged(&self, principal: &Principal) -> bool {
+        let (checked, now) = (principal.generation, self.parts.clock.now());
+        self.parts.directory.read(|book| match principal.kind {
+            Kind::Anonymous | Kind::Operator => true,
+            Kind::User(id) => live_user(book, id).is_some_and(|user| user.stamp() == checked),
+            Kind::Robot(id) => live_robot(book, id, now).is_some_and(|robot| robot.stamp() == checked),
+        })
     }
 
     /// A token for `principal`, limited to `scopes`, which the gate granted. The token is no more than a limit: what
@@ -272,7 +283,7 @@ impl Authenticator {
     /// # Errors
     /// [`AuthError::Invalid`] for one who shows a token: tokens make no tokens; and for an account that is no more.
     pub fn issue(&self, principal: &Principal, scopes: Vec<Scope>) -> Result<Issued, AuthError> {
-        if principal.scopes.is_some() {
+        if principal.scopes.is_some() || !self.is_unchanged(principal) {
             return Err(AuthError::Invalid);
         }
         let issued_at = self.parts.clock.now();
@@ -283,10 +294,8 @@ impl Authenticator {
                 Kind::Anonymous => Some((None, 0)),
                 // The operator's clients act for the administrator.
                 Kind::Operator => live_user(book, USER_ADMIN).map(|user| (Some("u1".into()), user.stamp())),
-                Kind::User(id) => live_user(book, id).map(|user| (Some(format!("u{id}").into()), user.stamp())),
-                Kind::Robot(id) => {
-                    live_robot(book, id, issued_at).map(|robot| (Some(format!("r{id}").into()), robot.stamp()))
-                }
+                Kind::User(id) => Some((Some(format!("u{id}").into()), principal.generation)),
+                Kind::Robot(id) => Some((Some(format!("r{id}").into()), principal.generation)),
             })
             .ok_or(AuthError::Invalid)?;
         // The mesh's setting can shorten a token's life, and never lengthen it.
@@ -310,12 +319,9 @@ impl Authenticator {
     #[must_use]
     pub fn begin_session(&self, principal: &Principal) -> Option<Secret> {
         let Kind::User(id) = principal.kind else { return None };
-        if principal.via.credential != Credential::Password {
+        if principal.via.credential != Credential::Password || !self.is_unchanged(principal) {
             return None;
         }
-        // The account may have changed since its password was checked.
-        let is_same = |user: &UserEntry| user.stamp() == principal.generation;
-        self.parts.directory.read(|book| live_user(book, id).map(is_same)).filter(|is_same| *is_same)?;
         Some(self.sessions.begin(id, principal.generation, &*self.parts.entropy, self.parts.clock.monotonic()))
     }
 

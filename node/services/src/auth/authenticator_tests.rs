@@ -327,9 +327,13 @@ async fn a_new_password_and_the_end_of_an_account_close_every_way() {
     let house = House::new().await;
     let id = house.person("ann").await;
     let ways = house.ways("ann", PASSWORD).await;
+    let under_way = house.enter(&ways[0]).await.unwrap();
     let verifier = house.auth.new_verifier(&Secret::new("another"), None).await.unwrap();
     house.change(|draft| draft.set_verifier(id, verifier.clone())).await;
     assert_eq!(house.open_ways(&ways).await, [false; 3]);
+    // A request whose old password was already checked gets nothing that would outlive it.
+    assert!(house.auth.issue(&under_way, vec![]).is_err());
+    assert!(house.auth.begin_session(&under_way).is_none() && house.auth.named(&under_way).is_none());
     let ways = house.ways("ann", "another").await;
     house.change(|draft| draft.delete_user(id)).await;
     assert_eq!(house.open_ways(&ways).await, [false; 3]);

@@ -155,7 +155,7 @@ pub struct Principal {
     /// Shown by something other than a token of ours: another try with a token may help.
     interactive: bool,
     via: Via,
-    /// For a person known by a password: the generation of the account when it was checked.
+    /// The generation of the account when its credentials were checked.
     generation: u64,
 }
 

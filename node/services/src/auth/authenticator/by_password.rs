@@ -168,7 +168,7 @@ impl Authenticator {
         self.parts.directory.read(|book| match account {
             Account::Person(user) => {
                 let user = user.as_ref()?;
-                (book.user(&user.name)?.stamp() == user.stamp()).then(|| self.person(user))
+                (book.user(&user.name)?.stamp() == user.stamp()).then(|| self.person(user, Credential::Password))
             }
             Account::Robot(robot) => {
                 let before = &robot.as_ref()?.is.is;

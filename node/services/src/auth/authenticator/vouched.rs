@@ -10,16 +10,15 @@ impl Authenticator {
     /// A principal as this site names it to others; `None` for nobody, and for one who shows less than the account itself.
     #[must_use]
     pub fn named(&self, principal: &Principal) -> Option<Said> {
-        if principal.scopes.is_some() {
+        if principal.scopes.is_some() || !self.is_unchanged(principal) {
             return None;
         }
-        let now = self.parts.clock.now();
-        self.parts.directory.read(|book| match principal.kind {
+        match principal.kind {
             Kind::Anonymous => None,
             Kind::Operator => Some(Said::Operator),
-            Kind::User(id) => live_user(book, id).map(|user| Said::Person(id, user.stamp())),
-            Kind::Robot(id) => live_robot(book, id, now).map(|robot| Said::Robot(id, robot.stamp())),
-        })
+            Kind::User(id) => Some(Said::Person(id, principal.generation)),
+            Kind::Robot(id) => Some(Said::Robot(id, principal.generation)),
+        }
     }
 
     /// Whom another site names. That its word counts is the caller's to know.
@@ -29,7 +28,7 @@ impl Authenticator {
             Said::Operator => Some(self.principal(Kind::Operator, &self.operator, Credential::Site)),
             Said::Person(id, stamp) => {
                 let user = live_user(book, id).filter(|user| user.stamp() == stamp)?;
-                Some(self.principal(Kind::User(id), &user.name, Credential::Site))
+                Some(self.person(user, Credential::Site))
             }
             Said::Robot(id, stamp) => {
                 let robot = live_robot(book, id, now).filter(|robot| robot.stamp() == stamp)?;
