@@ -51,6 +51,9 @@ pub enum BodyError {
     /// The rest of it did not come.
     #[error("a blob that was read while it came did not come whole: {0}")]
     Fetch(#[from] FetchError),
+    /// The body of a routed answer failed.
+    #[error(transparent)]
+    Routed(#[from] axum::Error),
 }
 
 /// Where the bytes of a request come from.
@@ -211,6 +214,7 @@ enum Kind {
     Full(Bytes),
     File(Box<FileBody>),
     Following(Box<Following>),
+    Routed(axum::body::Body),
 }
 
 impl Body {
@@ -241,6 +245,11 @@ impl Body {
         Self { kind: Kind::Following(Box::new(Following::new(follower, pieces, blocks, scope))), exchange: None }
     }
 
+    /// The body of an answer from the router.
+    pub(super) const fn routed(body: axum::body::Body) -> Self {
+        Self { kind: Kind::Routed(body), exchange: None }
+    }
+
     /// Ties the body to the request it answers, which ends with it.
     #[must_use]
     pub fn within(mut self, exchange: Exchange) -> Self {
@@ -255,6 +264,7 @@ impl Body {
             Kind::Full(bytes) => bytes.len() as u64,
             Kind::File(body) => body.left,
             Kind::Following(body) => body.left(),
+            Kind::Routed(body) => http_body::Body::size_hint(body).lower(),
         }
     }
 
@@ -299,6 +309,9 @@ impl http_body::Body for Body {
         let polled = match &mut self.kind {
             Kind::Full(bytes) if bytes.is_empty() => None,
             Kind::Full(bytes) => Some(Ok(std::mem::take(bytes))),
+            Kind::Routed(body) => {
+                ready!(Pin::new(body).poll_frame(cx)).map(|frame| Ok(frame?.into_data().unwrap_or_default()))
+            }
             Kind::File(body) => ready!(body.poll_next(cx)),
             Kind::Following(body) => {
                 let polled = body.poll_next(cx);
@@ -319,11 +332,11 @@ impl http_body::Body for Body {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.is_empty()
+        self.size_hint().exact() == Some(0)
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.len())
+        if let Kind::Routed(body) = &self.kind { body.size_hint() } else { SizeHint::with_exact(self.len()) }
     }
 }
 

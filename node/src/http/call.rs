@@ -36,6 +36,8 @@ pub(super) struct Call {
     pub(super) principal: Principal,
     /// Whether credentials were shown at all; [`Call::identify`] found them good.
     pub(super) shown: bool,
+    /// The tag of its route in the administration API, once that is known.
+    pub(super) route_tag: &'static str,
 }
 
 /// Goes into the audit log when it is dropped with its name.
@@ -60,7 +62,7 @@ impl Call {
         if let Some(proxy) = client.silent_proxy {
             app.note_silent_proxy(proxy);
         }
-        Self { app, origin, client, head, id, principal: Principal::anonymous(), shown: false }
+        Self { app, origin, client, head, id, principal: Principal::anonymous(), shown: false, route_tag: "" }
     }
 
     /// Finds out who is asking. `help` is what a client is told would help, when its credentials are no good.

@@ -16,10 +16,6 @@ use super::traffic::Traffic;
 use super::{AppState, Origin, Surface, respond};
 use crate::auth::Credentials;
 use crate::mesh::forward::{Administration, Answered, Answering, Asked, Asker, Caller, MAX_ANSWER};
-use crate::workers::places::Bounds;
-
-/// Requests that are handed on at a time: fewer than a link has streams, and a third of these for one party.
-pub(super) const AT_ONCE: Bounds = Bounds { places: 48, places_each: 16, waiting: 512, waiting_each: 128 };
 
 /// The request's id, the same at both sites.
 const X_REQUEST_ID: &str = "x-request-id";

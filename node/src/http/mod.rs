@@ -6,7 +6,6 @@
 //! allowed or what is true; that is [`crate::policy`] and [`crate::registry`].
 
 mod acme;
-#[allow(dead_code, reason = "routes move here one after the other")]
 mod api;
 pub mod blocks;
 pub mod body;
@@ -16,6 +15,7 @@ pub mod client;
 pub mod credentials;
 pub mod error;
 mod following;
+mod forward_limits;
 pub mod forwarded;
 mod health;
 mod intake;
@@ -24,6 +24,7 @@ pub mod page;
 pub mod query;
 mod refusals;
 mod respond;
+mod router;
 pub mod server;
 mod session;
 mod surveys;
@@ -140,7 +141,7 @@ pub struct AppState {
     readiness: Readiness,
     surveys: Places,
     /// Requests that wait for another site.
-    forwards: Places,
+    forwards: forward_limits::ForwardLimits,
     /// The first proxy that was seen not to say whether clients come by HTTPS.
     silent_proxy: OnceLock<IpAddr>,
     /// The source of the main listener's certificate, once it serves with TLS.
@@ -160,7 +161,7 @@ impl AppState {
             blocks,
             readiness,
             surveys: surveys::places(cores),
-            forwards: Places::new(forwarded::AT_ONCE),
+            forwards: forward_limits::ForwardLimits::new(),
             silent_proxy: OnceLock::new(),
             certificate: OnceLock::new(),
         })

@@ -7,7 +7,6 @@
 use http::{Method, StatusCode};
 use serde_json::json;
 
-use super::api::route;
 use super::call::Call;
 use super::error::Error;
 use super::v2::route::Route;
@@ -18,12 +17,11 @@ use storage::meta::Operation;
 /// Seconds until it is worth trying again at a site that is about to leave.
 const LEAVING: u32 = 10;
 
-/// The refusal of a change while everything is read-only, or the site leaves; `None`: it may go on. Logging in always may. What is
-/// read-only may be set otherwise, and the node looked after.
+/// Refuses a change while the mesh is read-only or this site is leaving. In a read-only mesh, settings and maintenance still work.
 pub(super) fn read_only(call: &Call) -> Option<Error> {
     let path = call.path();
     let reads = matches!(*call.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-    if reads || path == "/service/token" || path.starts_with("/c/") {
+    if reads {
         return None;
     }
     if call.registry().is_leaving() {
@@ -93,8 +91,7 @@ pub(super) fn note(call: &Call, label: &str, error: &Error) {
 
 /// What kind of thing a request of the administration interface is about, by the tag of its route.
 fn kind_of(call: &Call) -> Resource {
-    let tag = route::find(call.method(), call.path()).map_or("", |matched| matched.route.tag);
-    match tag {
+    match call.route_tag {
         "project" | "projectMetadata" => Resource::Project,
         "member" => Resource::Member,
         "repository" => Resource::Repository,

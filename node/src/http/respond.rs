@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
-use http::{HeaderName, HeaderValue, Method, Request, StatusCode};
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, WWW_AUTHENTICATE};
+use http::{HeaderName, HeaderValue, Method, Request};
 
 use super::body::{Body, Receiving, Source};
 use super::call::Call;
 use super::error::Error;
-use super::{AppState, Origin, Response, Surface, acme, api, health, refusals, session, token, v2};
+use super::{AppState, Origin, Response, Surface, acme, health, refusals, router, v2};
 
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const NOSNIFF: HeaderName = HeaderName::from_static("x-content-type-options");
@@ -84,44 +84,13 @@ async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<R
         Surface::Mirror(_) if !path.starts_with("/v2/") => return ("unknown", Err(Error::no_route())),
         Surface::Main | Surface::Socket | Surface::Mirror(_) => {}
     }
-    if let Some(error) = refusals::read_only(call) {
-        return ("read-only", Err(error));
+    if !path.starts_with("/v2/") {
+        return Box::pin(router::answer(call, body)).await;
     }
-    if let Some(answer) = signpost(call) {
-        return ("signpost", answer);
+    match refusals::read_only(call) {
+        Some(error) => ("read-only", Err(error)),
+        None => v2::answer(call, body).await,
     }
-    if path.starts_with("/v2/") {
-        v2::answer(call, body).await
-    } else if path == "/service/token" {
-        ("token", token::answer(call, body).await)
-    } else if path.starts_with("/c/") {
-        ("session", session::answer(call, body).await)
-    } else if path.starts_with("/api/v2.0/") {
-        ("api", api::dispatch::answer(call, body).await)
-    } else {
-        ("unknown", Err(Error::no_route()))
-    }
-}
-
-/// Answers to those who only look whether somebody is there, or how to go on; `None`: the path is none of these.
-fn signpost(call: &Call) -> Option<Result<Response, Error>> {
-    let (status, kind, text) = match call.path() {
-        "/" => (StatusCode::OK, "text/plain; charset=utf-8", "a Portolan registry\n"),
-        "/v2" => (StatusCode::PERMANENT_REDIRECT, "text/plain; charset=utf-8", ""),
-        // Another Harbor asks for this before it replicates, and takes a node without it for an older one.
-        "/api/version" => (StatusCode::OK, "application/json", "{\"version\":\"v2.0\"}\n"),
-        _ => return None,
-    };
-    if !matches!(*call.method(), Method::GET | Method::HEAD) {
-        return Some(Err(Error::method("GET, HEAD")));
-    }
-    let mut response = Response::new(Body::full(text));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    if status.is_redirection() {
-        response.headers_mut().insert(LOCATION, HeaderValue::from_static("/v2/"));
-    }
-    Some(Ok(response))
 }
 
 fn render(call: &Call, error: &Error) -> Response {

@@ -4,32 +4,33 @@
 //! A session has a new name at each log-in, whatever cookie came along, and the one of before ends: a name that someone
 //! else planted in the browser never becomes anyone's session.
 
+use axum::Router;
+use axum::routing::{get, post};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, SET_COOKIE};
-use http::{HeaderValue, Method, StatusCode};
+use http::{HeaderValue, StatusCode};
 
 use super::Response;
 use super::api::dispatch::{CSRF, same_origin};
-use super::body::{Body, Receiving};
+use super::body::Body;
 use super::call::{Call, SESSION_COOKIE};
 use super::challenge::Challenge;
 use super::error::Error;
 use super::query::Query;
+use super::router::CurrentRequest;
 use crate::auth::{AuthError, Credentials};
 
 /// Longest form, in bytes.
 const MAX_FORM: usize = 16 * 1024;
 
-pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> Result<Response, Error> {
-    match (call.path(), call.method()) {
-        ("/c/login", &Method::POST) => log_in(call, body).await,
-        ("/c/login", _) => Err(Error::method("POST")),
-        ("/c/log_out", &Method::GET) => log_out(call).await,
-        ("/c/log_out", _) => Err(Error::method("GET")),
-        _ => Err(Error::no_route()),
-    }
+pub(super) fn router() -> Router {
+    let only_get = async || Error::method("GET");
+    Router::new()
+        .route("/c/login", post(log_in).fallback(async || Error::method("POST")))
+        .route("/c/log_out", get(log_out).head(only_get).fallback(only_get))
 }
 
-async fn log_in(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
+async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
+    let (call, body) = current.parts();
     // Another site must not log a browser in as somebody of its choice.
     same_origin(call)?;
     let kind = call.header(CONTENT_TYPE).unwrap_or_default();
@@ -60,7 +61,8 @@ async fn log_in(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
     Ok(response)
 }
 
-async fn log_out(call: &mut Call) -> Result<Response, Error> {
+async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
+    let call = &mut current.call;
     same_origin(call)?;
     if matches!(call.credentials(), Ok(Credentials::Session(_))) {
         call.identify(Challenge::administration).await?;

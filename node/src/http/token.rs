@@ -16,13 +16,15 @@ use super::call::Call;
 use super::challenge::Challenge;
 use super::error::Error;
 use super::query::Query;
+use super::router::CurrentRequest;
 use crate::auth::{Credentials, Issued, Principal, Scope};
 use crate::policy::MAX_SCOPES;
 
 /// Longest form.
 const MAX_FORM: usize = 16 * 1024;
 
-pub(super) async fn answer(call: &mut Call, body: &mut Receiving) -> Result<Response, Error> {
+pub(super) async fn answer(mut current: CurrentRequest) -> Result<Response, Error> {
+    let (call, body) = current.parts();
     match *call.method() {
         Method::GET => get(call).await,
         Method::POST => post(call, body).await,

@@ -13,6 +13,7 @@ fn a_site_gets_a_new_certificate_under_an_open_connection() {
     joins.trust = Some(root.clone());
     let shop = TestNode::with(joins);
     assert!(Connection::now(&shop, "b.test", &root).is_none());
+    assert_eq!(shop.web().get("/api/v2.0/systeminfo/getcert").text(), std::fs::read_to_string(&root).unwrap());
     let mut open = BufReader::new(Connection::to(&shop, "a.test", &root).0);
     let mut ask = || {
         open.get_mut().write_all(b"GET /livez HTTP/1.1\r\nHost: node\r\n\r\n").unwrap();

@@ -17,6 +17,11 @@ pub trait Source: ResolvesServerCert {
     /// The state of the certificate now.
     fn status(&self) -> Status;
 
+    /// The root certificate that clients must trust, as PEM, if it is the mesh's own.
+    fn own_root(&self) -> Option<String> {
+        None
+    }
+
     /// The ACME challenges that listeners have to answer for this source.
     fn challenges(&self) -> Option<&acme::Challenges> {
         None

@@ -116,6 +116,10 @@ impl Certificates {
 }
 
 impl Source for Certificates {
+    fn own_root(&self) -> Option<String> {
+        self.authority().map(|authority| authority.root())
+    }
+
     fn status(&self) -> Status {
         let validity = self.shown().and_then(|key| Validity::of(&key));
         Status { source: "mesh".into(), validity, problem: None, next_attempt: None }

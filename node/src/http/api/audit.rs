@@ -1,6 +1,6 @@
 //! What was done, and what of it is kept. No state.
 
-mod purge;
+pub(super) mod purge;
 
 use super::ask::Ask;
 use super::error;
@@ -8,7 +8,6 @@ use super::model::system::{AuditLog, AuditLogEventType, AuditLogExt};
 use super::model::time as shown;
 use super::paged::Paged;
 use super::q::{Field, Filter as Wanted, ListQuery, Pattern, time};
-use super::table::Operation as Op;
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::{Permission, Resource as Of, Verb};
@@ -17,27 +16,25 @@ use protocol::Timestamp;
 use storage::audit::{AuditError, Entry, EventType, Filter, Found, Order, Outcome, Resource, Text};
 use storage::meta::Operation;
 
-/// Answers the operations of this file.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the dispatcher gives each file its own operations")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::GetLogs => in_project(ask, old).await,
-        Op::GetLogExts => in_project(ask, new).await,
-        Op::ListAuditLogs => everywhere(ask, old).await,
-        Op::ListAuditLogExts => everywhere(ask, new).await,
-        Op::ListAuditLogEventTypes => {
-            let types = EventType::all().map(|of| AuditLogEventType { event_type: of.name() });
-            Ask::json(&types.collect::<Vec<_>>())
-        }
-        Op::GetPurgeHistory
-        | Op::GetPurgeSchedule
-        | Op::CreatePurgeSchedule
-        | Op::UpdatePurgeSchedule
-        | Op::GetPurgeJob
-        | Op::StopPurge
-        | Op::GetPurgeJobLog => purge::answer(operation, ask).await,
-        _ => Err(error::no_route()),
-    }
+pub(super) async fn get_logs(ask: &Ask<'_>) -> Result<Response, Error> {
+    in_project(ask, old).await
+}
+
+pub(super) async fn get_log_exts(ask: &Ask<'_>) -> Result<Response, Error> {
+    in_project(ask, new).await
+}
+
+pub(super) async fn list_audit_logs(ask: &Ask<'_>) -> Result<Response, Error> {
+    everywhere(ask, old).await
+}
+
+pub(super) async fn list_audit_log_exts(ask: &Ask<'_>) -> Result<Response, Error> {
+    everywhere(ask, new).await
+}
+
+pub(super) fn list_audit_log_event_types() -> Result<Response, Error> {
+    let types = EventType::all().map(|of| AuditLogEventType { event_type: of.name() });
+    Ask::json(&types.collect::<Vec<_>>())
 }
 
 /// Entries of the project of the path.

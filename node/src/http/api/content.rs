@@ -1,49 +1,18 @@
 //! Repositories, artifacts and tags. No state.
 
-mod artifacts;
+pub(super) mod artifacts;
 mod lists;
-mod mirrored;
-mod repositories;
-mod search;
+pub(super) mod mirrored;
+pub(super) mod repositories;
+pub(super) mod search;
 mod show;
-mod tags;
+pub(super) mod tags;
 
 use protocol::{Reference, RepositoryName};
 
 use super::ask::Ask;
-use super::table::Operation as Op;
 use super::{error, q};
-use crate::http::Response;
 use crate::http::error::Error;
-
-/// Answers the operations of this file.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the table of operations sends those named here and no others")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::Search => search::search(ask).await,
-        Op::Prefetch => mirrored::prefetch(ask).await,
-        Op::WhyPull => mirrored::why(ask).await,
-        Op::ListAllRepositories => repositories::list_all(ask).await,
-        Op::ListRepositories => repositories::list(ask).await,
-        Op::GetRepository => repositories::get(ask).await,
-        Op::UpdateRepository => repositories::update(ask).await,
-        Op::DeleteRepository => repositories::delete(ask).await,
-        Op::ListArtifactsOfProject => artifacts::list_of_project(ask).await,
-        Op::ListArtifacts => artifacts::list(ask).await,
-        Op::CopyArtifact => artifacts::copy(ask).await,
-        Op::GetArtifact => artifacts::get(ask).await,
-        Op::DeleteArtifact => artifacts::delete(ask).await,
-        Op::GetHolders => artifacts::holders(ask).await,
-        Op::GetAddition => artifacts::addition(ask).await,
-        Op::ListAccessories => artifacts::accessories(ask).await,
-        Op::CreateTag => tags::create(ask).await,
-        Op::ListTags => tags::list(ask).await,
-        Op::DeleteTag => tags::delete(ask).await,
-        Op::AddLabel => artifacts::add_label(ask).await,
-        Op::RemoveLabel => artifacts::remove_label(ask).await,
-        _ => Err(error::no_route()),
-    }
-}
 
 /// The repository of the path. A name that is none is one that is not there.
 fn repository(ask: &Ask<'_>) -> Result<RepositoryName, Error> {

@@ -60,7 +60,7 @@ pub(super) async fn by_name(call: &Call, body: &mut Receiving) -> Result<Option<
     if partial(call).is_some() && here.records().present().administers(&node) {
         return Err(Error::from(NotForwarded::NoSite(name.to_owned())));
     }
-    let _place = place(call).await?;
+    let _place = place(call, Some(node)).await?;
     let answered = if here.administers() || here.records().present().administers(&node) {
         here.ask_site(node, &asked(call, collected, false)?, NAMED).await
     } else {
@@ -76,7 +76,7 @@ pub(super) async fn by_name(call: &Call, body: &mut Receiving) -> Result<Option<
 pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
     let collected = body.collect_short(error::MAX_BODY, "a request").await?;
     let asked = asked(call, collected, false)?;
-    let _place = place(call).await?;
+    let _place = place(call, None).await?;
     let directory = call.registry().directory();
     let before = directory.read(crate::directory::Book::last);
     let answered = call.registry().site().ask_authority(&asked, CHANGE).await.map_err(Error::from)?;
@@ -96,8 +96,9 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
 }
 
 /// Waits until the caller may have one more request under way to another site.
-async fn place(call: &Call) -> Result<Place, Error> {
-    let place = tokio::time::timeout(CHANGE, call.app.forwards.take(surveys::party(call))).await;
+async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<Place>, Error> {
+    let over_authority = !call.registry().site().administers();
+    let place = tokio::time::timeout(CHANGE, call.app.forwards.take(surveys::party(call), site, over_authority)).await;
     place
         .ok()
         .and_then(Result::ok)

@@ -4,8 +4,9 @@ use http::{HeaderMap, Method};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::http::api::route::{PREFIX, Route, find as route_of};
-use crate::http::api::table::ROUTES;
+use crate::http::api::paths::find as route_of;
+use crate::http::api::route::{PREFIX, Route};
+use crate::http::api::table;
 
 /// The project the site is for, and its number.
 const OURS: (&str, i64) = ("shop", 1);
@@ -77,7 +78,7 @@ fn set(body: &mut Value, place: &str, name: &str) {
 #[test]
 fn a_site_asks_for_its_own_projects_alone_wherever_a_route_can_name_one() {
     let mut named = 0;
-    for route in ROUTES {
+    for route in table::all() {
         let title = format!("{} {}", route.method, route.path);
         let has_project = route.variables().any(|variable| variable.starts_with("project_name"));
         match route.reach() {
@@ -113,7 +114,7 @@ fn a_site_asks_for_its_own_projects_alone_wherever_a_route_can_name_one() {
 
 #[test]
 fn a_body_that_names_no_project_is_refused_where_it_should() {
-    for route in ROUTES.iter().filter(|route| route.reach() == Reach::Named && !route.places.is_empty()) {
+    for route in table::all().iter().filter(|route| route.reach() == Reach::Named && !route.places.is_empty()) {
         let target = format!("{PREFIX}{}", route.path.replace("{robot_id}", "1"));
         for body in [Value::Null, json!([]), json!([{ "permissions": [] }]), json!("shop")] {
             assert_eq!(answered(route, &target, "", &body), 403, "{} {target} {body}", route.method);
@@ -125,7 +126,7 @@ fn a_body_that_names_no_project_is_refused_where_it_should() {
 
 #[test]
 fn an_input_means_the_same_at_every_route() {
-    let params = || ROUTES.iter().flat_map(|route| route.params);
+    let params = || table::all().iter().flat_map(|route| route.params);
     for param in params() {
         assert!(params().all(|other| other.name != param.name || other.names == param.names), "{}", param.name);
     }

@@ -10,7 +10,6 @@ use serde_json::json;
 
 use super::ask::Ask;
 use super::error;
-use super::table::Operation as Op;
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::mesh::root::{MAX_TEXT, Signed};
@@ -169,132 +168,126 @@ impl InviteRequest {
     }
 }
 
-/// Answers the operations of this file.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the frame gives each file its own operations alone")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::InviteSite | Op::InviteSites | Op::EnrolSites | Op::ApproveSite | Op::DenySite => {
-            Box::pin(coming(operation, ask)).await
-        }
-        Op::EndSite | Op::SuspendSite | Op::LeaveMesh => Box::pin(going(operation, ask)).await,
-        Op::AskRoot | Op::HearRoot => Box::pin(rooted(operation, ask)).await,
-        Op::LabelSite => {
-            let LabelRequest { site, labels } = ask.read().await?;
-            let labels = ask.call.registry().label_site(ask.administrator()?, &site, labels).await?;
-            Ask::json(&json!({ "site": site, "labels": labels }))
-        }
-        Op::ShowMigration => Ask::json(&ask.call.registry().migration(ask.administrator()?)),
-        Op::EndMigration => {
-            let (call, permit) = (ask.call, ask.administrator()?);
-            call.registry().end_migration(permit, &call.id).await?;
-            Ok(Ask::done())
-        }
-        Op::ListPending => Ask::json(&ask.call.registry().pending(ask.administrator()?).await?),
-        Op::PingSite => {
-            let query = ask.call.query()?;
-            let site = query.one("site")?.ok_or_else(|| error::bad_request("site is missing"))?;
-            Ask::json(&ask.call.registry().ping_site(ask.administrator()?, site).await?)
-        }
-        _ => Ask::json(&ask.call.registry().mesh(ask.administrator()?).await),
-    }
+pub(super) async fn label_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let LabelRequest { site, labels } = ask.read().await?;
+    let labels = ask.call.registry().label_site(ask.administrator()?, &site, labels).await?;
+    Ask::json(&json!({ "site": site, "labels": labels }))
 }
 
-/// Who comes.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the frame gives each file its own operations alone")]
-async fn coming(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::InviteSite => {
-            let invite = ask.read::<InviteRequest>().await?.read()?;
-            let token = ask.call.registry().invite(ask.administrator()?, invite).await?;
-            Ask::json(&json!({ "token": token }))
-        }
-        Op::InviteSites => {
-            let asked = ask.read::<InvitesRequest>().await?.sites.into_iter();
-            let invites = asked.map(InviteRequest::read).collect::<Result<_, _>>()?;
-            let tokens = ask.call.registry().invite_all(ask.administrator()?, invites).await?;
-            let shown = |(site, token): &(String, String)| json!({ "site": site, "token": token });
-            Ask::json(&json!({ "invitations": tokens.iter().map(shown).collect::<Vec<_>>() }))
-        }
-        Op::EnrolSites => {
-            let asked = ask.read::<EnrolRequest>().await?;
-            let enrol = Enrol {
-                addresses: addresses(&asked.addresses)?,
-                good_for: hours(asked.hours),
-                name: asked.name,
-                labels: asked.labels,
-                projects: asked.projects,
-            };
-            let token = ask.call.registry().enrol(ask.administrator()?, enrol).await?;
-            Ask::json(&json!({ "token": token }))
-        }
-        Op::ApproveSite => {
-            let ApproveRequest { machine, site, labels } = ask.read().await?;
-            let (call, permit) = (ask.call, ask.administrator()?);
-            let site = call.registry().approve(permit, &machine, site, labels, &call.id).await?;
-            Ask::json(&json!({ "site": site }))
-        }
-        _ => {
-            let asked = ask.read::<DenyRequest>().await?;
-            let (registry, permit) = (ask.call.registry(), ask.administrator()?);
-            match asked {
-                DenyRequest { machine: Some(machine), invitation: None } => registry.deny(permit, &machine).await?,
-                DenyRequest { machine: None, invitation: Some(name) } => registry.withdraw(permit, &name).await?,
-                DenyRequest { .. } => {
-                    return Err(error::bad_request("either machine or invitation: what to turn away"));
-                }
-            }
-            Ok(Ask::done())
-        }
-    }
+pub(super) fn show_migration(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ask::json(&ask.call.registry().migration(ask.administrator()?))
 }
 
-/// Who goes.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the frame gives each file its own operations alone")]
-async fn going(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::EndSite => {
-            let EndRequest { site, how, since, preview } = ask.read::<EndRequest>().await?;
-            let (call, permit) = (ask.call, ask.administrator()?);
-            if preview {
-                let since = since.unwrap_or_else(|| call.registry().now());
-                return Ask::json(&call.registry().outlook(permit, &site, since).await?);
-            }
-            let ending = match how {
-                How::Retired => Ending::Retired,
-                How::Compromised => Ending::Compromised { since: since.unwrap_or_else(|| call.registry().now()) },
-            };
-            Ask::json(&call.registry().end_site(permit, &site, ending, &call.id).await?)
-        }
-        Op::SuspendSite => {
-            let SiteRequest { site } = ask.read().await?;
-            let (call, permit) = (ask.call, ask.administrator()?);
-            call.registry().suspend_site(permit, &site, &call.id).await?;
-            Ok(Ask::done())
-        }
-        _ => {
-            let NoRequest {} = ask.read().await?;
-            let (call, permit) = (ask.call, ask.administrator()?);
-            let by = call.registry().leave_mesh(permit, &call.id).await?;
-            Ask::json(&json!({ "by": by }))
-        }
-    }
+pub(super) async fn end_migration(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, permit) = (ask.call, ask.administrator()?);
+    call.registry().end_migration(permit, &call.id).await?;
+    Ok(Ask::done())
 }
 
-/// What the root says.
-async fn rooted(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    if operation == Op::AskRoot {
-        let RootRequest { act, site, since } = ask.read().await?;
-        let (call, permit) = (ask.call, ask.administrator()?);
-        let act = match act {
-            Asked::Renew => RootAct::Renew,
-            Asked::Authority => RootAct::Authority,
-            Asked::Retire => RootAct::Retire,
-            Asked::Revoke => RootAct::Revoke { since: since.unwrap_or_else(|| call.registry().now()) },
-            Asked::Reinstate => RootAct::Reinstate,
-        };
-        let request = call.registry().ask_root(permit, act, &site, &call.id).await?;
-        return Ask::json(&json!({ "request": request.to_string(), "asks": request.lines() }));
+pub(super) async fn list_pending(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ask::json(&ask.call.registry().pending(ask.administrator()?).await?)
+}
+
+pub(super) async fn ping_site(ask: &Ask<'_>) -> Result<Response, Error> {
+    let query = ask.call.query()?;
+    let site = query.one("site")?.ok_or_else(|| error::bad_request("site is missing"))?;
+    Ask::json(&ask.call.registry().ping_site(ask.administrator()?, site).await?)
+}
+
+pub(super) async fn get_mesh(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ask::json(&ask.call.registry().mesh(ask.administrator()?).await)
+}
+
+pub(super) async fn invite_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let invite = ask.read::<InviteRequest>().await?.read()?;
+    let token = ask.call.registry().invite(ask.administrator()?, invite).await?;
+    Ask::json(&json!({ "token": token }))
+}
+
+pub(super) async fn invite_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked = ask.read::<InvitesRequest>().await?.sites.into_iter();
+    let invites = asked.map(InviteRequest::read).collect::<Result<_, _>>()?;
+    let tokens = ask.call.registry().invite_all(ask.administrator()?, invites).await?;
+    let shown = |(site, token): &(String, String)| json!({ "site": site, "token": token });
+    Ask::json(&json!({ "invitations": tokens.iter().map(shown).collect::<Vec<_>>() }))
+}
+
+pub(super) async fn enrol_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked = ask.read::<EnrolRequest>().await?;
+    let enrol = Enrol {
+        addresses: addresses(&asked.addresses)?,
+        good_for: hours(asked.hours),
+        name: asked.name,
+        labels: asked.labels,
+        projects: asked.projects,
+    };
+    let token = ask.call.registry().enrol(ask.administrator()?, enrol).await?;
+    Ask::json(&json!({ "token": token }))
+}
+
+pub(super) async fn approve_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let ApproveRequest { machine, site, labels } = ask.read().await?;
+    let (call, permit) = (ask.call, ask.administrator()?);
+    let site = call.registry().approve(permit, &machine, site, labels, &call.id).await?;
+    Ask::json(&json!({ "site": site }))
+}
+
+pub(super) async fn deny_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked = ask.read::<DenyRequest>().await?;
+    let (registry, permit) = (ask.call.registry(), ask.administrator()?);
+    match asked {
+        DenyRequest { machine: Some(machine), invitation: None } => registry.deny(permit, &machine).await?,
+        DenyRequest { machine: None, invitation: Some(name) } => registry.withdraw(permit, &name).await?,
+        DenyRequest { .. } => {
+            return Err(error::bad_request("either machine or invitation: what to turn away"));
+        }
     }
+    Ok(Ask::done())
+}
+
+pub(super) async fn end_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let EndRequest { site, how, since, preview } = ask.read::<EndRequest>().await?;
+    let (call, permit) = (ask.call, ask.administrator()?);
+    if preview {
+        let since = since.unwrap_or_else(|| call.registry().now());
+        return Ask::json(&call.registry().outlook(permit, &site, since).await?);
+    }
+    let ending = match how {
+        How::Retired => Ending::Retired,
+        How::Compromised => Ending::Compromised { since: since.unwrap_or_else(|| call.registry().now()) },
+    };
+    Ask::json(&call.registry().end_site(permit, &site, ending, &call.id).await?)
+}
+
+pub(super) async fn suspend_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let SiteRequest { site } = ask.read().await?;
+    let (call, permit) = (ask.call, ask.administrator()?);
+    call.registry().suspend_site(permit, &site, &call.id).await?;
+    Ok(Ask::done())
+}
+
+pub(super) async fn leave_mesh(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let NoRequest {} = ask.read().await?;
+    let (call, permit) = (ask.call, ask.administrator()?);
+    let by = call.registry().leave_mesh(permit, &call.id).await?;
+    Ask::json(&json!({ "by": by }))
+}
+
+pub(super) async fn ask_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let RootRequest { act, site, since } = ask.read().await?;
+    let (call, permit) = (ask.call, ask.administrator()?);
+    let act = match act {
+        Asked::Renew => RootAct::Renew,
+        Asked::Authority => RootAct::Authority,
+        Asked::Retire => RootAct::Retire,
+        Asked::Revoke => RootAct::Revoke { since: since.unwrap_or_else(|| call.registry().now()) },
+        Asked::Reinstate => RootAct::Reinstate,
+    };
+    let request = call.registry().ask_root(permit, act, &site, &call.id).await?;
+    Ask::json(&json!({ "request": request.to_string(), "asks": request.lines() }))
+}
+
+pub(super) async fn hear_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
     // A verdict names what stands, which may be much; and it was signed far away from here.
     let SignedRequest { signed } = ask.read_within(MAX_TEXT + 1024).await?;
     let signed: Signed =

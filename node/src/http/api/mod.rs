@@ -15,11 +15,13 @@ use wire as model;
 mod node;
 pub(crate) mod openapi;
 pub(crate) mod paged;
+pub(crate) mod paths;
 mod people;
 mod projects;
 pub(crate) mod q;
 mod registries;
-pub(crate) mod rights;
+#[cfg(test)]
+mod rights;
 mod robots;
 pub(crate) mod route;
 mod sorted;
@@ -31,7 +33,7 @@ pub(crate) mod table;
 /// a route's right, by `dispatch`.
 #[must_use]
 pub fn path_of(method: &str, path: &str) -> Option<(&'static str, Vec<(&'static str, String)>)> {
-    let matched = route::find(&method.parse().ok()?, path).ok()?;
+    let matched = paths::find(&method.parse().ok()?, path).ok()?;
     let held = |name| (name, matched.param(name).unwrap_or_default().to_owned());
     Some((matched.route.path, matched.route.variables().map(held).collect()))
 }

@@ -11,7 +11,6 @@ use serde_json::json;
 
 use super::ask::Ask;
 use super::error;
-use super::table::Operation as Op;
 use crate::config::Period;
 use crate::http::Response;
 use crate::http::call::Call;
@@ -22,55 +21,73 @@ use crate::registry::maintenance::{Haste, Status};
 use crate::registry::untagged::Untagged;
 use storage::meta::Choice;
 
-/// Answers the operations of this file.
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let takes_body = matches!(operation, Op::DecideConflict | Op::Undelete);
-    let body = if takes_body { Some(ask.read::<DecideRequest>().await?) } else { None };
+pub(super) async fn get_node_status(ask: &Ask<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
-    match (operation, body) {
-        (Op::GetNodeStatus, _) => {
-            let status = call.registry().status(permit).await?;
-            Ask::json(&Status { silent_proxy: call.app.silent_proxy(), ..status })
+    let status = call.registry().status(permit).await?;
+    Ask::json(&Status { silent_proxy: call.app.silent_proxy(), ..status })
+}
+
+pub(super) async fn collect_garbage(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, permit) = (ask.call, ask.administrator()?);
+    let (haste, untagged) = garbage(&call.query()?)?;
+    Ask::json(&Box::pin(call.registry().collect_garbage(permit, haste, untagged, &call.id)).await?)
+}
+
+pub(super) async fn scrub_node(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, permit) = (ask.call, ask.administrator()?);
+    Ask::json(&Box::pin(call.registry().scrub(permit)).await?)
+}
+
+pub(super) async fn snapshot_node(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, permit) = (ask.call, ask.administrator()?);
+    let at = Box::pin(call.registry().snapshot(permit)).await?;
+    Ask::json(&json!({ "snapshot": at }))
+}
+
+pub(super) async fn verify_audit(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, permit) = (ask.call, ask.administrator()?);
+    Ask::json(&Box::pin(call.registry().verify_audit(permit)).await.map_err(Error::internal)?)
+}
+
+pub(super) async fn get_tag_history(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, permit) = (ask.call, ask.administrator()?);
+    history(call, permit).await
+}
+
+pub(super) async fn list_conflicts(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, permit) = (ask.call, ask.administrator()?);
+    Ask::json(&call.registry().conflicts(permit).await?)
+}
+
+pub(super) async fn decide_conflict(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked: DecideRequest = ask.read().await?;
+    let (call, permit) = (ask.call, ask.administrator()?);
+    match asked {
+        DecideRequest { repository: Some(repository), tag: Some(tag), digest: Some(digest), record: None } => {
+            decide(call, permit, repository, tag, Choice::Head(digest)).await
         }
-        (Op::CollectGarbage, _) => {
-            let (haste, untagged) = garbage(&call.query()?)?;
-            Ask::json(&Box::pin(call.registry().collect_garbage(permit, haste, untagged, &call.id)).await?)
+        DecideRequest { repository: None, tag: None, digest: None, record: Some(record) } => {
+            call.registry().choose_head(permit, record.0, &call.id).await?;
+            Ask::json(&json!({ "record": record.0.to_string() }))
         }
-        (Op::ScrubNode, _) => Ask::json(&Box::pin(call.registry().scrub(permit)).await?),
-        (Op::SnapshotNode, _) => {
-            let at = Box::pin(call.registry().snapshot(permit)).await?;
-            Ask::json(&json!({ "snapshot": at }))
+        DecideRequest { .. } => Err(error::bad_request(
+            "either repository, tag and digest: what the tag shall name; or record: the side to keep",
+        )),
+    }
+}
+
+pub(super) async fn undelete(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked: DecideRequest = ask.read().await?;
+    let (call, permit) = (ask.call, ask.administrator()?);
+    match asked {
+        DecideRequest { repository: Some(repository), tag: Some(tag), digest: None, record: None } => {
+            decide(call, permit, repository, tag, Choice::Last).await
         }
-        (Op::VerifyAudit, _) => {
-            Ask::json(&Box::pin(call.registry().verify_audit(permit)).await.map_err(Error::internal)?)
+        DecideRequest { repository: Some(repository), tag: None, digest: Some(digest), record: None } => {
+            Box::pin(call.registry().undelete_manifest(permit, &repository, &digest, &call.id)).await?;
+            Ask::json(&json!({ "digest": digest }))
         }
-        (Op::GetTagHistory, _) => history(call, permit).await,
-        (Op::ListConflicts, _) => Ask::json(&call.registry().conflicts(permit).await?),
-        (Op::DecideConflict, Some(asked)) => match asked {
-            DecideRequest { repository: Some(repository), tag: Some(tag), digest: Some(digest), record: None } => {
-                decide(call, permit, repository, tag, Choice::Head(digest)).await
-            }
-            DecideRequest { repository: None, tag: None, digest: None, record: Some(record) } => {
-                call.registry().choose_head(permit, record.0, &call.id).await?;
-                Ask::json(&json!({ "record": record.0.to_string() }))
-            }
-            DecideRequest { .. } => Err(error::bad_request(
-                "either repository, tag and digest: what the tag shall name; or record: the side to keep",
-            )),
-        },
-        (Op::Undelete, Some(asked)) => match asked {
-            DecideRequest { repository: Some(repository), tag: Some(tag), digest: None, record: None } => {
-                decide(call, permit, repository, tag, Choice::Last).await
-            }
-            DecideRequest { repository: Some(repository), tag: None, digest: Some(digest), record: None } => {
-                Box::pin(call.registry().undelete_manifest(permit, &repository, &digest, &call.id)).await?;
-                Ask::json(&json!({ "digest": digest }))
-            }
-            DecideRequest { .. } => {
-                Err(error::bad_request("repository, and either tag or digest: what is to come back"))
-            }
-        },
-        (_, _) => Err(error::no_route()),
+        DecideRequest { .. } => Err(error::bad_request("repository, and either tag or digest: what is to come back")),
     }
 }
 

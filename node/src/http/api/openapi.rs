@@ -4,7 +4,7 @@ use schemars::generate::{SchemaGenerator, SchemaSettings};
 use serde_json::{Map, Value, json};
 
 use super::route::{Answer, Holds, Listing, Need, PREFIX, Param, Route, of, status};
-use super::table::ROUTES;
+use super::table;
 
 /// The body of every error.
 #[derive(schemars::JsonSchema)]
@@ -31,12 +31,12 @@ pub(crate) fn document(version: &str) -> Value {
     let mut generator = settings.into_generator();
     let errors = of::<Errors>(&mut generator).to_value();
     let mut paths = Map::new();
-    for route in ROUTES {
+    for route in table::all() {
         let operation = operation(route, &mut generator, &errors);
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
         path[route.method.to_ascii_lowercase()] = operation;
     }
-    let mut tags: Vec<_> = ROUTES.iter().map(|route| route.tag).collect();
+    let mut tags: Vec<_> = table::all().iter().map(|route| route.tag).collect();
     tags.sort_unstable();
     tags.dedup();
     let tags: Vec<_> = tags.into_iter().map(|tag| json!({ "name": tag })).collect();
@@ -74,7 +74,7 @@ fn operation(route: &Route, generator: &mut SchemaGenerator, errors: &Value) -> 
         responses.insert(status.to_owned(), json!({ "description": meaning, "content": content }));
     }
     let mut operation = json!({
-        "operationId": route.operation.as_str(),
+        "operationId": route.operation,
         "tags": [route.tag],
         "summary": route.summary,
         "description": need(route.need),
@@ -237,9 +237,9 @@ mod tests {
         for reference in all {
             assert!(document.pointer(reference.strip_prefix('#').unwrap()).is_some(), "{reference}");
         }
-        for route in ROUTES {
+        for route in table::all() {
             let operation = &document["paths"][route.path][route.method.to_ascii_lowercase()];
-            assert_eq!(operation["operationId"], route.operation.as_str());
+            assert_eq!(operation["operationId"], route.operation);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Accounts of people. No state.
 
-mod groups;
+pub(super) mod groups;
 
 use super::ask::Ask;
 use super::model::people::{
@@ -10,7 +10,6 @@ use super::model::people::{
 use super::model::{Hidden, time};
 use super::q::{Field, ListQuery, flag};
 use super::sorted;
-use super::table::Operation as Op;
 use super::{elsewhere, error};
 use crate::auth::{Kind, Secret};
 use crate::directory::{Profile, UserEntry};
@@ -24,35 +23,22 @@ const READ: Permission = Permission::new(Resource::User, Verb::Read);
 const UPDATE: Permission = Permission::new(Resource::User, Verb::Update);
 const DELETE: Permission = Permission::new(Resource::User, Verb::Delete);
 
-/// Answers the operations of this file.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the frame gives each file its own operations alone")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::ListUsers => list(ask),
-        Op::CreateUser => create(ask).await,
-        Op::GetCurrentUserInfo => current(ask),
-        Op::SearchUsers => search(ask),
-        Op::GetCurrentUserPermissions => permissions(ask),
-        Op::GetUser => Ask::json(&shown(ask, &found(ask, person(ask, Some(READ))?.user())?)),
-        Op::UpdateUserProfile => describe(ask).await,
-        Op::DeleteUser => {
-            let permit = person(ask, Some(DELETE))?;
-            ask.call.registry().delete_person(&permit, &ask.call.id).await?;
-            let robots =
-                ask.call.registry().robots_made_by(&ask.sight(), Kind::User(permit.user()), elsewhere::tells(ask.call));
-            Ask::json(&RobotsLeft { robots })
-        }
-        Op::SetUserSysAdmin => promote(ask).await,
-        Op::SetUserDisabled => disable(ask).await,
-        Op::SetUserLoginAt => place(ask).await,
-        Op::UpdateUserPassword => password(ask).await,
-        Op::SetCliSecret => {
-            person(ask, None)?;
-            ask.read::<CliSecretReq>().await?;
-            Err(error::precondition("accounts are kept here: there is no secret beside the password"))
-        }
-        _ => groups::answer(operation, ask).await,
-    }
+pub(super) fn get_user(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ask::json(&shown(ask, &found(ask, person(ask, Some(READ))?.user())?))
+}
+
+pub(super) async fn delete_user(ask: &Ask<'_>) -> Result<Response, Error> {
+    let permit = person(ask, Some(DELETE))?;
+    ask.call.registry().delete_person(&permit, &ask.call.id).await?;
+    let robots =
+        ask.call.registry().robots_made_by(&ask.sight(), Kind::User(permit.user()), elsewhere::tells(ask.call));
+    Ask::json(&RobotsLeft { robots })
+}
+
+pub(super) async fn set_cli_secret(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    person(ask, None)?;
+    ask.read::<CliSecretReq>().await?;
+    Err(error::precondition("accounts are kept here: there is no secret beside the password"))
 }
 
 /// The number of the path as ids are here; one too large is nobody's.
@@ -116,7 +102,7 @@ pub(super) fn has_piece(text: &str, piece: &str) -> bool {
     text.to_lowercase().contains(&piece.to_lowercase())
 }
 
-fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.system()?;
     let (asked, query) = (ask.list()?, ask.call.query()?);
     let (name, email) = (query.one("username")?.unwrap_or_default(), query.one("email")?.unwrap_or_default());
@@ -127,7 +113,7 @@ fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     page.map(|user| shown(ask, &user)).respond(&ask.call.head.uri)
 }
 
-async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let permit = |ask: &Ask<'_>| {
         let permit = ask.call.gate().permit_create_user(ask.principal());
         permit.map_err(|denied| super::ask::refused_by_system(ask.call, denied))
@@ -146,7 +132,7 @@ fn profile(email: Option<String>, real_name: Option<String>, comment: Option<Str
     Profile { email, real_name, comment }
 }
 
-fn current(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn current(ask: &Ask<'_>) -> Result<Response, Error> {
     match ask.principal().kind() {
         Kind::User(id) => Ask::json(&shown(ask, &found(ask, id)?)),
         Kind::Operator => Ask::json(&shown(ask, &found(ask, crate::directory::USER_ADMIN)?)),
@@ -162,7 +148,7 @@ pub(super) fn piece(ask: &Ask<'_>, name: &'static str) -> Result<(String, ListQu
     Ok((piece.to_owned(), ask.list()?))
 }
 
-fn search(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn search(ask: &Ask<'_>) -> Result<Response, Error> {
     let (piece, asked) = piece(ask, "username")?;
     let page = ask.call.registry().directory().read(|book| {
         let found = book.users().filter(|user| has_piece(&user.name, &piece));
@@ -173,7 +159,7 @@ fn search(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// What one may do in a project: nothing in one that is absent, or that one may not see.
-fn permissions(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn permissions(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let is_relative = match query.one("relative")? {
         None | Some("") => false,
@@ -207,7 +193,7 @@ fn permissions(ask: &Ask<'_>) -> Result<Response, Error> {
     Ask::json(&held.into_iter().filter_map(pair).collect::<Vec<_>>())
 }
 
-async fn describe(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn describe(ask: &mut Ask<'_>) -> Result<Response, Error> {
     person(ask, Some(UPDATE))?;
     let asked: UserProfile = ask.read().await?;
     let permit = person(ask, Some(UPDATE))?;
@@ -216,7 +202,7 @@ async fn describe(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-async fn promote(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn promote(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: UserSysAdminFlag = ask.read().await?;
     let flag = asked.sysadmin_flag.unwrap_or_default();
     let user = id(ask, "user_id")?;
@@ -224,14 +210,14 @@ async fn promote(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-async fn place(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn place(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: UserLoginAt = ask.read().await?;
     let user = id(ask, "user_id")?;
     ask.call.registry().set_login_at(ask.administrator()?, user, &asked.login_at, &ask.call.id).await?;
     Ok(Ask::done())
 }
 
-async fn disable(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn disable(ask: &mut Ask<'_>) -> Result<Response, Error> {
     person(ask, Some(UPDATE))?;
     let asked: UserDisabledFlag = ask.read().await?;
     let permit = person(ask, Some(UPDATE))?;
@@ -239,7 +225,7 @@ async fn disable(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-async fn password(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn password(ask: &mut Ask<'_>) -> Result<Response, Error> {
     person(ask, None)?;
     let asked: PasswordReq = ask.read().await?;
     let permit = person(ask, None)?;

@@ -15,7 +15,6 @@ use super::model::time;
 use super::paged::Paged;
 use super::q::Field;
 use super::sorted;
-use super::table::Operation as Op;
 use crate::auth::Secret;
 use crate::directory::{KINDS, NewUpstream, PRESETS, UpstreamEntry};
 use crate::http::Response;
@@ -25,21 +24,12 @@ use crate::registry::{LoginWish, UpstreamLogin};
 /// What is shown in place of a secret, and means "as it is" when it is sent back.
 const HIDDEN: &str = "*****";
 
-/// Answers the operations of this file.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the frame gives each file its own operations alone")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::ListRegistries => list(ask).await,
-        Op::CreateRegistry => create(ask).await,
-        Op::GetRegistry => get(ask).await,
-        Op::UpdateRegistry => update(ask).await,
-        Op::DeleteRegistry => delete(ask).await,
-        Op::PingRegistry => ping(ask).await,
-        Op::GetRegistryInfo => info(ask),
-        Op::ListRegistryProviderTypes => Ask::json(&KINDS.map(|(kind, _)| kind)),
-        Op::ListRegistryProviderInfos => Ask::json(&providers()),
-        other => Err(Error::internal(format!("{other:?} is no operation of this file"))),
-    }
+pub(super) fn list_registry_provider_types() -> Result<Response, Error> {
+    Ask::json(&KINDS.map(|(kind, _)| kind))
+}
+
+pub(super) fn list_registry_provider_infos() -> Result<Response, Error> {
+    Ask::json(&providers())
 }
 
 fn id(ask: &Ask<'_>) -> Result<u32, Error> {
@@ -91,7 +81,7 @@ async fn show(ask: &Ask<'_>, is: &Upstream) -> Result<Registry, Error> {
     })
 }
 
-async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     let (asked, query) = (ask.list()?, ask.call.query()?);
     let part = query.one("name")?.unwrap_or_default().to_lowercase();
     let all = ask.call.registry().upstreams(ask.system()?);
@@ -160,7 +150,7 @@ fn put_ours(said: &RegistryOurs, new: &mut NewUpstream) {
     };
 }
 
-async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: RegistryReq = ask.read().await?;
     let mut ours = asked.ours();
     find_network(ask, None, asked.url.as_deref(), asked.insecure, &mut ours).await?;
@@ -186,12 +176,12 @@ async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(ask.created(&format!("/api/v2.0/registries/{made}")))
 }
 
-async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
     let registry = ask.call.registry().upstream(ask.system()?, id(ask)?)?;
     Ask::json(&show(ask, &registry).await?)
 }
 
-async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let id = id(ask)?;
     let asked: RegistryUpdate = ask.read().await?;
     let mut ours = asked.ours();
@@ -220,7 +210,7 @@ async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: RegistryPing = ask.read().await?;
     let known = asked.id.map(|id| u32::try_from(id).map_err(|_| error::not_found("registry"))).transpose()?;
     let mut ours = asked.ours();
@@ -246,13 +236,13 @@ async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.call.registry().delete_upstream(ask.system()?, id(ask)?, &ask.call.id).await?;
     Ok(Ask::done())
 }
 
 /// Content is taken when it is asked for: there are no copies to narrow, and nothing that sets them off.
-fn info(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn info(ask: &Ask<'_>) -> Result<Response, Error> {
     let registry = ask.call.registry().upstream(ask.system()?, id(ask)?)?;
     let about = KINDS.iter().find(|(kind, _)| *kind == registry.kind).map_or("", |(_, about)| about);
     Ask::json(&RegistryInfo { kind: registry.kind.clone(), description: about.into(), ..RegistryInfo::default() })

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use super::openapi::need;
 use super::route::{Need, PREFIX};
-use super::table::ROUTES;
+use super::table;
 use crate::policy::Permission;
 use crate::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, SYSTEM_VOCABULARY, role_name, role_permissions};
 
@@ -30,7 +30,7 @@ pub(crate) fn markdown() -> String {
     header(&mut out, "route | takes");
     // One column more than the roles have.
     out = out.replacen("|---|", "|---|---|", 1);
-    for route in ROUTES {
+    for route in table::all() {
         let marks = match route.need {
             Need::Project(right) => cells(right),
             Need::Nothing | Need::LoggedIn | Need::Administrator | Need::System(_) | Need::Handler => {

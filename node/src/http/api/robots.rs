@@ -1,7 +1,7 @@
 //! Robots, and what they can be given. No state.
 
-mod roles;
-mod why;
+pub(super) mod roles;
+pub(super) mod why;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,6 @@ use super::people::id;
 use super::q::{Field, ListQuery, Pattern};
 use super::route::ProjectKey;
 use super::sorted;
-use super::table::Operation as Op;
 use super::{elsewhere, error};
 use crate::auth::{Kind, Secret, full_name, may_be_robot_secret};
 use crate::directory::{Book, ProjectEntry, RobotEntry};
@@ -29,34 +28,17 @@ use crate::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
 use crate::policy::{Denied, Permission, RobotPermit, Verb};
 use crate::registry::{Gift, NewRobot, PeopleError, RobotWish, creator, gifts_of};
 
-const DAY: i64 = 24 * 60 * 60;
+pub(super) fn get_robot(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (_, robot) = existing(ask, Verb::Read)?;
+    Ask::json(&ask.call.registry().directory().read(|book| shown(book, &robot)))
+}
 
-/// Answers the operations of this file.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the frame gives each file its own operations alone")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::ListRobot => list(ask),
-        Op::CreateRobot => create(ask).await,
-        Op::GetRobotByID => {
-            let (_, robot) = existing(ask, Verb::Read)?;
-            Ask::json(&ask.call.registry().directory().read(|book| shown(book, &robot)))
-        }
-        Op::UpdateRobot => update(ask).await,
-        Op::RefreshSec => refresh(ask).await,
-        Op::DeleteRobot => {
-            let (permit, robot) = existing(ask, Verb::Delete)?;
-            let robots = ask.call.registry().robots_made_by(
-                &ask.sight(),
-                Kind::Robot(robot.is.is.id),
-                elsewhere::tells(ask.call),
-            );
-            ask.call.registry().delete_robot(&permit, robot.is.is.id, &ask.call.id).await?;
-            Ask::json(&RobotsLeft { robots })
-        }
-        Op::GetPermissions => vocabulary(ask),
-        Op::Why => why::answer(ask),
-        _ => roles::answer(operation, ask).await,
-    }
+pub(super) async fn delete_robot(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (permit, robot) = existing(ask, Verb::Delete)?;
+    let robots =
+        ask.call.registry().robots_made_by(&ask.sight(), Kind::Robot(robot.is.is.id), elsewhere::tells(ask.call));
+    ask.call.registry().delete_robot(&permit, robot.is.is.id, &ask.call.id).await?;
+    Ask::json(&RobotsLeft { robots })
 }
 
 /// A permit over the robots of a project, or of the system.
@@ -162,7 +144,7 @@ struct Row {
     stored: String,
 }
 
-fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let asked = ask.list()?;
     let permit = permit(ask, Verb::List, asked_project(&asked)?.as_ref())?;
@@ -262,7 +244,7 @@ fn given(error: crate::directory::DirectoryError) -> Error {
     error.into()
 }
 
-async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let asked: RobotCreate = ask.read().await?;
     let days = days(asked.duration.unwrap_or_default())?;
@@ -296,7 +278,7 @@ async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(response)
 }
 
-async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     existing(ask, Verb::Update)?;
     let asked: RobotReq = ask.read().await?;
     let (permit, robot) = existing(ask, Verb::Update)?;
@@ -315,7 +297,7 @@ async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-async fn refresh(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn refresh(ask: &mut Ask<'_>) -> Result<Response, Error> {
     existing(ask, Verb::Update)?;
     let asked: RobotSecReq = ask.read().await?;
     let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
@@ -337,7 +319,7 @@ async fn refresh(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// What robots can be given: all of it for who may make those of the system, a project's for who may make such.
-fn vocabulary(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn vocabulary(ask: &Ask<'_>) -> Result<Response, Error> {
     let (of_system, of_any) = ask.call.gate().makes_robots(ask.logged_in()?);
     if !of_any {
         return Err(error::forbidden());

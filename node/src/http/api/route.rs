@@ -1,29 +1,21 @@
-//! What a route declares, and which one a path names.
-//!
-//! Each resource has one path. Variable segments are percent-decoded once, the repository's twice because Harbor's
-//! clients encode its slashes twice. Any other spelling of the same thing (`..`, `//`, an encoded slash or letter, a
-//! missing or an extra slash) is no route, so no two parts of the node can judge one path differently.
+//! The description of a route, and the values that a request gives to its variable segments.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::ops::Deref;
+use std::pin::Pin;
 
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, StatusCode};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
+use super::ask::Ask;
 use super::error;
 use super::q::flag;
-use super::table::{Operation, ROUTES};
+use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::{Permission, Resource, Verb};
 
 /// What all paths begin with.
 pub(crate) const PREFIX: &str = "/api/v2.0";
-
-/// Longest path looked at, in bytes: a repository name encoded twice fits.
-const MAX_PATH: usize = 4096;
-
-/// The segment that may hold slashes.
-const REPOSITORY: &str = "repository_name";
 
 /// The segments that name a project: by its name, and by that or its number.
 const PROJECT: &str = "project_name";
@@ -168,10 +160,38 @@ pub(crate) enum Answer {
     File,
 }
 
-/// One operation on one resource.
+/// Answers a request whose permit has been obtained.
+pub(crate) type RouteHandler =
+    for<'a> fn(&'a mut Ask<'_>) -> Pin<Box<dyn Future<Output = Result<Response, Error>> + Send + 'a>>;
+
+/// One operation on one resource, with its handler.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
-    pub(crate) operation: Operation,
+    /// Harbor's `operationId`, or ours in the same style.
+    pub(crate) operation: &'static str,
+    pub(crate) handler: RouteHandler,
+    spec: RouteSpec,
+}
+
+impl Deref for Route {
+    type Target = RouteSpec;
+
+    fn deref(&self) -> &RouteSpec {
+        &self.spec
+    }
+}
+
+/// A list of routes. Each entry is `"operationId" => call of the handler, description;`.
+macro_rules! routes {
+    (|$ask:ident| $($operation:literal => $answer:expr, $spec:expr;)+) => {
+        &[$($spec.serves($operation, |#[allow(unused_variables)] $ask| Box::pin(async move { $answer })),)+]
+    };
+}
+pub(crate) use routes;
+
+/// The description of a route. [`RouteSpec::serves`] adds the handler, without which it can't enter the table.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RouteSpec {
     pub(crate) method: &'static str,
     /// Below [`PREFIX`]; `{name}` stands for one segment.
     pub(crate) path: &'static str,
@@ -201,9 +221,8 @@ macro_rules! methods {
                 tag: &'static str,
                 need: Need,
                 summary: &'static str,
-            ) -> Route {
-                Route {
-                    operation: Operation::GetPing,
+            ) -> RouteSpec {
+                RouteSpec {
                     method: $method,
                     path,
                     tag,
@@ -226,11 +245,10 @@ macro_rules! methods {
 
 methods! { get = "GET", head = "HEAD", post = "POST", put = "PUT", patch = "PATCH", delete = "DELETE", }
 
-impl Route {
-    /// The operation it is; the table sets it.
-    pub(crate) const fn serves(mut self, operation: Operation) -> Self {
-        self.operation = operation;
-        self
+impl RouteSpec {
+    /// The route with this description.
+    pub(crate) const fn serves(self, operation: &'static str, handler: RouteHandler) -> Route {
+        Route { operation, handler, spec: self }
     }
 
     /// Has these parameters in its query.
@@ -325,7 +343,7 @@ impl Route {
     }
 }
 
-fn variable(segment: &'static str) -> Option<&'static str> {
+pub(super) fn variable(segment: &'static str) -> Option<&'static str> {
     segment.strip_prefix('{')?.strip_suffix('}')
 }
 
@@ -333,7 +351,7 @@ fn variable(segment: &'static str) -> Option<&'static str> {
 #[derive(Clone, Debug)]
 pub(crate) struct Matched {
     pub(crate) route: &'static Route,
-    params: Vec<(&'static str, String)>,
+    pub(super) params: Vec<(&'static str, String)>,
 }
 
 /// A project as a path names it.
@@ -387,127 +405,8 @@ fn digits(text: &str) -> Option<i64> {
     if plain && !text.starts_with('0') { text.parse().ok() } else { None }
 }
 
-/// A part of a path.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Part {
-    // First: where two places fit a path, the one with fixed words further left is meant.
-    Word(&'static str),
-    Repository,
-    Segment,
-}
-
-/// A path, and the routes that are there.
-#[derive(Debug)]
-struct Place {
-    parts: Vec<Part>,
-    routes: Vec<&'static Route>,
-}
-
-/// All places, by the number of their parts; among those of one number, the one that is meant comes first.
-static PLACES: LazyLock<Vec<Vec<Place>>> = LazyLock::new(|| {
-    let mut by_path: BTreeMap<&str, Vec<&'static Route>> = BTreeMap::new();
-    for route in ROUTES {
-        by_path.entry(route.path).or_default().push(route);
-    }
-    let mut places = Vec::new();
-    for (path, routes) in by_path {
-        let parts: Vec<_> = bare(path).split('/').map(part).collect();
-        places.resize_with(places.len().max(parts.len() + 1), Vec::new);
-        places[parts.len()].push(Place { parts, routes });
-    }
-    places.iter_mut().for_each(|places| places.sort_unstable_by(|a, b| a.parts.cmp(&b.parts)));
-    places
-});
-
-/// A path without the one slash that it may end in.
-fn bare(path: &str) -> &str {
-    path.strip_suffix('/').unwrap_or(path)
-}
-
-fn part(text: &'static str) -> Part {
-    match variable(text) {
-        None => Part::Word(text),
-        Some(REPOSITORY) => Part::Repository,
-        Some(_) => Part::Segment,
-    }
-}
-
-impl Place {
-    fn fits(&self, path: &str) -> bool {
-        self.parts.iter().zip(path.split('/')).all(|(part, have)| match part {
-            Part::Word(word) => *word == have,
-            Part::Repository | Part::Segment => !have.is_empty(),
-        })
-    }
-
-    /// The variable segments, decoded; `None` when one is not spelt the one way it has.
-    fn read(&self, path: &str) -> Option<Vec<String>> {
-        let read = |(part, text): (&Part, &str)| match part {
-            Part::Word(_) => None,
-            Part::Repository => Some(repository(text)),
-            Part::Segment => Some(segment(text)),
-        };
-        self.parts.iter().zip(path.split('/')).filter_map(read).collect()
-    }
-}
-
-/// Finds the route of a request.
-///
-/// # Errors
-/// 404 for a path nothing is at, 405 with `Allow` for a method the path does not take.
-pub(crate) fn find(method: &Method, path: &str) -> Result<Matched, Error> {
-    let Some(below) = bare(path).strip_prefix(PREFIX).filter(|_| path.len() <= MAX_PATH) else {
-        return Err(error::no_route());
-    };
-    let mut places = PLACES.get(below.split('/').count()).into_iter().flatten();
-    let Some(place) = places.find(|place| place.fits(below)) else { return Err(error::no_route()) };
-    // There is such a route, and nothing can be called what stands in this path.
-    let params = place.read(below).ok_or_else(|| error::not_found("what this path names"))?;
-    let Some(route) = place.routes.iter().find(|route| route.method == method.as_str()) else {
-        let allow: Vec<_> = place.routes.iter().map(|route| route.method).collect();
-        return Err(error::method(&allow.join(", ")));
-    };
-    Ok(Matched { route, params: route.variables().zip(params).collect() })
-}
-
-fn segment(text: &str) -> Option<String> {
-    let decoded = decode(text)?;
-    (is_segment(&decoded) && !decoded.contains('/')).then_some(decoded)
-}
-
-/// A repository's name has no `%`, so what still has one was encoded twice.
-fn repository(text: &str) -> Option<String> {
-    let once = decode(text)?;
-    let name = if once.contains('%') { decode(&once)? } else { once };
-    (!name.contains('%') && name.split('/').all(is_segment)).then_some(name)
-}
-
-fn is_segment(text: &str) -> bool {
-    !matches!(text, "" | "." | "..") && !text.chars().any(|c| c.is_control() || c == '\\')
-}
-
-/// Decodes once. A character that needs no encoding must have none.
-fn decode(text: &str) -> Option<String> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte != b'%' {
-            out.push(byte);
-            continue;
-        }
-        let digit = |byte: Option<u8>| char::from(byte?).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-        let (high, low) = (digit(bytes.next())?, digit(bytes.next())?);
-        let decoded = high << 4 | low;
-        if decoded.is_ascii_alphanumeric() || b"-._~".contains(&decoded) {
-            return None;
-        }
-        out.push(decoded);
-    }
-    String::from_utf8(out).ok()
-}
-
 /// The status of an answer when all went well.
-pub(crate) const fn status(route: &Route) -> StatusCode {
+pub(crate) fn status(route: &Route) -> StatusCode {
     if route.created { StatusCode::CREATED } else { StatusCode::OK }
 }
 

@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
+use http::Method;
+
 use super::*;
+use crate::http::api::paths::find;
+use crate::http::api::table;
 use crate::policy::roles::{PROJECT_ADMIN, PROJECT_VOCABULARY, SYSTEM_VOCABULARY, role_permissions};
 
 fn get(path: &str) -> Result<Matched, u16> {
@@ -12,7 +16,7 @@ fn get(path: &str) -> Result<Matched, u16> {
 }
 
 fn operation(path: &str) -> &'static str {
-    get(path).map_or("none", |matched| matched.route.operation.as_str())
+    get(path).map_or("none", |matched| matched.route.operation)
 }
 
 /// A path of a template, with a plain word in each variable segment.
@@ -23,7 +27,7 @@ fn sample(template: &str) -> String {
 
 #[test]
 fn every_route_of_the_table_is_found_under_its_own_path() {
-    for route in ROUTES {
+    for route in table::all() {
         let path = format!("{PREFIX}{}", sample(route.path));
         let matched = find(&route.method.parse().unwrap(), &path).unwrap();
         assert_eq!(matched.route.operation, route.operation, "{path}");
@@ -33,14 +37,14 @@ fn every_route_of_the_table_is_found_under_its_own_path() {
 
 #[test]
 fn the_table_names_each_operation_and_each_resource_once() {
-    let operations: BTreeSet<_> = ROUTES.iter().map(|route| route.operation.as_str()).collect();
-    let resources: BTreeSet<_> = ROUTES.iter().map(|route| (route.method, sample(route.path))).collect();
-    assert_eq!((operations.len(), resources.len()), (ROUTES.len(), ROUTES.len()));
+    let operations: BTreeSet<_> = table::all().iter().map(|route| route.operation).collect();
+    let resources: BTreeSet<_> = table::all().iter().map(|route| (route.method, sample(route.path))).collect();
+    assert_eq!((operations.len(), resources.len()), (table::all().len(), table::all().len()));
 }
 
 #[test]
 fn a_right_in_a_project_needs_a_path_that_names_one() {
-    for route in ROUTES {
+    for route in table::all() {
         match route.need {
             Need::Project(right) => {
                 assert!(route.variables().any(|name| name.starts_with("project_name")), "{}", route.path);
@@ -59,15 +63,15 @@ fn a_right_in_a_project_needs_a_path_that_names_one() {
 
 #[test]
 fn what_needs_no_login_is_a_short_list() {
-    let open: Vec<_> = ROUTES.iter().filter(|route| route.need == Need::Nothing).collect();
-    let names: Vec<_> = open.iter().map(|route| route.operation.as_str()).collect();
+    let open: Vec<_> = table::all().iter().filter(|route| route.need == Need::Nothing).collect();
+    let names: Vec<_> = open.iter().map(|route| route.operation).collect();
     assert_eq!(names, ["getPing", "getHealth", "getSystemInfo", "getCert", "getOpenapi"]);
     assert!(open.iter().all(|route| route.method == "GET"));
 }
 
 #[test]
 fn whatever_lists_is_a_survey_and_a_survey_changes_nothing() {
-    for route in ROUTES {
+    for route in table::all() {
         assert!(route.surveys || route.listing == Listing::No, "{}", route.path);
         assert!(!route.surveys || (route.method == "GET" && route.body.is_none()), "{}", route.path);
     }
@@ -75,9 +79,8 @@ fn whatever_lists_is_a_survey_and_a_survey_changes_nothing() {
 
 #[test]
 fn no_two_places_are_the_same_but_for_the_names_of_their_variables() {
-    for places in PLACES.iter() {
-        assert!(places.windows(2).all(|pair| pair[0].parts < pair[1].parts), "{places:?}");
-    }
+    let paths: BTreeSet<_> = table::all().iter().map(|route| route.path).collect();
+    assert_eq!(paths.iter().map(|path| sample(path)).collect::<BTreeSet<_>>().len(), paths.len());
 }
 
 #[test]

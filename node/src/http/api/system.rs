@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use http::HeaderValue;
+use http::header::CONTENT_TYPE;
 use serde_json::Value;
 
 use super::ask::Ask;
@@ -10,7 +12,6 @@ use super::model::settings::{InternalConfig, Item};
 use super::model::system::{ComponentHealthStatus, GeneralInfo, OverallHealthStatus, Statistic, Storage, SystemInfo};
 use super::model::{number, time};
 use super::openapi;
-use super::table::Operation as Op;
 use crate::http::Response;
 use crate::http::call::Call;
 use crate::http::challenge::Challenge;
@@ -22,29 +23,31 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The version of Harbor's interface that is followed, and of what: clients look at what comes first.
 const FOLLOWS: &str = "v2.15.0-portolan";
 
-/// Answers the operations of this file.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the dispatcher gives each file its own operations")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::GetPing => Ok(Ask::text("Pong")),
-        Op::GetHealth => health(ask.call).await,
-        Op::GetSystemInfo => info(ask.call),
-        Op::GetVolumes => volumes(ask).await,
-        Op::GetCert => Err(error::not_found("a certificate of an authority of this node's own")),
-        Op::GetStatistic => statistics(ask).await,
-        Op::GetConfigurations => configurations(ask),
-        Op::UpdateConfigurations => configure(ask).await,
-        // Harbor has it for its own services, which show a secret of theirs; here are none.
-        Op::GetInternalconfig => {
-            Err(Error::unauthorized(Challenge::administration(), "this is for services of the installation itself"))
-        }
-        Op::GetOpenapi => Ask::json(&openapi::document(VERSION)),
-        _ => Err(error::no_route()),
-    }
+pub(super) fn get_ping() -> Result<Response, Error> {
+    Ok(Ask::text("Pong"))
+}
+
+pub(super) fn get_cert(call: &Call) -> Result<Response, Error> {
+    let mut response = Ask::text(own_root(call).ok_or_else(|| error::not_found("CA certificate"))?);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    Ok(response)
+}
+
+fn own_root(call: &Call) -> Option<String> {
+    call.app.certificate.get()?.own_root()
+}
+
+/// Harbor offers this to its own services, which prove themselves by a secret. A node has no such services.
+pub(super) fn get_internalconfig() -> Result<Response, Error> {
+    Err(Error::unauthorized(Challenge::administration(), "this is for services of the installation itself"))
+}
+
+pub(super) fn get_openapi() -> Result<Response, Error> {
+    Ask::json(&openapi::document(VERSION))
 }
 
 /// Whether the parts are well, without saying more to strangers than that.
-async fn health(call: &Call) -> Result<Response, Error> {
+pub(super) async fn health(call: &Call) -> Result<Response, Error> {
     let parts = &call.app.parts;
     let (full, audit) = call.registry().condition().await?;
     let component = |name: &str, wrong: Option<&str>| ComponentHealthStatus {
@@ -62,7 +65,7 @@ async fn health(call: &Call) -> Result<Response, Error> {
     Ask::json(&OverallHealthStatus { status: if well { "healthy" } else { "unhealthy" }.into(), components })
 }
 
-fn info(call: &Call) -> Result<Response, Error> {
+pub(super) fn info(call: &Call) -> Result<Response, Error> {
     let text = |name| call.registry().configured(name).and_then(|value| value.as_str().map(ToOwned::to_owned));
     let flag = |name| call.registry().configured(name).and_then(|value| value.as_bool());
     let mut info = GeneralInfo {
@@ -79,7 +82,7 @@ fn info(call: &Call) -> Result<Response, Error> {
         info.registry_url = Some(base.split_once("://").map_or(base.as_str(), |(_, host)| host).to_owned());
         info.external_url = Some(base);
         info.project_creation_restriction = text("project_creation_restriction");
-        info.has_ca_root = Some(false);
+        info.has_ca_root = Some(own_root(call).is_some());
         info.harbor_version = Some(format!("{FOLLOWS}-{VERSION}"));
         info.registry_storage_provider_name = Some("filesystem".into());
         info.read_only = Some(call.registry().is_read_only() || call.app.parts.health.read_only().is_some());
@@ -88,12 +91,12 @@ fn info(call: &Call) -> Result<Response, Error> {
     Ask::json(&info)
 }
 
-async fn volumes(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn volumes(ask: &Ask<'_>) -> Result<Response, Error> {
     let disk = ask.call.registry().volumes(ask.system()?).await?;
     Ask::json(&SystemInfo { storage: vec![Storage { total: disk.total, free: disk.available }] })
 }
 
-async fn statistics(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn statistics(ask: &Ask<'_>) -> Result<Response, Error> {
     let found = ask.call.registry().statistics(&ask.sight()).await?;
     Ask::json(&Statistic {
         private_project_count: number(found.private_projects),
@@ -111,13 +114,13 @@ fn token_minutes(call: &Call) -> i64 {
     i64::try_from(call.authenticator().token_ttl().as_secs().div_ceil(60)).unwrap_or(i64::MAX)
 }
 
-fn configurations(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(super) fn configurations(ask: &Ask<'_>) -> Result<Response, Error> {
     let items = ask.call.registry().configuration(ask.system()?, token_minutes(ask.call));
     let items = items.into_iter().map(|one| (one.name.to_owned(), Item { value: one.value, editable: one.editable }));
     Ask::json(&items.collect::<InternalConfig>())
 }
 
-async fn configure(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(super) async fn configure(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let wanted: BTreeMap<String, Value> = ask.read().await?;
     let registry = ask.call.registry();
     registry.configure(ask.system()?, token_minutes(ask.call), &wanted, &ask.call.id).await.map_err(

@@ -1,7 +1,12 @@
-//! The table of routes: one entry for each operation. The document, the permission table and the router all read it.
+//! The table of routes: each operation with its handler, its path and the permit it needs. The router, the OpenAPI
+//! document, the permission table and the tests of rights are all made from it.
+
+use std::sync::LazyLock;
 
 use serde_json::Value;
 
+use super::audit::purge;
+use super::content::{artifacts, mirrored, repositories, search, tags};
 use super::model::content::{Accessory, Artifact, Label, LabelReq, Repository, RepositoryReq, Tag, TagReq};
 use super::model::mesh::{Grant, GrantReq, GroupMembers, Role, RoleReq, Undeleted, Why};
 use super::model::people::{
@@ -20,9 +25,13 @@ use super::model::system::{
     AuditLog, AuditLogEventType, AuditLogExt, ExecHistory, GeneralInfo, OverallHealthStatus, Quota, QuotaUpdateReq,
     ScheduleReq, SearchResult, Statistic, SystemInfo,
 };
+use super::people::groups;
+use super::projects::{labels, members, metadata, project, quotas};
+use super::robots::{roles, why};
 use super::route::Need::{Administrator, Handler, LoggedIn, Nothing};
-use super::route::{NO_PROJECT, Names, Param, Route, Words, delete, get, head, of, patch, post, put};
+use super::route::{NO_PROJECT, Names, Param, Route, Words, delete, get, head, of, patch, post, put, routes};
 use super::route::{on_project as project, on_system as system};
+use super::{audit, mesh, node, people, registries, robots, system};
 use crate::policy::Resource as R;
 use crate::policy::Verb::{Create, Delete, List, Pull, Read, Stop, Update};
 
@@ -36,442 +45,425 @@ const WITH: [Param; 7] = [
     Param::flag("with_inherited_accessory"),
 ];
 
-/// Declares [`Operation`] and [`ROUTES`] from the same lines, so that neither can lack what the other has.
-macro_rules! routes {
-    ($($operation:ident = $id:literal: $route:expr;)+) => {
-        /// What a request asks for.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub(crate) enum Operation {
-            $(#[doc = concat!("`", $id, "`.")] $operation,)+
-        }
-
-        impl Operation {
-            /// Harbor's `operationId`, or ours in the same manner.
-            pub(crate) const fn as_str(self) -> &'static str {
-                match self {
-                    $(Self::$operation => $id,)+
-                }
-            }
-        }
-
-        /// Every route there is.
-        pub(crate) const ROUTES: &[Route] = &[$($route.serves(Operation::$operation),)+];
-    };
+/// Every route there is.
+pub(crate) fn all() -> &'static [Route] {
+    static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| [LISTED].concat());
+    &ALL
 }
 
-routes! {
-    GetPing = "getPing":
+const LISTED: &[Route] = routes! { |ask|
+    "getPing" => system::get_ping(),
         get("/ping", "ping", Nothing, "Answers \"Pong\".")
             .text();
-    GetHealth = "getHealth":
-        get("/health", "health", Nothing, "Whether the parts of this node are well.")
+    "getHealth" => system::health(ask.call).await,
+        get("/health", "health", Nothing, "The health of this node's components.")
             .gives(of::<OverallHealthStatus>);
-    GetSystemInfo = "getSystemInfo":
-        get("/systeminfo", "systeminfo", Nothing, "What this node is; less for those who did not log in.")
+    "getSystemInfo" => system::info(ask.call),
+        get("/systeminfo", "systeminfo", Nothing, "General information about this node. Anonymous callers get fewer fields.")
             .gives(of::<GeneralInfo>);
-    GetVolumes = "getVolumes":
-        get("/systeminfo/volumes", "systeminfo", system(R::SystemVolumes, Read), "Size and room of the disks.")
+    "getVolumes" => system::volumes(ask).await,
+        get("/systeminfo/volumes", "systeminfo", system(R::SystemVolumes, Read), "Size and free space of the disks.")
             .gives(of::<SystemInfo>);
-    GetCert = "getCert":
-        get("/systeminfo/getcert", "systeminfo", Nothing, "The certificate of the authority clients should trust.")
+    "getCert" => system::get_cert(ask.call),
+        get("/systeminfo/getcert", "systeminfo", Nothing, "The certificate of the mesh's own CA, if this node serves HTTPS with it.")
             .file();
-    Search = "search":
-        get("/search", "search", Handler, "Finds projects and repositories one may see by a word.")
+    "search" => search::search(ask).await,
+        get("/search", "search", Handler, "Searches the projects and repositories that the caller may see.")
             .with(&[Param::needed("q", Names::Nothing)]).gives(of::<SearchResult>).surveys();
-    GetStatistic = "getStatistic":
-        get("/statistics", "statistic", LoggedIn, "How much there is of what one may see.")
+    "getStatistic" => system::statistics(ask).await,
+        get("/statistics", "statistic", LoggedIn, "Counts of the projects and repositories that the caller may see.")
             .gives(of::<Statistic>).surveys();
-    ListProjects = "listProjects":
-        get("/projects", "project", Handler, "Projects one may see.")
+    "listProjects" => project::list(ask).await,
+        get("/projects", "project", Handler, "The projects that the caller may see.")
             .lists(of::<Project>).with(&[Param::text("name", Names::Nothing), Param::flag("public"), Param::text("owner", Names::Nothing), Param::flag("with_detail")]);
-    HeadProject = "headProject":
-        head("/projects", "project", LoggedIn, "Whether a project of a name is there.")
+    "headProject" => project::head(ask),
+        head("/projects", "project", LoggedIn, "Whether a project with this name exists.")
             .with(&[Param::needed("project_name", Names::Project)]);
-    CreateProject = "createProject":
-        post("/projects", "project", Handler, "Makes a project.")
+    "createProject" => project::create(ask).await,
+        post("/projects", "project", Handler, "Creates a project.")
             .takes(of::<ProjectReq>, &["project_name"]).creates().of_named();
-    GetProject = "getProject":
+    "getProject" => project::get(ask).await,
         get("/projects/{project_name_or_id}", "project", project(R::Project, Read), "A project.")
             .gives(of::<Project>);
-    UpdateProject = "updateProject":
+    "updateProject" => project::update(ask).await,
         put("/projects/{project_name_or_id}", "project", project(R::Project, Update), "Changes a project.")
             .takes(of::<ProjectReq>, NO_PROJECT);
-    DeleteProject = "deleteProject":
+    "deleteProject" => project::delete(ask).await,
         delete("/projects/{project_name_or_id}", "project", project(R::Project, Delete), "Deletes a project that has no repositories.");
-    GetProjectDeletable = "getProjectDeletable":
+    "getProjectDeletable" => project::deletable(ask).await,
         get("/projects/{project_name_or_id}/_deletable", "project", project(R::Project, Delete), "Whether a project can be deleted, and why not.")
             .gives(of::<ProjectDeletable>);
-    GetProjectSummary = "getProjectSummary":
-        get("/projects/{project_name_or_id}/summary", "project", project(R::Project, Read), "The numbers of a project.")
+    "getProjectSummary" => project::summary(ask).await,
+        get("/projects/{project_name_or_id}/summary", "project", project(R::Project, Read), "Counts and quota of a project.")
             .gives(of::<ProjectSummary>);
-    ListArtifactsOfProject = "listArtifactsOfProject":
-        get("/projects/{project_name_or_id}/artifacts", "project", Handler, "Artifacts of all repositories of a project that one may see.")
+    "listArtifactsOfProject" => artifacts::list_of_project(ask).await,
+        get("/projects/{project_name_or_id}/artifacts", "project", Handler, "Artifacts of all the project's repositories that the caller may see.")
             .lists(of::<Artifact>).with(&WITH).with_flag("latest_in_repository");
-    GetLogs = "getLogs":
-        get("/projects/{project_name}/logs", "project", project(R::Log, List), "What was done in a project, as older clients read it.")
+    "getLogs" => audit::get_logs(ask).await,
+        get("/projects/{project_name}/logs", "project", project(R::Log, List), "The audit log of a project, in the format of older clients.")
             .lists(of::<AuditLog>);
-    GetLogExts = "getLogExts":
-        get("/projects/{project_name}/auditlog-exts", "project", project(R::Log, List), "What was done in a project.")
+    "getLogExts" => audit::get_log_exts(ask).await,
+        get("/projects/{project_name}/auditlog-exts", "project", project(R::Log, List), "The audit log of a project.")
             .lists(of::<AuditLogExt>);
-    ListProjectMetadatas = "listProjectMetadatas":
-        get("/projects/{project_name_or_id}/metadatas/", "projectMetadata", project(R::Metadata, List), "All that is set about a project.")
+    "listProjectMetadatas" => metadata::list(ask),
+        get("/projects/{project_name_or_id}/metadatas/", "projectMetadata", project(R::Metadata, List), "All settings of a project.")
             .gives(of::<Words>);
-    AddProjectMetadatas = "addProjectMetadatas":
-        post("/projects/{project_name_or_id}/metadatas/", "projectMetadata", project(R::Metadata, Create), "Sets something about a project.")
+    "addProjectMetadatas" => metadata::add(ask).await,
+        post("/projects/{project_name_or_id}/metadatas/", "projectMetadata", project(R::Metadata, Create), "Adds settings to a project.")
             .takes(of::<Words>, NO_PROJECT);
-    GetProjectMetadata = "getProjectMetadata":
-        get("/projects/{project_name_or_id}/metadatas/{meta_name}", "projectMetadata", project(R::Metadata, Read), "One thing that is set about a project.")
+    "getProjectMetadata" => metadata::get(ask),
+        get("/projects/{project_name_or_id}/metadatas/{meta_name}", "projectMetadata", project(R::Metadata, Read), "One setting of a project.")
             .gives(of::<Words>);
-    UpdateProjectMetadata = "updateProjectMetadata":
-        put("/projects/{project_name_or_id}/metadatas/{meta_name}", "projectMetadata", project(R::Metadata, Update), "Changes one thing that is set about a project.")
+    "updateProjectMetadata" => metadata::update(ask).await,
+        put("/projects/{project_name_or_id}/metadatas/{meta_name}", "projectMetadata", project(R::Metadata, Update), "Changes one setting of a project.")
             .takes(of::<Words>, NO_PROJECT);
-    DeleteProjectMetadata = "deleteProjectMetadata":
-        delete("/projects/{project_name_or_id}/metadatas/{meta_name}", "projectMetadata", project(R::Metadata, Delete), "Takes back one thing that is set about a project.");
-    ListProjectMembers = "listProjectMembers":
+    "deleteProjectMetadata" => metadata::delete(ask).await,
+        delete("/projects/{project_name_or_id}/metadatas/{meta_name}", "projectMetadata", project(R::Metadata, Delete), "Removes one setting of a project.");
+    "listProjectMembers" => members::list(ask),
         get("/projects/{project_name_or_id}/members", "member", project(R::Member, List), "Members of a project.")
             .pages(of::<ProjectMemberEntity>).with(&[Param::text("entityname", Names::Nothing)]);
-    CreateProjectMember = "createProjectMember":
+    "createProjectMember" => members::create(ask).await,
         post("/projects/{project_name_or_id}/members", "member", project(R::Member, Create), "Adds a member to a project.")
             .takes(of::<ProjectMember>, NO_PROJECT).creates();
-    GetProjectMember = "getProjectMember":
+    "getProjectMember" => members::get(ask),
         get("/projects/{project_name_or_id}/members/{mid}", "member", project(R::Member, Read), "A member of a project.")
             .gives(of::<ProjectMemberEntity>);
-    UpdateProjectMember = "updateProjectMember":
+    "updateProjectMember" => members::update(ask).await,
         put("/projects/{project_name_or_id}/members/{mid}", "member", project(R::Member, Update), "Changes the role of a member.")
             .takes(of::<RoleRequest>, NO_PROJECT);
-    DeleteProjectMember = "deleteProjectMember":
-        delete("/projects/{project_name_or_id}/members/{mid}", "member", project(R::Member, Delete), "Takes a member out of a project.").gives(of::<RobotsLeft>);
-    ListAllRepositories = "listAllRepositories":
-        get("/repositories", "repository", Handler, "Repositories one may see.")
+    "deleteProjectMember" => members::delete(ask).await,
+        delete("/projects/{project_name_or_id}/members/{mid}", "member", project(R::Member, Delete), "Removes a member from a project.").gives(of::<RobotsLeft>);
+    "listAllRepositories" => repositories::list_all(ask).await,
+        get("/repositories", "repository", Handler, "The repositories that the caller may see.")
             .lists(of::<Repository>);
-    ListRepositories = "listRepositories":
-        get("/projects/{project_name}/repositories", "repository", Handler, "Repositories of a project that one may see.")
+    "listRepositories" => repositories::list(ask).await,
+        get("/projects/{project_name}/repositories", "repository", Handler, "The project's repositories that the caller may see.")
             .lists(of::<Repository>);
-    GetRepository = "getRepository":
+    "getRepository" => repositories::get(ask).await,
         get("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Read), "A repository.")
             .gives(of::<Repository>);
-    UpdateRepository = "updateRepository":
+    "updateRepository" => repositories::update(ask).await,
         put("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Update), "Changes the description of a repository.")
             .takes(of::<RepositoryReq>, NO_PROJECT);
-    DeleteRepository = "deleteRepository":
-        delete("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Delete), "Deletes a repository with all it holds.");
-    ListArtifacts = "listArtifacts":
+    "deleteRepository" => repositories::delete(ask).await,
+        delete("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Delete), "Deletes a repository and its artifacts.");
+    "listArtifacts" => artifacts::list(ask).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts", "artifact", project(R::Artifact, List), "Artifacts of a repository.")
             .lists(of::<Artifact>).with(&WITH);
-    CopyArtifact = "CopyArtifact":
-        post("/projects/{project_name}/repositories/{repository_name}/artifacts", "artifact", project(R::Artifact, Create), "Copies an artifact from another repository; that one must be readable too.")
+    "CopyArtifact" => artifacts::copy(ask).await,
+        post("/projects/{project_name}/repositories/{repository_name}/artifacts", "artifact", project(R::Artifact, Create), "Copies an artifact from another repository, which the caller must be allowed to pull.")
             .with(&[Param::needed("from", Names::Image)]).creates();
-    GetArtifact = "getArtifact":
+    "getArtifact" => artifacts::get(ask).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}", "artifact", project(R::Artifact, Read), "An artifact by tag or digest.")
             .gives(of::<Artifact>).with(&WITH).with_flag("with_signature").surveys();
-    DeleteArtifact = "deleteArtifact":
+    "deleteArtifact" => artifacts::delete(ask).await,
         delete("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}", "artifact", project(R::Artifact, Delete), "Deletes an artifact with its tags.");
-    CreateTag = "createTag":
-        post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/tags", "artifact", project(R::Tag, Create), "Makes a tag for an artifact.")
+    "createTag" => tags::create(ask).await,
+        post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/tags", "artifact", project(R::Tag, Create), "Creates a tag for an artifact.")
             .takes(of::<TagReq>, NO_PROJECT).creates();
-    ListTags = "listTags":
+    "listTags" => tags::list(ask).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/tags", "artifact", project(R::Tag, List), "Tags of an artifact.")
             .lists(of::<Tag>).with(&[Param::flag("with_immutable_status")]);
-    DeleteTag = "deleteTag":
+    "deleteTag" => tags::delete(ask).await,
         delete("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/tags/{tag_name}", "artifact", project(R::Tag, Delete), "Deletes a tag; the artifact stays.");
-    ListAccessories = "listAccessories":
-        get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/accessories", "artifact", project(R::Accessory, List), "What says something about an artifact.")
+    "listAccessories" => artifacts::accessories(ask).await,
+        get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/accessories", "artifact", project(R::Accessory, List), "Signatures, SBOMs and other artifacts that refer to an artifact.")
             .lists(of::<Accessory>);
-    GetAddition = "getAddition":
-        get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/additions/{addition}", "artifact", project(R::ArtifactAddition, Read), "More about an artifact: how it was built, its files.")
+    "getAddition" => artifacts::addition(ask).await,
+        get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/additions/{addition}", "artifact", project(R::ArtifactAddition, Read), "The build history of an image, or a file of a chart.")
             .text().surveys();
-    AddLabel = "addLabel":
+    "addLabel" => artifacts::add_label(ask).await,
         post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels", "artifact", project(R::ArtifactLabel, Create), "Puts a label on an artifact.")
             .takes(of::<LabelReq>, NO_PROJECT);
-    RemoveLabel = "removeLabel":
+    "removeLabel" => artifacts::remove_label(ask).await,
         delete("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels/{label_id}", "artifact", project(R::ArtifactLabel, Delete), "Takes a label off an artifact.");
-    ListUsers = "listUsers":
+    "listUsers" => people::list(ask),
         get("/users", "user", system(R::User, List), "Accounts.")
             .lists(of::<UserResp>);
-    CreateUser = "createUser":
-        post("/users", "user", Handler, "Makes an account: an administrator, or anyone where people may register themselves.")
+    "createUser" => people::create(ask).await,
+        post("/users", "user", Handler, "Creates an account. Needs an administrator unless self-registration is on.")
             .takes(of::<UserCreationReq>, NO_PROJECT).creates().of_all_sites();
-    GetCurrentUserInfo = "getCurrentUserInfo":
-        get("/users/current", "user", LoggedIn, "Who one is.")
+    "getCurrentUserInfo" => people::current(ask),
+        get("/users/current", "user", LoggedIn, "The caller's account.")
             .gives(of::<UserResp>);
-    SearchUsers = "searchUsers":
-        get("/users/search", "user", LoggedIn, "Finds accounts by a piece of their name.")
+    "searchUsers" => people::search(ask),
+        get("/users/search", "user", LoggedIn, "Finds accounts by part of their name.")
             .pages(of::<UserSearchRespItem>).with(&[Param::needed("username", Names::Nothing)]);
-    GetCurrentUserPermissions = "getCurrentUserPermissions":
-        get("/users/current/permissions", "user", LoggedIn, "What one may do.")
+    "getCurrentUserPermissions" => people::permissions(ask),
+        get("/users/current/permissions", "user", LoggedIn, "The caller's permissions.")
             .with(&[Param::text("scope", Names::Nothing), Param::flag("relative")]).gives(of::<Vec<PermissionPair>>);
-    GetUser = "getUser":
-        get("/users/{user_id}", "user", Handler, "An account: one's own, or for an administrator any.")
+    "getUser" => people::get_user(ask),
+        get("/users/{user_id}", "user", Handler, "An account: the caller's own, or any for an administrator.")
             .gives(of::<UserResp>);
-    UpdateUserProfile = "updateUserProfile":
-        put("/users/{user_id}", "user", Handler, "Changes what an account says about itself.")
+    "updateUserProfile" => people::describe(ask).await,
+        put("/users/{user_id}", "user", Handler, "Changes the name, email address and comment of an account.")
             .takes(of::<UserProfile>, NO_PROJECT).of_all_sites();
-    DeleteUser = "deleteUser":
+    "deleteUser" => people::delete_user(ask).await,
         delete("/users/{user_id}", "user", Handler, "Deletes an account.").gives(of::<RobotsLeft>).of_all_sites();
-    SetUserSysAdmin = "setUserSysAdmin":
-        put("/users/{user_id}/sysadmin", "user", Administrator, "Makes an account an administrator, or no longer one.")
+    "setUserSysAdmin" => people::promote(ask).await,
+        put("/users/{user_id}/sysadmin", "user", Administrator, "Gives or removes administrator rights.")
             .takes(of::<UserSysAdminFlag>, NO_PROJECT).of_all_sites();
-    UpdateUserPassword = "updateUserPassword":
+    "updateUserPassword" => people::password(ask).await,
         put("/users/{user_id}/password", "user", Handler, "Changes a password.")
             .takes(of::<PasswordReq>, NO_PROJECT).of_all_sites();
-    SetCliSecret = "setCliSecret":
+    "setCliSecret" => people::set_cli_secret(ask).await,
         put("/users/{user_id}/cli_secret", "user", Handler, "Changes the secret for clients that cannot open a browser.")
             .takes(of::<CliSecretReq>, NO_PROJECT);
-    ListUserGroups = "listUserGroups":
+    "listUserGroups" => groups::list(ask),
         get("/usergroups", "usergroup", system(R::UserGroup, List), "Groups.")
             .pages(of::<UserGroup>).with(&[Param::text("ldap_group_dn", Names::Nothing), Param::text("group_name", Names::Nothing)]);
-    CreateUserGroup = "createUserGroup":
-        post("/usergroups", "usergroup", system(R::UserGroup, Create), "Makes a group.")
+    "createUserGroup" => groups::create(ask).await,
+        post("/usergroups", "usergroup", system(R::UserGroup, Create), "Creates a group.")
             .takes(of::<UserGroupReq>, NO_PROJECT).creates().of_all_sites();
-    SearchUserGroups = "searchUserGroups":
-        get("/usergroups/search", "usergroup", LoggedIn, "Finds groups by a piece of their name.")
+    "searchUserGroups" => groups::search(ask),
+        get("/usergroups/search", "usergroup", LoggedIn, "Finds groups by part of their name.")
             .pages(of::<UserGroupSearchItem>).with(&[Param::needed("groupname", Names::Nothing)]);
-    GetUserGroup = "getUserGroup":
+    "getUserGroup" => groups::get_user_group(ask),
         get("/usergroups/{group_id}", "usergroup", system(R::UserGroup, Read), "A group.")
             .gives(of::<UserGroup>);
-    UpdateUserGroup = "updateUserGroup":
+    "updateUserGroup" => groups::update_user_group(ask).await,
         put("/usergroups/{group_id}", "usergroup", system(R::UserGroup, Update), "Renames a group.")
             .takes(of::<UserGroupReq>, NO_PROJECT).of_all_sites();
-    DeleteUserGroup = "deleteUserGroup":
+    "deleteUserGroup" => groups::delete_user_group(ask).await,
         delete("/usergroups/{group_id}", "usergroup", system(R::UserGroup, Delete), "Deletes a group.").of_all_sites();
-    ListRobot = "ListRobot":
+    "ListRobot" => robots::list(ask),
         get("/robots", "robot", Handler, "Robots of the system, or of the project the query names.")
             .lists(of::<Robot>);
-    CreateRobot = "CreateRobot":
-        post("/robots", "robot", Handler, "Makes a robot; its secret is shown this once.")
+    "CreateRobot" => robots::create(ask).await,
+        post("/robots", "robot", Handler, "Creates a robot; its secret is shown this once.")
             .takes(of::<RobotCreate>, &["permissions/*/namespace"]).gives(of::<RobotCreated>).creates().of_named();
-    GetRobotByID = "GetRobotByID":
+    "GetRobotByID" => robots::get_robot(ask),
         get("/robots/{robot_id}", "robot", Handler, "A robot.")
             .gives(of::<Robot>);
-    UpdateRobot = "UpdateRobot":
+    "UpdateRobot" => robots::update(ask).await,
         put("/robots/{robot_id}", "robot", Handler, "Changes a robot.")
             .takes(of::<RobotReq>, &["permissions/*/namespace"]).of_named();
-    RefreshSec = "RefreshSec":
+    "RefreshSec" => robots::refresh(ask).await,
         patch("/robots/{robot_id}", "robot", Handler, "Gives a robot a new secret.")
             .takes(of::<RobotSecReq>, NO_PROJECT).gives(of::<RobotSec>).of_named();
-    DeleteRobot = "DeleteRobot":
+    "DeleteRobot" => robots::delete_robot(ask).await,
         delete("/robots/{robot_id}", "robot", Handler, "Deletes a robot.").gives(of::<RobotsLeft>).of_named();
-    GetPermissions = "getPermissions":
-        get("/permissions", "permissions", Handler, "What robots can be given, for those who may make any.")
+    "getPermissions" => robots::vocabulary(ask),
+        get("/permissions", "permissions", Handler, "The permissions that robots can have. For callers who may create robots.")
             .gives(of::<Permissions>);
-    ListQuotas = "listQuotas":
-        get("/quotas", "quota", system(R::Quota, List), "What projects may hold, and hold.")
+    "listQuotas" => quotas::list(ask).await,
+        get("/quotas", "quota", system(R::Quota, List), "Storage limits and usage of all projects.")
             .pages(of::<Quota>).with(&[Param::text("reference", Names::Nothing), Param::text("reference_id", Names::Nothing), Param::text("sort", Names::Nothing)]);
-    GetQuota = "getQuota":
-        get("/quotas/{id}", "quota", system(R::Quota, Read), "What one project may hold, and holds.")
+    "getQuota" => quotas::get(ask).await,
+        get("/quotas/{id}", "quota", system(R::Quota, Read), "Storage limit and usage of one project.")
             .gives(of::<Quota>);
-    UpdateQuota = "updateQuota":
-        put("/quotas/{id}", "quota", system(R::Quota, Update), "Changes what a project may hold.")
+    "updateQuota" => quotas::update(ask).await,
+        put("/quotas/{id}", "quota", system(R::Quota, Update), "Changes the storage limit of a project.")
             .takes(of::<QuotaUpdateReq>, NO_PROJECT);
-    ListLabels = "ListLabels":
+    "ListLabels" => labels::list(ask),
         get("/labels", "label", Handler, "Labels of the system, or of the project the query names.")
             .lists(of::<Label>).with(&[Param::text("name", Names::Nothing), Param::text("scope", Names::Nothing), Param::number("project_id", Names::Project)]);
-    CreateLabel = "CreateLabel":
-        post("/labels", "label", Handler, "Makes a label.")
+    "CreateLabel" => labels::create(ask).await,
+        post("/labels", "label", Handler, "Creates a label.")
             .takes(of::<LabelReq>, &["project_id"]).creates();
-    GetLabelByID = "GetLabelByID":
+    "GetLabelByID" => labels::get(ask),
         get("/labels/{label_id}", "label", Handler, "A label.")
             .gives(of::<Label>);
-    UpdateLabel = "UpdateLabel":
+    "UpdateLabel" => labels::update(ask).await,
         put("/labels/{label_id}", "label", Handler, "Changes a label.")
             .takes(of::<LabelReq>, NO_PROJECT);
-    DeleteLabel = "DeleteLabel":
+    "DeleteLabel" => labels::delete(ask).await,
         delete("/labels/{label_id}", "label", Handler, "Deletes a label.");
-    ListRegistries = "listRegistries":
-        get("/registries", "registry", system(R::Registry, List), "Registries that content is taken from.")
+    "listRegistries" => registries::list(ask).await,
+        get("/registries", "registry", system(R::Registry, List), "Upstream registries.")
             .lists(of::<Registry>).with(&[Param::text("name", Names::Nothing)]);
-    CreateRegistry = "createRegistry":
-        post("/registries", "registry", system(R::Registry, Create), "Describes a registry that content is taken from.")
+    "createRegistry" => registries::create(ask).await,
+        post("/registries", "registry", system(R::Registry, Create), "Adds an upstream registry.")
             .takes(of::<RegistryReq>, NO_PROJECT).creates();
-    GetRegistry = "getRegistry":
-        get("/registries/{id}", "registry", system(R::Registry, Read), "A registry that content is taken from.")
+    "getRegistry" => registries::get(ask).await,
+        get("/registries/{id}", "registry", system(R::Registry, Read), "An upstream registry.")
             .gives(of::<Registry>);
-    UpdateRegistry = "updateRegistry":
-        put("/registries/{id}", "registry", system(R::Registry, Update), "Changes a registry that content is taken from.")
+    "updateRegistry" => registries::update(ask).await,
+        put("/registries/{id}", "registry", system(R::Registry, Update), "Changes an upstream registry.")
             .takes(of::<RegistryUpdate>, NO_PROJECT);
-    DeleteRegistry = "deleteRegistry":
-        delete("/registries/{id}", "registry", system(R::Registry, Delete), "Deletes a registry that no project stands for.");
-    PingRegistry = "pingRegistry":
-        post("/registries/ping", "registry", system(R::Registry, Read), "Whether a registry answers this node: a known one, or one that is described.")
+    "deleteRegistry" => registries::delete(ask).await,
+        delete("/registries/{id}", "registry", system(R::Registry, Delete), "Deletes an upstream registry that no project uses.");
+    "pingRegistry" => registries::ping(ask).await,
+        post("/registries/ping", "registry", system(R::Registry, Read), "Tests the connection to an upstream registry, saved or described in the body.")
             .takes(of::<RegistryPing>, NO_PROJECT);
-    GetRegistryInfo = "getRegistryInfo":
-        get("/registries/{id}/info", "registry", system(R::Registry, Read), "What can be done with a registry.")
+    "getRegistryInfo" => registries::info(ask),
+        get("/registries/{id}/info", "registry", system(R::Registry, Read), "The capabilities of an upstream registry.")
             .gives(of::<RegistryInfo>);
-    ListRegistryProviderTypes = "listRegistryProviderTypes":
-        get("/replication/adapters", "registry", system(R::ReplicationAdapter, List), "Kinds of registries that content can be taken from.")
+    "listRegistryProviderTypes" => registries::list_registry_provider_types(),
+        get("/replication/adapters", "registry", system(R::ReplicationAdapter, List), "The supported types of upstream registries.")
             .gives(of::<Vec<String>>);
-    ListRegistryProviderInfos = "listRegistryProviderInfos":
-        get("/replication/adapterinfos", "registry", system(R::ReplicationAdapter, List), "Where the public registries of each kind are.")
+    "listRegistryProviderInfos" => registries::list_registry_provider_infos(),
+        get("/replication/adapterinfos", "registry", system(R::ReplicationAdapter, List), "The public addresses of each type of upstream registry.")
             .gives(of::<RegistryProviderInfos>);
-    ListAuditLogs = "listAuditLogs":
-        get("/audit-logs", "auditlog", Handler, "What was done in projects one administers, as older clients read it.")
+    "listAuditLogs" => audit::list_audit_logs(ask).await,
+        get("/audit-logs", "auditlog", Handler, "The audit log of the projects that the caller administers, in the format of older clients.")
             .lists(of::<AuditLog>);
-    ListAuditLogExts = "listAuditLogExts":
-        get("/auditlog-exts", "auditlog", Handler, "What was done: all for an administrator, else in projects one administers.")
+    "listAuditLogExts" => audit::list_audit_log_exts(ask).await,
+        get("/auditlog-exts", "auditlog", Handler, "The audit log: all of it for an administrator, else the projects that the caller administers.")
             .lists(of::<AuditLogExt>);
-    ListAuditLogEventTypes = "listAuditLogEventTypes":
-        get("/auditlog-exts/events", "auditlog", system(R::AuditLog, List), "What kinds of acts are written down.")
+    "listAuditLogEventTypes" => audit::list_audit_log_event_types(),
+        get("/auditlog-exts/events", "auditlog", system(R::AuditLog, List), "The event types of the audit log.")
             .gives(of::<Vec<AuditLogEventType>>);
-    GetPurgeHistory = "getPurgeHistory":
-        get("/system/purgeaudit", "purge", system(R::PurgeAudit, List), "Runs that deleted old acts.")
+    "getPurgeHistory" => purge::get_purge_history(ask).await,
+        get("/system/purgeaudit", "purge", system(R::PurgeAudit, List), "Past and running purges of the audit log.")
             .lists(of::<ExecHistory>);
-    GetPurgeSchedule = "getPurgeSchedule":
-        get("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Read), "When old acts are deleted.")
+    "getPurgeSchedule" => purge::get_purge_schedule(ask).await,
+        get("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Read), "The schedule for purging the audit log.")
             .gives(of::<ExecHistory>);
-    CreatePurgeSchedule = "createPurgeSchedule":
-        post("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Create), "Sets when old acts are deleted, or deletes them now.")
+    "createPurgeSchedule" => purge::create_purge_schedule(ask).await,
+        post("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Create), "Schedules purges of the audit log, or starts one now.")
             .takes(of::<ScheduleReq>, NO_PROJECT).creates();
-    UpdatePurgeSchedule = "updatePurgeSchedule":
-        put("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Update), "Changes when old acts are deleted.")
+    "updatePurgeSchedule" => purge::update_purge_schedule(ask).await,
+        put("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Update), "Changes the schedule for purging the audit log.")
             .takes(of::<ScheduleReq>, NO_PROJECT);
-    GetPurgeJob = "getPurgeJob":
-        get("/system/purgeaudit/{purge_id}", "purge", system(R::PurgeAudit, Read), "One such run.")
+    "getPurgeJob" => purge::get_purge_job(ask).await,
+        get("/system/purgeaudit/{purge_id}", "purge", system(R::PurgeAudit, Read), "One purge of the audit log.")
             .gives(of::<ExecHistory>);
-    StopPurge = "stopPurge":
-        put("/system/purgeaudit/{purge_id}", "purge", system(R::PurgeAudit, Stop), "Stops one such run.");
-    GetPurgeJobLog = "getPurgeJobLog":
-        get("/system/purgeaudit/{purge_id}/log", "purge", system(R::PurgeAudit, Read), "What one such run wrote.")
+    "stopPurge" => purge::stop_purge(ask).await,
+        put("/system/purgeaudit/{purge_id}", "purge", system(R::PurgeAudit, Stop), "Stops a purge of the audit log.");
+    "getPurgeJobLog" => purge::get_purge_job_log(ask).await,
+        get("/system/purgeaudit/{purge_id}/log", "purge", system(R::PurgeAudit, Read), "The log of one purge.")
             .text();
-    GetInternalconfig = "getInternalconfig":
-        get("/internalconfig", "configure", Handler, "Every setting, also those of this node's own file.")
+    "getInternalconfig" => system::get_internalconfig(),
+        get("/internalconfig", "configure", Handler, "Reserved for Harbor's own services. Always refused.")
             .gives(of::<InternalConfig>);
-    GetConfigurations = "getConfigurations":
-        get("/configurations", "configure", system(R::Configuration, Read), "What is set about the installation.")
+    "getConfigurations" => system::configurations(ask),
+        get("/configurations", "configure", system(R::Configuration, Read), "The settings of the mesh.")
             .gives(of::<ConfigurationsResponse>);
-    UpdateConfigurations = "updateConfigurations":
-        put("/configurations", "configure", system(R::Configuration, Update), "Sets something about the installation.")
+    "updateConfigurations" => system::configure(ask).await,
+        put("/configurations", "configure", system(R::Configuration, Update), "Changes settings of the mesh.")
             .takes(of::<Configurations>, NO_PROJECT);
-    GetNodeStatus = "getNodeStatus":
+    "getNodeStatus" => node::get_node_status(ask).await,
         get("/mesh/node/status", "mesh", Administrator, "Counts and condition of this node.")
             .gives(of::<Value>);
-    CollectGarbage = "collectGarbage":
-        post("/mesh/node/gc", "mesh", Administrator, "Deletes what nothing refers to.")
+    "collectGarbage" => node::collect_garbage(ask).await,
+        post("/mesh/node/gc", "mesh", Administrator, "Deletes blobs that no manifest refers to.")
             .with(&[Param::flag("dry_run"), Param::flag("now"), Param::flag("untagged"), Param::text("older_than", Names::Nothing), Param::text("project", Names::Project)])
             .gives(of::<Value>);
-    ScrubNode = "scrubNode":
-        post("/mesh/node/scrub", "mesh", Administrator, "Reads everything back and compares it with its digest.")
+    "scrubNode" => node::scrub_node(ask).await,
+        post("/mesh/node/scrub", "mesh", Administrator, "Reads every blob and compares it with its digest.")
             .gives(of::<Value>);
-    SnapshotNode = "snapshotNode":
-        post("/mesh/node/snapshot", "mesh", Administrator, "Writes the index of this node to a second place.")
+    "snapshotNode" => node::snapshot_node(ask).await,
+        post("/mesh/node/snapshot", "mesh", Administrator, "Writes a snapshot of this node's metadata.")
             .gives(of::<Value>);
-    GetTagHistory = "getTagHistory":
-        get("/mesh/node/history", "mesh", Administrator, "What a tag named before.")
+    "getTagHistory" => node::get_tag_history(ask).await,
+        get("/mesh/node/history", "mesh", Administrator, "The earlier digests of a tag.")
             .with(&[Param::needed("repository", Names::Image), Param::needed("tag", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<Value>).surveys();
-    ListConflicts = "listConflicts":
+    "listConflicts" => node::list_conflicts(ask).await,
         get("/mesh/node/conflicts", "mesh", Administrator, "Tags and records that sites disagree about.")
             .gives(of::<Value>).surveys();
-    DecideConflict = "decideConflict":
-        post("/mesh/node/conflicts", "mesh", Administrator, "Decides one disagreement.")
+    "decideConflict" => node::decide_conflict(ask).await,
+        post("/mesh/node/conflicts", "mesh", Administrator, "Resolves one conflict.")
             .takes(of::<Value>, &["repository"]).gives(of::<Value>);
-    Undelete = "undelete":
-        post("/mesh/node/undelete", "mesh", Administrator, "Brings back a tag or a manifest.")
+    "undelete" => node::undelete(ask).await,
+        post("/mesh/node/undelete", "mesh", Administrator, "Restores a deleted tag or manifest.")
             .takes(of::<Value>, &["repository"]).gives(of::<Value>);
-    VerifyAudit = "verifyAudit":
-        post("/mesh/node/audit/verify", "mesh", Administrator, "Holds the audit log against its chain.")
+    "verifyAudit" => node::verify_audit(ask).await,
+        post("/mesh/node/audit/verify", "mesh", Administrator, "Verifies the hash chain of the audit log.")
             .gives(of::<Value>);
-    GetMesh = "getMesh":
+    "getMesh" => mesh::get_mesh(ask).await,
         get("/mesh/sites", "mesh", Administrator, "The sites of the mesh, as this one sees them.")
             .gives(of::<Value>);
-    InviteSite = "inviteSite":
+    "inviteSite" => mesh::invite_site(ask).await,
         post("/mesh/invitations", "mesh", Administrator, "Invites a site; the answer is the token for its machine, shown once.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    InviteSites = "inviteSites":
-        post("/mesh/invitations/batch", "mesh", Administrator, "Invites several sites, or none when one of them can't be; the answer has a token for each.")
+    "inviteSites" => mesh::invite_sites(ask).await,
+        post("/mesh/invitations/batch", "mesh", Administrator, "Invites several sites, all or none. The answer has a token for each.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    ListPending = "listPending":
-        get("/mesh/pending", "mesh", Administrator, "Machines that ask to be let in, open invitations, and enrolment keys.")
+    "listPending" => mesh::list_pending(ask).await,
+        get("/mesh/pending", "mesh", Administrator, "Machines that wait for approval, open invitations, and enrolment keys.")
             .gives(of::<Value>);
-    EnrolSites = "enrolSites":
-        post("/mesh/enrolments", "mesh", Administrator, "Makes a key by which any number of machines may ask to be let in.")
+    "enrolSites" => mesh::enrol_sites(ask).await,
+        post("/mesh/enrolments", "mesh", Administrator, "Creates an enrolment key, with which any number of machines can ask to join.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    ApproveSite = "approveSite":
-        post("/mesh/approvals", "mesh", Administrator, "Lets a machine in that asks, named by its fingerprint.")
+    "approveSite" => mesh::approve_site(ask).await,
+        post("/mesh/approvals", "mesh", Administrator, "Approves a waiting machine, named by its fingerprint.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    DenySite = "denySite":
-        post("/mesh/denials", "mesh", Administrator, "Turns a machine away that asks, or takes an invitation or an enrolment key back.")
+    "denySite" => mesh::deny_site(ask).await,
+        post("/mesh/denials", "mesh", Administrator, "Rejects a waiting machine, or withdraws an invitation or an enrolment key.")
             .takes(of::<Value>, NO_PROJECT);
-    EndSite = "endSite":
-        post("/mesh/endings", "mesh", Administrator, "Ends the rights of a site: retired, or compromised. The answer says whom it had let in, and whose secrets it may know.")
+    "endSite" => mesh::end_site(ask).await,
+        post("/mesh/endings", "mesh", Administrator, "Retires or revokes a site. The answer lists the sites it invited and the secrets it may know.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    LabelSite = "labelSite":
-        post("/mesh/labels", "mesh", Administrator, "Changes facts about a site, by a new grant; an empty value takes one away. The answer has all there are.")
+    "labelSite" => mesh::label_site(ask).await,
+        post("/mesh/labels", "mesh", Administrator, "Changes the labels of a site; an empty value removes one. The answer lists all its labels.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    SuspendSite = "suspendSite":
-        post("/mesh/suspensions", "mesh", Administrator, "Stops another authority until the root speaks.")
+    "suspendSite" => mesh::suspend_site(ask).await,
+        post("/mesh/suspensions", "mesh", Administrator, "Suspends another authority until the root key reinstates it.")
             .takes(of::<Value>, NO_PROJECT);
-    LeaveMesh = "leaveMesh":
-        post("/mesh/departure", "mesh", Administrator, "Takes this site out of the mesh, once an authority has all it wrote.")
+    "leaveMesh" => mesh::leave_mesh(ask).await,
+        post("/mesh/departure", "mesh", Administrator, "Takes this site out of the mesh, once an authority holds all its records.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    ShowMigration = "showMigration":
-        get("/mesh/migration", "mesh", Administrator, "What this node had before it joined and is not in the mesh yet, and what it waits for.")
+    "showMigration" => mesh::show_migration(ask),
+        get("/mesh/migration", "mesh", Administrator, "The data from before this node joined that is not in the mesh yet, and why.")
             .gives(of::<Value>);
-    EndMigration = "endMigration":
-        delete("/mesh/migration", "mesh", Administrator, "Lets go of what is left of before this node joined.");
-    PingSite = "pingSite":
-        get("/mesh/ping", "mesh", Administrator, "How far away a site is, and by which way.")
+    "endMigration" => mesh::end_migration(ask).await,
+        delete("/mesh/migration", "mesh", Administrator, "Discards the remaining data from before this node joined.");
+    "pingSite" => mesh::ping_site(ask).await,
+        get("/mesh/ping", "mesh", Administrator, "The round-trip time and the path to a site.")
             .with(&[Param::needed("site", Names::Nothing)]).gives(of::<Value>);
-    AskRoot = "askRoot":
-        post("/mesh/root/requests", "mesh", Administrator, "Asks for something only the root may say: text for the machine that has the root key.")
+    "askRoot" => mesh::ask_root(ask).await,
+        post("/mesh/root/requests", "mesh", Administrator, "Creates a request to be signed on the machine that has the root key.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    HearRoot = "hearRoot":
-        post("/mesh/root/words", "mesh", Administrator, "Takes in what the root has signed.")
+    "hearRoot" => mesh::hear_root(ask).await,
+        post("/mesh/root/words", "mesh", Administrator, "Applies a request that the root key has signed.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    ListRoles = "listRoles":
-        get("/mesh/roles", "mesh", LoggedIn, "Roles, built in and the installation's own.")
+    "listRoles" => roles::list_roles(ask),
+        get("/mesh/roles", "mesh", LoggedIn, "Built-in and custom roles.")
             .lists(of::<Role>);
-    CreateRole = "createRole":
-        post("/mesh/roles", "mesh", Administrator, "Makes a role.")
+    "createRole" => roles::create_role(ask).await,
+        post("/mesh/roles", "mesh", Administrator, "Creates a role.")
             .takes(of::<RoleReq>, NO_PROJECT).creates().of_all_sites();
-    GetRole = "getRole":
+    "getRole" => roles::get_role(ask),
         get("/mesh/roles/{role_id}", "mesh", LoggedIn, "A role.")
             .gives(of::<Role>);
-    UpdateRole = "updateRole":
+    "updateRole" => roles::update_role(ask).await,
         put("/mesh/roles/{role_id}", "mesh", Administrator, "Changes a role.")
             .takes(of::<RoleReq>, NO_PROJECT).of_all_sites();
-    DeleteRole = "deleteRole":
+    "deleteRole" => roles::delete_role(ask).await,
         delete("/mesh/roles/{role_id}", "mesh", Administrator, "Deletes a role that nobody has.").of_all_sites();
-    ListGrants = "listGrants":
+    "listGrants" => members::list_grants(ask),
         get("/mesh/projects/{project_name_or_id}/grants", "mesh", project(R::Member, List), "Rights over single repositories of a project.")
             .lists(of::<Grant>);
-    CreateGrant = "createGrant":
+    "createGrant" => members::create_grant(ask).await,
         post("/mesh/projects/{project_name_or_id}/grants", "mesh", project(R::Member, Create), "Gives a right over single repositories of a project.")
             .takes(of::<GrantReq>, NO_PROJECT).creates();
-    DeleteGrant = "deleteGrant":
-        delete("/mesh/projects/{project_name_or_id}/grants/{grant_id}", "mesh", project(R::Member, Delete), "Takes such a right back.");
-    GetHolders = "getHolders":
-        get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/sites", "mesh", Handler, "Which sites hold an artifact whole, asked of each: for accounts that may read it.")
+    "deleteGrant" => members::delete_grant(ask).await,
+        delete("/mesh/projects/{project_name_or_id}/grants/{grant_id}", "mesh", project(R::Member, Delete), "Removes a right over single repositories.");
+    "getHolders" => artifacts::holders(ask).await,
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/sites", "mesh", Handler, "Asks each site whether it holds the whole artifact. For accounts that may read it.")
             .gives(of::<Value>);
-    Prefetch = "prefetch":
+    "prefetch" => mirrored::prefetch(ask).await,
         post("/mesh/projects/{project_name_or_id}/prefetch", "mesh", project(R::Artifact, Create), "Fetches an image of another registry or site before anybody needs it.")
             .with(&[Param::needed("image", Names::Image)]).gives(of::<Value>);
-    WhyPull = "whyPull":
-        get("/mesh/projects/{project_name_or_id}/why-pull", "mesh", project(R::Repository, Pull), "What would be done at a pull of a tag, and why.")
+    "whyPull" => mirrored::why(ask).await,
+        get("/mesh/projects/{project_name_or_id}/why-pull", "mesh", project(R::Repository, Pull), "Explains how a pull of a tag would be answered.")
             .with(&[Param::needed("image", Names::Image)]).gives(of::<Value>);
-    DeleteFullProject = "deleteFullProject":
-        delete("/mesh/projects/{project_name}", "mesh", Administrator, "Deletes a project with all that is in it, at once; it can be undone.");
-    MergeProject = "mergeProject":
-        post("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Shows in this project what was pushed to others of its name while sites were apart, or before one joined.");
-    SeparateProject = "separateProject":
-        delete("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Takes that back for what comes from now on; what is shown already stays.");
-    UndeleteProject = "undeleteProject":
-        post("/mesh/projects/{project_name}/undelete", "mesh", Administrator, "Brings back the project of this name that was deleted last, with all that was in it and is still kept.")
+    "deleteFullProject" => project::delete_full(ask).await,
+        delete("/mesh/projects/{project_name}", "mesh", Administrator, "Deletes a project with all its content. It can be restored.");
+    "mergeProject" => project::merge(ask, true).await,
+        post("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Merges in the images of projects with the same name that were created at other sites.");
+    "separateProject" => project::merge(ask, false).await,
+        delete("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Stops merging. Images that were merged already stay.");
+    "undeleteProject" => project::undelete(ask).await,
+        post("/mesh/projects/{project_name}/undelete", "mesh", Administrator, "Restores the last deleted project of this name, with the content that is still stored.")
             .gives(of::<Undeleted>);
-    GetGroupMembers = "getGroupMembers":
+    "getGroupMembers" => groups::get_group_members(ask),
         get("/mesh/usergroups/{group_id}/members", "mesh", system(R::UserGroup, Read), "The local accounts in a group.")
             .gives(of::<GroupMembers>);
-    SetGroupMembers = "setGroupMembers":
+    "setGroupMembers" => groups::set_group_members(ask).await,
         put("/mesh/usergroups/{group_id}/members", "mesh", system(R::UserGroup, Update), "Sets the local accounts in a group.")
             .takes(of::<GroupMembers>, NO_PROJECT).of_all_sites();
-    SetUserDisabled = "setUserDisabled":
-        put("/mesh/users/{user_id}/disabled", "mesh", Handler, "Shuts an account out, or lets it in again.")
+    "setUserDisabled" => people::disable(ask).await,
+        put("/mesh/users/{user_id}/disabled", "mesh", Handler, "Disables or enables an account.")
             .takes(of::<UserDisabledFlag>, NO_PROJECT).of_all_sites();
-    SetUserLoginAt = "setUserLoginAt":
-        put("/mesh/users/{user_id}/login_at", "mesh", Administrator, "Says at which sites a person logs in, beside those that administer the mesh; with none, where they have a role.")
+    "setUserLoginAt" => people::place(ask).await,
+        put("/mesh/users/{user_id}/login_at", "mesh", Administrator, "Sets the sites where a person can log in, besides the authorities. Empty: the sites of the person's projects.")
             .takes(of::<UserLoginAt>, NO_PROJECT).of_all_sites();
-    Why = "why":
-        get("/mesh/why", "mesh", Handler, "Why someone may or may not do something with an image: oneself, or for those who administer it anyone.")
+    "why" => why::answer(ask),
+        get("/mesh/why", "mesh", Handler, "Explains why an account may or may not do something with an image. Only its administrators can ask about other accounts.")
             .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>);
-    GetOpenapi = "getOpenapi":
+    "getOpenapi" => system::get_openapi(),
         get("/mesh/openapi.json", "mesh", Nothing, "This document.")
             .gives(of::<Value>).surveys();
-}
+};

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{Answer, Edge};
 use crate::http::api::route::PREFIX;
-use crate::http::api::table::{Operation, ROUTES};
+use crate::http::api::table;
 use crate::http::call::Call;
 use crate::http::client::Peer;
 use crate::http::error::Error;
@@ -151,7 +151,7 @@ async fn every_survey_of_the_table_and_no_other_read_is_refused_when_too_many_wa
     assert_eq!((taken.len(), held.len()), (places.places, places.waiting));
 
     let mut asked: Vec<(String, bool)> = Vec::new();
-    for route in ROUTES.iter().filter(|route| route.method == "GET") {
+    for route in table::all().iter().filter(|route| route.method == "GET") {
         let segments = route.path.split('/').map(|segment| match segment {
             "{project_name}" | "{project_name_or_id}" => "open",
             "{repository_name}" => "a",
@@ -159,7 +159,7 @@ async fn every_survey_of_the_table_and_no_other_read_is_refused_when_too_many_wa
             word => word,
         });
         // It reads the image as a survey, and then waits for other sites.
-        let surveys = route.surveys || route.operation == Operation::GetHolders;
+        let surveys = route.surveys || route.operation == "getHolders";
         asked.push((format!("{PREFIX}{}", segments.collect::<Vec<_>>().join("/")), surveys));
     }
     let nothing = protocol::Digest::sha256(b"");

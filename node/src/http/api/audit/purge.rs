@@ -10,7 +10,6 @@ use super::super::ask::Ask;
 use super::super::error;
 use super::super::model::Time;
 use super::super::model::system::{ExecHistory, ScheduleReq, ScheduleTime};
-use super::super::table::Operation as Op;
 use super::{failed, shown};
 use crate::http::Response;
 use crate::http::error::Error;
@@ -27,49 +26,51 @@ const UNCHANGED: &str = "299 - \"schedule.type is missing: nothing was changed\"
 
 const HERE: &str = "/api/v2.0/system/purgeaudit";
 
-/// Answers the operations of this file.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the dispatcher gives each file its own operations")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let registry = ask.call.registry();
-    match operation {
-        Op::GetPurgeHistory => {
-            let list = ask.list()?;
-            let runs = registry.purges(ask.system()?).await.map_err(failed)?;
-            list.page.of(runs.iter().map(job)).respond(&ask.call.head.uri)
-        }
-        Op::GetPurgeJob => Ask::json(&job(&run(ask).await?)),
-        Op::GetPurgeJobLog => Ok(Ask::text(run(ask).await?.log())),
-        Op::StopPurge => {
-            if registry.stop_purge(ask.system()?, id(ask)?).await.map_err(failed)? {
-                return Ok(Ask::done());
-            }
-            Err(error::not_found("purge"))
-        }
-        Op::GetPurgeSchedule => {
-            let schedule = registry.purge_schedule(ask.system()?).await.map_err(failed)?;
-            if schedule.kind == ScheduleKind::None {
-                // Nothing is scheduled: an object without anything in it.
-                return Ask::json(&BTreeMap::<String, Value>::new());
-            }
-            Ask::json(&planned(&schedule, ask))
-        }
-        Op::CreatePurgeSchedule => {
-            let asked = ask.read().await?;
-            let id = schedule(ask, asked).await?;
-            Ok(ask.created(&format!("{HERE}/{id}")))
-        }
-        Op::UpdatePurgeSchedule => {
-            let asked: ScheduleReq = ask.read().await?;
-            if asked.schedule.as_ref().is_some_and(|when| when.kind.as_deref().is_none_or(str::is_empty)) {
-                let mut response = Ask::done();
-                response.headers_mut().insert(WARNING, HeaderValue::from_static(UNCHANGED));
-                return Ok(response);
-            }
-            schedule(ask, asked).await?;
-            Ok(Ask::done())
-        }
-        _ => Err(error::no_route()),
+pub(in crate::http::api) async fn get_purge_history(ask: &Ask<'_>) -> Result<Response, Error> {
+    let list = ask.list()?;
+    let runs = ask.call.registry().purges(ask.system()?).await.map_err(failed)?;
+    list.page.of(runs.iter().map(job)).respond(&ask.call.head.uri)
+}
+
+pub(in crate::http::api) async fn get_purge_job(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ask::json(&job(&run(ask).await?))
+}
+
+pub(in crate::http::api) async fn get_purge_job_log(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ok(Ask::text(run(ask).await?.log()))
+}
+
+pub(in crate::http::api) async fn stop_purge(ask: &Ask<'_>) -> Result<Response, Error> {
+    if ask.call.registry().stop_purge(ask.system()?, id(ask)?).await.map_err(failed)? {
+        return Ok(Ask::done());
     }
+    Err(error::not_found("purge"))
+}
+
+pub(in crate::http::api) async fn get_purge_schedule(ask: &Ask<'_>) -> Result<Response, Error> {
+    let schedule = ask.call.registry().purge_schedule(ask.system()?).await.map_err(failed)?;
+    if schedule.kind == ScheduleKind::None {
+        // Nothing is scheduled: an object without anything in it.
+        return Ask::json(&BTreeMap::<String, Value>::new());
+    }
+    Ask::json(&planned(&schedule, ask))
+}
+
+pub(in crate::http::api) async fn create_purge_schedule(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked = ask.read().await?;
+    let id = schedule(ask, asked).await?;
+    Ok(ask.created(&format!("{HERE}/{id}")))
+}
+
+pub(in crate::http::api) async fn update_purge_schedule(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked: ScheduleReq = ask.read().await?;
+    if asked.schedule.as_ref().is_some_and(|when| when.kind.as_deref().is_none_or(str::is_empty)) {
+        let mut response = Ask::done();
+        response.headers_mut().insert(WARNING, HeaderValue::from_static(UNCHANGED));
+        return Ok(response);
+    }
+    schedule(ask, asked).await?;
+    Ok(Ask::done())
 }
 
 fn id(ask: &Ask<'_>) -> Result<u64, Error> {

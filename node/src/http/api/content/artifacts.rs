@@ -169,7 +169,7 @@ impl<'a> Wanted<'a> {
 const SORTED_BY: [&str; 7] = ["push_time", "pull_time", "size", "id", "digest", "repository_name", "type"];
 
 /// A page of the artifacts of a repository.
-pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     let (list, with) = (ask.list()?, with(ask, true)?);
     let (wanted, name, permit) = (Wanted::read(&list)?, repository(ask)?, ask.project()?);
     let registry = ask.call.registry();
@@ -199,7 +199,7 @@ fn page(
 }
 
 /// A page of the artifacts of all repositories of a project that one may see. As in Harbor for accounts alone.
-pub(super) async fn list_of_project(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn list_of_project(ask: &Ask<'_>) -> Result<Response, Error> {
     let (list, with) = (ask.list()?, with(ask, false)?);
     let latest = flag(ask, "latest_in_repository", false)?;
     ask.logged_in()?;
@@ -225,7 +225,7 @@ pub(super) async fn list_of_project(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// An artifact.
-pub(super) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
     let with = with(ask, false)?;
     flag(ask, "with_signature", false)?;
     let found = ask.call.registry().artifact(ask.project()?, &repository(ask)?, &reference(ask)?, with).await?;
@@ -233,7 +233,7 @@ pub(super) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Which sites hold an artifact whole: for accounts alone, since it names sites and has each of them look.
-pub(super) async fn holders(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn holders(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let [project, path] = ["project_name", "repository_name"].map(|part| ask.matched.param(part).unwrap_or_default());
     let name = format!("{project}/{path}").parse().map_err(|_| error::not_found("project"))?;
@@ -249,14 +249,14 @@ pub(super) async fn holders(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Deletes an artifact with all its tags.
-pub(super) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
     let (name, reference) = (repository(ask)?, reference(ask)?);
     Box::pin(ask.call.registry().delete_artifact(ask.project()?, &name, &reference, &ask.call.id)).await?;
     Ok(Ask::done())
 }
 
 /// Puts a label on an artifact.
-pub(super) async fn add_label(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn add_label(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let LabelReq { id, .. } = ask.read().await?;
     let label = id.ok_or_else(|| error::bad_request("id is the number of a label"))?;
     // One that is too large for any id is nobody's.
@@ -267,7 +267,7 @@ pub(super) async fn add_label(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Takes a label off an artifact.
-pub(super) async fn remove_label(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn remove_label(ask: &Ask<'_>) -> Result<Response, Error> {
     let label = u32::try_from(ask.matched.id("label_id")?).map_err(|_| error::not_found("label"))?;
     let (name, reference) = (repository(ask)?, reference(ask)?);
     ask.call.registry().remove_label(ask.project()?, (&name, &reference), label, &ask.call.id).await?;
@@ -275,7 +275,7 @@ pub(super) async fn remove_label(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Copies an artifact from another repository of this node.
-pub(super) async fn copy(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn copy(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let from = query.one("from")?.ok_or_else(|| error::unprocessable("from in query is required"))?;
     let (from, wanted) =
@@ -300,7 +300,7 @@ fn parse(text: &str) -> Option<(RepositoryName, Reference)> {
 }
 
 /// A page of what speaks about an artifact.
-pub(super) async fn accessories(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn accessories(ask: &Ask<'_>) -> Result<Response, Error> {
     let (list, name) = (ask.list()?, repository(ask)?);
     let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
     let page = list.filter.is_empty().then_some((list.page.number, size));
@@ -321,7 +321,7 @@ pub(super) async fn accessories(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Says of what an artifact has beyond its manifest.
-pub(super) async fn addition(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn addition(ask: &Ask<'_>) -> Result<Response, Error> {
     let addition = ask.matched.param("addition").unwrap_or_default();
     if !ADDITIONS.contains(&addition) {
         return Err(error::unprocessable(format!("addition in path should be one of {ADDITIONS:?}")));

@@ -28,7 +28,7 @@ fn image(ask: &Ask<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Refer
     Ok((repository, reference))
 }
 
-pub(super) async fn prefetch(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn prefetch(ask: &Ask<'_>) -> Result<Response, Error> {
     let permit = ask.project()?;
     let (repository, reference) = image(ask, permit)?;
     Ask::json(&ask.call.registry().prefetch(permit, &repository, reference).await?.ok_or(ManifestError::Unknown)?)
@@ -46,7 +46,7 @@ fn with_failures(ask: &Ask<'_>, then: &str, failures: &[(String, String)]) -> St
     parts.join("; ")
 }
 
-pub(super) async fn why(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> {
     let permit = ask.project()?;
     let (repository, reference) = image(ask, permit)?;
     let Reference::Tag(tag) = reference else {

@@ -59,7 +59,7 @@ fn asked(list: &ListQuery) -> Result<Repositories, Error> {
 }
 
 /// A page of the repositories of the project in the path that one may see.
-pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     let list = ask.list()?;
     let key = ProjectKey::Name(ask.matched.param("project_name").unwrap_or_default().to_owned());
     // Who may see some repositories of it may know of the project.
@@ -74,7 +74,7 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// A page of all repositories that one may see.
-pub(super) async fn list_all(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn list_all(ask: &Ask<'_>) -> Result<Response, Error> {
     let list = ask.list()?;
     if !ask.principal().is_anonymous() {
         ask.logged_in()?;
@@ -150,13 +150,13 @@ fn page(ask: &Ask<'_>, list: &ListQuery, shown: Shown<RepositoryView>) -> Result
 }
 
 /// A repository.
-pub(super) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
     let view = ask.call.registry().repository(ask.project()?, &repository(ask)?).await?;
     Ask::json(&ask.call.registry().directory().read(|book| show::repository(book, &view)))
 }
 
 /// Changes what is said of a repository.
-pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: RepositoryReq = ask.read().await?;
     let (permit, name) = (ask.project()?, repository(ask)?);
     // Harbor escapes what browsers might take for markup, and so do its clients expect it.
@@ -181,7 +181,7 @@ fn escape(text: &str) -> String {
 }
 
 /// Deletes a repository with all that is in it.
-pub(super) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.call.registry().delete_repository(ask.project()?, &repository(ask)?, &ask.call.id).await?;
     Ok(Ask::done())
 }

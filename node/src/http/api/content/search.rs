@@ -18,7 +18,7 @@ const MAX_FOUND: usize = 100;
 const MAX_WORD: usize = 255;
 
 /// Finds projects and repositories. The anonymous find what is public.
-pub(super) async fn search(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn search(ask: &Ask<'_>) -> Result<Response, Error> {
     if !ask.principal().is_anonymous() {
         ask.logged_in()?;
     }

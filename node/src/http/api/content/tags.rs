@@ -14,7 +14,7 @@ use crate::http::error::Error;
 use storage::meta::TagView;
 
 /// Makes a tag. Harbor says no `Location`.
-pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: TagReq = ask.read().await?;
     let (name, reference) = (repository(ask)?, reference(ask)?);
     let tag = asked.name.unwrap_or_default();
@@ -24,7 +24,7 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// A page of the tags of an artifact.
-pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     let list = ask.list()?;
     flag(ask, "with_immutable_status", false)?;
     let registry = ask.call.registry();
@@ -58,7 +58,7 @@ fn compare(sort: &[SortKey], a: &TagView, b: &TagView) -> Ordering {
 }
 
 /// Removes a tag.
-pub(super) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
     let tag = ask.matched.param("tag_name").unwrap_or_default();
     let tag = tag.parse().map_err(|_| error::not_found("tag"))?;
     let (name, reference) = (repository(ask)?, reference(ask)?);

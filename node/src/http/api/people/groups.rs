@@ -7,42 +7,38 @@ use crate::http::api::ask::Ask;
 use crate::http::api::error;
 use crate::http::api::model::mesh::GroupMembers;
 use crate::http::api::model::people::{UserGroup, UserGroupReq, UserGroupSearchItem};
-use crate::http::api::table::Operation as Op;
 use crate::http::error::Error;
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "the frame gives each file its own operations alone")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::ListUserGroups => list(ask),
-        Op::CreateUserGroup => create(ask).await,
-        Op::SearchUserGroups => search(ask),
-        Op::GetUserGroup => Ask::json(&shown(&found(ask)?)),
-        Op::UpdateUserGroup => {
-            let asked: UserGroupReq = ask.read().await?;
-            let (permit, name) = (ask.system()?, asked.group_name.unwrap_or_default());
-            ask.call.registry().rename_group(permit, group(ask)?, &name, &ask.call.id).await?;
-            Ok(Ask::done())
-        }
-        Op::DeleteUserGroup => {
-            ask.call.registry().delete_group(ask.system()?, group(ask)?, &ask.call.id).await?;
-            Ok(Ask::done())
-        }
-        Op::GetGroupMembers => {
-            let group = found(ask)?;
-            let names = ask.call.registry().directory().read(|book| {
-                let users = group.is.members.iter().filter_map(|id| book.user_by_id(*id));
-                users.map(|user| user.name.to_string()).collect()
-            });
-            Ask::json(&GroupMembers { usernames: names })
-        }
-        Op::SetGroupMembers => {
-            let asked: GroupMembers = ask.read().await?;
-            let permit = ask.system()?;
-            ask.call.registry().set_group_members(permit, group(ask)?, &asked.usernames, &ask.call.id).await?;
-            Ok(Ask::done())
-        }
-        _ => Err(error::no_route()),
-    }
+pub(in crate::http::api) fn get_user_group(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ask::json(&shown(&found(ask)?))
+}
+
+pub(in crate::http::api) async fn update_user_group(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked: UserGroupReq = ask.read().await?;
+    let (permit, name) = (ask.system()?, asked.group_name.unwrap_or_default());
+    ask.call.registry().rename_group(permit, group(ask)?, &name, &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+pub(in crate::http::api) async fn delete_user_group(ask: &Ask<'_>) -> Result<Response, Error> {
+    ask.call.registry().delete_group(ask.system()?, group(ask)?, &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+pub(in crate::http::api) fn get_group_members(ask: &Ask<'_>) -> Result<Response, Error> {
+    let group = found(ask)?;
+    let names = ask.call.registry().directory().read(|book| {
+        let users = group.is.members.iter().filter_map(|id| book.user_by_id(*id));
+        users.map(|user| user.name.to_string()).collect()
+    });
+    Ask::json(&GroupMembers { usernames: names })
+}
+
+pub(in crate::http::api) async fn set_group_members(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked: GroupMembers = ask.read().await?;
+    let permit = ask.system()?;
+    ask.call.registry().set_group_members(permit, group(ask)?, &asked.usernames, &ask.call.id).await?;
+    Ok(Ask::done())
 }
 
 fn group(ask: &Ask<'_>) -> Result<u32, Error> {
@@ -65,7 +61,7 @@ fn shown(group: &GroupEntry) -> UserGroup {
     }
 }
 
-fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.system()?;
     let (asked, query) = (ask.list()?, ask.call.query()?);
     let (name, dn) = (query.one("group_name")?.unwrap_or_default(), query.one("ldap_group_dn")?.unwrap_or_default());
@@ -76,7 +72,7 @@ fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     page.map(|group| shown(&group)).respond(&ask.call.head.uri)
 }
 
-fn search(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn search(ask: &Ask<'_>) -> Result<Response, Error> {
     let (piece, asked) = piece(ask, "groupname")?;
     let page = ask
         .call
@@ -91,7 +87,7 @@ fn search(ask: &Ask<'_>) -> Result<Response, Error> {
     shown.respond(&ask.call.head.uri)
 }
 
-async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: UserGroupReq = ask.read().await?;
     let (name, dn) = (asked.group_name.unwrap_or_default(), asked.ldap_group_dn.unwrap_or_default());
     // One that is no kind of group is refused as such.

@@ -69,7 +69,7 @@ fn no_scope() -> Error {
     error::bad_request("scope is g for labels of the system, p for those of a project")
 }
 
-pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     let (asked, query) = (ask.list()?, ask.call.query()?);
     let project = match query.one("project_id")?.filter(|text| !text.is_empty()) {
         None => None,
@@ -94,7 +94,7 @@ pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     page.map(|label| show(&label, project)).respond(&ask.call.head.uri)
 }
 
-pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let LabelReq { name, description, color, scope, project_id, .. } = ask.read().await?;
     let permit = match scope.as_deref() {
@@ -126,7 +126,7 @@ fn permit(ask: &Ask<'_>, label: u32, verb: Verb) -> Result<LabelPermit, Error> {
     permit.map_err(|error| if error.status() == StatusCode::NOT_FOUND { absent() } else { error })
 }
 
-pub(super) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
     let label = id(ask, "label_id", "label")?;
     let permit = permit(ask, label, Verb::Read)?;
     let project = match &permit {
@@ -136,7 +136,7 @@ pub(super) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
     Ask::json(&show(&ask.call.registry().label(&permit, label)?, project))
 }
 
-pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let label = id(ask, "label_id", "label")?;
     permit(ask, label, Verb::Update)?;
     // Where a label stands is not changed: scope and project are sent back by clients and not obeyed.
@@ -147,7 +147,7 @@ pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-pub(super) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
     let label = id(ask, "label_id", "label")?;
     let permit = permit(ask, label, Verb::Delete)?;
     ask.call.registry().delete_label(&permit, label, &ask.call.id).await?;

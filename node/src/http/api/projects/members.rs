@@ -55,7 +55,7 @@ fn who(asked: &ProjectMember) -> Result<Who, Error> {
     who.ok_or_else(|| error::bad_request("at least one of member_user or member_group must be provided"))
 }
 
-pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     let (permit, query) = (ask.project()?, ask.call.query()?);
     let page = Page::read(&query)?;
     let named = query.one("entityname")?.filter(|name| !name.is_empty());
@@ -65,13 +65,13 @@ pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     page.of(members).map(|member| show(project, &member)).respond(&ask.call.head.uri)
 }
 
-pub(super) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
     let permit = ask.project()?;
     let member = ask.call.registry().membership(permit, id(ask, "mid", "member")?)?;
     Ask::json(&show(permit.project().settings.id, &member))
 }
 
-pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: ProjectMember = ask.read().await?;
     // Who is there already is told so first, whatever the role, as Harbor does: 0 is none.
     let (who, role) = (who(&asked)?, role(asked.role_id).unwrap_or_default());
@@ -80,14 +80,14 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(ask.created(&format!("/api/v2.0/projects/{project}/members/{made}")))
 }
 
-pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: RoleRequest = ask.read().await?;
     let (member, role) = (id(ask, "mid", "member")?, role(asked.role_id)?);
     ask.call.registry().change_member(ask.project()?, member, role, &ask.call.id).await?;
     Ok(Ask::done())
 }
 
-pub(super) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
     let (member, permit, registry) = (id(ask, "mid", "member")?, ask.project()?, ask.call.registry());
     let robots = match registry.membership(permit, member)?.entity {
         Entity::User(user) => {
@@ -116,12 +116,12 @@ fn show_grant(grant: Membership) -> Grant {
     }
 }
 
-pub(super) fn list_grants(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn list_grants(ask: &Ask<'_>) -> Result<Response, Error> {
     let page = Page::read(&ask.call.query()?)?;
     page.of(ask.call.registry().memberships(ask.project()?, true)).map(show_grant).respond(&ask.call.head.uri)
 }
 
-pub(super) async fn create_grant(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn create_grant(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let GrantReq { repository, entity_type, entity_name, role_id } = ask.read().await?;
     let who = match entity_type.as_str() {
         "u" => Who::UserNamed(entity_name),
@@ -134,7 +134,7 @@ pub(super) async fn create_grant(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(ask.created(&format!("/api/v2.0/mesh/projects/{project}/grants/{made}")))
 }
 
-pub(super) async fn delete_grant(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn delete_grant(ask: &Ask<'_>) -> Result<Response, Error> {
     let grant = id(ask, "grant_id", "grant")?;
     ask.call.registry().remove_member(ask.project()?, grant, true, &ask.call.id).await?;
     Ok(Ask::done())

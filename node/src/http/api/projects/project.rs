@@ -65,7 +65,7 @@ fn compare(keys: &[SortKey], a: &ProjectEntry, b: &ProjectEntry) -> Ordering {
     keys.iter().map(by).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     no_token(ask)?;
     let (asked, query, sight) = (ask.list()?, ask.call.query()?, ask.sight());
     let part = query.one("name")?.unwrap_or_default().to_lowercase();
@@ -91,7 +91,7 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 /// Who may make projects learns from it which names are taken; others learn only of what they may see.
-pub(super) fn head(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn head(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let name = query.one("project_name")?.ok_or_else(|| error::unprocessable("project_name in query is required"))?;
     let (gate, sight) = (ask.call.gate(), ask.sight());
@@ -105,7 +105,7 @@ pub(super) fn head(ask: &Ask<'_>) -> Result<Response, Error> {
     if there { Ok(Ask::done()) } else { Err(error::not_found("project")) }
 }
 
-pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let permit = |ask: &Ask<'_>| {
         let permit = ask.call.gate().permit_create_project(ask.principal());
         permit.map_err(|denied| refused_by_system(ask.call, denied))
@@ -333,12 +333,12 @@ pub(in crate::http::api) fn show(project: &ProjectEntry, about: &AboutProject) -
     }
 }
 
-pub(super) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
     let project = ask.project()?.project();
     Ask::json(&show(project, &ask.call.registry().about_project(&ask.sight(), project).await?))
 }
 
-pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: ProjectReq = ask.read().await?;
     let mut change = wanted(&asked)?;
     stand_for(ask, &asked, Some(ask.project()?.project()), &mut change)?;
@@ -346,7 +346,7 @@ pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-pub(super) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.call.registry().delete_project(ask.project()?, &ask.call.id).await?;
     Ok(Ask::done())
 }
@@ -357,29 +357,29 @@ fn named(ask: &Ask<'_>) -> Result<ProjectName, Error> {
     name.parse().map_err(|_| error::not_found("project"))
 }
 
-pub(super) async fn delete_full(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn delete_full(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.call.registry().delete_full_project(ask.administrator()?, &named(ask)?, &ask.call.id).await?;
     Ok(Ask::done())
 }
 
-pub(super) async fn merge(ask: &Ask<'_>, merges: bool) -> Result<Response, Error> {
+pub(in crate::http::api) async fn merge(ask: &Ask<'_>, merges: bool) -> Result<Response, Error> {
     ask.call.registry().merge_project(ask.administrator()?, &named(ask)?, merges, &ask.call.id).await?;
     Ok(Ask::done())
 }
 
-pub(super) async fn undelete(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn undelete(ask: &Ask<'_>) -> Result<Response, Error> {
     let (permit, name) = (ask.administrator()?, named(ask)?);
     let back = Box::pin(ask.call.registry().undelete_project(permit, &name, &ask.call.id)).await?;
     Ask::json(&Undeleted { manifests: number(back.manifests), lost: number(back.lost) })
 }
 
-pub(super) async fn deletable(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn deletable(ask: &Ask<'_>) -> Result<Response, Error> {
     let deletable = ask.call.registry().project_totals(ask.project()?).await?.repositories == 0;
     let message = if deletable { "" } else { "the project contains repositories, can not be deleted" };
     Ask::json(&ProjectDeletable { deletable, message: message.into() })
 }
 
-pub(super) async fn summary(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn summary(ask: &Ask<'_>) -> Result<Response, Error> {
     const MEMBERS: Permission = Permission::new(Resource::Member, Verb::List);
     const QUOTA: Permission = Permission::new(Resource::Quota, Verb::Read);
     let (permit, registry) = (ask.project()?, ask.call.registry());

@@ -41,7 +41,7 @@ async fn show(ask: &Ask<'_>, quota: &Allowed) -> Result<Quota, Error> {
     })
 }
 
-pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     let (query, registry) = (ask.call.query()?, ask.call.registry());
     let (page, sort) = (Page::read(&query)?, q::sort(query.one("sort")?.unwrap_or_default())?);
     let of_projects = query.one("reference")?.is_none_or(|kind| matches!(kind, "" | "project"));
@@ -77,12 +77,12 @@ pub(super) async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     Paged { items: shown, total: page.total, page: page.page }.respond(&ask.call.head.uri)
 }
 
-pub(super) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
     let quota = ask.call.registry().quota(ask.system()?, id(ask, "id", "quota")?)?;
     Ask::json(&show(ask, &quota).await?)
 }
 
-pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: QuotaUpdateReq = ask.read().await?;
     let hard = asked.hard.unwrap_or_default();
     let mut limits = hard.iter();

@@ -10,48 +10,44 @@ use crate::http::api::model::{Time, time};
 use crate::http::api::people::id;
 use crate::http::api::q::Field;
 use crate::http::api::sorted;
-use crate::http::api::table::Operation as Op;
 use crate::http::error::Error;
 use crate::policy::Permission;
 use crate::policy::roles::{ROLES, role_name, role_permissions};
 use crate::registry::RoleText;
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "the frame gives each file its own operations alone")]
-pub(super) async fn answer(operation: Op, ask: &mut Ask<'_>) -> Result<Response, Error> {
-    match operation {
-        Op::ListRoles => {
-            let asked = ask.list()?;
-            let page = ask.call.registry().directory().read(|book| sorted::page(&asked, all(book), field));
-            page.respond(&ask.call.head.uri)
-        }
-        Op::GetRole => {
-            let id = id(ask, "role_id")?;
-            let role =
-                ask.call.registry().directory().read(|book| built_in(id).or_else(|| book.role_by_id(id).map(own)));
-            Ask::json(&role.ok_or_else(|| error::not_found("role"))?)
-        }
-        Op::CreateRole => {
-            let asked: RoleReq = ask.read().await?;
-            let (name, text) = (asked.name.clone().unwrap_or_default(), text(asked)?);
-            let id = ask.call.registry().create_role(ask.administrator()?, &name, &text, &ask.call.id).await?;
-            Ok(ask.created(&format!("/api/v2.0/mesh/roles/{id}")))
-        }
-        Op::UpdateRole => {
-            let asked: RoleReq = ask.read().await?;
-            let id = own_id(ask)?;
-            let name = ask.call.registry().directory().read(|book| book.role_by_id(id).map(|role| role.name.clone()));
-            if name.is_some_and(|name| asked.name.as_deref().is_some_and(|said| *said != *name)) {
-                return Err(error::bad_request("the name of a role stays as it is"));
-            }
-            ask.call.registry().change_role(ask.administrator()?, id, &text(asked)?, &ask.call.id).await?;
-            Ok(Ask::done())
-        }
-        Op::DeleteRole => {
-            ask.call.registry().delete_role(ask.administrator()?, own_id(ask)?, &ask.call.id).await?;
-            Ok(Ask::done())
-        }
-        _ => Err(error::no_route()),
+pub(in crate::http::api) fn list_roles(ask: &Ask<'_>) -> Result<Response, Error> {
+    let asked = ask.list()?;
+    let page = ask.call.registry().directory().read(|book| sorted::page(&asked, all(book), field));
+    page.respond(&ask.call.head.uri)
+}
+
+pub(in crate::http::api) fn get_role(ask: &Ask<'_>) -> Result<Response, Error> {
+    let id = id(ask, "role_id")?;
+    let role = ask.call.registry().directory().read(|book| built_in(id).or_else(|| book.role_by_id(id).map(own)));
+    Ask::json(&role.ok_or_else(|| error::not_found("role"))?)
+}
+
+pub(in crate::http::api) async fn create_role(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked: RoleReq = ask.read().await?;
+    let (name, text) = (asked.name.clone().unwrap_or_default(), text(asked)?);
+    let id = ask.call.registry().create_role(ask.administrator()?, &name, &text, &ask.call.id).await?;
+    Ok(ask.created(&format!("/api/v2.0/mesh/roles/{id}")))
+}
+
+pub(in crate::http::api) async fn update_role(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let asked: RoleReq = ask.read().await?;
+    let id = own_id(ask)?;
+    let name = ask.call.registry().directory().read(|book| book.role_by_id(id).map(|role| role.name.clone()));
+    if name.is_some_and(|name| asked.name.as_deref().is_some_and(|said| *said != *name)) {
+        return Err(error::bad_request("the name of a role stays as it is"));
     }
+    ask.call.registry().change_role(ask.administrator()?, id, &text(asked)?, &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+pub(in crate::http::api) async fn delete_role(ask: &Ask<'_>) -> Result<Response, Error> {
+    ask.call.registry().delete_role(ask.administrator()?, own_id(ask)?, &ask.call.id).await?;
+    Ok(Ask::done())
 }
 
 /// The role of the path, which is none of the built-in ones.

@@ -14,7 +14,7 @@ use crate::policy::{Denied, On, Permission, Resource, Verb, permission_of};
 /// What one has to hold in a project to ask about others there.
 const MEMBERS: Permission = Permission::new(Resource::Member, Verb::Create);
 
-pub(super) fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
     let who = ask.logged_in()?;
     let query = ask.call.query()?;
     let needed = |name: &'static str| {

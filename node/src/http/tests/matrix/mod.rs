@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use self::model::{Object, expected};
 use self::world::{REPOSITORY, Scheme, World};
 use crate::http::api::route::{Holds, Need, PREFIX, Route};
-use crate::http::api::table::{Operation as Op, ROUTES};
+use crate::http::api::table;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/tests/matrix/matrix.txt");
 
@@ -46,7 +46,7 @@ pub(super) const REGISTRY: [(&str, &str); 15] = [
 ];
 
 fn rows() -> Vec<Row> {
-    let mut rows: Vec<Row> = ROUTES.iter().flat_map(rows_of).collect();
+    let mut rows: Vec<Row> = table::all().iter().flat_map(rows_of).collect();
     for object in [Object::Own, Object::Foreign, Object::Open, Object::Absent] {
         for (method, path) in REGISTRY {
             let target = move |world: &World| {
@@ -77,8 +77,8 @@ fn objects(route: &Route) -> Vec<Object> {
         }
     } else if has("{robot_id}")
         || has("{label_id}")
-        || route.operation == Op::ListRobot
-        || route.operation == Op::ListLabels
+        || route.operation == "ListRobot"
+        || route.operation == "ListLabels"
     {
         objects.extend([Object::None, Object::Own, Object::Foreign, Object::Absent]);
     } else if has('{'.to_string().as_str()) {
@@ -124,9 +124,9 @@ fn path(route: &Route, object: Object, world: &World) -> String {
         .collect();
     let project = |key: &str| world.things.ids.get(&format!("{key} quota")).map_or(999_999, |id| *id);
     let listed = object != Object::None;
-    if route.operation == Op::ListRobot && listed {
+    if route.operation == "ListRobot" && listed {
         pairs.push(format!("q=Level%3Dproject,ProjectID%3D{}", project(object.project())));
-    } else if route.operation == Op::ListLabels {
+    } else if route.operation == "ListLabels" {
         let scope = if listed { format!("scope=p&project_id={}", project(object.project())) } else { "scope=g".into() };
         pairs.push(scope);
     }

@@ -11,38 +11,39 @@ use serde_json::{Value, json};
 
 use self::world::{Asking, By, Outsider, SAID, Told, World};
 use super::matrix::REGISTRY;
-use crate::http::api::route::{Holds, Listing, PREFIX, Param, Reach, Route, find};
-use crate::http::api::table::{Operation as Op, ROUTES};
+use crate::http::api::paths::find;
+use crate::http::api::route::{Holds, Listing, PREFIX, Param, Reach, Route};
+use crate::http::api::table;
 
 /// Reads that tell even an administrator nothing of projects and what belongs to them.
-const OF_NOTHING_PRIVATE: &[Op] = &[
-    Op::GetPing,
-    Op::GetHealth,
-    Op::GetSystemInfo,
-    Op::GetCert,
-    Op::GetCurrentUserInfo,
-    Op::GetPermissions,
-    Op::ListRegistryProviderTypes,
-    Op::ListRegistryProviderInfos,
-    Op::ListAuditLogEventTypes,
-    Op::GetPurgeHistory,
-    Op::GetPurgeSchedule,
-    Op::GetPurgeJob,
-    Op::GetPurgeJobLog,
-    Op::GetInternalconfig,
-    Op::GetConfigurations,
-    Op::ListConflicts,
-    Op::GetMesh,
-    Op::ListPending,
-    Op::ShowMigration,
-    Op::PingSite,
-    Op::ListRoles,
-    Op::GetRole,
-    Op::GetOpenapi,
+const OF_NOTHING_PRIVATE: &[&str] = &[
+    "getPing",
+    "getHealth",
+    "getSystemInfo",
+    "getCert",
+    "getCurrentUserInfo",
+    "getPermissions",
+    "listRegistryProviderTypes",
+    "listRegistryProviderInfos",
+    "listAuditLogEventTypes",
+    "getPurgeHistory",
+    "getPurgeSchedule",
+    "getPurgeJob",
+    "getPurgeJobLog",
+    "getInternalconfig",
+    "getConfigurations",
+    "listConflicts",
+    "getMesh",
+    "listPending",
+    "showMigration",
+    "pingSite",
+    "listRoles",
+    "getRole",
+    "getOpenapi",
 ];
 
 /// Where everybody with an account finds accounts and groups by their names, to make them members.
-const FINDS_ACCOUNTS: [Op; 2] = [Op::SearchUsers, Op::SearchUserGroups];
+const FINDS_ACCOUNTS: [&str; 2] = ["searchUsers", "searchUserGroups"];
 
 /// What lists can be asked for: a key of `q` and what of the private things has it.
 fn filters(world: &World) -> Vec<(&'static str, String)> {
@@ -131,13 +132,13 @@ fn body(route: &Route, world: &World) -> Value {
     let access = json!([{ "resource": "repository", "action": "pull" }]);
     let permissions = json!([{ "kind": "project", "namespace": "vault", "access": access }]);
     match route.operation {
-        Op::CreateProject => json!({ "project_name": "vault", "registries": ["hidden-hub"] }),
-        Op::CreateRobot => json!({ "name": "x", "level": "project", "duration": 1, "permissions": permissions }),
-        Op::UpdateRobot => json!({ "permissions": permissions }),
-        Op::CreateLabel => json!({ "name": "x", "scope": "p", "project_id": project }),
-        Op::AddLabel => json!({ "id": world.id("label_id") }),
-        Op::SetGroupMembers => json!({ "usernames": ["stranger"] }),
-        Op::CreateProjectMember => json!({ "role_id": 1, "member_user": { "username": "stranger" } }),
+        "createProject" => json!({ "project_name": "vault", "registries": ["hidden-hub"] }),
+        "CreateRobot" => json!({ "name": "x", "level": "project", "duration": 1, "permissions": permissions }),
+        "UpdateRobot" => json!({ "permissions": permissions }),
+        "CreateLabel" => json!({ "name": "x", "scope": "p", "project_id": project }),
+        "addLabel" => json!({ "id": world.id("label_id") }),
+        "setGroupMembers" => json!({ "usernames": ["stranger"] }),
+        "createProjectMember" => json!({ "role_id": 1, "member_user": { "username": "stranger" } }),
         _ => {
             assert!(route.places.iter().all(|place| *place == "repository"), "no body is planted for {}", route.path);
             json!({ "repository": "vault/plan", "tag": "v1" })
@@ -233,11 +234,11 @@ fn differing(outsider: &Outsider, askings: &[Asking], there: &[Option<Told>], go
 #[tokio::test]
 async fn private_things_show_nowhere() {
     let world = World::new().await;
-    let routes = || ROUTES.iter().filter(|route| !FINDS_ACCOUNTS.contains(&route.operation));
+    let routes = || table::all().iter().filter(|route| !FINDS_ACCOUNTS.contains(&route.operation));
     let askings: Vec<Asking> =
         routes().flat_map(|route| askings_of(route, &world)).chain(askings_of_clients(&world)).collect();
     let reads = || {
-        ROUTES
+        table::all()
             .iter()
             .filter(|route| route.method == "GET")
             .flat_map(|route| askings_of(route, &world).into_iter().map(|asking| (route.operation, asking)))
@@ -264,13 +265,13 @@ async fn private_things_show_nowhere() {
         askings.len(),
         wrong.join("\n")
     );
-    let mut asked_in_vain: BTreeSet<Op> = reads().map(|(operation, _)| operation).collect();
+    let mut asked_in_vain: BTreeSet<&str> = reads().map(|(operation, _)| operation).collect();
     for ((operation, asking), known) in reads().zip(&known) {
         if world.order(&asking).await != *known {
             asked_in_vain.remove(&operation);
         }
     }
-    let expected: BTreeSet<Op> = OF_NOTHING_PRIVATE.iter().copied().collect();
+    let expected: BTreeSet<&str> = OF_NOTHING_PRIVATE.iter().copied().collect();
     assert_eq!(
         asked_in_vain, expected,
         "routes that were asked about nothing private, and those known to tell nothing of it"

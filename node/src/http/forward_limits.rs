@@ -1,0 +1,70 @@
+//! Limits on the requests that wait for other sites. A site that stalls delays only the requests for that site.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
+
+use protocol::identity::NodeKey;
+
+use crate::workers::places::{Bounds, Full, Party, Place, Places};
+
+/// For one destination.
+const EACH_SITE: Bounds = Bounds { places: 16, places_each: 4, waiting: 512, waiting_each: 128 };
+
+/// For all destinations that are reached over an authority: fewer than a link has streams.
+const OVER_AUTHORITY: Bounds = Bounds { places: 48, places_each: 16, waiting: 512, waiting_each: 128 };
+
+/// Has at most one entry for each site that was let in, and one for "any authority".
+#[derive(Debug)]
+pub(super) struct ForwardLimits {
+    by_site: Mutex<HashMap<Option<NodeKey>, Places>>,
+    over_authority: Places,
+}
+
+impl ForwardLimits {
+    pub(super) fn new() -> Self {
+        Self { by_site: Mutex::default(), over_authority: Places::new(OVER_AUTHORITY) }
+    }
+
+    /// Waits until `party` may send one more request to `site`, or to any authority.
+    pub(super) async fn take(
+        &self,
+        party: Party,
+        site: Option<NodeKey>,
+        over_authority: bool,
+    ) -> Result<Vec<Place>, Full> {
+        let places = {
+            let mut by_site = self.by_site.lock().unwrap_or_else(PoisonError::into_inner);
+            by_site.entry(site).or_insert_with(|| Places::new(EACH_SITE)).clone()
+        };
+        let mut taken = vec![places.take(party).await?];
+        if over_authority {
+            taken.push(self.over_authority.take(party).await?);
+        }
+        Ok(taken)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Poll, Waker};
+
+    use super::*;
+
+    #[test]
+    fn a_site_that_stalls_leaves_room_for_the_others() {
+        for over_authority in [false, true] {
+            let limits = ForwardLimits::new();
+            let take = |user, site| {
+                let taking = std::pin::pin!(limits.take(Party::User(user), Some(NodeKey([site; 32])), over_authority));
+                if let Poll::Ready(taken) = taking.poll(&mut Context::from_waker(Waker::noop())) {
+                    taken.ok()
+                } else {
+                    None
+                }
+            };
+            let stalled: Vec<_> = (0..200).filter_map(|request| take(request % 10, 1)).collect();
+            assert_eq!(stalled.len(), EACH_SITE.places);
+            assert!(take(0, 2).is_some() && take(11, 2).is_some());
+        }
+    }
+}
