@@ -77,7 +77,9 @@ fn run(plan: &Plan) -> io::Result<String> {
     let dir = parent.join(format!("run-{}", std::process::id()));
     fs::create_dir_all(&dir)?;
     let dir = fs::canonicalize(dir)?;
-    let ground = Ground { dir, portolan: plan.portolan.clone().unwrap_or_else(|| target.join("release/portolan")) };
+    let against = plan.against.as_ref().map(fs::canonicalize).transpose()?;
+    let ground =
+        Ground { dir, against, portolan: plan.portolan.clone().unwrap_or_else(|| target.join("release/portolan")) };
     eprintln!("the servers' directories are below {}", ground.dir.display());
     let outcome = measure(&ground, plan);
     let removed = fs::remove_dir_all(&ground.dir);

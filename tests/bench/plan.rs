@@ -8,7 +8,7 @@ use crate::client::PushStyle;
 use crate::footprint::AT_ONCE;
 use crate::machine;
 use crate::push::LAYERS;
-use crate::server::Ground;
+use crate::server::{Contestant, Ground};
 
 /// What `--help` prints.
 pub(crate) const USAGE: &str = "\
@@ -24,6 +24,7 @@ Usage: cargo bench-node [OPTIONS]
   --monolithic       push by POST and PUT in place of POST, PATCH and PUT
   --dir DIR          where the servers' directories go: a real disk, about 20 GiB of it free [target/bench]
   --portolan FILE    the binary to measure [target/release/portolan]
+  --against FILE     compare with another build, in place of the peers, in the pull and push rows
   --no-build         don't build it first
 
 Rows: ";
@@ -165,6 +166,8 @@ pub(crate) struct Plan {
     pub(crate) build: bool,
     /// The binary to measure, when not the usual one.
     pub(crate) portolan: Option<PathBuf>,
+    /// Another build to compare it with.
+    pub(crate) against: Option<PathBuf>,
     /// Directory of the run, when not the usual one.
     pub(crate) dir: Option<PathBuf>,
     /// Whether the sizes are those of the bars.
@@ -180,7 +183,7 @@ impl Plan {
     pub(crate) fn from_args(mut args: impl Iterator<Item = String>) -> Result<Option<Self>, String> {
         let (mut rounds, mut seconds, mut records, mut rows) = (None, None, None, Vec::new());
         let (mut quick, mut build, mut style) = (false, true, PushStyle::Streamed);
-        let (mut portolan, mut dir) = (None, None);
+        let (mut portolan, mut against, mut dir) = (None, None, None);
         while let Some(arg) = args.next() {
             let mut value = || args.next().ok_or_else(|| format!("{arg} wants a value"));
             match arg.as_str() {
@@ -197,6 +200,7 @@ impl Plan {
                 "--monolithic" => style = PushStyle::Monolithic,
                 "--no-build" => build = false,
                 "--portolan" => portolan = Some(value()?.into()),
+                "--against" => against = Some(value()?.into()),
                 "--dir" => dir = Some(value()?.into()),
                 "--help" | "-h" => return Ok(None),
                 _ => return Err(format!("unknown argument {arg}; see --help")),
@@ -225,6 +229,7 @@ impl Plan {
             rest: Duration::from_secs(scaled(600, 10) as u64),
             build,
             portolan,
+            against,
             dir,
             quick,
             rows: if rows.is_empty() { Row::ALL.to_vec() } else { rows },
@@ -249,6 +254,11 @@ impl Plan {
         }
         eprintln!("filling the page cache");
         machine::fill_page_cache(&ground.dir)
+    }
+
+    /// The servers of a stage: the usual ones, or the two builds that are compared.
+    pub(crate) fn contestants<'a>(&self, usual: &'a [Contestant]) -> &'a [Contestant] {
+        if self.against.is_some() { &[Contestant::Portolan, Contestant::OtherBuild] } else { usual }
     }
 
     /// Whether a row is to be measured.

@@ -36,7 +36,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     }
     plan.warm(ground)?;
     let all = [Portolan, NginxBuffered, NginxSendfile, Registry];
-    let mut field = Field::start(ground, "pull", &all);
+    let mut field = Field::start(ground, "pull", plan.contestants(&all));
     large(&mut field, plan, report);
     small(&mut field, plan, report);
     manifest(&mut field, plan, report);

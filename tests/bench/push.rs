@@ -31,7 +31,7 @@ pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Resu
     let all = [Portolan, PortolanUnsynced, Registry];
     plan.warm(ground)?;
     let who = if plan.wants(Row::PushLarge) { &all[..] } else { &[Portolan, Registry] };
-    let field = Field::start(ground, "push", who);
+    let field = Field::start(ground, "push", plan.contestants(who));
     large(&field, plan, report);
     small(&field, plan, report);
     if plan.wants(Row::Image) {

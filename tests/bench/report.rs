@@ -3,8 +3,9 @@
 
 use std::fmt::Write as _;
 
-use crate::contest::{Series, Spread};
+use crate::contest::{Series, Spread, ratio};
 use crate::load::Sample;
+use crate::server::Contestant;
 
 /// How a figure must compare with its bar.
 #[derive(Clone, Copy)]
@@ -60,6 +61,13 @@ impl Report {
 
     /// The figures of all contestants of one measurement.
     pub(crate) fn figures(&mut self, what: &str, unit: Unit, all: &[Series]) {
+        let rate = match unit {
+            Unit::Bytes => Sample::mib_per_second,
+            Unit::Requests => Sample::per_second,
+        };
+        if let Some(result) = ratio(all, Contestant::Portolan, Contestant::OtherBuild, rate) {
+            self.bar(what, "rate / the other build", Bar::AtLeast(0.95), " ×", Some(result));
+        }
         for series in all {
             let (rate, cpu) = match unit {
                 Unit::Bytes => {

@@ -37,6 +37,8 @@ pub(crate) enum Contestant {
     Portolan,
     /// Portolan with `storage.sync` off, to see what durability costs.
     PortolanUnsynced,
+    /// The build that `--against` names.
+    OtherBuild,
     /// nginx serving files through user-space buffers.
     NginxBuffered,
     /// nginx serving files by sendfile, descriptors cached.
@@ -51,6 +53,7 @@ impl Contestant {
         match self {
             Self::Portolan => "Portolan",
             Self::PortolanUnsynced => "Portolan, syncing off",
+            Self::OtherBuild => "the other build",
             Self::NginxBuffered => "nginx, no sendfile",
             Self::NginxSendfile => "nginx, sendfile",
             Self::Registry => "docker-registry",
@@ -64,6 +67,8 @@ pub(crate) struct Ground {
     pub(crate) dir: PathBuf,
     /// The `portolan` binary.
     pub(crate) portolan: PathBuf,
+    /// Another build to compare it with.
+    pub(crate) against: Option<PathBuf>,
 }
 
 /// A running server.
@@ -105,6 +110,9 @@ impl Server {
         let mut command = match who {
             Contestant::Portolan | Contestant::PortolanUnsynced => portolan(&ground.portolan, &data, addr, who),
             Contestant::NginxBuffered | Contestant::NginxSendfile => nginx(home, &data, addr, who)?,
+            Contestant::OtherBuild => {
+                portolan(ground.against.as_ref().ok_or(io::ErrorKind::NotFound)?, &data, addr, who)
+            }
             Contestant::Registry => registry(home, &data, addr)?,
         };
         let log = home.join("log");
@@ -121,7 +129,7 @@ impl Server {
         })?;
         server.ready_after = start.elapsed();
         server.pids = process::family(server.child.id());
-        if matches!(who, Contestant::Portolan | Contestant::PortolanUnsynced) {
+        if matches!(who, Contestant::Portolan | Contestant::PortolanUnsynced | Contestant::OtherBuild) {
             server.bearer = Some(Bearer::new(addr, REPOSITORY, PASSWORD));
         }
         Ok(server)
@@ -129,7 +137,7 @@ impl Server {
 
     fn wait_ready(&mut self, start: Instant) -> io::Result<()> {
         let (target, wanted) = match self.who {
-            Contestant::Portolan | Contestant::PortolanUnsynced => ("/readyz", 200),
+            Contestant::Portolan | Contestant::PortolanUnsynced | Contestant::OtherBuild => ("/readyz", 200),
             Contestant::Registry => ("/v2/", 200),
             Contestant::NginxBuffered | Contestant::NginxSendfile => ("/", 403),
         };
@@ -176,7 +184,7 @@ impl Server {
     pub(crate) fn blob_file(&self, digest: &Digest) -> PathBuf {
         let hex = digest.hex();
         match self.who {
-            Contestant::Portolan | Contestant::PortolanUnsynced => {
+            Contestant::Portolan | Contestant::PortolanUnsynced | Contestant::OtherBuild => {
                 self.data.join("blobs/sha256").join(&hex[..2]).join(&hex)
             }
             Contestant::Registry => {
