@@ -1,0 +1,159 @@
+# The stages of tests/run, which sources this file.
+#
+# A stage is a function `stage_NAME`, named in `stages`, `limits` and `everything`. It fails by its status, and counts as
+# skipped when it adds a line to the file $PORTOLAN_SKIPPED. All stages of a run share the folder $scratch.
+
+stages=(setup fmt docs deny build test conformance clients harbor manual install fuzz clippy doc)
+
+# Seconds after which a stage counts as hung. Those of clippy and doc allow for their low priority.
+declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [test]=3000 [conformance]=1200 [clients]=1500
+    [harbor]=1500 [manual]=1200 [install]=1200 [fuzz]=1200 [clippy]=4500 [doc]=4500)
+
+everything() {
+    in_background 0 setup fmt docs deny
+    # On a bare machine the build needs the C compiler from setup.
+    command -v cc >/dev/null || wait
+    in_order build
+    wait
+    # The lints get the processor time that the tests leave while they wait.
+    in_background 19 clippy doc
+    in_order test conformance clients harbor manual install fuzz
+    wait
+}
+
+stage_setup() { tests/setup; }
+
+stage_fmt() { cargo fmt --all --check && cargo fmt --check --manifest-path tests/fuzz/Cargo.toml; }
+
+stage_build() {
+    cargo build --workspace --bin portolan --tests --message-format json-render-diagnostics >"$scratch/build.json"
+}
+
+# Every test program, less the stories that the next three stages pick by name.
+stage_test() {
+    built || return 1
+    local failed=0 program computing=() others=()
+    for program in "${!folders[@]}"; do
+        case ${program##*/} in
+            it-*) ;;
+            # These run in virtual time, so a low priority cannot make them fail.
+            protocol-* | simulations-*) computing+=("$program") ;;
+            *) others+=("$program") ;;
+        esac
+    done
+    niceness=10 run_each "${computing[@]}" >"$scratch/computing.log" 2>&1 &
+    trap 'cat "$scratch/computing.log"' EXIT
+    # Stories mostly wait for other processes.
+    RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 2))} \
+        run_named it --skip oci_conformance_ --skip real_client_over_ --skip harbor_client_ || failed=1
+    run_each "${others[@]}" || failed=1
+    wait $! || failed=1
+    return "$failed"
+}
+
+stage_conformance() { built && run_named it oci_conformance_; }
+
+stage_clients() { built && run_named it real_client_over_; }
+
+stage_harbor() { built && run_named it harbor_client_; }
+
+stage_manual() { built && tests/manual/run; }
+
+stage_install() { built && PORTOLAN=${PORTOLAN:-$PORTOLAN_BIN} tests/install/run quick; }
+
+# Replays the corpora. The search with libFuzzer is in tests/long.
+stage_fuzz() { built && run_named replay; }
+
+stage_clippy() { cargo clippy --quiet --workspace --all-targets -- -D warnings; }
+
+stage_doc() {
+    RUSTDOCFLAGS="-D warnings" cargo doc --quiet --workspace --no-deps --document-private-items &&
+        cargo test --quiet --workspace --doc
+}
+
+stage_deny() {
+    if ! command -v cargo-deny >/dev/null; then
+        skip "cargo-deny is missing"
+        return
+    fi
+    cargo deny check --hide-inclusion-graph bans licenses sources || return 1
+    # The advisory database lives in a git repository outside, which not every machine reaches.
+    if timeout 120 cargo deny fetch db >"$scratch/fetch" 2>&1; then
+        cargo deny --offline check advisories
+    else
+        echo "advisories: NOT checked, their database cannot be fetched from here"
+    fi
+}
+
+# Links between documents lead somewhere, every Rust file says what it is, every script parses.
+stage_docs() {
+    local failed=0 file link target
+    while IFS= read -r file; do
+        while IFS= read -r link; do
+            target=${link%%#*}
+            target=${target%% *}
+            [[ -z $target || $target == *://* || $target == mailto:* ]] && continue
+            if [[ ! -e $(dirname "$file")/$target ]]; then
+                echo "$file: link to $link leads nowhere"
+                failed=1
+            fi
+        done < <(grep -oP '(?<!`)\]\(\K[^)]+(?=\))' "$file")
+    done < <(git ls-files -co --exclude-standard '*.md')
+    while IFS= read -r file; do
+        if ! head -n 1 "$file" | grep -q '^//!'; then
+            echo "$file: does not open with what it is"
+            failed=1
+        fi
+    done < <(git ls-files -co --exclude-standard '*.rs')
+    for file in tests/run tests/stages.sh tests/long tests/setup tests/fuzz/run .ci/run; do
+        bash -n "$file" || failed=1
+    done
+    return "$failed"
+}
+
+skip() {
+    echo "SKIPPED: $1" | tee -a "$PORTOLAN_SKIPPED"
+}
+
+# Builds, unless this run has done so. Sets PORTOLAN_BIN, and `folders`: the package folder of each test program.
+#
+# The stages start these programs themselves, because `cargo test` would wait for clippy's lock on the target directory.
+built() {
+    local report=$scratch/build.json program manifest
+    [[ -e $report ]] || stage_build
+    if ! jq -se 'last.success' "$report" >/dev/null; then
+        echo "the build failed, or jq is missing (tests/setup installs it)"
+        return 1
+    fi
+    declare -gA folders=()
+    while IFS=$'\t' read -r program manifest; do
+        folders[$program]=${manifest%/*}
+    done < <(jq -r 'select(.executable and .profile.test) | [.executable, .manifest_path] | @tsv' "$report")
+    program=$(jq -r 'select(.executable and .target.name == "portolan" and (.profile.test | not)).executable' "$report")
+    export PORTOLAN_BIN=${PORTOLAN_BIN:-$program}
+}
+
+# run_program PATH ARGUMENT...: runs a test program in its package's folder, as cargo does.
+run_program() {
+    echo "Running ${1#"$PWD"/}"
+    CARGO_MANIFEST_DIR=${folders[$1]} nice -n "${niceness-0}" env -C "${folders[$1]}" "$@"
+}
+
+run_each() {
+    local program failed=0
+    for program in "$@"; do run_program "$program" || failed=1; done
+    return "$failed"
+}
+
+# run_named TARGET ARGUMENT...: runs that target of the package `tests`. Arguments that select no test are a failure.
+run_named() {
+    local program
+    for program in "${!folders[@]}"; do
+        if [[ ${program##*/} == "$1"-* && $("$program" --list "${@:2}") == *': test'* ]]; then
+            run_program "$program" "${@:2}"
+            return
+        fi
+    done
+    echo "no test matches: $*"
+    return 1
+}
