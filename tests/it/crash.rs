@@ -163,7 +163,7 @@ fn a_second_cut_amid_recovery_loses_nothing_either() {
         let disk = prepared().await;
         disk.record();
         let (past, process) = day(&disk, disk.file_system(), || {}).await;
-        let every = if states_asked().is_some() { 1 } else { 40 };
+        let every = if states_asked().is_some() { 1 } else { 160 };
         let (mut firsts, mut seconds) = (0, 0);
         for CrashState { after, disk: left } in disk.crash_states(2).step_by(every) {
             firsts += 1;

@@ -8,8 +8,11 @@
 
 use std::time::{Duration, Instant};
 
-/// How often the condition is asked: short against a daemon's start, long against the cost of asking.
-const PAUSE: Duration = Duration::from_millis(25);
+/// The shortest pause between two polls: short against a daemon's start.
+const MIN_PAUSE: Duration = Duration::from_millis(25);
+
+/// The longest pause between two polls.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Polls `condition` until it gives a value, and panics with `what` when `limit` has passed without one.
 pub fn until<T>(what: &str, limit: Duration, condition: impl FnMut() -> Option<T>) -> T {
@@ -18,15 +21,18 @@ pub fn until<T>(what: &str, limit: Duration, condition: impl FnMut() -> Option<T
 
 /// Polls `condition` until it gives a value or `limit` has passed.
 pub fn within<T>(limit: Duration, mut condition: impl FnMut() -> Option<T>) -> Option<T> {
-    let deadline = Instant::now() + limit;
+    let begin = Instant::now();
     loop {
+        let poll = Instant::now();
         if let Some(value) = condition() {
             return Some(value);
         }
-        if Instant::now() >= deadline {
+        if begin.elapsed() >= limit {
             return None;
         }
-        std::thread::sleep(PAUSE);
+        // A poll that starts a program would keep a core busy. Such polls become rarer as the wait goes on.
+        let pause = (poll.elapsed() * 20).min(begin.elapsed() / 4);
+        std::thread::sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE));
     }
 }
 

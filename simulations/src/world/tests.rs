@@ -52,7 +52,7 @@ fn each_safeguard_left_out_breaks_what_it_guards_and_nothing_else() {
     assert_eq!(proven, BTreeSet::from(of_the_disk));
 }
 
-/// Schedules of sites: 200 in all, with those that must break.
+/// Runs the first few seeds of a scenario; `tests/long simulation` runs thousands.
 fn sites_agree(scenario: &str, seeds: std::ops::Range<u64>) {
     let verdict = Verdict::of(&Scenario::load(scenario).unwrap(), seeds).unwrap();
     assert!(verdict.is_good(), "{verdict}");
@@ -60,39 +60,39 @@ fn sites_agree(scenario: &str, seeds: std::ops::Range<u64>) {
 
 #[test]
 fn sites_agree_after_plain_faults() {
-    sites_agree("sites", 0..50);
+    sites_agree("sites", 0..12);
 }
 
 #[test]
 fn sites_agree_about_verdicts() {
-    sites_agree("sites-verdicts", 0..30);
+    sites_agree("sites-verdicts", 0..10);
 }
 
 #[test]
 fn sites_agree_after_being_set_back() {
-    sites_agree("sites-rollback", 0..15);
-    sites_agree("sites-revert", 0..10);
+    sites_agree("sites-rollback", 0..5);
+    sites_agree("sites-revert", 0..4);
 }
 
 #[test]
 fn sites_agree_after_their_clocks_are_put_right() {
-    sites_agree("sites-clocks", 0..10);
-    sites_agree("sites-clocks-hours", 0..10);
+    sites_agree("sites-clocks", 0..4);
+    sites_agree("sites-clocks-hours", 0..4);
 }
 
 #[test]
 fn sites_agree_in_spite_of_liars() {
-    sites_agree("sites-liars", 0..15);
+    sites_agree("sites-liars", 0..5);
 }
 
 #[test]
 fn sites_agree_after_coming_and_going() {
-    sites_agree("sites-churn", 0..15);
+    sites_agree("sites-churn", 0..5);
 }
 
 #[test]
 fn twenty_and_fifty_sites_agree() {
-    sites_agree("sites-middle", 0..2);
+    sites_agree("sites-middle", 0..1);
     sites_agree("sites-large", 0..1);
 }
 

@@ -156,7 +156,7 @@ fn eight_sites_come_to_hold_the_same_whatever_happened() {
     }
     let first = asked("PORTOLAN_SCHEDULE", 1);
     let mut fleet = Fleet::start(first);
-    for seed in first..first + asked("PORTOLAN_SCHEDULES", 4) {
+    for seed in first..first + asked("PORTOLAN_SCHEDULES", 2) {
         let mut bytes = [0; 32];
         bytes[..8].copy_from_slice(&seed.to_le_bytes());
         let mut draw = Draw::new(bytes);

@@ -200,10 +200,13 @@ mod tests {
         header.set_path("shop/zeros").unwrap();
         header.set_size(1 << 30);
         header.set_cksum();
-        let mut bomb = GzEncoder::new(Vec::new(), Compression::best());
-        bomb.write_all(header.as_bytes()).unwrap();
-        (0..1024).for_each(|_| bomb.write_all(&zeros).unwrap());
-        let bomb = bomb.finish().unwrap();
+        // Gzip members in a row are one stream, so the zeros are compressed only once.
+        let member = |bytes: &[u8]| {
+            let mut member = GzEncoder::new(Vec::new(), Compression::best());
+            member.write_all(bytes).unwrap();
+            member.finish().unwrap()
+        };
+        let bomb = [member(header.as_bytes()), member(&zeros).repeat(1024)].concat();
         assert!((bomb.len() as u64) < MAX_ARCHIVE, "{} bytes are taken", bomb.len());
         assert!(file(&bomb, "values.yaml").unwrap_err().to_string().contains("too much"));
         let long = vec![b'#'; MAX_FILE as usize + 1];
