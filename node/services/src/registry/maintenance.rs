@@ -6,14 +6,13 @@ use std::time::Duration;
 use protocol::Timestamp;
 use protocol::record::governed::Metadata;
 use protocol::seam::Clock;
-use serde::{Deserialize, Serialize};
 
 use super::untagged::Untagged;
 use super::{Fault, Registry};
 use crate::policy::AdminPermit;
 use ground::workers::Scope;
 use storage::audit::{Audit, AuditError, AuditSink, Verified};
-use storage::meta::{Act, Counts, Via};
+use storage::meta::{Act, Via};
 use storage::room::Room;
 use storage::scrub::Scrub;
 use storage::snapshots::Snapshots;
@@ -22,110 +21,14 @@ use storage::{Store, room};
 
 pub use storage::scrub::ScrubReport;
 pub use storage::store::{Coming, GcReport, Haste};
+pub use wire::node::{DiskStatus, LastRun, NodeStatus as Status};
 
 /// Setting: when the last scrub came to the end of what there is, in milliseconds.
 const SCRUBBED: &str = "scrub.ended";
 
-/// Room on the disk, as the node sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DiskStatus {
-    /// Size in bytes.
-    pub total: u64,
-    /// Bytes left.
-    pub available: u64,
-    /// Why uploads are refused at the moment, if they are.
-    pub refusing_uploads: Option<String>,
-    /// Whether the ballast file is in place.
-    pub ballast: bool,
-    /// Room that is on its way back; told while the disk is nearly full.
-    #[serde(default)]
-    pub coming: Option<Coming>,
-}
-
-impl From<room::RoomStatus> for DiskStatus {
-    fn from(room: room::RoomStatus) -> Self {
-        let room::RoomStatus { total, available, refusing_uploads, ballast } = room;
-        Self { total, available, refusing_uploads, ballast, coming: None }
-    }
-}
-
-/// The last run of something that runs now and then.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LastRun<T> {
-    /// When it ended.
-    pub ended: Timestamp,
-    /// What it did; the text of the error when it failed.
-    pub outcome: Result<T, String>,
-}
-
-/// A node at a glance.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
-    /// Version of the program.
-    pub version: String,
-    /// When it started.
-    pub started: Timestamp,
-    /// Seconds since then.
-    pub uptime_seconds: u64,
-    /// Addresses it listens on.
-    pub listen: Vec<String>,
-    /// The data directory.
-    pub data: String,
-    /// Why the store takes no writes; `None` when it does.
-    pub read_only: Option<String>,
-    /// How much there is.
-    pub counts: Counts,
-    /// Room on the disk.
-    pub disk: DiskStatus,
-    /// Open upload sessions.
-    pub uploads: u64,
-    /// The last garbage collection.
-    pub gc: Option<LastRun<GcReport>>,
-    /// The last scrub.
-    pub scrub: Option<LastRun<ScrubReport>>,
-    /// The last metadata snapshot.
-    pub snapshot: Option<Timestamp>,
-    /// Why the node takes no part in its mesh, though it should.
-    #[serde(default)]
-    pub out_of_mesh: Option<String>,
-    /// Which other sites are away, or that this one is cut off.
-    #[serde(default)]
-    pub other_sites: Vec<String>,
-    /// Ids that more than one project, person, group, robot or role have, and who: "user 9: ann, ben".
-    #[serde(default)]
-    pub contested_ids: Vec<String>,
-    /// Projects that were made twice while sites were apart and wait for somebody's word, and how it is given.
-    #[serde(default)]
-    pub made_twice: Vec<String>,
-    /// How many projects ask for their images to be scanned, which nothing here does.
-    #[serde(default)]
-    pub unscanned: u64,
-    /// A proxy in front of the node that does not say whether clients come by HTTPS.
-    #[serde(default)]
-    pub silent_proxy: Option<std::net::IpAddr>,
-}
-
-impl Status {
-    /// What is wrong with this node, in a word that every site may hear: it names nothing that is kept here.
-    #[must_use]
-    pub fn ailment(&self) -> Option<String> {
-        if let Some(cause) = &self.read_only {
-            return Some(format!("read-only: {cause}"));
-        }
-        if let Some(cause) = &self.disk.refusing_uploads {
-            return Some(format!("refuses uploads: {cause}"));
-        }
-        match self.scrub.as_ref().map(|run| &run.outcome) {
-            Some(Ok(scrub)) if scrub.quarantined + scrub.missing > 0 => {
-                let lost = scrub.quarantined + scrub.missing;
-                return Some(format!("the last scrub found {lost} blobs damaged or missing"));
-            }
-            Some(Err(_)) => return Some("the last scrub failed".into()),
-            Some(Ok(_)) | None => {}
-        }
-        let failed = self.gc.as_ref().is_some_and(|run| run.outcome.is_err());
-        failed.then(|| "the last garbage collection failed".into())
-    }
+fn disk_status(room: room::RoomStatus) -> DiskStatus {
+    let room::RoomStatus { total, available, refusing_uploads, ballast } = room;
+    DiskStatus { total, available, refusing_uploads, ballast, coming: None }
 }
 
 /// What upkeep needs of the node.
@@ -302,7 +205,7 @@ impl Upkeep {
             data: parts.data.clone(),
             read_only: parts.store.health().read_only().map(|fallen| fallen.cause.clone()),
             counts: parts.store.meta().counts().await?,
-            disk: DiskStatus { coming, ..parts.room.status().map(DiskStatus::from).unwrap_or_default() },
+            disk: DiskStatus { coming, ..parts.room.status().map(disk_status).unwrap_or_default() },
             uploads: parts.store.uploads().count(),
             gc: self.gc.last(),
             scrub: self.scrub.last(),
@@ -326,7 +229,7 @@ impl Registry {
         let contested = self.directory.read(crate::directory::Book::contested);
         let contested_ids = contested.iter().map(ToString::to_string).collect();
         let (shown, made_twice) = (self.mesh.shown().await, self.twins.waiting());
-        let taken_out = shown.taken_out();
+        let taken_out = crate::mesh::taken_out(&shown);
         let other_sites = if taken_out.is_none() { shown.notes } else { Vec::new() };
         let out_of_mesh = self.mesh.kept_out().or(taken_out);
         let unscanned = self.directory.read(|book| {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use protocol::seam::{Access, FileSystem};
 use serde::{Deserialize, Serialize};
+use wire::node::{AuditBreak, AuditCut, AuditHead, AuditVerification};
 
 use super::AuditError;
 use super::entry::{Chain, Line, read, split};
@@ -62,6 +63,16 @@ pub struct Broken {
     pub seq: u64,
     /// What is wrong.
     pub why: String,
+}
+
+impl From<Verified> for AuditVerification {
+    fn from(found: Verified) -> Self {
+        let Verified { files, entries, purged, head, begins_after, unfinished, broken } = found;
+        let head = AuditHead { seq: head.seq, chain: head.chain.to_string() };
+        let begins_after = begins_after.map(|Cut { seq, chain, by }| AuditCut { seq, chain: chain.to_string(), by });
+        let broken = broken.map(|Broken { file, line, seq, why }| AuditBreak { file, line, seq, why });
+        Self { files, entries, purged, head, begins_after, unfinished, broken }
+    }
 }
 
 /// What the purges signed off.

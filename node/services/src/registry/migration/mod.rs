@@ -20,6 +20,7 @@ use protocol::record::value::TagMode;
 use protocol::record::{Action, HybridTime, RecordId, ScopeId};
 use protocol::seam::{Clock, Entropy};
 use serde::{Deserialize, Serialize};
+use wire::sites::{MigrationStatus, ProjectMigration};
 
 use super::twins::{has_others, is_merged};
 use super::{Fault, Registry};
@@ -78,39 +79,13 @@ struct Progress {
     at: Option<(ProjectName, u64, HybridTime, RecordId)>,
 }
 
-/// A project of before, as people and programs read it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProjectMoved {
-    /// Its name.
-    pub name: String,
-    /// Manifests that came so far.
-    pub manifests: u64,
-    /// Whether all of it is here.
-    pub done: bool,
-    /// What it waits for.
-    pub waits: Option<String>,
-}
-
-/// What is left of before, as people and programs read it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MigrationShown {
-    /// Whether anything is kept of before.
-    pub pending: bool,
-    /// What all of it waits for.
-    pub waits: Option<String>,
-    /// The projects.
-    pub projects: Vec<ProjectMoved>,
-    /// What was left out, and what to do about it.
-    pub left: Vec<String>,
-}
-
 /// See the module.
 #[derive(Debug)]
 pub struct Migration {
     parts: OpenMigration,
     /// What was in force, once it was read: it changes no more.
     before: tokio::sync::OnceCell<Before>,
-    shown: Mutex<MigrationShown>,
+    shown: Mutex<MigrationStatus>,
     /// One turn at a time, and the end of it between two.
     turn: tokio::sync::Mutex<()>,
 }
@@ -130,7 +105,7 @@ impl Migration {
         if let Ok(earlier) = &parts.earlier {
             parts.store.spare(Spared::RowsOf(Arc::clone(earlier)));
         }
-        let shown = MigrationShown { pending: true, ..MigrationShown::default() };
+        let shown = MigrationStatus { pending: true, ..MigrationStatus::default() };
         let (before, turn) = (tokio::sync::OnceCell::new(), tokio::sync::Mutex::default());
         Arc::new(Self { parts, before, shown: Mutex::new(shown), turn })
     }
@@ -150,11 +125,11 @@ impl Migration {
     }
 
     /// How far it is.
-    pub fn now(&self) -> MigrationShown {
+    pub fn now(&self) -> MigrationStatus {
         self.shown.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn show(&self, change: impl FnOnce(&mut MigrationShown)) {
+    fn show(&self, change: impl FnOnce(&mut MigrationStatus)) {
         change(&mut self.shown.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
@@ -296,18 +271,18 @@ impl Migration {
         (self.parts.forget)().map_err(MigrationError::Disk)?;
         self.parts.store.meta().put_setting(PROGRESS, Vec::new()).await?;
         self.parts.store.spare(Spared::Nothing);
-        self.show(|shown| *shown = MigrationShown::default());
+        self.show(|shown| *shown = MigrationStatus::default());
         tracing::info!("what this node had before it joined is part of the mesh");
         Ok(())
     }
 }
 
 impl Progress {
-    fn shown(&self, before: &Before, waits: &BTreeMap<ProjectName, String>, left: &[String]) -> MigrationShown {
+    fn shown(&self, before: &Before, waits: &BTreeMap<ProjectName, String>, left: &[String]) -> MigrationStatus {
         let project = |project: &Arc<ProjectEntry>| {
             let done = self.done.get(&project.name);
             let at = self.at.as_ref().filter(|(name, ..)| *name == project.name).map(|(_, count, ..)| *count);
-            ProjectMoved {
+            ProjectMigration {
                 name: project.name.to_string(),
                 manifests: done.copied().or(at).unwrap_or_default(),
                 done: done.is_some(),
@@ -315,7 +290,7 @@ impl Progress {
             }
         };
         let projects = before.book.projects().filter(|project| project.proxied.is_none()).map(project).collect();
-        MigrationShown { pending: true, waits: None, projects, left: left.to_vec() }
+        MigrationStatus { pending: true, waits: None, projects, left: left.to_vec() }
     }
 }
 
@@ -370,7 +345,7 @@ impl From<DirectoryError> for MigrationError {
 impl Registry {
     /// What is left of before this node joined.
     #[must_use]
-    pub fn migration(&self, _permit: &AdminPermit) -> MigrationShown {
+    pub fn migration(&self, _permit: &AdminPermit) -> MigrationStatus {
         self.migration.as_ref().map(|migration| migration.now()).unwrap_or_default()
     }
 

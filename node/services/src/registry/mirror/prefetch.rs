@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use protocol::{Digest, Manifest, Reference};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
+pub use wire::images::PrefetchReport as Prefetched;
 
 use super::blobs::{Piece, failed};
 use super::{Found, Mirror, MirrorError, Place};
@@ -12,19 +13,6 @@ use storage::store::StoreError;
 
 /// Most manifests of one image: an index with its children and what refers to them.
 const MOST: usize = 1000;
-
-/// What was fetched, or was here.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Prefetched {
-    /// Manifests.
-    pub manifests: u64,
-    /// Blobs that came.
-    pub blobs: u64,
-    /// Their bytes.
-    pub bytes: u64,
-    /// Blobs that were here.
-    pub here: u64,
-}
 
 /// A child of an index, as far as it says for which machines it is.
 #[derive(Deserialize)]
