@@ -30,7 +30,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("mesh", &["protocol"]),
     ("node/wire", &["protocol"]),
     ("node/ground", &["protocol"]),
-    ("node/storage", &["protocol", "ground"]),
+    ("node/storage", &["protocol", "wire", "ground"]),
     ("node/services", &["protocol", "mesh", "wire", "ground", "storage"]),
     ("node/cli", &["protocol", "mesh", "wire", "ground", "storage", "services"]),
     ("node", &["protocol", "mesh", "wire", "ground", "storage", "services", "cli"]),

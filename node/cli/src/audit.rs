@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use protocol::{ProjectName, Timestamp};
-use serde::{Deserialize, Serialize};
+use serde_json::json;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
+use wire::Received;
+use wire::node::AuditVerification;
+use wire::system::AuditLogExt;
 
 use super::Session;
 use super::connection::{Connection, LONG, SHORT};
@@ -15,23 +18,24 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::words::{count, table};
 use storage::audit::verify::verify_now;
-use storage::audit::{AuditError, EventType, Verified, export};
+use storage::audit::{AuditError, EventType, export};
 
 /// Most entries of one answer of a node.
 const PAGE: usize = 100;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Audit {
-    /// What was done; the newest first.
+    /// List audit entries, newest first.
     List(List),
-    /// Hold the log against its chain: by the node, or on its data directory when none runs. Ends with 8 when it was changed.
+    /// Check the audit log against its hash chain. Also works while the node is stopped. Exits with 8 if the log was
+    /// changed.
     Verify,
-    /// Write the log of this machine's node as it is, one JSON object a line.
+    /// Print the audit log of this machine's node, one JSON object per line.
     Export {
-        /// Not before, UTC: `2026-01-31` or `2026-01-31T12:00:00Z`.
+        /// Earliest time, in UTC: `2026-01-31` or `2026-01-31T12:00:00Z`.
         #[arg(long, value_name = "TIME")]
         since: Option<String>,
-        /// Not after, UTC.
+        /// Latest time, in UTC.
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
     },
@@ -39,45 +43,33 @@ pub(super) enum Audit {
 
 #[derive(Debug, Default, Args)]
 pub(super) struct List {
-    /// By whom. (--user is who to log in as.)
+    /// Only entries of this account. (--user sets the account that you log in with.)
     #[arg(long, value_name = "NAME")]
     by: Option<String>,
-    /// What was done: `create`, `update`, `delete`, `pull`, `login`, …
+    /// Only this operation: `create`, `update`, `delete`, `pull`, `login`, …
     #[arg(long, value_name = "WORD")]
     operation: Option<String>,
-    /// A part of the name of what it was done to.
+    /// Only resources whose name contains this text.
     #[arg(long, value_name = "TEXT")]
     resource: Option<String>,
-    /// A type of entry: `create_artifact`.
+    /// Only this event type, such as `create_artifact`.
     #[arg(long = "type", value_name = "TYPE", conflicts_with = "operation")]
     of_type: Option<String>,
-    /// Not before, UTC: `2026-01-31` or `2026-01-31T12:00:00Z`.
+    /// Earliest time, in UTC: `2026-01-31` or `2026-01-31T12:00:00Z`.
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Not after, UTC.
+    /// Latest time, in UTC.
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// In this project.
+    /// Only entries of this project.
     #[arg(long, value_name = "PROJECT")]
     project: Option<String>,
-    /// Only what was refused.
+    /// Only refused requests.
     #[arg(long)]
     refused: bool,
-    /// Most entries.
+    /// Maximum number of entries.
     #[arg(long, value_name = "NUMBER", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     limit: u32,
-}
-
-/// An entry as the node shows it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Act {
-    id: i64,
-    username: String,
-    resource: String,
-    resource_type: String,
-    operation: String,
-    operation_result: bool,
-    op_time: String,
 }
 
 fn usage(cause: String) -> Failure {
@@ -89,7 +81,8 @@ fn moment(text: &str) -> Result<Timestamp, Failure> {
     let whole = if text.len() == 10 { format!("{text}T00:00:00Z") } else { text.to_owned() };
     let at = OffsetDateTime::parse(&whole, &Rfc3339).ok();
     let at = at.and_then(|at| u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok());
-    at.map(Timestamp).ok_or_else(|| usage(format!("{text:?} is no time")).next("2026-01-31 or 2026-01-31T12:00:00Z"))
+    at.map(Timestamp)
+        .ok_or_else(|| usage(format!("{text:?} is not a valid time")).next("2026-01-31 or 2026-01-31T12:00:00Z"))
 }
 
 fn times(since: Option<&str>, until: Option<&str>) -> Result<(Option<Timestamp>, Option<Timestamp>), Failure> {
@@ -106,7 +99,7 @@ fn written(at: Timestamp) -> String {
 /// A value of a question: what has a meaning there is written so that it has none, twice, for it is read twice.
 fn value(out: &mut String, text: &str) -> Result<(), Failure> {
     if text.contains(',') {
-        return Err(usage(format!("{text:?}: a comma can't be asked for")));
+        return Err(usage(format!("{text:?}: a filter can't contain a comma")));
     }
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
@@ -138,7 +131,7 @@ impl List {
             ask("resource", "~", part)?;
         }
         if let Some(name) = &self.of_type {
-            let of = EventType::parse(name).ok_or_else(|| usage(format!("there is no type {name:?}")))?;
+            let of = EventType::parse(name).ok_or_else(|| usage(format!("there is no event type {name:?}")))?;
             ask("operation", "", of.operation.name())?;
             ask("resource_type", "", of.kind.name())?;
         }
@@ -160,12 +153,13 @@ impl List {
         Ok(format!("{base}?q={}", q.join("%2C")))
     }
 
-    fn ask(&self, connection: &Connection) -> Result<Vec<Act>, Failure> {
+    fn ask(&self, connection: &Connection) -> Result<Vec<Received<AuditLogExt>>, Failure> {
         let (path, most) = (self.path()?, self.limit as usize);
-        let mut all: Vec<Act> = Vec::new();
+        let mut all: Vec<Received<AuditLogExt>> = Vec::new();
         for page in 1.. {
             let size = PAGE.min(most);
-            let mut found: Vec<Act> = connection.get(&format!("{path}&page={page}&page_size={size}"))?;
+            let mut found: Vec<Received<AuditLogExt>> =
+                connection.get(&format!("{path}&page={page}&page_size={size}"))?;
             let last = found.len() < size;
             // Entries that came meanwhile move the others to later pages.
             let seen = all.last().map_or(i64::MAX, |act| act.id);
@@ -180,11 +174,11 @@ impl List {
     }
 }
 
-fn rows(acts: &[Act]) -> String {
-    let row = |act: &Act| {
+fn rows(acts: &[Received<AuditLogExt>]) -> String {
+    let row = |act: &Received<AuditLogExt>| {
         let ended = if act.operation_result { "done" } else { "refused" };
         let what = format!("{} {}", act.operation, act.resource_type);
-        vec![act.op_time.clone(), act.username.clone(), what, act.resource.clone(), ended.to_owned()]
+        vec![act.op_time.to_string(), act.username.clone(), what, act.resource.clone(), ended.to_owned()]
     };
     table(&["TIME", "BY", "WHAT", "NAME", "ENDED"], &acts.iter().map(row).collect::<Vec<_>>())
 }
@@ -243,24 +237,26 @@ fn verify(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let connection = session.connection()?;
     let runs = session.global.server.is_some()
         || connection.ask(http::Method::GET, "/livez", bytes::Bytes::new(), SHORT).is_ok();
-    let found: Verified = if runs {
+    let found: Received<AuditVerification> = if runs {
         session.terminal.progress("reading the whole log");
         connection.post("/api/v2.0/mesh/node/audit/verify", LONG)?
     } else {
-        session.terminal.warn("no node runs: a log that was cut at its end looks whole to this command");
-        verify_now(&session.host.file_system, &directory(session)?, None).map_err(|error| unreadable(&error))?
+        session.terminal.warn("the node is not running, so entries removed from the end of the log can't be detected");
+        let found = verify_now(&session.host.file_system, &directory(session)?, None);
+        let typed = AuditVerification::from(found.map_err(|error| unreadable(&error))?);
+        Received { json: json!(typed), typed }
     };
     session.terminal.answer(&verified(&found), &found)?;
     Ok(if found.broken.is_some() { Exit::VerificationFailed } else { Exit::Ok })
 }
 
 /// What a walk found, in one line or two.
-fn verified(found: &Verified) -> String {
-    let Verified { files, entries, purged, head, .. } = found;
+fn verified(found: &AuditVerification) -> String {
+    let AuditVerification { files, entries, purged, head, .. } = found;
     let (entries, files) = (count(*entries, "entry", "entries"), count(*files, "file", "files"));
     let all = format!("{entries} in {files}, {purged} purged; it ends with entry {}", head.seq);
     match &found.broken {
-        None => format!("the log is what was written: {all}\n"),
+        None => format!("the log is intact: {all}\n"),
         Some(broken) => format!(
             "the log was changed: {} line {}, where entry {} should be: {}\nbefore that: {all}\n",
             broken.file, broken.line, broken.seq, broken.why
@@ -270,8 +266,6 @@ fn verified(found: &Verified) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::super::connection::tests::canned;
     use super::*;
 
@@ -322,8 +316,8 @@ mod tests {
     #[test]
     fn a_log_that_was_changed_is_told_with_the_place() {
         let broken = json!({ "file": "1.jsonl", "line": 3, "seq": 3, "why": "the line was changed" });
-        let mut found = Verified::default();
-        assert!(verified(&found).starts_with("the log is what was written: 0 entries"));
+        let mut found = AuditVerification::default();
+        assert!(verified(&found).starts_with("the log is intact: 0 entries"));
         found.broken = serde_json::from_value(broken).unwrap();
         assert!(verified(&found).contains("1.jsonl line 3, where entry 3 should be: the line was changed"));
     }

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use wire::Received;
+use wire::node::SnapshotReport;
 
 use super::Session;
 use super::connection::{Connection, LONG, unreadable};
@@ -37,7 +39,7 @@ pub(super) struct Backup {
 pub(super) struct Restore {
     /// The back-up, or - for stdin.
     file: PathBuf,
-    /// Only check every byte of the back-up, and say what it holds and which versions can read it.
+    /// Only verify the back-up, and show its contents and the versions that can read it.
     #[arg(long)]
     check: bool,
 }
@@ -46,12 +48,13 @@ impl Backup {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         session.local_only()?;
         let Place::Here(data) = session.near()? else {
-            let cause = "a back-up holds the node's keys, so it is taken on the node's machine, and no node is here";
+            let cause =
+                "a back-up holds the node's keys, so it is taken on the node's machine, and this machine has no node";
             return Err(Failure::new(Code::Usage, cause).next("the same command there, with sudo or --data DIR"));
         };
         let (host, node) = (session.host, Connection::local(&data)?);
         let snapshot = || {
-            let taken = node.post::<serde_json::Value>("/api/v2.0/mesh/node/snapshot", LONG);
+            let taken = node.post::<Received<SnapshotReport>>("/api/v2.0/mesh/node/snapshot", LONG);
             taken.map(drop).map_err(|failure| failure.cause)
         };
         let source = BackupSource { fs: &*host.file_system, data: &data, snapshot: &snapshot };
@@ -149,7 +152,7 @@ fn target(session: &Session<'_>) -> Result<PathBuf, Failure> {
     let loaded = session.configuration(Vec::new())?;
     if matches!(loaded.origins.get("storage.data"), None | Some(Origin::Default)) {
         let refused = Failure::new(Code::Usage, "a restore needs the directory to restore into");
-        return Err(refused.next("the same command with --data DIR; that of the service is /var/lib/portolan"));
+        return Err(refused.next("the same command with --data DIR; the service uses /var/lib/portolan"));
     }
     Ok(loaded.config.storage.data)
 }
@@ -208,7 +211,7 @@ fn warn_of_gaps(session: &mut Session<'_>, report: &BackupReport) -> Exit {
     if damaged.is_empty() {
         return Exit::Ok;
     }
-    let advice = "everything else is whole. Run `portolan scrub`, then push those images again";
+    let advice = "everything else is intact. Run `portolan scrub`, then push those images again";
     session.terminal.warn(&format!("the back-up lacks {} of the node's blobs; {advice}", damaged.len()));
     Exit::VerificationFailed
 }
@@ -228,10 +231,12 @@ impl From<BackupError> for Failure {
             }
             BackupError::Joining => (Code::Conflict, "portolan mesh migration"),
             BackupError::TooMuchDamage(_) => (Code::Backup, "portolan scrub"),
-            BackupError::NotABackup => (Code::BadBackup, "for a compressed one: gzip -dc FILE | portolan restore -"),
+            BackupError::NotABackup => {
+                (Code::BadBackup, "for a compressed back-up: gzip -dc FILE | portolan restore -")
+            }
             BackupError::Damaged(_) => (Code::BadBackup, "another copy of the back-up"),
             BackupError::NotEmpty(_) => {
-                (Code::Conflict, "--data with an empty directory, or stop the node and move this one aside")
+                (Code::Conflict, "--data with an empty directory, or stop the node and move this directory aside")
             }
         };
         Self::new(code, error.to_string()).next(next)

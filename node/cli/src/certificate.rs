@@ -4,13 +4,13 @@ use protocol::Timestamp;
 
 use super::doctor::checks::Check;
 use super::words::{moment, period};
-use services::https::Status;
+use wire::https::CertificateStatus;
 
 /// The name of the check.
 const NAME: &str = "https";
 
 /// Fails when clients can't use the certificate, and warns when that lies ahead.
-pub(super) fn check(status: &Status, now: Timestamp) -> Check {
+pub(super) fn check(status: &CertificateStatus, now: Timestamp) -> Check {
     let source = &status.source;
     let valid = status.validity.filter(|dates| now <= dates.not_after);
     let mut cause = match status.validity {
@@ -43,11 +43,11 @@ pub(super) fn check(status: &Status, now: Timestamp) -> Check {
 mod tests {
     use super::super::doctor::checks::State;
     use super::*;
-    use services::https::{Problem, Validity};
+    use wire::https::{CertificateProblem, CertificateValidity};
 
     #[test]
     fn a_certificate_is_judged_by_its_dates_and_its_last_renewal() {
-        let dates = Some(Validity { not_before: Timestamp(0), not_after: Timestamp(100) });
+        let dates = Some(CertificateValidity { not_before: Timestamp(0), not_after: Timestamp(100) });
         for (validity, has_failed, now, state) in [
             (dates, false, 80, State::Ok),
             (dates, true, 80, State::Warn),
@@ -55,8 +55,8 @@ mod tests {
             (dates, false, 101, State::Fail),
             (None, false, 0, State::Fail),
         ] {
-            let problem = has_failed.then(|| Problem { cause: "cause".into(), fix: "fix".into() });
-            let status = Status { source: "files".into(), validity, problem, next_attempt: None };
+            let problem = has_failed.then(|| CertificateProblem { cause: "cause".into(), fix: "fix".into() });
+            let status = CertificateStatus { source: "files".into(), validity, problem, next_attempt: None };
             assert_eq!(check(&status, Timestamp(now)).state, state, "{status:?} at {now}");
         }
     }

@@ -12,15 +12,15 @@ use ground::config::load::Loaded;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Configuration {
-    /// The values in effect.
+    /// Show the configuration in effect.
     Show {
-        /// Where each value came from.
+        /// Also show the source of each value.
         #[arg(long)]
         origin: bool,
     },
-    /// Name everything that is wrong.
+    /// Check the configuration and list all errors.
     Validate,
-    /// The JSON schema, for editors.
+    /// Print the JSON schema of the configuration, for editors.
     Schema,
 }
 

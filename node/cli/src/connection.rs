@@ -10,9 +10,11 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use protocol::seam::Clock;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use wire::Received;
+use wire::errors::ErrorBody;
+use wire::people::RobotsLeft;
 
 use super::Global;
 use super::failure::{Code, Failure, chain};
@@ -250,11 +252,9 @@ impl Connection {
     /// # Errors
     /// [`Failure`].
     pub(super) fn delete_maker(&self, path: &str) -> Result<Vec<String>, Failure> {
-        let answer: Value =
-            serde_json::from_slice(&self.accepted(Method::DELETE, path, Bytes::new(), SHORT)?).unwrap_or_default();
-        // A node of before says nothing of them.
-        let robots = answer["robots"].as_array().into_iter().flatten();
-        Ok(robots.filter_map(|name| name.as_str().map(str::to_owned)).collect())
+        let body = self.accepted(Method::DELETE, path, Bytes::new(), SHORT)?;
+        // Older nodes answer with an empty body.
+        Ok(decode::<Received<RobotsLeft>>(&body).unwrap_or_default().typed.robots)
     }
 
     /// Waits.
@@ -316,8 +316,10 @@ impl Connection {
         let cause = format!("{}: {}", self.name(), chain(error));
         if let Some(other) = self.other_scheme(error) {
             let (speaks, next) = match self.to {
-                Destination::Tls { .. } => ("speaks no TLS", format!("{other}, with --allow-plain on another machine")),
-                Destination::Plain { .. } | Destination::Socket(_) => ("speaks TLS, not HTTP in clear text", other),
+                Destination::Tls { .. } => {
+                    ("does not use TLS", format!("{other}, with --allow-plain on another machine"))
+                }
+                Destination::Plain { .. } | Destination::Socket(_) => ("expects HTTPS, not plain HTTP", other),
             };
             return Failure::new(Code::Tls, format!("{} {speaks}", self.name())).next(next);
         }
@@ -333,7 +335,7 @@ impl Connection {
                 Destination::Socket(_) => "--data DIR with the directory of a running node, or --server HOST:PORT",
                 Destination::Plain { .. } | Destination::Tls { .. } => "portolan doctor, on the node's machine",
             }),
-            OutboundError::Tls(_) => Failure::new(Code::Tls, cause).next("--ca FILE with the certificate to believe"),
+            OutboundError::Tls(_) => Failure::new(Code::Tls, cause).next("--ca FILE with the CA certificate to trust"),
             OutboundError::Late(_) => Failure::new(Code::Late, cause).next("portolan doctor"),
             OutboundError::TooLarge(_) | OutboundError::Broken(_) => {
                 Failure::new(Code::Unexpected, cause).next("portolan doctor")
@@ -400,16 +402,7 @@ pub(super) fn speaks_no_tls(error: &io::Error) -> bool {
 
 /// What an error body says, with its code.
 fn said(body: &[u8]) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Errors {
-        errors: Vec<One>,
-    }
-    #[derive(Deserialize)]
-    struct One {
-        code: String,
-        message: String,
-    }
-    let errors: Errors = serde_json::from_slice(body).ok()?;
+    let errors: ErrorBody = serde_json::from_slice(body).ok()?;
     let said: Vec<_> = errors.errors.iter().map(|one| format!("{} ({})", one.message, one.code)).collect();
     if said.is_empty() { None } else { Some(said.join("; ")) }
 }
@@ -417,7 +410,7 @@ fn said(body: &[u8]) -> Option<String> {
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).map_err(|error| {
         let next = "portolan version, here and on the node: they may differ";
-        Failure::new(Code::Unexpected, format!("the answer is not what this version expects: {error}")).next(next)
+        Failure::new(Code::Unexpected, format!("this version can't read the node's answer: {error}")).next(next)
     })
 }
 

@@ -118,7 +118,7 @@ fn a_node_is_named_as_registries_are_and_the_other_scheme_is_told() {
     assert_eq!(url_of(&plain, &global).unwrap(), format!("http://{plain}"));
     greet(&format!("http://{plain}"), &global).unwrap();
     let failure = greet(&format!("https://{plain}"), &global).unwrap_err();
-    assert!(failure.cause.ends_with("speaks no TLS"), "{}", failure.cause);
+    assert!(failure.cause.ends_with("does not use TLS"), "{}", failure.cause);
     assert!(failure.next.unwrap().contains(&format!("http://{plain}")));
     // An alert, as a server sends it to whom it does not understand.
     let secure = answering(b"\x15\x03\x03\x00\x02\x02\x32");

@@ -4,62 +4,85 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
+use wire::content::{Artifact as ArtifactInfo, Repository as RepositoryInfo, RepositoryReq, Tag, TagReq};
+use wire::project::Project;
+use wire::system::{SearchRepository, SearchResult, Statistic};
+use wire::{Received, request_body};
 
 use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::label;
-use super::transport::{API, Column, artifact, image, number, project, raw, repository, rows, segment};
+use super::transport::{API, artifact, image, number, project, raw, repository, segment};
+use super::typed::{Field, listing, or_empty, when};
+use super::words::bytes;
 
 /// Names of tags asked for at a time.
 const NAMES: usize = 1000;
 
-const REPOSITORIES: [Column; 5] = [
-    ("NAME", "/name"),
-    ("ARTIFACTS", "/artifact_count"),
-    ("PULLS", "/pull_count"),
-    ("UPDATED", "/update_time"),
-    ("DESCRIPTION", "/description"),
+const REPOSITORIES: [Field<RepositoryInfo>; 5] = [
+    ("NAME", |repository| repository.name.clone()),
+    ("ARTIFACTS", |repository| repository.artifact_count.to_string()),
+    ("PULLS", |repository| repository.pull_count.to_string()),
+    ("UPDATED", |repository| when(repository.update_time)),
+    ("DESCRIPTION", |repository| repository.description.clone()),
 ];
-const ARTIFACTS: [Column; 5] =
-    [("DIGEST", "/digest"), ("TYPE", "/type"), ("SIZE", "/size"), ("PUSHED", "/push_time"), ("TAGS", "/tag_names")];
-const ARTIFACT: [Column; 11] = [
-    ("DIGEST", "/digest"),
-    ("TYPE", "/type"),
-    ("MEDIA TYPE", "/artifact_type"),
-    ("SIZE", "/size"),
-    ("PLATFORMS", "/platforms"),
-    ("TAGS", "/tag_names"),
-    ("LABELS", "/label_names"),
-    ("MADE", "/extra_attrs/created"),
-    ("PUSHED", "/push_time"),
-    ("PULLED", "/pull_time"),
-    ("ANNOTATIONS", "/annotations"),
+
+const ARTIFACTS: [Field<ArtifactInfo>; 5] = [
+    ("DIGEST", |artifact| artifact.digest.clone()),
+    ("TYPE", |artifact| artifact.kind.clone()),
+    ("SIZE", |artifact| bytes(artifact.size.unsigned_abs())),
+    ("PUSHED", |artifact| when(artifact.push_time)),
+    ("TAGS", |artifact| joined(artifact.tags.iter().map(|tag| &*tag.name), " ")),
 ];
-const TAGS: [Column; 3] = [("NAME", "/name"), ("PUSHED", "/push_time"), ("PULLED", "/pull_time")];
+
+const ARTIFACT: [Field<ArtifactInfo>; 11] = [
+    ARTIFACTS[0],
+    ARTIFACTS[1],
+    ("MEDIA TYPE", |artifact| or_empty(artifact.artifact_type.as_ref())),
+    ARTIFACTS[2],
+    ("PLATFORMS", platforms),
+    ARTIFACTS[4],
+    ("LABELS", |artifact| joined(artifact.labels.iter().map(|label| &*label.name), " ")),
+    ("MADE", |artifact| attribute(artifact, "created").into()),
+    ARTIFACTS[3],
+    ("PULLED", |artifact| when(artifact.pull_time)),
+    ("ANNOTATIONS", |artifact| or_empty(artifact.annotations.as_ref().map(|all| json!(all)))),
+];
+
+const TAGS: [Field<Tag>; 3] =
+    [("NAME", |tag| tag.name.clone()), ("PUSHED", |tag| when(tag.push_time)), ("PULLED", |tag| when(tag.pull_time))];
+
+const FOUND_PROJECTS: [Field<Project>; 1] = [("PROJECT", |project| project.name.clone())];
+
+const FOUND_REPOSITORIES: [Field<SearchRepository>; 3] = [
+    ("REPOSITORY", |found| found.repository_name.clone()),
+    ("ARTIFACTS", |found| found.artifact_count.to_string()),
+    ("PULLS", |found| found.pull_count.to_string()),
+];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Repository {
-    /// The repositories of a project, or of all projects.
+    /// List the repositories of a project, or of all projects.
     List {
         /// The project.
         project: Option<String>,
     },
-    /// A repository.
+    /// Show a repository.
     Show {
         /// PROJECT/REPOSITORY.
         name: String,
     },
-    /// Say what a repository is for.
+    /// Set the description of a repository.
     Describe {
         /// PROJECT/REPOSITORY.
         name: String,
-        /// Free text.
+        /// The description.
         text: String,
     },
-    /// Delete a repository with all it holds.
+    /// Delete a repository and all its artifacts.
     Delete {
         /// PROJECT/REPOSITORY.
         name: String,
@@ -68,12 +91,12 @@ pub(super) enum Repository {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Artifact {
-    /// The artifacts of a repository.
+    /// List the artifacts of a repository.
     List {
         /// PROJECT/REPOSITORY.
         name: String,
     },
-    /// An artifact.
+    /// Show an artifact.
     Show {
         /// PROJECT/REPOSITORY:TAG or @DIGEST.
         name: String,
@@ -90,16 +113,16 @@ pub(super) enum Artifact {
         /// PROJECT/REPOSITORY.
         to: String,
     },
-    /// The labels on an artifact.
+    /// Add or remove labels of an artifact.
     #[command(subcommand)]
     Label(OnArtifact),
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum OnArtifact {
-    /// Put a label on an artifact.
+    /// Add a label to an artifact.
     Add(Labelled),
-    /// Take a label off an artifact.
+    /// Remove a label from an artifact.
     Remove(Labelled),
 }
 
@@ -107,9 +130,9 @@ pub(super) enum OnArtifact {
 pub(super) struct Labelled {
     /// PROJECT/REPOSITORY:TAG or @DIGEST.
     name: String,
-    /// The label's name: the project's own one, else one for every project.
+    /// Label name. A label of the project takes precedence over a global label.
     label: String,
-    /// One for every project, although the project has its own of that name.
+    /// Use the global label, even if the project has a label of that name.
     #[arg(long)]
     global: bool,
 }
@@ -120,19 +143,17 @@ impl Repository {
         match self {
             Self::List { project: of } => {
                 let within = of.as_deref().map_or_else(|| API.to_owned(), project);
-                session.show_list(&REPOSITORIES, &node.list(&format!("{within}/repositories"))?)
+                session.print_list(&REPOSITORIES, &node.read_all(&format!("{within}/repositories"))?)
             }
-            Self::Show { name } => {
-                let found: Value = node.get(&repository(name)?)?;
-                session.show_as(&REPOSITORIES, &found, &found)
-            }
+            Self::Show { name } => session.print_item(&REPOSITORIES, &node.read(&repository(name)?)?),
             Self::Describe { name, text } => {
-                node.put(&repository(name)?, &json!({ "description": text }))?;
+                let request = RepositoryReq { description: Some(text.clone()), ..RepositoryReq::default() };
+                node.put(&repository(name)?, &request_body(&request))?;
                 session.done(name, &json!({ "name": name, "description": text }))
             }
             Self::Delete { name } => {
                 let path = repository(name)?;
-                session.sure(&format!("Delete the repository {name} with all it holds?"))?;
+                session.sure(&format!("Delete the repository {name} and all its artifacts?"))?;
                 node.delete(&path)?;
                 session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
             }
@@ -145,14 +166,11 @@ impl Artifact {
         let node = session.connection()?;
         match self {
             Self::List { name } => {
-                let artifacts = node.list(&format!("{}/artifacts", repository(name)?))?;
-                let shown: Vec<_> = artifacts.iter().map(readable).collect();
-                session.terminal.answer(&rows(&ARTIFACTS, &shown), &artifacts)?;
-                Ok(Exit::Ok)
+                let artifacts = node.read_all(&format!("{}/artifacts", repository(name)?))?;
+                session.print_list(&ARTIFACTS, &artifacts)
             }
             Self::Show { name } => {
-                let artifact: Value = node.get(&format!("{}?with_label=true", artifact(name)?))?;
-                session.show_as(&ARTIFACT, &readable(&artifact), &artifact)
+                session.print_item(&ARTIFACT, &node.read(&format!("{}?with_label=true", artifact(name)?))?)
             }
             Self::Delete { name } => {
                 let path = artifact(name)?;
@@ -162,17 +180,20 @@ impl Artifact {
             }
             Self::Copy { from, to } => {
                 copy(&node, from, to)?;
-                session.done(&format!("{from} is in {to}"), &json!({ "from": from, "to": to }))
+                session.done(&format!("{from} is copied to {to}"), &json!({ "from": from, "to": to }))
             }
             Self::Label(OnArtifact::Add(labelled)) => {
                 let Labelled { name, label, .. } = labelled;
                 node.send(&format!("{}/labels", artifact(name)?), &json!({ "id": labelled.id(&node)? }))?;
-                session.done(&format!("{label} is on {name}"), &json!({ "artifact": name, "label": label }))
+                session.done(&format!("label {label} is added to {name}"), &json!({ "artifact": name, "label": label }))
             }
             Self::Label(OnArtifact::Remove(labelled)) => {
                 let Labelled { name, label, .. } = labelled;
                 node.delete(&format!("{}/labels/{}", artifact(name)?, labelled.id(&node)?))?;
-                session.done(&format!("{label} is off {name}"), &json!({ "artifact": name, "removed": label }))
+                session.done(
+                    &format!("label {label} is removed from {name}"),
+                    &json!({ "artifact": name, "removed": label }),
+                )
             }
         }
     }
@@ -193,24 +214,22 @@ impl Labelled {
     }
 }
 
-/// An artifact with the names of its tags, of its labels and of the platforms it is for beside one another.
-fn readable(artifact: &Value) -> Value {
-    let mut shown = artifact.clone();
-    let names = |of: &str| -> Value {
-        let all = artifact[of].as_array().map(Vec::as_slice).unwrap_or_default();
-        all.iter().map(|one| one["name"].clone()).collect()
-    };
-    shown["tag_names"] = names("tags");
-    shown["label_names"] = names("labels");
-    let platform = |of: &Value| {
-        let parts = ["/os", "/architecture", "/variant"].map(|part| raw(of, part));
-        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/")
-    };
-    let children = artifact["references"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let platforms = children.iter().map(|child| platform(&child["platform"]));
-    let platforms = std::iter::once(platform(&artifact["extra_attrs"])).chain(platforms);
-    shown["platforms"] = platforms.filter(|one| !one.is_empty()).map(Value::from).collect();
-    shown
+/// The parts that are not empty, with a separator between them.
+fn joined<'a>(parts: impl IntoIterator<Item = &'a str>, separator: &str) -> String {
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(separator)
+}
+
+/// A text from the artifact's configuration, whose keys depend on the type of the artifact.
+fn attribute<'a>(artifact: &'a ArtifactInfo, name: &str) -> &'a str {
+    artifact.extra_attrs.as_ref().and_then(|all| all.get(name)?.as_str()).unwrap_or_default()
+}
+
+/// The platform of an image, or the platforms of an index.
+fn platforms(artifact: &ArtifactInfo) -> String {
+    let mut all = vec![joined(["os", "architecture", "variant"].map(|name| attribute(artifact, name)), "/")];
+    let children = artifact.references.iter().filter_map(|child| child.platform.as_ref());
+    all.extend(children.map(|one| joined([&*one.os, &*one.architecture, &*one.variant], "/")));
+    joined(all.iter().map(String::as_str), " ")
 }
 
 fn copy(node: &Connection, from: &str, to: &str) -> Result<(), Failure> {
@@ -227,19 +246,22 @@ pub(super) fn list_tags(session: &mut Session<'_>, name: &str) -> Result<Exit, F
     if !whole {
         session.terminal.warn("you may not pull here, so only the first tags of each image are shown");
     }
-    session.show_list(&TAGS, &tags)
+    session.print_list(&TAGS, &tags)
 }
 
 /// All tags of a repository, by name, and whether they are all. The list of artifacts has the first of each, and none of what speaks
 /// about another: the rest is asked for by what clients are told, if one may hear that.
-fn tags(node: &Connection, name: &str) -> Result<(Vec<Value>, bool), Failure> {
+fn tags(node: &Connection, name: &str) -> Result<(Vec<Received<Tag>>, bool), Failure> {
+    /// The tags of an artifact, each with its own JSON.
+    #[derive(PartialEq, Deserialize)]
+    struct Tagged {
+        tags: Vec<Received<Tag>>,
+    }
     let path = format!("{}/artifacts", repository(name)?);
     let mut tags = BTreeMap::new();
-    let named = |tag: Value| (raw(&tag, "/name"), tag);
-    for mut artifact in node.list(&path)? {
-        if let Value::Array(found) = artifact["tags"].take() {
-            tags.extend(found.into_iter().map(named));
-        }
+    let named = |tag: Received<Tag>| (tag.name.clone(), tag);
+    for artifact in node.read_all::<Tagged>(&path)? {
+        tags.extend(artifact.typed.tags.into_iter().map(named));
     }
     let names = match names(node, name) {
         Err(failure) if failure.code == Code::Denied => return Ok((tags.into_values().collect(), false)),
@@ -249,7 +271,7 @@ fn tags(node: &Connection, name: &str) -> Result<(Vec<Value>, bool), Failure> {
         if tags.contains_key(&tag) {
             continue;
         }
-        match node.list(&format!("{path}/{}/tags", segment(&tag))) {
+        match node.read_all(&format!("{path}/{}/tags", segment(&tag))) {
             Ok(found) => tags.extend(found.into_iter().map(named)),
             // Somebody deleted it meanwhile.
             Err(failure) if failure.code == Code::NotFound => {}
@@ -282,7 +304,8 @@ fn names(node: &Connection, name: &str) -> Result<Vec<String>, Failure> {
 /// # Errors
 /// [`Failure`].
 pub(super) fn add_tag(session: &mut Session<'_>, name: &str, tag: &str) -> Result<Exit, Failure> {
-    session.connection()?.send(&format!("{}/tags", artifact(name)?), &json!({ "name": tag }))?;
+    let request = TagReq { name: Some(tag.into()), ..TagReq::default() };
+    session.connection()?.send(&format!("{}/tags", artifact(name)?), &request_body(&request))?;
     session.done(tag, &json!({ "artifact": name, "tag": tag }))
 }
 
@@ -293,7 +316,7 @@ pub(super) fn add_tag(session: &mut Session<'_>, name: &str, tag: &str) -> Resul
 pub(super) fn delete_tag(session: &mut Session<'_>, name: &str) -> Result<Exit, Failure> {
     let (of, tag) = image(name)?;
     if of.contains('@') || tag.contains(':') {
-        return Err(Failure::new(Code::Usage, format!("{name:?} names no tag")).next("REPOSITORY:TAG"));
+        return Err(Failure::new(Code::Usage, format!("{name:?} does not include a tag")).next("REPOSITORY:TAG"));
     }
     let path = format!("{}/tags/{}", artifact(name)?, segment(tag));
     session.sure(&format!("Delete the tag {name}?"))?;
@@ -306,14 +329,9 @@ pub(super) fn delete_tag(session: &mut Session<'_>, name: &str) -> Result<Exit, 
 /// # Errors
 /// [`Failure`].
 pub(super) fn search(session: &mut Session<'_>, word: &str) -> Result<Exit, Failure> {
-    let found: Value = session.connection()?.get(&format!("{API}/search?q={}", segment(word)))?;
-    let of = |key: &str| found[key].as_array().map(Vec::as_slice).unwrap_or_default();
-    let mut text = rows(&[("PROJECT", "/name")], of("project"));
-    text.push('\n');
-    let columns = [("REPOSITORY", "/repository_name"), ("ARTIFACTS", "/artifact_count"), ("PULLS", "/pull_count")];
-    text.push_str(&rows(&columns, of("repository")));
-    session.terminal.answer(&text, &found)?;
-    Ok(Exit::Ok)
+    let found = session.connection()?.read::<SearchResult>(&format!("{API}/search?q={}", segment(word)))?;
+    let tables = [listing(&FOUND_PROJECTS, &found.project), listing(&FOUND_REPOSITORIES, &found.repository)];
+    session.print(&tables.join("\n"), &found)
 }
 
 /// `portolan statistics`.
@@ -321,14 +339,15 @@ pub(super) fn search(session: &mut Session<'_>, word: &str) -> Result<Exit, Fail
 /// # Errors
 /// [`Failure`].
 pub(super) fn statistics(session: &mut Session<'_>) -> Result<Exit, Failure> {
-    let found: Value = session.connection()?.get(&format!("{API}/statistics"))?;
-    session.show(&found)
+    let found = session.connection()?.read::<Statistic>(&format!("{API}/statistics"))?;
+    session.show(&found.json)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::connection::tests::canned;
     use super::*;
+    use crate::typed::answer_of;
 
     #[test]
     fn an_artifact_is_copied_by_its_whole_name() {
@@ -348,7 +367,7 @@ mod tests {
         let (page, end) = (r#"{"tags":["a","b","c","d"]}"#, r#"{"tags":[]}"#);
         let more = format!("[{b},{c}]");
         let (node, client) = canned(&[(200, &artifacts), (200, page), (200, end), (200, &more), (404, "{}")]);
-        let listed: Vec<_> = tags(&node, "team/x").unwrap().0.iter().map(|tag| raw(tag, "/name")).collect();
+        let listed: Vec<_> = tags(&node, "team/x").unwrap().0.iter().map(|tag| tag.name.clone()).collect();
         assert_eq!(listed, ["a", "b", "c"]);
         let asked = client.asked.lock().unwrap().clone();
         assert_eq!(asked[2], "GET /v2/team/x/tags/list?n=1000&last=d");
@@ -377,8 +396,8 @@ mod tests {
 
     #[test]
     fn sizes_and_tags_are_readable() {
-        let shown = readable(&json!({ "size": 2048, "digest": "d", "tags": [{ "name": "a" }, { "name": "b" }] }));
-        assert!(rows(&ARTIFACTS, &[shown]).contains("2.0 KiB          a b"));
-        assert!(rows(&ARTIFACTS, &[readable(&json!({ "tags": null }))]).starts_with("DIGEST"));
+        let shown = answer_of(&json!({ "size": 2048, "digest": "d", "tags": [{ "name": "a" }, { "name": "b" }] }));
+        assert!(listing(&ARTIFACTS, &[shown]).contains("2.0 KiB  never   a b"));
+        assert!(listing(&ARTIFACTS, &[answer_of(&json!({ "tags": null }))]).starts_with("DIGEST"));
     }
 }

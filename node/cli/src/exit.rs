@@ -48,15 +48,15 @@ impl Exit {
     #[must_use]
     pub const fn meaning(self) -> &'static str {
         match self {
-            Self::Ok => "done",
-            Self::Failure => "failed, for a reason none of the others says",
-            Self::Usage => "the command line or the configuration is wrong",
-            Self::NotFound => "what was named is not there",
+            Self::Ok => "success",
+            Self::Failure => "other error",
+            Self::Usage => "the command line or the configuration is invalid",
+            Self::NotFound => "not found",
             Self::Denied => "not allowed, or not logged in",
-            Self::Conflict => "it is there already, or changed meanwhile",
+            Self::Conflict => "conflict: the object already exists or was changed meanwhile",
             Self::Unreachable => "the node can't be reached",
-            Self::Degraded => "it works, but not as it should",
-            Self::VerificationFailed => "something is not what its digest says",
+            Self::Degraded => "degraded",
+            Self::VerificationFailed => "verification failed: data is damaged, missing or altered",
         }
     }
 }

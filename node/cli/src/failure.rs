@@ -69,23 +69,25 @@ impl Code {
     /// The number, its meaning, and how the process ends.
     const fn facts(self) -> (&'static str, &'static str, Exit) {
         match self {
-            Self::Config => ("E1001", "the configuration is wrong", Exit::Usage),
-            Self::Usage => ("E1002", "flags that don't go together, or one that is missing", Exit::Usage),
-            Self::Unconfirmed => ("E1003", "the question was not answered with yes", Exit::Usage),
+            Self::Config => ("E1001", "the configuration is invalid", Exit::Usage),
+            Self::Usage => ("E1002", "an argument is invalid, missing or in conflict with another", Exit::Usage),
+            Self::Unconfirmed => ("E1003", "the action was not confirmed", Exit::Usage),
             Self::Unreadable => ("E1004", "a file can't be read", Exit::Failure),
             Self::Unreachable => ("E2001", "the node can't be reached", Exit::Unreachable),
             Self::Late => ("E2002", "the node did not answer in time", Exit::Unreachable),
-            Self::Tls => ("E2003", "the node's certificate is not believed, or it speaks no TLS", Exit::Unreachable),
+            Self::Tls => {
+                ("E2003", "the node's certificate is not trusted, or the node does not use TLS", Exit::Unreachable)
+            }
             Self::Denied => ("E2004", "not logged in, or not allowed", Exit::Denied),
-            Self::NotFound => ("E2005", "what was named is not there", Exit::NotFound),
-            Self::Conflict => ("E2006", "it is there already, or changed meanwhile", Exit::Conflict),
-            Self::Refused => ("E2007", "the node refused, or failed", Exit::Failure),
-            Self::Unexpected => ("E2008", "what answered does not speak like a node", Exit::Failure),
+            Self::NotFound => ("E2005", "not found", Exit::NotFound),
+            Self::Conflict => ("E2006", "conflict: the object already exists or was changed meanwhile", Exit::Conflict),
+            Self::Refused => ("E2007", "the node refused the request, or failed", Exit::Failure),
+            Self::Unexpected => ("E2008", "the server's answer is not that of a Portolan node", Exit::Failure),
             Self::Serve => ("E3001", "the node could not serve", Exit::Failure),
-            Self::Rebuild => ("E3002", "the index could not be made again", Exit::Failure),
+            Self::Rebuild => ("E3002", "the index could not be rebuilt", Exit::Failure),
             Self::Backup => ("E3003", "a back-up could not be taken or restored", Exit::Failure),
-            Self::BadBackup => ("E3004", "the file is no back-up, or a damaged one", Exit::Failure),
-            Self::Output => ("E9001", "the answer could not be written out", Exit::Failure),
+            Self::BadBackup => ("E3004", "the file is not a back-up, or is damaged", Exit::Failure),
+            Self::Output => ("E9001", "the output could not be written", Exit::Failure),
         }
     }
 
@@ -146,8 +148,8 @@ impl Failure {
     #[must_use]
     pub fn config(errors: &[ConfigError]) -> Self {
         let cause = match errors.len() {
-            1 => "one thing is wrong with the configuration".into(),
-            count => format!("{count} things are wrong with the configuration"),
+            1 => "the configuration has 1 error".into(),
+            count => format!("the configuration has {count} errors"),
         };
         let details = errors.iter().map(ToString::to_string).collect();
         Self { details, ..Self::new(Code::Config, cause) }.next("portolan config schema")

@@ -2,71 +2,80 @@
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use wire::mesh::GroupMembers;
+use wire::people::{UserGroup, UserGroupReq};
+use wire::{Received, request_body};
 
 use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::Failure;
-use super::transport::{API, Column, number, one, raw, segment};
+use super::transport::{API, absent, segment};
+use super::typed::Field;
 
-const COLUMNS: [Column; 3] = [("NAME", "/group_name"), ("TYPE", "/group_type"), ("ID", "/id")];
+const COLUMNS: [Field<UserGroup>; 3] = [
+    ("NAME", |group| group.group_name.clone()),
+    ("TYPE", |group| group.group_type.to_string()),
+    ("ID", |group| group.id.to_string()),
+];
+
 /// A group whose members are kept here: Harbor's word for it is the kind that no directory answers for.
 pub(super) const KEPT_HERE: i64 = 2;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Group {
-    /// The groups.
+    /// List groups.
     List,
-    /// Make a group.
+    /// Create a group.
     Create {
-        /// Its name.
+        /// Group name.
         name: String,
     },
-    /// A group and its members.
+    /// Show a group and its members.
     Show {
-        /// Its name.
+        /// Group name.
         name: String,
     },
-    /// Give a group another name.
+    /// Rename a group.
     Rename {
-        /// Its name.
+        /// Group name.
         name: String,
-        /// The new one.
+        /// New name.
         to: String,
     },
-    /// Who is in a group.
+    /// Change the members of a group.
     #[command(subcommand)]
     Members(Members),
-    /// Delete a group, and what it is a member of.
+    /// Delete a group and its project memberships.
     Delete {
-        /// Its name.
+        /// Group name.
         name: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Members {
-    /// These and no others.
+    /// Replace all members of a group.
     Set {
         /// The group.
         name: String,
-        /// The accounts.
+        /// User names.
         #[arg(value_name = "USER")]
         users: Vec<String>,
     },
-    /// These too.
+    /// Add users to a group.
     Add {
         /// The group.
         name: String,
-        /// The accounts.
+        /// User names.
         #[arg(value_name = "USER", required = true)]
         users: Vec<String>,
     },
-    /// No longer these.
+    /// Remove users from a group.
     Remove {
         /// The group.
         name: String,
-        /// The accounts.
+        /// User names.
         #[arg(value_name = "USER", required = true)]
         users: Vec<String>,
     },
@@ -76,20 +85,19 @@ impl Group {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         match self {
-            Self::List => session.show_list(&COLUMNS, &node.list(&format!("{API}/usergroups"))?),
+            Self::List => session.print_list(&COLUMNS, &node.read_all(&format!("{API}/usergroups"))?),
             Self::Create { name } => {
                 create(&node, name)?;
                 session.done(name, &json!({ "name": name }))
             }
             Self::Show { name } => {
-                let mut group = find(&node, name)?;
-                group["members"] = json!(members(&node, number(&group, "/id")?)?);
-                session.show(&group)
+                let mut group = named(&node, name)?;
+                group.json["members"] = json!(members(&node, group.id)?);
+                session.show(&group.json)
             }
             Self::Rename { name, to } => {
-                let group = find(&node, name)?;
-                let document = json!({ "group_name": to, "group_type": group["group_type"] });
-                node.put(&path(number(&group, "/id")?), &document)?;
+                let group = named(&node, name)?;
+                node.put(&path(group.id), &request(to, group.group_type))?;
                 session.done(to, &json!({ "name": to }))
             }
             Self::Members(change) => {
@@ -98,14 +106,14 @@ impl Group {
                         (name, users)
                     }
                 };
-                let id = number(&find(&node, name)?, "/id")?;
+                let id = named(&node, name)?.id;
                 let now = if matches!(change, Members::Set { .. }) { Vec::new() } else { members(&node, id)? };
                 let members = change.over(now, users);
                 set_members(&node, id, &members)?;
                 session.done(&members.join("\n"), &json!({ "name": name, "members": members }))
             }
             Self::Delete { name } => {
-                let id = number(&find(&node, name)?, "/id")?;
+                let id = named(&node, name)?.id;
                 session.sure(&format!("Delete the group {name}?"))?;
                 node.delete(&path(id))?;
                 session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
@@ -135,8 +143,18 @@ pub(super) fn path(id: i64) -> String {
 ///
 /// # Errors
 /// [`super::failure::Code::NotFound`].
+pub(super) fn named(node: &Connection, name: &str) -> Result<Received<UserGroup>, Failure> {
+    let groups = node.read_all::<UserGroup>(&format!("{API}/usergroups?group_name={}", segment(name)))?;
+    groups.into_iter().find(|group| group.group_name == name).ok_or_else(|| absent("group", name))
+}
+
+/// The same as JSON, for `apply`.
 pub(super) fn find(node: &Connection, name: &str) -> Result<Value, Failure> {
-    one(node, &format!("{API}/usergroups?group_name={}", segment(name)), "/group_name", name, "group")
+    Ok(named(node, name)?.json)
+}
+
+fn request(name: &str, kind: i64) -> Value {
+    request_body(&UserGroupReq { group_name: Some(name.into()), group_type: Some(kind), ..UserGroupReq::default() })
 }
 
 /// Makes a group whose members are kept here.
@@ -144,7 +162,7 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<Value, Failure> {
 /// # Errors
 /// [`Failure`].
 pub(super) fn create(node: &Connection, name: &str) -> Result<(), Failure> {
-    node.send(&format!("{API}/usergroups"), &json!({ "group_name": name, "group_type": KEPT_HERE }))
+    node.send(&format!("{API}/usergroups"), &request(name, KEPT_HERE))
 }
 
 /// Who is in a group, by name.
@@ -152,9 +170,7 @@ pub(super) fn create(node: &Connection, name: &str) -> Result<(), Failure> {
 /// # Errors
 /// [`Failure`].
 pub(super) fn members(node: &Connection, id: i64) -> Result<Vec<String>, Failure> {
-    let found: Value = node.get(&format!("{API}/mesh/usergroups/{id}/members"))?;
-    let names = found["usernames"].as_array().cloned().unwrap_or_default();
-    Ok(names.iter().map(|name| raw(name, "")).collect())
+    Ok(node.read::<GroupMembers>(&format!("{API}/mesh/usergroups/{id}/members"))?.typed.usernames)
 }
 
 /// Says who is in a group.
@@ -162,7 +178,7 @@ pub(super) fn members(node: &Connection, id: i64) -> Result<Vec<String>, Failure
 /// # Errors
 /// [`Failure`].
 pub(super) fn set_members(node: &Connection, id: i64, names: &[String]) -> Result<(), Failure> {
-    node.put(&format!("{API}/mesh/usergroups/{id}/members"), &json!({ "usernames": names }))
+    node.put(&format!("{API}/mesh/usergroups/{id}/members"), &request_body(&GroupMembers { usernames: names.to_vec() }))
 }
 
 #[cfg(test)]

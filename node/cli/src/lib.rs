@@ -40,6 +40,7 @@ mod settings;
 mod status;
 pub mod terminal;
 mod transport;
+mod typed;
 mod upstream;
 mod user;
 mod wait;
@@ -120,31 +121,30 @@ pub struct Global {
     /// Data directory of the node.
     #[arg(long, global = true, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Act on the node at this address, HOST:PORT or a URL. Without it and --data: the variable PORTOLAN_SERVER, then the
-    /// node of this folder or of this machine's service, then the one somebody logged in at.
+    /// Address of the node: HOST:PORT or a URL. Default, unless --data is given: PORTOLAN_SERVER, then the node in this
+    /// folder or this machine's service, then the saved login.
     #[arg(long, global = true, value_name = "URL", conflicts_with = "data")]
     server: Option<String>,
-    /// Have another site of the mesh answer, by its name: the node this command reaches asks it. Works for sites that
-    /// nobody can dial.
+    /// Forward the command to this site of the mesh. Also works for sites that accept no incoming connections.
     #[arg(id = "at_site", long = "site", global = true, value_name = "SITE")]
     site: Option<String>,
-    /// Who to log in as at --server. Without it: who logged in there by `portolan login`, or admin. At the node of this
-    /// machine: without it its operator, who has no account elsewhere.
+    /// User name. Default with --server: the user saved by `portolan login`, else admin. Default on the node's machine:
+    /// the local operator, who has no account at other sites.
     #[arg(long, short, global = true, value_name = "NAME")]
     user: Option<String>,
-    /// File with the password for --user, or - for stdin. Without it: the variable PORTOLAN_PASSWORD.
+    /// File with the password for --user, or - for stdin. Default: the variable PORTOLAN_PASSWORD.
     #[arg(long, global = true, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// Believe only certificates signed by one of these, PEM.
+    /// Trust only the CA certificates in this PEM file.
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Send the password to an http:// URL of another machine.
+    /// Allow sending the password over plain HTTP to another machine.
     #[arg(long, global = true)]
     allow_plain: bool,
-    /// How data is written.
+    /// Output format.
     #[arg(long, short, global = true, value_name = "FORMAT", default_value = "table")]
     output: Format,
-    /// No progress on stderr.
+    /// Do not print progress on stderr.
     #[arg(long, short, global = true)]
     quiet: bool,
     /// Answer every question with yes.
@@ -167,101 +167,101 @@ impl Cli {
 enum Command {
     /// Run a node.
     Serve(serve::Serve),
-    /// A node at a glance. Ends with 7 when something is wrong.
+    /// Show the status of a node. Exits with 7 if the node is degraded.
     Status,
-    /// Check this machine and its node, and say what to do. Ends with 7 when a check fails.
+    /// Check this machine and its node, and suggest fixes. Exits with 7 if a check fails.
     Doctor,
     /// Collect garbage now.
     Gc(maintenance::Gc),
-    /// Read every byte again to find rot. Ends with 8 when some was found.
+    /// Check every blob against its digest. Exits with 8 if a blob is damaged or missing.
     Scrub,
-    /// Make a consistent copy of the metadata now.
+    /// Take a snapshot of the metadata now.
     Snapshot,
-    /// Make the metadata again from the newest good snapshot and the blobs, while no node runs.
+    /// Rebuild the metadata from the newest intact snapshot and the blobs. The node must be stopped.
     RebuildIndex,
-    /// Write all that this machine's node holds into one file, while it runs. Ends with 8 when it had damaged blobs.
+    /// Back up this machine's node into one file while it runs. Exits with 8 if the node has damaged blobs.
     Backup(backup::Backup),
-    /// Make a data directory from a back-up, and compare every byte.
+    /// Restore a data directory from a back-up, and verify every byte.
     Restore(backup::Restore),
-    /// Projects.
+    /// Manage projects.
     #[command(subcommand)]
     Project(project::Project),
-    /// Registries outside the mesh that content is taken from.
+    /// Manage upstreams: the external registries that projects cache.
     #[command(subcommand)]
     Upstream(upstream::Upstream),
-    /// Fetch images of other registries or sites before anybody needs them.
+    /// Download images from upstreams or other sites ahead of the first pull.
     Prefetch(prefetch::Prefetch),
-    /// Bring content here from another registry, an image layout or a Harbor.
+    /// Import content from another registry, an OCI image layout or Harbor.
     #[command(subcommand)]
     Import(import::Import),
-    /// Have the container runtimes of this machine pull through a node.
+    /// Configure this machine's container runtimes to pull through a node.
     #[command(subcommand)]
     Mirror(mirror::Mirror),
-    /// Accounts.
+    /// Manage users.
     #[command(subcommand)]
     User(user::User),
-    /// Groups of accounts.
+    /// Manage groups of users.
     #[command(subcommand)]
     Group(group::Group),
-    /// Accounts for programs.
+    /// Manage robots: accounts for programs.
     #[command(subcommand)]
     Robot(robot::Robot),
-    /// What members may do.
+    /// Manage roles: the permissions of project members.
     #[command(subcommand)]
     Role(role::Role),
-    /// Labels for artifacts of every project. Those of one: portolan project label.
+    /// Manage global labels. For the labels of one project, see `portolan project label`.
     #[command(subcommand)]
     Label(label::Label),
-    /// What is set about the whole installation. The node's own file: portolan config.
+    /// Show or change the settings of the whole mesh. For one node's configuration, see `portolan config`.
     #[command(subcommand)]
     Settings(settings::Settings),
-    /// Repositories.
+    /// Manage repositories.
     #[command(subcommand)]
     Repository(content::Repository),
-    /// Artifacts.
+    /// Manage artifacts.
     #[command(subcommand)]
     Artifact(content::Artifact),
-    /// The mesh of sites: who is in it, and how one joins and leaves.
+    /// Show the mesh, and add or remove sites.
     #[command(subcommand)]
     Mesh(mesh::Mesh),
-    /// Tags.
+    /// Manage tags.
     #[command(subcommand)]
     Tag(record::Tags),
-    /// What several sites said at once, until someone chooses.
+    /// List and resolve conflicting changes from different sites.
     #[command(subcommand)]
     Conflicts(record::Conflicts),
-    /// Bring a deleted tag back, naming what it named last, or a deleted manifest whose bytes are here.
+    /// Restore a deleted tag to its last digest, or a deleted manifest whose data is still stored.
     Undelete(record::Undelete),
-    /// The log of what was done.
+    /// Read and verify the audit log.
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Wait until enough sites hold an image whole. Ends with 7 when the time is over before.
+    /// Wait until enough sites hold a complete image. Exits with 7 on timeout.
     Wait(wait::Wait),
     /// Find projects and repositories.
     Search {
-        /// A piece of a name.
+        /// Part of a name.
         word: String,
     },
-    /// What projects may hold.
+    /// Show the storage quotas of projects.
     #[command(subcommand)]
     Quota(quota::Quotas),
-    /// How much there is.
+    /// Show the number of projects and repositories, and the storage used.
     Statistics,
-    /// Why something is as it is.
+    /// Explain an access decision or a pull.
     #[command(subcommand)]
     Why(why::Why),
-    /// Make projects, accounts and all that governs them what a file says.
+    /// Create and update projects, accounts and permissions to match a file.
     Apply(apply::Apply),
-    /// Log in at a node and keep the password for later commands, in a file only you can read.
+    /// Log in to a node. The password is saved for later commands, in a file that only you can read.
     Login(login::In),
-    /// Forget the login at a node.
+    /// Remove the saved login for a node.
     Logout(login::Out),
-    /// The configuration.
+    /// Show or validate this node's configuration.
     #[command(subcommand)]
     Config(config::Configuration),
-    /// Completions for a shell, on stdout.
+    /// Print a shell completion script.
     Completions(completions::Completions),
-    /// The version of this program.
+    /// Print the version of this program.
     Version,
 }
 
@@ -329,9 +329,10 @@ impl Session<'_> {
     fn local_only(&self) -> Result<(), Failure> {
         let said = self.global.server.as_ref().map(|_| "--server").or(self.global.site.as_ref().map(|_| "--site"));
         match said {
-            Some(flag) => {
-                Err(Failure::new(Code::Usage, format!("this command acts on this machine: {flag} says nothing to it")))
-            }
+            Some(flag) => Err(Failure::new(
+                Code::Usage,
+                format!("this command acts on this machine: {flag} can't be used with it"),
+            )),
             None => Ok(()),
         }
     }

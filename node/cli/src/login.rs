@@ -90,7 +90,7 @@ impl Logins {
             return Err(Failure::new(Code::Unreadable, cause).next(format!("chmod 600 {}", path.display())));
         }
         serde_json::from_reader(io::Read::take(file, MAX_FILE)).map_err(|error| {
-            let cause = format!("{} is no file of logins: {error}", path.display());
+            let cause = format!("{} is not a valid logins file: {error}", path.display());
             Failure::new(Code::Unreadable, cause).next("remove it, then portolan login URL")
         })
     }
@@ -151,14 +151,14 @@ fn save(logins: &Logins, path: &Path) -> Result<(), Failure> {
     logins.write_to(path).map_err(|error| Failure::new(Code::Output, format!("{}: {error}", path.display())))
 }
 
-/// Log in at a node and keep the password for later commands, in a file only you can read.
+/// Log in to a node. The password is saved for later commands, in a file that only you can read.
 #[derive(Debug, Args)]
 pub(super) struct In {
-    /// The node: HOST, HOST:PORT or a URL. Without https:// or http:// it is asked by HTTPS first, and in clear text only on this
+    /// The node: HOST, HOST:PORT or a URL. Without a scheme, HTTPS is tried first; plain HTTP is used only on this
     /// machine or with --allow-plain.
     #[arg(value_name = "HOST:PORT")]
     url: String,
-    /// The password is the first line of stdin. Without it: --password-file, the variable, or a question.
+    /// Read the password from the first line of stdin. Default: --password-file, PORTOLAN_PASSWORD, or a prompt.
     #[arg(long)]
     password_stdin: bool,
     /// Docker's name for --user.
@@ -201,7 +201,8 @@ fn check(connection: &Connection) -> Result<(), Failure> {
     match answer.status {
         StatusCode::PRECONDITION_FAILED => Ok(()),
         StatusCode::NOT_FOUND => {
-            let cause = format!("{} is no Portolan node, or a proxy does not pass /api/ on to it", connection.name());
+            let cause =
+                format!("{} is not a Portolan node, or a proxy does not pass /api/ on to it", connection.name());
             Err(Failure::new(Code::NotFound, cause).next("portolan login HOST:PORT with the address of a node"))
         }
         status if status.is_success() => Ok(()),
@@ -209,10 +210,10 @@ fn check(connection: &Connection) -> Result<(), Failure> {
     }
 }
 
-/// Forget the login at a node.
+/// Remove the saved login for a node.
 #[derive(Debug, Args)]
 pub(super) struct Out {
-    /// The node, as at the log-in.
+    /// The node, as given to `portolan login`.
     #[arg(value_name = "HOST:PORT")]
     url: String,
 }
@@ -222,7 +223,7 @@ impl Out {
         let path = place_or_why()?;
         let mut logins = Logins::read_from(&path)?;
         let Some(url) = logins.url_of(&self.url) else {
-            return Err(Failure::new(Code::NotFound, format!("nobody is logged in at {}", self.url)));
+            return Err(Failure::new(Code::NotFound, format!("there is no saved login for {}", self.url)));
         };
         logins.0.remove(&url);
         save(&logins, &path)?;
@@ -282,6 +283,6 @@ mod tests {
 
     #[test]
     fn another_server_is_not_called_a_node() {
-        assert!(check(&canned(&[(404, "")]).0).unwrap_err().cause.contains("no Portolan node"));
+        assert!(check(&canned(&[(404, "")]).0).unwrap_err().cause.contains("not a Portolan node"));
     }
 }

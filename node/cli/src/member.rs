@@ -2,18 +2,32 @@
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use wire::mesh::{Grant, GrantReq, Role};
+use wire::project::{MemberGroup, MemberUser, ProjectMember, ProjectMemberEntity, RoleRequest};
+use wire::request_body;
 
 use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::transport::{API, Column, meant, number, project, raw, segment};
+use super::readable::entity_kind;
+use super::transport::{API, meant, project, segment};
+use super::typed::Field;
 use super::user::going_on;
 
-const MEMBERS: [Column; 4] =
-    [("NAME", "/entity_name"), ("TYPE", "/entity_type"), ("ROLE", "/role_name"), ("ID", "/id")];
-const GRANTS: [Column; 4] =
-    [("NAME", "/entity_name"), ("TYPE", "/entity_type"), ("REPOSITORIES", "/repository"), ("ROLE", "/role_name")];
+const MEMBERS: [Field<ProjectMemberEntity>; 4] = [
+    ("NAME", |member| member.entity_name.clone()),
+    ("TYPE", |member| entity_kind(&member.entity_type)),
+    ("ROLE", |member| member.role_name.clone()),
+    ("ID", |member| member.id.to_string()),
+];
+
+const GRANTS: [Field<Grant>; 4] = [
+    ("NAME", |grant| grant.entity_name.clone()),
+    ("TYPE", |grant| entity_kind(&grant.entity_type)),
+    ("REPOSITORIES", |grant| grant.repository.clone()),
+    ("ROLE", |grant| grant.role_name.clone()),
+];
 
 /// Somebody in a project.
 #[derive(Debug, Args)]
@@ -22,7 +36,7 @@ pub(super) struct Whom {
     project: String,
     /// The user, or the group with --group.
     name: String,
-    /// It is a group.
+    /// NAME is a group.
     #[arg(long)]
     group: bool,
 }
@@ -34,27 +48,27 @@ pub(super) enum Members {
         /// The project.
         project: String,
     },
-    /// Make somebody a member.
+    /// Add a user or group to a project.
     Add {
-        /// Who.
+        /// The user or group.
         #[command(flatten)]
         whom: Whom,
         /// The role: projectAdmin, maintainer, developer, guest, limitedGuest, or one of your own.
         #[arg(long, value_name = "ROLE")]
         role: String,
     },
-    /// Give a member another role.
+    /// Change the role of a member.
     Edit {
-        /// Who.
+        /// The user or group.
         #[command(flatten)]
         whom: Whom,
         /// The role.
         #[arg(long, value_name = "ROLE")]
         role: String,
     },
-    /// Take a member out.
+    /// Remove a member from a project.
     Remove {
-        /// Who.
+        /// The user or group.
         #[command(flatten)]
         whom: Whom,
     },
@@ -62,27 +76,27 @@ pub(super) enum Members {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Grants {
-    /// The rights over single repositories.
+    /// List the repository grants of a project.
     List {
         /// The project.
         project: String,
     },
-    /// Give somebody a right over some repositories.
+    /// Grant a user or group a role in some repositories.
     Add {
-        /// Who.
+        /// The user or group.
         #[command(flatten)]
         whom: Whom,
-        /// The repositories, without the project: app/**.
+        /// Pattern of repository names, without the project: app/**.
         pattern: String,
-        /// A role, whose rights over repositories they get.
+        /// The role. Only its permissions on repositories apply.
         role: String,
     },
-    /// Take such a right back.
+    /// Remove a repository grant.
     Remove {
-        /// Who.
+        /// The user or group.
         #[command(flatten)]
         whom: Whom,
-        /// The repositories, as listed.
+        /// The pattern of the grant, as listed.
         pattern: String,
     },
 }
@@ -96,7 +110,7 @@ impl Members {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         match self {
-            Self::List { project } => session.show_list(&MEMBERS, &list(&node, project)?),
+            Self::List { project } => session.print_list(&MEMBERS, &node.read_all(&members_path(project))?),
             Self::Add { whom: Whom { project, name, group }, role } => {
                 add(&node, project, name, *group, role)?;
                 session.done(&format!("{name} is {role} in {project}"), &json!({ "name": name, "role": role }))
@@ -107,9 +121,9 @@ impl Members {
             }
             Self::Remove { whom: Whom { project, name, group } } => {
                 let member = find(&node, project, name, *group)?;
-                session.sure(&format!("Take {name} out of {project}?"))?;
+                session.sure(&format!("Remove {name} from {project}?"))?;
                 let robots = remove(&node, project, &member)?;
-                let told = format!("{name} is no member of {project}{}", going_on(&robots));
+                let told = format!("{name} is no longer a member of {project}{}", going_on(&robots));
                 session.done(&told, &json!({ "removed": name, "robots": robots }))
             }
         }
@@ -120,7 +134,7 @@ impl Grants {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         match self {
-            Self::List { project } => session.show_list(&GRANTS, &list_grants(&node, project)?),
+            Self::List { project } => session.print_list(&GRANTS, &node.read_all(&grants_path(project))?),
             Self::Add { whom: Whom { project, name, group }, pattern, role } => {
                 grant(&node, project, name, *group, pattern, role)?;
                 let said = format!("{name} is {role} of {project}/{pattern}");
@@ -128,9 +142,9 @@ impl Grants {
             }
             Self::Remove { whom: Whom { project, name, group }, pattern } => {
                 let found = find_grant(&node, project, name, *group, pattern)?;
-                session.sure(&format!("Take back the right of {name} over {project}/{pattern}?"))?;
+                session.sure(&format!("Remove the grant of {name} for {project}/{pattern}?"))?;
                 revoke(&node, project, &found)?;
-                session.done(&format!("{name} has no such right"), &json!({ "removed": name }))
+                session.done(&format!("the grant of {name} is removed"), &json!({ "removed": name }))
             }
         }
     }
@@ -138,8 +152,8 @@ impl Grants {
 
 /// The number of the role that a typed name means, whatever its letter case.
 fn role_id(node: &Connection, name: &str) -> Result<i64, Failure> {
-    let roles = node.list(&format!("{API}/mesh/roles"))?;
-    number(meant(&roles, |role| role["name"].as_str().unwrap_or_default(), name, "role")?, "/id")
+    let roles = node.read_all::<Role>(&format!("{API}/mesh/roles"))?;
+    Ok(meant(&roles, |role| &role.name, name, "role")?.id)
 }
 
 fn members_path(of: &str) -> String {
@@ -154,10 +168,10 @@ pub(super) fn list(node: &Connection, of: &str) -> Result<Vec<Value>, Failure> {
     node.list(&members_path(of))
 }
 
-fn find(node: &Connection, of: &str, name: &str, group: bool) -> Result<Value, Failure> {
-    let is = |member: &Value| raw(member, "/entity_name") == name && raw(member, "/entity_type") == kind(group);
-    list(node, of)?.into_iter().find(is).ok_or_else(|| {
-        let cause = format!("{name:?} is no member of {of}");
+fn find(node: &Connection, of: &str, name: &str, group: bool) -> Result<ProjectMemberEntity, Failure> {
+    let is = |member: &ProjectMemberEntity| member.entity_name == name && member.entity_type == kind(group);
+    node.read_all(&members_path(of))?.into_iter().map(|member| member.typed).find(is).ok_or_else(|| {
+        let cause = format!("{name:?} is not a member of {of}");
         Failure::new(Code::NotFound, cause).next(format!("portolan project member list {of}"))
     })
 }
@@ -167,14 +181,14 @@ fn find(node: &Connection, of: &str, name: &str, group: bool) -> Result<Value, F
 /// # Errors
 /// [`Failure`].
 pub(super) fn add(node: &Connection, of: &str, name: &str, group: bool, role: &str) -> Result<(), Failure> {
-    let mut document = json!({ "role_id": role_id(node, role)? });
+    let mut request = ProjectMember { role_id: Some(role_id(node, role)?), ..ProjectMember::default() };
     if group {
-        let id = number(&super::group::find(node, name)?, "/id")?;
-        document["member_group"] = json!({ "id": id });
+        let id = Some(super::group::named(node, name)?.id);
+        request.member_group = Some(MemberGroup { id, ..MemberGroup::default() });
     } else {
-        document["member_user"] = json!({ "username": name });
+        request.member_user = Some(MemberUser { user_id: None, username: Some(name.into()) });
     }
-    node.send(&members_path(of), &document)
+    node.send(&members_path(of), &request_body(&request))
 }
 
 /// Gives somebody this role, member or not.
@@ -189,9 +203,9 @@ pub(super) fn put(node: &Connection, of: &str, name: &str, group: bool, role: &s
     }
 }
 
-fn set_role(node: &Connection, of: &str, member: &Value, role: &str) -> Result<(), Failure> {
-    let id = number(member, "/id")?;
-    node.put(&format!("{}/{id}", members_path(of)), &json!({ "role_id": role_id(node, role)? }))
+fn set_role(node: &Connection, of: &str, member: &ProjectMemberEntity, role: &str) -> Result<(), Failure> {
+    let request = RoleRequest { role_id: Some(role_id(node, role)?), ..RoleRequest::default() };
+    node.put(&format!("{}/{}", members_path(of), member.id), &request_body(&request))
 }
 
 /// Takes a member out, by name.
@@ -202,8 +216,8 @@ pub(super) fn remove_named(node: &Connection, of: &str, name: &str, group: bool)
     remove(node, of, &find(node, of, name, group)?).map(drop)
 }
 
-fn remove(node: &Connection, of: &str, member: &Value) -> Result<Vec<String>, Failure> {
-    node.delete_maker(&format!("{}/{}", members_path(of), number(member, "/id")?))
+fn remove(node: &Connection, of: &str, member: &ProjectMemberEntity) -> Result<Vec<String>, Failure> {
+    node.delete_maker(&format!("{}/{}", members_path(of), member.id))
 }
 
 fn grants_path(of: &str) -> String {
@@ -228,13 +242,11 @@ pub(super) fn find_grant(
     name: &str,
     group: bool,
     pattern: &str,
-) -> Result<Value, Failure> {
-    let is = |grant: &Value| {
-        let whose = (raw(grant, "/entity_name"), raw(grant, "/entity_type"), raw(grant, "/repository"));
-        whose == (name.to_owned(), kind(group).to_owned(), pattern.to_owned())
-    };
-    list_grants(node, of)?.into_iter().find(is).ok_or_else(|| {
-        let cause = format!("{name:?} has no right over {of}/{pattern}");
+) -> Result<Grant, Failure> {
+    let is =
+        |grant: &Grant| grant.entity_name == name && grant.entity_type == kind(group) && grant.repository == pattern;
+    node.read_all(&grants_path(of))?.into_iter().map(|grant| grant.typed).find(is).ok_or_else(|| {
+        let cause = format!("{name:?} has no grant for {of}/{pattern}");
         Failure::new(Code::NotFound, cause).next(format!("portolan project grant list {of}"))
     })
 }
@@ -251,21 +263,21 @@ pub(super) fn grant(
     pattern: &str,
     role: &str,
 ) -> Result<(), Failure> {
-    let document = json!({
-        "repository": pattern,
-        "entity_type": kind(group),
-        "entity_name": name,
-        "role_id": role_id(node, role)?,
-    });
-    node.send(&grants_path(of), &document)
+    let request = GrantReq {
+        repository: pattern.into(),
+        entity_type: kind(group).into(),
+        entity_name: name.into(),
+        role_id: role_id(node, role)?,
+    };
+    node.send(&grants_path(of), &request_body(&request))
 }
 
 /// Takes such a right back.
 ///
 /// # Errors
 /// [`Failure`].
-pub(super) fn revoke(node: &Connection, of: &str, grant: &Value) -> Result<(), Failure> {
-    node.delete(&format!("{}/{}", grants_path(of), number(grant, "/id")?))
+pub(super) fn revoke(node: &Connection, of: &str, grant: &Grant) -> Result<(), Failure> {
+    node.delete(&format!("{}/{}", grants_path(of), grant.id))
 }
 
 #[cfg(test)]

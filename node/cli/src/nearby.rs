@@ -56,16 +56,16 @@ fn find_in(places: &[PathBuf], logins: &[&str]) -> Result<Place, Failure> {
     match (logins, seen.iter().find(|(_, seen)| *seen == Seen::Closed)) {
         ([one], _) => Ok(Place::There((*one).to_owned())),
         ([], Some((place, _))) => {
-            let cause = format!("{} is for the user that its node runs as", place.display());
+            let cause = format!("{} is accessible only to the user that runs the node", place.display());
             Err(Failure::new(Code::Denied, cause).next("the same command with sudo, or portolan login HOST:PORT"))
         }
         ([], None) => {
-            let cause = format!("no node is in any of {}, and no log-in is remembered", tried());
+            let cause = format!("no node was found in {}, and no login is saved", tried());
             let next = "portolan login HOST:PORT, or --data DIR with the directory of a running node";
             Err(Failure::new(Code::Unreachable, cause).next(next))
         }
         (several, _) => {
-            let cause = format!("no node is in any of {}, and several log-ins are remembered", tried());
+            let cause = format!("no node was found in {}, and several logins are saved", tried());
             Err(Failure::new(Code::Usage, cause).next(format!("--server with one of {}", several.join(", "))))
         }
     }

@@ -5,6 +5,11 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use protocol::ProjectName;
 use serde_json::{Value, json};
+use wire::Received;
+use wire::content::Repository;
+use wire::mesh::Undeleted;
+use wire::project::{Project as ProjectInfo, ProjectMetadata};
+use wire::system::Quota;
 
 use super::Session;
 use super::connection::{Connection, LONG};
@@ -15,126 +20,135 @@ use super::member::{Grants, Members};
 use super::quota::{self, OfProject};
 use super::settings::key_value;
 use super::terminal::Format;
-use super::transport::{API, Column, project as path, raw, repository, rows, segment};
+use super::transport::{API, project as path, repository, segment};
+use super::typed::{Field, listing, or_empty, when, yes_no};
 use super::words::count;
 
-const COLUMNS: [Column; 6] = [
-    ("NAME", "/name"),
-    ("PUBLIC", "/metadata/public"),
-    ("USED", "/used/storage"),
-    ("REPOSITORIES", "/repo_count"),
-    ("OWNER", "/owner_name"),
-    ("CREATED", "/creation_time"),
+/// A project, and the bytes it uses if the caller may see quotas.
+struct Row {
+    project: ProjectInfo,
+    used: Option<i64>,
+}
+
+const COLUMNS: [Field<Row>; 6] = [
+    ("NAME", |row| row.project.name.clone()),
+    ("PUBLIC", |row| switch(&row.project, |set| &set.public)),
+    ("USED", |row| or_empty(row.used.map(quota::shown))),
+    ("REPOSITORIES", |row| row.project.repo_count.to_string()),
+    ("OWNER", |row| row.project.owner_name.clone()),
+    ("CREATED", |row| when(row.project.creation_time)),
 ];
 
-const PROJECT: [Column; 9] = [
-    COLUMNS[0],
-    COLUMNS[1],
-    ("SPARSE INDEX", "/metadata/sparse"),
-    COLUMNS[3],
-    COLUMNS[4],
-    ("STANDS FOR", "/registries"),
-    ("ASKED AGAIN", "/metadata/proxy_cache_freshness"),
-    COLUMNS[5],
-    ("ID", "/project_id"),
+const PROJECT: [Field<ProjectInfo>; 9] = [
+    ("NAME", |project| project.name.clone()),
+    ("PUBLIC", |project| switch(project, |set| &set.public)),
+    ("SPARSE INDEX", |project| switch(project, |set| &set.sparse)),
+    ("REPOSITORIES", |project| project.repo_count.to_string()),
+    ("OWNER", |project| project.owner_name.clone()),
+    ("STANDS FOR", |project| project.registries.join(" ")),
+    ("ASKED AGAIN", |project| or_empty(project.metadata.as_ref().and_then(|set| set.proxy_cache_freshness.as_ref()))),
+    ("CREATED", |project| when(project.creation_time)),
+    ("ID", |project| project.project_id.to_string()),
 ];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Project {
-    /// The projects of the node.
+    /// List projects.
     List {
-        /// Those with this in their name.
+        /// Only projects whose name contains this text.
         #[arg(long, value_name = "WORD")]
         name: Option<String>,
-        /// Those that anyone may pull from.
+        /// Only public projects.
         #[arg(long)]
         public: bool,
-        /// Those of this user.
+        /// Only projects owned by this user.
         #[arg(long, value_name = "USER")]
         owner: Option<String>,
     },
-    /// A project.
+    /// Show a project.
     Show {
-        /// Its name.
+        /// Project name.
         name: String,
     },
-    /// Make a project.
+    /// Create a project.
     Create {
-        /// Its name: lower-case letters and digits, with ., _ or - between them.
+        /// Project name: lower-case letters and digits, with ., _ or - between them.
         name: String,
-        /// Anyone may pull.
+        /// Allow anyone to pull.
         #[arg(long)]
         public: bool,
-        /// An index may name manifests that are not here.
+        /// Accept an index even if some of its manifests are missing.
         #[arg(long)]
         sparse: bool,
-        /// What it may hold: 10GiB, or none for no end.
+        /// Storage limit, such as 10GiB, or none for no limit.
         #[arg(long, value_name = "SIZE|none", allow_negative_numbers = true)]
         quota: Option<String>,
-        /// It stands for this registry (portolan upstream list); several are asked in this order.
+        /// Make the project a cache of this upstream (see `portolan upstream list`). Several are tried in the given
+        /// order.
         #[arg(long, value_name = "UPSTREAM")]
         upstream: Vec<String>,
-        /// When they are asked again what a tag names: upstream-first, ttl=10m, local-first, pinned.
+        /// When to check the upstreams for a changed tag: upstream-first, ttl=10m, local-first or pinned.
         #[arg(long, value_name = "WHEN", requires = "upstream")]
         freshness: Option<String>,
     },
     /// Change a project.
     Edit {
-        /// Its name.
+        /// Project name.
         name: String,
         /// Whether anyone may pull.
         #[arg(long, value_name = "BOOL")]
         public: Option<bool>,
-        /// Whether an index may name manifests that are not here.
+        /// Whether to accept an index even if some of its manifests are missing.
         #[arg(long, value_name = "BOOL")]
         sparse: Option<bool>,
-        /// It stands for these registries from now on, asked in this order.
+        /// Replace the project's upstreams. They are tried in the given order.
         #[arg(long, value_name = "UPSTREAM")]
         upstream: Vec<String>,
     },
-    /// Set anything else about a project.
+    /// Set metadata keys of a project.
     Set {
-        /// Its name.
+        /// Project name.
         name: String,
-        /// What, and to what: public=true.
+        /// A key and its value, such as public=true.
         #[arg(value_name = "KEY=VALUE", required = true)]
         pairs: Vec<String>,
     },
-    /// Delete a project that holds nothing.
+    /// Delete a project. By default it must be empty.
     Delete {
-        /// Its name.
+        /// Project name.
         name: String,
         /// Delete its repositories first.
         #[arg(long)]
         with_content: bool,
-        /// Delete it with all that is in it, at once. `undelete` brings all of it back; for administrators.
+        /// Delete the project and its content in one step, which `portolan project undelete` can undo. Administrators
+        /// only.
         #[arg(long, conflicts_with = "with_content")]
         full: bool,
     },
-    /// Bring back the project of this name that was deleted last, with all that was in it and is still kept.
+    /// Restore the most recently deleted project of this name, with the content that is still stored.
     Undelete {
-        /// Its name.
+        /// Project name.
         name: String,
     },
-    /// Show in a project what was pushed to another of its name: by a site that was apart, or before it joined. Whoever may pull
-    /// here sees it then.
+    /// Merge projects of the same name that sites created while disconnected or before joining. Everyone who may pull
+    /// from this project then sees their content.
     Merge {
-        /// Its name.
+        /// Project name.
         name: String,
-        /// Take that back: what comes from now on waits for somebody's word again.
+        /// Stop merging. New content of the other projects then needs approval again.
         #[arg(long)]
         end: bool,
     },
-    /// Who is a member, and as what.
+    /// Manage the members of a project and their roles.
     #[command(subcommand)]
     Member(Members),
-    /// Rights over single repositories.
+    /// Manage grants: roles that apply to some repositories only.
     #[command(subcommand)]
     Grant(Grants),
-    /// What it may hold.
+    /// Manage the storage quota of a project.
     #[command(subcommand)]
     Quota(OfProject),
-    /// Its labels.
+    /// Manage the labels of a project.
     Label {
         /// The project.
         project: String,
@@ -162,19 +176,16 @@ impl Project {
         let node = session.connection()?;
         match self {
             Self::List { name, public, owner } => {
-                let projects = node.list(&query(name.as_deref(), *public, owner.as_deref()))?;
+                let projects = node.read_all(&query(name.as_deref(), *public, owner.as_deref()))?;
                 // The column stays empty for an account that may not see quotas.
                 let quotas = match session.global.output {
-                    Format::Table => node.list(&format!("{API}/quotas")).unwrap_or_default(),
+                    Format::Table => node.read_all(&format!("{API}/quotas")).unwrap_or_default(),
                     Format::Json => Vec::new(),
                 };
                 session.terminal.answer(&listed(&projects, &quotas), &projects)?;
                 Ok(Exit::Ok)
             }
-            Self::Show { name } => {
-                let project: Value = node.get(&path(name))?;
-                session.show_as(&PROJECT, &project, &project)
-            }
+            Self::Show { name } => session.print_item(&PROJECT, &node.read(&path(name))?),
             Self::Create { name, public, sparse, quota, upstream, freshness } => {
                 let name = parse(name)?;
                 let limit = quota.as_deref().map(quota::parse).transpose()?;
@@ -214,31 +225,31 @@ impl Project {
                 session.done(name, &json!({ "name": name, "metadata": metadata }))
             }
             Self::Delete { name, full: true, .. } => {
-                session.sure(&format!("Delete the project {name} with all that is in it?"))?;
+                session.sure(&format!("Delete the project {name} and all its content?"))?;
                 node.delete(&ours(name))?;
                 session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
             }
             Self::Delete { name, with_content, .. } => delete(session, &node, name, *with_content),
             Self::Undelete { name } => {
                 let path = format!("{}/undelete", ours(parse(name)?.as_str()));
-                let back: Value = node.post(&path, LONG)?;
-                let lost = back["lost"].as_u64().unwrap_or_default();
+                let back: Received<Undeleted> = node.post(&path, LONG)?;
+                let lost = back.lost.unsigned_abs();
                 let lost = if lost > 0 {
-                    format!("; {} to be pushed again", count(lost, "manifest is", "manifests are"))
+                    format!("; {} must be pushed again", count(lost, "manifest", "manifests"))
                 } else {
                     String::new()
                 };
-                let manifests = count(back["manifests"].as_u64().unwrap_or_default(), "manifest", "manifests");
-                session.done(&format!("{name} is back, with {manifests}{lost}"), &back)
+                let manifests = count(back.manifests.unsigned_abs(), "manifest", "manifests");
+                session.done(&format!("{name} is restored, with {manifests}{lost}"), &back.json)
             }
             Self::Merge { name, end } => {
                 let path = format!("{}/merge", ours(parse(name)?.as_str()));
                 let said = if *end {
                     node.delete(&path)?;
-                    format!("what else is called {name} waits for somebody's word from now on")
+                    format!("other projects named {name} are no longer merged without approval")
                 } else {
                     node.post_empty(&path)?;
-                    format!("all that is called {name} is one project, until `portolan project merge {name} --end`")
+                    format!("all projects named {name} are merged, until `portolan project merge {name} --end`")
                 };
                 session.done(&said, &json!({ "project": name, "merged": !end }))
             }
@@ -249,18 +260,22 @@ impl Project {
 }
 
 /// The table of projects, each with the storage it uses.
-fn listed(projects: &[Value], quotas: &[Value]) -> String {
-    let used: BTreeMap<String, &Value> = quotas.iter().map(|quota| (raw(quota, "/ref/name"), &quota["used"])).collect();
-    let mut shown = projects.to_vec();
-    for project in shown.iter_mut().filter(|project| project.is_object()) {
-        let name = raw(project, "/name");
-        project["used"] = json!(used.get(&name));
-    }
-    rows(&COLUMNS, &shown)
+fn listed(projects: &[Received<ProjectInfo>], quotas: &[Received<Quota>]) -> String {
+    let used =
+        quotas.iter().filter_map(|quota| Some((quota.reference.get("name")?.as_str()?, *quota.used.get("storage")?)));
+    let used: BTreeMap<&str, i64> = used.collect();
+    let rows =
+        projects.iter().map(|one| Row { project: one.typed.clone(), used: used.get(one.name.as_str()).copied() });
+    listing(&COLUMNS, &rows.collect::<Vec<_>>())
+}
+
+/// A boolean of the project's metadata, which the API sends as text.
+fn switch(project: &ProjectInfo, field: fn(&ProjectMetadata) -> &Option<String>) -> String {
+    or_empty(project.metadata.as_ref().and_then(|set| field(set).as_ref()).map(|text| yes_no(text == "true")))
 }
 
 fn parse(name: &str) -> Result<ProjectName, Failure> {
-    name.parse().map_err(|error| Failure::new(Code::Usage, format!("{name:?} is no name for a project: {error}")))
+    name.parse().map_err(|error| Failure::new(Code::Usage, format!("{name:?} is not a valid project name: {error}")))
 }
 
 /// Where what is no other registry's stands about a project.
@@ -323,7 +338,7 @@ fn repositories(n: usize) -> String {
 }
 
 fn delete(session: &mut Session<'_>, node: &Connection, name: &str, with_content: bool) -> Result<Exit, Failure> {
-    let found = node.list(&format!("{}/repositories", path(name)))?;
+    let found = node.read_all::<Repository>(&format!("{}/repositories", path(name)))?;
     if !found.is_empty() && !with_content {
         let cause = format!("the project {name} holds {}", repositories(found.len()));
         return Err(Failure::new(Code::Conflict, cause).next(format!("portolan project delete {name} --with-content")));
@@ -331,9 +346,9 @@ fn delete(session: &mut Session<'_>, node: &Connection, name: &str, with_content
     let content = if found.is_empty() { String::new() } else { format!(" and its {}", repositories(found.len())) };
     session.sure(&format!("Delete the project {name}{content}?"))?;
     for one in &found {
-        let repository_name = raw(one, "/name");
+        let repository_name = &one.name;
         session.terminal.progress(&format!("deleting {repository_name}"));
-        node.delete(&repository(&repository_name)?)?;
+        node.delete(&repository(repository_name)?)?;
     }
     node.delete(&path(name))?;
     session.done(&format!("{name} is deleted"), &json!({ "deleted": name, "repositories": found.len() }))
@@ -343,6 +358,7 @@ fn delete(session: &mut Session<'_>, node: &Connection, name: &str, with_content
 mod tests {
     use super::super::connection::tests::canned;
     use super::*;
+    use crate::typed::answer_of;
 
     #[test]
     fn a_project_is_made_as_harbor_would() {
@@ -390,12 +406,12 @@ mod tests {
 
     #[test]
     fn rows_say_what_harbor_says() {
-        let harbor = r#"[{"name":"library","metadata":{"public":"true"},"repo_count":2,"owner_name":"admin","creation_time":"2026"}]"#;
-        let projects: Vec<Value> = serde_json::from_str(harbor).unwrap();
-        let quotas = [json!({ "ref": { "name": "library" }, "used": { "storage": 2048 } })];
+        let harbor = r#"[{"name":"library","metadata":{"public":"true"},"repo_count":2,"owner_name":"admin","creation_time":"2026-01-02T03:04:05.678Z"}]"#;
+        let projects: Vec<_> = serde_json::from_str(harbor).unwrap();
+        let quotas = [answer_of(&json!({ "ref": { "name": "library" }, "used": { "storage": 2048 } }))];
         assert_eq!(
             listed(&projects, &quotas).lines().nth(1).unwrap(),
-            "library  yes     2.0 KiB  2             admin  2026"
+            "library  yes     2.0 KiB  2             admin  2026-01-02T03:04:05Z"
         );
     }
 }

@@ -34,11 +34,7 @@ pub(super) fn readable(object: &Value, pointer: &str) -> String {
         Value::String(text) if pointer.contains("metadata/") && (text == "true" || text == "false") => {
             yes_or_no(text == "true").into()
         }
-        Value::String(text) if name == "entity_type" => match text.as_str() {
-            "u" => "user".into(),
-            "g" => "group".into(),
-            other => other.to_owned(),
-        },
+        Value::String(text) if name == "entity_type" => entity_kind(text),
         Value::String(text) if name.ends_with("_time") => time_of(text),
         Value::Null | Value::String(_) | Value::Array(_) | Value::Object(_) => raw(value, ""),
     }
@@ -48,13 +44,28 @@ const fn yes_or_no(yes: bool) -> &'static str {
     if yes { "yes" } else { "no" }
 }
 
+/// An expiry time in seconds since 1970; zero and below mean "never".
+pub(super) fn expiry(seconds: i64) -> String {
+    match u64::try_from(seconds) {
+        Ok(seconds @ 1..) => moment(Timestamp(seconds.saturating_mul(1000))),
+        Ok(0) | Err(_) => "never".into(),
+    }
+}
+
+/// The kind of a project member, from its letter in the API.
+pub(super) fn entity_kind(letter: &str) -> String {
+    match letter {
+        "u" => "user",
+        "g" => "group",
+        other => other,
+    }
+    .into()
+}
+
 fn of_number(name: &str, number: i64) -> Option<String> {
     match name {
-        "expires_at" => Some(match u64::try_from(number) {
-            Ok(seconds @ 1..) => moment(Timestamp(seconds.saturating_mul(1000))),
-            Ok(0) | Err(_) => "never".into(),
-        }),
-        "duration" => Some(if number > 0 { count(number.unsigned_abs(), "day", "days") } else { "for ever".into() }),
+        "expires_at" => Some(expiry(number)),
+        "duration" => Some(if number > 0 { count(number.unsigned_abs(), "day", "days") } else { "forever".into() }),
         name if SIZES.contains(&name) => Some(quota::shown(number)),
         _ => None,
     }
@@ -129,7 +140,7 @@ mod tests {
         let cases = [
             (json!({ "expires_at": -1 }), "never"),
             (json!({ "expires_at": 1_700_000_000 }), "2023-11-14T22:13:20Z"),
-            (json!({ "duration": -1 }), "for ever"),
+            (json!({ "duration": -1 }), "forever"),
             (json!({ "storage": -1 }), "no limit"),
             (json!({ "size": 2048 }), "2.0 KiB"),
             (json!({ "pull_time": "0001-01-01T00:00:00.000Z" }), "never"),

@@ -2,8 +2,9 @@
 
 use clap::{Args, Subcommand};
 use protocol::{Digest, RepositoryName, Tag};
-use serde::Deserialize;
 use serde_json::json;
+use wire::Received;
+use wire::history::{ChosenManifest, ChosenRecord, HistoryEntry, OpenConflict, VersionReq};
 
 use super::Session;
 use super::connection::{Connection, SHORT};
@@ -11,7 +12,6 @@ use super::content::{add_tag, delete_tag, list_tags};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::words::{moment, table};
-use services::registry::{Contested, Said};
 
 /// A tag of a repository, as people write it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,13 +22,13 @@ struct Named {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Tags {
-    /// The tags of a repository.
+    /// List the tags of a repository.
     List {
         /// The repository: `library/app`.
         #[arg(value_name = "REPOSITORY")]
         name: String,
     },
-    /// Give an artifact another tag.
+    /// Add a tag to an artifact.
     Add {
         /// The artifact: `library/app:v1`, `library/app@sha256:…`.
         #[arg(value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST")]
@@ -36,18 +36,18 @@ pub(super) enum Tags {
         /// The new tag.
         tag: String,
     },
-    /// Delete a tag; what it named stays, and `undelete` brings it back.
+    /// Delete a tag. The artifact stays, and `portolan undelete` restores the tag.
     Delete {
         /// The tag: `library/app:latest`.
         #[arg(value_name = "REPOSITORY:TAG")]
         name: String,
     },
-    /// What a tag named, when, and who said so; the newest first.
+    /// Show the history of a tag, newest first: digest, time and account.
     History {
         /// The tag: `library/app:latest`.
         #[arg(value_name = "REPOSITORY:TAG")]
         name: String,
-        /// Most versions.
+        /// Maximum number of versions.
         #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=1000))]
         limit: u16,
     },
@@ -55,39 +55,27 @@ pub(super) enum Tags {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Conflicts {
-    /// The conflicts nobody has settled.
+    /// List unresolved conflicts.
     List,
-    /// Choose what a tag names, or which side of another conflict holds.
+    /// Resolve a conflict by choosing a tag's digest, or the record to keep.
     Resolve {
         /// The tag: `library/app:latest`.
         #[arg(value_name = "REPOSITORY:TAG", required_unless_present = "record", requires = "digest")]
         name: Option<String>,
-        /// What it shall name: one of the digests listed.
+        /// The digest to keep, from `portolan conflicts list`.
         digest: Option<String>,
-        /// Of anything but a tag: the record of the side to keep, as listed.
+        /// For a conflict that is not about a tag: the record to keep, from `portolan conflicts list`.
         #[arg(long, value_name = "RECORD", conflicts_with = "name")]
         record: Option<String>,
     },
 }
 
-/// Bring a deleted tag back, naming what it named last, or a deleted manifest whose bytes are here.
+/// Restore a deleted tag to its last digest, or a deleted manifest whose data is still stored.
 #[derive(Debug, Args)]
 pub(super) struct Undelete {
     /// The tag, or the manifest: `library/app:latest`, `library/app@sha256:…`.
     #[arg(value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST")]
     name: String,
-}
-
-/// What the node answers to a decision.
-#[derive(Debug, Deserialize)]
-struct Settled {
-    digest: Digest,
-}
-
-/// What the node answers to the choice of a side.
-#[derive(Debug, Deserialize)]
-struct Kept {
-    record: String,
 }
 
 fn usage(cause: String) -> Failure {
@@ -97,15 +85,15 @@ fn usage(cause: String) -> Failure {
 impl Named {
     fn parse(text: &str) -> Result<Self, Failure> {
         let Some((repository, tag)) = text.rsplit_once(':') else {
-            return Err(usage(format!("{text:?} names no tag")).next("REPOSITORY:TAG"));
+            return Err(usage(format!("{text:?} does not include a tag")).next("REPOSITORY:TAG"));
         };
-        let tag: Tag = tag.parse().map_err(|error| usage(format!("{tag:?} is no tag: {error}")))?;
+        let tag: Tag = tag.parse().map_err(|error| usage(format!("{tag:?} is not a valid tag: {error}")))?;
         Ok(Self { repository: parse_repository(repository)?, tag })
     }
 }
 
 fn parse_repository(name: &str) -> Result<RepositoryName, Failure> {
-    name.parse().map_err(|error| usage(format!("{name:?} is no name of a repository: {error}")))
+    name.parse().map_err(|error| usage(format!("{name:?} is not a valid repository name: {error}")))
 }
 
 impl Tags {
@@ -126,13 +114,13 @@ impl Conflicts {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         match self {
             Self::List => {
-                let all: Vec<Contested> = session.connection()?.get("/api/v2.0/mesh/node/conflicts")?;
+                let all: Received<Vec<OpenConflict>> = session.connection()?.get("/api/v2.0/mesh/node/conflicts")?;
                 session.terminal.answer(&contested(&all), &all)?;
             }
             Self::Resolve { record: Some(record), .. } => {
-                let kept: Kept = choose(&session.connection()?, record)?;
-                let text = format!("the side {} holds\n", kept.record);
-                session.terminal.answer(&text, &json!({ "record": kept.record }))?;
+                let kept = choose(&session.connection()?, record)?;
+                let text = format!("kept record {}\n", kept.record);
+                session.terminal.answer(&text, &kept)?;
             }
             Self::Resolve { name, digest, record: None } => {
                 let named = Named::parse(name.as_deref().unwrap_or_default())?;
@@ -158,51 +146,59 @@ impl Undelete {
         let digest: Digest = digest.parse().map_err(|error| usage(format!("{digest:?}: {error}")))?;
         let settled = undelete_manifest(&session.connection()?, &repository, &digest)?;
         let data = json!({ "repository": repository, "digest": settled.digest });
-        session.terminal.answer(&format!("{repository}@{} is back\n", settled.digest), &data)?;
+        session.terminal.answer(&format!("{repository}@{} is restored\n", settled.digest), &data)?;
         Ok(Exit::Ok)
     }
 }
 
-fn undelete_manifest(node: &Connection, repository: &RepositoryName, digest: &Digest) -> Result<Settled, Failure> {
-    node.send_for("/api/v2.0/mesh/node/undelete", &json!({ "repository": repository, "digest": digest }), SHORT)
+fn undelete_manifest(
+    node: &Connection,
+    repository: &RepositoryName,
+    digest: &Digest,
+) -> Result<Received<ChosenManifest>, Failure> {
+    let request = VersionReq { repository: Some(repository.clone()), digest: Some(*digest), ..VersionReq::default() };
+    node.call("/api/v2.0/mesh/node/undelete", &request, SHORT)
 }
 
-fn answer(session: &mut Session<'_>, named: &Named, settled: &Settled) -> Result<(), Failure> {
+fn answer(session: &mut Session<'_>, named: &Named, settled: &ChosenManifest) -> Result<(), Failure> {
     let Named { repository, tag } = named;
     let data = json!({ "repository": repository, "tag": tag, "digest": settled.digest });
-    session.terminal.answer(&format!("{repository}:{tag} names {}\n", settled.digest), &data)
+    session.terminal.answer(&format!("{repository}:{tag} points to {}\n", settled.digest), &data)
 }
 
-fn history(connection: &Connection, named: &Named, limit: u16) -> Result<Vec<Said>, Failure> {
+fn history(connection: &Connection, named: &Named, limit: u16) -> Result<Received<Vec<HistoryEntry>>, Failure> {
     // Neither name has a character that means something in a query.
     let Named { repository, tag } = named;
     connection.get(&format!("/api/v2.0/mesh/node/history?repository={repository}&tag={tag}&limit={limit}"))
 }
 
-fn settle(connection: &Connection, what: &str, named: &Named, digest: Option<&Digest>) -> Result<Settled, Failure> {
-    let Named { repository, tag } = named;
-    let mut document = json!({ "repository": repository, "tag": tag });
-    if let Some(digest) = digest {
-        document["digest"] = json!(digest);
-    }
-    connection.send_for(&format!("/api/v2.0/mesh/node/{what}"), &document, SHORT)
+fn settle(
+    connection: &Connection,
+    what: &str,
+    named: &Named,
+    digest: Option<&Digest>,
+) -> Result<Received<ChosenManifest>, Failure> {
+    let Named { repository, tag } = named.clone();
+    let request = VersionReq { repository: Some(repository), tag: Some(tag), digest: digest.copied(), record: None };
+    connection.call(&format!("/api/v2.0/mesh/node/{what}"), &request, SHORT)
 }
 
-fn choose(connection: &Connection, record: &str) -> Result<Kept, Failure> {
-    connection.send_for("/api/v2.0/mesh/node/conflicts", &json!({ "record": record }), SHORT)
+fn choose(connection: &Connection, record: &str) -> Result<Received<ChosenRecord>, Failure> {
+    let request = VersionReq { record: Some(record.into()), ..VersionReq::default() };
+    connection.call("/api/v2.0/mesh/node/conflicts", &request, SHORT)
 }
 
-fn cells(said: &Said) -> Vec<String> {
+fn cells(said: &HistoryEntry) -> Vec<String> {
     let named = said.digest.map_or_else(|| "deleted".to_owned(), |digest| digest.to_string());
     vec![moment(said.at), named, said.actor.clone()]
 }
 
-fn rows(versions: &[Said]) -> String {
+fn rows(versions: &[HistoryEntry]) -> String {
     table(&["TIME", "NAMES", "BY"], &versions.iter().map(cells).collect::<Vec<_>>())
 }
 
-fn contested(all: &[Contested]) -> String {
-    let side = |conflict: &Contested, said: &Said, at: usize| {
+fn contested(all: &[OpenConflict]) -> String {
+    let side = |conflict: &OpenConflict, said: &HistoryEntry, at: usize| {
         let what = match at {
             0 => format!("{} {}", conflict.kind, conflict.what),
             1 if conflict.sides > conflict.heads.len() as u64 => format!("({} sides)", conflict.sides),
@@ -215,7 +211,7 @@ fn contested(all: &[Contested]) -> String {
         }
         [vec![what], cells].concat()
     };
-    let sides = |conflict: &Contested| -> Vec<Vec<String>> {
+    let sides = |conflict: &OpenConflict| -> Vec<Vec<String>> {
         conflict.heads.iter().enumerate().map(|(at, said)| side(conflict, said, at)).collect()
     };
     table(&["CONFLICT", "TIME", "SAYS", "BY"], &all.iter().flat_map(sides).collect::<Vec<_>>())
@@ -228,8 +224,8 @@ mod tests {
     use super::super::connection::tests::canned;
     use super::*;
 
-    fn said(digest: Option<Digest>) -> Said {
-        Said { digest, actor: "admin".into(), at: Timestamp(1_800_000_000_000), record: "ab".into() }
+    fn said(digest: Option<Digest>) -> HistoryEntry {
+        HistoryEntry { digest, actor: "admin".into(), at: Timestamp(1_800_000_000_000), record: "ab".into() }
     }
 
     #[test]
@@ -267,7 +263,7 @@ mod tests {
         assert!(shown.contains("deleted") && shown.contains(&digest.to_string()) && shown.contains("2027-01-15"));
         let heads = vec![said(Some(digest)), said(None)];
         let (kind, what) = ("tag".to_owned(), "library/app:v1".to_owned());
-        let shown = contested(&[Contested { kind, what, sides: 70, heads }]);
+        let shown = contested(&[OpenConflict { kind, what, sides: 70, heads }]);
         assert_eq!(shown.matches("tag library/app:v1").count(), 1, "{shown}");
         assert!(shown.contains("(70 sides)") && shown.contains("record ab"), "{shown}");
     }

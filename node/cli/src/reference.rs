@@ -15,12 +15,12 @@ const PREFACE: &str = "# Command line
 <!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan -->
 
 A command acts on the node of this machine, as its operator, through the socket in its data directory
-(`--data DIR`, or `storage.data` of the configuration), or on the node at `--server HOST:PORT`. Without any of them it is the node of
-`./portolan-data`, then the service's in `/var/lib/portolan`, then the one you are logged in at by `portolan login`. Passwords come
+(`--data DIR`, or `storage.data` of the configuration), or on the node at `--server HOST:PORT`. By default it uses the node in
+`./portolan-data`, then the service's in `/var/lib/portolan`, then the node saved by `portolan login`. Passwords come
 from `--password-file` (`-`: stdin) or the variable `PORTOLAN_PASSWORD`, never from a flag.
 
 Data goes to stdout: tables for people, `--output json` for programs. Progress, warnings and errors go to stderr.
-`NO_COLOR` is respected. An error has a code that stays, its cause in one line, and what to type next; with
+`NO_COLOR` is respected. An error has a stable code, its cause in one line, and a suggested next step; with
 `--output json` it is `{\"error\":{\"code\",\"cause\",\"next\"}}`.
 ";
 

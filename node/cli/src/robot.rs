@@ -1,43 +1,53 @@
 //! `portolan robot`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use wire::people::{
+    Access, Robot as RobotAccount, RobotCreate, RobotCreated, RobotPermission, RobotReq, RobotSec, RobotSecReq,
+};
+use wire::project::Project;
+use wire::{Received, read_answer, request_body};
 
 use super::Session;
 use super::connection::{Connection, SHORT};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::role::{pair, words_of};
-use super::transport::{API, Column, number, raw, word};
+use super::plain::line;
+use super::readable::expiry;
+use super::role::pair;
+use super::transport::{API, number};
+use super::typed::{Field, or_empty, when, yes_no};
 
 const NO_PULL: &str = "most clients can't push without repository:pull, because they first check which layers exist. \
     --permission push gives both rights";
 
-const COLUMNS: [Column; 6] = [
-    ("NAME", "/name"),
-    ("LEVEL", "/level"),
-    ("ID", "/id"),
-    ("DISABLED", "/disable"),
-    ("EXPIRES", "/expires_at"),
-    ("DESCRIPTION", "/description"),
+const COLUMNS: [Field<RobotAccount>; 6] = [
+    ("NAME", |robot| robot.name.clone()),
+    ("LEVEL", |robot| robot.level.clone()),
+    ("ID", |robot| robot.id.to_string()),
+    ("DISABLED", |robot| yes_no(robot.disable)),
+    ("EXPIRES", |robot| expiry(robot.expires_at)),
+    ("DESCRIPTION", |robot| robot.description.clone()),
 ];
 
-const ROBOT: [Column; 8] = [
+const ROBOT: [Field<RobotAccount>; 8] = [
     COLUMNS[0],
     COLUMNS[5],
-    ("MAY", "/may"),
+    ("MAY", rights_text),
     COLUMNS[1],
     COLUMNS[3],
-    ("MADE", "/creation_time"),
+    ("MADE", |robot| when(robot.creation_time)),
     COLUMNS[4],
     COLUMNS[2],
 ];
 
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// Its name as listed, or its number.
+    /// Robot name as listed, or its ID.
     name: String,
-    /// It is a robot of this project, and NAME is the name it was created with.
+    /// The robot's project. NAME is then the name that the robot was created with.
     #[arg(long, value_name = "PROJECT")]
     project: Option<String>,
 }
@@ -53,34 +63,34 @@ impl Which {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Robot {
-    /// The robots of the system, or of a project.
+    /// List the system robots, or the robots of a project.
     List {
-        /// Those of this project.
+        /// List the robots of this project.
         #[arg(long, value_name = "PROJECT")]
         project: Option<String>,
     },
-    /// A robot with what it may do.
+    /// Show a robot and its permissions.
     Show {
         #[command(flatten)]
         which: Which,
     },
-    /// Make a robot; its secret is shown this once, alone on stdout.
+    /// Create a robot. Its secret is printed once, as the only output on stdout.
     Create {
-        /// Its name, without the prefix.
+        /// Robot name, without the prefix.
         name: String,
-        /// A robot of this project alone.
+        /// Create a robot that belongs to this project.
         #[arg(long, value_name = "PROJECT", conflicts_with = "on")]
         project: Option<String>,
-        /// What it may do: pull, push (which includes pull), or any RESOURCE:ACTION. Without it: push.
+        /// Permissions: pull, push (which includes pull), or any RESOURCE:ACTION. Default: push.
         #[arg(long, value_name = "RESOURCE:ACTION", value_delimiter = ',', num_args = 1..)]
         permission: Vec<String>,
-        /// Where it may do all of that: a project, * for every project, or system.
+        /// Where a system robot's permissions apply: a project, * for all projects, or system.
         #[arg(long, value_name = "PROJECT|*|system")]
         on: Vec<String>,
-        /// Days it lives; without it, for ever.
+        /// Days until the robot expires. Default: never.
         #[arg(long, value_name = "NUMBER")]
         days: Option<u32>,
-        /// Free text.
+        /// A description of the robot.
         #[arg(long, value_name = "TEXT", default_value = "")]
         description: String,
     },
@@ -88,27 +98,27 @@ pub(super) enum Robot {
     Edit {
         #[command(flatten)]
         which: Which,
-        /// What it may do from now on, everywhere it may do something now.
+        /// New permissions. They replace the old ones in every place where the robot has any.
         #[arg(long, value_name = "RESOURCE:ACTION", value_delimiter = ',', num_args = 1..)]
         permission: Vec<String>,
-        /// Days it lives, from when it was made; 0 for ever.
+        /// Days from its creation until the robot expires; 0 for never.
         #[arg(long, value_name = "NUMBER")]
         days: Option<u32>,
-        /// Free text.
+        /// A description of the robot.
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
     },
-    /// Give a robot a new secret, shown this once, alone on stdout. The old one ends.
+    /// Replace a robot's secret. The new secret is printed once, as the only output on stdout.
     Refresh {
         #[command(flatten)]
         which: Which,
     },
-    /// Keep a robot from logging in.
+    /// Prevent a robot from logging in.
     Disable {
         #[command(flatten)]
         which: Which,
     },
-    /// Let a robot log in again.
+    /// Allow a disabled robot to log in again.
     Enable {
         #[command(flatten)]
         which: Which,
@@ -125,30 +135,20 @@ impl Robot {
         let node = session.connection()?;
         match self {
             Self::List { project } => {
-                let robots = match project {
-                    Some(project) => of_project(&node, project)?,
-                    None => node.list(&format!("{API}/robots"))?,
-                };
+                let robots = list(&node, project.as_deref())?;
                 if project.is_none() {
                     session
                         .terminal
                         .progress("System robots only. For a project's robots: portolan robot list --project PROJECT");
                 }
-                session.show_list(&COLUMNS, &robots)
+                session.print_list(&COLUMNS, &robots)
             }
-            Self::Show { which } => {
-                let robot = find(&node, &which.name())?;
-                let mut shown = robot.clone();
-                let rights = rights_of(&robot);
-                shown["may"] =
-                    rights.iter().map(|(place, rights)| format!("{}: {}", place, rights.join(" "))).collect();
-                session.show_as(&ROBOT, &shown, &robot)
-            }
+            Self::Show { which } => session.print_item(&ROBOT, &find(&node, &which.name())?),
             Self::Create { name, project, permission, on, days, description } => {
                 let places: Vec<&str> = match project {
                     Some(project) => vec![project],
                     None if on.is_empty() => {
-                        let cause = "where may the robot do that?";
+                        let cause = "the robot needs a project or scope for its permissions";
                         return Err(
                             Failure::new(Code::Usage, cause).next("--project PROJECT, or --on PROJECT|*|system")
                         );
@@ -156,56 +156,52 @@ impl Robot {
                     None => on.iter().map(String::as_str).collect(),
                 };
                 let rights = if permission.is_empty() { spelled(&["push".into()]) } else { spelled(permission) };
-                let permissions = places.iter().map(|place| at(place, &rights)).collect::<Result<Vec<_>, _>>()?;
-                let document = json!({
-                    "name": name,
-                    "level": if project.is_some() { "project" } else { "system" },
-                    "description": description,
-                    "disable": false,
-                    "duration": duration(days.unwrap_or_default()),
-                    "permissions": permissions,
-                });
-                let made = create(&node, &document)?;
+                let request = RobotCreate {
+                    name: Some(name.clone()),
+                    level: Some(if project.is_some() { "project" } else { "system" }.into()),
+                    description: Some(description.clone()),
+                    disable: Some(false),
+                    duration: Some(duration(days.unwrap_or_default())),
+                    permissions: Some(places.iter().map(|place| permit(place, &rights)).collect::<Result<_, _>>()?),
+                    ..RobotCreate::default()
+                };
+                let made = node.call::<RobotCreated>(&format!("{API}/robots"), &request, SHORT)?;
                 if pushes_without_pull(&rights) {
                     session.terminal.warn(NO_PULL);
                 }
-                let (name, may, on) = (word(&made, "/name"), rights.join(" "), places.join(", "));
-                session.terminal.progress(&format!("{name} may {may} on {on}. Its secret is shown this once."));
-                session.done(&raw(&made, "/secret"), &made)
+                let (name, may, on) = (line(&made.name), rights.join(" "), places.join(", "));
+                session.terminal.progress(&format!("{name} may {may} on {on}. Its secret is shown only once."));
+                session.done(&made.secret, &made.json)
             }
             Self::Edit { which, permission, days, description } => {
                 let robot = find(&node, &which.name())?;
-                let mut changes = json!({});
+                let mut changes =
+                    RobotReq { duration: days.map(duration), description: description.clone(), ..RobotReq::default() };
                 if !permission.is_empty() {
                     let rights = spelled(permission);
                     if pushes_without_pull(&rights) {
                         session.terminal.warn(NO_PULL);
                     }
-                    changes["permissions"] =
-                        places_of(&robot).iter().map(|place| at(place, &rights)).collect::<Result<_, _>>()?;
+                    let permissions = robot.permissions.iter().map(|old| permit(&place_of(old), &rights));
+                    changes.permissions = Some(permissions.collect::<Result<_, _>>()?);
                 }
-                if let Some(days) = days {
-                    changes["duration"] = json!(duration(*days));
-                }
-                if let Some(description) = description {
-                    changes["description"] = json!(description);
-                }
-                change(&node, &robot, &changes)?;
-                session.done(&word(&robot, "/name"), &json!({ "name": robot["name"] }))
+                change(&node, &robot.json, &request_body(&changes))?;
+                session.done(&line(&robot.name), &json!({ "name": robot.name }))
             }
             Self::Refresh { which } => {
                 let robot = find(&node, &which.name())?;
-                let made: Value = node.patch_for(&path(number(&robot, "/id")?), &json!({}))?;
-                let data = json!({ "name": robot["name"], "secret": made["secret"] });
-                session.done(&raw(&made, "/secret"), &data)
+                let made: Received<RobotSec> =
+                    node.patch_for(&path(robot.id), &request_body(&RobotSecReq::default()))?;
+                let data = json!({ "name": robot.name, "secret": made.secret });
+                session.done(&made.secret, &data)
             }
             Self::Disable { which } => switch(session, &node, &which.name(), true),
             Self::Enable { which } => switch(session, &node, &which.name(), false),
             Self::Delete { which } => {
                 let robot = find(&node, &which.name())?;
-                let name = word(&robot, "/name");
+                let name = line(&robot.name);
                 session.sure(&format!("Delete the robot {name}?"))?;
-                node.delete(&path(number(&robot, "/id")?))?;
+                node.delete(&path(robot.id))?;
                 session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
             }
         }
@@ -214,8 +210,8 @@ impl Robot {
 
 fn switch(session: &mut Session<'_>, node: &Connection, name: &str, disable: bool) -> Result<Exit, Failure> {
     let robot = find(node, name)?;
-    change(node, &robot, &json!({ "disable": disable }))?;
-    session.done(&word(&robot, "/name"), &json!({ "name": robot["name"], "disabled": disable }))
+    change(node, &robot.json, &request_body(&RobotReq { disable: Some(disable), ..RobotReq::default() }))?;
+    session.done(&line(&robot.name), &json!({ "name": robot.name, "disabled": disable }))
 }
 
 /// Permissions with `pull` and `push` spelled out. Clients look whether something is there before they push it.
@@ -248,30 +244,43 @@ pub(super) fn duration(days: u32) -> i64 {
 ///
 /// # Errors
 /// [`Code::Usage`].
+fn permit(place: &str, permissions: &[String]) -> Result<RobotPermission, Failure> {
+    let one = |text: &String| {
+        pair(text).map(|(of, to)| Access {
+            resource: Some(of.as_str().into()),
+            action: Some(to.as_str().into()),
+            effect: None,
+        })
+    };
+    let access = Some(permissions.iter().map(one).collect::<Result<_, _>>()?);
+    let (kind, namespace) = if place == "system" { ("system", "/") } else { ("project", place) };
+    Ok(RobotPermission { kind: Some(kind.into()), namespace: Some(namespace.into()), access })
+}
+
+/// The same as JSON, for `apply`.
 pub(super) fn at(place: &str, permissions: &[String]) -> Result<Value, Failure> {
-    let one = |text: &String| pair(text).map(|(of, to)| json!({ "resource": of.as_str(), "action": to.as_str() }));
-    let access = permissions.iter().map(one).collect::<Result<Vec<_>, _>>()?;
-    Ok(match place {
-        "system" => json!({ "kind": "system", "namespace": "/", "access": access }),
-        project => json!({ "kind": "project", "namespace": project, "access": access }),
-    })
+    Ok(request_body(&permit(place, permissions)?))
 }
 
-/// Where a robot may do something.
-pub(super) fn places_of(robot: &Value) -> Vec<String> {
-    let permissions = robot["permissions"].as_array().map(Vec::as_slice).unwrap_or_default();
-    permissions.iter().map(place_of).collect()
+/// The project that a permission applies to, or `system`.
+fn place_of(permission: &RobotPermission) -> String {
+    if permission.kind.as_deref() == Some("system") { "system".into() } else { or_empty(permission.namespace.as_ref()) }
 }
 
-/// Where a permission holds.
-pub(super) fn place_of(permission: &Value) -> String {
-    if permission["kind"] == "system" { "system".into() } else { raw(permission, "/namespace") }
+/// A robot's permissions as sorted `RESOURCE:ACTION` words, by place.
+fn rights(robot: &RobotAccount) -> BTreeMap<String, Vec<String>> {
+    let word = |one: &Access| format!("{}:{}", or_empty(one.resource.as_ref()), or_empty(one.action.as_ref()));
+    let words = |of: &RobotPermission| of.access.iter().flatten().map(word).collect::<BTreeSet<_>>();
+    robot.permissions.iter().map(|one| (place_of(one), words(one).into_iter().collect())).collect()
 }
 
-/// What a robot may do, by place.
-pub(super) fn rights_of(robot: &Value) -> std::collections::BTreeMap<String, Vec<String>> {
-    let permissions = robot["permissions"].as_array().map(Vec::as_slice).unwrap_or_default();
-    permissions.iter().map(|permission| (place_of(permission), words_of(&permission["access"]))).collect()
+/// The same from JSON, for `apply`.
+pub(super) fn rights_of(robot: &Value) -> BTreeMap<String, Vec<String>> {
+    rights(&read_answer(robot).unwrap_or_default())
+}
+
+fn rights_text(robot: &RobotAccount) -> String {
+    rights(robot).iter().map(|(place, words)| format!("{place}: {}", words.join(" "))).collect::<Vec<_>>().join(" ")
 }
 
 /// The path of a robot.
@@ -284,27 +293,29 @@ pub(super) fn path(id: i64) -> String {
 /// # Errors
 /// [`Failure`].
 pub(super) fn of_project(node: &Connection, project: &str) -> Result<Vec<Value>, Failure> {
-    let found: Value = node.get(&super::transport::project(project))?;
-    let id = number(&found, "/project_id")?;
-    node.list(&format!("{API}/robots?q=Level%3Dproject%2CProjectID%3D{id}"))
+    Ok(list(node, Some(project))?.into_iter().map(|robot| robot.json).collect())
+}
+
+/// The robots of a project, or the system robots.
+fn list(node: &Connection, project: Option<&str>) -> Result<Vec<Received<RobotAccount>>, Failure> {
+    let Some(project) = project else { return node.read_all(&format!("{API}/robots")) };
+    let id = node.read::<Project>(&super::transport::project(project))?.project_id;
+    node.read_all(&format!("{API}/robots?q=Level%3Dproject%2CProjectID%3D{id}"))
 }
 
 /// A robot by its name as listed, or by its number. `robot$team+ci` is one of the project `team`.
 ///
 /// # Errors
 /// [`Code::NotFound`].
-pub(super) fn find(node: &Connection, name: &str) -> Result<Value, Failure> {
+pub(super) fn find(node: &Connection, name: &str) -> Result<Received<RobotAccount>, Failure> {
     if let Ok(id) = name.parse::<u32>() {
         return node.get(&path(i64::from(id)));
     }
     let project = name.split_once('+').map(|(before, _)| before.rsplit('$').next().unwrap_or(before));
-    let robots = match project {
-        Some(project) => of_project(node, project)?,
-        None => node.list(&format!("{API}/robots"))?,
-    };
+    let robots = list(node, project)?;
     // With or without the prefix, which an installation chooses.
-    let is = |robot: &Value| {
-        let full = raw(robot, "/name");
+    let is = |robot: &Received<RobotAccount>| {
+        let full = &robot.name;
         full == name || full.strip_suffix(name).is_some_and(|prefix| prefix.ends_with('$'))
     };
     robots.into_iter().find(is).ok_or_else(|| {
@@ -345,7 +356,7 @@ mod tests {
         let robots = r#"[{"id":7,"name":"robot$team+ci","permissions":[]}]"#;
         for name in ["robot$team+ci", "team+ci"] {
             let (node, client) = canned(&[(200, r#"{"project_id":4}"#), (200, robots)]);
-            assert_eq!(number(&find(&node, name).unwrap(), "/id").unwrap(), 7, "{name}");
+            assert_eq!(find(&node, name).unwrap().id, 7, "{name}");
             let asked = client.asked.lock().unwrap().clone();
             assert_eq!(asked[0], "GET /api/v2.0/projects/team");
             assert!(asked[1].starts_with("GET /api/v2.0/robots?q=Level%3Dproject%2CProjectID%3D4&page=1"));
@@ -375,7 +386,7 @@ mod tests {
         let system = at("system", &["user:list".into()]).unwrap();
         assert_eq!((system["kind"].as_str(), system["namespace"].as_str()), (Some("system"), Some("/")));
         let robot = json!({ "permissions": [system, at("*", &["repository:pull".into()]).unwrap()] });
-        assert_eq!(places_of(&robot), ["system", "*"]);
+        assert_eq!(rights_of(&robot)["system"], ["user:list"]);
         assert_eq!(rights_of(&robot)["*"], ["repository:pull"]);
     }
 

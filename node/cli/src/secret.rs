@@ -38,7 +38,11 @@ pub(super) fn new(stdin: bool, whose: &str) -> Result<Secret, Failure> {
         return settable(first_line(io::stdin().lock())?);
     }
     let first = settable(ask(&format!("New password of {whose}: "))?)?;
-    if first == ask("Once more: ")? { Ok(first) } else { Err(Failure::new(Code::Usage, "the two passwords differ")) }
+    if first == ask("Repeat the password: ")? {
+        Ok(first)
+    } else {
+        Err(Failure::new(Code::Usage, "the two passwords differ"))
+    }
 }
 
 /// Refuses a new password that some clients cut: `docker login` leaves out spaces around it.
@@ -85,7 +89,7 @@ pub(super) fn first_line(from: impl Read) -> Result<Secret, Failure> {
     let line = text.lines().next().unwrap_or_default();
     let line = line.trim_end_matches(['\r', '\n']);
     if line.is_empty() {
-        return Err(Failure::new(Code::Usage, "there is no password in what was given"));
+        return Err(Failure::new(Code::Usage, "the password is empty"));
     }
     Ok(Secret::from(line.to_owned()))
 }
@@ -97,7 +101,7 @@ pub(super) fn first_line(from: impl Read) -> Result<Secret, Failure> {
 pub(super) fn ask(question: &str) -> Result<Secret, Failure> {
     let stdin = io::stdin();
     if !stdin.is_terminal() {
-        let cause = "there is nobody to ask for the password";
+        let cause = "there is no terminal to ask for the password";
         return Err(Failure::new(Code::Usage, cause).next("--password-stdin"));
     }
     let broken = |error: io::Error| unreadable(Path::new("terminal"), &error);

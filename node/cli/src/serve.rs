@@ -36,7 +36,7 @@ fn advice(listen: &str) -> String {
     match port::look(listen) {
         Port::Taken(Some((name, _))) if name != "portolan" => {
             format!(
-                "another port, since {name} has this one: portolan serve --listen 127.0.0.1:5001; or portolan doctor"
+                "another port, since {name} uses this one: portolan serve --listen 127.0.0.1:5001; or portolan doctor"
             )
         }
         Port::Taken(_) | Port::Free | Port::Unusable(_) => "portolan doctor".into(),

@@ -2,12 +2,14 @@
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use wire::settings::{InternalConfig, Item};
 
 use super::Session;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::quota;
 use super::transport::{API, word};
+use super::typed::yes_no;
 use super::words::{count, table};
 
 /// Where they are.
@@ -18,11 +20,11 @@ const STORAGE: &str = "storage_per_project";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Settings {
-    /// What is set, and whether it can be changed here.
+    /// Show all settings, and whether each can be changed.
     Show,
-    /// Set something.
+    /// Change settings.
     Set {
-        /// What, and to what: self_registration=false.
+        /// A setting and its value, such as self_registration=false.
         #[arg(value_name = "KEY=VALUE", required = true)]
         pairs: Vec<String>,
     },
@@ -33,7 +35,7 @@ impl Settings {
         let node = session.connection()?;
         match self {
             Self::Show => {
-                let items: Value = node.get(&format!("{API}{PATH}"))?;
+                let items = node.read::<InternalConfig>(&format!("{API}{PATH}"))?;
                 session.terminal.answer(&text(&items), &items)?;
                 Ok(Exit::Ok)
             }
@@ -47,23 +49,20 @@ impl Settings {
 }
 
 /// A value with its unit.
-fn shown(name: &str, item: &Value) -> String {
-    match (name, item["value"].as_i64()) {
+fn shown(name: &str, item: &Item<Value>) -> String {
+    match (name, item.value.as_i64()) {
         (STORAGE, Some(limit)) => quota::shown(limit),
         ("robot_token_duration", Some(days @ 0..)) => count(days.unsigned_abs(), "day", "days"),
         ("session_timeout" | "token_expiration", Some(minutes @ 0..)) => {
             count(minutes.unsigned_abs(), "minute", "minutes")
         }
-        _ => word(item, "/value"),
+        _ => word(&item.value, ""),
     }
 }
 
-fn text(items: &Value) -> String {
-    let row = |(name, item): (&String, &Value)| {
-        let editable = if item["editable"] == true { "yes" } else { "no" };
-        vec![name.clone(), shown(name, item), editable.to_owned()]
-    };
-    let rows: Vec<_> = items.as_object().into_iter().flatten().map(row).collect();
+fn text(items: &InternalConfig) -> String {
+    let rows: Vec<_> =
+        items.iter().map(|(name, item)| vec![name.clone(), shown(name, item), yes_no(item.editable)]).collect();
     table(&["SETTING", "VALUE", "EDITABLE"], &rows)
 }
 
@@ -73,7 +72,7 @@ fn text(items: &Value) -> String {
 /// [`Code::Usage`].
 pub(super) fn key_value(text: &str) -> Result<(&str, &str), Failure> {
     let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
-    pair.ok_or_else(|| Failure::new(Code::Usage, format!("{text:?} sets nothing")).next("KEY=VALUE"))
+    pair.ok_or_else(|| Failure::new(Code::Usage, format!("{text:?} is not a KEY=VALUE pair")).next("KEY=VALUE"))
 }
 
 /// Switches and numbers are what they look like; all else is text.
@@ -94,6 +93,7 @@ fn parse(pairs: &[String]) -> Result<Value, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::typed::answer_of;
 
     #[test]
     fn values_are_what_they_look_like() {
@@ -106,14 +106,14 @@ mod tests {
     #[test]
     fn settings_are_shown_by_name() {
         let items = json!({ "read_only": { "value": false, "editable": true } });
-        assert_eq!(text(&items), "SETTING    VALUE  EDITABLE\nread_only  false  yes\n");
+        assert_eq!(text(&answer_of(&items)), "SETTING    VALUE  EDITABLE\nread_only  false  yes\n");
     }
 
     #[test]
     fn sizes_and_times_have_units() {
         assert_eq!(parse(&["storage_per_project=10M".into()]).unwrap()[STORAGE], 10_000_000);
         for (name, value, said) in [(STORAGE, -1, "no limit"), ("session_timeout", 60, "60 minutes")] {
-            assert_eq!(shown(name, &json!({ "value": value })), said);
+            assert_eq!(shown(name, &Item { value: json!(value), editable: true }), said);
         }
     }
 }

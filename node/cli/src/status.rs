@@ -2,21 +2,22 @@
 
 use protocol::Timestamp;
 use serde_json::json;
+use wire::Received;
+use wire::node::{LastRun, NodeStatus};
 
 use super::Session;
 use super::certificate;
 use super::connection::Connection;
 use super::doctor::checks::{Check, State};
-use super::doctor::facts::Mesh;
 use super::exit::Exit;
 use super::failure::Failure;
 use super::maintenance::{coming_text, gc_text, scrub_text};
+use super::mesh::overview;
 use super::terminal::{Terminal, Tone};
 use super::words::{ago, bytes, columns, count, period};
-use services::registry::maintenance::{LastRun, Status};
 
 /// Asks the node.
-pub(super) fn ask(connection: &Connection) -> Result<Status, Failure> {
+pub(super) fn ask(connection: &Connection) -> Result<Received<NodeStatus>, Failure> {
     connection.get("/api/v2.0/mesh/node/status")
 }
 
@@ -25,7 +26,7 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let (connection, now) = (session.connection()?, session.host.clock.now());
     let status = ask(&connection)?;
     let has_tls = status.listen.iter().any(|url| url.starts_with("https://"));
-    let site: Mesh = if has_tls { connection.get("/api/v2.0/mesh/sites")? } else { Mesh::default() };
+    let site = if has_tls { overview(&connection)? } else { Received::default() };
     let https = site.https.as_ref().map(|https| certificate::check(https, now));
     let mut wrong = degraded(&status);
     if https.as_ref().is_some_and(|check| check.state == State::Fail) {
@@ -34,25 +35,25 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
         wrong.push("can't renew its HTTPS certificate".into());
     }
     let text = screen(&status, https.as_ref(), &wrong, now, &session.terminal);
-    session.terminal.answer(&text, &json!({ "degraded": wrong, "node": status, "https": site.https }))?;
+    session.terminal.answer(&text, &json!({ "degraded": wrong, "node": status, "https": site.json["https"] }))?;
     Ok(if wrong.is_empty() { Exit::Ok } else { Exit::Degraded })
 }
 
 /// Everything that is not as it should be; nothing when all is well.
 #[must_use]
-pub(super) fn degraded(status: &Status) -> Vec<String> {
+pub(super) fn degraded(status: &NodeStatus) -> Vec<String> {
     let mut wrong = Vec::new();
     if let Some(cause) = &status.read_only {
-        wrong.push(format!("takes no writes: {cause}"));
+        wrong.push(format!("refuses writes: {cause}"));
     }
     if let Some(cause) = &status.disk.refusing_uploads {
         wrong.push(format!("refuses uploads: {cause}"));
     }
     if let Some(cause) = &status.out_of_mesh {
-        wrong.push(format!("takes no part in its mesh: {cause}"));
+        wrong.push(format!("is not taking part in its mesh: {cause}"));
     }
     for ids in &status.contested_ids {
-        wrong.push(format!("one id for several, settled by the site whose block it is of: {ids}"));
+        wrong.push(format!("duplicate ID, to be resolved by the site that owns its ID range: {ids}"));
     }
     wrong.extend(status.made_twice.iter().cloned());
     if let Some(Ok(scrub)) = status.scrub.as_ref().map(|run| &run.outcome)
@@ -73,7 +74,7 @@ pub(super) fn degraded(status: &Status) -> Vec<String> {
     wrong
 }
 
-fn screen(status: &Status, https: Option<&Check>, wrong: &[String], now: Timestamp, terminal: &Terminal) -> String {
+fn screen(status: &NodeStatus, https: Option<&Check>, wrong: &[String], now: Timestamp, terminal: &Terminal) -> String {
     let (tone, health) = if wrong.is_empty() { (Tone::Good, "ok") } else { (Tone::Bad, "degraded") };
     let mut rows = vec![row("node", health.into())];
     rows.extend(wrong.iter().map(|one| row("", one.clone())));
@@ -113,17 +114,17 @@ fn row(name: &str, text: String) -> Vec<String> {
     vec![name.into(), text]
 }
 
-fn up(status: &Status) -> String {
+fn up(status: &NodeStatus) -> String {
     period(std::time::Duration::from_secs(status.uptime_seconds))
 }
 
-fn disk(status: &Status) -> String {
+fn disk(status: &NodeStatus) -> String {
     let disk = &status.disk;
-    let ballast = if disk.ballast { "in place" } else { "given up" };
+    let ballast = if disk.ballast { "in place" } else { "released" };
     format!("{} of {} free, ballast {ballast}", bytes(disk.available), bytes(disk.total))
 }
 
-fn content(status: &Status) -> String {
+fn content(status: &NodeStatus) -> String {
     let counts = &status.counts;
     format!(
         "{}, {}, {}, {}, {} ({})",
@@ -137,7 +138,7 @@ fn content(status: &Status) -> String {
 }
 
 fn last<T>(run: Option<&LastRun<T>>, now: Timestamp, text: impl Fn(&T) -> String) -> String {
-    let Some(run) = run else { return "not since the node started".into() };
+    let Some(run) = run else { return "not run since the node started".into() };
     let what = match &run.outcome {
         Ok(report) => text(report).trim_end().to_owned(),
         Err(error) => format!("failed: {error}"),
@@ -151,14 +152,14 @@ mod tests {
     use super::super::terminal::Format;
     use super::super::terminal::tests::captured;
     use super::*;
-    use services::registry::maintenance::ScrubReport;
     use services::registry::testing::healthy;
+    use wire::node::ScrubReport;
 
     #[test]
     fn the_node_is_asked_and_its_answer_read() {
         let status = serde_json::to_string(&healthy()).unwrap();
         let (connection, client) = canned(&[(200, &status)]);
-        assert_eq!(ask(&connection).unwrap(), healthy());
+        assert_eq!(ask(&connection).unwrap().typed, healthy());
         assert_eq!(client.asked.lock().unwrap().concat(), "GET /api/v2.0/mesh/node/status");
     }
 
@@ -187,18 +188,18 @@ data      portolan-data
 disk      5.0 GiB of 10.0 GiB free, ballast in place
 content   0 projects, 0 repositories, 0 tags, 0 manifests, 0 blobs (0 B)
 uploads   2 open
-gc        not since the node started
-scrub     not since the node started
+gc        not run since the node started
+scrub     not run since the node started
 snapshot  60m ago
 ";
         assert_eq!(shown, expected);
-        let away = Status { other_sites: vec!["shop-2 is away, seen 4 min ago".into()], ..healthy() };
+        let away = NodeStatus { other_sites: vec!["shop-2 is away, seen 4 min ago".into()], ..healthy() };
         let shown = screen(&away, None, &degraded(&away), Timestamp(0), &terminal);
         assert!(
             shown.starts_with("node      ok") && shown.ends_with("mesh      shop-2 is away, seen 4 min ago\n"),
             "{shown}"
         );
-        let status = Status { unscanned: 2, ..healthy() };
+        let status = NodeStatus { unscanned: 2, ..healthy() };
         assert!(
             screen(&status, None, &[], Timestamp(0), &terminal)
                 .contains("scans     no images are scanned here, though 2")

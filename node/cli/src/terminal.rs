@@ -15,10 +15,10 @@ use super::plain;
 /// How data is written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Text and tables.
     #[default]
     Table,
-    /// For programs.
+    /// JSON with all fields.
     Json,
 }
 
@@ -167,7 +167,7 @@ impl Terminal {
         if !io::stdin().is_terminal() {
             return Err(refused.next("the same command with --yes"));
         }
-        self.aside(&format!("{} Type yes to go on:", plain::lines(question)));
+        self.aside(&format!("{} Type yes to continue:", plain::lines(question)));
         let mut answer = String::new();
         let read = io::stdin().lock().read_line(&mut answer);
         if read.is_ok() && answer.trim() == "yes" { Ok(()) } else { Err(refused) }

@@ -43,7 +43,7 @@ pub(super) fn repository(name: &str) -> Result<String, Failure> {
             Ok(format!("{}/repositories/{}", project(of), segment(&segment(rest))))
         }
         Some(_) | None => {
-            Err(Failure::new(Code::Usage, format!("{name:?} names no repository")).next("PROJECT/REPOSITORY"))
+            Err(Failure::new(Code::Usage, format!("{name:?} is not a repository name")).next("PROJECT/REPOSITORY"))
         }
     }
 }
@@ -56,7 +56,7 @@ pub(super) fn image(name: &str) -> Result<(&str, &str), Failure> {
     let at = name.split_once('@').or_else(|| name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')));
     match at {
         Some((repository, reference)) if !repository.is_empty() && !reference.is_empty() => Ok((repository, reference)),
-        Some(_) | None => Err(Failure::new(Code::Usage, format!("{name:?} names no artifact"))
+        Some(_) | None => Err(Failure::new(Code::Usage, format!("{name:?} needs a repository and a tag or digest"))
             .next("PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST")),
     }
 }
@@ -68,6 +68,14 @@ pub(super) fn image(name: &str) -> Result<(&str, &str), Failure> {
 pub(super) fn artifact(name: &str) -> Result<String, Failure> {
     let (of, reference) = image(name)?;
     Ok(format!("{}/artifacts/{}", repository(of)?, segment(reference)))
+}
+
+/// The path that lists the sites holding an artifact.
+///
+/// # Errors
+/// [`Code::Usage`]: the name is invalid.
+pub(super) fn artifact_sites(name: &str) -> Result<String, Failure> {
+    Ok(artifact(name)?.replacen("/projects/", "/mesh/projects/", 1) + "/sites")
 }
 
 /// A field of an object as people read it, in one line; empty when there is none.
@@ -114,17 +122,13 @@ pub(super) fn one(
 ///
 /// # Errors
 /// [`Code::NotFound`].
-pub(super) fn meant<'a>(
-    all: &'a [Value],
-    name_of: fn(&Value) -> &str,
-    name: &str,
-    what: &str,
-) -> Result<&'a Value, Failure> {
+pub(super) fn meant<'a, T>(all: &'a [T], name_of: fn(&T) -> &str, name: &str, what: &str) -> Result<&'a T, Failure> {
     let exact = all.iter().find(|object| name_of(object) == name);
     exact.or_else(|| services::directory::only_alike(name, all.iter(), name_of)).ok_or_else(|| absent(what, name))
 }
 
-fn absent(what: &str, name: &str) -> Failure {
+/// The failure for a name that no user, group or role has.
+pub(super) fn absent(what: &str, name: &str) -> Failure {
     Failure::new(Code::NotFound, format!("there is no {what} {name:?}")).next(format!("portolan {what} list"))
 }
 

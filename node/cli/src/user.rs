@@ -3,6 +3,8 @@
 use clap::{Args, Subcommand, ValueEnum};
 use protocol::seam::Entropy as _;
 use serde_json::{Value, json};
+use wire::people::{PasswordReq, UserCreationReq, UserDisabledFlag, UserProfile, UserResp, UserSysAdminFlag};
+use wire::{Received, request_body};
 
 use super::Session;
 use super::connection::Connection;
@@ -10,27 +12,28 @@ use super::exit::Exit;
 use super::failure::Failure;
 use super::login::Secret;
 use super::secret;
-use super::transport::{API, Column, meant, number, one, raw, segment};
+use super::transport::{API, absent, meant, segment};
+use super::typed::{Field, when, yes_no};
 use ground::world::RealEntropy;
 
-const COLUMNS: [Column; 7] = [
-    ("NAME", "/username"),
-    ("EMAIL", "/email"),
-    ("REAL NAME", "/realname"),
-    ("ADMIN", "/sysadmin_flag"),
-    ("DISABLED", "/disabled"),
-    ("ID", "/user_id"),
-    ("CREATED", "/creation_time"),
+const COLUMNS: [Field<UserResp>; 7] = [
+    ("NAME", |user| user.username.clone()),
+    ("EMAIL", |user| user.email.clone()),
+    ("REAL NAME", |user| user.realname.clone()),
+    ("ADMIN", |user| yes_no(user.sysadmin_flag)),
+    ("DISABLED", |user| yes_no(user.disabled)),
+    ("ID", |user| user.user_id.to_string()),
+    ("CREATED", |user| when(user.creation_time)),
 ];
 
-const USER: [Column; 9] = [
+const USER: [Field<UserResp>; 9] = [
     COLUMNS[0],
     COLUMNS[1],
     COLUMNS[2],
-    ("COMMENT", "/comment"),
+    ("COMMENT", |user| user.comment.clone()),
     COLUMNS[3],
     COLUMNS[4],
-    ("LOGS IN AT", "/login_at"),
+    ("LOGS IN AT", |user| user.login_at.iter().cloned().collect::<Vec<_>>().join(" ")),
     COLUMNS[5],
     COLUMNS[6],
 ];
@@ -47,96 +50,96 @@ pub(super) enum Switch {
 /// What people are told about an account.
 #[derive(Debug, Args)]
 pub(super) struct About {
-    /// Its address.
+    /// Email address.
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
-    /// The name of the person.
+    /// Full name.
     #[arg(long, value_name = "NAME")]
     real_name: Option<String>,
-    /// Free text.
+    /// A comment on the user.
     #[arg(long, value_name = "TEXT")]
     comment: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum User {
-    /// The accounts.
+    /// List users.
     List,
-    /// An account.
+    /// Show a user.
     Show {
-        /// Its name.
+        /// User name.
         name: String,
     },
-    /// Make an account.
+    /// Create a user.
     Create {
-        /// Its name.
+        /// User name.
         name: String,
         #[command(flatten)]
         about: About,
-        /// The password is the first line of stdin.
+        /// Read the password from the first line of stdin.
         #[arg(long)]
         password_stdin: bool,
-        /// Make a password, and show it this once.
+        /// Generate a password and print it once.
         #[arg(long, conflicts_with = "password_stdin")]
         generate: bool,
-        /// An administrator.
+        /// Make the user an administrator.
         #[arg(long)]
         admin: bool,
-        /// A site at which the person logs in. May be given again.
+        /// A site where the user may log in. Can be repeated.
         #[arg(long = "login-at", value_name = "SITE")]
         login_at: Vec<String>,
     },
-    /// Change what an account says about its owner.
+    /// Change a user's email address, full name or comment.
     Edit {
-        /// Its name.
+        /// User name.
         name: String,
         #[command(flatten)]
         about: About,
     },
     /// Change a password.
     Passwd {
-        /// Whose; without it, one's own.
+        /// User name. Default: your own account.
         name: Option<String>,
-        /// The new password is the first line of stdin.
+        /// Read the new password from the first line of stdin.
         #[arg(long)]
         password_stdin: bool,
-        /// File with the old password, which one's own account wants.
+        /// File with the current password. Required to change your own password.
         #[arg(long, value_name = "FILE")]
         old_password_file: Option<std::path::PathBuf>,
     },
-    /// Make an account an administrator, or no longer one.
+    /// Grant or revoke administrator rights.
     Admin {
-        /// Its name.
+        /// User name.
         name: String,
-        /// Whether.
+        /// Whether the user is an administrator.
         switch: Switch,
     },
-    /// Say at which sites a person logs in. Without any: where they have a role.
+    /// Set the sites where a user may log in. With no sites: the sites where the user has a role.
     ///
-    /// How the password is checked is known there, at sites that administer the mesh, and nowhere else.
+    /// Only these sites and the sites that administer the mesh receive the user's password hash.
     LoginAt {
-        /// Its name.
+        /// User name.
         name: String,
-        /// A site by its name, or all that have a label: region=north.
+        /// A site name, or a label that selects sites, such as region=north.
         #[arg(value_name = "SITE")]
         sites: Vec<String>,
     },
-    /// Keep an account from logging in.
+    /// Prevent a user from logging in.
     Disable {
-        /// Its name.
+        /// User name.
         name: String,
     },
-    /// Let an account log in again.
+    /// Allow a disabled user to log in again.
     Enable {
-        /// Its name.
+        /// User name.
         name: String,
     },
-    /// Delete an account.
+    /// Delete a user.
     Delete {
-        /// Its name.
+        /// User name.
         name: String,
     },
-    /// Who one is.
+    /// Show the account that you are logged in with.
     Whoami,
 }
 
@@ -144,11 +147,8 @@ impl User {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let node = session.connection()?;
         match self {
-            Self::List => session.show_list(&COLUMNS, &node.list(&format!("{API}/users"))?),
-            Self::Show { name } => {
-                let user: Value = node.get(&path(called(&node, name)?))?;
-                session.show_as(&USER, &user, &user)
-            }
+            Self::List => session.print_list(&COLUMNS, &node.read_all(&format!("{API}/users"))?),
+            Self::Show { name } => session.print_item(&USER, &node.read(&path(called(&node, name)?))?),
             Self::Create { name, about, password_stdin, generate, admin, login_at } => {
                 let password = if *generate { generated() } else { secret::new(*password_stdin, name)? };
                 create(&node, name, about, &password)?;
@@ -168,31 +168,32 @@ impl User {
                 // A password that was made is shown whatever else went wrong: nobody can read it again.
                 let done = session.done(shown, &data)?;
                 rest.map(|()| done).map_err(|mut failure| {
-                    failure
-                        .details
-                        .push(format!("the account {name} is made, with its password; the rest was not done"));
+                    failure.details.push(format!(
+                        "the account {name} was created with its password, but not all options were applied"
+                    ));
                     failure
                 })
             }
             Self::Edit { name, about } => {
                 let path = path(called(&node, name)?);
-                node.put(&path, &about.over(&node.get(&path)?))?;
+                let user = node.read::<UserResp>(&path)?;
+                node.put(&path, &request_body(&about.over(&user)))?;
                 session.done(name, &json!({ "name": name }))
             }
             Self::Passwd { name, password_stdin, old_password_file } => {
-                let me: Value;
                 let (name, id) = match name {
                     Some(name) => (name.clone(), called(&node, name)?),
                     None => {
-                        me = node.get(&format!("{API}/users/current"))?;
-                        (raw(&me, "/username"), number(&me, "/user_id")?)
+                        let me: UserResp = node.read(&format!("{API}/users/current"))?.typed;
+                        (me.username, me.user_id)
                     }
                 };
-                let mut document = json!({ "new_password": secret::new(*password_stdin, &name)? });
+                let new_password = Some(secret::new(*password_stdin, &name)?.reveal().into());
+                let mut request = PasswordReq { new_password, ..PasswordReq::default() };
                 if let Some(file) = old_password_file {
-                    document["old_password"] = json!(secret::from_file(file)?);
+                    request.old_password = Some(secret::from_file(file)?.reveal().into());
                 }
-                node.put(&format!("{}/password", path(id)), &document)?;
+                node.put(&format!("{}/password", path(id)), &request_body(&request))?;
                 session.terminal.progress("the password is changed");
                 session.done(&name, &json!({ "name": name }))
             }
@@ -220,33 +221,32 @@ impl User {
                 let told = format!("{name} is deleted{}", going_on(&robots));
                 session.done(&told, &json!({ "deleted": name, "robots": robots }))
             }
-            Self::Whoami => {
-                let user: Value = node.get(&format!("{API}/users/current"))?;
-                session.show_as(&USER, &user, &user)
-            }
+            Self::Whoami => session.print_item(&USER, &node.read(&format!("{API}/users/current"))?),
         }
     }
 }
 
 impl About {
     /// The whole profile: the node takes it as one.
-    fn over(&self, now: &Value) -> Value {
-        let or = |new: &Option<String>, pointer: &str| new.clone().unwrap_or_else(|| raw(now, pointer));
-        json!({
-            "email": or(&self.email, "/email"),
-            "realname": or(&self.real_name, "/realname"),
-            "comment": or(&self.comment, "/comment"),
-        })
+    fn over(&self, now: &UserResp) -> UserProfile {
+        let or = |new: &Option<String>, old: &str| Some(new.as_deref().unwrap_or(old).to_owned());
+        UserProfile {
+            email: or(&self.email, &now.email),
+            realname: or(&self.real_name, &now.realname),
+            comment: or(&self.comment, &now.comment),
+            ..UserProfile::default()
+        }
     }
 }
 
 fn create(node: &Connection, name: &str, about: &About, password: &Secret) -> Result<(), Failure> {
-    // An account has both; whoever has no mail is given an address that leads nowhere.
-    let none = json!({ "email": format!("{name}@localhost.invalid"), "realname": name });
-    let mut document = about.over(&none);
-    document["username"] = json!(name);
-    document["password"] = json!(password);
-    node.send(&format!("{API}/users"), &document)
+    // The node requires an email address and a real name.
+    let defaults =
+        UserResp { email: format!("{name}@localhost.invalid"), realname: name.into(), ..UserResp::default() };
+    let UserProfile { email, realname, comment, .. } = about.over(&defaults);
+    let (username, password) = (Some(name.into()), Some(password.reveal().into()));
+    let request = UserCreationReq { email, realname, comment, username, password, ..UserCreationReq::default() };
+    node.send(&format!("{API}/users"), &request_body(&request))
 }
 
 /// A password that fulfils every rule: upper, lower, digit, 24 characters from 16 random bytes.
@@ -264,8 +264,11 @@ pub(super) fn path(id: i64) -> String {
 
 /// The number of the account that a typed name means, whatever its letter case.
 fn called(node: &Connection, name: &str) -> Result<i64, Failure> {
-    let users = node.list(&format!("{API}/users?username={}", segment(name)))?;
-    number(meant(&users, |user| user["username"].as_str().unwrap_or_default(), name, "user")?, "/user_id")
+    Ok(meant(&search(node, name)?, |user| &user.username, name, "user")?.user_id)
+}
+
+fn search(node: &Connection, name: &str) -> Result<Vec<Received<UserResp>>, Failure> {
+    node.read_all(&format!("{API}/users?username={}", segment(name)))
 }
 
 /// The number of an account, by its exact name.
@@ -273,8 +276,8 @@ fn called(node: &Connection, name: &str) -> Result<i64, Failure> {
 /// # Errors
 /// [`super::failure::Code::NotFound`].
 pub(super) fn find(node: &Connection, name: &str) -> Result<i64, Failure> {
-    let found = one(node, &format!("{API}/users?username={}", segment(name)), "/username", name, "user")?;
-    number(&found, "/user_id")
+    let found = search(node, name)?.into_iter().find(|user| user.username == name);
+    found.map(|user| user.user_id).ok_or_else(|| absent("user", name))
 }
 
 /// Makes an account an administrator, or no longer one.
@@ -282,7 +285,8 @@ pub(super) fn find(node: &Connection, name: &str) -> Result<i64, Failure> {
 /// # Errors
 /// [`Failure`].
 pub(super) fn set_admin(node: &Connection, id: i64, admin: bool) -> Result<(), Failure> {
-    node.put(&format!("{}/sysadmin", path(id)), &json!({ "sysadmin_flag": admin }))
+    let request = UserSysAdminFlag { sysadmin_flag: Some(admin), ..UserSysAdminFlag::default() };
+    node.put(&format!("{}/sysadmin", path(id)), &request_body(&request))
 }
 
 /// Keeps an account from logging in, or no longer.
@@ -290,7 +294,7 @@ pub(super) fn set_admin(node: &Connection, id: i64, admin: bool) -> Result<(), F
 /// # Errors
 /// [`Failure`].
 pub(super) fn set_disabled(node: &Connection, id: i64, disabled: bool) -> Result<(), Failure> {
-    node.put(&format!("{API}/mesh/users/{id}/disabled"), &json!({ "disabled": disabled }))
+    node.put(&format!("{API}/mesh/users/{id}/disabled"), &request_body(&UserDisabledFlag { disabled }))
 }
 
 /// Says at which sites a person logs in.
@@ -306,13 +310,14 @@ pub(super) fn going_on(robots: &[String]) -> String {
     if robots.is_empty() {
         return String::new();
     }
-    format!("; robots made by that account go on working: {}", robots.join(", "))
+    format!("; robots created by that account still work: {}", robots.join(", "))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::connection::tests::canned;
     use super::*;
+    use crate::typed::answer_of;
 
     #[test]
     fn an_account_is_found_by_its_exact_name() {
@@ -330,7 +335,10 @@ mod tests {
     fn a_profile_keeps_what_is_not_named() {
         let about = About { email: Some("e@x.org".into()), real_name: None, comment: None };
         let now = json!({ "email": "old@x.org", "realname": "Eve", "comment": "c", "user_id": 3 });
-        assert_eq!(about.over(&now), json!({ "email": "e@x.org", "realname": "Eve", "comment": "c" }));
+        assert_eq!(
+            request_body(&about.over(&answer_of(&now))),
+            json!({ "email": "e@x.org", "realname": "Eve", "comment": "c" })
+        );
     }
 
     #[test]

@@ -79,7 +79,7 @@ pub fn first_start(address: &Address, data: &str, password: &AdminPassword) -> S
     let mut text = format!("Portolan is at {} and keeps its data in {data}.\n\n", address.url);
     text.push_str("  user      admin\n");
     let _ = match password {
-        AdminPassword::Made(password) => write!(text, "  password  {password}\n\nIt is shown this once. "),
+        AdminPassword::Made(password) => write!(text, "  password  {password}\n\nIt is shown only once. "),
         AdminPassword::Given => write!(text, "  password  as given in PORTOLAN_ADMIN_PASSWORD\n\n"),
     };
     let _ = write!(
@@ -101,7 +101,7 @@ pub fn first_start(address: &Address, data: &str, password: &AdminPassword) -> S
 #[must_use]
 pub fn made_in_vain(password: &str) -> String {
     format!(
-        "The account admin was made before this start failed. It is shown this once:\n\n  user      admin\n  password  {password}\n"
+        "The account admin was created before this start failed. Its password is shown only once:\n\n  user      admin\n  password  {password}\n"
     )
 }
 
@@ -118,8 +118,8 @@ pub fn started(address: &Address, data: &str) -> String {
 
 fn insecure(address: &Address) -> String {
     format!(
-        "It speaks no TLS: passwords travel in clear text, and Docker wants\n  \
-         \"insecure-registries\": [\"{}\"]\nin its daemon.json. Set http.acme, http.names or http.tls, or add TLS before it.\n",
+        "TLS is off: passwords travel in clear text, and Docker needs\n  \
+         \"insecure-registries\": [\"{}\"]\nin its daemon.json. Set http.acme, http.names or http.tls, or use a reverse proxy with TLS.\n",
         address.registry
     )
 }

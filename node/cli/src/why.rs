@@ -3,14 +3,19 @@
 use std::time::Duration;
 
 use clap::{Subcommand, ValueEnum};
-use serde_json::Value;
+use wire::images::PullExplanation;
+use wire::mesh::{Why as Explanation, WhyStep};
 
 use super::Session;
 use super::exit::Exit;
 use super::failure::Failure;
+use super::plain::line;
 use super::prefetch;
-use super::transport::{API, image, rows, segment, word};
+use super::transport::{API, image, segment};
+use super::typed::{Field, listing, or_empty};
 use super::words::period;
+
+const STEPS: [Field<WhyStep>; 2] = [("RULE", |step| step.rule.clone()), ("OUTCOME", |step| step.outcome.clone())];
 
 /// What somebody wants to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -25,18 +30,18 @@ pub(super) enum Act {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Why {
-    /// Whether somebody may pull, push or delete an image, and every rule that was looked at. Ends with 4 when not.
+    /// Show whether an account may pull, push or delete an image, and each rule checked. Exits with 4 if it may not.
     Denied {
         /// PROJECT/REPOSITORY, with or without :TAG or @DIGEST.
         image: String,
-        /// The user or robot; without it, oneself.
+        /// The user or robot to check. Default: your own account.
         #[arg(long = "as", value_name = "USER|ROBOT")]
         principal: Option<String>,
-        /// What they want to do.
+        /// The action to check.
         #[arg(long, value_name = "ACTION", default_value = "pull")]
         action: Act,
     },
-    /// What a node would do at a pull of an image: what is here, which registry it would ask, what then.
+    /// Show how the node would answer a pull: from its own storage, an upstream or another site.
     Pull {
         /// PROJECT/REPOSITORY:TAG.
         image: String,
@@ -46,13 +51,13 @@ pub(super) enum Why {
 impl Why {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         if let Self::Pull { image } = self {
-            let why: Value = session.connection()?.get(&prefetch::path(image, "why-pull")?)?;
+            let why = session.connection()?.read::<PullExplanation>(&prefetch::path(image, "why-pull")?)?;
             session.terminal.answer(&at_pull(&why), &why)?;
             return Ok(Exit::Ok);
         }
-        let why: Value = session.connection()?.get(&self.path())?;
+        let why = session.connection()?.read::<Explanation>(&self.path())?;
         session.terminal.answer(&text(&why), &why)?;
-        Ok(if why["allowed"] == true { Exit::Ok } else { Exit::Denied })
+        Ok(if why.allowed { Exit::Ok } else { Exit::Denied })
     }
 
     fn path(&self) -> String {
@@ -75,30 +80,29 @@ impl Why {
     }
 }
 
-fn at_pull(why: &Value) -> String {
-    let mut text = format!("{}\n", word(why, "/image"));
-    for upstream in why["upstreams"].as_array().into_iter().flatten() {
-        let how = if upstream["left_alone"] == true { ", which fails and is left alone for a while" } else { "" };
-        text.push_str(&format!("stands for {}{how}\n", word(upstream, "/name")));
+fn at_pull(why: &PullExplanation) -> String {
+    let mut text = format!("{}\n", line(&why.image));
+    for upstream in &why.upstreams {
+        let how = if upstream.left_alone { ", which has failed and is skipped for a while" } else { "" };
+        text.push_str(&format!("upstream {}{how}\n", line(&upstream.name)));
     }
-    if let Some(seconds) = why["asked_seconds_ago"].as_u64() {
-        let (digest, ago) = (word(why, "/digest"), period(Duration::from_secs(seconds)));
-        let here = if why["is_here"] == true { "it is here" } else { "it is not here" };
-        text.push_str(&format!("named {digest} {ago} ago; {here}\n"));
+    if let Some(seconds) = why.asked_seconds_ago {
+        let (digest, ago) = (or_empty(why.digest), period(Duration::from_secs(seconds)));
+        let here = if why.is_here { "the manifest is cached" } else { "the manifest is not cached" };
+        text.push_str(&format!("the tag pointed to {digest} {ago} ago; {here}\n"));
     }
-    text.push_str(&format!("at a pull: {}\n", word(why, "/then")));
+    text.push_str(&format!("next pull: {}\n", line(&why.then)));
     text
 }
 
-fn text(why: &Value) -> String {
-    let verdict = if why["allowed"] == true { "may" } else { "may not" };
-    let steps = why["steps"].as_array().map(Vec::as_slice).unwrap_or_default();
+fn text(why: &Explanation) -> String {
+    let verdict = if why.allowed { "may" } else { "may not" };
     format!(
         "{} {verdict} {} {}\n\n{}",
-        word(why, "/principal"),
-        word(why, "/action"),
-        word(why, "/image"),
-        rows(&[("RULE", "/rule"), ("OUTCOME", "/outcome")], steps)
+        line(&why.principal),
+        line(&why.action),
+        line(&why.image),
+        listing(&STEPS, &why.steps)
     )
 }
 
@@ -107,6 +111,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::typed::answer_of;
 
     #[test]
     fn the_node_is_asked_about_a_repository_and_a_principal() {
@@ -122,7 +127,7 @@ mod tests {
             "principal": "eve", "action": "push", "image": "team/a", "allowed": false,
             "steps": [{ "rule": "administrator", "outcome": "no" }, { "rule": "member", "outcome": "guest: no push" }],
         });
-        let text = text(&why);
+        let text = text(&answer_of(&why));
         assert!(text.starts_with("eve may not push team/a\n") && text.ends_with("guest: no push\n"), "{text}");
     }
 }

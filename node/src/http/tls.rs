@@ -19,7 +19,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::config::Tls;
-use crate::https::{Problem, Source, Status, Validity};
+use crate::https::{Problem, Source, Status, validity_of};
 
 /// How often the files are looked at, at most.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -104,7 +104,7 @@ impl ResolvesServerCert for Files {
 
 impl Source for Files {
     fn status(&self) -> Status {
-        let validity = Validity::of(&self.current());
+        let validity = validity_of(&self.current());
         let failure = self.loaded.lock().unwrap_or_else(PoisonError::into_inner).failure.clone();
         let fix = "put a certificate and its key at http.tls.cert and http.tls.key, readable by the node";
         let problem = failure.map(|cause| Problem { cause, fix: fix.into() });

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use protocol::seam::Clock;
 use protocol::{Digest, Timestamp};
-use serde::{Deserialize, Serialize};
 
 use super::blobs::BlobStoreError;
 use super::meta::{Act, BlobRow};
 use super::reading::Reading;
 use super::store::{Damage, Store, StoreError};
 use ground::workers::Scope;
+
+pub use wire::node::ScrubReport;
 
 /// Rows or files looked at between two notes of the position.
 const PAGE: usize = 256;
@@ -27,23 +28,6 @@ const POSITION: &str = "scrub.position";
 
 /// So many blobs in a row that the disk refuses to read are no rot but a broken disk: nothing is moved aside then.
 const UNREADABLE: u32 = 3;
-
-/// What a scrub found.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ScrubReport {
-    /// Blobs read.
-    pub blobs: u64,
-    /// Bytes read.
-    pub bytes: u64,
-    /// Blobs found damaged, now in quarantine.
-    pub quarantined: u64,
-    /// Rows without bytes. They count as absent from now on, so that a push brings the bytes again.
-    pub missing: u64,
-    /// Files without a row, now in the trash.
-    pub orphans: u64,
-    /// Whether it came to the end; else the next run goes on from there.
-    pub complete: bool,
-}
 
 /// One run of a scrub.
 #[derive(Debug)]

@@ -15,10 +15,12 @@ use self::told::Told;
 use super::blobs::{BlobStore, BlobStoreError, OpenBlob, Staged, Trash};
 use super::health::Health;
 use super::locks::DigestLocks;
-use super::meta::{Act, BlobRow, LinkBlob, MetaError, MetaStore, PublishManifest, Published, Waiting};
+use super::meta::{Act, BlobRow, LinkBlob, MetaError, MetaStore, PublishManifest, Published};
 use super::room::Room;
 use super::uploads::{UploadError, Uploads};
 use ground::workers::Scope;
+
+pub use wire::node::{GcReport, ReclaimableSpace as Coming, TrashContents as InTrash};
 
 pub use super::reading::Small;
 
@@ -87,51 +89,6 @@ pub enum Haste {
     None,
     /// What was deleted gives its room back now.
     Now,
-}
-
-/// What lies in the trash, whence it comes back to the disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct InTrash {
-    /// Blobs.
-    pub blobs: u64,
-    /// Their bytes.
-    pub bytes: u64,
-    /// When the last of them is gone.
-    pub until: Option<Timestamp>,
-}
-
-/// Room that is on its way back to the disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Coming {
-    /// What nothing needs any more, while somebody may rely on it.
-    pub waiting: Waiting,
-    /// What was taken.
-    pub trash: InTrash,
-}
-
-/// What a run of garbage collection did, or would do.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct GcReport {
-    /// Candidates looked at.
-    pub examined: u64,
-    /// Links removed whose bytes stay for others.
-    pub unlinked: u64,
-    /// Blobs freed.
-    pub freed: u64,
-    /// Their bytes (in the trash until its time is over, or until the disk is full).
-    pub freed_bytes: u64,
-    /// Candidates that wait for a lease to end.
-    pub leased: u64,
-    /// Files removed from the trash for good.
-    pub trash_removed: u64,
-    /// Their bytes.
-    pub trash_bytes: u64,
-    /// Manifests deleted because nothing named them.
-    #[serde(default)]
-    pub untagged: u64,
-    /// What comes back later.
-    #[serde(default)]
-    pub coming: Coming,
 }
 
 /// Everything a node keeps.

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{Ignored, Time};
 
 /// A repository.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Repository {
     pub id: i64,
     pub project_id: i64,
@@ -22,8 +22,8 @@ pub struct Repository {
     pub update_time: Time,
 }
 
-/// What to change about a repository: its description.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A change to a repository. Only the description can be set.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RepositoryReq {
     pub id: Option<Ignored>,
@@ -36,8 +36,8 @@ pub struct RepositoryReq {
     pub update_time: Option<Ignored>,
 }
 
-/// A manifest with what is known about it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A manifest and its metadata.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Artifact {
     pub id: i64,
     #[serde(rename = "type")]
@@ -72,7 +72,7 @@ pub struct Artifact {
 }
 
 /// A tag.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Tag {
     pub id: i64,
     pub repository_id: i64,
@@ -83,8 +83,8 @@ pub struct Tag {
     pub immutable: bool,
 }
 
-/// A tag to make: its name.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A tag to create. Only the name is used.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TagReq {
     pub id: Option<Ignored>,
@@ -96,8 +96,8 @@ pub struct TagReq {
     pub immutable: Option<Ignored>,
 }
 
-/// A manifest that says something about another.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A manifest that refers to another, such as a signature.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Accessory {
     pub id: i64,
     pub artifact_id: i64,
@@ -113,7 +113,7 @@ pub struct Accessory {
 }
 
 /// A child of an index.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Reference {
     pub parent_id: i64,
     pub child_id: i64,
@@ -125,8 +125,8 @@ pub struct Reference {
     pub urls: Vec<String>,
 }
 
-/// What a child runs on.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The platform of an image in an index.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Platform {
     pub architecture: String,
     pub os: String,
@@ -137,15 +137,15 @@ pub struct Platform {
     pub variant: String,
 }
 
-/// Where more about an artifact is.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A link to further data of an artifact.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AdditionLink {
     pub href: String,
     pub absolute: bool,
 }
 
-/// What a scan found, in short.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The summary of a scan.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NativeReportSummary {
     pub report_id: String,
     pub scan_status: String,
@@ -160,16 +160,16 @@ pub struct NativeReportSummary {
     pub scanner: Option<Scanner>,
 }
 
-/// How many of what severity.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The number of vulnerabilities by severity.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct VulnerabilitySummary {
     pub total: i64,
     pub fixable: i64,
     pub summary: BTreeMap<String, i64>,
 }
 
-/// Where the list of contents of an artifact is.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The summary of an artifact's software bill of materials.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SbomOverview {
     pub start_time: Time,
     pub end_time: Time,
@@ -181,8 +181,8 @@ pub struct SbomOverview {
     pub scanner: Option<Scanner>,
 }
 
-/// Who scanned.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The scanner that produced a report.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Scanner {
     pub name: String,
     pub vendor: String,
@@ -190,7 +190,7 @@ pub struct Scanner {
 }
 
 /// A label.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Label {
     pub id: i64,
     pub name: String,

@@ -1,19 +1,27 @@
-//! The objects of the administration interface as clients know them: field names, types and optionality are Harbor's.
+//! The requests and answers of the administration API, shared by the server and its clients. Where Harbor has the same route,
+//! field names and types are Harbor's.
 //!
-//! What a client sends has only optional fields and refuses unknown ones, so that nothing is skipped silently
-//! (CVE-2019-16097). Fields clients send back although they can't be set by them are named too, as [`Ignored`].
-//! Nothing here is stored.
+//! Requests refuse unknown fields, so that nothing is skipped silently (CVE-2019-16097). Read-only fields that clients send back
+//! are declared as [`Ignored`]. Clients read answers as [`Received`] and write requests with [`request_body`].
 #![expect(
     missing_docs,
     reason = "comments on fields become descriptions in the OpenAPI document; most fields need none"
 )]
 
+mod client;
 pub mod content;
+pub mod errors;
+pub mod history;
+pub mod https;
+pub mod images;
+pub mod membership;
 pub mod mesh;
+pub mod node;
 pub mod people;
 pub mod project;
 pub mod registry;
 pub mod settings;
+pub mod sites;
 pub mod system;
 
 use std::borrow::Cow;
@@ -25,9 +33,12 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
-/// A field a client may send and that is not obeyed, whatever it holds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub use client::{Received, read_answer, request_body};
+
+/// A field that a client may send and the server ignores.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Ignored;
 
 impl<'de> Deserialize<'de> for Ignored {
@@ -46,12 +57,12 @@ impl JsonSchema for Ignored {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "description": "Read and not obeyed.", "deprecated": true })
+        json_schema!({ "description": "Accepted and ignored.", "deprecated": true })
     }
 }
 
-/// A password or secret a client sent. Never shown, never sent.
-#[derive(Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+/// A password or secret in a request. `Debug` hides it; no answer contains one.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 #[schemars(inline, extend("format" = "password", "writeOnly" = true))]
 pub struct Hidden(String);
@@ -60,6 +71,12 @@ impl Hidden {
     /// The secret itself: for comparing and hashing only.
     pub fn reveal(&self) -> &str {
         &self.0
+    }
+}
+
+impl From<&str> for Hidden {
+    fn from(secret: &str) -> Self {
+        Self(secret.to_owned())
     }
 }
 
@@ -74,12 +91,17 @@ impl fmt::Debug for Hidden {
 pub struct Time(Option<Duration>);
 
 impl Time {
-    /// What stands for "never".
+    /// The value for "never".
     pub const NEVER: Self = Self(None);
 
     /// A time by its distance from 1970.
     pub const fn at(since_epoch: Duration) -> Self {
         Self(Some(since_epoch))
+    }
+
+    /// The time as a timestamp; `None` for "never".
+    pub fn timestamp(self) -> Option<Timestamp> {
+        self.0.and_then(|since| u64::try_from(since.as_millis()).ok()).map(Timestamp)
     }
 }
 
@@ -102,10 +124,12 @@ impl Serialize for Time {
     }
 }
 
-/// Clients may send a time back; what it was is ours to know.
+/// Anything but a time since 1970 is read as "never": clients send such values back in read-only fields.
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        IgnoredAny::deserialize(deserializer).map(|_| Self::NEVER)
+        let sent = serde_json::Value::deserialize(deserializer)?;
+        let at = sent.as_str().and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok());
+        Ok(Self(at.and_then(|at| (at - OffsetDateTime::UNIX_EPOCH).try_into().ok())))
     }
 }
 
@@ -146,6 +170,9 @@ mod tests {
         assert_eq!(Time::at(Duration::ZERO).to_string(), "1970-01-01T00:00:00.000Z");
         assert_eq!(serde_json::to_value(Time::NEVER).unwrap(), json!("0001-01-01T00:00:00.000Z"));
         assert_eq!(Time::at(Duration::MAX).to_string(), Time::NEVER.to_string(), "no such year");
+        for (sent, read) in [(json!(at), at), (json!(Time::NEVER), Time::NEVER), (json!(7), Time::NEVER)] {
+            assert_eq!(Time::deserialize(sent).unwrap(), read);
+        }
     }
 
     #[test]

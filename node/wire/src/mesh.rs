@@ -7,7 +7,7 @@ use super::people::PermissionPair;
 use super::{Ignored, Time};
 
 /// A role of the installation's own, or one that is built in.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Role {
     pub id: i64,
     pub name: String,
@@ -40,8 +40,8 @@ pub struct PairReq {
     pub action: String,
 }
 
-/// A role of one account or group in some repositories of a project, beside its role there.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A role of a user or group in some repositories of a project, in addition to its role in the project.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Grant {
     pub id: i64,
     /// A pattern over the repository's name without the project.
@@ -51,13 +51,13 @@ pub struct Grant {
     pub entity_name: String,
     pub role_id: i64,
     pub role_name: String,
-    /// What the role allows; of it, what is about repositories counts.
+    /// The permissions of the role. Only those on repositories apply.
     pub permissions: Vec<PermissionPair>,
     pub creation_time: Time,
 }
 
-/// Such a role, to give.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+/// A repository grant to create.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GrantReq {
     /// A pattern over the repository's name without the project.
@@ -68,35 +68,35 @@ pub struct GrantReq {
     pub role_id: i64,
 }
 
-/// The accounts in a group that is kept here, by name.
+/// The user names of a local group's members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupMembers {
     pub usernames: Vec<String>,
 }
 
-/// What came back with a project that was deleted.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+/// The result of restoring a deleted project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Undeleted {
     /// Manifests that are served again.
     pub manifests: i64,
-    /// Manifests whose bytes are not kept any more: they are served when they are pushed again.
+    /// Manifests whose data is no longer stored. They must be pushed again.
     pub lost: i64,
 }
 
-/// Why someone may or may not do something.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The explanation of an access decision.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Why {
     pub principal: String,
     pub action: String,
     pub image: String,
     pub allowed: bool,
-    /// What was looked at, in its order; the last one decided.
+    /// The rules checked, in order. The last one decided.
     pub steps: Vec<WhyStep>,
 }
 
-/// One thing that was looked at.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// One rule and its outcome.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct WhyStep {
     pub rule: String,
     pub outcome: String,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Hidden, Ignored, Time};
 
 /// An account.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UserResp {
     pub email: String,
     pub realname: String,
@@ -17,9 +17,10 @@ pub struct UserResp {
     pub username: String,
     pub sysadmin_flag: bool,
     pub admin_role_in_auth: bool,
-    /// Whether the account is shut out for now: ours, not Harbor's.
+    /// Portolan only: whether the account is disabled.
     pub disabled: bool,
-    /// At which sites the person logs in, by name or label; none: where they have a role. Ours, too.
+    /// Portolan only: the sites where the user may log in, by name or label. Empty: the sites where the user has a
+    /// role.
     pub login_at: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc_user_meta: Option<OidcUserInfo>,
@@ -27,8 +28,8 @@ pub struct UserResp {
     pub update_time: Time,
 }
 
-/// What ties an account to its identity provider.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The link between an account and its identity provider.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OidcUserInfo {
     pub id: i64,
     pub user_id: i64,
@@ -38,12 +39,12 @@ pub struct OidcUserInfo {
     pub update_time: Time,
 }
 
-/// A request about an account: clients send back all they know of one; these fields of it are obeyed, those named beside
-/// them and those of every account are read and not obeyed.
+/// Declares a request about an account. Clients send the whole account back, so all fields outside the braces are
+/// ignored.
 macro_rules! account {
     ($(#[$doc:meta])* $name:ident { $($field:ident: $kind:ty,)+ } beside $($ignored:ident)+) => {
         $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
         #[serde(deny_unknown_fields, default)]
         pub struct $name {
             $(pub $field: $kind,)+
@@ -64,8 +65,8 @@ macro_rules! account {
 }
 
 account! {
-    /// An account to make. Who makes it cannot make it an administrator by this (CVE-2019-16097): what clients send
-    /// beyond an account of their own is read and not obeyed.
+    /// An account to create. `sysadmin_flag` is ignored, so this request never creates an administrator
+    /// (CVE-2019-16097).
     UserCreationReq {
         email: Option<String>,
         realname: Option<String>,
@@ -75,22 +76,23 @@ account! {
     } beside new_password secret sysadmin_flag
 }
 
-/// Whether an account is shut out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+/// Whether an account is disabled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserDisabledFlag {
     pub disabled: bool,
 }
 
-/// At which sites a person logs in: names of sites, and labels they have, `NAME=VALUE`. None: where they have a role.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+/// The sites where a user may log in: site names, or labels as `NAME=VALUE`. Empty: the sites where the user has a
+/// role.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserLoginAt {
     pub login_at: BTreeSet<String>,
 }
 
 account! {
-    /// What people say about themselves.
+    /// The profile of a user.
     UserProfile {
         email: Option<String>,
         realname: Option<String>,
@@ -114,21 +116,21 @@ account! {
 }
 
 /// A new secret for clients that cannot open a browser.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct CliSecretReq {
     pub secret: Option<Hidden>,
 }
 
-/// An account, as everyone who logged in may find it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A user in search results, visible to every logged-in account.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UserSearchRespItem {
     pub user_id: i64,
     pub username: String,
 }
 
 /// A group of accounts.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UserGroup {
     pub id: i64,
     pub group_name: String,
@@ -136,8 +138,8 @@ pub struct UserGroup {
     pub ldap_group_dn: String,
 }
 
-/// A group to make or to rename.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A group to create or rename.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct UserGroupReq {
     pub id: Option<Ignored>,
@@ -146,16 +148,16 @@ pub struct UserGroupReq {
     pub ldap_group_dn: Option<String>,
 }
 
-/// A group, as everyone who logged in may find it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A group in search results, visible to every logged-in account.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct UserGroupSearchItem {
     pub id: i64,
     pub group_name: String,
     pub group_type: i64,
 }
 
-/// An account for a program. Its secret is not in it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A robot account, without its secret.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Robot {
     pub id: i64,
     pub name: String,
@@ -173,8 +175,8 @@ pub struct Robot {
     pub update_time: Time,
 }
 
-/// An account for a program, to make.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A robot account to create.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RobotCreate {
     pub name: Option<String>,
@@ -193,8 +195,8 @@ pub struct RobotCreate {
     pub update_time: Option<Ignored>,
 }
 
-/// What to change about an account for a program.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A change to a robot account.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RobotReq {
     pub id: Option<Ignored>,
@@ -213,8 +215,8 @@ pub struct RobotReq {
     pub update_time: Option<Ignored>,
 }
 
-/// A new account for a program, with the secret that is shown once.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A new robot account with its secret, which is shown only once.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RobotCreated {
     pub id: i64,
     pub name: String,
@@ -223,27 +225,27 @@ pub struct RobotCreated {
     pub expires_at: i64,
 }
 
-/// A secret a robot shall have; absent: one is made.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A robot's new secret. If it is absent, the node generates one.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RobotSecReq {
     pub secret: Option<Hidden>,
 }
 
 /// The secret a robot has now; empty when the client chose it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RobotSec {
     pub secret: String,
 }
 
-/// What goes on working when an account is gone: ours, Harbor answers nothing.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// Portolan only: the robots that keep working after their creator is removed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RobotsLeft {
-    /// Robots it made, and those that these made, as far as whoever asks may see them.
+    /// Robots created by the account or by its robots, limited to those that the caller may see.
     pub robots: Vec<String>,
 }
 
-/// What a robot may do in one place.
+/// A robot's permissions in one project or in the system.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RobotPermission {
@@ -255,7 +257,7 @@ pub struct RobotPermission {
     pub access: Option<Vec<Access>>,
 }
 
-/// One thing a robot may do.
+/// One permission of a robot.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Access {
@@ -267,15 +269,15 @@ pub struct Access {
     pub effect: Option<String>,
 }
 
-/// What robots can be given.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The permissions that robots can be given.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Permissions {
     pub system: Vec<PermissionPair>,
     pub project: Vec<PermissionPair>,
 }
 
-/// One thing that can be done.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A permission: a resource and an action.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PermissionPair {
     pub resource: String,
     pub action: String,

@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ignored, Time};
 
-/// A project, as one who may see it sees it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A project.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Project {
     pub project_id: i64,
     pub owner_id: i64,
     pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registry_id: Option<i64>,
-    /// Ours: the registries it stands for, by name, in the order in which they are asked.
+    /// Portolan only: the names of the project's upstreams, in the order in which they are tried.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub registries: Vec<String>,
-    /// Ours: the URL of the first of them, when anyone may pull its content through the project.
+    /// Portolan only: the URL of the first upstream, if anyone may pull its content through the project.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mirror_of: Option<String>,
     pub creation_time: Time,
@@ -35,9 +35,8 @@ pub struct Project {
     pub cve_allowlist: Option<CveAllowlist>,
 }
 
-/// A project to make, or what to change about one. Clients send the whole object they were given back: what is
-/// not theirs to set is read and not obeyed.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A project to create or change. Read-only fields are accepted and ignored.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProjectReq {
     pub project_name: Option<String>,
@@ -63,7 +62,7 @@ pub struct ProjectReq {
     pub count_limit: Option<Ignored>,
 }
 
-/// What is set about a project. Truth values and numbers are text here.
+/// The settings of a project. Booleans and numbers are sent as strings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProjectMetadata {
@@ -97,34 +96,35 @@ pub struct ProjectMetadata {
     pub proxy_cache_filter_pattern: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_cache_filter_kind: Option<String>,
-    /// Ours: which repositories are not taken from the other registry.
+    /// Portolan only: repositories that are never fetched from the upstream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_cache_deny_pattern: Option<String>,
-    /// Ours: when it is asked again: `upstream-first`, `ttl=10m`, `local-first`, `pinned`.
+    /// Portolan only: when to check the upstream for a changed tag: `upstream-first`, `ttl=10m`, `local-first` or
+    /// `pinned`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_cache_freshness: Option<String>,
-    /// Ours: tags that never name anything else.
+    /// Portolan only: tags that are assumed never to change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_cache_immutable_tags: Option<String>,
-    /// Ours: which platforms are fetched ahead.
+    /// Portolan only: the platforms to prefetch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_cache_platforms: Option<String>,
-    /// Ours: what stays in its cache.
+    /// Portolan only: images that are never evicted from the cache.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_cache_pins: Option<String>,
-    /// Ours: how much room its cache may take.
+    /// Portolan only: the size limit of the cache.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_cache_bytes: Option<String>,
-    /// Ours: whether indexes may be kept without all of their children.
+    /// Portolan only: whether an index is accepted even if some of its manifests are missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sparse: Option<String>,
-    /// Ours: the site that alone commits tags. Set once the project is there.
+    /// Portolan only: the only site that commits tags. It can be set after the project is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tag_home: Option<String>,
 }
 
-/// The numbers of a project.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The number of repositories and members of a project, and its quota.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectSummary {
     pub repo_count: i64,
     pub project_admin_count: i64,
@@ -136,21 +136,21 @@ pub struct ProjectSummary {
     pub quota: Option<ProjectSummaryQuota>,
 }
 
-/// What a project may hold, and holds.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The storage limit and usage of a project.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectSummaryQuota {
     pub hard: BTreeMap<String, i64>,
     pub used: BTreeMap<String, i64>,
 }
 
 /// Whether a project can be deleted, and why not.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectDeletable {
     pub deletable: bool,
     pub message: String,
 }
 
-/// Vulnerabilities that are not counted.
+/// Vulnerabilities to ignore.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct CveAllowlist {
@@ -168,7 +168,7 @@ pub struct CveAllowlist {
     pub update_time: Option<Time>,
 }
 
-/// One of them.
+/// A vulnerability to ignore.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct CveAllowlistItem {
@@ -177,7 +177,7 @@ pub struct CveAllowlistItem {
 }
 
 /// A member to add: a user or a group, and a role.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProjectMember {
     pub role_id: Option<i64>,
@@ -186,16 +186,16 @@ pub struct ProjectMember {
     pub id: Option<Ignored>,
 }
 
-/// A user by number or name.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A user, by ID or name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct MemberUser {
     pub user_id: Option<i64>,
     pub username: Option<String>,
 }
 
-/// A group by number, by name and kind, or by its name in a directory.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A group, by ID, by name and type, or by LDAP DN.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct MemberGroup {
     pub id: Option<i64>,
@@ -205,7 +205,7 @@ pub struct MemberGroup {
 }
 
 /// The role a member gets.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RoleRequest {
     pub role_id: Option<i64>,
@@ -220,7 +220,7 @@ pub struct RoleRequest {
 }
 
 /// A member of a project.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectMemberEntity {
     pub id: i64,
     pub project_id: i64,

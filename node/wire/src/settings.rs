@@ -6,18 +6,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// One item: its value, and whether it can be set here.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A setting: its value, and whether the API can change it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Item<T> {
     pub value: T,
     pub editable: bool,
 }
 
-/// Every item by its name, whatever its value is.
+/// All settings by name.
 pub type InternalConfig = BTreeMap<String, Item<Value>>;
 
-/// What to set; what is absent stays.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// Settings to change. Absent settings keep their values.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Configurations {
     pub auth_mode: Option<String>,
@@ -39,8 +39,8 @@ pub struct Configurations {
     pub disabled_audit_log_event_types: Option<String>,
 }
 
-/// What is set.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The current settings.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ConfigurationsResponse {
     pub audit_log_forward_endpoint: Item<String>,
     pub auth_mode: Item<String>,

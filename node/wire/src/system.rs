@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{Ignored, Time};
 
 /// What something may hold, and holds.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Quota {
     pub id: i64,
     #[serde(rename = "ref")]
@@ -33,8 +33,8 @@ pub struct QuotaUpdateReq {
     pub update_time: Option<Ignored>,
 }
 
-/// One act, as older clients read it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// An audit entry in the format of older clients.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditLog {
     pub id: i64,
     pub username: String,
@@ -44,8 +44,8 @@ pub struct AuditLog {
     pub op_time: Time,
 }
 
-/// One act.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// An audit entry.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditLogExt {
     pub id: i64,
     pub username: String,
@@ -57,14 +57,14 @@ pub struct AuditLogExt {
     pub op_time: Time,
 }
 
-/// A kind of act that is written down.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A type of audit event.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditLogEventType {
     pub event_type: String,
 }
 
-/// How much there is, of what one may see.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// Counts of the projects and repositories that the caller may see.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Statistic {
     pub private_project_count: i64,
     pub private_repo_count: i64,
@@ -75,15 +75,15 @@ pub struct Statistic {
     pub total_storage_consumption: i64,
 }
 
-/// What a word was found in.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The projects and repositories that match a search.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SearchResult {
     pub project: Vec<super::project::Project>,
     pub repository: Vec<SearchRepository>,
 }
 
-/// A repository a word was found in.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A repository that matches a search.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SearchRepository {
     pub project_id: i64,
     pub project_name: String,
@@ -93,8 +93,8 @@ pub struct SearchRepository {
     pub artifact_count: i64,
 }
 
-/// What this node is. Who did not log in is shown less.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// Information about this node. Anonymous callers get fewer fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct GeneralInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub banner_message: Option<String>,
@@ -126,15 +126,15 @@ pub struct GeneralInfo {
     pub oidc_provider_name: Option<String>,
 }
 
-/// Whether all is well.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The health of the node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OverallHealthStatus {
     pub status: String,
     pub components: Vec<ComponentHealthStatus>,
 }
 
-/// Whether one part is well.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The health of one component.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ComponentHealthStatus {
     pub name: String,
     pub status: String,
@@ -143,20 +143,20 @@ pub struct ComponentHealthStatus {
 }
 
 /// The disks.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SystemInfo {
     pub storage: Vec<Storage>,
 }
 
 /// One disk, in bytes.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Storage {
     pub total: u64,
     pub free: u64,
 }
 
-/// When something runs.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// The schedule of a job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduleTime {
     #[serde(rename = "type")]
     pub kind: String,
@@ -164,8 +164,8 @@ pub struct ScheduleTime {
     pub next_scheduled_time: Time,
 }
 
-/// When something shall run.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A schedule to set.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ScheduleTimeReq {
     #[serde(rename = "type")]
@@ -174,8 +174,8 @@ pub struct ScheduleTimeReq {
     pub next_scheduled_time: Option<Ignored>,
 }
 
-/// Something that runs by itself.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// A scheduled job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Schedule {
     pub id: i64,
     pub status: String,
@@ -186,8 +186,8 @@ pub struct Schedule {
     pub parameters: BTreeMap<String, Value>,
 }
 
-/// Something that shall run by itself.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+/// A job to schedule.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ScheduleReq {
     pub id: Option<Ignored>,
@@ -203,8 +203,8 @@ pub struct ScheduleReq {
     pub deleted: Option<Ignored>,
 }
 
-/// One run.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+/// One run of a job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ExecHistory {
     pub id: i64,
     pub job_name: String,

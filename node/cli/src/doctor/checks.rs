@@ -7,11 +7,12 @@ use serde::Serialize;
 
 use super::super::certificate;
 use super::super::status::degraded;
-use super::super::words::{ago, bytes, moment, period};
-use super::facts::{Directory, Facts, Mesh};
+use super::super::words::{ago, bytes, count, moment, period};
+use super::facts::{Directory, Facts};
 use super::mounts::Suits;
 use super::port::Port;
 use ground::config::{Sync, is_loopback};
+use wire::sites::MeshOverview;
 
 /// A grant with fewer days left was not renewed when it was time: with 60.
 const LATE_DAYS: u64 = 50;
@@ -111,10 +112,10 @@ pub fn all(facts: &Facts) -> Vec<Check> {
 fn config(facts: &Facts) -> Check {
     match facts.config_errors.as_slice() {
         [] => Check::ok("config", "valid"),
-        [one] => Check::fail("config", one, "the node does not start with it", "portolan config validate"),
+        [one] => Check::fail("config", one, "the node can't start with this configuration", "portolan config validate"),
         [one, more @ ..] => {
             let cause = format!("{one}, and {} more", more.len());
-            Check::fail("config", cause, "the node does not start with it", "portolan config validate")
+            Check::fail("config", cause, "the node can't start with this configuration", "portolan config validate")
         }
     }
 }
@@ -128,17 +129,17 @@ fn directory(facts: &Facts) -> Check {
     match &facts.directory {
         Directory::Present { .. } => Check::ok(name, data(facts)),
         Directory::Missing => {
-            let effect = "a node's first start makes it; one that runs already has another";
+            let effect = "a node creates it at its first start; a running node must be using another directory";
             Check::warn(
                 name,
-                format!("{} is not there", data(facts)),
+                format!("{} does not exist", data(facts)),
                 effect,
                 "--data DIR with the directory of the node",
             )
         }
         Directory::NotDirectory => {
-            let cause = format!("{} is no directory", data(facts));
-            Check::fail(name, cause, "the node can't start", "--data DIR with another")
+            let cause = format!("{} is not a directory", data(facts));
+            Check::fail(name, cause, "the node can't start", "--data DIR with another directory")
         }
         Directory::Unreadable(error) => {
             let cause = format!("{}: {error}", data(facts));
@@ -152,9 +153,9 @@ fn owner(facts: &Facts) -> Check {
     match facts.directory {
         Directory::Present { owner, .. } if owner == facts.user => Check::ok(name, format!("user {owner}")),
         Directory::Present { owner, .. } => {
-            let cause = format!("user {owner}; this runs as user {}", facts.user);
+            let cause = format!("user {owner}; this command runs as user {}", facts.user);
             let fix = format!("start the node as user {owner}, as before (a service: systemctl start portolan)");
-            Check::warn(name, cause, "a node of this user could not write it", fix)
+            Check::warn(name, cause, "a node started by this user could not write to the directory", fix)
         }
         Directory::Missing | Directory::NotDirectory | Directory::Unreadable(_) => unknown(name),
     }
@@ -165,7 +166,7 @@ fn mode(facts: &Facts) -> Check {
     match facts.directory {
         Directory::Present { mode, .. } if mode & 0o077 == 0 => Check::ok(name, format!("{mode:04o}")),
         Directory::Present { mode, .. } => {
-            let effect = "other users of this machine can look in";
+            let effect = "other users of this machine can access the directory";
             Check::fail(name, format!("{mode:04o}"), effect, format!("chmod 0700 {}", data(facts)))
         }
         Directory::Missing | Directory::NotDirectory | Directory::Unreadable(_) => unknown(name),
@@ -173,21 +174,21 @@ fn mode(facts: &Facts) -> Check {
 }
 
 fn unknown(name: &'static str) -> Check {
-    Check::ok(name, "nothing to look at yet")
+    Check::ok(name, "no data directory to check")
 }
 
 fn file_system(facts: &Facts) -> Check {
     let name = "file system";
-    let Some(mount) = &facts.mount else { return Check::ok(name, "this system does not say") };
+    let Some(mount) = &facts.mount else { return Check::ok(name, "not reported by this system") };
     let cause = format!("{} at {}", mount.kind, mount.point.display());
     let fix = "portolan serve --data DIR on ext4 or xfs of this machine's own disk";
     match mount.suits() {
         Suits::Yes => Check::ok(name, cause),
         Suits::Volatile => Check::warn(name, cause, "a restart of the machine loses everything", fix),
         Suits::Doubtful => {
-            Check::warn(name, cause, "what a sync or a lock means there depends on others: pushes may be lost", fix)
+            Check::warn(name, cause, "this file system may not honour syncs and locks: pushes may be lost", fix)
         }
-        Suits::Unknown => Check::warn(name, cause, "nobody tried Portolan on it", fix),
+        Suits::Unknown => Check::warn(name, cause, "Portolan is untested on this file system", fix),
     }
 }
 
@@ -207,15 +208,10 @@ fn probe(facts: &Facts) -> Check {
     let name = "sync and rename";
     match &facts.probe {
         None => unknown(name),
-        Some(Ok(())) => Check::ok(name, "a file and its directory sync, and a move never replaces"),
+        Some(Ok(())) => Check::ok(name, "files and directories can be synced, and renames never overwrite"),
         Some(Err(fault)) => {
             let cause = format!("can't {}: {}", fault.step, fault.error);
-            Check::fail(
-                name,
-                cause,
-                "the node can't keep what it is given",
-                "portolan serve --data DIR on another disk",
-            )
+            Check::fail(name, cause, "the node can't store data safely", "portolan serve --data DIR on another disk")
         }
     }
 }
@@ -252,11 +248,16 @@ fn space(facts: &Facts) -> Check {
 fn ballast(facts: &Facts) -> Check {
     let name = "ballast";
     match &facts.node {
-        Err(_) => Check::ok(name, "not known while no node answers"),
+        Err(_) => Check::ok(name, "unknown, because no node answers"),
         Ok(status) if status.disk.ballast => Check::ok(name, "in place"),
         Ok(_) => {
             let effect = "on a full disk the next delete may not commit";
-            Check::warn(name, "given up", effect, "portolan gc; the node makes it again when there is room")
+            Check::warn(
+                name,
+                "released",
+                effect,
+                "portolan gc; the node recreates the ballast file when there is space",
+            )
         }
     }
 }
@@ -273,33 +274,33 @@ fn node(facts: &Facts) -> Check {
 
 fn ready(facts: &Facts) -> Check {
     match &facts.ready {
-        None => Check::ok("ready", "not known while no node answers"),
+        None => Check::ok("ready", "unknown, because no node answers"),
         Some(Ok(())) => Check::ok("ready", "yes"),
-        Some(Err(cause)) => Check::fail("ready", cause, "load balancers send nobody here", "portolan status"),
+        Some(Err(cause)) => Check::fail("ready", cause, "load balancers send no requests here", "portolan status"),
     }
 }
 
 fn health(facts: &Facts) -> Check {
     let name = "store";
-    let Ok(status) = &facts.node else { return Check::ok(name, "not known while no node answers") };
+    let Ok(status) = &facts.node else { return Check::ok(name, "unknown, because no node answers") };
     if let Some(cause) = &status.read_only {
         let effect = "pushes and deletes are refused; pulls work";
-        return Check::fail(name, format!("read-only: {cause}"), effect, "mend the disk, then restart the node");
+        return Check::fail(name, format!("read-only: {cause}"), effect, "repair the disk, then restart the node");
     }
     match degraded(status).as_slice() {
-        [] => Check::ok(name, "takes writes"),
-        wrong => Check::fail(name, wrong.join("; "), "it does not work as it should", "portolan status"),
+        [] => Check::ok(name, "accepts writes"),
+        wrong => Check::fail(name, wrong.join("; "), "the node is degraded", "portolan status"),
     }
 }
 
 fn snapshot(facts: &Facts) -> Check {
     let name = "snapshot";
-    let Ok(status) = &facts.node else { return Check::ok(name, "not known while no node answers") };
+    let Ok(status) = &facts.node else { return Check::ok(name, "unknown, because no node answers") };
     let every = facts.config.storage.snapshot_every.0;
     let age = status.snapshot.map_or(Duration::from_secs(status.uptime_seconds), |at| facts.now.since(at));
     let cause = status.snapshot.map_or_else(|| "none yet".into(), |at| ago(facts.now, at));
     if age > every.saturating_mul(2) {
-        let effect = "a damaged index could only be made again from an old copy";
+        let effect = "a damaged index could only be rebuilt from an old snapshot";
         Check::warn(name, cause, effect, "portolan snapshot")
     } else {
         Check::ok(name, cause)
@@ -308,7 +309,7 @@ fn snapshot(facts: &Facts) -> Check {
 
 fn clock(facts: &Facts) -> Check {
     if facts.now < EARLIEST {
-        let effect = "certificates and tokens are taken for not yet good; leases end at the wrong time";
+        let effect = "certificates and tokens are treated as not yet valid; leases end at the wrong time";
         return Check::fail("clock", moment(facts.now), effect, "timedatectl set-ntp true");
     }
     let behind = facts.mesh.as_ref().map_or(0, |mesh| mesh.clock_behind);
@@ -316,11 +317,11 @@ fn clock(facts: &Facts) -> Check {
     match behind {
         0 => Check::ok("clock", moment(facts.now)),
         1.. => {
-            let effect = "the node goes by the time of the mesh; other programs here do not";
+            let effect = "the node uses the time of the mesh; other programs here do not";
             Check::warn("clock", format!("{off} behind the mesh"), effect, "timedatectl set-ntp true")
         }
         _ => {
-            let effect = "what is pushed here reaches other sites only when their time has come, or never";
+            let effect = "pushes to this site reach other sites only when their clocks catch up, or never";
             Check::fail(
                 "clock",
                 format!("{off} ahead of the mesh"),
@@ -336,7 +337,7 @@ fn open_files(facts: &Facts) -> Check {
     let wanted = u64::from(facts.config.limits.connections) + OTHER_FILES;
     match facts.open_files {
         Some(limit) if limit < wanted => {
-            let cause = format!("a process started from here may have {limit}; the configuration wants {wanted}");
+            let cause = format!("a process started from here may open {limit} files; the configuration needs {wanted}");
             let fix = format!("ulimit -n {wanted}, or LimitNOFILE={wanted} in the unit");
             Check::warn(name, cause, "new connections fail when there are many", fix)
         }
@@ -355,7 +356,7 @@ fn listener(facts: &Facts) -> Check {
     let (is_secure, listen) = running.map_or((http.is_secure(), &*http.listen), |(scheme, at)| (scheme == "https", at));
     let cause = format!("{listen} {}", if is_secure { "with TLS" } else { "without TLS" });
     if !is_secure && !is_loopback(listen) {
-        let effect = "passwords travel in clear text, unless a proxy before it adds TLS";
+        let effect = "passwords travel in clear text, unless a reverse proxy adds TLS";
         return Check::warn(
             "listener",
             cause,
@@ -368,12 +369,12 @@ fn listener(facts: &Facts) -> Check {
 
 /// The port can't be had, and by whom it is held when that is known.
 fn no_port(facts: &Facts) -> Check {
-    let (listen, effect) = (&facts.config.http.listen, "a node can't start with it");
+    let (listen, effect) = (&facts.config.http.listen, "a node can't listen on this address");
     let fail = |cause: String, fix: &str| Check::fail("listener", cause, effect, fix);
     match &facts.port {
         Some(Port::Taken(Some((name, process)))) if name == "portolan" => {
             let cause = format!("{listen} is taken by another node (process {process})");
-            Check::fail("listener", cause, "that node is the one of this machine", "--data DIR with its directory")
+            Check::fail("listener", cause, "this machine already runs a node", "--data DIR with its directory")
         }
         Some(Port::Taken(Some((name, process)))) => {
             let fix = "stop that program, or give the node another port: portolan serve --listen 127.0.0.1:5001, or http.listen";
@@ -384,7 +385,7 @@ fn no_port(facts: &Facts) -> Check {
             "sudo portolan doctor, which names it; it may be the node of this machine",
         ),
         Some(Port::Unusable(error)) => {
-            fail(format!("{listen}: {error}"), "set http.listen to an address this user may take")
+            fail(format!("{listen}: {error}"), "set http.listen to an address this user may listen on")
         }
         Some(Port::Free) | None => Check::ok("listener", listen),
     }
@@ -392,50 +393,55 @@ fn no_port(facts: &Facts) -> Check {
 
 fn proxy(facts: &Facts) -> Check {
     let name = "proxy";
-    let Ok(status) = &facts.node else { return Check::ok(name, "not known while no node answers") };
+    let Ok(status) = &facts.node else { return Check::ok(name, "unknown, because no node answers") };
     match status.silent_proxy {
-        None => Check::ok(name, "none that leaves out whether clients come by HTTPS"),
+        None => Check::ok(name, "no proxy was seen that omits X-Forwarded-Proto"),
         Some(proxy) => {
-            let cause = format!("the one at {proxy} does not say whether clients come by HTTPS");
+            let cause = format!("the proxy at {proxy} does not report whether clients use HTTPS");
             let effect = "if they do, docker login fails, and some clients send passwords in clear text";
-            Check::warn(name, cause, effect, "have it send X-Forwarded-Proto, or set http.public_url")
+            Check::warn(name, cause, effect, "configure the proxy to send X-Forwarded-Proto, or set http.public_url")
         }
     }
 }
 
 /// The mesh, when the node is in one with others.
-fn shared(facts: &Facts) -> Option<&Mesh> {
+fn shared(facts: &Facts) -> Option<&MeshOverview> {
     facts.mesh.as_ref().filter(|mesh| mesh.sites.iter().filter(|site| site.standing != "ended").count() > 1)
 }
 
 fn other_sites(facts: &Facts) -> Check {
     let name = "other sites";
-    let Some(mesh) = shared(facts) else { return Check::ok(name, "this site is alone") };
+    let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
     if mesh.notes.is_empty() {
-        return Check::ok(name, "all are there");
+        return Check::ok(name, "no site is away");
     }
-    let effect = "what is pushed here and there does not meet, and layers that are only there can't be pulled";
+    let effect = "pushes are not exchanged with those sites, and layers that only they hold can't be pulled";
     Check::warn(name, mesh.notes.join("; "), effect, "portolan mesh sites, then portolan mesh ping SITE")
 }
 
 fn authorities(facts: &Facts) -> Check {
     let name = "authorities";
-    let Some(mesh) = shared(facts) else { return Check::ok(name, "this site is alone") };
+    let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
     match mesh.sites.iter().filter(|site| site.authority && site.standing == "in").count() {
         0 => {
-            let effect = "nobody can join, and no grant is renewed";
-            Check::fail(name, "none is in", effect, "portolan mesh root request reinstate SITE, or authority SITE")
+            let effect = "no site can join, and no grant is renewed";
+            Check::fail(
+                name,
+                "no active authority",
+                effect,
+                "portolan mesh root request reinstate SITE, or authority SITE",
+            )
         }
         1 => {
-            let effect = "when it is lost nobody can join, and no grant is renewed";
+            let effect = "if that authority is lost, no site can join, and no grant is renewed";
             Check::warn(
                 name,
-                "there is one",
+                "only one authority",
                 effect,
                 "portolan mesh invite NAME --authority, or mesh root request authority SITE",
             )
         }
-        count => Check::ok(name, format!("there are {count}")),
+        count => Check::ok(name, format!("{count} authorities")),
     }
 }
 
@@ -443,34 +449,39 @@ fn root_key(facts: &Facts) -> Check {
     let name = "root key";
     match shared(facts) {
         Some(mesh) if mesh.root_is_here => {
-            let effect = "who reads it owns the mesh, and with this disk it is lost";
+            let effect = "anyone who reads the key controls the mesh, and it is lost if this disk fails";
             Check::warn(name, "on this machine", effect, "portolan mesh root export FILE")
         }
         Some(_) => Check::ok(name, "not on this machine"),
-        None => Check::ok(name, "this site is alone"),
+        None => Check::ok(name, "this is the only site"),
     }
 }
 
 fn grant(facts: &Facts) -> Check {
     let name = "grant";
-    let Some(mesh) = shared(facts) else { return Check::ok(name, "this site is alone") };
+    let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
     let ends = Timestamp(mesh.grant_ends);
     let days = ends.since(facts.now).as_secs() / 86_400;
-    let fix = "portolan mesh ping AUTHORITY, and mend the way there; when none is left: portolan mesh root request authority SITE, for \
-         one that has its grant from the root: renew SITE";
+    let fix = "portolan mesh ping AUTHORITY, and repair the connection; if no authority is left: portolan mesh root request authority SITE, for \
+         a site whose grant the root key issued: renew SITE";
     if ends < facts.now {
-        Check::fail(name, "lapsed", "other sites let this one in to renew it, and for nothing else", fix)
+        Check::fail(name, "expired", "other sites accept connections from this site only to renew the grant", fix)
     } else if days < LATE_DAYS {
-        Check::warn(name, format!("{days} days are left"), "it should have been renewed: no authority answers", fix)
+        Check::warn(
+            name,
+            format!("{} left", count(days, "day", "days")),
+            "the grant should have been renewed: no authority answers",
+            fix,
+        )
     } else {
         Check::ok(name, format!("until {}", moment(ends)))
     }
 }
 
 fn passwords(facts: &Facts) -> Check {
-    let Some(first) = facts.password_files.first() else { return Check::ok("passwords", "none lie about") };
+    let Some(first) = facts.password_files.first() else { return Check::ok("passwords", "no password files found") };
     let paths: Vec<_> = facts.password_files.iter().map(|path| path.display().to_string()).collect();
-    let effect = "who reads the file is the administrator";
+    let effect = "anyone who reads the file can log in as administrator";
     Check::warn("passwords", paths.join(", "), effect, format!("note the password, then rm {}", first.display()))
 }
 

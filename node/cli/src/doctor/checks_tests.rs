@@ -2,7 +2,7 @@
 
 use protocol::seam::Space;
 
-use super::super::facts::{Facts, Mesh, Site};
+use super::super::facts::Facts;
 use super::super::mounts::Mount;
 use super::super::port::Port;
 use super::super::probe::Fault;
@@ -10,6 +10,7 @@ use super::*;
 use crate::failure::{Code, Failure};
 use ground::config::{Config, Tls};
 use services::registry::testing::healthy;
+use wire::sites::{MeshOverview, SiteOverview};
 
 const NOW: Timestamp = Timestamp(1_795_000_000_000);
 
@@ -82,10 +83,18 @@ fn a_port_that_another_program_has_is_told_and_no_second_node_is_advised() {
 #[test]
 fn a_mesh_that_hangs_on_one_site() {
     let day = |n: u64| NOW.0 + n * 86_400_000;
-    let site = |authority| Site { standing: "in".into(), authority };
+    let site = |authority| SiteOverview { standing: "in".into(), authority, ..SiteOverview::default() };
     let mesh = |authorities: &[bool], root_is_here, ends| {
         let sites = authorities.iter().map(|authority| site(*authority)).collect();
-        found(|f| f.mesh = Some(Mesh { takes_part: true, root_is_here, grant_ends: ends, sites, ..Mesh::default() }))
+        found(|f| {
+            f.mesh = Some(MeshOverview {
+                takes_part: true,
+                root_is_here,
+                grant_ends: ends,
+                sites,
+                ..MeshOverview::default()
+            })
+        })
     };
     assert_eq!(mesh(&[true], true, day(1)), [], "alone, nothing hangs on it");
     assert_eq!(mesh(&[true, true, false], false, day(100)), []);
@@ -146,10 +155,10 @@ fn the_node() {
 
 #[test]
 fn sites_that_are_away() {
-    let site = || Site { standing: "in".into(), authority: true };
+    let site = || SiteOverview { standing: "in".into(), authority: true, ..SiteOverview::default() };
     let mesh = |notes: &[&str]| {
         let notes = notes.iter().map(ToString::to_string).collect();
-        Mesh { grant_ends: u64::MAX, sites: vec![site(), site()], notes, ..Mesh::default() }
+        MeshOverview { grant_ends: u64::MAX, sites: vec![site(), site()], notes, ..MeshOverview::default() }
     };
     assert_eq!(found(|f| f.mesh = Some(mesh(&[]))), []);
     let away = mesh(&["shop-2 is away, seen 4 min ago"]);
@@ -159,7 +168,7 @@ fn sites_that_are_away() {
 #[test]
 fn the_machine() {
     assert_eq!(found(|f| f.now = Timestamp(1)), [("clock", State::Fail),]);
-    let off = |clock_behind| found(|f| f.mesh = Some(Mesh { clock_behind, ..Mesh::default() }));
+    let off = |clock_behind| found(|f| f.mesh = Some(MeshOverview { clock_behind, ..MeshOverview::default() }));
     assert_eq!((off(90), off(-90)), (vec![("clock", State::Warn)], vec![("clock", State::Fail)]));
     assert_eq!(found(|f| f.open_files = Some(1024)), [("open files", State::Warn)]);
     assert_eq!(found(|f| f.open_files = None), []);

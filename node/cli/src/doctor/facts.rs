@@ -8,21 +8,21 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use protocol::Timestamp;
 use protocol::seam::Space;
-use serde::Deserialize;
+use wire::node::NodeStatus;
+use wire::sites::MeshOverview;
 
 use super::super::Session;
 use super::super::connection::Connection;
 use super::super::failure::{Code, Failure};
+use super::super::mesh::overview;
 use super::super::nearby::Place;
 use super::super::status;
-use super::super::transport::API;
 use super::mounts::{Mount, mount_of};
 use super::port::{self, Port};
 use super::probe::{Fault, probe};
 use ground::config::Config;
 use ground::config::load::load;
 use ground::config::read::read;
-use services::registry::maintenance::Status;
 
 /// A node that does not answer a question about its health by then is not well.
 const WITHIN: Duration = Duration::from_secs(10);
@@ -45,37 +45,6 @@ pub enum Directory {
     },
 }
 
-/// What is known of the mesh.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-pub struct Mesh {
-    /// Whether the node takes part in it.
-    pub takes_part: bool,
-    /// Whether the root key is on this machine.
-    pub root_is_here: bool,
-    /// When this site's grant ends, in milliseconds since 1970.
-    pub grant_ends: u64,
-    /// By how many seconds the clock of the machine is behind; less than zero: ahead.
-    #[serde(default)]
-    pub clock_behind: i64,
-    /// Which others are away, or that this site is cut off.
-    #[serde(default)]
-    pub notes: Vec<String>,
-    /// The state of this site's HTTPS certificate; `None` without TLS.
-    #[serde(default)]
-    pub https: Option<services::https::Status>,
-    /// The sites.
-    pub sites: Vec<Site>,
-}
-
-/// One of them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-pub struct Site {
-    /// How it stands.
-    pub standing: String,
-    /// Whether it may take others in.
-    pub authority: bool,
-}
-
 /// Everything the checks look at.
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -96,11 +65,11 @@ pub struct Facts {
     /// Room on the disk; `None` when it is not known.
     pub space: Option<Space>,
     /// What the node says of itself.
-    pub node: Result<Status, Failure>,
+    pub node: Result<NodeStatus, Failure>,
     /// The port it would listen on; `None` when it answers.
     pub port: Option<Port>,
     /// The mesh as the node sees it; `None` when no node answers.
-    pub mesh: Option<Mesh>,
+    pub mesh: Option<MeshOverview>,
     /// Why it is not ready, when it answers; `None` when it does not.
     pub ready: Option<Result<(), String>>,
     /// Wall-clock time.
@@ -133,7 +102,7 @@ pub(crate) fn gather(session: &Session<'_>) -> Facts {
     let directory = directory(&data);
     let there = matches!(directory, Directory::Present { .. });
     let (node, ready) = connection.as_ref().map_or_else(|failure| (Err(failure.clone()), None), node);
-    let mesh = connection.and_then(|connection| connection.get(&format!("{API}/mesh/sites"))).ok();
+    let mesh = connection.and_then(|connection| overview(&connection)).ok().map(|mesh| mesh.typed);
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let file_system = &*session.host.file_system;
     Facts {
@@ -183,12 +152,12 @@ fn existing(path: &Path) -> Option<PathBuf> {
     absolute.ancestors().find_map(|path| path.canonicalize().ok())
 }
 
-fn node(connection: &Connection) -> (Result<Status, Failure>, Option<Result<(), String>>) {
+fn node(connection: &Connection) -> (Result<NodeStatus, Failure>, Option<Result<(), String>>) {
     let ready = connection.ask(Method::GET, "/readyz", Bytes::new(), WITHIN).ok().map(|answer| match answer.status {
         StatusCode::OK => Ok(()),
         status => Err(first_line(&answer.body).unwrap_or_else(|| status.to_string())),
     });
-    (status::ask(connection), ready)
+    (status::ask(connection).map(|status| status.typed), ready)
 }
 
 fn first_line(body: &[u8]) -> Option<String> {

@@ -45,7 +45,7 @@ fn steps(file_system: &dyn FileSystem, directory: &Path, from: &Path, to: &Path)
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         Err(error) => return Err(fault("refuse to move a file to a taken name", &error)),
         Ok(()) => {
-            let error = "it replaced the file that was there".into();
+            let error = "the existing file was replaced".into();
             return Err(Fault { step: "refuse to move a file to a taken name", error });
         }
     }

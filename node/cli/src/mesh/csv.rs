@@ -1,9 +1,10 @@
 //! Sites to invite, from a file: a table as spreadsheets write it, with commas, semicolons or tabs between the cells. No state.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use csv::{ReaderBuilder, StringRecord};
-use serde_json::{Value, json};
+use wire::membership::InviteReq;
 
 use crate::connection::unreadable;
 use crate::failure::{Code, Failure};
@@ -25,7 +26,7 @@ const END: &str = "\0";
 #[derive(Debug)]
 pub(super) struct Table {
     /// The sites, as the node takes them.
-    pub(super) sites: Vec<Value>,
+    pub(super) sites: Vec<InviteReq>,
     /// Columns that are filled and not read.
     pub(super) ignored: Vec<String>,
     has_projects: bool,
@@ -54,7 +55,7 @@ type Row = (u64, StringRecord);
 
 fn read(text: &str) -> Result<Table, String> {
     if text.trim().is_empty() {
-        return Err("it is empty".into());
+        return Err("the file is empty".into());
     }
     let text = &format!("{text}\n{END}");
     // The heading tells what stands between cells. Above it there may be a title.
@@ -116,9 +117,9 @@ fn line(text: &str, at: &csv::Position) -> u64 {
     at.line() + rest.iter().take_while(|byte| **byte == b'\n').count() as u64
 }
 
-fn site(columns: &[String], cells: &StringRecord) -> Result<Value, String> {
+fn site(columns: &[String], cells: &StringRecord) -> Result<InviteReq, String> {
     if cells.iter().skip(columns.len()).any(|cell| !cell.trim().is_empty()) {
-        return Err(format!("{} cells under {} columns", cells.len(), columns.len()));
+        return Err(format!("{} cells, but the heading has {}", cells.len(), columns.len()));
     }
     let cell = |name: &str| {
         let at = columns.iter().position(|known| known == name);
@@ -128,7 +129,7 @@ fn site(columns: &[String], cells: &StringRecord) -> Result<Value, String> {
         if cell(name).contains(',') {
             let text = cell(name);
             return Err(format!(
-                "the cell {text:?} under {name} has a comma: put a semicolon or a space between several"
+                "the cell {text:?} under {name} has a comma: put a semicolon or a space between values"
             ));
         }
     }
@@ -137,27 +138,30 @@ fn site(columns: &[String], cells: &StringRecord) -> Result<Value, String> {
         let parts = cell(name).split(|c: char| c == ';' || c.is_whitespace()).filter(|part| !part.is_empty());
         parts.map(str::to_owned).collect::<Vec<_>>()
     };
-    let mut labels = serde_json::Map::new();
+    let mut labels = BTreeMap::new();
     for label in several("labels") {
-        let (name, value) = label.split_once('=').ok_or_else(|| format!("{label:?} is no label NAME=VALUE"))?;
+        let (name, value) = label.split_once('=').ok_or_else(|| format!("{label:?} is not a label NAME=VALUE"))?;
         labels.insert(name.into(), value.into());
     }
     let projects = several("projects");
     let authority = match cell("authority").to_lowercase().as_str() {
         "" | "no" | "false" | "0" => false,
         "yes" | "true" | "1" => true,
-        other => return Err(format!("authority is yes or no, not {other:?}")),
+        other => return Err(format!("authority must be yes or no, not {other:?}")),
     };
     let site = cell("site");
     if site.is_empty() {
         return Err("the site has no name".into());
     }
-    Ok(json!({ "site": site, "labels": labels, "projects": projects, "authority": authority }))
+    Ok(InviteReq { site: site.into(), labels, projects, authority, ..InviteReq::default() })
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::typed::answer_of;
 
     #[test]
     fn a_table_is_read_as_every_spreadsheet_writes_it() {
@@ -175,7 +179,7 @@ mod tests {
              hub;;;;yes;",
             "site,labels,projects,authority\nshop-1,\"region=north\nuplink=pier-4\",\"library\nshop*\",\n\"hub\",,,yes",
         ] {
-            assert_eq!(json!(read(text).unwrap().sites), expected, "{text}");
+            assert_eq!(read(text).unwrap().sites, answer_of::<Vec<InviteReq>>(&expected), "{text}");
         }
     }
 
@@ -187,7 +191,7 @@ mod tests {
             ("labels\na=b", "column site is missing"),
             ("site,label\na,b=c", "did you mean labels?"),
             ("site,site\na,b", "two columns site"),
-            ("site,labels\na,b", "line 2: \"b\" is no label"),
+            ("site,labels\na,b", "line 2: \"b\" is not a label"),
             ("site\na\n\nb,c", "line 4: 2 cells"),
             ("site,authority\na,perhaps", "yes or no"),
             ("site,labels\na,\"b=c,d=e\"", "line 2: the cell \"b=c,d=e\" under labels has a comma"),

@@ -7,37 +7,41 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Subcommand, ValueEnum};
+use protocol::Timestamp;
 use protocol::identity::NodeSecret;
 use protocol::seam::Access;
-use serde_json::{Value, json};
+use serde_json::json;
+use wire::membership::{RootAction, RootActionReq, RootApplied, RootSignedReq, RootSigningRequest};
 
 use crate::Session;
 use crate::connection::{LONG, SHORT, file_or_stdin, unreadable};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::plain::line;
 use crate::secret;
-use crate::transport::{API, word};
+use crate::transport::API;
 use services::mesh::root::{MAX_TEXT, Request};
 use storage::identity::Papers;
 use storage::identity::sealed;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Root {
-    /// Take the root key off this machine, into a file that a passphrase opens. The node runs on without it.
+    /// Move the root key from this machine into a file protected by a passphrase. The node does not need the key to
+    /// run.
     Export {
-        /// Where to; it must not be there yet. Keep it, and the passphrase, where backups of secrets are.
+        /// The file to create. Store it and the passphrase with your other secrets.
         file: PathBuf,
         /// Read the passphrase from this file.
         #[arg(long, value_name = "FILE")]
         passphrase_file: Option<PathBuf>,
     },
-    /// Ask for something only the root may say: one line for the machine that has the root key.
+    /// Print a request for an action that needs the root key. Sign it with `portolan mesh root sign`.
     Request {
-        /// What.
+        /// The action.
         act: Act,
-        /// About which site.
+        /// The site that the action applies to.
         site: String,
-        /// For revoke: from when on it is not believed, in milliseconds since 1970. Without it: from now on.
+        /// For revoke: when the site was compromised, in milliseconds since 1970. Default: now.
         #[arg(long, value_name = "MILLISECONDS")]
         since: Option<u64>,
     },
@@ -45,16 +49,16 @@ pub(crate) enum Root {
     Sign {
         /// File with the request, or - for stdin.
         request: PathBuf,
-        /// File with the root key. Without it: the one in the data directory, when it was never exported.
+        /// File with the exported root key. Default: the key in the data directory, if it was never exported.
         #[arg(long, value_name = "FILE")]
         key: Option<PathBuf>,
         /// Read the passphrase from this file.
         #[arg(long, value_name = "FILE")]
         passphrase_file: Option<PathBuf>,
     },
-    /// Have the mesh hear what the root has signed.
+    /// Apply a signed request to the mesh.
     Apply {
-        /// File with what `portolan mesh root sign` printed, or - for stdin.
+        /// File with the output of `portolan mesh root sign`, or - for stdin.
         signed: PathBuf,
     },
 }
@@ -62,26 +66,26 @@ pub(crate) enum Root {
 /// What only the root may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Act {
-    /// Give a site its next grant that has its present one from the root.
+    /// Renew a grant that the root key issued.
     Renew,
-    /// Make a site an authority beside the first.
+    /// Make a site an additional authority.
     Authority,
-    /// Take a site out: what it wrote stands.
+    /// Remove a site. Its records stay valid.
     Retire,
-    /// Take a site out that fell into other hands.
+    /// Remove a compromised site.
     Revoke,
-    /// Let an authority go on that another has suspended.
+    /// Reinstate a suspended authority.
     Reinstate,
 }
 
 impl Act {
-    const fn word(self) -> &'static str {
+    const fn action(self) -> RootAction {
         match self {
-            Self::Renew => "renew",
-            Self::Authority => "authority",
-            Self::Retire => "retire",
-            Self::Revoke => "revoke",
-            Self::Reinstate => "reinstate",
+            Self::Renew => RootAction::Renew,
+            Self::Authority => RootAction::Authority,
+            Self::Retire => RootAction::Retire,
+            Self::Revoke => RootAction::Revoke,
+            Self::Reinstate => RootAction::Reinstate,
         }
     }
 }
@@ -91,21 +95,21 @@ impl Root {
         match self {
             Self::Export { file, passphrase_file } => export(session, file, passphrase_file.as_deref()),
             Self::Request { act, site, since } => {
-                let document = json!({ "act": act.word(), "site": site, "since": since });
+                let request = RootActionReq { act: act.action(), site: site.clone(), since: since.map(Timestamp) };
                 let path = format!("{API}/mesh/root/requests");
-                let answer: Value = session.connection()?.send_for(&path, &document, LONG)?;
-                session.terminal.progress(&format!("asks the root that {}", word(&answer, "/asks")));
-                session.terminal.answer(&format!("{}\n", word(&answer, "/request")), &answer)?;
+                let answer = session.connection()?.call::<RootSigningRequest>(&path, &request, LONG)?;
+                session.terminal.progress(&format!("request for the root key: {}", line(&answer.asks.join(" "))));
+                session.terminal.answer(&format!("{}\n", line(&answer.request)), &answer)?;
                 Ok(Exit::Ok)
             }
             Self::Sign { request, key, passphrase_file } => {
                 sign(session, request, key.as_deref(), passphrase_file.as_deref())
             }
             Self::Apply { signed } => {
-                let document = json!({ "signed": text(signed)?.trim() });
+                let request = RootSignedReq { signed: text(signed)?.trim().into() };
                 let path = format!("{API}/mesh/root/words");
-                let answer: Value = session.connection()?.send_for(&path, &document, SHORT)?;
-                session.done(&format!("the mesh hears that {}", word(&answer, "/said")), &answer)
+                let answer = session.connection()?.call::<RootApplied>(&path, &request, SHORT)?;
+                session.done(&format!("applied to the mesh: {}", line(&answer.said.join(" "))), &answer.json)
             }
         }
     }
@@ -124,7 +128,7 @@ fn papers(session: &Session<'_>) -> Result<Papers, Failure> {
 fn own(papers: &Papers, next: &str) -> Result<NodeSecret, Failure> {
     let root = papers.root().map_err(|error| Failure::new(Code::Unreadable, error.to_string()))?;
     root.ok_or_else(|| {
-        let cause = format!("no root key is in {}", papers.data.display());
+        let cause = format!("there is no root key in {}", papers.data.display());
         Failure::new(Code::NotFound, cause).next(next)
     })
 }
@@ -132,7 +136,7 @@ fn own(papers: &Papers, next: &str) -> Result<NodeSecret, Failure> {
 fn export(session: &mut Session<'_>, file: &Path, passphrase: Option<&Path>) -> Result<Exit, Failure> {
     session.local_only()?;
     let papers = papers(session)?;
-    let root = own(&papers, "--data DIR of the mesh's first site; once exported it is in that file alone")?;
+    let root = own(&papers, "--data DIR of the mesh's first site; an exported key exists only in its export file")?;
     let passphrase = match passphrase {
         Some(file) => secret::from_file(file)?,
         None => secret::new(false, "the root key")?,
@@ -149,12 +153,12 @@ fn export(session: &mut Session<'_>, file: &Path, passphrase: Option<&Path>) -> 
     papers.fs.sync_dir(folder).map_err(broken)?;
     // Only what can be read back, and opened, lets the key here go.
     if sealed::open(&text(file)?, passphrase.reveal()).map_err(refused)?.key() != root.key() {
-        return Err(Failure::new(Code::Unreadable, format!("{} does not hold what was written", file.display())));
+        return Err(Failure::new(Code::Unreadable, format!("{} does not contain the exported key", file.display())));
     }
     papers.remove_root().map_err(|error| Failure::new(Code::Unreadable, error.to_string()))?;
     let shown = file.display();
     let said =
-        format!("the root key is in {shown}, and not on this machine any more: move the file to where it is kept");
+        format!("the root key is in {shown}, and no longer in the data directory: move the file to a safe place");
     session.done(&said, &json!({ "file": shown.to_string(), "root": root.key().to_string() }))
 }
 
@@ -169,10 +173,10 @@ fn sign(
     let request: Request =
         text(request)?.parse().map_err(|why: services::mesh::root::NoWords| refused(why.to_string()))?;
     let lines = request.lines();
-    lines.iter().for_each(|line| session.terminal.warn(&format!("the root will say: {line}")));
-    session.sure("Is that what the root is to say?")?;
+    lines.iter().for_each(|line| session.terminal.warn(&format!("to be signed: {line}")));
+    session.sure("Sign this with the root key?")?;
     let root = match key {
-        None => own(&papers(session)?, "--key FILE with the one that was exported")?,
+        None => own(&papers(session)?, "--key FILE with the exported root key")?,
         Some(file) => {
             let sealed = text(file)?;
             let passphrase = match passphrase {

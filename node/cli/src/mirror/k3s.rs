@@ -13,7 +13,7 @@ pub(super) fn with_node(text: &str, node: &Node, registries: &[&str]) -> Result<
     let before = Value::Object(read(text)?);
     let (url, host) = (&node.url, node.host());
     if let Some(registry) = registries.iter().find(|registry| before[MIRRORS].get(**registry).is_some()) {
-        return Err(format!("it has a mirror of {registry}: add {url:?} to its endpoints by hand"));
+        return Err(format!("the file already has a mirror of {registry}: add {url:?} to its endpoints by hand"));
     }
     // k3s speaks plain HTTP only to what an endpoint names.
     let own = (node.is_plain() && before[MIRRORS].get(host).is_none()).then_some(host);
@@ -42,14 +42,14 @@ fn with_value(text: &str, path: &[&str], value: &Value) -> Result<String, String
         return Ok(text.to_owned());
     }
     if !place.is_null() {
-        return Err(format!("it says {place} already: {by_hand}"));
+        return Err(format!("the file already sets {place}: {by_hand}"));
     }
     place.clone_from(value);
     let added = added(text, path, value);
     if read(&added).is_ok_and(|now| Some(&now) == wanted.as_object()) {
         return Ok(added);
     }
-    Err(format!("it is written in an uncommon way: {by_hand}"))
+    Err(format!("the file uses unsupported YAML syntax: {by_hand}"))
 }
 
 fn says_something(line: &str) -> bool {

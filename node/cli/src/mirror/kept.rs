@@ -83,7 +83,7 @@ pub(super) fn take_back(path: &Path) -> io::Result<bool> {
     let Ok(written) = fs::read(&ours) else { return Ok(false) };
     match fs::read(path) {
         Ok(now) if now != written => {
-            let why = format!("somebody changed it since; what was there before is in {}", before.display());
+            let why = format!("the file was edited after setup; the original is in {}", before.display());
             return Err(io::Error::other(why));
         }
         Ok(_) | Err(_) => {}

@@ -14,13 +14,14 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
+use wire::project::Project;
 
 use super::Session;
 use super::connection::{Connection, greet, unreadable, url_of};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::nearby::Place;
-use super::transport::{API, raw};
+use super::transport::API;
 use ground::config::text;
 use kept::{Written, put, standing_without_ours, take_back};
 use services::directory::namespace_of;
@@ -51,31 +52,31 @@ const MAX_CA: u64 = 1 << 20;
 /// What runs containers here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Runtime {
-    /// containerd, and what uses its registry configuration.
+    /// containerd, and tools that use its registry configuration.
     Containerd,
-    /// The Docker daemon: for Docker Hub alone, through the listener `mirror.listen`.
+    /// The Docker daemon. Mirrors only Docker Hub, through the listener `mirror.listen`.
     Docker,
     /// podman, buildah and skopeo.
     Podman,
     /// CRI-O, which reads the same file as podman.
     Crio,
-    /// k3s, which tells its own containerd.
+    /// k3s, which configures its own containerd.
     K3s,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Mirror {
-    /// Have a runtime of this machine pull through a node.
+    /// Configure a runtime of this machine to pull through a node.
     Setup(Setup),
-    /// Take back what `setup` wrote.
+    /// Undo the changes of `setup`.
     Remove(Where),
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Where {
-    /// Which.
+    /// The container runtime.
     runtime: Runtime,
-    /// Where the file system of the runtime begins.
+    /// Root directory of the runtime's file system.
     #[arg(long, value_name = "DIR", default_value = "/")]
     root: PathBuf,
 }
@@ -84,7 +85,7 @@ pub(super) struct Where {
 pub(super) struct Setup {
     #[command(flatten)]
     at: Where,
-    /// The URL of the node as the runtime reaches it. Without it: --server, or the address that the node of this machine listens on.
+    /// URL at which the runtime reaches the node. Default: --server, or the listen address of this machine's node.
     #[arg(long, value_name = "URL")]
     node: Option<String>,
     /// Set up the node's own images even if it caches no other registry.
@@ -129,7 +130,8 @@ impl Mirror {
             Self::Setup(setup) => setup.run(session),
             Self::Remove(at) => {
                 let gone = at.remove()?;
-                let text = if gone.is_empty() { "there is nothing to take back".into() } else { listed(&gone) };
+                let text =
+                    if gone.is_empty() { "there is no mirror configuration to remove".into() } else { listed(&gone) };
                 session.done(&format!("{text}{}", at.runtime.then()), &json!({ "removed": gone }))
             }
         }
@@ -160,7 +162,7 @@ impl Setup {
         let is_docker = self.at.runtime == Runtime::Docker;
         let standing = if is_docker { Vec::new() } else { standing(&self.asked(session)?)? };
         if standing.is_empty() && !is_docker && !self.own_images {
-            let cause = "no public project of this node stands for a registry that anyone may pull";
+            let cause = "no public project of this node caches a public upstream";
             return Err(Failure::new(Code::NotFound, cause).next(
                 "portolan upstream create --preset dockerhub --public, then portolan project create hub --public \
                  --upstream dockerhub; or --own-images",
@@ -213,7 +215,7 @@ impl Setup {
                     return failure;
                 }
                 Failure::new(Code::Usage, "the Docker daemon needs a listener of its own, and this node has none")
-                    .next("set mirror.listen = \"127.0.0.1:5005\" and start the node again, or say --node URL")
+                    .next("set mirror.listen = \"127.0.0.1:5005\" and restart the node, or pass --node URL")
             }),
         }
     }
@@ -237,9 +239,9 @@ fn wrong(path: &Path, cause: &str) -> Failure {
 fn daemon(text: &str, node: &str) -> Result<String, String> {
     const MIRRORS: &str = "registry-mirrors";
     let mut settings: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let object = settings.as_object_mut().ok_or("it is no JSON object")?;
+    let object = settings.as_object_mut().ok_or("the file is not a JSON object")?;
     let mirrors = object.entry(MIRRORS).or_insert_with(|| json!([]));
-    let mirrors = mirrors.as_array_mut().ok_or("registry-mirrors is no list")?;
+    let mirrors = mirrors.as_array_mut().ok_or("registry-mirrors is not a list")?;
     mirrors.retain(|mirror| mirror != node);
     mirrors.insert(0, json!(node));
     serde_json::to_string_pretty(&settings).map(|text| format!("{text}\n")).map_err(|error| error.to_string())
@@ -264,12 +266,12 @@ fn reached(url: &str) -> String {
 /// The registries that anyone may pull through the node, each by the first project that stands for it.
 fn standing(node: &Connection) -> Result<Vec<Standing>, Failure> {
     let mut all: Vec<Standing> = Vec::new();
-    for project in &node.list(&format!("{API}/projects?public=true"))? {
-        let url = raw(project, "/mirror_of");
+    for project in &node.read_all::<Project>(&format!("{API}/projects?public=true"))? {
+        let url = project.mirror_of.clone().unwrap_or_default();
         let registry = namespace_of(&url).to_owned();
         if !url.is_empty() && all.iter().all(|one| one.registry != registry) {
             let server = if registry == "docker.io" { "https://registry-1.docker.io".into() } else { url };
-            all.push(Standing { registry, server, project: raw(project, "/name") });
+            all.push(Standing { registry, server, project: project.name.clone() });
         }
     }
     Ok(all)

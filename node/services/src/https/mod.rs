@@ -6,11 +6,10 @@
 pub mod acme;
 mod validity;
 
-use protocol::Timestamp;
 use rustls::server::ResolvesServerCert;
-use serde::{Deserialize, Serialize};
 
-pub use validity::Validity;
+pub use validity::validity_of;
+pub use wire::https::{CertificateProblem as Problem, CertificateStatus as Status, CertificateValidity as Validity};
 
 /// Provides the certificate that clients see.
 pub trait Source: ResolvesServerCert {
@@ -21,26 +20,4 @@ pub trait Source: ResolvesServerCert {
     fn challenges(&self) -> Option<&acme::Challenges> {
         None
     }
-}
-
-/// What `status`, `doctor` and the metrics say about the certificate.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
-    /// `acme`, `files` or `mesh`.
-    pub source: String,
-    /// The dates of the certificate in use; `None` while there is no certificate.
-    pub validity: Option<Validity>,
-    /// Why the last attempt to get a new certificate failed.
-    pub problem: Option<Problem>,
-    /// When the node next asks a CA for a certificate.
-    pub next_attempt: Option<Timestamp>,
-}
-
-/// A failure, in words for the operator.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Problem {
-    /// What went wrong.
-    pub cause: String,
-    /// What to do about it.
-    pub fix: String,
 }

@@ -1,55 +1,37 @@
 //! Reads the two dates of an X.509 certificate (RFC 5280, section 4.1).
 
-use std::time::Duration;
-
 use protocol::Timestamp;
 use rustls::sign::CertifiedKey;
-use serde::{Deserialize, Serialize};
 use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, BERReaderSeq, Tag};
 
-/// The time in which a certificate is valid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Validity {
-    /// Its start.
-    pub not_before: Timestamp,
-    /// Its end.
-    pub not_after: Timestamp,
+use super::Validity;
+
+/// The dates of the first certificate of a chain; `None` when it is malformed.
+#[must_use]
+pub fn validity_of(chain: &CertifiedKey) -> Option<Validity> {
+    parse(chain.cert.first()?).ok()
 }
 
-impl Validity {
-    /// The dates of the first certificate of a chain; `None` when it is malformed.
-    #[must_use]
-    pub fn of(chain: &CertifiedKey) -> Option<Self> {
-        Self::parse(chain.cert.first()?).ok()
-    }
-
-    /// The time from start to end.
-    #[must_use]
-    pub const fn lifetime(self) -> Duration {
-        self.not_after.since(self.not_before)
-    }
-
-    fn parse(der: &[u8]) -> ASN1Result<Self> {
-        yasna::parse_ber(der, |reader| {
-            reader.read_sequence(|certificate| {
-                let validity = certificate.next().read_sequence(Self::of_fields)?;
-                skip_rest(certificate).map(|()| validity)
-            })
+fn parse(der: &[u8]) -> ASN1Result<Validity> {
+    yasna::parse_ber(der, |reader| {
+        reader.read_sequence(|certificate| {
+            let validity = certificate.next().read_sequence(of_fields)?;
+            skip_rest(certificate).map(|()| validity)
         })
-    }
+    })
+}
 
-    fn of_fields(fields: &mut BERReaderSeq<'_, '_>) -> ASN1Result<Self> {
-        fields.read_optional(|version| version.read_tagged(Tag::context(0), |number| number.read_u8()))?;
-        // Serial number, signature algorithm, issuer.
-        for _ in 0..3 {
-            fields.next().read_der()?;
-        }
-        let validity = fields
-            .next()
-            .read_sequence(|dates| Ok(Self { not_before: date(dates.next())?, not_after: date(dates.next())? }))?;
-        skip_rest(fields).map(|()| validity)
+fn of_fields(fields: &mut BERReaderSeq<'_, '_>) -> ASN1Result<Validity> {
+    fields.read_optional(|version| version.read_tagged(Tag::context(0), |number| number.read_u8()))?;
+    // Serial number, signature algorithm, issuer.
+    for _ in 0..3 {
+        fields.next().read_der()?;
     }
+    let validity = fields
+        .next()
+        .read_sequence(|dates| Ok(Validity { not_before: date(dates.next())?, not_after: date(dates.next())? }))?;
+    skip_rest(fields).map(|()| validity)
 }
 
 fn skip_rest(fields: &mut BERReaderSeq<'_, '_>) -> ASN1Result<()> {
@@ -76,8 +58,8 @@ mod tests {
         // From 2050 on, the year has four digits.
         (params.not_before, params.not_after) = (rcgen::date_time_ymd(2026, 1, 1), rcgen::date_time_ymd(2050, 1, 1));
         let der = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().to_vec();
-        let read = Validity::parse(&der).unwrap();
+        let read = parse(&der).unwrap();
         assert_eq!((read.not_before.as_secs(), read.not_after.as_secs()), (1_767_225_600, 2_524_608_000));
-        assert!((0..der.len()).all(|length| Validity::parse(&der[..length]).is_err()));
+        assert!((0..der.len()).all(|length| parse(&der[..length]).is_err()));
     }
 }

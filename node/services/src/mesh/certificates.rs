@@ -13,7 +13,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::ca::{Authority, Certified, NotCertified, Shown};
-use crate::https::{Source, Status, Validity};
+use crate::https::{Source, Status, validity_of};
 use ground::config::Host;
 use storage::identity::{IdentityError, Papers};
 
@@ -117,7 +117,7 @@ impl Certificates {
 
 impl Source for Certificates {
     fn status(&self) -> Status {
-        let validity = self.shown().and_then(|key| Validity::of(&key));
+        let validity = self.shown().and_then(|key| validity_of(&key));
         Status { source: "mesh".into(), validity, problem: None, next_attempt: None }
     }
 }

@@ -10,8 +10,8 @@ use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
-use serde::Serialize;
 use tokio::sync::mpsc;
+use wire::images::{ImageHolder, ImageHolders};
 
 use super::shelf::proven;
 use super::{Fault, Registry, ShelfError};
@@ -33,34 +33,6 @@ pub struct ImageParts {
     parts: Arc<[Digest]>,
 }
 
-/// Who holds an image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Holders {
-    /// What it is.
-    pub digest: Digest,
-    /// Sites that hold it whole, by name.
-    pub complete: Vec<String>,
-    /// Sites that may hold it and do not, or not all of it.
-    pub incomplete: Vec<String>,
-    /// Sites that may hold it and did not answer.
-    pub silent: Vec<String>,
-    /// All of them by name, each with why.
-    pub sites: Vec<Holder>,
-}
-
-/// A site that may hold an image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Holder {
-    /// What it is called.
-    pub site: String,
-    /// `whole`, `partly`, `lacks` or `away`. Administrators also see the sites that are not for the project, as `lacks`.
-    pub state: &'static str,
-    /// Seconds since it was last there, when it is away.
-    pub seen: Option<u64>,
-    /// Why it has not all of it.
-    pub reason: Option<String>,
-}
-
 /// What a site says of the parts of an image: how many there are, how many it has, and whether the manifest is among them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Parts {
@@ -80,11 +52,11 @@ impl Parts {
         if had == all {
             ("whole", None)
         } else if !manifest {
-            ("lacks", Some("its manifest has not come there yet".into()))
+            ("lacks", Some("the manifest has not arrived yet".into()))
         } else if had == 1 {
-            ("lacks", Some("its layers come when somebody pulls there".into()))
+            ("lacks", Some("the layers are fetched at the first pull".into()))
         } else {
-            ("partly", Some(format!("{had} of {all} parts are there; the others come when somebody pulls there")))
+            ("partly", Some(format!("{had} of {all} parts present; the rest is fetched at the next pull")))
         }
     }
 }
@@ -110,12 +82,16 @@ impl Registry {
     }
 
     /// The sites that never get an image, because they are not for its project.
-    pub async fn sites_without_right(&self, _permit: &AdminPermit, image: &ImageParts) -> Vec<Holder> {
+    pub async fn sites_without_right(&self, _permit: &AdminPermit, image: &ImageParts) -> Vec<ImageHolder> {
         let roster = self.mesh.records().present();
         let is_excluded = |node: &NodeKey| roster.place(node).is_some() && !roster.may_hold(node, &image.scope);
         let reason = Some("this site was not invited for the project".to_owned());
-        let holder =
-            |node| Holder { site: self.mesh.name_of(node), state: "lacks", seen: None, reason: reason.clone() };
+        let holder = |node| ImageHolder {
+            site: self.mesh.name_of(node),
+            state: "lacks".into(),
+            seen: None,
+            reason: reason.clone(),
+        };
         self.mesh.neighbours(is_excluded).await.iter().map(holder).collect()
     }
 
@@ -128,18 +104,23 @@ impl Registry {
         let had = self.mesh.has(&image.scope, parts).await.map_err(Fault::from)?;
         let missing = had.iter().filter(|had| !**had).count();
         if missing == 0 {
-            return Ok("all of it is here: nobody is asked".into());
+            return Ok("the complete image is here: no other site is asked".into());
         }
         if !names_sites {
-            return Ok(format!("{missing} of its {} parts are not here: other sites are asked", parts.len()));
+            return Ok(format!(
+                "this site lacks {missing} of the image's {} parts: other sites are asked",
+                parts.len()
+            ));
         }
         let holders = self.holders(image).await?;
         let list = |names: &[String]| some(names.iter().map(String::as_str));
-        let missing = format!("{missing} of its {} parts are not here", parts.len());
+        let missing = format!("this site lacks {missing} of the image's {} parts", parts.len());
         Ok(match (&*holders.complete, &*holders.silent) {
-            ([], []) => format!("{missing}, and no site has all of it"),
-            ([], away) => format!("{missing}, and no site that can be reached has all of it; away: {}", list(away)),
-            (there, _) => format!("{missing}: they come from {}", list(there)),
+            ([], []) => format!("{missing}, and no site has the complete image"),
+            ([], away) => {
+                format!("{missing}, and no site that can be reached has the complete image; away: {}", list(away))
+            }
+            (there, _) => format!("{missing}: available from {}", list(there)),
         })
     }
 
@@ -147,7 +128,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`ShelfError`].
-    pub async fn holders(&self, image: &ImageParts) -> Result<Holders, ShelfError> {
+    pub async fn holders(&self, image: &ImageParts) -> Result<ImageHolders, ShelfError> {
         let ImageParts { scope, digest, parts } = image.clone();
         let here = self.mesh.has(&scope, &parts).await.map_err(Fault::from)?;
         let mut sites = vec![holder(self.mesh.name(), Some(Parts::of(&parts, &here, &digest)), None)];
@@ -181,11 +162,11 @@ impl Registry {
         }
         sites.sort_unstable_by(|a, b| a.site.cmp(&b.site));
         let named = |is: &dyn Fn(&str) -> bool| {
-            sites.iter().filter(|site| is(site.state)).map(|site| site.site.clone()).collect()
+            sites.iter().filter(|site| is(&site.state)).map(|site| site.site.clone()).collect()
         };
         let (complete, silent) = (named(&|state| state == "whole"), named(&|state| state == "away"));
         let incomplete = named(&|state| matches!(state, "partly" | "lacks"));
-        Ok(Holders { digest, complete, incomplete, silent, sites })
+        Ok(ImageHolders { digest: Some(digest), complete, incomplete, silent, sites })
     }
 
     /// Everything an image is made of, as far as its manifests are here.
@@ -208,10 +189,10 @@ impl Registry {
     }
 }
 
-fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> Holder {
+fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> ImageHolder {
     match has.map(Parts::told) {
-        Some((state, reason)) => Holder { site, state, seen: None, reason },
-        None => Holder { site, state: "away", seen, reason: Some("it can't be reached".into()) },
+        Some((state, reason)) => ImageHolder { site, state: state.into(), seen: None, reason },
+        None => ImageHolder { site, state: "away".into(), seen, reason: Some("the site can't be reached".into()) },
     }
 }
 
@@ -235,11 +216,11 @@ mod tests {
         for (had, state, reason) in [
             ([true, true, true], "whole", None),
             ([true, true, false], "partly", Some("2 of 3 parts")),
-            ([true, false, false], "lacks", Some("somebody pulls")),
+            ([true, false, false], "lacks", Some("first pull")),
             ([false, true, true], "lacks", Some("manifest")),
         ] {
             let told = holder("shop".into(), Some(Parts::of(&parts, &had, &parts[0])), Some(9));
-            assert_eq!((told.state, told.seen), (state, None));
+            assert_eq!((told.state.as_str(), told.seen), (state, None));
             assert_eq!(told.reason.is_some(), reason.is_some(), "{told:?}");
             assert!(
                 reason.is_none_or(|reason| told.reason.as_deref().unwrap_or_default().contains(reason)),

@@ -7,60 +7,21 @@ use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::record::governed::Entity;
 use protocol::roster::Roster as _;
-use serde::Serialize;
 use serde_json::json;
+use wire::membership::{AffectedRecords, PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate};
+use wire::sites::{MeshOverview, SitePing};
 
 use super::Registry;
 use crate::auth::full_name;
 use crate::directory::Book;
 use crate::mesh::root::{Request, Signed};
-use crate::mesh::{
-    Ended, Ending, Enrol, Invite, Labels, MeshError, MeshShown, PendingShown, Pinged, RootAct, Site, Written,
-};
+use crate::mesh::{Ending, Enrol, Invite, Labels, MeshError, RootAct, Site, Written};
 use crate::policy::AdminPermit;
 use storage::audit::{Draft, Resource, Told};
 use storage::meta::Operation;
 
 /// Most names of a list of secrets.
 const MAX_NAMED: usize = 1000;
-
-/// What came of an ending, and what is left to do by hand.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct EndedSite {
-    /// The site, and whom it had let in.
-    #[serde(flatten)]
-    pub ended: Ended,
-    /// Whose secrets the site may know; empty when it was not in other hands.
-    pub rotate: Rotate,
-}
-
-/// What would come of ending a site that fell into other hands.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Outlook {
-    /// What it wrote that is here, by project; what is said of the mesh itself has no project.
-    pub written: Vec<InProject>,
-    /// Sites it had let in: some may have to be invited anew.
-    pub issued: Vec<String>,
-}
-
-/// What a site wrote in a project.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct InProject {
-    /// Which.
-    pub project: Option<String>,
-    /// How much.
-    #[serde(flatten)]
-    pub written: Written,
-}
-
-/// Accounts whose secrets are to be changed, at most a thousand of each.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Rotate {
-    /// Robots of the system, and of projects the site had.
-    pub robots: Vec<String>,
-    /// Administrators, and members of projects the site had.
-    pub people: Vec<String>,
-}
 
 impl Registry {
     /// This site among others: for requests that travel.
@@ -70,7 +31,7 @@ impl Registry {
     }
 
     /// The mesh as this site sees it.
-    pub async fn mesh(&self, _permit: &AdminPermit) -> MeshShown {
+    pub async fn mesh(&self, _permit: &AdminPermit) -> MeshOverview {
         self.mesh.shown().await
     }
 
@@ -113,7 +74,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn pending(&self, _permit: &AdminPermit) -> Result<PendingShown, MeshError> {
+    pub async fn pending(&self, _permit: &AdminPermit) -> Result<PendingJoins, MeshError> {
         self.mesh.pending().await
     }
 
@@ -160,23 +121,28 @@ impl Registry {
         site: &str,
         ending: Ending,
         request: &Arc<str>,
-    ) -> Result<EndedSite, MeshError> {
+    ) -> Result<RemovedSite, MeshError> {
         // As long as it is in the roster.
         let had = self.scopes_of(site);
         let ended = self.mesh.end(site, ending, self.act(permit.actor(), request)).await?;
         self.hear_of_accounts().await;
         let rotate = match ending {
-            Ending::Retired => Rotate::default(),
+            Ending::Retired => SecretsToRotate::default(),
             Ending::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had)),
         };
-        Ok(EndedSite { ended, rotate })
+        Ok(RemovedSite { rotate, ..ended })
     }
 
     /// What would come of ending a site that fell into other hands. Changes nothing.
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn outlook(&self, _permit: &AdminPermit, site: &str, since: Timestamp) -> Result<Outlook, MeshError> {
+    pub async fn outlook(
+        &self,
+        _permit: &AdminPermit,
+        site: &str,
+        since: Timestamp,
+    ) -> Result<RemovalPreview, MeshError> {
         let (written, issued) = self.mesh.would_void(site, since).await?;
         let mut by_project: BTreeMap<Option<String>, Written> = BTreeMap::new();
         self.directory.read(|book| {
@@ -186,8 +152,11 @@ impl Registry {
                 (count.stands, count.void) = (count.stands + some.stands, count.void + some.void);
             }
         });
-        let written = by_project.into_iter().map(|(project, written)| InProject { project, written }).collect();
-        Ok(Outlook { written, issued })
+        let written = by_project
+            .into_iter()
+            .map(|(project, Written { stands, void })| AffectedRecords { project, stands, void })
+            .collect();
+        Ok(RemovalPreview { written, issued })
     }
 
     /// The projects a site may hold.
@@ -228,7 +197,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn ping_site(&self, _permit: &AdminPermit, site: &str) -> Result<Pinged, MeshError> {
+    pub async fn ping_site(&self, _permit: &AdminPermit, site: &str) -> Result<SitePing, MeshError> {
         self.mesh.ping(site).await
     }
 
@@ -269,7 +238,7 @@ impl Registry {
 }
 
 /// Whose secrets a site may know that had these projects.
-fn to_rotate(book: &Book, had: &BTreeSet<ScopeId>) -> Rotate {
+fn to_rotate(book: &Book, had: &BTreeSet<ScopeId>) -> SecretsToRotate {
     let robots = book.robots().filter(|robot| robot.scope.is_none_or(|scope| had.contains(&scope)));
     let members: BTreeSet<u32> = had
         .iter()
@@ -280,7 +249,7 @@ fn to_rotate(book: &Book, had: &BTreeSet<ScopeId>) -> Rotate {
         })
         .collect();
     let people = book.users().filter(|user| user.is.administrator || members.contains(&user.is.id));
-    Rotate {
+    SecretsToRotate {
         robots: robots.take(MAX_NAMED).map(|robot| full_name(book, robot)).collect(),
         people: people.take(MAX_NAMED).map(|user| user.name.to_string()).collect(),
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::record::{Held, RecordId};
-use protocol::{Digest, Manifest, Reference, RepositoryName, Tag, Timestamp, manifest};
-use serde::{Deserialize, Serialize};
+use protocol::{Digest, Manifest, Reference, RepositoryName, Tag, manifest};
+use wire::history::{HistoryEntry, OpenConflict};
 
 use super::{Fault, ManifestError, Registry};
 use crate::policy::AdminPermit;
@@ -76,58 +76,28 @@ impl From<MetaError> for RecordsError {
     }
 }
 
-/// One version, as people and programs read it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Said {
-    /// What the tag names by it; `None`: it deletes the tag, or does not speak of one.
-    pub digest: Option<Digest>,
-    /// Who is behind it.
-    pub actor: String,
-    /// When, in milliseconds since 1970.
-    pub at: Timestamp,
-    /// The record.
-    pub record: String,
+fn version_entry(version: &TagVersion) -> HistoryEntry {
+    let TagVersion { digest, actor, at, record } = version;
+    HistoryEntry { digest: *digest, actor: actor.as_ref().to_owned(), at: *at, record: record.to_string() }
 }
 
-/// A conflict, as people and programs read it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Contested {
-    /// What kind of thing it is about.
-    pub kind: String,
-    /// Which one: `repository:tag`, `repository@digest`, or the key as it stands.
-    pub what: String,
-    /// How many sides there are.
-    pub sides: u64,
-    /// The sides, the greatest first; of very many the first ones.
-    pub heads: Vec<Said>,
+fn head_entry(held: &Held) -> HistoryEntry {
+    TagVersion::read(held).map_or_else(|_| other_entry(held), |version| version_entry(&version))
 }
 
-impl Said {
-    fn version(version: &TagVersion) -> Self {
-        let TagVersion { digest, actor, at, record } = version;
-        Self { digest: *digest, actor: actor.as_ref().to_owned(), at: *at, record: record.to_string() }
-    }
-
-    fn head(held: &Held) -> Self {
-        TagVersion::read(held).map_or_else(|_| Self::other(held), |version| Self::version(&version))
-    }
-
-    /// A version of something else than a tag.
-    fn other(held: &Held) -> Self {
-        let record = &held.record;
-        let actor = record.body().map(|body| body.actor.clone()).unwrap_or_default();
-        Self { digest: None, actor, at: record.time().moment(), record: record.id().to_string() }
-    }
+/// A version of something else than a tag.
+fn other_entry(held: &Held) -> HistoryEntry {
+    let record = &held.record;
+    let actor = record.body().map(|body| body.actor.clone()).unwrap_or_default();
+    HistoryEntry { digest: None, actor, at: record.time().moment(), record: record.id().to_string() }
 }
 
-impl Contested {
-    fn new(conflict: &Conflict) -> Self {
-        Self {
-            kind: conflict.topic.kind.to_string(),
-            what: called(&conflict.topic),
-            sides: conflict.count,
-            heads: conflict.heads.iter().map(Said::head).collect(),
-        }
+fn open_conflict(conflict: &Conflict) -> OpenConflict {
+    OpenConflict {
+        kind: conflict.topic.kind.to_string(),
+        what: called(&conflict.topic),
+        sides: conflict.count,
+        heads: conflict.heads.iter().map(head_entry).collect(),
     }
 }
 
@@ -142,20 +112,20 @@ impl Registry {
         repository: &RepositoryName,
         tag: &Tag,
         limit: usize,
-    ) -> Result<Vec<Said>, RecordsError> {
+    ) -> Result<Vec<HistoryEntry>, RecordsError> {
         let versions = self.store.meta().tag_history(repository, tag, limit.clamp(1, MOST)).await?;
         if versions.is_empty() {
             return Err(RecordsError::Unknown);
         }
-        Ok(versions.iter().map(Said::version).collect())
+        Ok(versions.iter().map(version_entry).collect())
     }
 
     /// Conflicts nobody has settled.
     ///
     /// # Errors
     /// [`Fault`].
-    pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<Contested>, Fault> {
-        Ok(self.store.meta().conflicts(MOST).await?.iter().map(Contested::new).collect())
+    pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, Fault> {
+        Ok(self.store.meta().conflicts(MOST).await?.iter().map(open_conflict).collect())
     }
 
     /// Settles what a tag names; answers with that.

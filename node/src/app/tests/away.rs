@@ -27,7 +27,10 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
     .await;
     assert_eq!(first.node.site.levels().await.fresh, 2);
     first.node.site.end("shop", Ending::Retired, act(&first.world)).await.unwrap();
-    eventually("the shop says that it is out", async || crate::mesh::taken_out(&shop.node.site.shown().await).is_some()).await;
+    eventually("the shop says that it is out", async || {
+        crate::mesh::taken_out(&shop.node.site.shown().await).is_some()
+    })
+    .await;
     for site in [first, shop] {
         site.stop().await;
     }

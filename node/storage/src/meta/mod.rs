@@ -40,6 +40,7 @@ use protocol::record::value::Value;
 use protocol::record::{Held, HybridTime, Kind, RecordId, ScopeId};
 use protocol::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
+pub use wire::node::{ContentCounts as Counts, LeasedGarbage as Waiting};
 
 pub use author::{Author, Membership};
 pub use engine::MetaStore;
@@ -252,31 +253,16 @@ pub enum Verdict {
     },
 }
 
-/// Bytes that nothing needs any more and that wait for their leases.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Waiting {
-    /// Blobs and manifests, each digest once.
-    pub blobs: u64,
-    /// Their bytes.
-    pub bytes: u64,
-    /// When the last of them may go.
-    pub until: Option<Timestamp>,
-    /// Whether there is more than was looked at.
-    pub more: bool,
+/// Caches keep their content by leases of half a year and more, which they renew: that is no room on its way back.
+fn is_cache_lease(until: Timestamp, now: Timestamp) -> bool {
+    until.since(now).as_secs() > 90 * 24 * 60 * 60
 }
 
-impl Waiting {
-    /// Caches keep their content by leases of half a year and more, which they renew: that is no room on its way back.
-    fn is_cache_lease(until: Timestamp, now: Timestamp) -> bool {
-        until.since(now).as_secs() > 90 * 24 * 60 * 60
-    }
-
-    /// Counts a candidate that waits; with a size, the first of its digest.
-    fn add(&mut self, first: Option<u64>, until: Timestamp) {
-        self.blobs += u64::from(first.is_some());
-        self.bytes += first.unwrap_or_default();
-        self.until = self.until.max(Some(until));
-    }
+/// Counts a candidate that waits; with a size, the first of its digest.
+fn count_waiting(waiting: &mut Waiting, first: Option<u64>, until: Timestamp) {
+    waiting.blobs += u64::from(first.is_some());
+    waiting.bytes += first.unwrap_or_default();
+    waiting.until = waiting.until.max(Some(until));
 }
 
 /// One version in the history of a tag, as its record says.
@@ -368,24 +354,3 @@ pub fn called(topic: &Topic) -> String {
 
 /// Most versions of a [`Conflict`] that are shown: as many as one record can settle.
 pub const MAX_HEADS: usize = protocol::record::MAX_PREV;
-
-/// Counts, for status and metrics.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
-    /// Projects.
-    pub projects: u64,
-    /// Repositories with at least one push.
-    pub repositories: u64,
-    /// Manifests, counted once for each repository that holds them.
-    pub manifests: u64,
-    /// Tags.
-    pub tags: u64,
-    /// Blobs and manifests held, counted once.
-    pub blobs: u64,
-    /// Their bytes.
-    pub bytes: u64,
-    /// Candidates GC has to look at.
-    pub candidates: u64,
-    /// Events not yet written to the audit log.
-    pub outbox: u64,
-}

@@ -12,7 +12,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde::{Deserialize, Serialize};
 
 use super::schedule::Budget;
-use crate::https::Validity;
+use crate::https::{Validity, validity_of};
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Stored {
@@ -63,7 +63,7 @@ impl Certificate {
         for name in &self.subject.names {
             verify_server_name(&parsed, &ServerName::try_from(name.as_str())?)?;
         }
-        let validity = Validity::of(&key).filter(|dates| !dates.lifetime().is_zero()).ok_or("it has no lifetime")?;
+        let validity = validity_of(&key).filter(|dates| !dates.lifetime().is_zero()).ok_or("it has no lifetime")?;
         Ok((Arc::new(key), validity))
     }
 }

@@ -10,8 +10,8 @@ use protocol::trust::{
 };
 use protocol::view::Topic;
 use protocol::{Timestamp, canonical};
-use serde::Serialize;
 use serde_json::json;
+use wire::membership::{AdmittedSite, RemovedSite};
 
 use super::arrivals::Seen;
 use super::{MeshError, Operation, Site, names, newest, told};
@@ -35,28 +35,8 @@ pub enum Ending {
     },
 }
 
-/// What came of an ending.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Ended {
-    /// The site.
-    pub site: String,
-    /// Its key.
-    pub node: String,
-    /// Sites it had let in, and whether they are still in.
-    pub issued: Vec<Issued>,
-}
-
-/// A site that another had let in.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Issued {
-    /// What it is called.
-    pub site: String,
-    /// Whether its grant still counts. One that does not has to be invited anew.
-    pub stands: bool,
-}
-
 /// How much a site wrote that is here, and how much of that falls if it was in other hands.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Written {
     /// Records that stand.
     pub stands: u64,
@@ -96,7 +76,7 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn end(&self, site: &str, ending: Ending, act: Act) -> Result<Ended, MeshError> {
+    pub async fn end(&self, site: &str, ending: Ending, act: Act) -> Result<RemovedSite, MeshError> {
         let own = self.issues()?;
         let _turn = self.turn.lock().await;
         let trust = self.records.trust();
@@ -124,8 +104,14 @@ impl Site {
         if trust.handshake(&node, now, false) != Handshake::Refused {
             return Err(self.not_below(&trust, &node));
         }
-        let issued = under.into_iter().map(|(node, site)| Issued { site, stands: trust.lasting(&node).is_some() });
-        Ok(Ended { site: site.into(), node: node.to_string(), issued: issued.collect() })
+        let issued =
+            under.into_iter().map(|(node, site)| AdmittedSite { site, stands: trust.lasting(&node).is_some() });
+        Ok(RemovedSite {
+            site: site.into(),
+            node: node.to_string(),
+            issued: issued.collect(),
+            ..RemovedSite::default()
+        })
     }
 
     /// Who may judge a node when this site may not.

@@ -10,7 +10,7 @@ use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::RecordId;
 use protocol::trust::Grant;
-use serde::Serialize;
+use wire::membership::{OpenToken, PendingJoins, PendingMachine};
 
 use super::ids::free_ids;
 use super::inviting::{MAX_INVITED, check};
@@ -36,39 +36,6 @@ pub struct Enrol {
     pub good_for: Duration,
     /// Where this node can be reached, when not as configured.
     pub addresses: Vec<Address>,
-}
-
-/// Who is asked for, and who asks.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct PendingShown {
-    /// Machines that wait to be approved.
-    pub machines: Vec<MachineShown>,
-    /// Invitations nobody has taken up yet.
-    pub invitations: Vec<OpenShown>,
-    /// Enrolment keys that are good.
-    pub keys: Vec<OpenShown>,
-}
-
-/// A machine that waits.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct MachineShown {
-    /// What to compare with what the machine shows.
-    pub fingerprint: String,
-    /// By which key it asks.
-    pub key: String,
-    /// From where.
-    pub from: Option<IpAddr>,
-    /// Since when, in milliseconds since 1970.
-    pub since: u64,
-}
-
-/// Something that lets others come.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct OpenShown {
-    /// The site's name, or the key's.
-    pub name: String,
-    /// Until when it is good, in milliseconds since 1970.
-    pub expires: u64,
 }
 
 impl Site {
@@ -217,10 +184,10 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn pending(&self) -> Result<PendingShown, MeshError> {
+    pub async fn pending(&self) -> Result<PendingJoins, MeshError> {
         let now = self.clock.now();
         let enrolment = self.enrolment(now).await?;
-        let machine = |machine: &Machine| MachineShown {
+        let machine = |machine: &Machine| PendingMachine {
             fingerprint: fingerprint(&machine.node),
             key: machine.key.clone(),
             from: machine.from,
@@ -228,10 +195,10 @@ impl Site {
         };
         let open = self.invitations().await?.into_iter();
         let open = open.filter(|invitation| invitation.used.is_none() && now <= invitation.expires);
-        Ok(PendingShown {
+        Ok(PendingJoins {
             machines: enrolment.machines.iter().filter(|machine| machine.site.is_none()).map(machine).collect(),
-            invitations: open.map(|open| OpenShown { name: open.site, expires: open.expires.0 }).collect(),
-            keys: enrolment.keys.into_iter().map(|key| OpenShown { name: key.name, expires: key.expires.0 }).collect(),
+            invitations: open.map(|open| OpenToken { name: open.site, expires: open.expires.0 }).collect(),
+            keys: enrolment.keys.into_iter().map(|key| OpenToken { name: key.name, expires: key.expires.0 }).collect(),
         })
     }
 }

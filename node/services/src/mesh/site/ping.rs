@@ -1,10 +1,9 @@
 //! How far away a site is: the same bytes there and back, over the connection the two have or make. Owns no state.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use mesh::link::{Broken, Exchange, Path};
-use serde::Serialize;
+use wire::sites::SitePing;
 
 use super::{MeshError, Site};
 
@@ -20,19 +19,6 @@ const WITHIN: Duration = Duration::from_secs(15);
 /// Most bytes said back.
 const MAX_SAID: usize = 64;
 
-/// A site that answered.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Pinged {
-    /// What it is called.
-    pub site: String,
-    /// What carries the connection: `quic`, `tcp`.
-    pub path: &'static str,
-    /// Where it is.
-    pub remote: Option<SocketAddr>,
-    /// How long the way there and back took, in microseconds, each time.
-    pub microseconds: Vec<u64>,
-}
-
 /// What carries a connection, as a word.
 pub(super) const fn word(path: Path) -> &'static str {
     match path {
@@ -47,7 +33,7 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn ping(&self, site: &str) -> Result<Pinged, MeshError> {
+    pub async fn ping(&self, site: &str) -> Result<SitePing, MeshError> {
         let member = self.running()?;
         let node = self.node_of(&self.records.trust(), site)?;
         let asked = async {
@@ -65,7 +51,7 @@ impl Site {
                 let took = self.clock.monotonic().saturating_sub(start);
                 microseconds.push(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
             }
-            Ok(Pinged { site: site.into(), path: word(link.path()), remote: link.remote(), microseconds })
+            Ok(SitePing { site: site.into(), path: word(link.path()).into(), remote: link.remote(), microseconds })
         };
         let outcome = tokio::select! {
             outcome = asked => outcome,

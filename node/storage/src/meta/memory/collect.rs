@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::{Repository, State};
-use crate::meta::{Act, Candidate, UnlinkedBlob, Verdict, Waiting, What};
+use crate::meta::{Act, Candidate, UnlinkedBlob, Verdict, Waiting, What, count_waiting, is_cache_lease};
 
 impl State {
     pub(super) fn unlink(&mut self, name: &RepositoryName, digest: &Digest, due: Timestamp, act: &Act) -> UnlinkedBlob {
@@ -60,9 +60,9 @@ impl State {
                 is_pinned || content.manifests.contains_key(&digest)
             };
             let Verdict::Leased(until) = self.judge(candidate, now) else { continue };
-            if !Waiting::is_cache_lease(until, now) && !self.repositories.values().any(needs) {
+            if !is_cache_lease(until, now) && !self.repositories.values().any(needs) {
                 let size = self.held.get(&digest).map(|held| held.row.size);
-                waiting.add(size.filter(|_| seen.insert(digest)), until);
+                count_waiting(&mut waiting, size.filter(|_| seen.insert(digest)), until);
             }
         }
         waiting

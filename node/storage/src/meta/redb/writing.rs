@@ -19,7 +19,7 @@ use super::tables::{
 };
 use crate::meta::author::{Author, Pen};
 use crate::meta::rows::{HeldRow, LinkRow, ProjectRow, Totals, UsageRow};
-use crate::meta::{Act, BlobRow, Candidate, Event, LinkOf, Verdict, Waiting, What};
+use crate::meta::{Act, BlobRow, Candidate, Event, LinkOf, Verdict, Waiting, What, count_waiting, is_cache_lease};
 
 /// All tables, open for writing, the totals, and who writes.
 #[derive(Debug)]
@@ -314,7 +314,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
             let found = StoredCandidate::read(key);
             let found = found.ok_or_else(|| self.candidates.damaged(key, "the candidate can't be read"))?;
             let until = match self.judge(&found, now) {
-                Ok(Verdict::Leased(until)) if Waiting::is_cache_lease(until, now) => return Ok(true),
+                Ok(Verdict::Leased(until)) if is_cache_lease(until, now) => return Ok(true),
                 Ok(Verdict::Leased(until)) => until,
                 // A run leaves what it can't judge, and says so.
                 Ok(Verdict::Needed | Verdict::Unlink | Verdict::Free { .. }) | Err(Failure::Damaged(_)) => {
@@ -324,7 +324,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
             };
             if !self.is_needed(&found.digest)? {
                 let row: HeldRow = self.held.promised(&found.digest.to_key())?;
-                waiting.add(seen.insert(found.digest).then_some(row.blob.size), until);
+                count_waiting(&mut waiting, seen.insert(found.digest).then_some(row.blob.size), until);
             }
             Ok(true)
         })?;

@@ -1,0 +1,223 @@
+//! Admitting sites: `mesh invite`, `enrol`, `pending`, `approve`, `deny`, `withdraw` and `label`.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::Serialize;
+use serde_json::json;
+use wire::membership::{
+    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, PendingJoins, PendingMachine,
+};
+use wire::request_body;
+use wire::sites::{NamedSite, SiteLabels};
+
+use super::csv;
+use crate::Session;
+use crate::connection::SHORT;
+use crate::exit::Exit;
+use crate::failure::{Code, Failure};
+use crate::plain::line;
+use crate::transport::API;
+use crate::typed::{Field, listing, or_empty};
+use crate::words::day_of;
+
+const MACHINES: [Field<PendingMachine>; 3] = [
+    ("FINGERPRINT", |machine| machine.fingerprint.clone()),
+    ("BY KEY", |machine| machine.key.clone()),
+    ("FROM", |machine| or_empty(machine.from)),
+];
+
+#[derive(Debug, Args)]
+pub(crate) struct Invite {
+    /// Name of the new site.
+    #[arg(required_unless_present = "from")]
+    site: Option<String>,
+    /// Invite the sites of a CSV file with the columns site, labels, projects and authority. If one fails, none is
+    /// invited.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["site", "labels", "projects", "authority"])]
+    from: Option<PathBuf>,
+    /// A label for the site, such as region=north, uplink=pier-4 or metered=true. Can be repeated.
+    #[arg(long = "label", value_name = "NAME=VALUE")]
+    labels: Vec<String>,
+    /// A project that the site receives: a name, or a prefix followed by *. Can be repeated. Default: all projects.
+    #[arg(long = "project", value_name = "PATTERN")]
+    projects: Vec<String>,
+    /// Make the site an authority, which may admit other sites and administer the whole mesh.
+    #[arg(long)]
+    authority: bool,
+    #[command(flatten)]
+    open: Open,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Enrol {
+    /// Name of the key.
+    name: String,
+    /// A label for every site that joins with this key. Can be repeated.
+    #[arg(long = "label", value_name = "NAME=VALUE")]
+    labels: Vec<String>,
+    /// A project that these sites receive: a name, or a prefix followed by *. Can be repeated. Default: all projects.
+    #[arg(long = "project", value_name = "PATTERN")]
+    projects: Vec<String>,
+    #[command(flatten)]
+    open: Open,
+}
+
+/// The options that invitations and enrolment keys share.
+#[derive(Debug, Args)]
+struct Open {
+    /// Hours until the token expires.
+    #[arg(long, value_name = "HOURS", default_value_t = 24)]
+    hours: u64,
+    /// An address at which new machines reach this node. Can be repeated. Default: mesh.advertise.
+    #[arg(long = "address", value_name = "ADDRESS:PORT")]
+    addresses: Vec<SocketAddr>,
+}
+
+impl Open {
+    fn addresses(&self) -> Vec<String> {
+        self.addresses.iter().flat_map(|at| [format!("quic:{at}"), format!("tcp:{at}")]).collect()
+    }
+
+    fn apply_to(&self, invite: InviteReq) -> InviteReq {
+        InviteReq { hours: Some(self.hours), addresses: self.addresses(), ..invite }
+    }
+}
+
+fn labels(given: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let parse = |label: &String| match label.split_once('=') {
+        Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
+        None => Err(Failure::new(Code::Usage, format!("{label:?} is not a label")).next("--label NAME=VALUE")),
+    };
+    given.iter().map(parse).collect()
+}
+
+impl Invite {
+    fn request(&self) -> Result<InviteReq, Failure> {
+        Ok(self.open.apply_to(InviteReq {
+            site: self.site.clone().unwrap_or_default(),
+            labels: labels(&self.labels)?,
+            projects: self.projects.clone(),
+            authority: self.authority,
+            ..InviteReq::default()
+        }))
+    }
+
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        match &self.from {
+            Some(file) => self.run_batch(session, file),
+            None => print_token(session, "invitations", &self.request()?),
+        }
+    }
+
+    fn run_batch(&self, session: &mut Session<'_>, file: &Path) -> Result<Exit, Failure> {
+        let table = csv::sites(file)?;
+        if !table.ignored.is_empty() {
+            let ignored = table.ignored.join(", ");
+            session
+                .terminal
+                .warn(&format!("ignored columns: {ignored}. Only site, labels, projects and authority are read"));
+        }
+        if table.is_doubtful() {
+            session.sure("The file has no column \"projects\". Invite every site for all projects?")?;
+        }
+        let unlimited = table.sites.iter().filter(|invite| invite.projects.is_empty());
+        let unlimited: Vec<String> = unlimited.map(|invite| invite.site.clone()).collect();
+        let sites = table.sites.into_iter().map(|invite| self.open.apply_to(invite)).collect();
+        let path = format!("{API}/mesh/invitations/batch");
+        let batch = session.connection()?.call::<InviteBatch>(&path, &InviteBatchReq { sites }, SHORT)?;
+        if !unlimited.is_empty() {
+            session.terminal.progress(&format!("invited for all projects: {}", line(&unlimited.join(" "))));
+        }
+        // Site names and tokens never need quoting in CSV.
+        let mut text = "site,token\n".to_owned();
+        text.extend(batch.invitations.iter().map(|one| format!("{},{}\n", line(&one.site), line(&one.token))));
+        session.print(&text, &batch)
+    }
+}
+
+impl Enrol {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let request = EnrolReq {
+            name: self.name.clone(),
+            labels: labels(&self.labels)?,
+            projects: self.projects.clone(),
+            hours: Some(self.open.hours),
+            addresses: self.open.addresses(),
+        };
+        print_token(session, "enrolments", &request)
+    }
+}
+
+fn print_token(session: &mut Session<'_>, route: &str, request: &impl Serialize) -> Result<Exit, Failure> {
+    let answer = session.connection()?.call::<JoinToken>(&format!("{API}/mesh/{route}"), request, SHORT)?;
+    session.done(&line(&answer.token), &answer.json)
+}
+
+pub(super) fn pending(session: &mut Session<'_>) -> Result<Exit, Failure> {
+    let pending = session.connection()?.read::<PendingJoins>(&format!("{API}/mesh/pending"))?;
+    let mut text = listing(&MACHINES, &pending.machines);
+    for (tokens, kind) in [(&pending.invitations, "invited"), (&pending.keys, "key")] {
+        for token in tokens {
+            text.push_str(&format!("{kind} {}, valid until {}\n", line(&token.name), day_of(token.expires)));
+        }
+    }
+    session.print(&text, &pending)
+}
+
+pub(super) fn approve(
+    session: &mut Session<'_>,
+    fingerprint: &str,
+    site: Option<String>,
+    given: &[String],
+) -> Result<Exit, Failure> {
+    let request = ApproveReq { machine: fingerprint.into(), site, labels: labels(given)? };
+    let answer = session.connection()?.call::<NamedSite>(&format!("{API}/mesh/approvals"), &request, SHORT)?;
+    session.done(&format!("{} is approved and joins at its next attempt", line(&answer.site)), &answer.json)
+}
+
+pub(super) fn deny(session: &mut Session<'_>, fingerprint: &str) -> Result<Exit, Failure> {
+    let request = DenyReq { machine: Some(fingerprint.into()), invitation: None };
+    session.connection()?.send(&format!("{API}/mesh/denials"), &request_body(&request))?;
+    session.done(&format!("{fingerprint} is rejected"), &json!({ "denied": fingerprint }))
+}
+
+pub(super) fn withdraw(session: &mut Session<'_>, name: &str) -> Result<Exit, Failure> {
+    let request = DenyReq { machine: None, invitation: Some(name.into()) };
+    session.connection()?.send(&format!("{API}/mesh/denials"), &request_body(&request))?;
+    session.done(&format!("{name} is withdrawn"), &json!({ "withdrawn": name }))
+}
+
+pub(super) fn label(session: &mut Session<'_>, site: &str, given: &[String]) -> Result<Exit, Failure> {
+    let request = SiteLabels { site: site.into(), labels: labels(given)? };
+    let answer = session.connection()?.call::<SiteLabels>(&format!("{API}/mesh/labels"), &request, SHORT)?;
+    let all: Vec<String> = answer.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    session.done(&format!("{site}: {}", line(&all.join(" "))), &answer.json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn invite() -> Invite {
+        Invite {
+            site: Some("shop-1".into()),
+            from: None,
+            labels: vec!["region=north".into()],
+            projects: vec!["shop*".into()],
+            authority: false,
+            open: Open { hours: 2, addresses: vec!["10.0.0.1:7420".parse().unwrap()] },
+        }
+    }
+
+    #[test]
+    fn an_invitation_says_what_was_asked_for() {
+        let document = request_body(&invite().request().unwrap());
+        assert_eq!((&document["labels"]["region"], &document["hours"]), (&json!("north"), &json!(2)));
+        assert_eq!(document["addresses"], json!(["quic:10.0.0.1:7420", "tcp:10.0.0.1:7420"]));
+        let wrong = Invite { labels: vec!["region".into()], ..invite() };
+        assert_eq!(wrong.request().unwrap_err().code, Code::Usage);
+    }
+}

@@ -1,0 +1,20 @@
+//! The body of an error response.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The body of every error response.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Errors")]
+pub struct ErrorBody {
+    pub errors: Vec<ErrorEntry>,
+}
+
+/// One error.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ErrorEntry {
+    /// A stable code for programs.
+    pub code: String,
+    /// The explanation for people.
+    pub message: String,
+}

@@ -1,0 +1,69 @@
+//! The history of tags, conflicts between sites, and undeleting.
+
+use protocol::{Digest, RepositoryName, Tag, Timestamp};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// One version of a tag or of another record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HistoryEntry {
+    /// The manifest that the tag points to; null for a deletion, or if the record is not a tag.
+    #[schemars(with = "Option<String>")]
+    pub digest: Option<Digest>,
+    /// The account that wrote this version.
+    pub actor: String,
+    /// When it was written, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub at: Timestamp,
+    /// The ID of the record.
+    pub record: String,
+}
+
+/// Concurrent versions that an administrator has to choose between.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OpenConflict {
+    /// The kind of record.
+    pub kind: String,
+    /// The subject: `repository:tag`, `repository@digest`, or the key of the record.
+    pub what: String,
+    /// The number of concurrent versions.
+    pub sides: u64,
+    /// The versions, highest-ranking first. A very long list is cut.
+    pub heads: Vec<HistoryEntry>,
+}
+
+/// The version to keep or restore. To resolve a conflict, set `repository`, `tag` and `digest`, or only `record`. To
+/// undelete, set `repository` and either `tag` or `digest`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct VersionReq {
+    #[schemars(with = "Option<String>")]
+    pub repository: Option<RepositoryName>,
+    #[schemars(with = "Option<String>")]
+    pub tag: Option<Tag>,
+    #[schemars(with = "Option<String>")]
+    pub digest: Option<Digest>,
+    /// The ID of a record, from the list of conflicts.
+    pub record: Option<String>,
+}
+
+/// The manifest that was chosen or restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChosenManifest {
+    #[schemars(with = "String")]
+    pub digest: Digest,
+}
+
+/// The record that was chosen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChosenRecord {
+    pub record: String,
+}
+
+/// The answer to resolving a conflict: a manifest for a tag, else a record. A client reads the type that it asked for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum ConflictResolution {
+    Manifest(ChosenManifest),
+    Record(ChosenRecord),
+}

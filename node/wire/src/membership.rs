@@ -1,0 +1,260 @@
+//! How sites join and leave the mesh: invitations, enrolment, removal, and requests for the root key.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use protocol::Timestamp;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A site to invite.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct InviteReq {
+    pub site: String,
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// Projects that the site receives: names, or prefixes followed by `*`. Default: all.
+    #[serde(default)]
+    pub projects: Vec<String>,
+    /// Whether the site may admit other sites and administer the mesh.
+    #[serde(default)]
+    pub authority: bool,
+    /// Hours of validity. Default: 24.
+    pub hours: Option<u64>,
+    /// Addresses of this node for the new machine, such as `quic:10.0.0.1:7420`. Default: `mesh.advertise`.
+    #[serde(default)]
+    pub addresses: Vec<String>,
+}
+
+/// Several sites to invite: either all are invited, or none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct InviteBatchReq {
+    pub sites: Vec<InviteReq>,
+}
+
+/// An enrolment key to create. Its labels and projects apply to each site that joins with it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EnrolReq {
+    pub name: String,
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// Projects that the site receives: names, or prefixes followed by `*`. Default: all.
+    #[serde(default)]
+    pub projects: Vec<String>,
+    /// Hours of validity. Default: 24.
+    pub hours: Option<u64>,
+    /// Addresses of this node for the new machine, such as `quic:10.0.0.1:7420`. Default: `mesh.advertise`.
+    #[serde(default)]
+    pub addresses: Vec<String>,
+}
+
+/// The token for `portolan mesh join`. It is shown only once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JoinToken {
+    pub token: String,
+}
+
+/// The tokens of several invitations.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct InviteBatch {
+    pub invitations: Vec<SiteToken>,
+}
+
+/// An invited site and its token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteToken {
+    pub site: String,
+    pub token: String,
+}
+
+/// Machines that wait for approval, unused invitations, and valid enrolment keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PendingJoins {
+    pub machines: Vec<PendingMachine>,
+    pub invitations: Vec<OpenToken>,
+    pub keys: Vec<OpenToken>,
+}
+
+/// A machine that waits for approval.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PendingMachine {
+    /// Compare this with the fingerprint that the machine prints.
+    pub fingerprint: String,
+    /// The name of the enrolment key that it used.
+    pub key: String,
+    pub from: Option<IpAddr>,
+    /// When it first asked, in milliseconds since 1970.
+    pub since: u64,
+}
+
+/// An invitation or enrolment key that can still be used.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OpenToken {
+    /// The name of the site or key.
+    pub name: String,
+    /// The expiry time, in milliseconds since 1970.
+    pub expires: u64,
+}
+
+/// A waiting machine to approve.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApproveReq {
+    /// Its fingerprint, or a prefix of it.
+    pub machine: String,
+    /// The name of the new site. Default: `site-` and the start of its key.
+    pub site: Option<String>,
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+}
+
+/// A machine to reject, or an invitation to withdraw. Set exactly one field.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DenyReq {
+    /// The fingerprint of a waiting machine, or a prefix of it.
+    pub machine: Option<String>,
+    /// The name of an invited site or of an enrolment key.
+    pub invitation: Option<String>,
+}
+
+/// A site to remove from the mesh.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveSiteReq {
+    pub site: String,
+    pub how: RemovalReason,
+    /// When the site was compromised, in milliseconds since 1970. Default: now.
+    #[schemars(with = "Option<u64>")]
+    pub since: Option<Timestamp>,
+    /// Change nothing, and report the effect of removing the site as compromised.
+    #[serde(default)]
+    pub preview: bool,
+}
+
+/// Why a site is removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum RemovalReason {
+    /// The site is shut down. Its records stay valid.
+    Retired,
+    /// The site is no longer trusted. Only records received before the compromise stay valid.
+    Compromised,
+}
+
+/// The answer to a removal, which depends on `preview`. A client reads the type that it asked for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum RemovalAnswer {
+    Removed(RemovedSite),
+    Preview(RemovalPreview),
+}
+
+/// A removed site, and the work left for the administrator.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RemovedSite {
+    pub site: String,
+    /// The public key of its node.
+    pub node: String,
+    /// Sites that it had admitted.
+    pub issued: Vec<AdmittedSite>,
+    pub rotate: SecretsToRotate,
+}
+
+/// A site that the removed site had admitted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AdmittedSite {
+    pub site: String,
+    /// Whether its grant is still valid. If not, the site must be invited again.
+    pub stands: bool,
+}
+
+/// Accounts whose secrets a compromised site may know, at most 1,000 of each kind. Empty for a retired site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SecretsToRotate {
+    /// System robots, and robots of the site's projects.
+    pub robots: Vec<String>,
+    /// Administrators, and members of the site's projects.
+    pub people: Vec<String>,
+}
+
+/// The effect of removing a site as compromised.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RemovalPreview {
+    /// The records that the site wrote, by project.
+    pub written: Vec<AffectedRecords>,
+    /// Sites that it admitted. Some may need a new invitation.
+    pub issued: Vec<String>,
+}
+
+/// The records that a site wrote in one project.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AffectedRecords {
+    /// Null for records about the whole mesh.
+    pub project: Option<String>,
+    /// Records that stay valid.
+    pub stands: u64,
+    /// Records that become void.
+    pub void: u64,
+}
+
+/// The request to leave the mesh: an empty object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LeaveReq {}
+
+/// The confirmation that this site has left the mesh.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LeaveReceipt {
+    /// The authority that confirmed it.
+    pub by: String,
+}
+
+/// An action that needs the signature of the root key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RootActionReq {
+    pub act: RootAction,
+    pub site: String,
+    /// When the site was compromised, in milliseconds since 1970. Default: now.
+    #[schemars(with = "Option<u64>")]
+    pub since: Option<Timestamp>,
+}
+
+/// The actions that need the root key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum RootAction {
+    Renew,
+    Authority,
+    Retire,
+    Revoke,
+    Reinstate,
+}
+
+/// A request to sign on the machine that has the root key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RootSigningRequest {
+    /// The input for `portolan mesh root sign`.
+    pub request: String,
+    /// The statements to be signed, in words.
+    pub asks: Vec<String>,
+}
+
+/// Statements signed by the root key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RootSignedReq {
+    /// The output of `portolan mesh root sign`.
+    pub signed: String,
+}
+
+/// Signed statements that the mesh accepted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RootApplied {
+    /// The statements, in words.
+    pub said: Vec<String>,
+}

@@ -1,0 +1,152 @@
+//! The sites of the mesh, as one site sees them.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::https::CertificateStatus;
+
+/// The mesh as this site sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MeshOverview {
+    /// The public root key of the mesh.
+    pub root: String,
+    /// Whether the private root key is still on this machine. It should be exported.
+    pub root_is_here: bool,
+    /// The name of this site.
+    pub site: String,
+    /// When this site's grant expires, in milliseconds since 1970.
+    pub grant_ends: u64,
+    /// Whether this node listens for other sites.
+    pub takes_part: bool,
+    /// The number of records at this site.
+    pub records: u64,
+    /// Equal at two sites that hold the same records.
+    pub fingerprint: String,
+    /// Seconds since this site was last in sync with another; null if it has not been since the node started.
+    pub agreed: Option<u64>,
+    /// Seconds by which this machine's clock is behind the mesh; negative if it is ahead.
+    pub clock_behind: i64,
+    /// The certificate of the mesh's CA in PEM, once this site has it.
+    pub ca: Option<String>,
+    /// The state of this site's HTTPS certificate; null without TLS.
+    pub https: Option<CertificateStatus>,
+    /// Seconds without a connection to any other site; null if the site has a connection or needs none.
+    pub alone: Option<u64>,
+    /// Sites that refuse connections from this site because it was removed.
+    pub refused_by: Vec<String>,
+    /// Notes for the operator: which sites are away, and whether this site is cut off.
+    pub notes: Vec<String>,
+    /// All sites that ever joined.
+    pub sites: Vec<SiteOverview>,
+}
+
+/// One site of the mesh.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteOverview {
+    /// The name of the site.
+    pub site: String,
+    /// The public key of its node.
+    pub node: String,
+    /// Whether this is the site that answers.
+    pub here: bool,
+    /// `in`, `suspended` (a suspended authority), `lapsed` (its grant expired) or `ended` (removed).
+    pub standing: String,
+    /// Whether the site may admit other sites.
+    pub authority: bool,
+    pub labels: BTreeMap<String, String>,
+    /// When its grant expires, in milliseconds since 1970.
+    pub grant_ends: u64,
+    /// Seconds since the site was last seen; null if it has not been since this node started.
+    pub last_seen: Option<u64>,
+    /// Whether the site was seen recently.
+    pub fresh: bool,
+    /// The transport of the current connection: `quic` or `tcp`.
+    pub path: Option<String>,
+    /// The remote address of that connection.
+    pub remote: Option<String>,
+    pub status: Option<SiteReport>,
+    /// How often the site was disconnected for breaking the protocol, and the last reason.
+    pub blamed: Option<(u32, String)>,
+}
+
+impl SiteOverview {
+    /// Whether the site has a valid grant.
+    pub fn is_member(&self) -> bool {
+        matches!(self.standing.as_str(), "in" | "suspended")
+    }
+
+    /// Whether the site is a member that is neither connected nor was seen recently.
+    pub fn is_away(&self) -> bool {
+        self.is_member() && !self.here && !self.fresh && self.path.is_none()
+    }
+}
+
+/// The status that a site reports about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteReport {
+    /// The version of Portolan.
+    pub version: String,
+    /// In bytes.
+    pub disk_used: u64,
+    /// In bytes.
+    pub disk_total: u64,
+    pub records: u64,
+    pub tags: u64,
+    /// Seconds since the site was last in sync with another.
+    pub lag: u64,
+    /// The last error that needs an operator; empty if there is none.
+    pub last_error: String,
+}
+
+/// Round-trip times to a site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SitePing {
+    pub site: String,
+    /// The transport: `quic` or `tcp`.
+    pub path: String,
+    pub remote: Option<SocketAddr>,
+    /// The time of each round trip.
+    pub microseconds: Vec<u64>,
+}
+
+/// A site and its labels. A request names the labels to change, and an empty value removes one. The answer has all
+/// labels.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SiteLabels {
+    pub site: String,
+    pub labels: BTreeMap<String, String>,
+}
+
+/// The name of a site.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NamedSite {
+    pub site: String,
+}
+
+/// Progress of moving the data that this node had before it joined into the mesh.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MigrationStatus {
+    /// Whether any of that data is still kept outside the mesh.
+    pub pending: bool,
+    /// Why the whole migration is waiting.
+    pub waits: Option<String>,
+    pub projects: Vec<ProjectMigration>,
+    /// Items that were skipped, each with advice.
+    pub left: Vec<String>,
+}
+
+/// Progress of moving one project into the mesh.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProjectMigration {
+    pub name: String,
+    /// Manifests moved so far.
+    pub manifests: u64,
+    pub done: bool,
+    /// Why this project is waiting.
+    pub waits: Option<String>,
+}
