@@ -4,6 +4,14 @@
 use std::sync::LazyLock;
 
 use serde_json::Value;
+use wire::history::{ChosenManifest, ConflictResolution, HistoryEntry, OpenConflict, VersionReq};
+use wire::images::{ImageHolders, PrefetchReport, PullExplanation};
+use wire::membership::{
+    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, LeaveReceipt, LeaveReq,
+    PendingJoins, RemovalAnswer, RemoveSiteReq, RootActionReq, RootApplied, RootSignedReq, RootSigningRequest,
+};
+use wire::node::{AuditVerification, GcReport, NodeStatus, ScrubReport, SnapshotReport};
+use wire::sites::{MeshOverview, MigrationStatus, NamedSite, SiteLabels, SitePing};
 
 use super::audit::purge;
 use super::content::{artifacts, mirrored, repositories, search, tags};
@@ -335,79 +343,79 @@ const LISTED: &[Route] = routes! { |ask|
             .takes(of::<Configurations>, NO_PROJECT);
     "getNodeStatus" => node::get_node_status(ask).await,
         get("/mesh/node/status", "mesh", Administrator, "Counts and condition of this node.")
-            .gives(of::<Value>);
+            .gives(of::<NodeStatus>);
     "collectGarbage" => node::collect_garbage(ask).await,
         post("/mesh/node/gc", "mesh", Administrator, "Deletes blobs that no manifest refers to.")
             .with(&[Param::flag("dry_run"), Param::flag("now"), Param::flag("untagged"), Param::text("older_than", Names::Nothing), Param::text("project", Names::Project)])
-            .gives(of::<Value>);
+            .gives(of::<GcReport>);
     "scrubNode" => node::scrub_node(ask).await,
         post("/mesh/node/scrub", "mesh", Administrator, "Reads every blob and compares it with its digest.")
-            .gives(of::<Value>);
+            .gives(of::<ScrubReport>);
     "snapshotNode" => node::snapshot_node(ask).await,
         post("/mesh/node/snapshot", "mesh", Administrator, "Writes a snapshot of this node's metadata.")
-            .gives(of::<Value>);
+            .gives(of::<SnapshotReport>);
     "getTagHistory" => node::get_tag_history(ask).await,
         get("/mesh/node/history", "mesh", Administrator, "The earlier digests of a tag.")
-            .with(&[Param::needed("repository", Names::Image), Param::needed("tag", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<Value>).surveys();
+            .with(&[Param::needed("repository", Names::Image), Param::needed("tag", Names::Nothing), Param::number("limit", Names::Nothing)]).gives(of::<Vec<HistoryEntry>>).surveys();
     "listConflicts" => node::list_conflicts(ask).await,
         get("/mesh/node/conflicts", "mesh", Administrator, "Tags and records that sites disagree about.")
-            .gives(of::<Value>).surveys();
+            .gives(of::<Vec<OpenConflict>>).surveys();
     "decideConflict" => node::decide_conflict(ask).await,
         post("/mesh/node/conflicts", "mesh", Administrator, "Resolves one conflict.")
-            .takes(of::<Value>, &["repository"]).gives(of::<Value>);
+            .takes(of::<VersionReq>, &["repository"]).gives(of::<ConflictResolution>);
     "undelete" => node::undelete(ask).await,
         post("/mesh/node/undelete", "mesh", Administrator, "Restores a deleted tag or manifest.")
-            .takes(of::<Value>, &["repository"]).gives(of::<Value>);
+            .takes(of::<VersionReq>, &["repository"]).gives(of::<ChosenManifest>);
     "verifyAudit" => node::verify_audit(ask).await,
         post("/mesh/node/audit/verify", "mesh", Administrator, "Verifies the hash chain of the audit log.")
-            .gives(of::<Value>);
+            .gives(of::<AuditVerification>);
     "getMesh" => mesh::get_mesh(ask).await,
         get("/mesh/sites", "mesh", Administrator, "The sites of the mesh, as this one sees them.")
-            .gives(of::<Value>);
+            .gives(of::<MeshOverview>);
     "inviteSite" => mesh::invite_site(ask).await,
         post("/mesh/invitations", "mesh", Administrator, "Invites a site; the answer is the token for its machine, shown once.")
-            .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
+            .takes(of::<InviteReq>, NO_PROJECT).gives(of::<JoinToken>);
     "inviteSites" => mesh::invite_sites(ask).await,
         post("/mesh/invitations/batch", "mesh", Administrator, "Invites several sites, all or none. The answer has a token for each.")
-            .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
+            .takes(of::<InviteBatchReq>, NO_PROJECT).gives(of::<InviteBatch>);
     "listPending" => mesh::list_pending(ask).await,
         get("/mesh/pending", "mesh", Administrator, "Machines that wait for approval, open invitations, and enrolment keys.")
-            .gives(of::<Value>);
+            .gives(of::<PendingJoins>);
     "enrolSites" => mesh::enrol_sites(ask).await,
         post("/mesh/enrolments", "mesh", Administrator, "Creates an enrolment key, with which any number of machines can ask to join.")
-            .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
+            .takes(of::<EnrolReq>, NO_PROJECT).gives(of::<JoinToken>);
     "approveSite" => mesh::approve_site(ask).await,
         post("/mesh/approvals", "mesh", Administrator, "Approves a waiting machine, named by its fingerprint.")
-            .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
+            .takes(of::<ApproveReq>, NO_PROJECT).gives(of::<NamedSite>);
     "denySite" => mesh::deny_site(ask).await,
         post("/mesh/denials", "mesh", Administrator, "Rejects a waiting machine, or withdraws an invitation or an enrolment key.")
-            .takes(of::<Value>, NO_PROJECT);
+            .takes(of::<DenyReq>, NO_PROJECT);
     "endSite" => mesh::end_site(ask).await,
         post("/mesh/endings", "mesh", Administrator, "Retires or revokes a site. The answer lists the sites it invited and the secrets it may know.")
-            .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
+            .takes(of::<RemoveSiteReq>, NO_PROJECT).gives(of::<RemovalAnswer>);
     "labelSite" => mesh::label_site(ask).await,
         post("/mesh/labels", "mesh", Administrator, "Changes the labels of a site; an empty value removes one. The answer lists all its labels.")
-            .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
+            .takes(of::<SiteLabels>, NO_PROJECT).gives(of::<SiteLabels>);
     "suspendSite" => mesh::suspend_site(ask).await,
         post("/mesh/suspensions", "mesh", Administrator, "Suspends another authority until the root key reinstates it.")
-            .takes(of::<Value>, NO_PROJECT);
+            .takes(of::<NamedSite>, NO_PROJECT);
     "leaveMesh" => mesh::leave_mesh(ask).await,
         post("/mesh/departure", "mesh", Administrator, "Takes this site out of the mesh, once an authority holds all its records.")
-            .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
+            .takes(of::<LeaveReq>, NO_PROJECT).gives(of::<LeaveReceipt>);
     "showMigration" => mesh::show_migration(ask),
         get("/mesh/migration", "mesh", Administrator, "The data from before this node joined that is not in the mesh yet, and why.")
-            .gives(of::<Value>);
+            .gives(of::<MigrationStatus>);
     "endMigration" => mesh::end_migration(ask).await,
         delete("/mesh/migration", "mesh", Administrator, "Discards the remaining data from before this node joined.");
     "pingSite" => mesh::ping_site(ask).await,
         get("/mesh/ping", "mesh", Administrator, "The round-trip time and the path to a site.")
-            .with(&[Param::needed("site", Names::Nothing)]).gives(of::<Value>);
+            .with(&[Param::needed("site", Names::Nothing)]).gives(of::<SitePing>);
     "askRoot" => mesh::ask_root(ask).await,
         post("/mesh/root/requests", "mesh", Administrator, "Creates a request to be signed on the machine that has the root key.")
-            .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
+            .takes(of::<RootActionReq>, NO_PROJECT).gives(of::<RootSigningRequest>);
     "hearRoot" => mesh::hear_root(ask).await,
         post("/mesh/root/words", "mesh", Administrator, "Applies a request that the root key has signed.")
-            .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
+            .takes(of::<RootSignedReq>, NO_PROJECT).gives(of::<RootApplied>);
     "listRoles" => roles::list_roles(ask),
         get("/mesh/roles", "mesh", LoggedIn, "Built-in and custom roles.")
             .lists(of::<Role>);
@@ -432,13 +440,13 @@ const LISTED: &[Route] = routes! { |ask|
         delete("/mesh/projects/{project_name_or_id}/grants/{grant_id}", "mesh", project(R::Member, Delete), "Removes a right over single repositories.");
     "getHolders" => artifacts::holders(ask).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/sites", "mesh", Handler, "Asks each site whether it holds the whole artifact. For accounts that may read it.")
-            .gives(of::<Value>);
+            .gives(of::<ImageHolders>);
     "prefetch" => mirrored::prefetch(ask).await,
         post("/mesh/projects/{project_name_or_id}/prefetch", "mesh", project(R::Artifact, Create), "Fetches an image of another registry or site before anybody needs it.")
-            .with(&[Param::needed("image", Names::Image)]).gives(of::<Value>);
+            .with(&[Param::needed("image", Names::Image)]).gives(of::<PrefetchReport>);
     "whyPull" => mirrored::why(ask).await,
         get("/mesh/projects/{project_name_or_id}/why-pull", "mesh", project(R::Repository, Pull), "Explains how a pull of a tag would be answered.")
-            .with(&[Param::needed("image", Names::Image)]).gives(of::<Value>);
+            .with(&[Param::needed("image", Names::Image)]).gives(of::<PullExplanation>);
     "deleteFullProject" => project::delete_full(ask).await,
         delete("/mesh/projects/{project_name}", "mesh", Administrator, "Deletes a project with all its content. It can be restored.");
     "mergeProject" => project::merge(ask, true).await,
