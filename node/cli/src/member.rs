@@ -43,7 +43,7 @@ pub(super) struct Whom {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Members {
-    /// The members of a project.
+    /// List the members of a project.
     List {
         /// The project.
         project: String,

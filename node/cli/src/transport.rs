@@ -147,12 +147,6 @@ pub(super) fn fields(object: &Value) -> String {
     columns(&lines(object))
 }
 
-/// One object, a line for each of these columns that says something.
-fn card(of: &[Column], object: &Value) -> String {
-    let lines = of.iter().map(|(heading, pointer)| vec![heading.to_lowercase(), readable(object, pointer)]);
-    columns(&lines.filter(|line| !line[1].is_empty()).collect::<Vec<_>>())
-}
-
 impl Session<'_> {
     /// Answers with a list.
     pub(super) fn show_list(&mut self, of: &[Column], objects: &[Value]) -> Result<Exit, Failure> {
@@ -163,12 +157,6 @@ impl Session<'_> {
     /// Answers with one object.
     pub(super) fn show(&mut self, object: &Value) -> Result<Exit, Failure> {
         self.terminal.answer(&fields(object), object)?;
-        Ok(Exit::Ok)
-    }
-
-    /// Answers with one object, of which people see what these columns say.
-    pub(super) fn show_as(&mut self, of: &[Column], shown: &Value, object: &Value) -> Result<Exit, Failure> {
-        self.terminal.answer(&card(of, shown), object)?;
         Ok(Exit::Ok)
     }
 
@@ -209,7 +197,6 @@ mod tests {
             "NAME  PUBLIC\na     yes\nlong\n"
         );
         assert_eq!(fields(&json!({ "a": { "b": 1 }, "c": ["x", "y"] })), "a b  1\nc    x y\n");
-        assert_eq!(card(&[("NAME", "/name"), ("ID", "/id")], &objects[1]), "name  long\n");
     }
 
     proptest! {

@@ -60,7 +60,7 @@ fn sites_are_invited_from_a_file_all_or_none_and_leave_by_themselves() {
     assert!(pinged["path"] == "quic" || pinged["path"] == "tcp", "{pinged}");
     fails(&shop, &["mesh", "ping", "nowhere"], "no site is called");
     let glance = does(&first, &["mesh", "status"]);
-    assert!(glance.contains("2 sites, 2 of them seen lately") && glance.contains("mesh root export"), "{glance}");
+    assert!(glance.contains("2 sites, 2 seen recently") && glance.contains("mesh root export"), "{glance}");
 
     // What was not used can be taken back.
     does(&first, &["mesh", "withdraw", "hub"]);
@@ -118,7 +118,7 @@ fn a_machine_that_asks_by_a_key_waits_for_its_approval() {
 
     // Taken down by an authority.
     let ended = does(&first, &["mesh", "retire", "van-1", "--yes"]);
-    assert!(ended.starts_with("van-1 is out"), "{ended}");
+    assert!(ended.starts_with("van-1 is removed"), "{ended}");
 }
 
 #[test]

@@ -83,7 +83,7 @@ class Process:
 
     def _answer(self, password: str | None, confirm: bool) -> None:
         new = self.output()[self._answered :]
-        if new.rstrip().endswith("Type yes to go on:"):
+        if new.rstrip().endswith("Type yes to continue:"):
             answer = "yes" if confirm else None
         elif new.endswith(": ") and not termios.tcgetattr(self._keyboard)[3] & termios.ECHO:
             answer = password

@@ -21,7 +21,7 @@ def shop_that_pushed(world: World) -> Machine:
 @story(PAGE)
 def from_now(world: World) -> None:
     first = shop_that_pushed(world)
-    first.type("revoke shop-7", confirm=True).has("shop-7 is out", "robot$library+ci")
+    first.type("revoke shop-7", confirm=True).has("shop-7 is removed", "robot$library+ci")
     assert nodes.site(first, "shop-7")["standing"] == "ended"
     first.run("portolan artifact show library/app:1")
 
@@ -35,5 +35,5 @@ def from_now(world: World) -> None:
 @story(PAGE)
 def from_earlier(world: World) -> None:
     first = shop_that_pushed(world)
-    first.type("--since").has("shop-7 is out")
+    first.type("--since").has("shop-7 is removed")
     first.eventually("portolan artifact show library/app:1; (($? == 3))")

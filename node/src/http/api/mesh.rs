@@ -1,12 +1,14 @@
-//! The sites of the mesh: who is there, who is invited, whose rights end. No state.
+//! Handlers for the sites of the mesh: status, admission, removal and the root key.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mesh::endpoint::Address;
-use protocol::Timestamp;
-use serde::Deserialize;
-use serde_json::json;
+use wire::membership::{
+    ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, LeaveReceipt, LeaveReq,
+    RemovalAnswer, RemovalReason, RemoveSiteReq, RootAction, RootActionReq, RootApplied, RootSignedReq,
+    RootSigningRequest, SiteToken,
+};
+use wire::sites::{NamedSite, SiteLabels};
 
 use super::ask::Ask;
 use super::error;
@@ -15,136 +17,8 @@ use crate::http::error::Error;
 use crate::mesh::root::{MAX_TEXT, Signed};
 use crate::mesh::{Ending, Enrol, Invite, RootAct};
 
-/// How long an invitation is good when nobody says.
+/// The default validity of an invitation, in hours.
 const A_DAY: u64 = 24;
-
-/// A site to invite.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct InviteRequest {
-    site: String,
-    #[serde(default)]
-    labels: BTreeMap<String, String>,
-    #[serde(default)]
-    projects: Vec<String>,
-    #[serde(default)]
-    authority: bool,
-    #[serde(default)]
-    hours: Option<u64>,
-    #[serde(default)]
-    addresses: Vec<String>,
-}
-
-/// Several of them.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct InvitesRequest {
-    sites: Vec<InviteRequest>,
-}
-
-/// An enrolment key.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct EnrolRequest {
-    name: String,
-    #[serde(default)]
-    labels: BTreeMap<String, String>,
-    #[serde(default)]
-    projects: Vec<String>,
-    #[serde(default)]
-    hours: Option<u64>,
-    #[serde(default)]
-    addresses: Vec<String>,
-}
-
-/// A machine that asks, and is let in.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ApproveRequest {
-    machine: String,
-    #[serde(default)]
-    site: Option<String>,
-    #[serde(default)]
-    labels: BTreeMap<String, String>,
-}
-
-/// What is turned away: one of the two.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct DenyRequest {
-    #[serde(default)]
-    machine: Option<String>,
-    #[serde(default)]
-    invitation: Option<String>,
-}
-
-/// A site whose rights end.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct EndRequest {
-    site: String,
-    how: How,
-    /// From when on a compromised site is not believed, in milliseconds since 1970; without it from now on.
-    #[serde(default)]
-    since: Option<Timestamp>,
-    /// Only say what would come of it, of a compromised site.
-    #[serde(default)]
-    preview: bool,
-}
-
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum How {
-    Retired,
-    Compromised,
-}
-
-/// Facts about a site that are others now.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct LabelRequest {
-    site: String,
-    labels: BTreeMap<String, String>,
-}
-
-/// A site, and nothing about it.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SiteRequest {
-    site: String,
-}
-
-/// Nothing: an empty object.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NoRequest {}
-
-/// What the root is asked for.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RootRequest {
-    act: Asked,
-    site: String,
-    #[serde(default)]
-    since: Option<Timestamp>,
-}
-
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Asked {
-    Renew,
-    Authority,
-    Retire,
-    Revoke,
-    Reinstate,
-}
-
-/// What the root has signed.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SignedRequest {
-    signed: String,
-}
 
 fn hours(asked: Option<u64>) -> Duration {
     Duration::from_secs(asked.unwrap_or(A_DAY).saturating_mul(3600))
@@ -155,23 +29,21 @@ fn addresses(texts: &[String]) -> Result<Vec<Address>, Error> {
     addresses.map_err(|why: mesh::endpoint::NoAddress| error::bad_request(why.to_string()))
 }
 
-impl InviteRequest {
-    fn read(self) -> Result<Invite, Error> {
-        Ok(Invite {
-            addresses: addresses(&self.addresses)?,
-            good_for: hours(self.hours),
-            site: self.site,
-            labels: self.labels,
-            projects: self.projects,
-            authority: self.authority,
-        })
-    }
+fn invite_of(asked: InviteReq) -> Result<Invite, Error> {
+    Ok(Invite {
+        addresses: addresses(&asked.addresses)?,
+        good_for: hours(asked.hours),
+        site: asked.site,
+        labels: asked.labels,
+        projects: asked.projects,
+        authority: asked.authority,
+    })
 }
 
 pub(super) async fn label_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let LabelRequest { site, labels } = ask.read().await?;
+    let SiteLabels { site, labels } = ask.read().await?;
     let labels = ask.call.registry().label_site(ask.administrator()?, &site, labels).await?;
-    Ask::json(&json!({ "site": site, "labels": labels }))
+    Ask::json(&SiteLabels { site, labels })
 }
 
 pub(super) fn show_migration(ask: &Ask<'_>) -> Result<Response, Error> {
@@ -199,21 +71,21 @@ pub(super) async fn get_mesh(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn invite_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let invite = ask.read::<InviteRequest>().await?.read()?;
+    let invite = invite_of(ask.read().await?)?;
     let token = ask.call.registry().invite(ask.administrator()?, invite).await?;
-    Ask::json(&json!({ "token": token }))
+    Ask::json(&JoinToken { token })
 }
 
 pub(super) async fn invite_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let asked = ask.read::<InvitesRequest>().await?.sites.into_iter();
-    let invites = asked.map(InviteRequest::read).collect::<Result<_, _>>()?;
+    let asked = ask.read::<InviteBatchReq>().await?.sites.into_iter();
+    let invites = asked.map(invite_of).collect::<Result<_, _>>()?;
     let tokens = ask.call.registry().invite_all(ask.administrator()?, invites).await?;
-    let shown = |(site, token): &(String, String)| json!({ "site": site, "token": token });
-    Ask::json(&json!({ "invitations": tokens.iter().map(shown).collect::<Vec<_>>() }))
+    let invitations = tokens.into_iter().map(|(site, token)| SiteToken { site, token }).collect();
+    Ask::json(&InviteBatch { invitations })
 }
 
 pub(super) async fn enrol_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let asked = ask.read::<EnrolRequest>().await?;
+    let asked = ask.read::<EnrolReq>().await?;
     let enrol = Enrol {
         addresses: addresses(&asked.addresses)?,
         good_for: hours(asked.hours),
@@ -222,77 +94,77 @@ pub(super) async fn enrol_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
         projects: asked.projects,
     };
     let token = ask.call.registry().enrol(ask.administrator()?, enrol).await?;
-    Ask::json(&json!({ "token": token }))
+    Ask::json(&JoinToken { token })
 }
 
 pub(super) async fn approve_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let ApproveRequest { machine, site, labels } = ask.read().await?;
+    let ApproveReq { machine, site, labels } = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     let site = call.registry().approve(permit, &machine, site, labels, &call.id).await?;
-    Ask::json(&json!({ "site": site }))
+    Ask::json(&NamedSite { site })
 }
 
 pub(super) async fn deny_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let asked = ask.read::<DenyRequest>().await?;
+    let asked = ask.read::<DenyReq>().await?;
     let (registry, permit) = (ask.call.registry(), ask.administrator()?);
     match asked {
-        DenyRequest { machine: Some(machine), invitation: None } => registry.deny(permit, &machine).await?,
-        DenyRequest { machine: None, invitation: Some(name) } => registry.withdraw(permit, &name).await?,
-        DenyRequest { .. } => {
-            return Err(error::bad_request("either machine or invitation: what to turn away"));
+        DenyReq { machine: Some(machine), invitation: None } => registry.deny(permit, &machine).await?,
+        DenyReq { machine: None, invitation: Some(name) } => registry.withdraw(permit, &name).await?,
+        DenyReq { .. } => {
+            return Err(error::bad_request("set either machine or invitation"));
         }
     }
     Ok(Ask::done())
 }
 
 pub(super) async fn end_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let EndRequest { site, how, since, preview } = ask.read::<EndRequest>().await?;
+    let RemoveSiteReq { site, how, since, preview } = ask.read::<RemoveSiteReq>().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     if preview {
         let since = since.unwrap_or_else(|| call.registry().now());
-        return Ask::json(&call.registry().outlook(permit, &site, since).await?);
+        return Ask::json(&RemovalAnswer::Preview(call.registry().outlook(permit, &site, since).await?));
     }
     let ending = match how {
-        How::Retired => Ending::Retired,
-        How::Compromised => Ending::Compromised { since: since.unwrap_or_else(|| call.registry().now()) },
+        RemovalReason::Retired => Ending::Retired,
+        RemovalReason::Compromised => Ending::Compromised { since: since.unwrap_or_else(|| call.registry().now()) },
     };
-    Ask::json(&call.registry().end_site(permit, &site, ending, &call.id).await?)
+    Ask::json(&RemovalAnswer::Removed(call.registry().end_site(permit, &site, ending, &call.id).await?))
 }
 
 pub(super) async fn suspend_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let SiteRequest { site } = ask.read().await?;
+    let NamedSite { site } = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     call.registry().suspend_site(permit, &site, &call.id).await?;
     Ok(Ask::done())
 }
 
 pub(super) async fn leave_mesh(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let NoRequest {} = ask.read().await?;
+    let LeaveReq {} = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     let by = call.registry().leave_mesh(permit, &call.id).await?;
-    Ask::json(&json!({ "by": by }))
+    Ask::json(&LeaveReceipt { by })
 }
 
 pub(super) async fn ask_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let RootRequest { act, site, since } = ask.read().await?;
+    let RootActionReq { act, site, since } = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     let act = match act {
-        Asked::Renew => RootAct::Renew,
-        Asked::Authority => RootAct::Authority,
-        Asked::Retire => RootAct::Retire,
-        Asked::Revoke => RootAct::Revoke { since: since.unwrap_or_else(|| call.registry().now()) },
-        Asked::Reinstate => RootAct::Reinstate,
+        RootAction::Renew => RootAct::Renew,
+        RootAction::Authority => RootAct::Authority,
+        RootAction::Retire => RootAct::Retire,
+        RootAction::Revoke => RootAct::Revoke { since: since.unwrap_or_else(|| call.registry().now()) },
+        RootAction::Reinstate => RootAct::Reinstate,
     };
     let request = call.registry().ask_root(permit, act, &site, &call.id).await?;
-    Ask::json(&json!({ "request": request.to_string(), "asks": request.lines() }))
+    Ask::json(&RootSigningRequest { request: request.to_string(), asks: request.lines() })
 }
 
 pub(super) async fn hear_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    // A verdict names what stands, which may be much; and it was signed far away from here.
-    let SignedRequest { signed } = ask.read_within(MAX_TEXT + 1024).await?;
+    // A signed revocation lists the records that stay valid, so it can exceed the usual body limit.
+    let RootSignedReq { signed } = ask.read_within(MAX_TEXT + 1024).await?;
     let signed: Signed =
         signed.parse().map_err(|why: crate::mesh::root::NoWords| error::bad_request(why.to_string()))?;
     let (call, permit) = (ask.call, ask.administrator()?);
     let said = call.registry().hear_root(permit, signed, &call.id).await?;
-    Ask::json(&json!({ "said": said }))
+    Ask::json(&RootApplied { said })
 }

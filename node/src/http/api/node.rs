@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use protocol::record::{NotARecordId, RecordId};
-use protocol::{Digest, ProjectName, RepositoryName, Tag};
-use serde::Deserialize;
-use serde_json::json;
+use protocol::record::RecordId;
+use protocol::{ProjectName, RepositoryName, Tag};
+use wire::history::{ChosenManifest, ChosenRecord, ConflictResolution, VersionReq};
+use wire::node::{AuditVerification, NodeStatus, SnapshotReport};
 
 use super::ask::Ask;
 use super::error;
@@ -17,14 +17,14 @@ use crate::http::call::Call;
 use crate::http::error::Error;
 use crate::http::query::Query;
 use crate::policy::AdminPermit;
-use crate::registry::maintenance::{Haste, Status};
+use crate::registry::maintenance::Haste;
 use crate::registry::untagged::Untagged;
 use storage::meta::Choice;
 
 pub(super) async fn get_node_status(ask: &Ask<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
     let status = call.registry().status(permit).await?;
-    Ask::json(&Status { silent_proxy: call.app.silent_proxy(), ..status })
+    Ask::json(&NodeStatus { silent_proxy: call.app.silent_proxy(), ..status })
 }
 
 pub(super) async fn collect_garbage(ask: &Ask<'_>) -> Result<Response, Error> {
@@ -41,12 +41,13 @@ pub(super) async fn scrub_node(ask: &Ask<'_>) -> Result<Response, Error> {
 pub(super) async fn snapshot_node(ask: &Ask<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
     let at = Box::pin(call.registry().snapshot(permit)).await?;
-    Ask::json(&json!({ "snapshot": at }))
+    Ask::json(&SnapshotReport { snapshot: at })
 }
 
 pub(super) async fn verify_audit(ask: &Ask<'_>) -> Result<Response, Error> {
     let (call, permit) = (ask.call, ask.administrator()?);
-    Ask::json(&Box::pin(call.registry().verify_audit(permit)).await.map_err(Error::internal)?)
+    let found = Box::pin(call.registry().verify_audit(permit)).await.map_err(Error::internal)?;
+    Ask::json(&AuditVerification::from(found))
 }
 
 pub(super) async fn get_tag_history(ask: &Ask<'_>) -> Result<Response, Error> {
@@ -60,73 +61,36 @@ pub(super) async fn list_conflicts(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn decide_conflict(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let asked: DecideRequest = ask.read().await?;
+    let asked: VersionReq = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     match asked {
-        DecideRequest { repository: Some(repository), tag: Some(tag), digest: Some(digest), record: None } => {
-            decide(call, permit, repository, tag, Choice::Head(digest)).await
+        VersionReq { repository: Some(repository), tag: Some(tag), digest: Some(digest), record: None } => {
+            let digest = call.registry().decide_tag(permit, repository, tag, Choice::Head(digest), &call.id).await?;
+            Ask::json(&ConflictResolution::Manifest(ChosenManifest { digest }))
         }
-        DecideRequest { repository: None, tag: None, digest: None, record: Some(record) } => {
-            call.registry().choose_head(permit, record.0, &call.id).await?;
-            Ask::json(&json!({ "record": record.0.to_string() }))
+        VersionReq { repository: None, tag: None, digest: None, record: Some(record) } => {
+            let record: RecordId = record.parse().map_err(|error| error::bad_request(format!("record: {error}")))?;
+            call.registry().choose_head(permit, record, &call.id).await?;
+            Ask::json(&ConflictResolution::Record(ChosenRecord { record: record.to_string() }))
         }
-        DecideRequest { .. } => Err(error::bad_request(
-            "either repository, tag and digest: what the tag shall name; or record: the side to keep",
-        )),
+        VersionReq { .. } => Err(error::bad_request("set either repository, tag and digest, or only record")),
     }
 }
 
 pub(super) async fn undelete(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let asked: DecideRequest = ask.read().await?;
+    let asked: VersionReq = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     match asked {
-        DecideRequest { repository: Some(repository), tag: Some(tag), digest: None, record: None } => {
-            decide(call, permit, repository, tag, Choice::Last).await
+        VersionReq { repository: Some(repository), tag: Some(tag), digest: None, record: None } => {
+            let digest = call.registry().decide_tag(permit, repository, tag, Choice::Last, &call.id).await?;
+            Ask::json(&ChosenManifest { digest })
         }
-        DecideRequest { repository: Some(repository), tag: None, digest: Some(digest), record: None } => {
+        VersionReq { repository: Some(repository), tag: None, digest: Some(digest), record: None } => {
             Box::pin(call.registry().undelete_manifest(permit, &repository, &digest, &call.id)).await?;
-            Ask::json(&json!({ "digest": digest }))
+            Ask::json(&ChosenManifest { digest })
         }
-        DecideRequest { .. } => Err(error::bad_request("repository, and either tag or digest: what is to come back")),
+        VersionReq { .. } => Err(error::bad_request("set repository, and either tag or digest")),
     }
-}
-
-/// What a tag shall name, or what shall come back.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct DecideRequest {
-    #[serde(default)]
-    repository: Option<RepositoryName>,
-    #[serde(default)]
-    tag: Option<Tag>,
-    #[serde(default)]
-    digest: Option<Digest>,
-    #[serde(default)]
-    record: Option<Named>,
-}
-
-/// A record by its name in text, as lists show it.
-#[derive(Debug, Deserialize)]
-#[serde(try_from = "String")]
-struct Named(RecordId);
-
-impl TryFrom<String> for Named {
-    type Error = NotARecordId;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse().map(Self)
-    }
-}
-
-async fn decide(
-    call: &Call,
-    permit: &AdminPermit,
-    repository: RepositoryName,
-    tag: Tag,
-    choice: Choice,
-) -> Result<Response, Error> {
-    let digest = call.registry().decide_tag(permit, repository, tag, choice, &call.id).await?;
-    Ask::json(&json!({ "digest": digest }))
 }
 
 /// How garbage is to be collected, and which untagged manifests first.
@@ -139,9 +103,7 @@ fn garbage(query: &Query<'_>) -> Result<(Haste, Option<Untagged>), Error> {
     let (older_than, project) = (query.one("older_than")?, query.one("project")?);
     if !flag(query, "untagged")? {
         return match older_than.or(project) {
-            Some(_) => {
-                Err(error::bad_request("older_than and project say which untagged manifests go: add untagged=true"))
-            }
+            Some(_) => Err(error::bad_request("older_than and project select untagged manifests: add untagged=true")),
             None => Ok((haste, None)),
         };
     }
@@ -166,7 +128,7 @@ fn truth(what: &str, text: Option<&str>) -> Result<bool, Error> {
     match text {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
-        Some(_) => Err(error::bad_request(format!("{what} is \"true\" or \"false\""))),
+        Some(_) => Err(error::bad_request(format!("{what} must be \"true\" or \"false\""))),
     }
 }
 
@@ -178,6 +140,6 @@ fn count(query: &Query<'_>, name: &'static str, default: usize, most: usize) -> 
     let Some(text) = query.one(name)? else { return Ok(default) };
     match text.parse() {
         Ok(number) if (1..=most).contains(&number) => Ok(number),
-        Ok(_) | Err(_) => Err(error::bad_request(format!("{name} is a number from 1 to {most}"))),
+        Ok(_) | Err(_) => Err(error::bad_request(format!("{name} must be a number from 1 to {most}"))),
     }
 }

@@ -1,38 +1,87 @@
 //! The OpenAPI document of the administration interface, made from the table of routes.
 
+use schemars::Schema;
 use schemars::generate::{SchemaGenerator, SchemaSettings};
+use schemars::transform::RecursiveTransform;
 use serde_json::{Map, Value, json};
+use wire::errors::ErrorBody;
 
 use super::route::{Answer, Holds, Listing, Need, PREFIX, Param, Route, of, status};
 use super::table;
 
-/// The body of every error.
-#[derive(schemars::JsonSchema)]
-#[allow(dead_code, reason = "only its schema is used")]
-struct Errors {
-    errors: Vec<ErrorEntry>,
+/// An error response that operations share by reference.
+struct SharedError {
+    status: &'static str,
+    name: &'static str,
+    description: &'static str,
+    applies: fn(&Route) -> bool,
 }
 
-#[derive(schemars::JsonSchema)]
-#[allow(dead_code, reason = "only its schema is used")]
-struct ErrorEntry {
-    /// A word for programs.
-    code: String,
-    /// For people.
-    message: String,
-}
+const ERRORS: [SharedError; 9] = [
+    SharedError {
+        status: "400",
+        name: "BadRequest",
+        description: "The request is invalid.",
+        applies: |route| route.body.is_some() || route.listing != Listing::No || !route.params.is_empty(),
+    },
+    SharedError {
+        status: "401",
+        name: "Unauthorized",
+        description: "Credentials are missing or wrong.",
+        applies: |route| route.need != Need::Nothing,
+    },
+    SharedError {
+        status: "403",
+        name: "Forbidden",
+        description: "The account lacks the permission.",
+        applies: |route| route.need != Need::Nothing,
+    },
+    SharedError {
+        status: "404",
+        name: "NotFound",
+        description: "The object does not exist, or the caller may not see it.",
+        applies: |route| route.variables().next().is_some(),
+    },
+    SharedError {
+        status: "409",
+        name: "Conflict",
+        description: "The object already exists, or was changed meanwhile.",
+        applies: |route| matches!(route.method, "POST" | "PUT") && route.body.is_some(),
+    },
+    SharedError {
+        status: "412",
+        name: "PreconditionFailed",
+        description: "The object can't be deleted in its current state.",
+        applies: |route| route.method == "DELETE",
+    },
+    SharedError {
+        status: "422",
+        name: "InvalidParameter",
+        description: "A parameter is out of range.",
+        applies: |route| route.listing != Listing::No || route.variables().next().is_some(),
+    },
+    SharedError {
+        status: "429",
+        name: "TooManyRequests",
+        description: "Too many lists and searches are running.",
+        applies: |route| route.surveys,
+    },
+    SharedError { status: "500", name: "InternalError", description: "The node failed.", applies: |_| true },
+];
 
-/// The document, of a node of this version.
+/// The document of a node of this version.
 pub(crate) fn document(version: &str) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.definitions_path = "/components/schemas".into();
         settings.meta_schema = None;
     });
-    let mut generator = settings.into_generator();
-    let errors = of::<Errors>(&mut generator).to_value();
+    let mut generator = settings.with_transform(RecursiveTransform(omit_null_default)).into_generator();
+    let content = json!({ "application/json": { "schema": of::<ErrorBody>(&mut generator) } });
+    let errors =
+        ERRORS.map(|error| (error.name.to_owned(), json!({ "description": error.description, "content": content })));
     let mut paths = Map::new();
     for route in table::all() {
-        let operation = operation(route, &mut generator, &errors);
+        let operation = operation(route, &mut generator);
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
         path[route.method.to_ascii_lowercase()] = operation;
     }
@@ -48,6 +97,7 @@ pub(crate) fn document(version: &str) -> Value {
         "paths": paths,
         "components": {
             "schemas": generator.take_definitions(true),
+            "responses": Map::from_iter(errors),
             "securitySchemes": {
                 "basic": { "type": "http", "scheme": "basic" },
                 "bearer": { "type": "http", "scheme": "bearer" },
@@ -57,21 +107,27 @@ pub(crate) fn document(version: &str) -> Value {
     })
 }
 
-fn operation(route: &Route, generator: &mut SchemaGenerator, errors: &Value) -> Value {
+/// `"default": null` adds nothing to an optional field.
+fn omit_null_default(schema: &mut Schema) {
+    if schema.get("default").is_some_and(Value::is_null) {
+        schema.remove("default");
+    }
+}
+
+fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let mut parameters: Vec<_> = route.variables().map(path_parameter).collect();
     if route.path.contains("{project_name_or_id}") {
         parameters.push(json!({
             "name": "X-Is-Resource-Name", "in": "header", "schema": { "type": "boolean", "default": false },
-            "description": "Whether a project of digits is a name and not a number.",
+            "description": "Whether a project given in digits is a name rather than an ID.",
         }));
     }
     parameters.extend(route.params.iter().chain(&route.last_param).map(query_parameter));
     parameters.extend(list_parameters(route.listing));
     let mut responses = Map::new();
     responses.insert(status(route).as_str().to_owned(), success(route, generator));
-    for (status, meaning) in refusals(route) {
-        let content = json!({ "application/json": { "schema": errors } });
-        responses.insert(status.to_owned(), json!({ "description": meaning, "content": content }));
+    for SharedError { status, name, .. } in ERRORS.into_iter().filter(|error| (error.applies)(route)) {
+        responses.insert(status.to_owned(), json!({ "$ref": format!("#/components/responses/{name}") }));
     }
     let mut operation = json!({
         "operationId": route.operation,
@@ -111,9 +167,9 @@ fn list_parameters(listing: Listing) -> Vec<Value> {
     let mut parameters = Vec::new();
     if listing == Listing::Queried {
         let text = json!({ "type": "string" });
-        let q = "Which items: k=v, k=~v, k=[min~max], k={v1 v2}, k=(v1 v2), between commas.";
+        let q = "Filters: k=v, k=~v, k=[min~max], k={v1 v2}, k=(v1 v2), separated by commas.";
         parameters.push(json!({ "name": "q", "in": "query", "schema": text, "description": q }));
-        let sort = "In what order: key,-key.";
+        let sort = "Sort order: key,-key.";
         parameters.push(json!({ "name": "sort", "in": "query", "schema": text, "description": sort }));
     }
     if listing != Listing::No {
@@ -126,7 +182,7 @@ fn list_parameters(listing: Listing) -> Vec<Value> {
 }
 
 fn success(route: &Route, generator: &mut SchemaGenerator) -> Value {
-    let mut response = json!({ "description": "It went well." });
+    let mut response = json!({ "description": "Success." });
     let content = match route.answer {
         Answer::Empty => None,
         Answer::Json(schema) => Some(("application/json", schema(generator).to_value())),
@@ -142,43 +198,14 @@ fn success(route: &Route, generator: &mut SchemaGenerator) -> Value {
     if route.listing != Listing::No {
         response["headers"] = json!({
             "X-Total-Count": { "schema": { "type": "integer" }, "description": "Number of items of the whole list." },
-            "Link": { "schema": { "type": "string" }, "description": "The pages before and after." },
+            "Link": { "schema": { "type": "string" }, "description": "Links to the previous and next page." },
         });
     }
     if route.created {
         response["headers"] =
-            json!({ "Location": { "schema": { "type": "string" }, "description": "Where what was made is." } });
+            json!({ "Location": { "schema": { "type": "string" }, "description": "The URL of the new object." } });
     }
     response
-}
-
-fn refusals(route: &Route) -> Vec<(&'static str, &'static str)> {
-    let mut all = Vec::new();
-    let asks = route.body.is_some() || route.listing != Listing::No || !route.params.is_empty();
-    if asks {
-        all.push(("400", "The request can't be read."));
-    }
-    if route.need != Need::Nothing {
-        all.push(("401", "A login would help."));
-        all.push(("403", "This account may not."));
-    }
-    if route.variables().next().is_some() {
-        all.push(("404", "It is not there."));
-    }
-    if matches!(route.method, "POST" | "PUT") && route.body.is_some() {
-        all.push(("409", "It is there already."));
-    }
-    if route.method == "DELETE" {
-        all.push(("412", "Something else has to be done first."));
-    }
-    if route.listing != Listing::No || route.variables().next().is_some() {
-        all.push(("422", "A parameter is out of its range."));
-    }
-    if route.surveys {
-        all.push(("429", "Too many lists and searches are asked for at once."));
-    }
-    all.push(("500", "This node failed."));
-    all
 }
 
 /// What it takes, in words.
@@ -241,6 +268,33 @@ mod tests {
             let operation = &document["paths"][route.path][route.method.to_ascii_lowercase()];
             assert_eq!(operation["operationId"], route.operation);
         }
+    }
+
+    /// Whether a schema accepts any JSON, or is a list, map or choice of such schemas.
+    fn is_untyped(schema: &Value) -> bool {
+        let mut choices = ["anyOf", "oneOf"].iter().filter_map(|key| schema[key].as_array()).flatten();
+        let is_open_object = schema["type"] == "object" && schema.get("properties").is_none();
+        ["$ref", "type", "anyOf", "oneOf"].iter().all(|key| schema.get(key).is_none())
+            || choices.any(is_untyped)
+            || schema.get("items").is_some_and(is_untyped)
+            || (is_open_object && is_untyped(&schema["additionalProperties"]))
+    }
+
+    #[test]
+    fn every_body_and_answer_has_a_type() {
+        let mut generator = SchemaGenerator::default();
+        for schema in [of::<Value>, of::<Vec<Value>>, of::<Map<String, Value>>, of::<Option<Value>>] {
+            assert!(is_untyped(schema(&mut generator).as_value()));
+        }
+        let untyped = table::all().iter().filter(|route| {
+            let answer = match route.answer {
+                Answer::Json(schema) | Answer::List(schema) => Some(schema),
+                Answer::Empty | Answer::Text | Answer::File => None,
+            };
+            route.body.into_iter().chain(answer).any(|schema| is_untyped(schema(&mut generator).as_value()))
+        });
+        // The form of this document is defined by the OpenAPI specification.
+        assert_eq!(untyped.map(|route| route.path).collect::<Vec<_>>(), ["/mesh/openapi.json"]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Images of other registries: fetched ahead, and what would be done at a pull. No state.
 
 use protocol::{Reference, RepositoryName};
-use serde_json::json;
+use wire::images::{PullExplanation, PullUpstream};
 
 use crate::http::Response;
 use crate::http::api::ask::Ask;
@@ -18,10 +18,10 @@ fn image(ask: &Ask<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Refer
     let named = text.split_once('@').or_else(|| text.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')));
     let (name, reference) = named.unwrap_or((text, "latest"));
     let wrong = |what: &str| {
-        error::bad_request(format!("image is PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST: {what}"))
+        error::bad_request(format!("image must be PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST: {what}"))
     };
-    let repository: RepositoryName = name.parse().map_err(|_| wrong("the name is none"))?;
-    let reference = reference.parse().map_err(|_| wrong("the tag or digest is none"))?;
+    let repository: RepositoryName = name.parse().map_err(|_| wrong("the name is invalid"))?;
+    let reference = reference.parse().map_err(|_| wrong("the tag or digest is invalid"))?;
     if repository.project() != *permit.name() {
         return Err(wrong("it is in another project"));
     }
@@ -50,7 +50,7 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
     let permit = ask.project()?;
     let (repository, reference) = image(ask, permit)?;
     let Reference::Tag(tag) = reference else {
-        return Err(error::bad_request("what a digest names never changes: ask about a tag"));
+        return Err(error::bad_request("the content of a digest never changes: ask about a tag"));
     };
     let why = ask.call.registry().why_pull(permit, &repository, &tag).await?;
     let then = match &why.plan {
@@ -64,14 +64,14 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
         }
     };
     let upstreams: Vec<_> =
-        why.upstreams.iter().map(|(name, rests)| json!({ "name": name, "left_alone": rests })).collect();
+        why.upstreams.iter().map(|(name, rests)| PullUpstream { name: name.clone(), left_alone: *rests }).collect();
     let known = why.plan.as_ref().and_then(|plan| plan.known);
-    Ask::json(&json!({
-        "image": format!("{repository}:{tag}"),
-        "upstreams": upstreams,
-        "digest": known.map(|(digest, _)| digest),
-        "asked_seconds_ago": known.map(|(_, age)| age.as_secs()),
-        "is_here": why.plan.as_ref().is_none_or(|plan| plan.is_here),
-        "then": then,
-    }))
+    Ask::json(&PullExplanation {
+        image: format!("{repository}:{tag}"),
+        upstreams,
+        digest: known.map(|(digest, _)| digest),
+        asked_seconds_ago: known.map(|(_, age)| age.as_secs()),
+        is_here: why.plan.as_ref().is_none_or(|plan| plan.is_here),
+        then,
+    })
 }
