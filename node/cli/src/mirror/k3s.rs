@@ -49,7 +49,7 @@ fn with_value(text: &str, path: &[&str], value: &Value) -> Result<String, String
     if read(&added).is_ok_and(|now| Some(&now) == wanted.as_object()) {
         return Ok(added);
     }
-    Err(format!("the file uses unsupported YAML syntax: {by_hand}"))
+    Err(format!("the file uses uncommon YAML syntax: {by_hand}"))
 }
 
 fn says_something(line: &str) -> bool {
