@@ -487,6 +487,12 @@ fn glance(mesh: &Value) -> String {
         words::count(inside as u64, "site", "sites"),
         words::count(mesh["records"].as_u64().unwrap_or_default(), "record", "records")
     ));
+    let older = mesh["level_held_back_by"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let older = older.collect::<Vec<_>>().join(", ");
+    if !older.is_empty() {
+        let (level, older) = (&mesh["level"], plain::line(&older));
+        text.push_str(&format!("mesh level {level}, held back by {older} (older version, or not heard from yet)\n"));
+    }
     let lag = |site: &&Value| site.pointer("/status/lag").and_then(Value::as_u64).unwrap_or(0);
     let others = sites.iter().filter(|site| is_in(site) && site["fresh"] == true && site["here"] != true);
     if let Some(worst) = others.filter(|site| lag(site) > 0).max_by_key(lag) {

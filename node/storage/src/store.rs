@@ -162,7 +162,7 @@ pub enum Spared {
 fn nothing_written<T>(outcome: &Result<T, MetaError>, written: impl FnOnce(&T) -> bool) -> bool {
     match outcome {
         Ok(answer) => !written(answer),
-        Err(MetaError::Full | MetaError::Busy) => true,
+        Err(MetaError::Full | MetaError::Busy | MetaError::Level(_)) => true,
         Err(MetaError::ReadOnly(_) | MetaError::Damaged(_) | MetaError::Engine(_)) => false,
     }
 }

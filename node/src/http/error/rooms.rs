@@ -170,6 +170,7 @@ impl From<MetaError> for Error {
             MetaError::ReadOnly(cause) => Self::read_only(cause),
             MetaError::Full => Self::full(&error),
             MetaError::Busy => Self::unavailable(1, "too many writes are waiting; try again shortly"),
+            MetaError::Level(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string()),
             MetaError::Damaged(_) | MetaError::Engine(_) => Self::internal(&error),
         }
     }

@@ -76,6 +76,9 @@ pub enum MetaError {
     /// A row that can't be read back. Run `portolan rebuild-index`.
     #[error("metadata is damaged: {0}")]
     Damaged(String),
+    /// Refused because the sites of the mesh run different versions; nothing was written.
+    #[error(transparent)]
+    Level(#[from] protocol::trust::LevelRefusal),
     /// The engine failed.
     #[error("the metadata engine failed: {0}")]
     Engine(String),

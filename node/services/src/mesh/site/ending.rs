@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{Action, Incarnation, Kind, Position, Record, RecordId, RecordKey, ScopeId};
+use protocol::record::{Action, Incarnation, Kind, Position, Record, RecordId, RecordKey, ScopeId, ValueLayout as _};
 use protocol::trust::{
     Compromise, Endorsement, Handshake, Lists, MAX_ENDORSED, Revocation, Suspension, Target, Trust, Verdict,
     list_digest,
 };
 use protocol::view::Topic;
-use protocol::{Timestamp, canonical};
 use serde::Serialize;
 use serde_json::json;
 
@@ -116,7 +116,7 @@ impl Site {
         };
         let mut told = Some(told(Operation::Delete, site, Some(how)));
         for verdict in verdicts {
-            let value = canonical::encode(&Revocation { target: Target::Node(node), verdict });
+            let value = Revocation { target: Target::Node(node), verdict }.to_bytes();
             let topic = self.topic(Kind::REVOCATION, &node);
             self.store.meta().testify(topic, Some(value), self.store.due(), act.clone(), told.take()).await?;
         }
@@ -217,7 +217,7 @@ impl Site {
             let parts: Vec<&[RecordId]> =
                 if records.is_empty() { vec![&[]] } else { records.chunks(MAX_ENDORSED).collect() };
             for (number, part) in (0_u32..).zip(parts) {
-                let value = canonical::encode(&Endorsement { node, list, records: part.to_vec() });
+                let value = Endorsement { node, list, records: part.to_vec() }.to_bytes();
                 let key = [&list.to_le_bytes()[..], &number.to_le_bytes()].concat();
                 let topic =
                     Topic { scope, kind: Kind::ENDORSEMENT, key: RecordKey::hash(blake3::hash(&key).as_bytes()) };
@@ -252,7 +252,7 @@ impl Site {
         }
         let suspension = Suspension { node, lifted: false, last: self.places_of(node).await? };
         let told = told(Operation::Update, site, Some(json!({ "suspended": true })));
-        let (topic, value) = (self.topic(Kind::SUSPENSION, &node), canonical::encode(&suspension));
+        let (topic, value) = (self.topic(Kind::SUSPENSION, &node), suspension.to_bytes());
         self.store.meta().testify(topic, Some(value), self.store.due(), act, Some(told)).await?;
         let is_suspended = self.records.trust().is_suspended(&node);
         if is_suspended { Ok(()) } else { Err(MeshError::NotSuspended(site.into())) }

@@ -101,6 +101,10 @@ pub struct MeshShown {
     pub refused_by: Vec<String>,
     /// What an operator should know, a line each: who is away, and whether this site is cut off.
     pub notes: Vec<String>,
+    /// The level of the mesh: which forms of records may be written.
+    pub level: u32,
+    /// Sites that read a lower level than others, and need an upgrade.
+    pub level_held_back_by: Vec<String>,
     /// All sites ever let in.
     pub sites: Vec<SiteShown>,
 }
@@ -182,7 +186,10 @@ impl Site {
         let fingerprint = format!("{:016x}", picture.as_ref().map_or(0, |picture| picture.fingerprint));
         let agreed = picture.as_ref().and_then(|picture| Some(picture.agreed?.as_secs()));
         let named = |node: &NodeKey| newest(&trust, node).map(|grant| grant.site.clone());
+        let levels = trust.levels(self.store.meta().author());
         let mut shown = MeshShown {
+            level: levels.level().0,
+            level_held_back_by: levels.held_back_by(),
             alone: picture.as_ref().and_then(|picture| Some(picture.alone?.as_secs())),
             refused_by: picture.iter().flat_map(|picture| &picture.refused_by).filter_map(named).collect(),
             notes: Vec::new(),
@@ -290,6 +297,8 @@ mod tests {
 
     fn notes(alone: Option<u64>, refused_by: &[&str], sites: Vec<SiteShown>) -> Vec<String> {
         let mut shown = MeshShown {
+            level: 1,
+            level_held_back_by: Vec::new(),
             root: String::new(),
             root_is_here: false,
             site: "here".into(),

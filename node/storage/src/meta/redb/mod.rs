@@ -43,7 +43,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol::identity::NodeKey;
-use protocol::record::{Held, RecordId, ScopeId};
+use protocol::record::{FormatLevel, Held, RecordId, ScopeId};
 use protocol::seam::{Access, FileSystem};
 use protocol::trust::Trust;
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
@@ -206,6 +206,7 @@ fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Resul
     }
     check_author(&mut writing)?;
     writing.trust_again()?;
+    writing.trust.levels(author.key()).check_start()?;
     if format.is_some_and(|format| format < FORMAT) {
         writing.upgrade(&transaction)?;
     }
@@ -214,7 +215,8 @@ fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Resul
     if !membership.chain.is_empty() {
         writing.take_in(&membership.chain, Timestamp(0))?;
     }
-    let program = env!("CARGO_PKG_VERSION").as_bytes();
+    let program = format!("{} level {}", env!("CARGO_PKG_VERSION"), FormatLevel::CURRENT);
+    let program = program.as_bytes();
     if writing.tables.settings.raw(PROGRAM_SETTING.as_bytes())?.as_deref() != Some(program) {
         writing.read_again()?;
         writing.tables.settings.put_raw(PROGRAM_SETTING.as_bytes(), program)?;
