@@ -1,6 +1,7 @@
 //! Descriptors: how one piece of content points at another (image-spec `descriptor.md`).
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -25,6 +26,23 @@ pub struct Descriptor {
     /// Free text by key.
     #[serde(default, deserialize_with = "or_none", skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
+}
+
+impl Descriptor {
+    /// Narrows a descriptor of `oci-spec`, which takes any text as a media type and any algorithm in a digest.
+    pub(crate) fn narrow(wide: &oci_spec::image::Descriptor) -> Result<Self, String> {
+        Ok(Self {
+            media_type: parsed(wide.media_type())?,
+            digest: parsed(wide.digest())?,
+            size: wide.size(),
+            artifact_type: wide.artifact_type().as_ref().map(parsed).transpose()?,
+            annotations: wide.annotations().clone().into_iter().flatten().collect(),
+        })
+    }
+}
+
+fn parsed<T: FromStr<Err: ToString>>(text: impl AsRef<str>) -> Result<T, String> {
+    text.as_ref().parse().map_err(|error: T::Err| error.to_string())
 }
 
 /// Writers in Go say `null` for a map without entries.

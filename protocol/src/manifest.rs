@@ -3,9 +3,16 @@
 //! A [`Manifest`] exists only when the body is one of the four kinds a registry stores (OCI image manifest and index,
 //! Docker schema 2 manifest and list), says so itself, and can't be read as another (CVE-2021-41190). The exact bytes
 //! stay with the caller: nothing here is ever written back.
+//!
+//! The content is read by the types of `oci-spec`. This file decides which of them applies, and narrows their digests
+//! and media types to ours.
+
+mod lenient;
 
 use std::collections::BTreeMap;
 
+use oci_spec::image::{self as oci, ImageIndex, ImageManifest};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
 use crate::descriptor::Descriptor;
@@ -127,22 +134,28 @@ pub enum ManifestError {
     },
 }
 
+fn shape(error: impl ToString) -> ManifestError {
+    ManifestError::Shape(error.to_string())
+}
+
+/// What a body says it is, and which members it has; in the order of `lenient::MANIFEST`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Raw {
+struct Outline {
     schema_version: Option<u64>,
     media_type: Option<MediaType>,
     artifact_type: Option<MediaType>,
-    config: Option<Descriptor>,
-    layers: Option<Vec<Descriptor>>,
+    config: Option<IgnoredAny>,
+    layers: Option<Vec<IgnoredAny>>,
     #[serde(default)]
     manifests: Children,
-    subject: Option<Descriptor>,
-    #[serde(default)]
-    annotations: Option<BTreeMap<String, String>>,
+    #[serde(rename = "subject")]
+    _subject: Option<IgnoredAny>,
+    #[serde(rename = "annotations")]
+    _annotations: Option<IgnoredAny>,
     // Present in schema 1 only.
-    fs_layers: Option<serde::de::IgnoredAny>,
-    signatures: Option<serde::de::IgnoredAny>,
+    fs_layers: Option<IgnoredAny>,
+    signatures: Option<IgnoredAny>,
 }
 
 /// What stands under `manifests`. Writers in Go say `null` for a list without entries, and readers in Go take it for one.
@@ -151,7 +164,7 @@ enum Children {
     #[default]
     Absent,
     Null,
-    Listed(Vec<Descriptor>),
+    Listed(Vec<IgnoredAny>),
 }
 
 impl<'de> Deserialize<'de> for Children {
@@ -182,45 +195,58 @@ impl Manifest {
             return Err(ManifestError::TooLarge { found: body.len() });
         }
         json::check_names(body, JSON_LIMITS, NAMES).map_err(ManifestError::Json)?;
-        let raw: Raw = serde_json::from_slice(body).map_err(|e| ManifestError::Shape(e.to_string()))?;
-        let kind = Self::kind_of(&raw, content_type)?;
-        Self::check_shape(&raw, kind)?;
-        // BuildKit keeps its cache as an index of layers, and of a config of its own type.
-        let is_manifest = |named: &Descriptor| ManifestKind::from_media_type(named.media_type.as_str()).is_some();
-        let listed = match raw.manifests {
-            Children::Absent | Children::Null => Vec::new(),
-            Children::Listed(listed) => listed,
+        let outline: Outline = serde_json::from_slice(body).map_err(shape)?;
+        let kind = Self::kind_of(&outline, content_type)?;
+        Self::check_shape(&outline, kind)?;
+        let found = match outline.manifests {
+            Children::Listed(listed) => listed.len(),
+            Children::Absent | Children::Null => outline.layers.map_or(0, |layers| layers.len()),
         };
-        let (manifests, others): (Vec<_>, Vec<_>) = listed.into_iter().partition(is_manifest);
-        let manifest = Self {
-            kind,
-            artifact_type: raw.artifact_type,
-            config: raw.config,
-            layers: raw.layers.unwrap_or(others),
-            manifests,
-            subject: raw.subject,
-            annotations: raw.annotations.unwrap_or_default(),
-        };
-        let found = manifest.layers.len() + manifest.manifests.len();
         if found > MAX_DESCRIPTORS {
             return Err(ManifestError::TooManyDescriptors { found });
         }
-        Ok(manifest)
+        Self::read(body, kind, outline.artifact_type)
     }
 
-    fn kind_of(raw: &Raw, content_type: Option<&MediaType>) -> Result<ManifestKind, ManifestError> {
+    fn read(body: &[u8], kind: ManifestKind, artifact_type: Option<MediaType>) -> Result<Self, ManifestError> {
+        let (index, image): (ImageIndex, ImageManifest);
+        let (config, listed, subject, annotations) = if kind.is_index() {
+            index = lenient::read(body).map_err(shape)?;
+            (None, index.manifests(), index.subject(), index.annotations())
+        } else {
+            image = lenient::read(body).map_err(shape)?;
+            (Some(image.config()), image.layers(), image.subject(), image.annotations())
+        };
+        let narrow = |named: &oci::Descriptor| Descriptor::narrow(named).map_err(ManifestError::Shape);
+        let listed: Vec<Descriptor> = listed.iter().map(narrow).collect::<Result<_, _>>()?;
+        // BuildKit keeps its cache as an index of layers, and of a config of its own type.
+        let is_child =
+            |named: &Descriptor| kind.is_index() && ManifestKind::from_media_type(named.media_type.as_str()).is_some();
+        let (manifests, layers) = listed.into_iter().partition(is_child);
+        Ok(Self {
+            kind,
+            artifact_type,
+            config: config.map(narrow).transpose()?,
+            layers,
+            manifests,
+            subject: subject.as_ref().map(narrow).transpose()?,
+            annotations: annotations.clone().into_iter().flatten().collect(),
+        })
+    }
+
+    fn kind_of(outline: &Outline, content_type: Option<&MediaType>) -> Result<ManifestKind, ManifestError> {
         let schema1 =
             |m: &MediaType| [media_type::DOCKER_SCHEMA1, media_type::DOCKER_SCHEMA1_SIGNED].contains(&m.as_str());
         if content_type.is_some_and(schema1)
-            || raw.schema_version == Some(1)
-            || raw.fs_layers.is_some()
-            || raw.signatures.is_some()
+            || outline.schema_version == Some(1)
+            || outline.fs_layers.is_some()
+            || outline.signatures.is_some()
         {
             return Err(ManifestError::Schema1);
         }
         // `application/json` is what clients send that do not know better; the body then decides.
         let header = content_type.filter(|m| !matches!(m.as_str(), "application/json" | "application/octet-stream"));
-        let named = match (header, &raw.media_type) {
+        let named = match (header, &outline.media_type) {
             (Some(header), Some(body)) if header != body => {
                 return Err(ManifestError::TypeMismatch { header: header.clone(), body: body.clone() });
             }
@@ -231,26 +257,26 @@ impl Manifest {
         ManifestKind::from_media_type(named.as_str()).ok_or_else(|| ManifestError::UnknownType(named.clone()))
     }
 
-    fn check_shape(raw: &Raw, kind: ManifestKind) -> Result<(), ManifestError> {
-        if raw.schema_version != Some(2) {
+    fn check_shape(outline: &Outline, kind: ManifestKind) -> Result<(), ManifestError> {
+        if outline.schema_version != Some(2) {
             return Err(ManifestError::Shape("schemaVersion must be 2".into()));
         }
-        let is_of_image = raw.config.is_some() || raw.layers.is_some();
-        if is_of_image && matches!(raw.manifests, Children::Listed(_)) {
+        let is_of_image = outline.config.is_some() || outline.layers.is_some();
+        if is_of_image && matches!(outline.manifests, Children::Listed(_)) {
             return Err(ManifestError::Ambiguous);
         }
         // A config is what tells the two apart: only an image has one, and no index does. So lists that are not there, or are
         // null, can be empty ones without a second reading.
         if kind.is_index() {
-            if is_of_image || matches!(raw.manifests, Children::Absent) {
+            if is_of_image || matches!(outline.manifests, Children::Absent) {
                 return Err(ManifestError::Shape(
                     "an index has the member manifests, and neither config nor layers".into(),
                 ));
             }
-        } else if raw.config.is_none() {
+        } else if outline.config.is_none() {
             return Err(ManifestError::Shape("an image manifest has the member config".into()));
         }
-        if matches!(kind, ManifestKind::DockerImage | ManifestKind::DockerList) && raw.media_type.is_none() {
+        if matches!(kind, ManifestKind::DockerImage | ManifestKind::DockerList) && outline.media_type.is_none() {
             return Err(ManifestError::Shape("a Docker schema 2 manifest names its mediaType".into()));
         }
         Ok(())
@@ -418,6 +444,43 @@ mod tests {
         let m = Manifest::parse(body.as_bytes(), Some(&oci(media_type::OCI_MANIFEST))).unwrap();
         assert_eq!(m.blobs().count(), 2);
         assert_eq!(m.required_blobs().count(), 1);
+    }
+
+    #[test]
+    fn a_descriptor_is_judged_by_the_members_a_registry_acts_on() {
+        use serde_json::{Value, json};
+        let values = json!([null, 7, -1, 1.5, true, "", "a/b", [], [1], {}, { "os": "os2" }, { "a": null }, DIGEST]);
+        let digests = [("sha512", "a", 128), ("sha384", "a", 96), ("sha256", "A", 64), ("md5", "a", 32)];
+        let digests = digests.map(|(name, digit, count)| json!(format!("{name}:{}", digit.repeat(count))));
+        let good = json!({ "mediaType": "a/b", "digest": DIGEST, "size": 1 });
+        let listed = [json!("a/b"), json!(DIGEST), json!(1), json!("c/d"), json!({ "a": "b" }), json!(0)];
+        let mut cases: Vec<Value> = (0..=listed.len()).map(|count| json!(listed[..count])).collect();
+        for name in ["mediaType", "digest", "size", "artifactType", "annotations", "urls", "platform", "data", "layers"]
+        {
+            for value in values.as_array().unwrap().iter().chain(&digests).map(Some).chain([None]) {
+                let mut case = good.as_object().unwrap().clone();
+                case.remove(name);
+                case.extend(value.map(|value| (name.to_owned(), value.clone())));
+                cases.push(case.into());
+            }
+        }
+        for case in cases {
+            let expected = serde_json::from_value::<Descriptor>(case.clone()).ok();
+            for (kind, body) in [
+                (media_type::OCI_MANIFEST, json!({ "schemaVersion": 2, "config": case })),
+                (media_type::OCI_MANIFEST, json!({ "schemaVersion": 2, "config": good, "layers": [case] })),
+                (media_type::OCI_MANIFEST, json!([2, null, null, good, [case], null, null, null, null, null])),
+                (media_type::OCI_INDEX, json!({ "schemaVersion": 2, "manifests": [case] })),
+                (media_type::OCI_INDEX, json!({ "schemaVersion": 2, "manifests": null, "subject": case })),
+            ] {
+                let read = Manifest::parse(body.to_string().as_bytes(), Some(&oci(kind))).ok();
+                assert_eq!(
+                    read.map(|read| read.blobs().chain(read.subject()).last().unwrap().clone()),
+                    expected,
+                    "{body}"
+                );
+            }
+        }
     }
 
     proptest! {
