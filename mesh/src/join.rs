@@ -11,7 +11,7 @@ use bytes::Bytes;
 use protocol::broadcast::Sheet;
 use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::record::{Held, Parcel, RecordId};
+use protocol::record::{FormatLevel, Held, Parcel, RecordId};
 use protocol::trust::Trust;
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +69,11 @@ pub enum Refusal {
          data directory that has none (or by storage.key)"
     )]
     Ended,
+    /// The mesh has written records of this level, which the newcomer does not read.
+    #[error(
+        "the mesh has records of level {0}, which the joining node can't read: upgrade Portolan there and join again"
+    )]
+    TooOld(FormatLevel),
 }
 
 /// What lets a newcomer in.
@@ -133,7 +138,10 @@ pub async fn ask(link: &Link, secret: Secret, root: NodeKey, me: NodeKey) -> Res
     let (mut send, mut recv) = link.open(HEAD).await?;
     recv.allow(2 * MAX_ANSWER as u64);
     send.send(canonical::encode(&secret).into()).await?;
-    send.finish().await?;
+    // A site of the first level stops reading after the secret, and answers all the same.
+    if send.send(canonical::encode(&FormatLevel::CURRENT).into()).await.is_ok() {
+        let _ = send.finish().await;
+    }
     let frame = recv.next_within(MAX_ANSWER).await?.ok_or(NotJoined::Malformed("it is empty"))?;
     match canonical::decode(&frame).map_err(|_| NotJoined::Malformed("it can't be read"))? {
         Answer::Refused(refusal) => Err(NotJoined::Refused(refusal)),
@@ -181,22 +189,35 @@ pub async fn hear(link: &Link) -> Result<(Secret, Reply), NotJoined> {
     recv.allow(2 * MAX_ASK as u64);
     let frame = recv.next_within(MAX_ASK).await?.ok_or(NotJoined::Malformed("it is empty"))?;
     let secret = canonical::decode(&frame).map_err(|_| NotJoined::Malformed("it can't be read"))?;
-    Ok((secret, Reply(send)))
+    let reads = recv.next_within(MAX_ASK).await?.map_or(Ok(FormatLevel::FIRST), |frame| canonical::decode(&frame));
+    let reads = reads.map_err(|_| NotJoined::Malformed("its level can't be read"))?;
+    Ok((secret, Reply { send, reads }))
 }
 
 /// The way to answer a newcomer.
 #[derive(Debug)]
-pub struct Reply(crate::link::Send);
+pub struct Reply {
+    send: crate::link::Send,
+    reads: FormatLevel,
+}
 
 impl Reply {
+    /// Checks that the newcomer reads the level that the mesh requires.
+    ///
+    /// # Errors
+    /// [`Refusal::TooOld`].
+    pub fn check_level(&self, required: FormatLevel) -> Result<(), Refusal> {
+        if self.reads < required { Err(Refusal::TooOld(required)) } else { Ok(()) }
+    }
+
     /// Lets it in, tells it of others, and ends the exchange.
     ///
     /// # Errors
     /// [`Broken`], also when the chain is longer than an answer may be.
     pub async fn admit(mut self, admission: Admission, others: &Others) -> Result<(), Broken> {
-        self.0.send(Bytes::from(canonical::encode(&Answer::Admitted(admission)))).await?;
-        self.0.send(Bytes::from(canonical::encode(others))).await?;
-        self.0.finish().await
+        self.send.send(Bytes::from(canonical::encode(&Answer::Admitted(admission)))).await?;
+        self.send.send(Bytes::from(canonical::encode(others))).await?;
+        self.send.finish().await
     }
 
     /// Says no, and ends the exchange.
@@ -204,8 +225,11 @@ impl Reply {
     /// # Errors
     /// [`Broken`].
     pub async fn refuse(mut self, refusal: Refusal) -> Result<(), Broken> {
-        self.0.send(Bytes::from(canonical::encode(&Answer::Refused(refusal)))).await?;
-        self.0.finish().await
+        // A node of the first level can't decode this reason.
+        let is_unknown = self.reads == FormatLevel::FIRST && matches!(refusal, Refusal::TooOld(_));
+        let refusal = if is_unknown { Refusal::NotNow } else { refusal };
+        self.send.send(Bytes::from(canonical::encode(&Answer::Refused(refusal)))).await?;
+        self.send.finish().await
     }
 }
 
@@ -276,6 +300,34 @@ mod tests {
             let admission = Admission { root: root.key(), chain: sheets(&root.chain(2)) };
             let (chain, told) = joined(|_| Ok((admission, others))).await.unwrap();
             assert_eq!((ids(&chain), told), (ids(&root.chain(2)), Others::default()));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_newcomer_below_the_required_level_gets_a_refusal_it_can_decode() {
+        let required = FormatLevel(3);
+        for (stated, expected) in
+            [(None, Refusal::NotNow), (Some(2_u32), Refusal::TooOld(required)), (Some(3), Refusal::Waits)]
+        {
+            let wire = Wire::new(Hand::new().seam());
+            let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Join, Limits::default());
+            let newcomer = async {
+                let (mut send, mut recv) = ours.open(HEAD).await.unwrap();
+                recv.allow(MAX_ANSWER as u64);
+                send.send(vec![5; 32].into()).await.unwrap();
+                if let Some(level) = stated {
+                    send.send(canonical::encode(&level).into()).await.unwrap();
+                }
+                send.finish().await.unwrap();
+                recv.next_within(MAX_ANSWER).await.unwrap().unwrap()
+            };
+            let host = async {
+                let (_, reply) = hear(&theirs).await.unwrap();
+                let refusal = reply.check_level(required).err().unwrap_or(Refusal::Waits);
+                reply.refuse(refusal).await.unwrap();
+            };
+            let answer = soon(Box::pin(async { tokio::join!(newcomer, host).0 })).await;
+            assert_eq!(canonical::decode(&answer), Ok(Answer::Refused(expected)));
         }
     }
 

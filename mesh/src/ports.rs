@@ -46,33 +46,11 @@ pub trait BlobSource: Debug + Send + Sync + 'static {
     fn read_tree<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> Answer<'a, Bytes>;
 }
 
-/// Where verified pieces of a blob go that comes from peers.
-pub trait BlobSink: Debug + Send + Sync + 'static {
-    /// Takes a verified piece in, at any place and in any order.
-    fn write<'a>(&'a self, digest: &'a Digest, offset: u64, piece: Bytes) -> Answer<'a, ()>;
-
-    /// Every piece is there: the whole is hashed once more, and durable under its name when this returns `true`; `false`
-    /// when it does not have the digest, and then nothing is left of it.
-    fn commit<'a>(&'a self, digest: &'a Digest, size: u64) -> Answer<'a, bool>;
-}
-
 /// Who may have a blob, as the node knows it.
 pub trait BlobRights: Debug + Send + Sync + 'static {
     /// Whether this peer may be given these bytes as part of this scope: the peer may hold the scope, and the bytes belong
     /// to something in it here. Knowing a digest is no right.
     fn may_give<'a>(&'a self, peer: &'a NodeKey, scope: &'a ScopeId, digest: &'a Digest) -> Answer<'a, bool>;
-}
-
-/// The way to peers that may have a blob.
-pub trait Reach: Debug + Send + Sync + 'static {
-    /// Peers that may hold this scope, those first that are likely to have the blob and near. A hint: each is asked.
-    fn candidates(&self, scope: &ScopeId, digest: &Digest) -> Vec<NodeKey>;
-
-    /// A link to a peer on the lane for blobs, dialled when there is none. Who waits bounds the wait.
-    ///
-    /// # Errors
-    /// The peer can't be reached, or may not be.
-    fn link(&self, peer: NodeKey) -> Answer<'_, Link>;
 }
 
 /// A record that is kept here, as far as handing it on needs to know it.

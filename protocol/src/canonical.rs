@@ -29,6 +29,16 @@ pub fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, NotCan
     if encode(&value) == bytes { Ok(value) } else { Err(error) }
 }
 
+/// Reads the one encoding from the front of `bytes`, and returns the bytes after it.
+///
+/// # Errors
+/// [`NotCanonical`].
+pub fn take<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), NotCanonical> {
+    let error = NotCanonical(std::any::type_name::<T>());
+    let (value, rest) = postcard::take_from_bytes(bytes).map_err(|_| error)?;
+    if encode(&value) == bytes[..bytes.len() - rest.len()] { Ok((value, rest)) } else { Err(error) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,9 +5,8 @@
 
 use std::sync::Arc;
 
-use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::record::{Held, Kind, MeshId, Parcel, RecordId, ScopeId};
+use protocol::record::{Held, Kind, KindValue as _, MeshId, Parcel, RecordId, ScopeId};
 use protocol::trust::{Grant, MAX_LEVEL};
 use serde::{Deserialize, Serialize};
 
@@ -48,7 +47,7 @@ impl Shown {
         let record = Parcel::parse(self.record).ok()?.open().ok()?;
         let is_grant = record.scope() == *scope && record.body()?.kind == Kind::GRANT;
         record.check_value(Some(&self.value)).ok()?;
-        let grant = canonical::decode(&self.value).ok()?;
+        let grant = Grant::from_bytes(&self.value).ok()?;
         is_grant.then(|| (Held { record, value: Some(Arc::from(self.value)) }, grant))
     }
 }

@@ -118,12 +118,6 @@ impl Ills {
     /// Its links ended, and it can't be reached any more. What it signs next shows that it is back.
     pub const LOST: Self = Self(16);
 
-    /// Nothing ails it.
-    #[must_use]
-    pub const fn is_well(self) -> bool {
-        self.0 == 0
-    }
-
     /// Whether all of `other` are among them.
     #[must_use]
     pub const fn has(self, other: Self) -> bool {

@@ -12,9 +12,16 @@
 //! what a peer sent, [`Draft::sign`] from what this node says, [`Record::stored`] from what this node checked before.
 //! Whether it *counts* is another question, answered at read from all records (`view`). No state here.
 
+#[cfg(test)]
+mod golden;
 pub mod governed;
+#[cfg(test)]
+mod growth_tests;
 mod id;
 mod kind;
+mod kind_value;
+pub(crate) mod layout;
+mod list;
 mod set;
 mod time;
 pub mod value;
@@ -29,6 +36,8 @@ use crate::identity::{NodeKey, NodeSecret, Signature, verify, verify_batch};
 
 pub use id::{Incarnation, MeshId, NotARecordId, Position, RecordId, ScopeId, ValueHash};
 pub use kind::{Action, Kind, MAX_KEY, RecordKey};
+pub use kind_value::{KindValue, OfKind};
+pub use layout::{DeclaredFields, FieldTag, FormatLevel, NumberedFields, ValueLayout};
 pub use set::{Held, RecordSet, Records};
 pub use time::{HybridClock, HybridTime, MOST_AHEAD, RaiseBound, Timeliness};
 

@@ -1,17 +1,11 @@
-//! What the values of records say, kind by kind.
-//!
-//! [`Value::read`] is total over what this version knows: anything else is a reason to call the record void, not to
-//! refuse it, for a later version may know better. No state.
+//! The values of projects, tags and manifests, and [`Value`], which holds a value of any kind. No state.
 
 use serde::{Deserialize, Serialize};
 
-use super::governed::{
-    Configured, CustomRole, Group, Label, Labelled, Member, Metadata, Observed, Particulars, Quota, Robot, RobotRights,
-    Upstream, User,
-};
-use super::{Kind, RecordId};
-use crate::canonical::{self, NotCanonical};
-use crate::trust::{Endorsement, Farewell, Grant, Revocation, Suspension};
+use super::governed::Metadata;
+use super::layout::layout;
+pub use super::list::Value;
+use super::{FormatLevel, KindValue, RecordId};
 use crate::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp};
 
 /// Most children a manifest's record lists; an index with more is refused at push, by name of this limit.
@@ -37,6 +31,35 @@ pub struct Project {
     pub life: Life,
 }
 
+layout!(Project {
+    base: [name, nonce, life];
+});
+
+impl KindValue for Project {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = true;
+
+    fn stricter(earlier: Self, mut later: Self) -> Self {
+        if let (Life::Open(earlier), Life::Open(later)) = (earlier.life, &mut later.life) {
+            later.public &= earlier.public;
+        }
+        later
+    }
+
+    fn strictest(mut self) -> Self {
+        if let Life::Open(settings) = &mut self.life {
+            (settings.public, settings.sparse) = (false, false);
+        }
+        self
+    }
+
+    fn deletes(&self) -> bool {
+        matches!(self.life, Life::Closed { .. })
+    }
+}
+
 /// Whether a project is there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Life {
@@ -51,7 +74,7 @@ pub enum Life {
     },
 }
 
-/// Settings of an open project.
+/// Settings of an open project. Part of the frozen base: a new setting is a numbered field of [`Project`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// Whether anyone may pull.
@@ -106,6 +129,30 @@ pub struct Tagged {
     pub home: bool,
 }
 
+layout!(Tagged {
+    base: [digest, epoch, home];
+});
+
+impl KindValue for Tagged {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    /// The tag names nothing. The manifest stays, by its own record.
+    fn strictest(self) -> Self {
+        Self { digest: None, ..self }
+    }
+
+    fn deletes(&self) -> bool {
+        self.digest.is_none()
+    }
+}
+
 /// A version of a manifest. A delete has no value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pushed {
@@ -121,6 +168,26 @@ pub struct Pushed {
     pub subject: Option<Digest>,
     /// Blobs, with the roots the author claims. As many as fit; the others travel by digest alone.
     pub blobs: Vec<BlobClaim>,
+}
+
+layout!(Pushed {
+    base: [media_type, size, root, children, subject, blobs];
+});
+
+impl KindValue for Pushed {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = true;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    /// Unchanged: the record keeps content alive. Access is decided by the project.
+    fn strictest(self) -> Self {
+        self
+    }
 }
 
 /// What the author of a manifest record says of a blob.
@@ -143,14 +210,53 @@ pub struct Denial {
     pub reason: String,
 }
 
-/// Which rules all sites compute by.
+layout!(Denial {
+    base: [denied, reason];
+});
+
+impl KindValue for Denial {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = true;
+
+    fn stricter(earlier: Self, later: Self) -> Self {
+        if earlier.denied && !later.denied { earlier } else { later }
+    }
+
+    fn strictest(self) -> Self {
+        Self { denied: true, ..self }
+    }
+}
+
+/// An authority pins the level of the mesh, which then no longer falls below it. The key of its record is the author's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rules {
-    /// The version.
+    /// The number of the [`FormatLevel`].
     pub version: u32,
 }
 
-/// A policy: interpreted by its own issue; its rules version tells who can.
+layout!(Rules {
+    base: [version];
+});
+
+impl KindValue for Rules {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    /// Unchanged: it gives no access.
+    fn strictest(self) -> Self {
+        self
+    }
+}
+
+/// A policy: no version interprets one yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     /// The least rules version that knows how to read `body`.
@@ -161,127 +267,22 @@ pub struct Policy {
     pub body: Vec<u8>,
 }
 
-/// A value this version can read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each variant is named as its content")]
-pub enum Value {
-    Grant(Grant),
-    Revocation(Revocation),
-    Endorsement(Endorsement),
-    Suspension(Suspension),
-    Farewell(Farewell),
-    Project(Project),
-    Tagged(Tagged),
-    Pushed(Pushed),
-    Member(Member),
-    Robot(Robot),
-    Role(CustomRole),
-    User(User),
-    Group(Group),
-    Label(Label),
-    Labelled(Labelled),
-    Configured(Configured),
-    Denial(Denial),
-    Quota(Quota),
-    Rules(Rules),
-    Policy(Policy),
-    Upstream(Upstream),
-    Observed(Observed),
-    Particulars(Particulars),
-    RobotRights(RobotRights),
-    /// Of a kind that this version carries without reading it.
-    Opaque(Vec<u8>),
-}
+layout!(Policy {
+    base: [rules, repository, body];
+});
 
-impl Value {
-    /// Reads the value of a record of this kind.
-    ///
-    /// # Errors
-    /// [`NotCanonical`]: the kind is known and these bytes are no value of it.
-    pub fn read(kind: Kind, bytes: &[u8]) -> Result<Self, NotCanonical> {
-        Ok(match kind {
-            Kind::GRANT => Self::Grant(canonical::decode(bytes)?),
-            Kind::REVOCATION => Self::Revocation(canonical::decode(bytes)?),
-            Kind::ENDORSEMENT => Self::Endorsement(canonical::decode(bytes)?),
-            Kind::SUSPENSION => Self::Suspension(canonical::decode(bytes)?),
-            Kind::FAREWELL => Self::Farewell(canonical::decode(bytes)?),
-            Kind::PROJECT => Self::Project(canonical::decode(bytes)?),
-            Kind::TAG => Self::Tagged(canonical::decode(bytes)?),
-            Kind::MANIFEST => Self::Pushed(canonical::decode(bytes)?),
-            Kind::MEMBER => Self::Member(canonical::decode(bytes)?),
-            Kind::ROBOT => Self::Robot(canonical::decode(bytes)?),
-            Kind::ROLE => Self::Role(canonical::decode(bytes)?),
-            Kind::USER => Self::User(User::decode(bytes)?),
-            Kind::GROUP => Self::Group(canonical::decode(bytes)?),
-            Kind::LABEL => Self::Label(canonical::decode(bytes)?),
-            Kind::LABELLED => Self::Labelled(canonical::decode(bytes)?),
-            Kind::CONFIGURATION => Self::Configured(canonical::decode(bytes)?),
-            Kind::DENIAL => Self::Denial(canonical::decode(bytes)?),
-            Kind::QUOTA => Self::Quota(canonical::decode(bytes)?),
-            Kind::RULES => Self::Rules(canonical::decode(bytes)?),
-            Kind::POLICY => Self::Policy(canonical::decode(bytes)?),
-            Kind::UPSTREAM => Self::Upstream(canonical::decode(bytes)?),
-            Kind::UPSTREAM_TAG => Self::Observed(canonical::decode(bytes)?),
-            Kind::PARTICULARS => Self::Particulars(canonical::decode(bytes)?),
-            Kind::ROBOT_RIGHTS => Self::RobotRights(canonical::decode(bytes)?),
-            _ => Self::Opaque(bytes.to_vec()),
-        })
+impl KindValue for Policy {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = true;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = true;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
     }
 
-    /// The one encoding of it.
-    #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        match self {
-            Self::Grant(value) => canonical::encode(value),
-            Self::Revocation(value) => canonical::encode(value),
-            Self::Endorsement(value) => canonical::encode(value),
-            Self::Suspension(value) => canonical::encode(value),
-            Self::Farewell(value) => canonical::encode(value),
-            Self::Project(value) => canonical::encode(value),
-            Self::Tagged(value) => canonical::encode(value),
-            Self::Pushed(value) => canonical::encode(value),
-            Self::Member(value) => canonical::encode(value),
-            Self::Robot(value) => canonical::encode(value),
-            Self::Role(value) => canonical::encode(value),
-            Self::User(value) => value.encode(),
-            Self::Group(value) => canonical::encode(value),
-            Self::Label(value) => canonical::encode(value),
-            Self::Labelled(value) => canonical::encode(value),
-            Self::Configured(value) => canonical::encode(value),
-            Self::Denial(value) => canonical::encode(value),
-            Self::Quota(value) => canonical::encode(value),
-            Self::Rules(value) => canonical::encode(value),
-            Self::Policy(value) => canonical::encode(value),
-            Self::Upstream(value) => canonical::encode(value),
-            Self::Observed(value) => canonical::encode(value),
-            Self::Particulars(value) => canonical::encode(value),
-            Self::RobotRights(value) => canonical::encode(value),
-            Self::Opaque(bytes) => bytes.clone(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// What stands in signed records is read for ever as it was written.
-    #[test]
-    fn what_is_said_apart_of_accounts_has_one_encoding() {
-        let texts = [("email", "a@b.c"), ("later", "x")].map(|(name, text)| (name.to_owned(), text.to_owned())).into();
-        let particulars = Value::Particulars(Particulars { created: Timestamp(5), texts });
-        let permissions = ["tag:list".to_owned()].into();
-        let rights = Value::RobotRights(RobotRights { robot: 300, created: Timestamp(5), permissions });
-        for (kind, value, bytes) in [
-            (Kind::PARTICULARS, particulars, &b"\x05\x02\x05email\x05a@b.c\x05later\x01x"[..]),
-            (Kind::ROBOT_RIGHTS, rights, &b"\xac\x02\x05\x01\x08tag:list"[..]),
-        ] {
-            assert_eq!(value.encode(), bytes, "{kind}");
-            assert_eq!(Value::read(kind, bytes), Ok(value));
-            assert!(
-                Value::read(kind, &bytes[..bytes.len() - 1]).is_err()
-                    && Value::read(kind, &[bytes, b"x"].concat()).is_err()
-            );
-        }
+    /// A policy that this version must not interpret.
+    fn strictest(self) -> Self {
+        Self { rules: u32::MAX, ..self }
     }
 }

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Grant, IdBlock, Over, Right};
+use crate::Timestamp;
 use crate::identity::{NodeKey, NodeSecret};
 use crate::record::{
     Action, Draft, Held, HybridTime, Incarnation, Kind, Malformed, MeshId, Position, RecordId, RecordKey, ScopeId,
+    ValueLayout as _,
 };
-use crate::{Timestamp, canonical};
 
 /// How long a grant opens handshakes. It is renewed when a third of that is left.
 pub const GRANT_DAYS: u64 = 180;
@@ -120,7 +121,7 @@ impl Word {
     /// That a node is let in.
     #[must_use]
     pub fn grant(grant: &Grant, prev: Vec<RecordId>) -> Self {
-        Self { kind: Kind::GRANT, key: RecordKey::hash(&grant.node.0), value: canonical::encode(grant), prev }
+        Self { kind: Kind::GRANT, key: RecordKey::hash(&grant.node.0), value: grant.to_bytes(), prev }
     }
 
     /// Signs it as the root. `life` is a fresh random number.

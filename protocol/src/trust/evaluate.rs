@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::standing::{Counted, Ending, Extent, Judged, Standing, upto};
-use super::{Compromise, Endorsement, Grant, Lists, Revocation, Target, Trust, Verdict, Void};
+use super::{Compromise, Endorsement, Grant, LevelStatement, Lists, Revocation, Target, Trust, Verdict, Void};
 use crate::identity::NodeKey;
 use crate::record::value::Value;
-use crate::record::{Action, Held, Incarnation, Kind, MeshId, Position, Record, RecordId, ScopeId};
+use crate::record::{Action, FormatLevel, Held, Incarnation, Kind, MeshId, Position, Record, RecordId, ScopeId};
 
 /// Most grants between a node and the root.
 pub const MAX_LEVEL: u32 = 8;
@@ -33,6 +33,8 @@ struct Acts {
     suspensions: Vec<Act>,
     endorsements: Vec<Act>,
     farewells: BTreeMap<RecordId, Act>,
+    statements: BTreeMap<NodeKey, LevelStatement>,
+    pins: Vec<Act>,
     /// Suspensions that the root's word follows, however far back.
     lifted: BTreeSet<RecordId>,
 }
@@ -62,7 +64,16 @@ impl Trust {
         let mesh = MeshId::of(&root);
         let mut acts = Acts::read(&ScopeId::trust(&mesh), records);
         acts.lifted = acts.lifted_by(&root);
-        let trust = Self { root, mesh, grants: BTreeMap::new(), nodes: BTreeMap::new(), known: acts.known(&root) };
+        let (statements, pinned) = (std::mem::take(&mut acts.statements), FormatLevel::FIRST);
+        let trust = Self {
+            root,
+            mesh,
+            grants: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            known: acts.known(&root),
+            statements,
+            pinned,
+        };
         let (endorsed, counted) = (BTreeMap::new(), BTreeSet::new());
         let mut evaluation = Evaluation { trust, acts: &acts, endorsed, counted, said: Vec::new() };
         for level in 0..MAX_LEVEL {
@@ -72,7 +83,16 @@ impl Trust {
                 break;
             }
         }
-        evaluation.trust
+        let mut trust = evaluation.trust;
+        trust.pinned = acts.pins.iter().filter_map(|act| trust.pinned_by(act)).fold(pinned, Ord::max);
+        trust
+    }
+
+    /// The level of the mesh that an act pins, if its author is an authority over everything.
+    fn pinned_by(&self, act: &Act) -> Option<FormatLevel> {
+        let Value::Rules(rules) = &act.value else { return None };
+        let counts = self.weigh(&act.record, Some(Action::Issue), None).is_ok() && self.issues_everywhere(&act.grant);
+        counts.then_some(FormatLevel(rules.version))
     }
 }
 
@@ -85,6 +105,11 @@ impl Acts {
                 continue;
             }
             let Some(Ok(value)) = held.value.as_deref().map(|value| Value::read(body.kind, value)) else { continue };
+            if let Value::Level(statement) = value {
+                let latest = acts.statements.entry(held.record.author()).or_insert(statement);
+                *latest = statement.max(*latest);
+                continue;
+            }
             let record = held.record.clone();
             let act = Act { record, grant: body.grant, prev: body.prev.clone(), value };
             match body.kind {
@@ -92,6 +117,7 @@ impl Acts {
                 Kind::REVOCATION => acts.revocations.push(act),
                 Kind::SUSPENSION => acts.suspensions.push(act),
                 Kind::ENDORSEMENT => acts.endorsements.push(act),
+                Kind::RULES => acts.pins.push(act),
                 Kind::FAREWELL => {
                     acts.farewells.insert(act.record.id(), act);
                 }

@@ -6,6 +6,7 @@
 
 mod charter;
 mod evaluate;
+mod level;
 mod standing;
 #[cfg(test)]
 mod tests;
@@ -15,17 +16,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use charter::{GRANT_DAYS, RENEW_DAYS, Word};
 pub use evaluate::{MAX_LEVEL, list_digest};
+pub use level::{LevelRefusal, LevelSurvey};
 pub use standing::{Bearing, Handshake};
 pub use value::{
-    Compromise, Endorsement, Farewell, Grant, IdBlock, Lists, MAX_ENDORSED, Over, Revocation, Right, Suspension,
-    Target, Verdict,
+    Compromise, Endorsement, Farewell, Grant, IdBlock, LevelStatement, Lists, MAX_ENDORSED, Over, Revocation, Right,
+    Suspension, Target, Verdict,
 };
 
 use serde::{Deserialize, Serialize};
 
 use crate::ProjectName;
 use crate::identity::NodeKey;
-use crate::record::{Action, MeshId, Record, RecordId, ScopeId};
+use crate::record::{Action, FormatLevel, MeshId, Record, RecordId, ScopeId};
 
 /// What is known of who may say what, as of the records it was evaluated from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +37,10 @@ pub struct Trust {
     grants: BTreeMap<RecordId, standing::Counted>,
     nodes: BTreeMap<NodeKey, standing::Standing>,
     known: BTreeSet<NodeKey>,
+    /// The latest statement of each node about levels.
+    statements: BTreeMap<NodeKey, LevelStatement>,
+    /// The highest level that an authority has pinned.
+    pinned: FormatLevel,
 }
 
 /// Why a record does not count. It is kept, handed on, and listed with this reason.

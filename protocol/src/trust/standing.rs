@@ -356,7 +356,7 @@ impl Trust {
                 ending.stands(*id, record, body.position)?;
             }
         }
-        if matches!(body.kind, Kind::GRANT | Kind::REVOCATION | Kind::ENDORSEMENT)
+        if matches!(body.kind, Kind::GRANT | Kind::REVOCATION | Kind::ENDORSEMENT | Kind::RULES)
             && let Some((id, _)) = standing.suspended.iter().find(|(_, upto)| !reaches(upto, body.position))
         {
             return Err(Void::Suspended(*id));

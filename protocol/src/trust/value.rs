@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
 use crate::identity::NodeKey;
-use crate::record::{Action, Position, RecordId, ScopeId};
+use crate::record::layout::layout;
+use crate::record::{Action, FormatLevel, KindValue, Position, RecordId, ScopeId};
 
 /// Most ids an endorsement lists: with its frame it stays below the limit of a value.
 pub const MAX_ENDORSED: usize = 1500;
@@ -30,6 +31,25 @@ pub struct Grant {
     pub not_after: Timestamp,
     /// Counts the grants of this node by this issuer.
     pub serial: u64,
+}
+
+layout!(Grant {
+    base: [node, site, labels, rights, ids, not_before, not_after, serial];
+});
+
+impl KindValue for Grant {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    fn strictest(self) -> Self {
+        Self { rights: Vec::new(), ..self }
+    }
 }
 
 /// One thing a grant allows.
@@ -106,6 +126,26 @@ pub struct Revocation {
     pub verdict: Verdict,
 }
 
+layout!(Revocation {
+    base: [target, verdict];
+});
+
+impl KindValue for Revocation {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    /// Unchanged: it shuts the node out, and voiding more would delete content.
+    fn strictest(self) -> Self {
+        self
+    }
+}
+
 /// Whom a revocation is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Target {
@@ -168,6 +208,26 @@ pub struct Endorsement {
     pub records: Vec<RecordId>,
 }
 
+layout!(Endorsement {
+    base: [node, list, records];
+});
+
+impl KindValue for Endorsement {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    /// Unchanged: endorsing less would delete content.
+    fn strictest(self) -> Self {
+        self
+    }
+}
+
 /// One authority stops another until the root speaks: acts of trust it wrote behind these places do not count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Suspension {
@@ -179,9 +239,79 @@ pub struct Suspension {
     pub last: Vec<Position>,
 }
 
+layout!(Suspension {
+    base: [node, lifted, last];
+});
+
+impl KindValue for Suspension {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    fn strictest(self) -> Self {
+        Self { lifted: false, ..self }
+    }
+}
+
 /// The places up to which a node's own records go.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Farewell {
     /// The last place of each of its incarnations.
     pub last: Vec<Position>,
+}
+
+layout!(Farewell {
+    base: [last];
+});
+
+impl KindValue for Farewell {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    /// Unchanged: an earlier end would delete content.
+    fn strictest(self) -> Self {
+        self
+    }
+}
+
+/// A node's statement about levels. It counts for its author alone, whose key is also the key of its record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LevelStatement {
+    /// Counts the node's statements; the greatest holds, whatever the clocks say.
+    pub serial: u64,
+    /// The level the node reads.
+    pub reads: FormatLevel,
+    /// The highest level of a record it has written.
+    pub wrote: FormatLevel,
+}
+
+layout!(LevelStatement {
+    base: [serial, reads, wrote];
+});
+
+impl KindValue for LevelStatement {
+    const SINCE: FormatLevel = FormatLevel::FIRST;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    /// Unchanged: it gives no access.
+    fn strictest(self) -> Self {
+        self
+    }
 }

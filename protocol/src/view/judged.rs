@@ -1,7 +1,7 @@
 //! One version, judged: whether it counts, and by what it competes. No state.
 
 use super::{ProjectFacts, Rank, Standing, Topic};
-use crate::record::value::{Life, Project, TagMode, Value};
+use crate::record::value::{Project, TagMode, Value};
 use crate::record::{Action, Held, Kind, MeshId, Record, RecordId, RecordKey, Records, ScopeId};
 use crate::trust::{Judge, Void};
 use crate::{Digest, RepositoryName, Tag};
@@ -83,7 +83,7 @@ impl Reading {
         match &held.value {
             Some(bytes) => Value::read(kind, bytes).map_or(Self::Bad, Self::Value),
             None if memory.is_some_and(|standing| standing.void == Some(Void::Value)) => Self::Bad,
-            None if kind_is_trimmable(kind) && named.len > TRIMMABLE => Self::Trimmed,
+            None if kind.is_trimmable() && named.len > TRIMMABLE => Self::Trimmed,
             None => Self::Bad,
         }
     }
@@ -94,12 +94,11 @@ impl Reading {
     }
 
     /// Whether it is a delete.
-    pub(super) const fn deletes(&self) -> bool {
+    pub(super) fn deletes(&self) -> bool {
         match self {
             Self::Absent => true,
-            Self::Value(Value::Tagged(tagged)) => tagged.digest.is_none(),
-            Self::Value(Value::Project(project)) => matches!(project.life, Life::Closed { .. }),
-            Self::Value(_) | Self::Trimmed | Self::Bad => false,
+            Self::Value(value) => value.deletes(),
+            Self::Trimmed | Self::Bad => false,
         }
     }
 
@@ -108,26 +107,11 @@ impl Reading {
     }
 }
 
-/// Whether only the heads of a kind need their values.
-pub(super) const fn kind_is_trimmable(kind: Kind) -> bool {
-    let never = matches!(
-        kind,
-        Kind::GRANT
-            | Kind::REVOCATION
-            | Kind::ENDORSEMENT
-            | Kind::SUSPENSION
-            | Kind::FAREWELL
-            | Kind::CUT
-            | Kind::RULES
-            | Kind::PROJECT
-            | Kind::TAG
-            | Kind::MEMBER
-            | Kind::ROBOT
-            | Kind::ROBOT_RIGHTS
-            | Kind::USER
-            | Kind::DENIAL
-    );
-    kind.is_known() && !never
+/// Whether a record was written as a delete of a tag or manifest. The strictest reading of a tag also names nothing, but
+/// its author needed no right to delete.
+fn removes_content(kind: Kind, held: &Held, reading: &Reading) -> bool {
+    let as_written = |bytes: &[u8]| Value::decode(kind, bytes).is_ok_and(|(value, _)| value.deletes());
+    matches!(kind, Kind::TAG | Kind::MANIFEST) && reading.deletes() && held.value.as_deref().is_none_or(as_written)
 }
 
 /// Whether a project record shows the name its scope binds. It depends on nobody's rights.
@@ -141,12 +125,13 @@ impl<R: Records, J: Judge> Circumstances<'_, R, J> {
         let record = &held.record;
         let reading = Reading::of(topic.kind, held, memory);
         let rank = Rank { epoch: reading.epoch(), time: record.time(), id: record.id() };
-        let void = self.void(topic, record, &reading).err();
+        let void = self.void(topic, held, &reading).err();
         let deletes = reading.deletes();
         Judged { standing: Standing { void, rank, deletes, head: false, circular: false }, reading }
     }
 
-    fn void(&self, topic: &Topic, record: &Record, reading: &Reading) -> Result<(), Void> {
+    fn void(&self, topic: &Topic, held: &Held, reading: &Reading) -> Result<(), Void> {
+        let record = &held.record;
         let body = record.body().ok_or(Void::Format)?;
         // First, so that a void for its value says nothing but that: it is the memory of a value that may go.
         if matches!(reading, Reading::Bad) {
@@ -161,7 +146,7 @@ impl<R: Records, J: Judge> Circumstances<'_, R, J> {
         if reading.project().is_some_and(|project| !opens_binding(self.mesh, &topic.scope, project)) {
             return Err(Void::Scope);
         }
-        let takes_away = reading.deletes() && matches!(topic.kind, Kind::TAG | Kind::MANIFEST);
+        let takes_away = removes_content(topic.kind, held, reading);
         let action = if takes_away { Some(Action::Delete) } else { topic.kind.action() };
         self.judge.judge(record, action, self.facts.name.as_ref())?;
         match reading {

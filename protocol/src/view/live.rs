@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::judged::{Circumstances, Judged, Reading, TRIMMABLE, kind_is_trimmable};
+use super::judged::{Circumstances, Judged, Reading, TRIMMABLE};
 use super::topic::compute;
 use super::{Changed, InMemory, Kept, Line, ProjectFacts, Stale, Standing, Topic, TopicView, View};
 use crate::identity::NodeKey;
@@ -42,12 +42,6 @@ impl<K: Kept> View<K> {
     #[must_use]
     pub const fn kept(&self) -> &K {
         &self.kept
-    }
-
-    /// Gives the store back.
-    #[must_use]
-    pub fn into_kept(self) -> K {
-        self.kept
     }
 
     /// Takes in a record that is in the set now, or whose value has come. Again is no harm.
@@ -344,7 +338,7 @@ impl<K: Kept> View<K> {
         };
         let is_covered = standing.void.is_none() && !standing.head;
         let describes = || self.topic(&topic).said == Some(standing.rank);
-        kind_is_trimmable(topic.kind) && value.len > TRIMMABLE && is_covered && !describes()
+        topic.kind.is_trimmable() && value.len > TRIMMABLE && is_covered && !describes()
     }
 }
 

@@ -1,7 +1,8 @@
-//! What a new record must name so that it settles what the author saw. No state.
+//! What a new record must name and keep so that it settles what the author saw. No state.
 
 use super::{Kept, Rank, Topic, View};
-use crate::record::{Kind, MAX_PREV, RecordId};
+use crate::record::{Kind, MAX_PREV, RecordId, Records};
+use crate::trust::LevelRefusal;
 
 /// How to bring a topic back.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +27,22 @@ impl<K: Kept> View<K> {
         let mut prev: Vec<RecordId> = heads.iter().take(MAX_PREV).map(|rank| rank.id).collect();
         prev.sort_unstable();
         prev
+    }
+
+    /// An edited value with the fields of the topic's heads that this version does not know; `None` when there are none.
+    /// Where heads disagree on a field, the greatest head decides.
+    ///
+    /// # Errors
+    /// [`LevelRefusal::NewerValue`] when such a field is critical, or the value would be too large.
+    pub fn keep_unknown_fields(
+        &self,
+        records: &impl Records,
+        topic: &Topic,
+        edit: &[u8],
+    ) -> Result<Option<Vec<u8>>, LevelRefusal> {
+        let heads = [false, true].into_iter().flat_map(|deletes| self.kept().heads(topic, deletes, MAX_PREV));
+        let values = heads.filter_map(|rank| records.get(&rank.id)?.value);
+        topic.kind.carry_over(edit, values).map_err(|_| LevelRefusal::NewerValue(topic.kind))
     }
 
     /// Whether a record with so many predecessors names all heads.

@@ -53,6 +53,6 @@ pub fn record(data: &[u8]) {
 /// A value: the first two bytes choose the kind. What is read is written back as it came.
 pub fn value(data: &[u8]) {
     let Some((kind, bytes)) = data.split_first_chunk::<2>() else { return };
-    let Ok(value) = Value::read(Kind(u16::from_le_bytes(*kind)), bytes) else { return };
-    assert_eq!(value.encode(), bytes, "{value:?}");
+    let Ok((value, unknown)) = Value::decode(Kind(u16::from_le_bytes(*kind)), bytes) else { return };
+    assert_eq!(value.encode_with(unknown), bytes, "{value:?}");
 }

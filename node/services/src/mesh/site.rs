@@ -13,6 +13,7 @@ pub mod enrolment;
 mod ids;
 mod inviting;
 pub mod leaving;
+mod level;
 pub mod names;
 pub mod ping;
 pub mod renewal;
@@ -27,9 +28,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use mesh::endpoint::Address;
 use mesh::member::Member;
-use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::record::{Action, Kind, RecordId, RecordKey, ScopeId};
+use protocol::record::{Action, Kind, RecordId, RecordKey, ScopeId, ValueLayout as _};
 use protocol::seam::{Clock, Entropy};
 use protocol::trust::{Grant, Over, Trust};
 use protocol::view::Topic;
@@ -331,7 +331,7 @@ impl Site {
         let request = if operation == Operation::Create { "join" } else { "renew" };
         let after = json!({ "node": grant.node.to_string(), "labels": grant.labels, "grant_ends": grant.not_after.0 });
         let told = told(operation, &grant.site, Some(after));
-        let (topic, value) = (self.topic(Kind::GRANT, &grant.node), canonical::encode(grant));
+        let (topic, value) = (self.topic(Kind::GRANT, &grant.node), grant.to_bytes());
         Ok(self.store.meta().testify(topic, Some(value), self.store.due(), self.own_act(request), Some(told)).await?)
     }
 

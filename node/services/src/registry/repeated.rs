@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
+use protocol::Timestamp;
 use protocol::identity::NodeSecret;
 use protocol::record::value::{TagMode, Tagged, Value};
-use protocol::record::{Draft, Held, HybridTime, Incarnation, Kind, Position};
+use protocol::record::{Draft, Held, HybridTime, Incarnation, Kind, Position, ValueLayout as _};
 use protocol::view::Topic;
-use protocol::{Timestamp, canonical};
 
 use crate::directory::ProjectEntry;
 use storage::meta::{MetaError, MetaStore, TagVersion};
@@ -97,7 +97,7 @@ impl Voice<'_> {
                 }
                 let home = matches!(project.settings.mode, TagMode::Home(_));
                 let tagged = Tagged { digest: Some(digest), epoch: project.settings.epoch, home };
-                Ok(Some((topic, canonical::encode(&tagged))))
+                Ok(Some((topic, tagged.to_bytes())))
             }
             _ => Ok(None),
         }

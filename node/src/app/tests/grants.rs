@@ -1,5 +1,7 @@
 //! Grants that end: whole nodes in one process, over loopback, with a calendar moved by hand.
 
+mod levels;
+
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
 use std::sync::atomic::AtomicU64;

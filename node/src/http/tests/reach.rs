@@ -59,6 +59,7 @@ const TABLE: &[(Kind, Reach)] = &[
     (Kind::SUSPENSION, Reach::Unsaid("has keys and places alone")),
     (Kind::FAREWELL, Reach::Unsaid("has places alone")),
     (Kind::CUT, Reach::Unsaid("no version writes it")),
+    (Kind::LEVEL, Reach::Unsaid("has numbers alone")),
     (Kind::SITE, Reach::Unsaid("no version writes it")),
     (Kind::USER, Reach::Words(&[("zz-user-name", "memberships and log-ins name people, also offline")])),
     (Kind::GROUP, Reach::Words(&[("zz-group-name", "memberships name groups")])),

@@ -11,12 +11,12 @@ use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::value::{self, BlobClaim, Life, MAX_CHILDREN, Pushed, Settings, TagMode, Tagged};
 use protocol::record::{
     Draft, Held, HybridClock, HybridTime, Incarnation, MAX_ACTOR, MAX_PREV, MAX_VALUE, Malformed, MeshId, Position,
-    RaiseBound, Record, RecordId, ScopeId,
+    RaiseBound, Record, RecordId, RecordKey, Records, ScopeId, ValueLayout as _,
 };
 use protocol::seam::Entropy;
-use protocol::trust::{IdBlock, Trust};
-use protocol::view::Topic;
-use protocol::{Digest, Timestamp, canonical};
+use protocol::trust::{IdBlock, LevelRefusal, Trust};
+use protocol::view::{Kept, Topic, View};
+use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Act, Project, PublishManifest};
@@ -88,6 +88,14 @@ pub(super) struct Pen {
     pub(super) seq: u64,
     /// The last time given out in any.
     pub(super) last: HybridTime,
+}
+
+/// A record that the mesh can read, ready to be signed.
+pub(super) struct Prepared {
+    /// Records about the level of the mesh, to be written first in the same transaction.
+    pub(super) before: Vec<(Topic, Vec<u8>)>,
+    /// The value, including the fields of earlier versions that this program does not know.
+    pub(super) value: Option<Vec<u8>>,
 }
 
 impl Author {
@@ -169,7 +177,27 @@ impl Author {
         let nonce = self.random();
         let settings = Settings::new(project.created, project.public, project.sparse);
         let value = value::Project { name: project.name.clone(), nonce, life: Life::Open(settings) };
-        (ScopeId::project(&self.mesh(), &project.name, &nonce), canonical::encode(&value))
+        (ScopeId::project(&self.mesh(), &project.name, &nonce), value.to_bytes())
+    }
+
+    /// Checks a new version of `topic` against the level of the mesh, and adds the unknown fields it has to keep.
+    pub(super) fn prepare(
+        &self,
+        view: &View<impl Kept>,
+        records: &impl Records,
+        trust: &Trust,
+        topic: &Topic,
+        value: Option<&[u8]>,
+    ) -> Result<Prepared, LevelRefusal> {
+        // Fields that are only carried over are in the mesh already, so they need no level.
+        let before = trust.levels(self.key()).check_write(&self.membership().grant, topic.kind, value)?;
+        let own = |kind| Topic { scope: ScopeId::trust(trust.mesh()), kind, key: RecordKey::hash(&self.key().0) };
+        let before = before.into_iter().map(|(kind, value)| (own(kind), value)).collect();
+        let value = match value {
+            Some(edit) => Some(view.keep_unknown_fields(records, topic, edit)?.unwrap_or_else(|| edit.to_vec())),
+            None => None,
+        };
+        Ok(Prepared { before, value })
     }
 
     /// Writes a version of `topic` that follows `heads`; `value` is `None` to delete. The pen moves on.
@@ -244,7 +272,7 @@ impl From<u32> for Era {
 /// What a record of a tag says. `None`: it is deleted.
 pub(super) fn tagged(digest: Option<Digest>, era: impl Into<Era>) -> Vec<u8> {
     let Era { epoch, home } = era.into();
-    canonical::encode(&Tagged { digest, epoch, home })
+    Tagged { digest, epoch, home }.to_bytes()
 }
 
 /// What a record of a manifest says, with as many of `claims` as fit; `None` when its children alone are too many.
@@ -260,13 +288,13 @@ pub(super) fn pushed(publish: &PublishManifest, claims: impl IntoIterator<Item =
         subject: publish.subject,
         blobs: Vec::new(),
     };
-    let bare = canonical::encode(&pushed).len();
+    let bare = pushed.to_bytes().len();
     if bare > MAX_VALUE {
         return None;
     }
     // Two bytes for a longer count.
     pushed.blobs = claims.into_iter().take((MAX_VALUE - bare).saturating_sub(2) / CLAIM).collect();
-    Some(canonical::encode(&pushed))
+    Some(pushed.to_bytes())
 }
 
 #[cfg(test)]
@@ -335,7 +363,7 @@ pub(crate) mod tests {
         let claims: Vec<_> = (0..20_000).map(claim).collect();
         let value = pushed(&publish, claims.clone()).unwrap();
         assert!(value.len() <= MAX_VALUE);
-        let read: Pushed = canonical::decode(&value).unwrap();
+        let read: Pushed = protocol::canonical::decode(&value).unwrap();
         assert!(read.blobs.len() > 500 && read.blobs[..] == claims[..read.blobs.len()]);
         publish.children = (0..MAX_CHILDREN as u64).map(|n| Digest::sha256(&n.to_be_bytes())).collect();
         assert!(pushed(&publish, claims.clone()).is_some_and(|value| value.len() <= MAX_VALUE));

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use protocol::record::{Held, HybridTime, Kind, RecordId, ScopeId};
+use protocol::Timestamp;
+use protocol::record::{Held, HybridTime, Kind, RecordId, ScopeId, ValueLayout as _};
 use protocol::trust::Grant;
 use protocol::view::Topic;
-use protocol::{Timestamp, canonical};
 
 use super::author::AHEAD;
 use super::{Act, Listing, MetaError, MetaStore, RecordAt};
@@ -54,10 +54,10 @@ async fn say_again(meta: &dyn MetaStore, held: &Held, now: Timestamp, due: Times
         return Ok(false);
     }
     let mut value = held.value.as_deref().map(<[u8]>::to_vec);
-    if let (Kind::GRANT, Some(Ok(grant))) = (body.kind, value.as_deref().map(canonical::decode::<Grant>)) {
+    if let (Kind::GRANT, Some(Ok((grant, unknown)))) = (body.kind, value.as_deref().map(Grant::decode)) {
         // Of two that are equal a site keeps the one it has.
         let (serial, not_before) = (grant.serial.saturating_add(1), grant.not_before.min(now));
-        value = Some(canonical::encode(&Grant { serial, not_before, ..grant }));
+        value = Some(Grant { serial, not_before, ..grant }.encode_with(unknown));
     }
     let act = Act { actor: (&*body.actor).into(), at: now, request: "clock".into(), via: super::Via::default() };
     let mut prev = vec![held.record.id()];

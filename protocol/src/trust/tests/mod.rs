@@ -4,6 +4,7 @@
 mod authorities;
 mod endings;
 mod histories;
+mod levels;
 mod rights;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
 //! A mesh of a few authors that say whatever a test wants, and a judge that believes whom it is told to.
 
 mod by_definition;
+mod newer;
 mod property;
 mod rules;
 mod settings;

@@ -16,7 +16,7 @@ use mesh::link::{Broken, Code, End, Exchange, Recv, Send};
 use protocol::broadcast::Sheet;
 use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::record::{Held, Incarnation, Kind, Parcel, Position};
+use protocol::record::{Held, Incarnation, Kind, KindValue as _, Parcel, Position, ValueLayout as _};
 use protocol::trust::{Farewell, Revocation, Target, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -182,7 +182,7 @@ impl Site {
         if said.as_ref().is_some_and(|words| words.places == last) {
             return Ok(true);
         }
-        let value = canonical::encode(&Farewell { last: last.clone() });
+        let value = Farewell { last: last.clone() }.to_bytes();
         let topic = self.topic(Kind::FAREWELL, &me);
         let farewell = meta.testify(topic, Some(value), self.store.due(), act.clone(), None).await?;
         let held = meta.held_records(vec![farewell]).await?;
@@ -238,7 +238,7 @@ impl Site {
         meta.take_in(vec![held], self.store.due()).await?;
         let site = newest(&trust, &peer).map(|grant| grant.site.clone()).unwrap_or_default();
         let verdict = Verdict::Retired { farewell: Some(id) };
-        let value = canonical::encode(&Revocation { target: Target::Node(peer), verdict });
+        let value = Revocation { target: Target::Node(peer), verdict }.to_bytes();
         let told = told(Operation::Delete, &site, Some(json!({ "ended": "left" })));
         let (topic, act) = (self.topic(Kind::REVOCATION, &peer), self.own_act("leave"));
         meta.testify(topic, Some(value), self.store.due(), act, Some(told)).await?;
@@ -274,6 +274,6 @@ fn read(frame: &[u8], by: &NodeKey) -> Option<(Held, Farewell)> {
     let (record, value) = (Parcel::parse(record).ok()?.open().ok()?, value?);
     record.check_value(Some(&value)).ok()?;
     let is_farewell = record.author() == *by && record.body()?.kind == Kind::FAREWELL;
-    let farewell = canonical::decode(&value).ok()?;
+    let farewell = Farewell::from_bytes(&value).ok()?;
     is_farewell.then(|| (Held { record, value: Some(Arc::from(value)) }, farewell))
 }

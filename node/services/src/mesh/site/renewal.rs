@@ -55,8 +55,12 @@ pub enum OwnGrant {
 }
 
 impl Site {
-    /// Sees to this site's own grant for as long as it is polled.
+    /// Sees to this site's own grant, and to its statement of the level it reads, for as long as it is polled.
     pub async fn keep_grant(&self) {
+        tokio::join!(self.keep_level(), self.keep_renewing());
+    }
+
+    async fn keep_renewing(&self) {
         loop {
             let trust = self.records.trust();
             let wait = match self.see_to_grant().await {

@@ -1,9 +1,9 @@
 //! The site's part with what only the root may say: it asks for words, and takes in what the root has said. Owns no state.
 
+use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{Kind, RecordKey};
+use protocol::record::{Kind, RecordKey, ValueLayout as _};
 use protocol::trust::{Compromise, Grant, IdBlock, Over, Revocation, Suspension, Target, Trust, Verdict, Word};
-use protocol::{Timestamp, canonical};
 
 use super::ids::{AUTHORITY_BLOCKS, free_ids};
 use super::{MeshError, Site};
@@ -64,7 +64,7 @@ impl Site {
                 words
             }
             RootAct::Reinstate => {
-                let value = canonical::encode(&Suspension { node, lifted: true, last: Vec::new() });
+                let value = Suspension { node, lifted: true, last: Vec::new() }.to_bytes();
                 let prev = self.heads(Kind::SUSPENSION, &node).await?;
                 vec![Word { kind: Kind::SUSPENSION, key: RecordKey::hash(&node.0), value, prev }]
             }
@@ -73,7 +73,7 @@ impl Site {
     }
 
     async fn ends(&self, node: NodeKey, verdict: Verdict) -> Result<Word, MeshError> {
-        let value = canonical::encode(&Revocation { target: Target::Node(node), verdict });
+        let value = Revocation { target: Target::Node(node), verdict }.to_bytes();
         let prev = self.heads(Kind::REVOCATION, &node).await?;
         Ok(Word { kind: Kind::REVOCATION, key: RecordKey::hash(&node.0), value, prev })
     }

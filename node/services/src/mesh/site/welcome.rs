@@ -31,7 +31,11 @@ impl Site {
                 return Err(why);
             }
         };
-        let outcome = self.admit(newcomer, &secret, link.remote().map(|remote| remote.ip())).await;
+        let required = self.records.trust().levels(self.store.meta().author()).required();
+        let outcome = match reply.check_level(required) {
+            Ok(()) => self.admit(newcomer, &secret, link.remote().map(|remote| remote.ip())).await,
+            Err(refusal) => Err(refusal),
+        };
         match outcome {
             Ok(admission) => {
                 tracing::info!(?newcomer, "a site was taken in");

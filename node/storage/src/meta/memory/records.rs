@@ -46,6 +46,21 @@ impl State {
         Value::read(topic.kind, self.records.get(id)?.value.as_deref()?).ok()
     }
 
+    /// The value to sign for a new version of a topic. Writes the records about the level that have to precede it.
+    fn prepare(
+        &mut self,
+        topic: &Topic,
+        value: Option<&[u8]>,
+        due: Timestamp,
+        act: &Act,
+    ) -> Result<Option<Vec<u8>>, MetaError> {
+        let prepared = self.author.prepare(&self.view, &self.records, &self.trust, topic, value)?;
+        for (topic, value) in prepared.before {
+            self.testify(topic, Some(value), None, due, act)?;
+        }
+        Ok(prepared.value)
+    }
+
     pub(super) fn say(
         &mut self,
         topic: Topic,
@@ -53,6 +68,8 @@ impl State {
         due: Timestamp,
         act: &Act,
     ) -> Result<(), MetaError> {
+        let value = self.prepare(&topic, value, due, act)?;
+        let value = value.as_deref();
         let prev = self.view.resolve(&topic);
         let record = self.author.write(&mut self.pen, topic, value, &prev, act).map_err(told)?;
         let id = record.id();
@@ -73,6 +90,7 @@ impl State {
         due: Timestamp,
         act: &Act,
     ) -> Result<RecordId, MetaError> {
+        let value = self.prepare(&topic, value.as_deref(), due, act)?;
         let prev = prev.map_or_else(|| self.view.resolve(&topic), <[RecordId]>::to_vec);
         let record = self.author.write(&mut self.pen, topic, value.as_deref(), &prev, act).map_err(told)?;
         let id = record.id();

@@ -3,7 +3,9 @@
 //! Records and authors have numbers, given out once and never again, so that the many keys that name one are short.
 
 use protocol::identity::NodeKey;
-use protocol::record::{Held, HybridTime, Incarnation, Kind, Position, Record, RecordId, RecordKey, ScopeId};
+use protocol::record::{
+    FormatLevel, Held, HybridTime, Incarnation, Kind, Position, Record, RecordId, RecordKey, ScopeId,
+};
 use protocol::trust::Void;
 use protocol::view::{Rank, Standing, Topic, TopicView};
 use redb::ReadableTable;
@@ -295,6 +297,16 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         })?;
         idle.extend(versions.items);
         Ok(idle)
+    }
+
+    /// The records whose kind or fields need more than the first level. A damaged row is left to the read that needs it.
+    pub(super) fn above_first_level(&self) -> Result<Vec<(RecordId, Topic)>, Failure> {
+        let page = self.records.page(&[], None, usize::MAX, |_, row| {
+            let Ok(Held { record, value }) = read_stored(row) else { return Ok(None) };
+            let topic = Topic::of(&record).filter(|topic| topic.kind.level_of(value.as_deref()) > FormatLevel::FIRST);
+            Ok(topic.map(|topic| (record.id(), topic)))
+        })?;
+        Ok(page.items)
     }
 
     /// The number of an author who ever wrote anything that is here.

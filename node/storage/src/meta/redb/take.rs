@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{Held, Position, Record, RecordId};
+use protocol::record::{Held, Kind, Position, Record, RecordId, ScopeId};
 use protocol::trust::{Bearing, Trust};
-use protocol::view::{Stale, Topic, View};
+use protocol::view::{Changed, Stale, Topic, View};
 
 use super::failure::Failure;
 use super::records::{self, NumberRow, Place, VersionRow};
@@ -30,6 +30,23 @@ impl Writing<'_> {
         Ok(value)
     }
 
+    /// The value to sign for a new version of a topic. Writes the records about the level that have to precede it.
+    fn prepare(
+        &mut self,
+        topic: &Topic,
+        value: Option<&[u8]>,
+        due: Timestamp,
+        act: &Act,
+    ) -> Result<Option<Vec<u8>>, Failure> {
+        let author = self.author;
+        let prepared =
+            self.view(|view, set, trust| author.prepare(view, set, trust, topic, value))?.map_err(Failure::Level)?;
+        for (topic, value) in prepared.before {
+            self.testify(topic, Some(value), None, due, act)?;
+        }
+        Ok(prepared.value)
+    }
+
     /// Writes a version of a topic that follows all its heads. What is not needed any more by it stays until `due`.
     pub(super) fn say(
         &mut self,
@@ -38,6 +55,8 @@ impl Writing<'_> {
         due: Timestamp,
         act: &Act,
     ) -> Result<RecordId, Failure> {
+        let value = self.prepare(&topic, value, due, act)?;
+        let value = value.as_deref();
         let prev = self.view(|view, _, _| view.resolve(&topic))?;
         let record = self
             .author
@@ -59,6 +78,7 @@ impl Writing<'_> {
         due: Timestamp,
         act: &Act,
     ) -> Result<RecordId, Failure> {
+        let value = self.prepare(&topic, value.as_deref(), due, act)?;
         let prev = match prev {
             Some(prev) => prev.to_vec(),
             None => self.view(|view, _, _| view.resolve(&topic))?,
@@ -152,7 +172,23 @@ impl Writing<'_> {
             bears_on_trust |= self.weigh(&record, value.as_deref())?;
             idle.push(record.id());
         }
-        self.see(&idle, bears_on_trust, Timestamp(0))
+        self.see(&idle, bears_on_trust, Timestamp(0))?;
+        self.read_fields_again()
+    }
+
+    /// Rebuilds what follows from records above the first level: another version may have known other fields of them.
+    fn read_fields_again(&mut self) -> Result<(), Failure> {
+        let grown = self.tables.above_first_level()?;
+        let ids: Vec<RecordId> = grown.iter().map(|(id, _)| *id).collect();
+        self.see(&ids, false, Timestamp(0))?;
+        let mut changed = Changed::default();
+        let trust_scope = ScopeId::trust(self.trust.mesh());
+        if grown.iter().any(|(_, topic)| topic.scope == trust_scope || topic.kind == Kind::ENDORSEMENT) {
+            let stale = Stale { authors: self.trust.nodes().collect(), ..Stale::default() };
+            changed = self.view(|view, set, trust| view.rejudge(set, trust, &stale))?;
+        }
+        changed.topics.extend(grown.into_iter().map(|(_, topic)| topic));
+        self.follow(&changed, Timestamp(0))
     }
 
     /// Times go on after every record that is here. One of this node's own, of this life, that it did not write means that

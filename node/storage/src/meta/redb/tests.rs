@@ -1,5 +1,7 @@
 //! What only the embedded engine promises: durability, group commit, and what it does when the disk fails.
 
+mod levels;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

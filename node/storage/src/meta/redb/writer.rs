@@ -193,7 +193,7 @@ impl Writer {
         self.fs.space(super::backend::parent(&self.path)).map_or(true, |space| space.available >= needed)
     }
 
-    /// Applies the group in one transaction and commits it. An intent that meets a damaged row is taken out, told so,
+    /// Applies the group in one transaction and commits it. An intent that is refused or meets a damaged row is taken out, told so,
     /// and the others are applied afresh: what it wrote before goes with the transaction.
     fn commit(&self, group: &mut Vec<Box<dyn Job>>) -> Result<(), Failure> {
         while !group.is_empty() {
@@ -203,14 +203,14 @@ impl Writer {
             for (at, job) in group.iter_mut().enumerate() {
                 match job.apply(&mut writing) {
                     Ok(()) => {}
-                    Err(Failure::Damaged(what)) => {
-                        bad = Some((at, what));
+                    Err(failure @ (Failure::Damaged(_) | Failure::Level(_))) => {
+                        bad = Some((at, failure));
                         break;
                     }
                     Err(failure) => return Err(failure),
                 }
             }
-            let Some((at, what)) = bad else {
+            let Some((at, failure)) = bad else {
                 let ended = writing.end()?;
                 if !ended.changed {
                     // Nothing to make durable, so no sync to wait for.
@@ -223,8 +223,10 @@ impl Writer {
             };
             drop(writing);
             transaction.abort()?;
-            tracing::error!(%what, "metadata is damaged");
-            group.remove(at).settle(Err(MetaError::Damaged(what)));
+            if let Failure::Damaged(what) = &failure {
+                tracing::error!(%what, "metadata is damaged");
+            }
+            group.remove(at).settle(Err(failure.into()));
         }
         Ok(())
     }

@@ -1,0 +1,47 @@
+//! This site's part in the level of the mesh: it states what it reads, and pins the level if it is an authority.
+//! [`protocol::trust::LevelSurvey`] decides. Owns no state.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::record::Kind;
+
+use super::leaving::has_left;
+use super::{MeshError, Site};
+
+/// How soon a write is tried again that failed.
+const RETRY: Duration = Duration::from_secs(60);
+
+impl Site {
+    /// Keeps this site's records about the level up to date for as long as it is polled.
+    pub(super) async fn keep_level(&self) {
+        let mut has_stated = false;
+        loop {
+            let trust = self.records.trust();
+            match self.state_level(&mut has_stated).await {
+                Ok(()) => self.trust_changed(&trust).await,
+                Err(error) => {
+                    tracing::warn!(%error, "this site can't record the level it reads; it will try again");
+                    self.clock.sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    async fn state_level(&self, has_stated: &mut bool) -> Result<(), MeshError> {
+        let meta = self.store.meta();
+        let mut due = meta.trust().levels(meta.author()).due(&meta.membership().grant);
+        // Once per run: two machines with one key and different versions would correct each other for ever.
+        due.retain(|(kind, _)| *kind != Kind::LEVEL || !*has_stated);
+        // A record after the site's farewell would be void.
+        if due.is_empty() || self.leaves.load(Ordering::SeqCst) || has_left(meta).await? {
+            return Ok(());
+        }
+        for (kind, value) in due {
+            meta.testify(self.topic(kind, &meta.author()), Some(value), self.store.due(), self.own_act("level"), None)
+                .await?;
+            *has_stated |= kind == Kind::LEVEL;
+        }
+        Ok(())
+    }
+}

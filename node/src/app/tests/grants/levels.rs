@@ -1,0 +1,65 @@
+//! The level of a mesh of whole nodes, and a project with fields that only a later version knows.
+
+use protocol::record::value::Value;
+use protocol::record::{FieldTag, FormatLevel, NumberedFields};
+use protocol::trust::LevelRefusal;
+use storage::meta::{Amend, Amended, MetaError, Write};
+
+use super::*;
+
+impl Running {
+    /// Writes the project `app` as this site reads it, plus a field. Returns the unknown fields of the new record.
+    async fn edit_app(&self, field: Option<FieldTag>) -> Result<NumberedFields, MetaError> {
+        let meta = self.node.store.meta();
+        let fields = field.map(|tag| NumberedFields::default().with(tag, &true)).unwrap_or_default();
+        loop {
+            let entries = meta.entries(0, 1000).await?;
+            let app = entries
+                .iter()
+                .find(|entry| matches!(&entry.value, Some(Value::Project(is)) if is.name.as_str() == "app"))
+                .unwrap();
+            let writes = vec![Write::Put(app.topic.clone(), app.value.as_ref().unwrap().encode_with(fields.clone()))];
+            let (at, act) = (entries.last().unwrap().at, act(&self.world));
+            if meta.amend(Amend { at, writes, local: Vec::new(), tell: Vec::new(), due: Timestamp(0), act }).await?
+                == Amended::Done
+            {
+                let head = meta.heads(&app.topic).await?.remove(0);
+                return Ok(Value::decode(Kind::PROJECT, &head.value.unwrap()).unwrap().1);
+            }
+        }
+    }
+
+    fn required(&self) -> FormatLevel {
+        self.node.store.meta().trust().levels(self.key()).required()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
+    let calendar = Calendar::new();
+    let first = Running::start(&calendar, None).await;
+    first.make_project("app").await;
+    // A site that has joined and never ran has stated nothing, like one of the first level.
+    let ((dir, config), world) = (place(), world(&calendar));
+    sites::take_up(&config, &world, &first.invite("shop", false).await, &mut |_| {}).await.unwrap();
+    assert_eq!(first.node.site.shown().await.level_held_back_by, ["shop"]);
+    let refusal = first.edit_app(Some(FieldTag::optional(900))).await.unwrap_err().to_string();
+    assert!(refusal.contains("needs mesh level 2") && refusal.contains("shop"), "{refusal}");
+    assert!(first.edit_app(None).await.unwrap().is_empty());
+
+    let shop = Running::open(dir, config, world).await;
+    eventually("the level rises", async || first.node.site.shown().await.level == FormatLevel::CURRENT.0).await;
+    assert_eq!(first.required(), FormatLevel::FIRST);
+    let fields = first.edit_app(Some(FieldTag::optional(900))).await.unwrap();
+    assert!(!fields.is_empty() && first.required() == FormatLevel(2));
+    assert_eq!(first.edit_app(None).await.unwrap(), fields);
+
+    // The level is pinned: this version still joins, and a newcomer holds nothing back any more.
+    let (_dir, config) = place();
+    sites::take_up(&config, &first.world, &first.invite("van", false).await, &mut |_| {}).await.unwrap();
+    first.edit_app(Some(FieldTag::critical(901))).await.unwrap();
+    eventually("the project is private", async || shop.node.site.records().private("app").is_some()).await;
+    assert!(matches!(first.edit_app(None).await, Err(MetaError::Level(LevelRefusal::NewerValue(Kind::PROJECT)))));
+    shop.stop().await;
+    first.stop().await;
+}

@@ -1,0 +1,214 @@
+//! The bytes of every kind of value. Signatures cover them: never change a row, only add rows.
+
+use super::governed::*;
+use super::value::*;
+use super::{Action, FormatLevel, Incarnation, Kind, OfKind, Position, RecordId, ScopeId};
+use crate::identity::NodeKey;
+use crate::trust::*;
+use crate::{Algorithm, ContentRoot, Digest, Timestamp};
+
+const NODE: NodeKey = NodeKey([0xaa; 32]);
+const RECORD: RecordId = RecordId([0xbb; 32]);
+const SCOPE: ScopeId = ScopeId([0xcc; 32]);
+const TIMES: (Timestamp, Timestamp) = (Timestamp(5), Timestamp(300));
+
+type Row = (Kind, Value, Vec<u8>);
+
+/// Words of a row: `0a` is a byte, `0a*32` repeats it, `'text` is a length and that text.
+pub(super) fn bytes(words: &str) -> Vec<u8> {
+    let word = |word: &str| match word.strip_prefix('\'') {
+        Some(text) => [&[text.len() as u8], text.as_bytes()].concat(),
+        None => {
+            let (byte, times) = word.split_once('*').unwrap_or((word, "1"));
+            vec![u8::from_str_radix(byte, 16).unwrap(); times.parse().unwrap()]
+        }
+    };
+    words.split_whitespace().flat_map(word).collect()
+}
+
+fn row<T: OfKind>(kind: u16, value: T, words: &str) -> Row {
+    assert_eq!(T::KIND.0, kind);
+    (T::KIND, value.into_value(), bytes(words))
+}
+
+fn digest(algorithm: Algorithm) -> Digest {
+    let text = match algorithm {
+        Algorithm::Sha256 => format!("sha256:{}", "dd".repeat(32)),
+        Algorithm::Sha512 => format!("sha512:{}", "ee".repeat(64)),
+    };
+    text.parse().unwrap()
+}
+
+fn of_trust() -> Vec<Row> {
+    use Action::{Administer, Delete, Hold, Issue, Observe, Push, Scan, Tag};
+    let mut rights = [Hold, Push, Tag, Delete, Observe, Scan, Administer, Issue]
+        .map(|action| Right { action, over: Over::Everything });
+    (rights[0].over, rights[1].over) = (Over::Projects("p".into()), Over::Scope(SCOPE));
+    let grant = Grant {
+        node: NODE,
+        site: "shop".into(),
+        labels: [("k".into(), "v".into())].into(),
+        rights: rights.into(),
+        ids: IdBlock { first: 1, count: 2 },
+        not_before: TIMES.0,
+        not_after: TIMES.1,
+        serial: 3,
+    };
+    let last = || vec![Position { incarnation: Incarnation(8), seq: 9 }];
+    let scopes = [(SCOPE, Lists { by: NODE, list: 1, count: 2, digest: [3; 32] })].into();
+    let stolen = Verdict::Compromised(Compromise { since: TIMES.0, scopes, endorsers: vec![NODE] });
+    let target = Target::Node(NODE);
+    vec![
+        row(
+            1,
+            grant,
+            "aa*32 'shop 01 'k 'v 08 00 01 'p 01 02 cc*32 02 00 03 00 04 00 05 00 06 00 07 00 01 02 05 ac 02 03",
+        ),
+        row(2, Revocation { target, verdict: Verdict::Retired { farewell: Some(RECORD) } }, "00 aa*32 00 01 bb*32"),
+        row(
+            2,
+            Revocation { target: Target::Grant(RECORD), verdict: Verdict::Narrowed { last: last() } },
+            "01 bb*32 01 01 08 09",
+        ),
+        row(2, Revocation { target, verdict: stolen }, "00 aa*32 02 05 01 cc*32 aa*32 01 02 03*32 01 aa*32"),
+        row(3, Endorsement { node: NODE, list: 7, records: vec![RECORD] }, "aa*32 07 01 bb*32"),
+        row(4, Suspension { node: NODE, lifted: true, last: last() }, "aa*32 01 01 08 09"),
+        row(5, Farewell { last: last() }, "01 08 09"),
+        row(7, LevelStatement { serial: 4, reads: FormatLevel(3), wrote: FormatLevel(2) }, "04 03 02"),
+        row(13, Rules { version: 2 }, "02"),
+    ]
+}
+
+fn of_content() -> Vec<Row> {
+    let project = |life| Project { name: "app".parse().unwrap(), nonce: [6; 16], life };
+    let plain = Settings::new(TIMES.0, true, false);
+    let full = Settings {
+        mode: TagMode::Home("hub".into()),
+        epoch: 2,
+        reopens: Some(RECORD),
+        id: 7,
+        owner: "ann".into(),
+        updated: TIMES.1,
+        metadata: [("k".into(), "v".into())].into(),
+        ..plain.clone()
+    };
+    let (digest, long) = (digest(Algorithm::Sha256), digest(Algorithm::Sha512));
+    let pushed = Pushed {
+        media_type: "a/b".parse().unwrap(),
+        size: 9,
+        root: ContentRoot([3; 32]),
+        children: vec![digest],
+        subject: Some(long),
+        blobs: vec![BlobClaim { digest, size: 8, root: Some(ContentRoot([4; 32])) }],
+    };
+    vec![
+        row(20, project(Life::Open(plain)), "'app 06*16 00 01 00 05 00 00 00 00 00 05 00"),
+        row(20, project(Life::Open(full)), "'app 06*16 00 01 00 05 01 'hub 02 01 bb*32 07 'ann ac 02 01 'k 'v"),
+        row(20, project(Life::Closed { seen: 2, fingerprint: [3; 32] }), "'app 06*16 01 02 03*32"),
+        row(24, pushed, "'a/b 09 03*32 01 21 01 dd*32 01 41 02 ee*64 01 21 01 dd*32 08 01 04*32"),
+        row(25, Tagged { digest: Some(digest), epoch: 2, home: true }, "01 21 01 dd*32 02 01"),
+        row(25, Tagged { digest: None, epoch: 2, home: false }, "00 02 00"),
+        row(26, Denial { denied: false, reason: "why".into() }, "00 'why"),
+        row(30, Policy { rules: 2, repository: Some("p/a".parse().unwrap()), body: vec![9] }, "02 01 'p/a 01 09"),
+        row(32, Observed { digest, at: TIMES.0 }, "21 01 dd*32 05"),
+    ]
+}
+
+fn of_accounts() -> Vec<Row> {
+    let (id, (created, updated)) = (7, TIMES);
+    let user = User {
+        id,
+        generation: 2,
+        administrator: true,
+        disabled: false,
+        email: "e".into(),
+        real_name: "r".into(),
+        comment: "c".into(),
+        created,
+        updated,
+        verifier: None,
+    };
+    let robot = Robot {
+        id,
+        generation: 2,
+        permissions: vec!["p".into()],
+        disabled: false,
+        expires: Some(Timestamp(9)),
+        days: Some(8),
+        secret: [3; 32],
+        description: "d".into(),
+        creator: "c".into(),
+        created,
+        updated,
+    };
+    let role = CustomRole { id, permissions: ["p".into()].into(), description: "d".into(), created, updated };
+    vec![
+        row(11, user.clone(), "07 02 01 00 'e 'r 'c 05 ac 02"),
+        row(11, User { verifier: Some([3; 32]), ..user }, "07 02 01 00 'e 'r 'c 05 ac 02 03*32"),
+        row(
+            12,
+            Group { id, origin: 2, dn: "dn".into(), members: [9].into(), created, updated },
+            "07 02 'dn 01 09 05 ac 02",
+        ),
+        row(21, Member { id, roles: [2].into(), created, updated }, "07 01 02 05 ac 02"),
+        row(22, robot, "07 02 01 'p 00 01 09 01 08 03*32 'd 'c 05 ac 02"),
+        row(23, role, "07 01 'p 'd 05 ac 02"),
+        row(36, Particulars { created, texts: [("email".into(), "e".into())].into() }, "05 01 'email 'e"),
+        row(37, RobotRights { robot: id, created, permissions: ["p".into()].into() }, "07 05 01 'p"),
+    ]
+}
+
+fn of_settings() -> Vec<Row> {
+    let (id, (created, updated)) = (7, TIMES);
+    let label = Label { id, name: "n".into(), description: "d".into(), color: "c".into(), created, updated };
+    let upstream = |private, open| Upstream {
+        id,
+        name: "n".into(),
+        kind: "k".into(),
+        url: "u".into(),
+        description: "d".into(),
+        insecure: true,
+        certificates: "c".into(),
+        realms: ["r".into()].into(),
+        private,
+        open,
+        limits: UpstreamLimits { connections: Some(2), requests: Some(3), bytes: Some(4) },
+        created,
+        updated,
+    };
+    vec![
+        row(14, Configured { value: "true".into() }, "'true"),
+        row(27, Quota { bytes: Some(9), updated }, "01 09 ac 02"),
+        row(28, label, "07 'n 'd 'c 05 ac 02"),
+        row(31, upstream(false, true), "07 'n 'k 'u 'd 01 'c 01 'r 00 01 01 02 01 03 01 04 05 ac 02"),
+        row(31, upstream(true, false), "07 'n 'k 'u 'd 01 'c 01 'r 01 00 01 02 01 03 01 04 05 ac 02"),
+        row(35, Labelled { at: created }, "05"),
+    ]
+}
+
+pub(super) fn rows() -> Vec<Row> {
+    [of_trust(), of_content(), of_accounts(), of_settings()].concat()
+}
+
+#[test]
+fn every_value_has_its_golden_bytes() {
+    for (kind, value, bytes) in rows() {
+        assert_eq!(value.encode(), bytes, "{value:?}");
+        assert_eq!(Value::read(kind, &bytes), Ok(value));
+        for bad in [&bytes[..bytes.len() - 1], &[&bytes[..], b"x"].concat()] {
+            assert!(Value::read(kind, bad).is_err(), "{kind}: {bad:?}");
+        }
+    }
+}
+
+#[test]
+fn every_kind_has_a_row_that_sets_all_its_numbered_fields() {
+    let rows = rows();
+    for kind in Kind::ALL {
+        let is_reserved = matches!(Value::read(*kind, &[]), Ok(Value::Opaque(_)));
+        assert!(
+            is_reserved || rows.iter().any(|(of, value, _)| of == kind && value.unset_fields() == 0),
+            "add a row for {kind}"
+        );
+    }
+}

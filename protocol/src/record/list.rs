@@ -1,0 +1,223 @@
+//! The one list of kinds: number, name, the right an author needs, and the type of the value. No state.
+//!
+//! [`Value`] and every choice by kind are generated from the list. A kind without a type is reserved: its records are
+//! kept and handed on, and their values are not read.
+
+use super::kind_value::{self, NeedsNewerVersion};
+use super::{Action, FormatLevel, Kind, KindValue, NumberedFields, OfKind, ValueLayout, governed, value};
+use crate::canonical::NotCanonical;
+use crate::trust;
+
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $name:ident = $number:literal, $text:literal, $action:expr $(=> $variant:ident($type:ty))?;)*) => {
+        impl Kind {
+            $($(#[$doc])* pub const $name: Self = Self($number);)*
+
+            /// Every kind this version knows.
+            pub const ALL: &'static [Self] = &[$(Self::$name),*];
+
+            /// The right its author needs; deleting a tag or manifest needs [`Action::Delete`] instead. `None`: any node
+            /// of the mesh may write it about itself, or the kind is unknown.
+            #[must_use]
+            pub const fn action(self) -> Option<Action> {
+                match self.0 {
+                    $($number => $action,)*
+                    _ => None,
+                }
+            }
+
+            /// Whether this version can interpret it.
+            #[must_use]
+            pub const fn is_known(self) -> bool {
+                self.name().is_some()
+            }
+
+            pub(super) const fn name(self) -> Option<&'static str> {
+                match self.0 {
+                    $($number => Some($text),)*
+                    _ => None,
+                }
+            }
+
+            /// The level of the mesh that a record of this kind with this value needs; `None` is a delete.
+            #[must_use]
+            pub fn level_of(self, value: Option<&[u8]>) -> FormatLevel {
+                match self.0 {
+                    $($($number => kind_value::level::<$type>(value),)?)*
+                    _ => FormatLevel::FIRST,
+                }
+            }
+
+            /// See [`KindValue::TRIMMABLE`].
+            pub(crate) const fn is_trimmable(self) -> bool {
+                match self.0 {
+                    $($($number => <$type>::TRIMMABLE,)?)*
+                    _ => self.is_known() && !matches!(self, Self::CUT),
+                }
+            }
+
+            /// See [`kind_value::settle`].
+            pub(crate) fn settle(self, heads: Vec<Option<Value>>) -> Option<Value> {
+                match self.0 {
+                    $($($number => kind_value::settle::<$type>(heads),)?)*
+                    _ => heads.into_iter().flatten().next_back(),
+                }
+            }
+
+            /// See [`kind_value::carry_over`].
+            pub(crate) fn carry_over(
+                self,
+                edit: &[u8],
+                heads: impl Iterator<Item = impl AsRef<[u8]>>,
+            ) -> Result<Option<Vec<u8>>, NeedsNewerVersion> {
+                match self.0 {
+                    $($($number => kind_value::carry_over::<$type>(edit, heads),)?)*
+                    _ => Ok(None),
+                }
+            }
+        }
+
+        /// The value of a record.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Value {
+            $($(#[doc = concat!("Of the kind `", $text, "`.")] $variant($type),)?)*
+            /// Of a reserved or unknown kind.
+            Opaque(Vec<u8>),
+        }
+
+        impl Value {
+            /// Reads a value as this version is to act on it: see [`KindValue::strictest`].
+            ///
+            /// # Errors
+            /// [`NotCanonical`]: the bytes are no value of this kind, which makes their record void.
+            pub fn read(kind: Kind, bytes: &[u8]) -> Result<Self, NotCanonical> {
+                match kind.0 {
+                    $($($number => <$type>::from_bytes(bytes).map(Self::$variant),)?)*
+                    _ => Ok(Self::Opaque(bytes.to_vec())),
+                }
+            }
+
+            /// Reads a value as written, with the fields that this version can't read. To act on it, use [`Value::read`].
+            ///
+            /// # Errors
+            /// As [`Value::read`].
+            pub fn decode(kind: Kind, bytes: &[u8]) -> Result<(Self, NumberedFields), NotCanonical> {
+                match kind.0 {
+                    $($($number => <$type>::decode(bytes).map(|(value, unknown)| (Self::$variant(value), unknown)),)?)*
+                    _ => Ok((Self::Opaque(bytes.to_vec()), NumberedFields::default())),
+                }
+            }
+
+            /// Its one encoding.
+            #[must_use]
+            pub fn encode(&self) -> Vec<u8> {
+                self.encode_with(NumberedFields::default())
+            }
+
+            /// The reverse of [`Value::decode`].
+            #[must_use]
+            pub fn encode_with(&self, unknown: NumberedFields) -> Vec<u8> {
+                match self {
+                    $($(Self::$variant(value) => value.encode_with(unknown),)?)*
+                    Self::Opaque(bytes) => unknown.after(bytes.clone()),
+                }
+            }
+
+            /// See [`KindValue::deletes`].
+            pub(crate) fn deletes(&self) -> bool {
+                match self {
+                    $($(Self::$variant(value) => value.deletes(),)?)*
+                    Self::Opaque(_) => false,
+                }
+            }
+
+            /// The numbered fields that its type declares and that have their defaults.
+            #[cfg(test)]
+            pub(super) fn unset_fields(&self) -> usize {
+                match self {
+                    $($(Self::$variant(value) => <$type>::FIELDS.len() - value.numbered(NumberedFields::default()).0.len(),)?)*
+                    Self::Opaque(_) => 0,
+                }
+            }
+        }
+
+        $($(
+            const _: () = assert!(<$type>::SINCE.0 <= FormatLevel::CURRENT.0, "raise FormatLevel::CURRENT");
+
+            impl OfKind for $type {
+                const KIND: Kind = Kind::$name;
+
+                fn into_value(self) -> Value {
+                    Value::$variant(self)
+                }
+
+                fn from_value(value: Value) -> Option<Self> {
+                    if let Value::$variant(value) = value { Some(value) } else { None }
+                }
+            }
+        )?)*
+    };
+}
+
+kinds! {
+    /// A node is let in: with which rights, under which labels.
+    GRANT = 1, "grant", Some(Action::Issue) => Grant(trust::Grant);
+    /// A grant or a node ends, or ends in part.
+    REVOCATION = 2, "revocation", Some(Action::Issue) => Revocation(trust::Revocation);
+    /// Records of a node that stand although it is declared compromised.
+    ENDORSEMENT = 3, "endorsement", Some(Action::Issue) => Endorsement(trust::Endorsement);
+    /// An authority stops another until the root speaks.
+    SUSPENSION = 4, "suspension", Some(Action::Issue) => Suspension(trust::Suspension);
+    /// A node's own word on how far its records go.
+    FAREWELL = 5, "farewell", None => Farewell(trust::Farewell);
+    /// Records may be removed with a named list of survivors. Reserved: no version acts on it yet.
+    CUT = 6, "cut", Some(Action::Issue);
+    /// A node's own statement of the level it reads.
+    LEVEL = 7, "level", None => Level(trust::LevelStatement);
+    /// What a site is called and where it is.
+    SITE = 10, "site", Some(Action::Administer);
+    /// A person.
+    USER = 11, "user", Some(Action::Administer) => User(governed::User);
+    /// Several persons.
+    GROUP = 12, "group", Some(Action::Administer) => Group(governed::Group);
+    /// An authority pins the level of the mesh.
+    RULES = 13, "rules", Some(Action::Issue) => Rules(value::Rules);
+    /// A setting of the whole mesh.
+    CONFIGURATION = 14, "configuration", Some(Action::Administer) => Configured(governed::Configured);
+    /// A project's settings and life.
+    PROJECT = 20, "project", Some(Action::Administer) => Project(value::Project);
+    /// A person's or group's role in a project.
+    MEMBER = 21, "member", Some(Action::Administer) => Member(governed::Member);
+    /// An account for programs.
+    ROBOT = 22, "robot", Some(Action::Administer) => Robot(governed::Robot);
+    /// A named set of permissions.
+    ROLE = 23, "role", Some(Action::Administer) => Role(governed::CustomRole);
+    /// A manifest of a repository.
+    MANIFEST = 24, "manifest", Some(Action::Push) => Pushed(value::Pushed);
+    /// What a tag of a repository names.
+    TAG = 25, "tag", Some(Action::Tag) => Tagged(value::Tagged);
+    /// Content that must not be pulled.
+    DENIAL = 26, "denial", Some(Action::Administer) => Denial(value::Denial);
+    /// How many bytes a project may hold.
+    QUOTA = 27, "quota", Some(Action::Administer) => Quota(governed::Quota);
+    /// A label.
+    LABEL = 28, "label", Some(Action::Administer) => Label(governed::Label);
+    /// What a scan found.
+    VERDICT = 29, "verdict", Some(Action::Scan);
+    /// A policy.
+    POLICY = 30, "policy", Some(Action::Administer) => Policy(value::Policy);
+    /// A registry to take content from.
+    UPSTREAM = 31, "upstream", Some(Action::Administer) => Upstream(governed::Upstream);
+    /// What an upstream's tag named when it was asked.
+    UPSTREAM_TAG = 32, "upstream-tag", Some(Action::Observe) => Observed(governed::Observed);
+    /// A key whose signatures count.
+    TRUST_KEY = 33, "trust-key", Some(Action::Administer);
+    /// Where to tell of events.
+    WEBHOOK = 34, "webhook", Some(Action::Administer);
+    /// A label on a manifest of a repository.
+    LABELLED = 35, "labelled", Some(Action::Administer) => Labelled(governed::Labelled);
+    /// What is known of an account beyond what every site needs, in [`super::ScopeId::personal`].
+    PARTICULARS = 36, "particulars", Some(Action::Administer) => Particulars(governed::Particulars);
+    /// What a robot of the system may do in the project of the scope.
+    ROBOT_RIGHTS = 37, "robot-rights", Some(Action::Administer) => RobotRights(governed::RobotRights);
+}

@@ -1,0 +1,167 @@
+//! The level of the mesh: which forms of records may be written, so that all sites compute one view. No state.
+//!
+//! Every site states the level it reads. The level of the mesh is the lowest among the sites that are let in, so it
+//! rises when the last site is upgraded. Once a site has written a record of a level, an authority pins that level:
+//! the mesh no longer falls below it, and older versions can't join.
+//!
+//! The level limits what sites write and is no input of the view. A site that lies about its level can delay new
+//! features, and is named for it; it can't change what a record means.
+
+use super::{LevelStatement, Trust};
+use crate::identity::NodeKey;
+use crate::record::value::Rules;
+use crate::record::{FormatLevel, Kind, RecordId, ValueLayout};
+
+/// Most sites that a refusal names.
+const NAMED: usize = 10;
+
+/// What holds for a node that has stated nothing.
+const UNSTATED: LevelStatement = LevelStatement { serial: 0, reads: FormatLevel::FIRST, wrote: FormatLevel::FIRST };
+
+/// Something is refused because sites run different versions.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LevelRefusal {
+    /// Other sites could not read the record.
+    #[error(
+        "this {kind} needs mesh level {needed}, which these sites do not read yet: {}. Upgrade them, or remove them \
+         with `portolan mesh remove`",
+        first_names(.sites)
+    )]
+    HeldBack {
+        /// The kind of the record.
+        kind: Kind,
+        /// The level it needs.
+        needed: FormatLevel,
+        /// The sites below that level.
+        sites: Vec<String>,
+    },
+    /// This site can't edit a value without damaging it.
+    #[error(
+        "this {0} has settings from a newer version of Portolan: upgrade this site, or make the change at a newer one"
+    )]
+    NewerValue(Kind),
+    /// This site was downgraded below what the mesh has written.
+    #[error("this mesh has records of level {0}, and this version reads up to level {own}: use a newer Portolan", own = FormatLevel::CURRENT)]
+    TooOld(FormatLevel),
+}
+
+fn first_names(sites: &[String]) -> String {
+    let (first, more) = sites.split_at(sites.len().min(NAMED));
+    if more.is_empty() { first.join(", ") } else { format!("{} and {} more", first.join(", "), more.len()) }
+}
+
+/// The levels of all sites, as seen by one node that runs this version.
+#[derive(Clone, Copy, Debug)]
+pub struct LevelSurvey<'a> {
+    trust: &'a Trust,
+    me: NodeKey,
+}
+
+impl Trust {
+    /// The levels of all sites, as seen by the node `me`.
+    #[must_use]
+    pub const fn levels(&self, me: NodeKey) -> LevelSurvey<'_> {
+        LevelSurvey { trust: self, me }
+    }
+}
+
+impl LevelSurvey<'_> {
+    fn stated(&self, node: &NodeKey) -> LevelStatement {
+        self.trust.statements.get(node).copied().unwrap_or(UNSTATED)
+    }
+
+    /// The other sites that are let in, each with the level it reads. A lapsed grant can be renewed, so its site counts.
+    fn others(&self) -> impl Iterator<Item = (&str, FormatLevel)> {
+        self.trust.nodes().filter(|node| *node != self.me).filter_map(|node| {
+            let grant = self.trust.grant(&self.trust.lasting(&node)?)?;
+            Some((grant.site.as_str(), self.stated(&node).reads))
+        })
+    }
+
+    /// The level of the mesh.
+    #[must_use]
+    pub fn level(&self) -> FormatLevel {
+        self.others().map(|(_, reads)| reads).fold(FormatLevel::CURRENT, Ord::min).max(self.trust.pinned)
+    }
+
+    /// The highest level that any site has written. A site's claim counts only up to the level of the mesh.
+    fn written(&self) -> FormatLevel {
+        let sound = self.trust.nodes().filter(|node| !self.trust.is_compromised(node));
+        sound.map(|node| self.stated(&node).wrote).fold(self.trust.pinned, Ord::max).min(self.level())
+    }
+
+    /// The level a newcomer has to read to be let in by this node.
+    #[must_use]
+    pub fn required(&self) -> FormatLevel {
+        self.written().min(FormatLevel::CURRENT)
+    }
+
+    /// The names of the other sites that do not read a level, sorted.
+    fn others_below(&self, level: FormatLevel) -> Vec<String> {
+        let mut sites: Vec<_> =
+            self.others().filter(|(_, reads)| *reads < level).map(|(site, _)| site.to_owned()).collect();
+        sites.sort_unstable();
+        sites
+    }
+
+    /// The names of the sites that read less than this one does, then this site's name if another site reads more.
+    #[must_use]
+    pub fn held_back_by(&self) -> Vec<String> {
+        let own = self.trust.lasting(&self.me).and_then(|grant| self.trust.grant(&grant));
+        let own = own.filter(|_| self.others().any(|(_, reads)| reads > FormatLevel::CURRENT));
+        self.others_below(FormatLevel::CURRENT).into_iter().chain(own.map(|grant| grant.site.clone())).collect()
+    }
+
+    /// Checks that this version may run on the node's data. Only a level that the node itself stated stops it, so no
+    /// other site can keep it from starting.
+    ///
+    /// # Errors
+    /// [`LevelRefusal::TooOld`].
+    pub fn check_start(&self) -> Result<(), LevelRefusal> {
+        let own = self.stated(&self.me);
+        let needed = self.trust.pinned.min(own.reads).max(own.wrote);
+        if needed > FormatLevel::CURRENT { Err(LevelRefusal::TooOld(needed)) } else { Ok(()) }
+    }
+
+    /// Checks that the mesh can read a record that this node is about to write under `grant`. Returns the records to
+    /// write before it, as [`LevelSurvey::due`] does.
+    ///
+    /// # Errors
+    /// [`LevelRefusal::HeldBack`].
+    pub fn check_write(
+        &self,
+        grant: &RecordId,
+        kind: Kind,
+        value: Option<&[u8]>,
+    ) -> Result<Vec<(Kind, Vec<u8>)>, LevelRefusal> {
+        match kind.level_of(value) {
+            FormatLevel::FIRST => Ok(Vec::new()),
+            needed if needed <= self.level() => Ok(self.due_after(grant, needed)),
+            needed => Err(LevelRefusal::HeldBack { kind, needed, sites: self.others_below(needed) }),
+        }
+    }
+
+    /// The records this node should write now under `grant`, in the trust scope and with its key as their key: its
+    /// statement if that is out of date, and a pin if it is an authority. A node that is alone has nobody to tell.
+    #[must_use]
+    pub fn due(&self, grant: &RecordId) -> Vec<(Kind, Vec<u8>)> {
+        if self.others().next().is_some() { self.due_after(grant, FormatLevel::FIRST) } else { Vec::new() }
+    }
+
+    fn due_after(&self, grant: &RecordId, wrote: FormatLevel) -> Vec<(Kind, Vec<u8>)> {
+        let mut due = Vec::new();
+        if !self.trust.sound_grants(&self.me).any(|sound| sound == *grant) {
+            return due;
+        }
+        let before = self.stated(&self.me);
+        let now = LevelStatement { reads: FormatLevel::CURRENT, wrote: before.wrote.max(wrote), ..before };
+        if let Some(serial) = before.serial.checked_add(1).filter(|_| now != before) {
+            due.push((Kind::LEVEL, LevelStatement { serial, ..now }.to_bytes()));
+        }
+        let written = self.written().max(wrote);
+        if written > self.trust.pinned && self.trust.issues_everywhere(grant) && !self.trust.is_suspended(&self.me) {
+            due.push((Kind::RULES, Rules { version: written.0 }.to_bytes()));
+        }
+        due
+    }
+}
