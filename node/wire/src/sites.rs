@@ -39,6 +39,10 @@ pub struct MeshOverview {
     pub refused_by: Vec<String>,
     /// Notes for the operator: which sites are away, and whether this site is cut off.
     pub notes: Vec<String>,
+    /// The level of the mesh: which forms of records may be written.
+    pub level: u32,
+    /// Sites that read a lower level than others, and need an upgrade.
+    pub level_held_back_by: Vec<String>,
     /// All sites that ever joined.
     pub sites: Vec<SiteOverview>,
 }
