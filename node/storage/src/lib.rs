@@ -5,7 +5,7 @@
 //! - [`blobs`]: the bytes, immutable, named by digest: [`blobs::BlobStore`];
 //! - [`uploads`]: bytes on their way in, always on the local disk.
 //!
-//! Beside them, [`identity`]: the key this node signs its records with; and [`sealed`]: secrets it has to know again.
+//! Beside them, [`identity`]: the key this node signs its records with; and [`secrets`]: sealed values that it must read again.
 //!
 //! [`Store`] joins them and owns the order in which they become durable: bytes first, rows second. Nothing above this
 //! room knows redb, a path or a file name; nothing below it knows HTTP or who is asking.
@@ -29,6 +29,7 @@ pub mod rebuild;
 pub mod room;
 pub mod scrub;
 pub mod sealed;
+pub mod secrets;
 pub mod snapshots;
 pub mod store;
 pub mod uploads;

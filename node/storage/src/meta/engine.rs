@@ -276,6 +276,9 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     /// What an [`Amend`] kept for this node alone under a name.
     fn local(&self, name: String) -> Answer<'_, Option<Vec<u8>>>;
 
+    /// Stores local values in one transaction, without a record. `None` removes a value.
+    fn put_locals(&self, values: Vec<(String, Option<Vec<u8>>)>) -> Answer<'_, ()>;
+
     /// All of these whose names begin so: what follows that, and the values.
     fn locals(&self, beginning: String) -> Answer<'_, Vec<(String, Vec<u8>)>>;
 

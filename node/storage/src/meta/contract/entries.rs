@@ -134,4 +134,8 @@ async fn what_this_node_keeps_for_itself_is_kept_with_the_change(site: Site) {
     assert_eq!(site.meta.amend(amend(1, local("a", None))).await.unwrap(), Amended::Done);
     assert_eq!(site.meta.local("a".into()).await.unwrap(), None);
     assert_eq!(site.meta.setting("a").await.unwrap(), None);
+    for value in [Some(b"alone".to_vec()), None] {
+        site.meta.put_locals(vec![("a".into(), value.clone())]).await.unwrap();
+        assert_eq!(site.meta.local("a".into()).await.unwrap(), value);
+    }
 }

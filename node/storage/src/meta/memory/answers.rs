@@ -373,6 +373,10 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| state.local.get(&name).cloned())
     }
 
+    fn put_locals(&self, values: Vec<(String, Option<Vec<u8>>)>) -> Answer<'_, ()> {
+        self.answer(|state| state.put_locals(values))
+    }
+
     fn locals(&self, beginning: String) -> Answer<'_, Vec<(String, Vec<u8>)>> {
         self.answer(|state| {
             let named =

@@ -85,12 +85,16 @@ impl State {
             let scope = before.or_else(|| self.scope_told(&what));
             self.tell_in(scope, &amend.act, what);
         }
-        for (name, value) in amend.local {
+        self.put_locals(amend.local);
+        Ok(Amended::Done)
+    }
+
+    pub(super) fn put_locals(&mut self, values: Vec<(String, Option<Vec<u8>>)>) {
+        for (name, value) in values {
             match value {
                 Some(value) => drop(self.local.insert(name, value)),
                 None => drop(self.local.remove(&name)),
             }
         }
-        Ok(Amended::Done)
     }
 }

@@ -87,14 +87,20 @@ impl Writing<'_> {
             let scope = before.map_or_else(|| self.scope_told(what), |scope| Ok(Some(scope)))?;
             self.tell_in(scope, &amend.act, what.clone())?;
         }
-        for (name, value) in &amend.local {
+        self.put_locals(&amend.local)?;
+        Ok(Amended::Done)
+    }
+
+    /// See [`crate::meta::MetaStore::put_locals`].
+    pub(super) fn put_locals(&mut self, values: &[(String, Option<Vec<u8>>)]) -> Result<(), Failure> {
+        for (name, value) in values {
             let key = local(name);
             match value {
                 Some(value) => self.tables.settings.put_raw(key.as_bytes(), value)?,
                 None => drop(self.tables.settings.remove(key.as_bytes())?),
             }
         }
-        Ok(Amended::Done)
+        Ok(())
     }
 
     /// What closes a project, with a census of what is in it.

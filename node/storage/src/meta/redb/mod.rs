@@ -538,6 +538,10 @@ impl MetaStore for RedbMeta {
         self.read(|view| view.local(&name))
     }
 
+    fn put_locals(&self, values: Vec<(String, Option<Vec<u8>>)>) -> Answer<'_, ()> {
+        self.write(move |writing| writing.put_locals(&values))
+    }
+
     fn locals(&self, beginning: String) -> Answer<'_, Vec<(String, Vec<u8>)>> {
         self.read(|view| view.locals(&beginning))
     }
