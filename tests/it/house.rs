@@ -14,7 +14,7 @@ const FLOORS: &[&[&str]] = &[
     &["registry"],
     &["policy"],
     &["auth"],
-    &["fetch"],
+    &["fetch", "jobs"],
     &["proxy"],
     &["mesh"],
     &["directory", "https"],

@@ -18,6 +18,7 @@ pub mod failure;
 mod group;
 mod habits;
 mod import;
+mod job;
 mod label;
 mod login;
 mod maintenance;
@@ -191,6 +192,9 @@ enum Command {
     Upstream(upstream::Upstream),
     /// Fetch images of other registries or sites before anybody needs them.
     Prefetch(prefetch::Prefetch),
+    /// List, run, stop and schedule the background jobs of a node.
+    #[command(subcommand)]
+    Job(job::JobCommand),
     /// Bring content here from another registry, an image layout or a Harbor.
     #[command(subcommand)]
     Import(import::Import),
@@ -371,6 +375,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Project(project) => project.run(session),
         Command::Upstream(upstream) => upstream.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
+        Command::Job(job) => job.run(session),
         Command::Import(import) => import.run(session),
         Command::Mirror(mirror) => mirror.run(session),
         Command::User(user) => user.run(session),

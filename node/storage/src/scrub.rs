@@ -54,6 +54,7 @@ pub struct Scrub {
     rate: u64,
     report: ScrubReport,
     unreadable: u32,
+    progress: tokio::sync::watch::Sender<u64>,
 }
 
 /// Which walk, and the last digest done.
@@ -96,7 +97,14 @@ impl Scrub {
     /// A scrub that reads at most `rate` bytes in a second and ends early when `scope` stops.
     #[must_use]
     pub fn new(store: Arc<Store>, clock: Arc<dyn Clock>, scope: Scope, rate: u64) -> Self {
-        Self { store, clock, scope, rate: rate.max(1), report: ScrubReport::default(), unreadable: 0 }
+        let progress = tokio::sync::watch::Sender::new(0);
+        Self { store, clock, scope, rate: rate.max(1), report: ScrubReport::default(), unreadable: 0, progress }
+    }
+
+    /// Sends the number of blobs read so far to `progress`.
+    #[must_use]
+    pub fn with_progress(self, progress: tokio::sync::watch::Sender<u64>) -> Self {
+        Self { progress, ..self }
     }
 
     /// Goes on where the last run ended, to the end or until the scope stops.
@@ -182,6 +190,7 @@ impl Scrub {
         }
         self.unreadable = 0;
         self.report.blobs += 1;
+        self.progress.send_replace(self.report.blobs);
         let found = reading.finish();
         Ok(match found.digest == *digest {
             _ if found.size != row.size => Outcome::Damaged(Damage::Length),

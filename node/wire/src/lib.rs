@@ -9,6 +9,7 @@
 )]
 
 pub mod content;
+pub mod jobs;
 pub mod mesh;
 pub mod people;
 pub mod project;

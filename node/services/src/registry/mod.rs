@@ -14,6 +14,7 @@ mod copy;
 mod describe;
 mod holders;
 mod home;
+mod jobs;
 mod labels;
 pub mod maintenance;
 mod manifests;
