@@ -13,7 +13,7 @@ mod ports;
 mod recovery;
 mod seeds;
 mod sites;
-mod turns;
+mod workers;
 
 use std::future::Future;
 use std::io;
@@ -44,7 +44,6 @@ use crate::registry::maintenance::{Upkeep, UpkeepParts};
 use crate::registry::migration::{Migration, OpenMigration};
 use crate::registry::mirror::{Mirror, OpenMirror, Own};
 use crate::registry::twins::Twins;
-use crate::registry::untagged::Untagged;
 use crate::registry::{OpenRegistry, Registry, Rules};
 use crate::telemetry;
 use crate::workers::Scope;
@@ -52,7 +51,6 @@ use crate::world::{Corrected, NoSync, RealClock, RealDisk, RealEntropy, RealNetw
 use cli::Host;
 use cli::welcome::{self, Address, AdminPassword};
 use storage::Health;
-use storage::audit::schedule::ASKED_EVERY;
 use storage::audit::{Audit, AuditError, AuditLog, AuditParts};
 use storage::blobs::files::FileBlobs;
 use storage::identity::{self, IdentityError, Papers};
@@ -66,10 +64,7 @@ use storage::snapshots::Snapshots;
 use storage::store::{Engines, Leases, Spared, Store, StoreError};
 use storage::uploads::{OpenUploads, UploadLimits, Uploads};
 
-use turns::{
-    Drain, Turn, collect, collect_if_tight, drain_audit, housekeeping, left_of, mesh_levels, note_pulls, purge_audit,
-    repeat, scrub, snapshot,
-};
+use workers::{Drain, drain_audit, note_pulls};
 
 pub use ground::Ground;
 pub use recovery::rebuild_index;
@@ -83,24 +78,6 @@ const SET_ASIDE: &str = "meta.redb.before-";
 
 /// Longest wait for background work to end after the last request.
 const WORKERS_END: Duration = Duration::from_secs(20);
-
-/// How often events are moved to the audit log.
-const AUDIT_PERIOD: Duration = Duration::from_secs(1);
-
-/// Pulls are counted in memory and noted this often: what a crash loses of the counts.
-const PULLS_PERIOD: Duration = Duration::from_secs(5);
-
-/// How often the numbers of the mesh are worked out.
-const MESH_PERIOD: Duration = Duration::from_secs(15);
-
-/// How often what the caches of other registries hold is written down, and room is made.
-const CACHES_PERIOD: Duration = Duration::from_secs(3);
-
-/// How often garbage is collected while the disk is nearly full.
-const TIGHT_PERIOD: Duration = Duration::from_secs(15);
-
-/// How often expired sessions are given up and the ballast is looked after.
-const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(30);
 
 /// The world a node lives in.
 #[derive(Clone, Debug)]
@@ -450,6 +427,7 @@ impl Node {
             entropy: Arc::clone(&world.entropy),
             settings: http::Settings::new(&config.http, &config.limits),
         });
+        registry.open_jobs(config, Arc::clone(app.metrics())).await?;
         let password = password.map_or(AdminPassword::Given, |made| AdminPassword::Made(made.reveal().into()));
         Ok(Self {
             app,
@@ -507,118 +485,6 @@ impl Node {
             (AdminPassword::Given, false) => welcome::started(&address, &data),
         };
         cli::terminal::say(&text);
-    }
-
-    /// Has this done until the node stops; it is then dropped where it waits.
-    fn until_stopped(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-        let scope = self.workers.clone();
-        self.workers.spawn(name, async move {
-            tokio::select! {
-                () = work => {}
-                () = scope.stopping() => {}
-            }
-        });
-    }
-
-    async fn start_workers(&self, config: &Config) {
-        let every = |name, period, first, work| {
-            repeat(&self.workers, Arc::clone(&self.world.clock), Turn { name, period, first }, work);
-        };
-        let records = Arc::clone(self.site.records());
-        self.until_stopped("roster", async move { records.follow().await });
-        let fetch = self.fetch.clone();
-        self.until_stopped("manifests of other sites", async move { fetch.follow().await });
-        let fetch = self.fetch.clone();
-        self.until_stopped("images told to other sites", async move { fetch.tell_holdings().await });
-        if let Some(migration) = &self.migration {
-            self.until_stopped("what was before this node joined", Arc::clone(migration).follow());
-        }
-        self.until_stopped("projects that were made twice", Arc::clone(&self.twins).follow());
-        let (site, names) = (Arc::clone(&self.site), config.mesh.names());
-        self.until_stopped("names of sites", async move { site.follow_names(&RealNetwork, &names).await });
-        let site = Arc::clone(&self.site);
-        self.until_stopped("arrival of records", async move { site.mark_arrivals().await });
-        let site = Arc::clone(&self.site);
-        self.until_stopped("grant", async move { site.keep_grant().await });
-        let site = Arc::clone(&self.site);
-        self.until_stopped("right to HTTPS certificates", async move { site.keep_certified().await });
-        let site = Arc::clone(&self.site);
-        self.until_stopped("time of other sites", async move { site.keep_time().await });
-        let (site, app) = (Arc::clone(&self.site), Arc::clone(&self.app));
-        every(
-            "mesh",
-            MESH_PERIOD,
-            MESH_PERIOD,
-            Box::new(move || Box::pin(mesh_levels(Arc::clone(&site), Arc::clone(&app)))),
-        );
-        // What a crash left unwritten, or someone cut, is seen to at once, and the index follows.
-        drain_audit(self.workers.clone(), Arc::clone(&self.audit), Drain::Always).await;
-        let (audit, scope, registry) = (Arc::clone(&self.audit), self.workers.clone(), self.registry.clone());
-        every(
-            "audit",
-            AUDIT_PERIOD,
-            AUDIT_PERIOD,
-            Box::new(move || {
-                // Other sites change settings, too.
-                registry.obey_configuration();
-                Box::pin(drain_audit(scope.clone(), Arc::clone(&audit), Drain::IfAnyWaits))
-            }),
-        );
-        let (audit, clock) = (Arc::clone(&self.audit), Arc::clone(&self.world.clock));
-        every(
-            "audit purge",
-            ASKED_EVERY,
-            ASKED_EVERY,
-            Box::new(move || Box::pin(purge_audit(Arc::clone(&audit), clock.now()))),
-        );
-        let registry = self.registry.clone();
-        every("pulls", PULLS_PERIOD, PULLS_PERIOD, Box::new(move || Box::pin(note_pulls(registry.clone()))));
-        let mirror = self.registry.mirror().clone();
-        every(
-            "caches of other registries",
-            CACHES_PERIOD,
-            CACHES_PERIOD,
-            Box::new(move || {
-                let mirror = mirror.clone();
-                Box::pin(async move { mirror.look_after(false).await })
-            }),
-        );
-        let (upkeep, store, scope) = (Arc::clone(&self.upkeep), Arc::clone(&self.store), self.workers.clone());
-        let directory = Arc::clone(self.registry.directory());
-        every(
-            "housekeeping",
-            HOUSEKEEPING_PERIOD,
-            HOUSEKEEPING_PERIOD,
-            Box::new(move || {
-                let house = (Arc::clone(&upkeep), Arc::clone(&store), Arc::clone(&directory));
-                Box::pin(housekeeping(scope.clone(), house))
-            }),
-        );
-        let (registry, app, older_than) = (self.registry.clone(), Arc::clone(&self.app), config.gc.untagged_after.0);
-        let untagged = (!older_than.is_zero()).then_some(Untagged { older_than, project: None });
-        every(
-            "gc",
-            config.gc.every.0,
-            config.gc.every.0,
-            Box::new(move || Box::pin(collect(registry.clone(), Arc::clone(&app), untagged.clone()))),
-        );
-        let (store, registry, app) = (Arc::clone(&self.store), self.registry.clone(), Arc::clone(&self.app));
-        every(
-            "gc on a full disk",
-            TIGHT_PERIOD,
-            TIGHT_PERIOD,
-            Box::new(move || Box::pin(collect_if_tight(Arc::clone(&store), registry.clone(), Arc::clone(&app)))),
-        );
-        // What runs seldom counts its period over restarts, or a node restarted each night would never do it.
-        let (upkeep, period) = (Arc::clone(&self.upkeep), config.storage.snapshot_every.0);
-        let first = left_of(period, self.upkeep.snapshot_age());
-        every("snapshot", period, first, Box::new(move || Box::pin(snapshot(Arc::clone(&upkeep)))));
-        let period = config.scrub.every.0;
-        if !period.is_zero() {
-            let (upkeep, app) = (Arc::clone(&self.upkeep), Arc::clone(&self.app));
-            let first = left_of(period, self.upkeep.scrub_age().await);
-            every("scrub", period, first, Box::new(move || Box::pin(scrub(Arc::clone(&upkeep), Arc::clone(&app)))));
-        }
     }
 
     /// What this node does for other sites beyond records; and it asks them for the passwords it has to know itself.

@@ -22,6 +22,7 @@ mod habits;
 mod harbor;
 mod house;
 mod import;
+mod jobs;
 mod kill;
 mod mesh;
 mod mesh_accounts;

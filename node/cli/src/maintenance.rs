@@ -16,19 +16,19 @@ use services::registry::maintenance::{Coming, GcReport, ScrubReport};
 /// Collect garbage now.
 #[derive(Debug, Args)]
 pub(super) struct Gc {
-    /// Only say what would be done.
+    /// Show what would be removed, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Give the room of what was deleted back at once: it can't be brought back then.
+    /// Free the space of deleted content at once. That content can't be restored afterwards.
     #[arg(long, conflicts_with = "dry_run")]
     now: bool,
-    /// Delete manifests first that no tag and no index names.
+    /// First delete the manifests that no tag or index refers to.
     #[arg(long)]
     untagged: bool,
-    /// Of these, those that were pushed, and had their last tag, at least so long ago: `30d`.
+    /// Only manifests that were pushed and last tagged at least this long ago: `30d`.
     #[arg(long, value_name = "TIME", requires = "untagged")]
     older_than: Option<Period>,
-    /// Of these, those in one project.
+    /// Only manifests in this project.
     #[arg(long, value_name = "PROJECT", requires = "untagged")]
     project: Option<ProjectName>,
 }
@@ -94,7 +94,7 @@ pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
 
 /// What comes back later, a line for each kind; nothing when nothing does.
 pub(super) fn coming_text(coming: &Coming) -> String {
-    coming_lines(coming, "what was deleted gives its room back at once with: portolan gc --now")
+    coming_lines(coming, "to free the space of deleted content at once: portolan gc --now")
 }
 
 fn coming_lines(coming: &Coming, last_line: &str) -> String {
@@ -118,7 +118,7 @@ fn coming_lines(coming: &Coming, last_line: &str) -> String {
 /// `portolan scrub`.
 pub(super) fn scrub(session: &mut Session<'_>) -> Result<Exit, Failure> {
     let connection = session.connection()?;
-    session.terminal.progress("reading every blob; interrupting this does not stop the node from doing so");
+    session.terminal.progress("reading every blob; Ctrl-C does not stop the scrub, `portolan job stop` does");
     let report: ScrubReport = connection.post("/api/v2.0/mesh/node/scrub", LONG)?;
     session.terminal.answer(&scrub_text(&report), &report)?;
     Ok(scrub_exit(&report))
@@ -127,7 +127,7 @@ pub(super) fn scrub(session: &mut Session<'_>) -> Result<Exit, Failure> {
 /// What a scrub found, in one line.
 pub(super) fn scrub_text(report: &ScrubReport) -> String {
     format!(
-        "{} blobs ({}) read: {} damaged, now in quarantine; {} missing; {} files nobody knows, now in the trash\n",
+        "{} blobs ({}) read: {} damaged, now in quarantine; {} missing; {} unknown files, now in the trash\n",
         report.blobs,
         bytes(report.bytes),
         report.quarantined,
@@ -162,8 +162,7 @@ pub(super) fn rebuild_index(session: &mut Session<'_>) -> Result<Exit, Failure> 
         let cause = format!("a node is running on {}", data.display());
         return Err(Failure::new(Code::Conflict, cause).next("stop the node, then the same command"));
     }
-    let question =
-        format!("Make the metadata in {} again from its newest good snapshot and the blobs?", data.display());
+    let question = format!("Rebuild the metadata in {} from its newest intact snapshot and the blobs?", data.display());
     session.terminal.confirm(&question, session.global.yes)?;
     session.terminal.progress("reading every blob");
     let found = (session.host.rebuild_index)(config)

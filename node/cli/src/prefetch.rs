@@ -10,12 +10,12 @@ use super::failure::{Code, Failure};
 use super::transport::{API, segment, word};
 use super::words::{self, bytes};
 
-/// Fetch images of other registries or sites before anybody needs them.
+/// Download images from upstreams or other sites ahead of the first pull.
 ///
-/// All of an image comes, for the platforms its project names, with its signatures.
+/// Downloads the whole image with its signatures, for the platforms set in its project.
 #[derive(Debug, Args)]
 pub(super) struct Prefetch {
-    /// In a project that stands for a registry: hub/library/nginx:1.27.
+    /// The images, such as hub/library/nginx:1.27.
     #[arg(value_name = "PROJECT/REPOSITORY:TAG", required = true)]
     images: Vec<String>,
 }

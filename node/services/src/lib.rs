@@ -4,6 +4,7 @@ pub mod auth;
 pub mod directory;
 pub mod fetch;
 pub mod https;
+pub mod jobs;
 pub mod mesh;
 pub mod policy;
 pub mod proxy;

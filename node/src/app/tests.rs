@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use tokio::sync::mpsc;
 
-use super::turns::{SOON, Work};
+use super::workers::repeat;
 use super::*;
 use crate::world::scratch::Scratch;
 use crate::world::stepped::Stepped;
@@ -102,26 +102,17 @@ fn a_rebuild_replaces_the_metadata_only_by_a_whole_copy() {
     assert_eq!(runtime().unwrap().block_on(audited(&config)), last + 2, "both projects were made again");
 }
 
-#[test]
-fn a_period_goes_on_over_a_restart() {
-    let hours = |n: u64| Duration::from_secs(n * 3600);
-    assert_eq!(left_of(hours(720), None), SOON, "nobody knows when, so it is due");
-    assert_eq!(left_of(hours(720), Some(hours(700))), hours(20));
-    assert_eq!(left_of(hours(720), Some(hours(9000))), SOON);
-    assert_eq!(left_of(Duration::from_secs(5), None), Duration::from_secs(5), "never later than the period");
-}
-
 #[tokio::test]
 async fn a_turn_that_panics_is_not_the_last() {
     let (scope, turns) = (Scope::new(), AtomicU32::new(0));
     let (tell, mut begun) = mpsc::unbounded_channel();
-    let work: Work = Box::new(move || {
+    let work = move || {
         let turn = turns.fetch_add(1, Ordering::Relaxed);
         let _ = tell.send(turn);
-        Box::pin(async move { assert!(turn > 1, "on purpose") })
-    });
+        async move { assert!(turn > 1, "on purpose") }
+    };
     let hour = Duration::from_secs(3600);
-    repeat(&scope, Arc::new(Stepped::default()), Turn { name: "test", period: hour, first: hour }, work);
+    repeat(&scope, Arc::new(Stepped::default()), "test", hour, work);
     while begun.recv().await.unwrap() < 3 {}
     assert_eq!(scope.stop(Duration::from_secs(5)).await, 0);
     assert_eq!(scope.panics(), 2);

@@ -1,6 +1,7 @@
 //! `portolan import`, from what people have: Debian's `docker-registry`, image layouts made by skopeo and Docker, another
 //! Portolan; and from what only a story's own server does: Harbor's answers, and a registry in the wrong hands.
 
+mod as_job;
 mod harbor;
 mod hostile;
 mod layouts;

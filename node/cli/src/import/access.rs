@@ -16,20 +16,19 @@ use services::proxy::{self, AddressBlock, Credentials, Origin, Preset, Seams, Te
 /// How the other registry is reached.
 #[derive(Debug, Args)]
 pub(super) struct Access {
-    /// Log in there by this name. Without it: by what Docker's config.json has for that registry, else as nobody; Harbor
-    /// wants one.
+    /// User name at the source; required for Harbor. Default: the login in Docker's config.json, else anonymous.
     #[arg(long, value_name = "NAME")]
     login: Option<String>,
     /// File with the password for --login, or - for stdin; without it you are asked.
     #[arg(long, value_name = "FILE", requires = "login")]
     secret_file: Option<PathBuf>,
-    /// A host beside its own that gives out tokens for it.
+    /// Another host that issues tokens for the source.
     #[arg(long, value_name = "HOST")]
     realm: Vec<String>,
-    /// File with certificates to believe there, PEM.
+    /// PEM file with the CA certificates to trust for the source.
     #[arg(long, value_name = "FILE")]
     certificates: Option<PathBuf>,
-    /// Where it sends for its blobs may be in a private network. The address of the registry itself always may.
+    /// Allow redirects to private addresses. The source itself may always have one.
     #[arg(long)]
     private_address: bool,
 }

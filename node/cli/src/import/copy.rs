@@ -17,6 +17,7 @@ use protocol::seam::Clock;
 use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName, Tag};
 use tokio::sync::{Mutex, Semaphore};
 
+use super::job::JobReporter;
 use super::names::Roots;
 use super::source::{Blob, Source};
 use super::tally::{Count, Tally, Trouble};
@@ -46,6 +47,7 @@ pub(super) struct Copier<'a> {
     transfers: Semaphore,
     turns: [Mutex<()>; TURNS],
     terminal: RefCell<&'a mut Terminal>,
+    job: &'a JobReporter<'a>,
     said: Cell<Duration>,
     /// What a dry run would send: the second repository with a blob gets it from the first.
     counted: RefCell<BTreeSet<Digest>>,
@@ -83,6 +85,7 @@ impl<'a> Copier<'a> {
         source: Source<'a>,
         target: Target<'a>,
         terminal: &'a mut Terminal,
+        job: &'a JobReporter<'a>,
         (parallel, dry_run): (usize, bool),
     ) -> Self {
         Self {
@@ -94,10 +97,25 @@ impl<'a> Copier<'a> {
             transfers: Semaphore::new(parallel),
             turns: std::array::from_fn(|_| Mutex::default()),
             terminal: RefCell::new(terminal),
+            job,
             said: Cell::default(),
             counted: RefCell::default(),
             tally: RefCell::new(Tally { dry_run, ..Tally::default() }),
         }
+    }
+
+    /// Runs a part of the import and reports on it to the node.
+    ///
+    /// # Errors
+    /// The failure of `work`, or that the job was stopped.
+    pub(super) fn run(&self, work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+        self.job.during(work, || self.tally.borrow().images)
+    }
+
+    /// Writes a line to the terminal and to the job's log.
+    fn say(&self, line: &str) {
+        self.terminal.borrow_mut().progress(line);
+        self.job.log(line);
     }
 
     /// Whether the node takes what this process logs in with.
@@ -114,7 +132,7 @@ impl<'a> Copier<'a> {
     /// [`Failure`], when there is no use in going on.
     pub(super) fn missed(&self, what: String, trouble: Trouble) -> Result<(), Failure> {
         if let Trouble::One(cause) | Trouble::Damaged(cause) = &trouble {
-            self.terminal.borrow_mut().progress(&format!("{what}: {cause}"));
+            self.say(&format!("{what}: {cause}"));
         }
         self.tally.borrow_mut().missed(what, trouble)
     }
@@ -155,7 +173,7 @@ impl<'a> Copier<'a> {
             match self.image(shelf, digest, &tags).await {
                 Ok(()) => {
                     self.tally.borrow_mut().images += 1;
-                    self.terminal.borrow_mut().progress(&what);
+                    self.say(&what);
                     Ok(())
                 }
                 Err(trouble) => self.missed(what, trouble),
@@ -337,11 +355,7 @@ impl<'a> Copier<'a> {
         let now = self.clock.monotonic();
         if now.saturating_sub(self.said.get()) >= SAID_EVERY {
             self.said.set(now);
-            self.terminal.borrow_mut().progress(&format!(
-                "{}, {} sent",
-                words::count(tally.images, "image", "images"),
-                size(tally.bytes)
-            ));
+            self.say(&format!("{}, {} sent", words::count(tally.images, "image", "images"), size(tally.bytes)));
         }
     }
 }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::How;
 use super::access::Access;
 use super::copy::Copier;
+use super::job::JobReporter;
 use super::names::{Roots, Which};
 use super::registry::repository;
 use super::source::{Registry, Source};
@@ -31,16 +32,16 @@ use services::proxy::Upstream;
 /// A Harbor, and what of it.
 #[derive(Debug, Args)]
 pub(crate) struct FromHarbor {
-    /// Where it is: https://HOST:PORT.
+    /// The source Harbor: https://HOST:PORT.
     #[arg(value_name = "URL")]
     url: String,
-    /// Only such projects: team, team-*. Without it, all, with all accounts.
+    /// Only matching projects: team, team-*. Default: all projects and all accounts.
     #[arg(long, value_name = "PATTERN")]
     project: Vec<String>,
     /// Write the secrets of new robots to this new file, which only you can read, and not to stdout.
     #[arg(long, value_name = "FILE")]
     secrets: Option<PathBuf>,
-    /// Leave the images where they are.
+    /// Do not copy images.
     #[arg(long)]
     no_content: bool,
     #[command(flatten)]
@@ -70,25 +71,34 @@ struct Named {
 impl FromHarbor {
     pub(super) fn run(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
         let login = self.access.login()?.ok_or_else(|| {
-            let cause = "what governs a Harbor is shown to who logs in there";
+            let cause = "an import from Harbor needs a login at that Harbor";
             Failure::new(Code::Usage, cause).next("--login NAME --secret-file FILE")
         })?;
         let theirs = self.connection(session, &login)?;
         let takeover =
             Takeover::plan(&theirs, node, &self.project).map_err(|failure| self.said_there(&theirs, failure))?;
         let upstream = self.access.upstream(&self.url, Some(&login), session, node)?;
+        let job = JobReporter::begin(node, &session.host.clock, &mut session.terminal, &self.url, self.how.dry_run);
         let (mut taken, mut made) = (Taken::default(), Ok(()));
         if !self.how.dry_run {
             let terminal = &mut session.terminal;
-            made = takeover.carry_out(node, &mut taken, &mut |line| terminal.progress(line));
+            made = takeover.carry_out(node, &mut taken, &mut |line| {
+                terminal.progress(line);
+                job.log(line);
+                node.run(job.report_if_due(0));
+            });
             self.keep_secrets(session, &mut taken);
         }
         // From here on nothing returns early: nobody can ask for the secrets again.
         let (tally, ended) = match made {
             Err(failure) => (Tally::default(), Err(failure.next(AGAIN))),
             Ok(()) if self.no_content => (Tally::default(), Ok(())),
-            Ok(()) => self.content(session, node, (&theirs, &upstream), &takeover),
+            Ok(()) => self.content(session, node, (&theirs, &upstream), &takeover, &job),
         };
+        for (what, failure) in &taken.failed {
+            job.log(&format!("{what}: {}", failure.cause));
+        }
+        job.end(&tally, taken.failed.len() as u64, &ended);
         let governed = takeover.text() + &told(&taken);
         let secrets: Vec<_> =
             taken.robots.iter().map(|(name, secret)| json!({ "of": name, "secret": secret })).collect();
@@ -119,10 +129,10 @@ impl FromHarbor {
         }
         // Only who has no such page at all answers without a word about it.
         if failure.code == Code::NotFound && failure.cause.starts_with("the node answered") {
-            let cause = format!("{} is no Harbor", theirs.name());
+            let cause = format!("{} is not a Harbor", theirs.name());
             return Failure::new(Code::NotFound, cause).next("portolan import registry URL");
         }
-        let next = "--certificates FILE with the authority of the source";
+        let next = "--certificates FILE with the CA certificate of the source";
         if failure.code == Code::Tls { failure.next(next) } else { failure }
     }
 
@@ -144,34 +154,29 @@ impl FromHarbor {
         node: &Connection,
         (theirs, upstream): (&Connection, &Upstream),
         takeover: &Takeover,
+        job: &JobReporter<'_>,
     ) -> (Tally, Result<(), Failure>) {
         let clock = &*session.host.clock;
         let registry = Registry { upstream, clock };
         let target = Target { node, clock };
-        let copy = Copier::new(Source::Registry(registry), target, &mut session.terminal, self.how.parts());
+        let copy = Copier::new(Source::Registry(registry), target, &mut session.terminal, job, self.how.parts());
         let mut projects = takeover.projects.iter();
-        let ended = node
+        let ended = copy
             .run(copy.greet())
-            .and_then(|()| projects.try_for_each(|project| copy_project(node, theirs, &copy, registry, project)));
+            .and_then(|()| projects.try_for_each(|project| copy_project(theirs, &copy, registry, project)));
         (copy.tally.into_inner(), ended)
     }
 }
 
 /// All images of one project.
-fn copy_project(
-    node: &Connection,
-    theirs: &Connection,
-    copy: &Copier<'_>,
-    registry: Registry<'_>,
-    project: &str,
-) -> Result<(), Failure> {
+fn copy_project(theirs: &Connection, copy: &Copier<'_>, registry: Registry<'_>, project: &str) -> Result<(), Failure> {
     let repositories: Vec<Listed> = match theirs.list_of(&format!("{}/repositories", transport::project(project))) {
         Ok(repositories) => repositories,
         Err(failure) => return copy.missed(project.to_owned(), one(failure)),
     };
     for Listed { name } in repositories {
         let (Ok(from), Ok(to)) = (name.parse(), name.parse()) else {
-            copy.missed(name, Trouble::One("no repository can be called so here".into()))?;
+            copy.missed(name, Trouble::One("not a valid repository name".into()))?;
             continue;
         };
         // What has no tag is pulled by its digest, and only this list has it.
@@ -184,7 +189,7 @@ fn copy_project(
                 Roots::new()
             }
         };
-        node.run(repository(copy, registry, (&from, &to), &Which::default(), roots))?;
+        copy.run(repository(copy, registry, (&from, &to), &Which::default(), roots))?;
     }
     Ok(())
 }

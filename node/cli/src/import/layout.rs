@@ -80,7 +80,7 @@ impl Layout {
                 return Err(Failure::new(Code::Usage, format!("{shown} is packed")).next(format!("{program} {shown}")));
             }
             let parts = parts(&file).map_err(|error| {
-                let cause = format!("{shown} is no tar that can be read: {error}");
+                let cause = format!("{shown} is not a readable tar file: {error}");
                 Failure::new(Code::Unreadable, cause)
                     .next("a directory or tar that `skopeo copy … oci:` or `docker save` wrote")
             })?;
@@ -97,7 +97,7 @@ impl Layout {
         let broken = |error: io::Error| unreadable(Path::new(&self.shown), &error);
         let Some(index) = self.small(INDEX).map_err(broken)? else {
             let failure =
-                Failure::new(Code::Usage, format!("{} is no OCI image layout: it has no {INDEX}", self.shown));
+                Failure::new(Code::Usage, format!("{} is not an OCI image layout: it has no {INDEX}", self.shown));
             let old = self.open_file(OLD_INDEX).map_err(broken)?.is_some();
             let next = "skopeo copy docker-archive:FILE oci:DIRECTORY:TAG, and import the directory";
             return Err(if old { failure.next(next) } else { failure });
@@ -126,7 +126,7 @@ impl Layout {
         };
         match kind(&bytes) {
             Some(media_type) => Ok(Some((bytes.into(), media_type))),
-            None => Err(Trouble::One(format!("{digest} is no manifest a registry stores"))),
+            None => Err(Trouble::One(format!("{digest} is not a supported manifest"))),
         }
     }
 

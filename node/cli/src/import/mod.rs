@@ -6,6 +6,7 @@
 mod access;
 mod copy;
 mod harbor;
+mod job;
 mod layout;
 mod names;
 mod registry;
@@ -22,15 +23,16 @@ use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use copy::{Copier, Shelf};
+use job::JobReporter;
 use layout::Layout;
 use source::Source;
 use tally::Tally;
 use target::Target;
 
-/// Bring content here from elsewhere: exactly as it is there, with its tags, signatures and SBOMs.
+/// Import content unchanged, with its tags, signatures and SBOMs.
 ///
-/// What is here already is not sent again, so the same command goes on where one was broken off, and brings only what is new
-/// when it is run later. Ends with 7 when some of it could not be had, and with 8 when some of it was damaged.
+/// Content that the node already has is skipped, so running the command again resumes or updates an import. Exits with 7 if
+/// some content could not be imported, and with 8 if some was damaged.
 #[derive(Debug, Subcommand)]
 pub(super) enum Import {
     /// From a registry: Distribution, zot, Quay, or any other that speaks OCI's or Docker's API.
@@ -39,18 +41,18 @@ pub(super) enum Import {
     OciLayout(FromLayout),
     /// From Harbor or another Portolan: projects, accounts, members, labels, robots, and all content.
     ///
-    /// What is here already stays as it is. Nobody can read passwords there: accounts are made disabled, until you give them
-    /// one. Robots get new secrets, which are shown this once. Wants administrators at both ends.
+    /// Existing objects are not changed. Passwords can't be copied, so new accounts are disabled until you set one. Robots get
+    /// new secrets, which are shown once. Needs an administrator's login at both ends.
     Harbor(harbor::FromHarbor),
 }
 
 /// How it is done.
 #[derive(Clone, Copy, Debug, Args)]
 struct How {
-    /// Only say what would be done, and change nothing. Blobs that other repositories here have are counted as to be sent.
+    /// Show what would be imported, and change nothing. The count includes blobs that other repositories already have.
     #[arg(long)]
     dry_run: bool,
-    /// Images, and blobs, on their way at once.
+    /// How many images, and how many blobs, to copy at the same time.
     #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=32))]
     parallel: u8,
 }
@@ -67,8 +69,7 @@ pub(super) struct FromLayout {
     /// The directory, or the tar.
     #[arg(value_name = "PATH")]
     path: PathBuf,
-    /// The repository it goes to; with a tag when the layout holds one image without a name. Without it, each image goes to
-    /// where its own name says.
+    /// The target repository. Add a tag if the layout holds one unnamed image. Default: each image's own name.
     #[arg(long, value_name = "PROJECT/REPOSITORY[:TAG]")]
     to: Option<String>,
     #[command(flatten)]
@@ -95,8 +96,15 @@ impl FromLayout {
         let layout = Layout::open(&self.path)?;
         let places = names::places(&layout.images()?, self.to.as_deref())?;
         let target = Target { node, clock: &*session.host.clock };
-        let copy = Copier::new(Source::Layout(&layout), target, &mut session.terminal, self.how.parts());
-        let ended = node.run(async {
+        let job = JobReporter::begin(
+            node,
+            &session.host.clock,
+            &mut session.terminal,
+            &self.path.display().to_string(),
+            self.how.dry_run,
+        );
+        let copy = Copier::new(Source::Layout(&layout), target, &mut session.terminal, &job, self.how.parts());
+        let ended = copy.run(async {
             copy.greet().await?;
             for (to, roots) in places {
                 // Layouts have no repositories: a name here is one anywhere.
@@ -107,6 +115,7 @@ impl FromLayout {
             Ok(())
         });
         let tally = copy.tally.into_inner();
+        job.end(&tally, 0, &ended);
         finish(session, &tally, ended)
     }
 }

@@ -13,13 +13,13 @@ use services::proxy::RemoteName;
 /// Which content of a registry, and where it goes.
 #[derive(Debug, Default, Args)]
 pub(super) struct Which {
-    /// Only repositories with such a name: team/app, team/*, team/**. Without it, all that the registry lists.
+    /// Only matching repositories: team/app, team/*, team/**. Default: all that the registry lists.
     #[arg(long, value_name = "PATTERN")]
     repository: Vec<String>,
-    /// Only such tags, with their signatures: 'v1.*'. Without it, all.
+    /// Only matching tags, with their signatures: 'v1.*'. Default: all.
     #[arg(long, value_name = "PATTERN")]
     tag: Vec<String>,
-    /// Put everything under this: old/app becomes PROJECT/PREFIX/old/app. Without it, names stay as they are.
+    /// Prefix for all names: old/app becomes PROJECT/PREFIX/old/app. Default: no prefix.
     #[arg(long, value_name = "PROJECT[/PREFIX]")]
     to: Option<String>,
 }
@@ -59,7 +59,7 @@ impl Which {
             Some(to) => format!("{}/{repository}", to.trim_end_matches('/')),
             None => repository.to_string(),
         };
-        name.parse().map_err(|error| format!("it can't be called {name} here: {error}"))
+        name.parse().map_err(|error| format!("{name} is not a valid repository name: {error}"))
     }
 }
 
@@ -112,16 +112,13 @@ pub(super) fn places(listed: &[Listed], to: Option<&str>) -> Result<BTreeMap<Rep
     let (mut places, mut taken) = (BTreeMap::<RepositoryName, Roots>::new(), BTreeMap::new());
     for (digest, (own, tag)) in &named {
         let Some(place) = to.as_ref().or(own.as_ref()).or(home) else {
-            return Err(usage(
-                format!("the layout does not say what {digest} is called"),
-                "--to PROJECT/REPOSITORY[:TAG]",
-            ));
+            return Err(usage(format!("the layout has no name for {digest}"), "--to PROJECT/REPOSITORY[:TAG]"));
         };
         let roots = places.entry(place.clone()).or_default().entry(*digest).or_default();
         let Some(tag) = only.as_ref().or(tag.as_ref()) else { continue };
         if *taken.entry((place.clone(), tag.clone())).or_insert(*digest) != *digest {
             let cause = format!("two images of the layout would be {place}:{tag}");
-            return Err(usage(cause, "no --to, so that each goes to where its own name says"));
+            return Err(usage(cause, "no --to, so that each image keeps its own name"));
         }
         roots.push(tag.clone());
     }

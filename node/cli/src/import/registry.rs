@@ -7,6 +7,7 @@ use protocol::{Digest, RepositoryName, Tag};
 
 use super::access::Access;
 use super::copy::{Copier, Shelf};
+use super::job::JobReporter;
 use super::names::{Roots, Which};
 use super::source::{Registry, Source};
 use super::tally::Trouble;
@@ -26,7 +27,7 @@ const MOST_TAGS: usize = 1_000_000;
 /// A registry, and what of it.
 #[derive(Debug, Args)]
 pub(crate) struct FromRegistry {
-    /// Where it is: https://HOST:PORT, or http:// for one without TLS.
+    /// The source registry: https://HOST:PORT, or http:// for one without TLS.
     #[arg(value_name = "URL")]
     url: String,
     #[command(flatten)]
@@ -43,13 +44,15 @@ impl FromRegistry {
         let clock = &*session.host.clock;
         let registry = Registry { upstream: &upstream, clock };
         let target = Target { node, clock };
-        let copy = Copier::new(Source::Registry(registry), target, &mut session.terminal, self.how.parts());
-        let ended = node.run(async {
+        let job = JobReporter::begin(node, &session.host.clock, &mut session.terminal, &self.url, self.how.dry_run);
+        let copy = Copier::new(Source::Registry(registry), target, &mut session.terminal, &job, self.how.parts());
+        let ended = copy.run(async {
             copy.greet().await?;
             registry.greet().await?;
             self.copy(&copy, registry).await
         });
         let tally = copy.tally.into_inner();
+        job.end(&tally, 0, &ended);
         finish(session, &tally, ended)
     }
 
@@ -77,13 +80,13 @@ impl FromRegistry {
             }
             Err(Trouble::All(failure)) => return Err(failure),
             Err(Trouble::One(cause) | Trouble::Damaged(cause)) => {
-                let cause = format!("the list of repositories can't be had: {cause}");
+                let cause = format!("the list of repositories can't be read: {cause}");
                 return Err(Failure::new(Code::Refused, cause)
                     .next("--repository NAME for each that you want, or --login NAME"));
             }
         };
         for name in listed.refused {
-            copy.missed(name, Trouble::One("the source lists it, and no repository can be called so".into()))?;
+            copy.missed(name, Trouble::One("the source lists an invalid repository name".into()))?;
         }
         Ok(listed.repositories.into_iter().filter(|name| self.which.has(name)).collect())
     }

@@ -95,7 +95,7 @@ impl<'a> Registry<'a> {
                 let failure = Failure::new(Code::Tls, format!("{host} speaks no TLS"));
                 Trouble::All(failure.next("the same command with http://HOST:PORT"))
             }
-            UpstreamError::Tls { .. } => end(Code::Tls, "--certificates FILE with the authority to believe".into()),
+            UpstreamError::Tls { .. } => end(Code::Tls, "--certificates FILE with the CA certificate to trust".into()),
             UpstreamError::Limited { after, .. } => {
                 let later = after.map_or_else(|| "later".into(), |after| format!("in {}", period(after)));
                 end(Code::Unreachable, format!("{later}, {AGAIN}"))
@@ -238,7 +238,8 @@ impl Coming<'_> {
     async fn go_on(&mut self) -> Result<(), Trouble> {
         let (from, digest, at, size) = (self.from, self.digest, self.at, self.incoming.size());
         let again = self.registry.patiently(|upstream| upstream.blob(from, digest, Some(size), at)).await?;
-        self.incoming = again.ok_or_else(|| Trouble::One(format!("the blob {digest} went away half-way")))?;
+        self.incoming =
+            again.ok_or_else(|| Trouble::One(format!("the blob {digest} disappeared during the transfer")))?;
         let mut known = at.saturating_sub(self.incoming.offset());
         while known > 0 {
             let mut bytes = match self.incoming.next().await {

@@ -119,7 +119,7 @@ impl Tally {
         counted("manifests", self.manifests, "");
         counted("blobs", self.blobs, &format!(" ({})", bytes(self.bytes)));
         if self.failed > 0 {
-            let _ = writeln!(out, "{} could not be had:", self.failed);
+            let _ = writeln!(out, "{} could not be imported:", self.failed);
             for Missed { what, cause } in &self.failures {
                 let _ = writeln!(out, "  {}: {}", line(what), line(cause));
             }
@@ -148,7 +148,7 @@ mod tests {
             tally.text(),
             "2 images of 1 repository\ntags: 0 sent, 0 here already\nmanifests: 0 sent, 0 here already\n\
              blobs: 3 sent (2.0 KiB), 1 linked from other repositories, 4 here already\n\
-             1 could not be had:\n  team/app:v1: the source does not have it\n"
+             1 could not be imported:\n  team/app:v1: the source does not have it\n"
         );
         tally.missed("team/app:v2".into(), Trouble::Damaged("other bytes".into())).unwrap();
         assert_eq!(tally.exit(), Exit::VerificationFailed);

@@ -65,7 +65,7 @@ impl Target<'_> {
     fn refused(&self, answer: &Response<Bytes>) -> Trouble {
         let cause = self.refusal(answer).cause;
         if cause.contains("(DIGEST_INVALID)") {
-            return Trouble::Damaged(format!("the source gives other bytes than their digest says: {cause}"));
+            return Trouble::Damaged(format!("the source's data does not match its digest: {cause}"));
         }
         Trouble::One(cause)
     }

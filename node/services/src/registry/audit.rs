@@ -1,4 +1,4 @@
-//! The audit log as it is asked and purged, and what is noted in it that is no change of the store. No state.
+//! The audit log as it is searched, and what is noted in it that is no change of the store. No state.
 
 use std::sync::Arc;
 
@@ -9,9 +9,7 @@ use serde_json::json;
 use super::Registry;
 use crate::auth::Actor;
 use crate::policy::{Permission, Permit, ProjectPermit, Pull, Resource as Of, Sight, SystemPermit, Verb};
-use storage::audit::{
-    AuditError, Draft, EventType, Filter, Found, Order, PurgeParameters, Purged, Resource, Schedule, ScheduleKind, Told,
-};
+use storage::audit::{AuditError, Draft, EventType, Filter, Found, Order, Resource, Told};
 use storage::meta::{Credential, Operation};
 
 /// Longest name of someone who only said who they are, in characters.
@@ -71,69 +69,8 @@ impl Registry {
         self.upkeep.audit().page(Filter { projects: Some(projects), ..filter }, order, offset, limit).await
     }
 
-    /// Has old entries removed; says at once which run that is.
-    ///
-    /// # Errors
-    /// [`AuditError`].
-    pub async fn begin_purge(
-        &self,
-        permit: &SystemPermit,
-        parameters: PurgeParameters,
-        request: &Arc<str>,
-    ) -> Result<Purged, AuditError> {
-        let act = self.act(permit.actor(), request);
-        self.upkeep.audit().begin_purge(parameters, ScheduleKind::Manual, act).await
-    }
-
-    /// The purges that ran, the newest first.
-    ///
-    /// # Errors
-    /// [`AuditError`].
-    pub async fn purges(&self, _permit: &SystemPermit) -> Result<Vec<Purged>, AuditError> {
-        self.upkeep.audit().purges().await
-    }
-
-    /// Has a purge end before it removes anything; whether there is such a purge.
-    ///
-    /// # Errors
-    /// [`AuditError`].
-    pub async fn stop_purge(&self, _permit: &SystemPermit, id: u64) -> Result<bool, AuditError> {
-        self.upkeep.audit().stop_purge(id).await
-    }
-
-    /// When purges run by themselves.
-    ///
-    /// # Errors
-    /// [`AuditError`].
-    pub async fn purge_schedule(&self, _permit: &SystemPermit) -> Result<Schedule, AuditError> {
-        self.upkeep.audit().schedule().await
-    }
-
-    /// Sets when purges run by themselves; the cron text was read by the caller.
-    ///
-    /// # Errors
-    /// [`AuditError`].
-    pub async fn set_purge_schedule(
-        &self,
-        permit: &SystemPermit,
-        kind: ScheduleKind,
-        cron: String,
-        parameters: PurgeParameters,
-        request: &Arc<str>,
-    ) -> Result<(), AuditError> {
-        let before = self.upkeep.audit().schedule().await?;
-        self.upkeep.audit().set_schedule(kind, cron.clone(), parameters).await?;
-        let told = Told {
-            before: Some(json!({ "type": before.kind, "cron": before.cron })),
-            after: Some(json!({ "type": kind, "cron": cron })),
-            ..Told::done(Operation::Update, Resource::Configuration, "audit_log_purge_schedule")
-        };
-        self.note(permit.actor(), request, told);
-        Ok(())
-    }
-
     /// What an account does is written each time; what anybody can do without one is counted.
-    fn note(&self, actor: &Actor, request: &Arc<str>, told: Told) {
+    pub(super) fn note(&self, actor: &Actor, request: &Arc<str>, told: Told) {
         let draft = Draft { act: self.act(actor, request), told };
         if actor.via.credential == Credential::None {
             self.audit_sink().note_repeated(draft);

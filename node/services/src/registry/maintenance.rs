@@ -1,6 +1,6 @@
-//! Looking after a node: status, garbage collection, scrub, snapshots. For administrators, and for the node itself.
+//! The status of a node, and the parts that its maintenance jobs work on.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use protocol::Timestamp;
@@ -8,23 +8,21 @@ use protocol::record::governed::Metadata;
 use protocol::seam::Clock;
 use serde::{Deserialize, Serialize};
 
-use super::untagged::Untagged;
+use super::jobs::{GcJob, ScrubJob, kinds};
 use super::{Fault, Registry};
+use crate::jobs::Jobs;
 use crate::policy::AdminPermit;
+use ground::telemetry::Metrics;
 use ground::workers::Scope;
 use storage::audit::{Audit, AuditError, AuditSink, Verified};
-use storage::meta::{Act, Counts, Via};
+use storage::meta::Counts;
 use storage::room::Room;
-use storage::scrub::Scrub;
 use storage::snapshots::Snapshots;
 use storage::store::StoreError;
 use storage::{Store, room};
 
 pub use storage::scrub::ScrubReport;
 pub use storage::store::{Coming, GcReport, Haste};
-
-/// Setting: when the last scrub came to the end of what there is, in milliseconds.
-const SCRUBBED: &str = "scrub.ended";
 
 /// Room on the disk, as the node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,42 +147,15 @@ pub struct UpkeepParts {
     pub data: String,
 }
 
-/// Runs what keeps a node healthy, each kind one at a time, and remembers how the last run went.
+/// Holds the node's jobs and reports its status.
 #[derive(Debug)]
 pub struct Upkeep {
-    parts: UpkeepParts,
+    pub(super) parts: UpkeepParts,
     started: (Timestamp, Duration),
     listen: OnceLock<Vec<String>>,
-    gc: Runs<GcReport>,
-    scrub: Runs<ScrubReport>,
-    snapshot: tokio::sync::Mutex<()>,
-}
-
-/// The runs of one kind.
-#[derive(Debug)]
-struct Runs<T> {
-    turn: tokio::sync::Mutex<()>,
-    last: Mutex<Option<LastRun<T>>>,
-}
-
-impl<T> Default for Runs<T> {
-    fn default() -> Self {
-        Self { turn: tokio::sync::Mutex::default(), last: Mutex::default() }
-    }
-}
-
-impl<T: Clone> Runs<T> {
-    fn last(&self) -> Option<LastRun<T>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn remember(&self, ended: Timestamp, outcome: &Result<T, StoreError>) {
-        let outcome = match outcome {
-            Ok(done) => Ok(done.clone()),
-            Err(error) => Err(error.to_string()),
-        };
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastRun { ended, outcome });
-    }
+    jobs: Arc<Jobs<Registry>>,
+    /// Set when the jobs are opened.
+    pub(super) metrics: OnceLock<Arc<Metrics>>,
 }
 
 impl Upkeep {
@@ -192,14 +163,8 @@ impl Upkeep {
     #[must_use]
     pub fn new(parts: UpkeepParts) -> Arc<Self> {
         let started = (parts.clock.now(), parts.clock.monotonic());
-        Arc::new(Self {
-            parts,
-            started,
-            listen: OnceLock::new(),
-            gc: Runs::default(),
-            scrub: Runs::default(),
-            snapshot: tokio::sync::Mutex::default(),
-        })
+        let jobs = Jobs::new(kinds(), Arc::clone(&parts.store), Arc::clone(&parts.clock), parts.scope.clone());
+        Arc::new(Self { parts, started, listen: OnceLock::new(), jobs, metrics: OnceLock::new() })
     }
 
     /// Notes the addresses the node listens on; the first call counts.
@@ -207,76 +172,16 @@ impl Upkeep {
         let _ = self.listen.set(addresses);
     }
 
-    /// Collects garbage. A dry run waits for no one and is remembered by no one. A run ends early when the node stops:
-    /// what is left are candidates still.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn collect_garbage(&self, haste: Haste) -> Result<GcReport, StoreError> {
-        let stop = || self.parts.scope.is_stopping();
-        if haste == Haste::Dry {
-            return self.parts.store.collect_garbage(haste, stop).await;
-        }
-        let _turn = self.gc.turn.lock().await;
-        let outcome = self.parts.store.collect_garbage(haste, stop).await;
-        self.gc.remember(self.parts.clock.now(), &outcome);
-        outcome
-    }
-
-    /// Reads every blob again.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn scrub(&self) -> Result<ScrubReport, StoreError> {
-        let _turn = self.scrub.turn.lock().await;
-        let parts = &self.parts;
-        let scrub =
-            Scrub::new(Arc::clone(&parts.store), Arc::clone(&parts.clock), parts.scope.clone(), parts.scrub_rate);
-        let outcome = scrub.run().await;
-        let ended = parts.clock.now();
-        self.scrub.remember(ended, &outcome);
-        if outcome.as_ref().is_ok_and(|report| report.complete) && parts.store.health().read_only().is_none() {
-            // A note that is lost costs a scrub too early, no more.
-            if let Err(error) = parts.store.meta().put_setting(SCRUBBED, ended.0.to_be_bytes().into()).await {
-                tracing::warn!(%error, "the end of the scrub could not be noted");
-            }
-        }
-        outcome
-    }
-
-    /// How long ago a scrub last came to its end, in this process or before; `None` when that is not known. One that
-    /// was stopped half-way does not count: it goes on where it was.
-    pub async fn scrub_age(&self) -> Option<Duration> {
-        let noted = self.parts.store.meta().setting(SCRUBBED).await.ok().flatten()?;
-        Some(self.age(Timestamp(u64::from_be_bytes(noted.try_into().ok()?))))
+    /// The jobs. The caller has checked a permit, or is the node itself.
+    #[must_use]
+    pub const fn jobs(&self) -> &Arc<Jobs<Registry>> {
+        &self.jobs
     }
 
     /// The audit log. Who asks for it has shown a permit, or is the node.
     #[must_use]
     pub const fn audit(&self) -> &Arc<Audit> {
         &self.parts.audit
-    }
-
-    /// How long ago the newest snapshot was taken; `None` when there is none.
-    #[must_use]
-    pub fn snapshot_age(&self) -> Option<Duration> {
-        self.parts.snapshots.newest().map(|taken| self.age(taken))
-    }
-
-    /// A time to come (the wall clock was set back) is now.
-    fn age(&self, then: Timestamp) -> Duration {
-        Duration::from_millis(self.parts.clock.now().0.saturating_sub(then.0))
-    }
-
-    /// Copies the metadata; returns as of when.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub async fn snapshot(&self) -> Result<Timestamp, StoreError> {
-        let _turn = self.snapshot.lock().await;
-        let now = self.parts.clock.now();
-        self.parts.snapshots.take(now).await?;
-        Ok(now)
     }
 
     /// Takes the ballast's room again when there is room to spare.
@@ -304,8 +209,8 @@ impl Upkeep {
             counts: parts.store.meta().counts().await?,
             disk: DiskStatus { coming, ..parts.room.status().map(DiskStatus::from).unwrap_or_default() },
             uploads: parts.store.uploads().count(),
-            gc: self.gc.last(),
-            scrub: self.scrub.last(),
+            gc: self.jobs.latest::<GcJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
+            scrub: self.jobs.latest::<ScrubJob>().map(|(ended, outcome)| LastRun { ended, outcome }),
             snapshot: parts.snapshots.newest(),
             out_of_mesh: None,
             other_sites: Vec::new(),
@@ -337,51 +242,7 @@ impl Registry {
         Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, ..status })
     }
 
-    /// Collects garbage now, after untagged manifests were deleted if any shall be. A run goes on when whoever asked hangs
-    /// up.
-    ///
-    /// # Errors
-    /// [`Fault`].
-    pub async fn collect_garbage(
-        &self,
-        permit: &AdminPermit,
-        haste: Haste,
-        untagged: Option<Untagged>,
-        request: &Arc<str>,
-    ) -> Result<GcReport, Fault> {
-        let (this, act) = (self.clone(), self.act(permit.actor(), request));
-        self.scope.run("collect garbage", async move { this.collect(haste, untagged, &act).await }).await?
-    }
-
-    /// The same as the node does it by itself.
-    ///
-    /// # Errors
-    /// [`Fault`].
-    pub async fn collect_by_itself(&self, untagged: Option<Untagged>) -> Result<GcReport, Fault> {
-        let (actor, request) = ("portolan".into(), "gc".into());
-        let act = Act { actor, at: self.clock.now(), request, via: Via::default() };
-        self.collect(Haste::None, untagged, &act).await
-    }
-
-    async fn collect(&self, haste: Haste, untagged: Option<Untagged>, act: &Act) -> Result<GcReport, Fault> {
-        let deleted = match &untagged {
-            Some(untagged) => self.delete_untagged(untagged, haste == Haste::Dry, act).await?,
-            None => 0,
-        };
-        let report = self.upkeep.collect_garbage(haste).await?;
-        Ok(GcReport { untagged: deleted, ..report })
-    }
-
-    /// Reads every blob again now. A run goes on when whoever asked hangs up.
-    ///
-    /// # Errors
-    /// [`Fault`].
-    pub async fn scrub(&self, _permit: &AdminPermit) -> Result<ScrubReport, Fault> {
-        let upkeep = Arc::clone(&self.upkeep);
-        Ok(self.scope.run("scrub", async move { upkeep.scrub().await }).await??)
-    }
-
-    /// The audit log: finding, purging, the schedule.
+    /// The audit log.
     #[must_use]
     pub fn audit(&self, _permit: &AdminPermit) -> &Arc<Audit> {
         self.upkeep.audit()
@@ -399,15 +260,6 @@ impl Registry {
     /// [`AuditError`]; a broken chain is a finding.
     pub async fn verify_audit(&self, _permit: &AdminPermit) -> Result<Verified, AuditError> {
         self.upkeep.audit().verify().await
-    }
-
-    /// Makes a consistent copy of the metadata now; returns when it was made.
-    ///
-    /// # Errors
-    /// [`Fault`].
-    pub async fn snapshot(&self, _permit: &AdminPermit) -> Result<Timestamp, Fault> {
-        let upkeep = Arc::clone(&self.upkeep);
-        Ok(self.scope.run("snapshot", async move { upkeep.snapshot().await }).await??)
     }
 }
 

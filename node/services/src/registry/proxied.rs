@@ -10,6 +10,7 @@ use super::mirror::{MirrorError, Piece, Place, Plan, Prefetched, Served};
 use super::{Fault, Listing, Page, Referrer, Registry, TagError};
 use crate::directory::{ProjectEntry, Proxied};
 use crate::fetch::FetchError;
+use crate::jobs::JobHandle;
 use crate::policy::{Permit, ProjectPermit, Pull};
 use ground::workers::breathe;
 
@@ -154,33 +155,12 @@ impl Registry {
         Some(Ok(Listing { items: named.into_iter().map(|(_, one)| one).collect(), more }))
     }
 
-    /// Fetches an image ahead, from upstreams or from other sites; `None`: there is no such image. An upstream's image keeps
-    /// coming when the caller goes away.
-    ///
-    /// # Errors
-    /// [`BlobError`].
-    pub async fn prefetch(
-        &self,
-        permit: &ProjectPermit,
-        repository: &RepositoryName,
-        reference: Reference,
-    ) -> Result<Option<Prefetched>, BlobError> {
-        if repository.project() != *permit.name() {
-            return Ok(None);
-        }
-        let Some(place) = self.mirror.place(repository) else {
-            return Box::pin(self.prefetch_from_sites(repository, reference)).await;
-        };
-        let mirror = self.mirror.clone();
-        let work = self.scope.run("prefetch", async move { mirror.prefetch(&place, &reference).await });
-        Ok(Some(work.await.map_err(Fault::from)??))
-    }
-
     /// All platforms of a pushed image, one blob at a time.
-    async fn prefetch_from_sites(
+    pub(super) async fn prefetch_from_sites(
         &self,
         repository: &RepositoryName,
         reference: Reference,
+        job: &JobHandle,
     ) -> Result<Option<Prefetched>, BlobError> {
         let (meta, mut fetched) = (self.store.meta(), Prefetched::default());
         let (mut seen, mut waiting) = (BTreeSet::new(), vec![reference]);
@@ -197,6 +177,7 @@ impl Registry {
             fetched.manifests += 1;
             let blobs: BTreeSet<Digest> = manifest.required_blobs().map(|blob| blob.digest).collect();
             for digest in &blobs {
+                job.progress(fetched.blobs + fetched.here, None, "blobs");
                 breathe().await;
                 let row = meta.blob(repository, digest).await.map_err(Fault::from)?;
                 if row.is_some_and(|row| row.quarantined.is_none()) {

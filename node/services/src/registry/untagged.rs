@@ -37,17 +37,23 @@ impl Registry {
     ///
     /// # Errors
     /// [`Fault`]; what was deleted so far is.
-    pub(super) async fn delete_untagged(&self, untagged: &Untagged, dry_run: bool, act: &Act) -> Result<u64, Fault> {
+    pub(super) async fn delete_untagged(
+        &self,
+        untagged: &Untagged,
+        dry_run: bool,
+        act: &Act,
+        stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<u64, Fault> {
         let below = untagged.project.as_ref().map(|project| format!("{project}/"));
         let (mut after, mut deleted) = (below.clone(), 0);
         loop {
             let page = self.store.meta().repositories(Page { after: after.take(), limit: PAGE }).await?;
             for repository in &page.items {
                 let is_meant = below.as_ref().is_none_or(|below| repository.as_str().starts_with(below));
-                if !is_meant || self.scope.is_stopping() {
+                if !is_meant || stop() {
                     return Ok(deleted);
                 }
-                deleted += self.delete_untagged_of(repository, untagged.older_than, dry_run, act).await?;
+                deleted += self.delete_untagged_of(repository, untagged.older_than, dry_run, act, stop).await?;
             }
             after = page.items.last().map(ToString::to_string).filter(|_| page.more);
             if after.is_none() {
@@ -62,6 +68,7 @@ impl Registry {
         older_than: Duration,
         dry_run: bool,
         act: &Act,
+        stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<u64, Fault> {
         let (mut along, mut left, mut deleted) = (Along::new(), None, 0);
         loop {
@@ -82,12 +89,12 @@ impl Registry {
                     }
                 }
                 after = page.items.last().map(|(digest, _)| *digest);
-                if !page.more || self.scope.is_stopping() {
+                if !page.more || stop() {
                     break;
                 }
             }
             // What only the deleted ones named is untagged from then on.
-            if deleted == before || dry_run || self.scope.is_stopping() {
+            if deleted == before || dry_run || stop() {
                 return Ok(deleted);
             }
         }

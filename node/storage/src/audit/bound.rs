@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use protocol::Timestamp;
 use protocol::seam::{Access, FileSystem};
@@ -11,14 +10,8 @@ use super::AuditError;
 use super::entry::{Line, read};
 use super::lines::{Lines, Next};
 use super::log::{Segment, segments};
-use super::runs::PurgeParameters;
+use super::parameters::PurgeParameters;
 use super::words::EventType;
-
-/// Most bytes: some three million entries.
-pub(super) const MOST: u64 = 1 << 30;
-
-/// Time between two purges for want of a schedule.
-pub(super) const SELDOM: Duration = Duration::from_secs(3600);
 
 const HOUR: u64 = 3_600_000;
 

@@ -11,7 +11,7 @@
 //! - [`purge`]: removing old entries so that the rest still proves itself;
 //! - [`sink`]: the queue of what is no transaction, and which types are switched off;
 //! - [`index`]: finding entries; can be made again from the files at any time;
-//! - [`schedule`] and [`runs`]: when purges are due, and what came of them;
+//! - [`parameters`]: how a purge is requested;
 //! - [`handle`]: all of it, for the floors above.
 //!
 //! State: this room owns the directory `audit/` and the settings whose names begin with `audit.`.
@@ -25,9 +25,8 @@ mod lines;
 pub mod log;
 #[cfg(test)]
 mod measure_tests;
+pub mod parameters;
 pub mod purge;
-pub mod runs;
-pub mod schedule;
 pub mod sink;
 #[cfg(test)]
 mod tests;
@@ -43,9 +42,8 @@ pub use export::export;
 pub use handle::{Audit, AuditParts};
 pub use index::{AuditIndex, Filter, Found, Order, Text};
 pub use log::{AuditLog, HEAD, Head};
+pub use parameters::{LONGEST_RETENTION, PurgeParameters};
 pub use purge::{PurgeReport, PurgeRules};
-pub use runs::{LONGEST_RETENTION, PurgeParameters, PurgeState, Purged};
-pub use schedule::{Cron, Schedule, ScheduleKind};
 pub use sink::AuditSink;
 pub use verify::{Verified, verify};
 pub use words::{EventType, Resource};
@@ -71,9 +69,6 @@ pub enum AuditError {
     /// Files that are not as they should be, where that can't be passed over.
     #[error("the audit log is damaged: {0}. See `portolan audit verify`")]
     Damaged(String),
-    /// Too many purges wait already.
-    #[error("too many purges wait for their turn: try again later")]
-    Busy,
     /// A purge that was asked to stop.
     #[error("the purge was stopped before it removed anything")]
     Stopped,

@@ -435,7 +435,7 @@ async fn a_log_that_nobody_bounds_has_a_bound() {
 }
 
 #[tokio::test]
-async fn the_bound_holds_until_somebody_says_how_long_entries_are_kept() {
+async fn a_purge_to_fit_removes_the_oldest_files() {
     let yard = Yard::new();
     let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
     let store = yard.store(Arc::new(MemoryMeta::default()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
@@ -448,15 +448,8 @@ async fn the_bound_holds_until_somebody_says_how_long_entries_are_kept() {
     }
     yard.clock.step(Duration::from_secs(4 * 3600));
     let audit = Audit::new(AuditParts { log, fs, dir, sync: false, store, clock, scope: yard.scope.clone() });
-    let by = || act("portolan", 1);
-    assert_eq!(audit.purge_if_due_within(1 << 20, by()).await.unwrap(), None, "there is room");
-    assert!(audit.purge_if_due_within(0, by()).await.unwrap().is_some());
-    while audit.has_running_purges() {
-        tokio::task::yield_now().await;
-    }
-    let PurgeState::Done(report) = audit.purges().await.unwrap().remove(0).state else { panic!("it did not end well") };
+    assert_eq!(audit.purge_to_fit(1 << 20).await.unwrap(), None, "there is room");
+    let rules = audit.purge_to_fit(0).await.unwrap().unwrap().rules(yard.clock.now());
+    let report = audit.purge(rules, act("portolan", 1), || false).await.unwrap();
     assert_eq!(report.purged, 2, "the file that is written to stays");
-    yard.clock.step(Duration::from_secs(2 * 3600));
-    audit.set_schedule(ScheduleKind::None, String::new(), PurgeParameters::default()).await.unwrap();
-    assert_eq!(audit.purge_if_due_within(0, by()).await.unwrap(), None, "all of it is to be kept");
 }

@@ -35,9 +35,6 @@ use storage::store::{Spared, StoreError};
 /// Where [`Progress`] is kept.
 const PROGRESS: &str = "migration";
 
-/// Settings that are no records and stay what they were.
-const SETTINGS: [&str; 2] = ["audit.purge.schedule", "audit.purge.history"];
-
 /// Between two looks at what waits.
 const LOOK: Duration = Duration::from_secs(2);
 
@@ -176,7 +173,7 @@ impl Migration {
         let before = self.before.get_or_try_init(read).await?;
         let TakenOver { left, made } = match self.parts.directory.taken_over().await? {
             Some(taken) => taken,
-            None => match self.govern(&**earlier, before).await {
+            None => match self.govern(before).await {
                 Err(MigrationError::Directory(DirectoryError::NotHere)) => {
                     TakenOver { left: ungoverned(before), made: BTreeSet::new() }
                 }
@@ -232,22 +229,18 @@ impl Migration {
         Ok(self.parts.store.meta().put_setting(PROGRESS, bytes).await?)
     }
 
+    /// The node's store from before it joined, if that can be read.
+    pub(super) fn earlier_store(&self) -> Option<&dyn MetaStore> {
+        self.parts.earlier.as_deref().ok()
+    }
+
     fn act(&self) -> Act {
         let at = self.parts.clock.now();
         Act { actor: "portolan".into(), at, request: "migration".into(), via: Via::default() }
     }
 
     /// Takes over who may do what.
-    async fn govern(&self, earlier: &dyn MetaStore, before: &Before) -> Result<TakenOver, MigrationError> {
-        let meta = self.parts.store.meta();
-        for name in SETTINGS {
-            let value = earlier.setting(name).await?;
-            if let Some(value) = value.filter(|value| !value.is_empty())
-                && meta.setting(name).await?.is_none()
-            {
-                meta.put_setting(name, value).await?;
-            }
-        }
+    async fn govern(&self, before: &Before) -> Result<TakenOver, MigrationError> {
         let left = self.parts.directory.change(&self.act(), |draft| draft.take_over(before)).await;
         left.map_err(MigrationError::Directory)
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::blobs::{Piece, failed};
 use super::{Found, Mirror, MirrorError, Place};
+use crate::jobs::JobHandle;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
 
@@ -70,6 +71,7 @@ impl Mirror {
         &self,
         place: &Place,
         reference: &Reference,
+        job: &JobHandle,
     ) -> Result<Prefetched, MirrorError> {
         place.taken()?;
         let mut fetched = Prefetched::default();
@@ -83,7 +85,8 @@ impl Mirror {
             let Found::Here(StoredManifest { bytes, media_type, .. }) = served.found else { continue };
             let Ok(manifest) = Manifest::parse(&bytes, Some(&media_type)) else { continue };
             fetched.manifests += 1;
-            self.fetch_blobs(place, &manifest, &mut fetched).await?;
+            job.log(format!("manifest {digest}"));
+            self.fetch_blobs(place, &manifest, &mut fetched, job).await?;
             let referrers = self.referrers(place, &digest).await.unwrap_or_default();
             let more =
                 wanted(&bytes, &place.proxied.platforms).into_iter().chain(referrers.iter().map(|one| one.digest));
@@ -97,9 +100,16 @@ impl Mirror {
     }
 
     /// Three at a time: one waits for the uplink while another is written.
-    async fn fetch_blobs(&self, place: &Place, of: &Manifest, fetched: &mut Prefetched) -> Result<(), MirrorError> {
+    async fn fetch_blobs(
+        &self,
+        place: &Place,
+        of: &Manifest,
+        fetched: &mut Prefetched,
+        job: &JobHandle,
+    ) -> Result<(), MirrorError> {
         let blobs: Vec<Digest> = of.blobs().map(|blob| blob.digest).collect();
         for some in blobs.chunks(3) {
+            job.progress(fetched.blobs + fetched.here, None, "blobs");
             let one = |at: usize| async move {
                 match some.get(at) {
                     Some(digest) => self.fetch_blob(place, digest).await,

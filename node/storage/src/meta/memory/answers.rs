@@ -374,6 +374,9 @@ impl MetaStore for MemoryMeta {
     }
 
     fn put_locals(&self, values: Vec<(String, Option<Vec<u8>>)>) -> Answer<'_, ()> {
+        if let Some(refusal) = self.state().refusals.pop() {
+            return Box::pin(ready(Err(refusal)));
+        }
         self.answer(|state| state.put_locals(values))
     }
 

@@ -57,7 +57,7 @@ struct State {
     next_event: u64,
     entries: entries::Entries,
     local: BTreeMap<String, Vec<u8>>,
-    /// What the next links answer instead of being done, for tests.
+    /// What the next links and local writes answer instead of being done, for tests.
     refusals: Vec<MetaError>,
 }
 
@@ -255,7 +255,7 @@ impl MemoryMeta {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets the next links fail, one with each of these.
+    /// Lets the next links and writes of local values fail, one with each of these.
     #[cfg(any(test, feature = "testing"))]
     pub fn refuse(&self, errors: impl IntoIterator<Item = MetaError>) {
         self.state().refusals.extend(errors);

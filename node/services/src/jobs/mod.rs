@@ -1,0 +1,173 @@
+//! Jobs: long work with progress, a log, a schedule, stop and retry.
+//!
+//! A kind of job is a type that implements [`JobKind`]; the node's kinds are in `registry/jobs`. [`Jobs`] owns all jobs and
+//! schedules of a site. They are held in memory and stored as local values named `jobs.…`, never as records.
+//!
+//! A job runs at least once: after a crash an unfinished job starts again, so every kind must be safe to repeat. A crash loses
+//! the progress and the last seconds of the log.
+
+mod executor;
+mod external;
+mod handle;
+mod kind;
+mod runner;
+mod scheduler;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod timing;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ground::workers::{Lost, Scope};
+use protocol::Timestamp;
+use protocol::seam::Clock;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use storage::Store;
+use storage::meta::MetaError;
+use wire::jobs::{JobInfo, JobLog};
+
+pub use executor::is_executor;
+pub use handle::JobHandle;
+pub use kind::{DefaultSchedule, JobKind, JobKindEntry, JobRules, JobStorage, parameters_of};
+pub use stored::{JobRows, StoredJob, StoredSchedule, stored_rows};
+pub use timing::JobTiming;
+
+/// Why a request about jobs was refused.
+#[derive(Debug, thiserror::Error)]
+pub enum JobError {
+    /// No such job or kind.
+    #[error("{0}")]
+    Unknown(String),
+    /// Wrong parameters, or a wrong schedule.
+    #[error("{0}")]
+    Invalid(String),
+    /// The job's state does not allow it.
+    #[error("{0}")]
+    Conflict(String),
+    /// The queue of this kind is full.
+    #[error("too many {0} jobs are waiting: try again later")]
+    Busy(&'static str),
+    /// The node shut down while the caller waited for the job.
+    #[error("the node is shutting down: try again after its restart")]
+    ShuttingDown,
+    /// The job or schedule could not be stored.
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+    /// The task panicked.
+    #[error(transparent)]
+    Lost(#[from] Lost),
+}
+
+/// Why a caller who waited for a job got no result.
+#[derive(Debug, thiserror::Error)]
+pub enum JobWaitError<E> {
+    /// The work failed.
+    #[error(transparent)]
+    Failed(E),
+    /// The job did not run to its end.
+    #[error(transparent)]
+    Job(#[from] JobError),
+}
+
+/// The jobs of a site. `H` is the host: the value through which jobs reach the rest of the node.
+#[derive(Debug)]
+pub struct Jobs<H> {
+    kinds: Vec<JobKindEntry<H>>,
+    /// Locked before any job's own state.
+    state: Mutex<State>,
+    /// Keeps writes to the store in order.
+    writing: tokio::sync::Mutex<()>,
+    store: Arc<Store>,
+    clock: Arc<dyn Clock>,
+    scope: Scope,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    kinds: BTreeMap<&'static str, KindState>,
+    /// Rows that the store does not have yet; `None` removes a row.
+    unsaved: BTreeMap<String, Option<Vec<u8>>>,
+    /// When conditions were last checked, by the monotonic clock.
+    checked: Duration,
+}
+
+#[derive(Debug, Default)]
+struct KindState {
+    jobs: BTreeMap<u64, JobHandle>,
+    timer: scheduler::Timer,
+    /// The last attempt that ended in this process, idle ones included.
+    latest: Option<(Timestamp, Result<Value, String>)>,
+}
+
+impl State {
+    fn of(&mut self, kind: &'static str) -> &mut KindState {
+        self.kinds.entry(kind).or_default()
+    }
+}
+
+impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+    /// No jobs and no schedules yet: [`Jobs::open`] brings the stored ones. Jobs run in `scope`.
+    #[must_use]
+    pub fn new(kinds: Vec<JobKindEntry<H>>, store: Arc<Store>, clock: Arc<dyn Clock>, scope: Scope) -> Arc<Self> {
+        let state = Mutex::new(State { checked: clock.monotonic(), ..State::default() });
+        Arc::new(Self { kinds, state, writing: tokio::sync::Mutex::default(), store, clock, scope })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn kind(&self, name: &str) -> Result<&JobKindEntry<H>, JobError> {
+        self.kinds.iter().find(|kind| kind.rules.name == name).ok_or_else(|| {
+            let names: Vec<_> = self.kinds.iter().map(|kind| kind.rules.name).collect();
+            JobError::Unknown(format!("no such kind of job; the kinds are {}", names.join(", ")))
+        })
+    }
+
+    fn job(&self, id: &str) -> Result<JobHandle, JobError> {
+        let find =
+            |(kind, number): (&str, &str)| self.state().kinds.get(kind)?.jobs.get(&number.parse().ok()?).cloned();
+        id.rsplit_once('-').and_then(find).ok_or_else(|| JobError::Unknown("job not found".into()))
+    }
+
+    /// All jobs, or those of one kind, the newest first.
+    ///
+    /// # Errors
+    /// [`JobError::Unknown`].
+    pub fn list(&self, kind: Option<&str>) -> Result<Vec<JobInfo>, JobError> {
+        if let Some(kind) = kind {
+            return Ok(self.state().of(self.kind(kind)?.rules.name).jobs.values().rev().map(JobHandle::info).collect());
+        }
+        let state = self.state();
+        let mut all: Vec<_> = state.kinds.values().flat_map(|kind| kind.jobs.values()).map(JobHandle::info).collect();
+        all.sort_by_key(|job| std::cmp::Reverse((job.created, job.number)));
+        Ok(all)
+    }
+
+    /// One job.
+    ///
+    /// # Errors
+    /// [`JobError::Unknown`].
+    pub fn get(&self, id: &str) -> Result<JobInfo, JobError> {
+        Ok(self.job(id)?.info())
+    }
+
+    /// The log of a job.
+    ///
+    /// # Errors
+    /// [`JobError::Unknown`].
+    pub fn log(&self, id: &str) -> Result<JobLog, JobError> {
+        Ok(self.job(id)?.read(|job| job.log.clone()))
+    }
+
+    /// When the last attempt of a kind ended in this process, and how. Runs that had nothing to do count too.
+    #[must_use]
+    pub fn latest<K: JobKind<Output: DeserializeOwned>>(&self) -> Option<(Timestamp, Result<K::Output, String>)> {
+        let (ended, outcome) = self.state().of(K::RULES.name).latest.clone()?;
+        Some((ended, outcome.and_then(|result| serde_json::from_value(result).map_err(|error| error.to_string()))))
+    }
+}

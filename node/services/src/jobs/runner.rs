@@ -1,0 +1,282 @@
+//! The life of a job: admitted, queued, attempted, retried, ended. Each unfinished job has one task.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::Timestamp;
+use serde_json::Value;
+use storage::meta::Act;
+use tokio::sync::SemaphorePermit;
+use wire::jobs::{JobInfo, JobLog, JobParameters, JobRequest, JobState, JobTrigger};
+
+use super::handle::one_line;
+use super::kind::read;
+use super::{
+    JobError, JobHandle, JobKind, JobKindEntry, JobRules, JobStorage, JobWaitError, Jobs, KindState, StoredJob,
+    parameters_of,
+};
+
+/// The pause after the first failed attempt. It doubles with each further one.
+const FIRST_PAUSE: Duration = Duration::from_secs(30);
+const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
+
+/// A job that was running during this many crashes may be their cause, and is not started again.
+pub(super) const MAX_CRASHES: u32 = 5;
+
+type Waited<K> = Result<<K as JobKind>::Output, JobWaitError<<K as JobKind>::Error>>;
+
+/// How an attempt ended, without the types of its kind.
+enum Attempt {
+    Done { result: Value, was_idle: bool },
+    Failed { error: String, is_temporary: bool },
+}
+
+impl KindState {
+    pub(super) fn unfinished(&self) -> impl Iterator<Item = &JobHandle> {
+        self.jobs.values().filter(|job| !job.has_ended())
+    }
+}
+
+impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+    /// Starts a job and returns without waiting for it.
+    ///
+    /// # Errors
+    /// [`JobError`]; there is no job then.
+    pub async fn start(self: &Arc<Self>, host: &H, request: JobRequest, act: Act) -> Result<JobInfo, JobError> {
+        let (this, host) = (Arc::clone(self), host.clone());
+        let start = async move {
+            let kind = this.kind(&request.kind)?;
+            kind.rules.expect_external(request.external)?;
+            (kind.check)(&request.parameters)?;
+            let job = this.admit(kind.rules, request.parameters, JobTrigger::Manual, act)?;
+            let info = job.info();
+            if let Err(error) = this.save().await
+                && !kind.rules.runs_unstored
+            {
+                this.state().remove(kind.rules.name, info.number);
+                return Err(error.into());
+            }
+            this.spawn(kind, &host, job);
+            Ok(info)
+        };
+        self.scope.run("start a job", start).await?
+    }
+
+    /// Runs a job and returns its result. The job goes on if the caller goes away. It is not retried: the caller gets the error.
+    ///
+    /// # Errors
+    /// [`JobWaitError`].
+    pub async fn run<K: JobKind<Host = H>>(self: &Arc<Self>, host: &H, kind: K, act: Act) -> Waited<K> {
+        let job = self.admit(K::RULES, parameters_of(&kind), JobTrigger::Manual, act)?;
+        let (this, host) = (Arc::clone(self), host.clone());
+        let run = async move {
+            let outcome = this.drive::<K>(host, job.clone(), 1).await;
+            if job.info().state == JobState::Stopped { Err(cut_short(&job).into()) } else { outcome }
+        };
+        self.scope.run(K::RULES.name, run).await.map_err(JobError::from)?
+    }
+
+    /// Asks a job to stop. A job that has ended stays as it is.
+    ///
+    /// # Errors
+    /// [`JobError::Unknown`].
+    pub async fn stop(&self, id: &str, by: &str) -> Result<JobInfo, JobError> {
+        let job = self.job(id)?;
+        {
+            let mut state = self.state();
+            if !job.has_ended() && !job.info().stop_requested {
+                job.log(format!("stop requested by {by}"));
+                job.change(|job| job.info.stop_requested = true);
+                state.stage(&job);
+            }
+        }
+        self.save_if_possible().await;
+        Ok(job.info())
+    }
+
+    /// Starts a new job with the parameters of one that failed or was stopped.
+    ///
+    /// # Errors
+    /// [`JobError`].
+    pub async fn retry(self: &Arc<Self>, host: &H, id: &str, act: Act) -> Result<JobInfo, JobError> {
+        let JobInfo { id, kind, parameters, state, .. } = self.get(id)?;
+        if !matches!(state, JobState::Failed | JobState::Stopped) {
+            let state = state.as_str();
+            return Err(JobError::Conflict(format!(
+                "only a failed or stopped job can be retried; the state of {id} is {state}"
+            )));
+        }
+        self.start(host, JobRequest { kind, parameters, external: false }, act).await
+    }
+
+    pub(super) fn handle(&self, job: StoredJob, rules: JobRules, is_durable: bool) -> JobHandle {
+        JobHandle::new(job, rules, is_durable, Arc::clone(&self.clock), self.scope.clone())
+    }
+
+    /// Gives a new job its number and its place in the list.
+    pub(super) fn admit(
+        &self,
+        rules: JobRules,
+        parameters: JobParameters,
+        trigger: JobTrigger,
+        act: Act,
+    ) -> Result<JobHandle, JobError> {
+        let mut state = self.state();
+        let of_kind = state.of(rules.name);
+        if of_kind.unfinished().count() >= rules.queue {
+            return Err(JobError::Busy(rules.name));
+        }
+        let number = of_kind.jobs.last_key_value().map_or(1, |(last, _)| last + 1);
+        let (id, kind, started_by) = (rules.id(number), rules.name.to_owned(), act.actor.to_string());
+        let created = self.clock.now().0;
+        let info = JobInfo { id, kind, number, parameters, trigger, started_by, created, ..JobInfo::default() };
+        let is_durable = match rules.storage {
+            JobStorage::AtStart => true,
+            JobStorage::AtStartIfRequested => trigger == JobTrigger::Manual,
+            JobStorage::AtEnd => false,
+        };
+        let job =
+            self.handle(StoredJob { info, act, log: JobLog::default(), failures: 0, crashes: 0 }, rules, is_durable);
+        of_kind.jobs.insert(number, job.clone());
+        state.stage(&job);
+        Ok(job)
+    }
+
+    pub(super) fn spawn(self: &Arc<Self>, kind: &JobKindEntry<H>, host: &H, job: JobHandle) {
+        self.scope.spawn(kind.rules.name, (kind.drive)(Arc::clone(self), host.clone(), job));
+    }
+
+    /// Takes up a job that an earlier process left unfinished.
+    pub(super) fn resume(self: &Arc<Self>, kind: &JobKindEntry<H>, host: &H, job: JobHandle) {
+        if job.info().state == JobState::Running {
+            job.log("interrupted: the node went down");
+            job.change(|job| (job.crashes, job.info.state) = (job.crashes + 1, JobState::Waiting));
+        }
+        if job.read(|job| job.crashes) < MAX_CRASHES {
+            self.spawn(kind, host, job);
+        } else {
+            job.change(|job| job.info.error = Some(format!("the node went down {MAX_CRASHES} times during this job")));
+            self.end(&job, JobState::Failed);
+        }
+    }
+
+    /// Runs a job until it ends or the node shuts down.
+    pub(super) async fn drive<K: JobKind<Host = H>>(&self, host: H, job: JobHandle, attempts: u32) -> Waited<K> {
+        self.save_if_possible().await;
+        loop {
+            let turn = self.begin_attempt(&job).await;
+            let (outcome, _turn) = match turn {
+                Ok(turn) => {
+                    let work = self.scope.run(K::RULES.name, Box::pin(attempt::<K>(host.clone(), job.clone())));
+                    (work.await.unwrap_or_else(|lost| Err(JobError::from(lost).into())), Some(turn))
+                }
+                Err(error) => (Err(error.into()), None),
+            };
+            let attempt = match &outcome {
+                Ok(output) => Attempt::Done {
+                    result: serde_json::to_value(output).unwrap_or_default(),
+                    was_idle: K::was_idle(output),
+                },
+                Err(JobWaitError::Failed(error)) => {
+                    Attempt::Failed { error: error.to_string(), is_temporary: K::is_temporary(error) }
+                }
+                Err(JobWaitError::Job(error)) => Attempt::Failed { error: error.to_string(), is_temporary: false },
+            };
+            let tries_again = self.end_attempt(&job, attempt, attempts);
+            self.save_if_possible().await;
+            if !tries_again {
+                return outcome;
+            }
+        }
+    }
+
+    /// Waits for the end of the back-off and for the job's turn.
+    async fn begin_attempt(&self, job: &JobHandle) -> Result<SemaphorePermit<'_>, JobError> {
+        let kind = self.kind(job.0.rules.name)?;
+        let turn = async {
+            if let Some(at) = job.info().retry_at {
+                self.clock.sleep(Timestamp(at).since(self.clock.now()).min(LONGEST_PAUSE)).await;
+            }
+            kind.turns.acquire().await
+        };
+        let turn = tokio::select! {
+            biased;
+            () = job.stopping() => return Err(cut_short(job)),
+            Ok(turn) = turn => turn,
+        };
+        job.change(|StoredJob { info, .. }| {
+            (info.state, info.retry_at, info.progress) = (JobState::Running, None, None);
+            info.attempts += 1;
+        });
+        job.log(format!("attempt {} started", job.info().attempts));
+        self.state().stage(job);
+        self.save_if_possible().await;
+        Ok(turn)
+    }
+
+    /// Notes how an attempt ended. Returns whether another one follows.
+    fn end_attempt(&self, job: &JobHandle, attempt: Attempt, attempts: u32) -> bool {
+        let (info, now, kind) = (job.info(), self.clock.now(), job.0.rules.name);
+        let was_cut_short = job.0.was_cut_short.load(Ordering::Relaxed);
+        match attempt {
+            _ if was_cut_short && !info.stop_requested => self.postpone(job, None, "paused: the node shuts down"),
+            Attempt::Done { result, was_idle } => {
+                self.state().of(kind).latest = Some((now, Ok(result.clone())));
+                if was_idle && !was_cut_short && !job.0.is_durable && info.trigger != JobTrigger::Manual {
+                    self.state().of(kind).jobs.remove(&info.number);
+                    return false;
+                }
+                job.change(|job| (job.info.result, job.info.error) = (Some(result), None));
+                self.end(job, if was_cut_short { JobState::Stopped } else { JobState::Succeeded });
+            }
+            Attempt::Failed { .. } if was_cut_short => self.end(job, JobState::Stopped),
+            Attempt::Failed { error, is_temporary } => {
+                tracing::warn!(job = info.id, error, "an attempt of a job failed");
+                job.log(format!("error: {error}"));
+                job.change(|job| (job.failures, job.info.error) = (job.failures + 1, Some(one_line(&error))));
+                self.state().of(kind).latest = Some((now, Err(error)));
+                let failures = job.read(|job| job.failures);
+                if is_temporary && failures < attempts {
+                    let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(failures - 1)).min(LONGEST_PAUSE);
+                    self.postpone(job, Some(now.plus(pause).0), &format!("next attempt in {} s", pause.as_secs()));
+                    return true;
+                }
+                self.end(job, JobState::Failed);
+            }
+        }
+        false
+    }
+
+    fn postpone(&self, job: &JobHandle, until: Option<u64>, why: &str) {
+        job.log(why);
+        job.change(|StoredJob { info, .. }| (info.state, info.retry_at) = (JobState::Waiting, until.or(info.retry_at)));
+        self.state().stage(job);
+    }
+
+    fn end(&self, job: &JobHandle, how: JobState) {
+        tracing::info!(job = job.info().id, state = how.as_str(), "a job ended");
+        let (mut state, now) = (self.state(), self.clock.now().0);
+        job.log(how.as_str());
+        job.change(|StoredJob { info, .. }| (info.state, info.ended, info.retry_at) = (how, Some(now), None));
+        state.stage(job);
+        state.prune(&job.0.rules);
+    }
+}
+
+async fn attempt<K: JobKind>(host: K::Host, job: JobHandle) -> Waited<K> {
+    let kind = read::<K>(&job.info().parameters)?;
+    tokio::select! {
+        outcome = Box::pin(kind.run(&host, &job)) => outcome.map_err(JobWaitError::Failed),
+        () = job.stopping(), if K::RULES.cancel_safe => Err(cut_short(&job).into()),
+    }
+}
+
+/// What a waiting caller is told when its job has no result.
+fn cut_short(job: &JobHandle) -> JobError {
+    if job.info().stop_requested {
+        JobError::Conflict("an administrator stopped the job".into())
+    } else {
+        JobError::ShuttingDown
+    }
+}

@@ -1,0 +1,209 @@
+//! Starts the jobs that are due by their schedule or needed by the node's condition. Each kind has one schedule.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::Timestamp;
+use protocol::seam::Clock;
+use storage::meta::{Act, Via};
+use wire::jobs::{JobParameters, JobSchedule, JobTrigger};
+
+use super::stored::{PREFIX, schedule_key};
+use super::timing::Due;
+use super::{DefaultSchedule, JobError, JobHandle, JobKindEntry, JobTiming, Jobs, KindState, StoredSchedule};
+
+/// How often conditions are checked and the logs of running jobs are stored.
+const CHECK_PERIOD: Duration = Duration::from_secs(15);
+
+/// The schedule of one kind.
+#[derive(Debug, Default)]
+pub(super) struct Timer {
+    default: DefaultSchedule,
+    set: Option<StoredSchedule>,
+    due: Due,
+}
+
+impl Timer {
+    fn timing(&self) -> JobTiming {
+        match &self.set {
+            Some(set) => set.when.clone(),
+            None if self.default.every.is_zero() => JobTiming::Off,
+            None => JobTiming::Every(self.default.every),
+        }
+    }
+
+    fn parameters(&self) -> JobParameters {
+        self.set.as_ref().and_then(|set| set.parameters.as_ref()).unwrap_or(&self.default.parameters).clone()
+    }
+
+    fn restart(&mut self, clock: &dyn Clock) {
+        self.due = self.timing().next(clock);
+    }
+}
+
+impl KindState {
+    pub(super) fn open_timer(&mut self, default: DefaultSchedule, set: Option<StoredSchedule>, clock: &dyn Clock) {
+        let scheduled = self.jobs.values().rfind(|job| job.read(|job| job.info.trigger) == JobTrigger::Schedule);
+        let last =
+            set.as_ref().map_or(default.last_done, |set| scheduled.map(JobHandle::created).max(Some(set.updated)));
+        self.timer = Timer { default, set, due: Due::Never };
+        self.timer.due = self.timer.timing().first(last, clock);
+    }
+
+    fn is_busy_with(&self, trigger: JobTrigger) -> bool {
+        self.unfinished().any(|job| job.read(|job| job.info.trigger) == trigger)
+    }
+
+    /// The parameters of the scheduled job, if its time has come and the previous one has ended.
+    fn take_due(&mut self, clock: &dyn Clock) -> Option<JobParameters> {
+        if self.is_busy_with(JobTrigger::Schedule) {
+            // An interval counts from the end of the previous job.
+            if matches!(self.timer.timing(), JobTiming::Every(_)) {
+                self.timer.restart(clock);
+            }
+            return None;
+        }
+        self.timer.due.has_come(clock).then(|| {
+            self.timer.restart(clock);
+            self.timer.parameters()
+        })
+    }
+}
+
+impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+    /// Starts what is due or needed. To be called about once a second.
+    pub async fn tick(self: &Arc<Self>, host: &H) {
+        if self.scope.is_stopping() {
+            return;
+        }
+        for kind in &self.kinds {
+            let due = self.state().of(kind.rules.name).take_due(&*self.clock);
+            if let Some(parameters) = due {
+                self.start_own(kind, host, parameters, JobTrigger::Schedule).await;
+            }
+        }
+        let now = self.clock.monotonic();
+        if now < self.state().checked + CHECK_PERIOD {
+            return;
+        }
+        self.state().checked = now;
+        for kind in &self.kinds {
+            self.stage_logs(kind.rules.name);
+            let is_busy = self.state().of(kind.rules.name).is_busy_with(JobTrigger::Condition);
+            if !is_busy && let Some(parameters) = (kind.needed)(host).await {
+                self.start_own(kind, host, parameters, JobTrigger::Condition).await;
+            }
+        }
+        self.save_if_possible().await;
+    }
+
+    fn stage_logs(&self, kind: &'static str) {
+        let mut state = self.state();
+        let jobs: Vec<_> = state.of(kind).unfinished().cloned().collect();
+        for job in jobs.iter().filter(|job| job.0.has_news.load(Ordering::Relaxed)) {
+            state.stage(job);
+        }
+    }
+
+    async fn start_own(
+        self: &Arc<Self>,
+        kind: &JobKindEntry<H>,
+        host: &H,
+        parameters: JobParameters,
+        trigger: JobTrigger,
+    ) {
+        if !(kind.runs_here)(host, &parameters).await {
+            return;
+        }
+        let act = Act {
+            actor: "portolan".into(),
+            at: self.clock.now(),
+            request: kind.rules.name.into(),
+            via: Via::default(),
+        };
+        match self.admit(kind.rules, parameters, trigger, act) {
+            Ok(job) => self.spawn(kind, host, job),
+            Err(error) => tracing::warn!(%error, "a job that was due was skipped"),
+        }
+    }
+
+    /// The schedules of all kinds that the node can start.
+    #[must_use]
+    pub fn schedules(&self) -> Vec<JobSchedule> {
+        self.kinds.iter().filter_map(|kind| self.schedule(kind.rules.name).ok()).collect()
+    }
+
+    /// The schedule of one kind.
+    ///
+    /// # Errors
+    /// [`JobError::Unknown`]; [`JobError::Invalid`] for an external kind.
+    pub fn schedule(&self, kind: &str) -> Result<JobSchedule, JobError> {
+        let rules = self.kind(kind)?.rules;
+        rules.expect_external(false)?;
+        let mut state = self.state();
+        let KindState { jobs, timer, latest } = state.of(rules.name);
+        let last_kept = jobs.values().filter_map(|job| job.read(|job| job.info.ended)).max();
+        Ok(JobSchedule {
+            kind: rules.name.into(),
+            summary: rules.summary.into(),
+            when: timer.timing().into(),
+            parameters: timer.parameters(),
+            is_default: timer.set.is_none(),
+            next_run: timer.due.time(&*self.clock).map(|Timestamp(at)| at),
+            last_run: latest.as_ref().map(|(ended, _)| ended.0).or(last_kept),
+        })
+    }
+
+    /// The schedule that an administrator set for a kind.
+    #[must_use]
+    pub fn stored_schedule(&self, kind: &str) -> Option<StoredSchedule> {
+        self.state().kinds.get(kind)?.timer.set.clone()
+    }
+
+    /// Sets the schedule of a kind. Without `parameters` the current ones stay.
+    ///
+    /// # Errors
+    /// [`JobError`]; nothing is changed then.
+    pub async fn set_schedule(
+        self: &Arc<Self>,
+        kind: &str,
+        when: JobTiming,
+        parameters: Option<JobParameters>,
+        label: Option<String>,
+    ) -> Result<(), JobError> {
+        let current = self.schedule(kind)?.parameters;
+        if when != JobTiming::Off || parameters.is_some() {
+            (self.kind(kind)?.check)(parameters.as_ref().unwrap_or(&current))?;
+        }
+        let (before, updated) = (self.stored_schedule(kind), self.clock.now());
+        let created = before.as_ref().filter(|set| set.when != JobTiming::Off).map_or(updated, |set| set.created);
+        let parameters = parameters.or(before.and_then(|set| set.parameters));
+        self.replace_schedule(kind, Some(StoredSchedule { when, parameters, label, created, updated })).await
+    }
+
+    /// Returns to the default schedule of a kind.
+    ///
+    /// # Errors
+    /// [`JobError`]; nothing is changed then.
+    pub async fn reset_schedule(self: &Arc<Self>, kind: &str) -> Result<(), JobError> {
+        self.replace_schedule(kind, None).await
+    }
+
+    async fn replace_schedule(self: &Arc<Self>, kind: &str, set: Option<StoredSchedule>) -> Result<(), JobError> {
+        let (this, kind) = (Arc::clone(self), self.kind(kind)?.rules.name);
+        let replace = async move {
+            // An inherited schedule may still be unsaved, and must not be written over this one.
+            this.save().await?;
+            let _turn = this.writing.lock().await;
+            let row = (format!("{PREFIX}{}", schedule_key(kind)), set.as_ref().map(|set| set.row(kind).1));
+            this.store.meta().put_locals(vec![row]).await?;
+            let mut state = this.state();
+            let timer = &mut state.of(kind).timer;
+            timer.set = set;
+            timer.restart(&*this.clock);
+            Ok(())
+        };
+        self.scope.run("set a schedule", replace).await?
+    }
+}

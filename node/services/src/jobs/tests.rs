@@ -1,0 +1,241 @@
+//! The life of jobs, with a kind that does what its parameters say and a clock that sleepers advance.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use ground::config::Config;
+use ground::world::until::until;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use storage::blobs::memory::MemoryBlobs;
+use storage::meta::memory::MemoryMeta;
+use storage::meta::{Act, Via};
+use storage::uploads::testing::Yard;
+use wire::jobs::JobRequest;
+use wire::jobs::JobState::{self, Failed, Running, Stopped, Succeeded, Waiting};
+
+use super::*;
+
+/// Counts attempts.
+type Host = Arc<AtomicU32>;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Probe {
+    failures: u32,
+    lines: usize,
+    then: String,
+}
+
+impl JobKind for Probe {
+    type Host = Host;
+    type Output = String;
+    type Error = String;
+    const RULES: JobRules =
+        JobRules { queue: 2, keep: 3, storage: JobStorage::AtStartIfRequested, ..JobRules::new("probe", "") };
+
+    async fn run(&self, host: &Host, job: &JobHandle) -> Result<String, String> {
+        (0..self.lines).for_each(|line| job.log(format!("{line}\n{}", "é".repeat(999))));
+        match self.then.as_str() {
+            _ if host.fetch_add(1, Ordering::Relaxed) < self.failures => return Err("temporary".into()),
+            "refuse" => return Err("lasting".into()),
+            "panic" => panic!("on purpose"),
+            "hang" => job.stopping().await,
+            "listen" => drop(job.reported_outcome().await?),
+            _ => {}
+        }
+        Ok(self.then.clone())
+    }
+
+    fn is_temporary(error: &String) -> bool {
+        error == "temporary"
+    }
+
+    fn was_idle(output: &String) -> bool {
+        output == "idle"
+    }
+
+    async fn runs_here(&self, _host: &Host) -> bool {
+        self.then != "elsewhere"
+    }
+}
+
+struct Bench {
+    jobs: Arc<Jobs<Host>>,
+    host: Host,
+    meta: Arc<MemoryMeta>,
+    yard: Yard,
+}
+
+fn act() -> Act {
+    Act { actor: "ann".into(), at: Timestamp(1), request: "r".into(), via: Via::default() }
+}
+
+impl Bench {
+    async fn with(rows: JobRows) -> Self {
+        let (yard, meta, host) = (Yard::new(), Arc::new(MemoryMeta::default()), Host::default());
+        let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
+        let store = yard.store(Arc::<MemoryMeta>::clone(&meta), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
+        let jobs = Jobs::new(vec![JobKindEntry::of::<Probe>()], store, clock, Scope::new());
+        jobs.open(&host, &Config::default(), rows).await.unwrap();
+        Self { jobs, host, meta, yard }
+    }
+
+    async fn new() -> Self {
+        Self::with(JobRows::new()).await
+    }
+
+    async fn rows(&self) -> JobRows {
+        stored_rows(&*self.meta).await.unwrap()
+    }
+
+    /// A new process that has only what this one stored.
+    async fn restarted(&self) -> Self {
+        Self::with(self.rows().await).await
+    }
+
+    async fn start(&self, parameters: Value) -> Result<JobInfo, JobError> {
+        let request: JobRequest = serde_json::from_value(json!({ "kind": "probe", "parameters": parameters })).unwrap();
+        self.jobs.start(&self.host, request, act()).await
+    }
+
+    async fn schedule(&self, when: &str, then: &str) {
+        let parameters = parameters_of(&Probe { then: then.into(), ..Probe::default() });
+        self.jobs.set_schedule("probe", when.to_owned().try_into().unwrap(), Some(parameters), None).await.unwrap();
+    }
+
+    async fn tick_after(&self, seconds: u64) {
+        self.yard.clock.step(Duration::from_secs(seconds));
+        self.jobs.tick(&self.host).await;
+    }
+
+    /// Waits until the jobs, oldest first, have these states.
+    async fn reaches(&self, states: &[JobState]) {
+        let now = || self.jobs.list(Some("probe")).unwrap().iter().rev().map(|job| job.state).collect::<Vec<_>>();
+        until(&format!("{states:?}"), || now() == states).await;
+    }
+}
+
+#[tokio::test]
+async fn only_temporary_errors_are_retried_with_growing_pauses() {
+    for (parameters, state, attempts, seconds) in [
+        (json!({}), Succeeded, 1, 0),
+        (json!({ "failures": 1 }), Succeeded, 2, 30),
+        (json!({ "failures": 9 }), Failed, 3, 90),
+        (json!({ "then": "refuse" }), Failed, 1, 0),
+        (json!({ "then": "panic" }), Failed, 1, 0),
+        (json!({ "then": "listen" }), Failed, 1, 120),
+    ] {
+        let bench = Bench::new().await;
+        bench.start(parameters.clone()).await.unwrap();
+        bench.reaches(&[state]).await;
+        let job = bench.restarted().await.jobs.get("probe-1").unwrap();
+        let took = (job.ended.unwrap() - job.created) / 1000;
+        assert_eq!((job.attempts, took, job.error.is_some()), (attempts, seconds, state == Failed), "{parameters}");
+        assert_eq!(bench.jobs.retry(&bench.host, "probe-1", act()).await.is_ok(), state == Failed);
+    }
+}
+
+#[tokio::test]
+async fn jobs_queue_up_to_a_limit_and_stop_running_or_waiting() {
+    let (bench, hang) = (Bench::new().await, || json!({ "then": "hang" }));
+    bench.start(hang()).await.unwrap();
+    bench.start(hang()).await.unwrap();
+    assert!(matches!(bench.start(hang()).await, Err(JobError::Busy(_))));
+    bench.reaches(&[Running, Waiting]).await;
+    bench.jobs.stop("probe-2", "ben").await.unwrap();
+    bench.reaches(&[Running, Stopped]).await;
+    bench.jobs.stop("probe-1", "ben").await.unwrap();
+    let crashed_at_once = bench.restarted().await;
+    for (bench, attempts) in [(bench, 1), (crashed_at_once, 0)] {
+        bench.reaches(&[Stopped, Stopped]).await;
+        assert_eq!(bench.host.load(Ordering::Relaxed), attempts);
+    }
+}
+
+#[tokio::test]
+async fn a_job_outlives_any_number_of_shutdowns_but_only_a_few_crashes() {
+    for (is_orderly, state) in [(true, Running), (false, Failed)] {
+        let mut bench = Bench::new().await;
+        bench.start(json!({ "then": "hang" })).await.unwrap();
+        for _ in 0..runner::MAX_CRASHES {
+            bench.reaches(&[Running]).await;
+            if is_orderly {
+                assert_eq!(bench.jobs.scope.stop(Duration::from_secs(20)).await, 0);
+            }
+            bench = bench.restarted().await;
+        }
+        bench.reaches(&[state]).await;
+    }
+}
+
+#[tokio::test]
+async fn history_and_logs_are_bounded() {
+    let bench = Bench::new().await;
+    for _ in 0..5 {
+        bench.jobs.run(&bench.host, Probe { lines: 300, ..Probe::default() }, act()).await.unwrap();
+    }
+    assert_eq!(Vec::from_iter(bench.rows().await.into_keys()), ["probe.run.3", "probe.run.4", "probe.run.5"]);
+    let log = bench.jobs.log("probe-5").unwrap();
+    assert_eq!((log.lines.len(), log.dropped), (handle::LOG_LINES, 102));
+    assert!(log.lines.iter().all(|line| line.text.len() <= handle::LINE_BYTES && !line.text.contains('\n')));
+    assert_eq!(bench.restarted().await.start(json!({})).await.unwrap().id, "probe-6");
+}
+
+#[tokio::test]
+async fn a_scheduled_job_starts_once_when_due_and_never_beside_the_previous_one() {
+    for when in ["1h", "0 0 * * * *"] {
+        for (then, states, runs) in [("work", &[Succeeded][..], 2), ("hang", &[Running], 1), ("elsewhere", &[], 0)] {
+            let bench = Bench::new().await;
+            bench.schedule(when, then).await;
+            let bench = bench.restarted().await;
+            for (seconds, states) in [(100, &[][..]), (5 * 3600, states), (1, states)] {
+                bench.tick_after(seconds).await;
+                bench.reaches(states).await;
+            }
+            bench.tick_after(3600).await;
+            assert_eq!(bench.jobs.list(None).unwrap().len(), runs, "{when} {then}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_idle_scheduled_run_does_not_touch_the_store_or_the_history() {
+    let bench = Bench::new().await;
+    bench.jobs.run(&bench.host, Probe { then: "idle".into(), ..Probe::default() }, act()).await.unwrap();
+    bench.schedule("1m", "idle").await;
+    bench.meta.refuse([MetaError::Busy]);
+    for _ in 0..10 {
+        bench.tick_after(60).await;
+        bench.reaches(&[Succeeded]).await;
+    }
+    assert_eq!(bench.host.load(Ordering::Relaxed), 11);
+    assert_eq!(bench.jobs.latest::<Probe>().unwrap().0, bench.yard.clock.now());
+    assert!(bench.start(json!({})).await.is_err(), "an earlier call of the store would have used up the refusal");
+}
+
+#[tokio::test]
+async fn on_a_full_disk_a_waited_job_runs_and_is_stored_later() {
+    let bench = Bench::new().await;
+    bench.meta.refuse((0..4).map(|_| MetaError::Full));
+    assert!(matches!(bench.start(json!({})).await, Err(JobError::Meta(MetaError::Full))));
+    bench.jobs.run(&bench.host, Probe::default(), act()).await.unwrap();
+    assert!(bench.rows().await.is_empty());
+    bench.tick_after(15).await;
+    bench.restarted().await.reaches(&[Succeeded]).await;
+}
+
+#[tokio::test]
+async fn the_stored_form_stays_readable_and_unknown_rows_are_left_alone() {
+    let job = json!({
+        "info": { "id": "probe-7", "kind": "probe", "number": 7, "parameters": { "then": "x" }, "state": "running", "attempts": 1 },
+        "act": act(), "log": { "dropped": 0, "lines": [{ "at": 1, "text": "a" }] }, "failures": 0, "crashes": 0, "newer": true,
+    });
+    let schedule = json!({ "when": "2h", "created": 1, "updated": 1 });
+    let rows =
+        [("probe.run.7", job), ("probe.schedule", schedule), ("probe.run.6", json!(0)), ("newer.run.1", json!(0))];
+    let bench = Bench::with(rows.map(|(key, row)| (key.to_owned(), row.to_string().into_bytes())).into()).await;
+    bench.reaches(&[Succeeded]).await;
+    let job = bench.jobs.get("probe-7").unwrap();
+    assert_eq!((job.attempts, job.result), (2, Some(json!("x"))));
+    assert_eq!((bench.jobs.schedules()[0].when.as_str(), bench.rows().await.len()), ("2h", 4));
+}

@@ -1,0 +1,249 @@
+//! When scheduled jobs start: never, at an interval, or by six cron fields in UTC. No state.
+
+use std::cmp::Ordering;
+use std::time::Duration;
+
+use croner::parser::{CronParser, Seconds, Year};
+use croner::{CivilDate, CivilDateTime, CivilTime, Cron, CronDateTime, CronError, Resolution, Weekday};
+use ground::config::Period;
+use protocol::Timestamp;
+use protocol::seam::Clock;
+use serde::{Deserialize, Serialize};
+use time::{Date, Month, OffsetDateTime};
+
+use super::JobError;
+
+/// Overdue jobs wait this long after the start of the node, which then serves clients and has found the other sites.
+const SOON: Duration = Duration::from_secs(60);
+
+/// The longest cron text. One that names every value of every field has 530 characters.
+const MAX_CRON: usize = 1024;
+
+const CRON_FORM: &str = "six fields of cron: second minute hour day month weekday";
+
+/// When the jobs of a schedule start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum JobTiming {
+    /// Never.
+    Off,
+    /// This long after the previous one ended.
+    Every(Duration),
+    /// At the times of this cron text, which is kept as it was written.
+    Cron(String),
+}
+
+/// When the next job starts. Intervals use the monotonic clock, so setting the time does not affect them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Due {
+    #[default]
+    Never,
+    Monotonic(Duration),
+    At(Timestamp),
+}
+
+impl Due {
+    pub(super) fn has_come(self, clock: &dyn Clock) -> bool {
+        match self {
+            Self::Never => false,
+            Self::Monotonic(at) => at <= clock.monotonic(),
+            Self::At(at) => at <= clock.now(),
+        }
+    }
+
+    pub(super) fn time(self, clock: &dyn Clock) -> Option<Timestamp> {
+        match self {
+            Self::Never => None,
+            Self::Monotonic(at) => Some(clock.now().plus(at.saturating_sub(clock.monotonic()))),
+            Self::At(at) => Some(at),
+        }
+    }
+}
+
+impl JobTiming {
+    /// Reads a cron text.
+    ///
+    /// # Errors
+    /// [`JobError::Invalid`].
+    pub fn cron(text: &str) -> Result<Self, JobError> {
+        parse_cron(text).map(|_| Self::Cron(text.into())).ok_or_else(|| JobError::Invalid(format!("not {CRON_FORM}")))
+    }
+
+    /// The next start, counted from now.
+    pub(super) fn next(&self, clock: &dyn Clock) -> Due {
+        match self {
+            Self::Off => Due::Never,
+            Self::Every(period) => Due::Monotonic(clock.monotonic().saturating_add(*period)),
+            Self::Cron(text) => next_match(text, clock.now()).map_or(Due::Never, Due::At),
+        }
+    }
+
+    /// The first start in a new process. All starts that were missed since `last` become one.
+    pub(super) fn first(&self, last: Option<Timestamp>, clock: &dyn Clock) -> Due {
+        let after = |wait| Due::Monotonic(clock.monotonic().saturating_add(wait));
+        match self {
+            Self::Off => Due::Never,
+            Self::Every(period) => {
+                let left = last.map_or(Duration::ZERO, |last| period.saturating_sub(clock.now().since(last)));
+                after(left.max(SOON.min(*period)))
+            }
+            Self::Cron(text) => match next_match(text, last.unwrap_or_default()) {
+                Some(missed) if missed <= clock.now() => after(SOON),
+                next => next.map_or(Due::Never, Due::At),
+            },
+        }
+    }
+}
+
+impl TryFrom<String> for JobTiming {
+    type Error = JobError;
+
+    fn try_from(text: String) -> Result<Self, JobError> {
+        match text.parse() {
+            _ if text == "off" => Ok(Self::Off),
+            Ok(Period(period)) if period >= Duration::from_secs(1) => Ok(Self::Every(period)),
+            Ok(_) => Err(JobError::Invalid("the shortest interval is 1s".into())),
+            Err(_) => Self::cron(&text)
+                .map_err(|_| JobError::Invalid(format!("a schedule is off, an interval such as 12h, or {CRON_FORM}"))),
+        }
+    }
+}
+
+impl From<JobTiming> for String {
+    fn from(timing: JobTiming) -> Self {
+        match timing {
+            JobTiming::Off => "off".into(),
+            JobTiming::Every(period) => Period(period).to_string(),
+            JobTiming::Cron(text) => text,
+        }
+    }
+}
+
+/// Numbers, lists, ranges and steps; `?` means `*`. Names and the library's other extensions are refused.
+fn parse_cron(text: &str) -> Option<Cron> {
+    let is_allowed = |c: char| c.is_ascii_digit() || c.is_ascii_whitespace() || "*?,-/".contains(c);
+    if text.len() > MAX_CRON || !text.chars().all(is_allowed) {
+        return None;
+    }
+    let text = text.replace('?', "*");
+    let fields: Vec<_> = text.split_ascii_whitespace().collect();
+    // As in classic cron: day and weekday are alternatives only when neither starts with a star.
+    let both = fields.get(3)?.starts_with('*') || fields.get(5)?.starts_with('*');
+    let parser = CronParser::builder().seconds(Seconds::Required).year(Year::Disallowed);
+    parser.sloppy_ranges(true).dom_and_dow(both).build().parse(&text).ok()
+}
+
+fn next_match(text: &str, after: Timestamp) -> Option<Timestamp> {
+    let after = Utc(OffsetDateTime::from_unix_timestamp(i64::try_from(after.as_secs()).ok()?).ok()?);
+    let Utc(next) = parse_cron(text)?.find_next_occurrence(&after, false).ok()?;
+    Some(Timestamp(u64::try_from(next.unix_timestamp()).ok()? * 1000))
+}
+
+/// Lets `croner` calculate with the `time` crate.
+#[derive(Clone)]
+struct Utc(OffsetDateTime);
+
+impl CronDateTime for Utc {
+    fn to_civil(&self) -> CivilDateTime {
+        let Self(at) = self;
+        CivilDateTime::new(
+            CivilDate::from_parts_unchecked(at.year(), u8::from(at.month()).into(), at.day().into()),
+            CivilTime::from_parts_unchecked(at.hour().into(), at.minute().into(), at.second().into()),
+        )
+    }
+
+    fn civil_weekday(&self) -> Weekday {
+        Weekday::from_days_from_sunday(self.0.weekday().number_days_from_sunday().into())
+    }
+
+    fn resolve_civil(&self, at: CivilDateTime) -> Result<Resolution<Self>, CronError> {
+        let [month, day, hour, minute, second] = [at.month(), at.day(), at.hour(), at.minute(), at.second()]
+            .map(|part| u8::try_from(part).unwrap_or(u8::MAX));
+        Month::try_from(month)
+            .and_then(|month| Date::from_calendar_date(at.year(), month, day)?.with_hms(hour, minute, second))
+            .map(|at| Resolution::Single(Self(at.assume_utc())))
+            .map_err(|_| CronError::InvalidDate)
+    }
+
+    fn checked_add_seconds(&self, seconds: i64) -> Option<Self> {
+        self.0.checked_add(time::Duration::seconds(seconds)).map(Self)
+    }
+
+    fn cmp_instant(&self, other: &Self) -> Ordering {
+        self.0.cmp(&other.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ground::world::stepped::Stepped;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const DAY: u64 = 86_400;
+
+    #[test]
+    fn a_cron_text_gives_its_next_time() {
+        // Wednesday, 18 March 2026, 10:30:15 UTC.
+        let now = 1_773_829_815;
+        let midnight = |days: u64| Some((now / DAY + days) * DAY);
+        for (text, next) in [
+            ("0 0 * * * *", Some(now - 15 + 1800)),
+            ("0 0 0 * * *", midnight(1)),
+            ("0 0 0 * * 0", midnight(4)),
+            ("0 0 0 ? * 7", midnight(4)),
+            ("*/20 * * * * *", Some(now + 5)),
+            ("7/10 ? ? ? ? ?", Some(now + 2)),
+            ("*/99 * * * * *", Some(now + 45)),
+            (" 16\t30 10 18 03 * ", Some(now + 1)),
+            ("15 30 10 18 3 *", Some(now + 365 * DAY)),
+            ("0 0 0 1 * 5", midnight(2)),
+            ("0 0 0 */2 * 5", midnight(9)),
+            ("0 0 0 29 2 *", midnight(713)),
+            ("0 0 0 31 2 *", None),
+        ] {
+            assert_eq!(String::from(JobTiming::try_from(text.to_owned()).unwrap()), text);
+            assert_eq!(next_match(text, Timestamp(now * 1000)).map(Timestamp::as_secs), next, "{text}");
+        }
+        for bad in [
+            "",
+            "0s",
+            "5",
+            "* * * * *",
+            "60 * * * * *",
+            "* * * 0 * *",
+            "* * * * * 8",
+            "5-1 * * * * *",
+            "*/0 * * * * *",
+            "+1 * * * * *",
+        ] {
+            assert!(JobTiming::try_from(bad.to_owned()).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_schedule_goes_on_over_a_restart() {
+        // 22:13:20 UTC.
+        let clock = Stepped::default();
+        for (text, age, wait) in [
+            ("30d", None, 60),
+            ("30d", Some(29 * DAY), DAY),
+            ("30d", Some(400 * DAY), 60),
+            ("5s", None, 5),
+            ("0 0 0 * * *", Some(3600), 6400),
+            ("0 0 0 * * *", Some(4 * DAY), 60),
+        ] {
+            let last = age.map(|age| Timestamp(clock.now().0 - age * 1000));
+            let due = JobTiming::try_from(text.to_owned()).unwrap().first(last, &clock);
+            assert_eq!(due.time(&clock).unwrap().since(clock.now()).as_secs(), wait, "{text} {age:?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_causes_a_panic(text in "([-*/,0-9?a]{1,3} ){5,7}", after in 0..1_u64 << 45) {
+            prop_assert!(next_match(&text, Timestamp(after)).is_none_or(|next| next.0 > after));
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! The job `audit-purge`: removes old entries of the audit log. Harbor's purge permissions reach this kind and no other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use storage::audit::{AuditError, PurgeParameters, PurgeReport, Resource, Told};
+use storage::meta::Operation;
+use wire::jobs::{JobInfo, JobLog, JobRequest, JobTrigger};
+
+use crate::jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule, parameters_of};
+use crate::policy::SystemPermit;
+use crate::registry::Registry;
+
+const KIND: &str = "audit-purge";
+
+/// Without a schedule the log is kept below this size: about three million entries.
+const MAX_LOG_BYTES: u64 = 1 << 30;
+
+/// The shortest time between two purges for that reason.
+const SIZE_PURGE_PAUSE: Duration = Duration::from_secs(3600);
+
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct AuditPurgeJob(PurgeParameters);
+
+impl JobKind for AuditPurgeJob {
+    type Host = Registry;
+    type Output = PurgeReport;
+    type Error = AuditError;
+
+    const RULES: JobRules =
+        JobRules { queue: 8, keep: 100, ..JobRules::new(KIND, "Remove old entries of the audit log") };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<PurgeReport, AuditError> {
+        job.log(self.describe());
+        let (rules, handle) = (self.0.rules(job.created()), job.clone());
+        let report = registry.upkeep.audit().purge(rules, job.act(), move || handle.should_stop()).await?;
+        job.progress(report.examined, None, "entries");
+        job.log(describe_report(&report));
+        Ok(report)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        self.0.check()
+    }
+
+    fn is_temporary(error: &AuditError) -> bool {
+        matches!(error, AuditError::Io(_) | AuditError::Meta(_))
+    }
+
+    async fn needed(registry: &Registry) -> Option<Self> {
+        let jobs = registry.upkeep.jobs();
+        if !may_purge_for_size(jobs.stored_schedule(KIND).is_some(), &jobs.list(Some(KIND)).ok()?, registry.now()) {
+            return None;
+        }
+        let purge = registry.upkeep.audit().purge_to_fit(MAX_LOG_BYTES).await;
+        let purge = purge.inspect_err(|error| tracing::error!(%error, "the audit log can't be measured")).ok()??;
+        tracing::warn!(
+            hours = purge.audit_retention_hour,
+            "the audit log is full and has no purge schedule: older entries are removed"
+        );
+        Some(Self(purge))
+    }
+}
+
+/// Any schedule lifts the size limit, also one that is off.
+fn may_purge_for_size(has_schedule: bool, purges: &[JobInfo], now: Timestamp) -> bool {
+    let is_recent =
+        |job: &JobInfo| job.trigger != JobTrigger::Manual && now.since(Timestamp(job.created)) < SIZE_PURGE_PAUSE;
+    !has_schedule && purges.iter().all(|job| job.state.has_ended() && !is_recent(job))
+}
+
+impl AuditPurgeJob {
+    pub(super) fn describe(&self) -> String {
+        let PurgeParameters { audit_retention_hour: hours, include_event_types, include_operations, dry_run } = &self.0;
+        let dry = if *dry_run { " (dry run)" } else { "" };
+        format!("purge{dry}: entries older than {hours} hours; of types: {include_event_types} {include_operations}")
+    }
+}
+
+pub(super) fn describe_report(report: &PurgeReport) -> String {
+    let PurgeReport { examined, purged, files_removed, files_rewritten, .. } = report;
+    format!("{examined} entries looked at, {purged} purged; {files_removed} files removed, {files_rewritten} rewritten")
+}
+
+impl Registry {
+    /// Starts a purge without waiting for it.
+    ///
+    /// # Errors
+    /// [`JobError`].
+    pub async fn begin_purge(
+        &self,
+        permit: &SystemPermit,
+        parameters: PurgeParameters,
+        request: &Arc<str>,
+    ) -> Result<JobInfo, JobError> {
+        let job =
+            JobRequest { kind: KIND.into(), parameters: parameters_of(&AuditPurgeJob(parameters)), external: false };
+        self.upkeep.jobs().start(self, job, self.act(permit.actor(), request)).await
+    }
+
+    /// The purges, the newest first.
+    #[must_use]
+    pub fn purges(&self, _permit: &SystemPermit) -> Vec<JobInfo> {
+        self.upkeep.jobs().list(Some(KIND)).unwrap_or_default()
+    }
+
+    /// One purge and its log.
+    #[must_use]
+    pub fn purge(&self, _permit: &SystemPermit, number: u64) -> Option<(JobInfo, JobLog)> {
+        let (jobs, id) = (self.upkeep.jobs(), AuditPurgeJob::RULES.id(number));
+        jobs.get(&id).ok().zip(jobs.log(&id).ok())
+    }
+
+    /// Stops a purge that has not begun to remove entries. Returns whether the purge exists.
+    pub async fn stop_purge(&self, permit: &SystemPermit, number: u64) -> bool {
+        self.upkeep.jobs().stop(&AuditPurgeJob::RULES.id(number), &permit.actor().name).await.is_ok()
+    }
+
+    /// The schedule of purges and its next time. `None`: there is none, or it is off.
+    #[must_use]
+    pub fn purge_schedule(&self, _permit: &SystemPermit) -> Option<(StoredSchedule, Option<Timestamp>)> {
+        let jobs = self.upkeep.jobs();
+        let schedule = jobs.stored_schedule(KIND).filter(|schedule| schedule.when != JobTiming::Off)?;
+        Some((schedule, jobs.schedule(KIND).ok()?.next_run.map(Timestamp)))
+    }
+
+    /// Sets the schedule of purges. `label` is Harbor's type, such as `Daily`.
+    ///
+    /// # Errors
+    /// [`JobError`].
+    pub async fn set_purge_schedule(
+        &self,
+        permit: &SystemPermit,
+        label: String,
+        when: JobTiming,
+        parameters: Option<PurgeParameters>,
+        request: &Arc<str>,
+    ) -> Result<(), JobError> {
+        let jobs = self.upkeep.jobs();
+        let shown = || {
+            let (kind, cron) =
+                jobs.stored_schedule(KIND).map_or_else(|| ("None".into(), String::new()), |set| set.as_harbor());
+            Some(json!({ "type": kind, "cron": cron }))
+        };
+        let (before, parameters) = (shown(), parameters.map(|parameters| parameters_of(&AuditPurgeJob(parameters))));
+        jobs.set_schedule(KIND, when, parameters, Some(label)).await?;
+        let told = Told::done(Operation::Update, Resource::Configuration, "audit_log_purge_schedule");
+        self.note(permit.actor(), request, Told { before, after: shown(), ..told });
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::jobs::JobState::{Running, Succeeded};
+
+    use super::*;
+
+    #[test]
+    fn the_size_limit_applies_at_most_hourly_and_only_without_a_schedule() {
+        for (has_schedule, trigger, state, minutes_ago, may) in [
+            (false, JobTrigger::Condition, Succeeded, 60, true),
+            (true, JobTrigger::Condition, Succeeded, 60, false),
+            (false, JobTrigger::Condition, Succeeded, 59, false),
+            (false, JobTrigger::Manual, Succeeded, 1, true),
+            (false, JobTrigger::Manual, Running, 99, false),
+        ] {
+            let purges = [JobInfo { trigger, state, ..JobInfo::default() }];
+            assert_eq!(may_purge_for_size(has_schedule, &purges, Timestamp(minutes_ago * 60_000)), may, "{purges:?}");
+        }
+    }
+}

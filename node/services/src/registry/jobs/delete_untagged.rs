@@ -1,0 +1,59 @@
+//! The job `delete-untagged`. Manifests are deleted by records, so one site can do it for the whole mesh.
+
+use std::collections::BTreeSet;
+
+use ground::config::Period;
+use protocol::ProjectName;
+use serde::{Deserialize, Serialize};
+
+use crate::jobs::{JobHandle, JobKind, JobRules, JobStorage, is_executor};
+use crate::registry::untagged::Untagged;
+use crate::registry::{Fault, Registry};
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeleteUntaggedJob {
+    older_than: Period,
+    project: Option<ProjectName>,
+    /// The sites that share this schedule: names or `LABEL=VALUE`, separated by commas. One of them runs the job.
+    sites: Option<String>,
+}
+
+impl JobKind for DeleteUntaggedJob {
+    type Host = Registry;
+    type Output = u64;
+    type Error = Fault;
+
+    const RULES: JobRules = JobRules {
+        storage: JobStorage::AtStartIfRequested,
+        ..JobRules::new("delete-untagged", "Delete old manifests that have no tag")
+    };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<u64, Fault> {
+        delete(registry, job, self.older_than, self.project.clone()).await
+    }
+
+    fn was_idle(deleted: &u64) -> bool {
+        *deleted == 0
+    }
+
+    async fn runs_here(&self, registry: &Registry) -> bool {
+        let Some(sites) = &self.sites else { return true };
+        let sites: BTreeSet<_> = sites.split(',').map(|site| site.trim().to_owned()).collect();
+        let me = registry.store.meta().author();
+        is_executor(&registry.mesh, me, Self::RULES.name, |roster, site| roster.is_one_of(site, &sites)).await
+    }
+}
+
+/// Deletes the untagged manifests that had reached `age` when the job was created. Returns their number.
+pub(super) async fn delete(
+    registry: &Registry,
+    job: &JobHandle,
+    age: Period,
+    project: Option<ProjectName>,
+) -> Result<u64, Fault> {
+    let untagged = Untagged { older_than: age.0.saturating_add(registry.now().since(job.created())), project };
+    let deleted = registry.delete_untagged(&untagged, false, &job.act(), &|| job.should_stop()).await?;
+    job.log(format!("untagged manifests deleted: {deleted}"));
+    Ok(deleted)
+}

@@ -1,0 +1,120 @@
+//! The job `gc`: deletes untagged manifests if asked to, then frees the blobs that nothing needs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ground::config::{Config, Period};
+use protocol::ProjectName;
+use serde::{Deserialize, Serialize};
+use storage::meta::Act;
+
+use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
+use crate::policy::AdminPermit;
+use crate::registry::maintenance::{GcReport, Haste};
+use crate::registry::untagged::Untagged;
+use crate::registry::{Fault, Registry};
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(in crate::registry) struct GcJob {
+    /// Free deleted content without its grace period.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    now: bool,
+    /// First delete manifests that have been untagged for this long.
+    untagged_after: Option<Period>,
+    /// Delete them in this project only.
+    project: Option<ProjectName>,
+}
+
+impl JobKind for GcJob {
+    type Host = Registry;
+    type Output = GcReport;
+    type Error = Fault;
+
+    const RULES: JobRules = JobRules {
+        // A job that waits for its next attempt would hold up the runs on a full disk.
+        attempts: 1,
+        storage: JobStorage::AtStartIfRequested,
+        runs_unstored: true,
+        ..JobRules::new("gc", "Free the blobs that nothing needs")
+    };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<GcReport, Fault> {
+        let untagged = match self.untagged_after {
+            Some(age) => super::delete_untagged::delete(registry, job, age, self.project.clone()).await?,
+            None => 0,
+        };
+        // After a restart the node no longer knows which blobs the running pushes rely on.
+        let haste = if self.now && job.info().attempts == 1 { Haste::Now } else { Haste::None };
+        let examined = AtomicU64::new(0);
+        let before_each = || {
+            job.progress(examined.fetch_add(1, Ordering::Relaxed) + 1, None, "candidates");
+            job.should_stop()
+        };
+        let report = registry.store.collect_garbage(haste, before_each).await?;
+        let GcReport { freed, freed_bytes, unlinked, trash_removed, .. } = report;
+        tracing::info!(freed, bytes = freed_bytes, unlinked, untagged, "gc");
+        job.log(format!("blobs freed: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"));
+        if let Some(metrics) = registry.upkeep.metrics.get() {
+            metrics.garbage_collected(freed, freed_bytes);
+        }
+        Ok(GcReport { untagged, ..report })
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if self.project.is_some() && self.untagged_after.is_none() {
+            return Err("project limits the deletion of untagged manifests: add untagged_after".into());
+        }
+        Ok(())
+    }
+
+    fn was_idle(report: &GcReport) -> bool {
+        report.untagged + report.unlinked + report.freed + report.trash_removed == 0
+    }
+
+    async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {
+        let untagged_after = Some(config.gc.untagged_after).filter(|age| !age.0.is_zero());
+        let parameters = parameters_of(&Self { untagged_after, ..Self::default() });
+        Some(DefaultSchedule { every: config.gc.every.0, parameters, last_done: Some(registry.now()) })
+    }
+
+    /// On a nearly full disk, deleted content does not wait for the schedule.
+    async fn needed(registry: &Registry) -> Option<Self> {
+        if !registry.store.is_tight() {
+            return None;
+        }
+        let coming = registry.store.coming().await.ok()?;
+        (coming.waiting.blobs + coming.trash.blobs > 0).then(Self::default)
+    }
+}
+
+impl Registry {
+    /// Collects garbage now and returns the report. A dry run is not a job: it changes nothing and waits for nothing.
+    ///
+    /// # Errors
+    /// [`JobWaitError`].
+    pub async fn collect_garbage(
+        &self,
+        permit: &AdminPermit,
+        haste: Haste,
+        untagged: Option<Untagged>,
+        request: &Arc<str>,
+    ) -> Result<GcReport, JobWaitError<Fault>> {
+        let act = self.act(permit.actor(), request);
+        if haste == Haste::Dry {
+            return self.count_garbage(untagged, &act).await.map_err(JobWaitError::Failed);
+        }
+        let untagged_after = untagged.as_ref().map(|untagged| Period(untagged.older_than));
+        let project = untagged.and_then(|untagged| untagged.project);
+        self.jobs(permit).run(self, GcJob { now: haste == Haste::Now, untagged_after, project }, act).await
+    }
+
+    async fn count_garbage(&self, untagged: Option<Untagged>, act: &Act) -> Result<GcReport, Fault> {
+        let stop = || self.scope.is_stopping();
+        let untagged = match &untagged {
+            Some(untagged) => self.delete_untagged(untagged, true, act, &stop).await?,
+            None => 0,
+        };
+        Ok(GcReport { untagged, ..self.store.collect_garbage(Haste::Dry, stop).await? })
+    }
+}

@@ -1,0 +1,34 @@
+//! The job `import`. `portolan import` does the work, so the operator's files and credentials never reach the node.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::jobs::{JobHandle, JobKind, JobRules};
+use crate::registry::Registry;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ImportJob {
+    /// The URL or path that the command reads. The node only shows it.
+    source: String,
+}
+
+impl JobKind for ImportJob {
+    type Host = Registry;
+    type Output = Value;
+    type Error = String;
+
+    const RULES: JobRules = JobRules {
+        // The command does not wait for a turn.
+        at_once: 64,
+        queue: 64,
+        attempts: 1,
+        cancel_safe: true,
+        external: true,
+        ..JobRules::new("import", "Copy content from another registry or an image layout")
+    };
+
+    async fn run(&self, _registry: &Registry, job: &JobHandle) -> Result<Value, String> {
+        job.reported_outcome().await
+    }
+}

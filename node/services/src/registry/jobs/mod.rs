@@ -1,0 +1,106 @@
+//! The node's kinds of jobs, and who may use them. A new kind is one file here and one line in `kinds`.
+
+mod audit_purge;
+mod delete_untagged;
+mod gc;
+mod import;
+mod inherited;
+mod prefetch;
+mod scrub;
+mod snapshot;
+
+use std::sync::Arc;
+
+use ground::config::Config;
+use ground::telemetry::Metrics;
+use serde_json::json;
+use storage::audit::{Resource, Told};
+use storage::meta::{MetaError, Operation};
+use wire::jobs::{JobInfo, JobRequest, JobSchedule, JobScheduleRequest};
+
+use super::Registry;
+use crate::jobs::{JobError, JobKindEntry, Jobs};
+use crate::policy::AdminPermit;
+
+pub(super) use {gc::GcJob, scrub::ScrubJob};
+
+pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
+    vec![
+        JobKindEntry::of::<audit_purge::AuditPurgeJob>(),
+        JobKindEntry::of::<delete_untagged::DeleteUntaggedJob>(),
+        JobKindEntry::of::<GcJob>(),
+        JobKindEntry::of::<import::ImportJob>(),
+        JobKindEntry::of::<prefetch::PrefetchJob>(),
+        JobKindEntry::of::<ScrubJob>(),
+        JobKindEntry::of::<snapshot::SnapshotJob>(),
+    ]
+}
+
+impl Registry {
+    /// Reads the stored jobs and schedules and takes up unfinished jobs. Call it once, before the node serves requests.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn open_jobs(&self, config: &Config, metrics: Arc<Metrics>) -> Result<(), MetaError> {
+        let _ = self.upkeep.metrics.set(metrics);
+        let earlier = self.migration.as_ref().and_then(|migration| migration.earlier_store());
+        let inherited = inherited::rows(self.store.meta(), earlier).await?;
+        self.upkeep.jobs().open(self, config, inherited).await
+    }
+
+    /// Starts the jobs that are due. Call it about once a second.
+    pub async fn start_due_jobs(&self) {
+        self.upkeep.jobs().tick(self).await;
+    }
+
+    /// The jobs of this site. Their parameters and logs name private things, so they are for administrators only.
+    #[must_use]
+    pub fn jobs(&self, _permit: &AdminPermit) -> &Arc<Jobs<Self>> {
+        self.upkeep.jobs()
+    }
+
+    /// Starts a job.
+    ///
+    /// # Errors
+    /// [`JobError`].
+    pub async fn start_job(
+        &self,
+        permit: &AdminPermit,
+        job: JobRequest,
+        request: &Arc<str>,
+    ) -> Result<JobInfo, JobError> {
+        self.jobs(permit).start(self, job, self.act(permit.actor(), request)).await
+    }
+
+    /// Starts a new job with the parameters of one that failed or was stopped.
+    ///
+    /// # Errors
+    /// [`JobError`].
+    pub async fn retry_job(&self, permit: &AdminPermit, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
+        self.jobs(permit).retry(self, id, self.act(permit.actor(), request)).await
+    }
+
+    /// Sets the schedule of a kind, or with `None` returns to its default. The audit log gets the change.
+    ///
+    /// # Errors
+    /// [`JobError`].
+    pub async fn schedule_job(
+        &self,
+        permit: &AdminPermit,
+        kind: &str,
+        wanted: Option<JobScheduleRequest>,
+        request: &Arc<str>,
+    ) -> Result<JobSchedule, JobError> {
+        let jobs = self.jobs(permit);
+        let before = jobs.schedule(kind)?;
+        match wanted {
+            Some(wanted) => jobs.set_schedule(kind, wanted.when.try_into()?, wanted.parameters, None).await?,
+            None => jobs.reset_schedule(kind).await?,
+        }
+        let after = jobs.schedule(kind)?;
+        let shown = |schedule: &JobSchedule| Some(json!({ "when": schedule.when, "parameters": schedule.parameters }));
+        let told = Told::done(Operation::Update, Resource::Configuration, format!("job_schedule/{kind}"));
+        self.note(permit.actor(), request, Told { before: shown(&before), after: shown(&after), ..told });
+        Ok(after)
+    }
+}

@@ -1,0 +1,75 @@
+//! The job `scrub`: reads every blob and compares it with its digest. A scrub that was interrupted goes on near where it was.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ground::config::Config;
+use ground::workers::Scope;
+use protocol::Timestamp;
+use serde::{Deserialize, Serialize};
+use storage::scrub::Scrub;
+use tokio::sync::watch;
+
+use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobWaitError};
+use crate::policy::AdminPermit;
+use crate::registry::maintenance::ScrubReport;
+use crate::registry::{Fault, Registry};
+
+/// The setting with the time at which a scrub was last complete.
+const SCRUBBED: &str = "scrub.ended";
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::registry) struct ScrubJob {}
+
+impl JobKind for ScrubJob {
+    type Host = Registry;
+    type Output = ScrubReport;
+    type Error = Fault;
+
+    const RULES: JobRules =
+        JobRules { runs_unstored: true, ..JobRules::new("scrub", "Check every blob against its digest") };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<ScrubReport, Fault> {
+        let Registry { store, clock, upkeep, .. } = registry;
+        let total = store.meta().counts().await?.blobs;
+        // A scrub ends early when its scope stops, so it gets its own.
+        let (scope, (progress, mut read)) = (Scope::new(), watch::channel(0));
+        let scrub = Scrub::new(Arc::clone(store), Arc::clone(clock), scope.clone(), upkeep.parts.scrub_rate);
+        let mut scrub = Box::pin(scrub.with_progress(progress).run());
+        let report = loop {
+            job.progress(*read.borrow_and_update(), Some(total), "blobs");
+            tokio::select! {
+                report = &mut scrub => break report?,
+                Ok(()) = read.changed() => {}
+                () = job.stopping(), if !scope.is_stopping() => _ = scope.stop(Duration::ZERO).await,
+            }
+        };
+        let ScrubReport { blobs, bytes, quarantined, missing, complete, .. } = report;
+        job.progress(blobs, (!complete).then_some(total), "blobs");
+        job.log(format!("blobs read: {blobs} ({bytes} bytes), damaged: {quarantined}, missing: {missing}"));
+        if let Some(metrics) = upkeep.metrics.get() {
+            metrics.scrubbed(blobs, bytes, quarantined);
+        }
+        if complete && let Err(error) = store.meta().put_setting(SCRUBBED, clock.now().0.to_be_bytes().into()).await {
+            job.log(format!("the next scrub may come early, because the time of this one was not stored: {error}"));
+        }
+        Ok(report)
+    }
+
+    async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {
+        let stored = registry.store.meta().setting(SCRUBBED).await.ok().flatten();
+        let last_done = stored.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes).map(Timestamp);
+        Some(DefaultSchedule { every: config.scrub.every.0, last_done, ..DefaultSchedule::default() })
+    }
+}
+
+impl Registry {
+    /// Scrubs now and returns the findings.
+    ///
+    /// # Errors
+    /// [`JobWaitError`].
+    pub async fn scrub(&self, permit: &AdminPermit) -> Result<ScrubReport, JobWaitError<Fault>> {
+        self.jobs(permit).run(self, ScrubJob {}, self.act(permit.actor(), &"scrub".into())).await
+    }
+}

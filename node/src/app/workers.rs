@@ -1,0 +1,175 @@
+//! The tasks that run as long as the node does, and its short periodic chores. Long work is a job: see `services::jobs`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::seam::Clock;
+
+use super::Node;
+use crate::config::Config;
+use crate::directory::Directory;
+use crate::registry::Registry;
+use crate::registry::maintenance::Upkeep;
+use crate::workers::{Lost, Scope};
+use crate::world::RealNetwork;
+use storage::audit::Audit;
+use storage::store::Store;
+
+/// How often due jobs are started.
+const JOBS_PERIOD: Duration = Duration::from_secs(1);
+
+/// How often events are moved to the audit log.
+const AUDIT_PERIOD: Duration = Duration::from_secs(1);
+
+/// Pulls are counted in memory and noted this often: what a crash loses of the counts.
+const PULLS_PERIOD: Duration = Duration::from_secs(5);
+
+/// How often the numbers of the mesh are worked out.
+const MESH_PERIOD: Duration = Duration::from_secs(15);
+
+/// How often what the caches of other registries hold is written down, and room is made.
+const CACHES_PERIOD: Duration = Duration::from_secs(3);
+
+/// How often expired sessions are given up and the ballast is looked after.
+const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(30);
+
+/// Events that wait for the audit log longer than this are left for the next turn.
+const AUDIT_LIMIT: Duration = Duration::from_secs(60);
+
+impl Node {
+    /// Runs a task until the node stops; it is then dropped where it waits.
+    pub(super) fn until_stopped(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+        let scope = self.workers.clone();
+        self.workers.spawn(name, async move {
+            tokio::select! {
+                () = work => {}
+                () = scope.stopping() => {}
+            }
+        });
+    }
+
+    pub(super) async fn start_workers(&self, config: &Config) {
+        self.follow_the_mesh(config);
+        // Events that a crash left unwritten reach the audit log before the node serves.
+        drain_audit(self.workers.clone(), Arc::clone(&self.audit), Drain::Always).await;
+        self.start_chores();
+    }
+
+    fn follow_the_mesh(&self, config: &Config) {
+        let records = Arc::clone(self.site.records());
+        self.until_stopped("roster", async move { records.follow().await });
+        let fetch = self.fetch.clone();
+        self.until_stopped("manifests of other sites", async move { fetch.follow().await });
+        let fetch = self.fetch.clone();
+        self.until_stopped("images told to other sites", async move { fetch.tell_holdings().await });
+        if let Some(migration) = &self.migration {
+            self.until_stopped("what was before this node joined", Arc::clone(migration).follow());
+        }
+        self.until_stopped("projects that were made twice", Arc::clone(&self.twins).follow());
+        let (site, names) = (Arc::clone(&self.site), config.mesh.names());
+        self.until_stopped("names of sites", async move { site.follow_names(&RealNetwork, &names).await });
+        let site = Arc::clone(&self.site);
+        self.until_stopped("arrival of records", async move { site.mark_arrivals().await });
+        let site = Arc::clone(&self.site);
+        self.until_stopped("grant", async move { site.keep_grant().await });
+        let site = Arc::clone(&self.site);
+        self.until_stopped("right to HTTPS certificates", async move { site.keep_certified().await });
+        let site = Arc::clone(&self.site);
+        self.until_stopped("time of other sites", async move { site.keep_time().await });
+    }
+
+    fn start_chores(&self) {
+        let Self { app, audit, registry, site, store, upkeep, workers, .. } = self;
+        self.every("jobs", JOBS_PERIOD, registry.clone(), |registry| async move { registry.start_due_jobs().await });
+        self.every("mesh", MESH_PERIOD, (Arc::clone(site), Arc::clone(app)), |(site, app)| async move {
+            app.metrics().mesh(&site.levels().await);
+        });
+        let parts = (workers.clone(), Arc::clone(audit), registry.clone());
+        self.every("audit", AUDIT_PERIOD, parts, |(scope, audit, registry)| {
+            // Other sites change settings, too.
+            registry.obey_configuration();
+            drain_audit(scope, audit, Drain::IfAnyWaits)
+        });
+        self.every("pulls", PULLS_PERIOD, registry.clone(), note_pulls);
+        self.every("caches of other registries", CACHES_PERIOD, registry.mirror().clone(), |mirror| async move {
+            mirror.look_after(false).await;
+        });
+        let parts = (workers.clone(), Arc::clone(upkeep), Arc::clone(store), Arc::clone(registry.directory()));
+        self.every("housekeeping", HOUSEKEEPING_PERIOD, parts, housekeeping);
+    }
+
+    fn every<P, F>(&self, name: &'static str, period: Duration, parts: P, chore: fn(P) -> F)
+    where
+        P: Clone + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        repeat(&self.workers, Arc::clone(&self.world.clock), name, period, move || chore(parts.clone()));
+    }
+}
+
+/// Does `chore` after each pause of `period`, until `scope` stops. A panic ends one turn only.
+pub(super) fn repeat<F: Future<Output = ()> + Send + 'static>(
+    scope: &Scope,
+    clock: Arc<dyn Clock>,
+    name: &'static str,
+    period: Duration,
+    chore: impl Fn() -> F + Send + 'static,
+) {
+    let turns = scope.clone();
+    scope.spawn(name, async move {
+        loop {
+            tokio::select! {
+                () = turns.stopping() => return,
+                () = clock.sleep(period) => {}
+            }
+            if turns.run(name, Box::pin(chore())).await.is_err() {
+                tracing::error!(task = name, "a periodic task failed; it will run again as planned");
+            }
+        }
+    });
+}
+
+/// When the audit log is written to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Drain {
+    Always,
+    IfAnyWaits,
+}
+
+/// Moves what waits into the audit log, on a thread that may wait for the disk. Mostly nothing waits.
+pub(super) async fn drain_audit(scope: Scope, audit: Arc<Audit>, when: Drain) {
+    if when == Drain::IfAnyWaits && audit.is_idle().await {
+        return;
+    }
+    let runtime = tokio::runtime::Handle::current();
+    let work = move || {
+        let drained = async { audit.drain().await };
+        runtime.block_on(async { tokio::time::timeout(AUDIT_LIMIT, drained).await })
+    };
+    match scope.run_blocking("audit", work).await {
+        Ok(Ok(Ok(_))) => {}
+        Ok(Ok(Err(error))) => tracing::error!(%error, "events wait: they could not be written to the audit log"),
+        Ok(Err(_)) => tracing::warn!("events wait: writing the audit log took too long"),
+        // Said where it happened.
+        Err(Lost(_)) => {}
+    }
+}
+
+/// Notes the pulls that were counted. What can't be noted now is tried again with the next.
+pub(super) async fn note_pulls(registry: Registry) {
+    if let Err(error) = registry.note_pulls().await {
+        tracing::warn!(%error, "pull counts could not be stored yet");
+    }
+}
+
+async fn housekeeping((scope, upkeep, store, directory): (Scope, Arc<Upkeep>, Arc<Store>, Arc<Directory>)) {
+    if let Err(error) = store.uploads().expire().await {
+        tracing::warn!(%error, "expired upload sessions could not be removed");
+    }
+    match directory.settle_ids().await {
+        Ok(0) => {}
+        Ok(settled) => tracing::warn!(settled, "duplicate ids were replaced by new ones"),
+        Err(error) => tracing::warn!(%error, "duplicate ids could not be replaced"),
+    }
+    let _ = scope.run_blocking("ballast", move || upkeep.restore_ballast()).await;
+}

@@ -1,0 +1,72 @@
+//! The parameters of a purge, with the names that Harbor uses. No state.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use protocol::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::purge::PurgeRules;
+use super::words::EventType;
+
+/// Longest retention in hours, as Harbor's.
+pub const LONGEST_RETENTION: u32 = 240_000;
+
+/// How a purge is asked for, in Harbor's words.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PurgeParameters {
+    /// Hours an entry is kept.
+    pub audit_retention_hour: u32,
+    /// Types, with commas between them; `other` stands for those Harbor does not name.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub include_event_types: String,
+    /// Operations, with commas between them: every type of these.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub include_operations: String,
+    /// Only count.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+impl PurgeParameters {
+    /// The types that a word of `include_event_types` stands for: a type, all of an operation, `push` or `other`.
+    #[must_use]
+    pub fn types_named(word: &str) -> Vec<EventType> {
+        match word.to_ascii_lowercase().as_str() {
+            "other" => EventType::all().skip(EventType::HARBORS).collect(),
+            "push" => EventType::parse("create_artifact").into_iter().collect(),
+            word => EventType::all().filter(|of| of.name() == word || of.operation.name() == word).collect(),
+        }
+    }
+
+    /// Refuses parameters that would purge nothing, or something else than was meant.
+    ///
+    /// # Errors
+    /// What is wrong, starting with the name of the field.
+    pub fn check(&self) -> Result<(), String> {
+        if self.audit_retention_hour > LONGEST_RETENTION {
+            return Err(format!("audit_retention_hour is at most {LONGEST_RETENTION}"));
+        }
+        let words = || self.include_event_types.split(',').map(str::trim).filter(|word| !word.is_empty());
+        if words().next().is_none() && self.include_operations.trim().is_empty() {
+            return Err("include_event_types is missing: nothing would be purged".into());
+        }
+        let unknown = words().find(|word| Self::types_named(word).is_empty());
+        unknown.map_or(Ok(()), |word| Err(format!("include_event_types: there is no type {word}")))
+    }
+
+    /// What they mean at a moment. Words nobody knows mean nothing, and with no type nothing goes.
+    #[must_use]
+    pub fn rules(&self, now: Timestamp) -> PurgeRules {
+        let words = |text: &str| -> Vec<String> {
+            text.split(',').map(|word| word.trim().to_ascii_lowercase()).filter(|word| !word.is_empty()).collect()
+        };
+        let (named, operations) = (words(&self.include_event_types), words(&self.include_operations));
+        let mut types: BTreeSet<_> = named.iter().flat_map(|word| Self::types_named(word)).collect();
+        types.extend(EventType::all().filter(|of| operations.iter().any(|word| word == of.operation.name())));
+        let kept = Duration::from_secs(u64::from(self.audit_retention_hour.min(LONGEST_RETENTION)) * 3600);
+        let kept = u64::try_from(kept.as_millis()).unwrap_or(u64::MAX);
+        PurgeRules { before: Timestamp(now.0.saturating_sub(kept)), types, dry_run: self.dry_run }
+    }
+}

@@ -1,0 +1,176 @@
+//! Jobs of a node: runs, logs and schedules. Times are milliseconds since 1970.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The parameters of a job. Each kind has its own.
+pub type JobParameters = Map<String, Value>;
+
+/// The state of a job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum JobState {
+    /// It waits for other jobs of its kind, or for its next attempt.
+    #[default]
+    Waiting,
+    Running,
+    Succeeded,
+    Failed,
+    Stopped,
+}
+
+impl JobState {
+    /// Whether the state is final.
+    pub const fn has_ended(self) -> bool {
+        !matches!(self, Self::Waiting | Self::Running)
+    }
+
+    /// The state as it is written in JSON.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
+/// What started a job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum JobTrigger {
+    /// A request.
+    #[default]
+    Manual,
+    /// The schedule of its kind.
+    Schedule,
+    /// A condition that the node noticed, such as a nearly full disk.
+    Condition,
+}
+
+/// How far the current attempt is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobProgress {
+    pub done: u64,
+    /// Absent when the total is unknown.
+    pub total: Option<u64>,
+    /// What is counted, such as `blobs`.
+    pub unit: String,
+}
+
+impl fmt::Display for JobProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.total {
+            Some(total) => write!(f, "{}: {} of {total}", self.unit, self.done),
+            None => write!(f, "{}: {}", self.unit, self.done),
+        }
+    }
+}
+
+/// One job.
+// Nodes also store this form: add fields, but do not rename any.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct JobInfo {
+    /// Kind and number, such as `scrub-3`.
+    pub id: String,
+    pub kind: String,
+    /// Counts the jobs of this kind at this site, from 1.
+    pub number: u64,
+    pub parameters: JobParameters,
+    pub trigger: JobTrigger,
+    /// The account that started it; `portolan` for the node itself.
+    pub started_by: String,
+    pub state: JobState,
+    pub stop_requested: bool,
+    /// How often it began to run, restarts of the node included.
+    pub attempts: u32,
+    pub created: u64,
+    pub ended: Option<u64>,
+    /// When the next attempt begins, after a failed one.
+    pub retry_at: Option<u64>,
+    pub progress: Option<JobProgress>,
+    /// What it did. Each kind has its own fields.
+    pub result: Option<Value>,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+}
+
+/// One line of a job's log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobLogLine {
+    pub at: u64,
+    pub text: String,
+}
+
+/// The newest lines of a job's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobLog {
+    /// How many older lines were dropped.
+    pub dropped: u64,
+    pub lines: Vec<JobLogLine>,
+}
+
+/// A request to start a job.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct JobRequest {
+    pub kind: String,
+    #[serde(default)]
+    pub parameters: JobParameters,
+    /// The client does the work and sends reports. Required for imports, refused for other kinds.
+    #[serde(default)]
+    pub external: bool,
+}
+
+/// How an external job ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum JobOutcome {
+    /// With this result.
+    Succeeded(Value),
+    /// For this reason.
+    Failed(String),
+}
+
+/// News from the client that does the work of an external job.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct JobReport {
+    pub progress: Option<JobProgress>,
+    /// New lines for the log.
+    pub log: Vec<String>,
+    /// Ends the job.
+    pub outcome: Option<JobOutcome>,
+}
+
+/// A kind of job and its schedule at this site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobSchedule {
+    pub kind: String,
+    /// What jobs of this kind do.
+    pub summary: String,
+    /// `off`, an interval such as `12h`, or six cron fields in UTC.
+    pub when: String,
+    pub parameters: JobParameters,
+    /// Whether the schedule comes from the node's configuration.
+    pub is_default: bool,
+    pub next_run: Option<u64>,
+    /// When a run last ended, also one that had nothing to do.
+    pub last_run: Option<u64>,
+}
+
+/// A request to set a schedule.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct JobScheduleRequest {
+    /// `off`, an interval such as `12h`, or six cron fields in UTC.
+    pub when: String,
+    /// Absent: the parameters stay as they are.
+    pub parameters: Option<JobParameters>,
+}
