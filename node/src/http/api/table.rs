@@ -47,7 +47,7 @@ const WITH: [Param; 7] = [
 
 /// Every route there is.
 pub(crate) fn all() -> &'static [Route] {
-    static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| [LISTED].concat());
+    static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| [LISTED, super::jobs::ROUTES].concat());
     &ALL
 }
 

@@ -159,6 +159,8 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
         "id" if object == Object::Absent => "999999".into(),
         "id" if route.path.starts_with("/registries") => number("registry".into()),
         "id" => number("own quota".into()),
+        "job" => "scrub-999999".to_owned(),
+        "job_kind" => if object == Object::Absent { "absent" } else { "scrub" }.to_owned(),
         "purge_id" => "999999".to_owned(),
         other => panic!("no value for {other}"),
     }
