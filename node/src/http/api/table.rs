@@ -304,10 +304,10 @@ const LISTED: &[Route] = routes! { |ask|
     "listAuditLogEventTypes" => audit::list_audit_log_event_types(),
         get("/auditlog-exts/events", "auditlog", system(R::AuditLog, List), "The event types of the audit log.")
             .gives(of::<Vec<AuditLogEventType>>);
-    "getPurgeHistory" => purge::get_purge_history(ask).await,
+    "getPurgeHistory" => purge::get_purge_history(ask),
         get("/system/purgeaudit", "purge", system(R::PurgeAudit, List), "Past and running purges of the audit log.")
             .lists(of::<ExecHistory>);
-    "getPurgeSchedule" => purge::get_purge_schedule(ask).await,
+    "getPurgeSchedule" => purge::get_purge_schedule(ask),
         get("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Read), "The schedule for purging the audit log.")
             .gives(of::<ExecHistory>);
     "createPurgeSchedule" => purge::create_purge_schedule(ask).await,
@@ -316,12 +316,12 @@ const LISTED: &[Route] = routes! { |ask|
     "updatePurgeSchedule" => purge::update_purge_schedule(ask).await,
         put("/system/purgeaudit/schedule", "purge", system(R::PurgeAudit, Update), "Changes the schedule for purging the audit log.")
             .takes(of::<ScheduleReq>, NO_PROJECT);
-    "getPurgeJob" => purge::get_purge_job(ask).await,
+    "getPurgeJob" => purge::get_purge_job(ask),
         get("/system/purgeaudit/{purge_id}", "purge", system(R::PurgeAudit, Read), "One purge of the audit log.")
             .gives(of::<ExecHistory>);
     "stopPurge" => purge::stop_purge(ask).await,
         put("/system/purgeaudit/{purge_id}", "purge", system(R::PurgeAudit, Stop), "Stops a purge of the audit log.");
-    "getPurgeJobLog" => purge::get_purge_job_log(ask).await,
+    "getPurgeJobLog" => purge::get_purge_job_log(ask),
         get("/system/purgeaudit/{purge_id}/log", "purge", system(R::PurgeAudit, Read), "The log of one purge.")
             .text();
     "getInternalconfig" => system::get_internalconfig(),
