@@ -95,8 +95,8 @@ fn what_breaks_off_is_gone_on_with_and_what_lies_is_told() {
         let found = failures.iter().find(|one| one["what"].as_str().unwrap().starts_with(what));
         found.unwrap_or_else(|| panic!("{what} is not told: {done}"))["cause"].as_str().unwrap()
     };
-    assert!(cause("../../etc/passwd").contains("no repository can be called so"), "{done}");
-    assert!(cause("shop/till:lying").contains("other bytes than their digest says"), "{done}");
+    assert!(cause("../../etc/passwd").contains("invalid repository name"), "{done}");
+    assert!(cause("shop/till:lying").contains("does not match its digest"), "{done}");
     assert!(cause("shop/till:short").contains("has 4000 bytes, and the manifest says 5000"), "{done}");
     assert!(cause("shop/till:other").contains("digest"), "{done}");
     assert_whole(&node.admin(), "shop/till", "large", &large);

@@ -94,7 +94,6 @@ fn new(entry: &Entry) -> AuditLogExt {
 
 fn failed(error: AuditError) -> Error {
     match error {
-        AuditError::Busy => Error::too_many(60, error.to_string()),
         AuditError::ReadOnly(_) => Error::unavailable(60, "the store takes no writes at the moment"),
         AuditError::Index(_) => Error::unavailable(2, "the index of the audit log is being made").cause(error),
         AuditError::Io(_)

@@ -108,8 +108,7 @@ async fn a_purge_goes_on_without_who_asked_and_is_remembered() {
         let begun = edge.admin("POST", &format!("{here}/schedule"), "", &plan("Manual", "", dry)).await;
         assert_eq!(begun.status, 201, "{begun:?}");
         let at = begun.header("location").unwrap().to_owned();
-        let audit = std::sync::Arc::clone(edge.app.parts.registry.upkeep_for_tests().audit());
-        until("the purge", || !audit.has_running_purges()).await;
+        until("the purge", || all_jobs_ended(&edge)).await;
         let run = edge.admin("GET", &at, "", b"").await.json();
         assert_eq!(
             (&run["job_status"], &run["job_kind"], &run["job_name"]),
@@ -134,6 +133,10 @@ async fn a_purge_goes_on_without_who_asked_and_is_remembered() {
     let ended = edge.admin("PUT", &format!("{here}/schedule"), "", br#"{"schedule":{"type":"None"}}"#).await;
     assert_eq!(ended.status, 200);
     assert_eq!(edge.admin("GET", &format!("{here}/schedule"), "", b"").await.body, b"{}");
+}
+
+fn all_jobs_ended(edge: &Edge) -> bool {
+    edge.app.parts.registry.upkeep_for_tests().jobs().list(None).unwrap().iter().all(|job| job.state.has_ended())
 }
 
 /// A plan of the schedule that removes log-ins.
@@ -226,7 +229,7 @@ async fn a_purge_that_is_stopped_in_time_removes_nothing() {
         assert_eq!(edge.admin("PUT", &format!("{here}/{id}"), "", b"").await.status, 200);
     }
     drop(held);
-    until("the purges", || !audit.has_running_purges()).await;
+    until("the purges", || all_jobs_ended(&edge)).await;
     assert_eq!(state(&at).await, "Stopped");
     assert_eq!(acts(&edge, "operation=login").await.len(), 1, "it is still there");
     let log = edge.admin("GET", &format!("{at}/log"), "", b"").await;

@@ -1,17 +1,8 @@
 //! What an operator sees: ids, health, numbers, projects, upkeep, and the socket of the machine.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Answer, Edge, open_meta, upkeep};
-use crate::workers::Scope;
-use crate::world::RealClock;
-use crate::world::scratch::Scratch;
-use storage::blobs::memory::MemoryBlobs;
-use storage::meta::redb::RedbMeta;
-use storage::uploads::testing::Yard;
+use super::{Answer, Edge};
 
 #[tokio::test]
 async fn ids_methods_namespaces_and_unknown_paths() {
@@ -82,19 +73,4 @@ async fn the_operators_socket_needs_no_password() {
     assert_eq!(Answer::read(&bytes).status, 200);
     let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(edge.dir.path("s")).unwrap().permissions());
     assert_eq!(mode & 0o777, 0o600);
-}
-
-#[tokio::test]
-async fn when_upkeep_was_done_is_known_after_a_restart() {
-    let (dir, scope, yard) = (Scratch::new(), Scope::new(), Yard::new());
-    let meta = Arc::new(open_meta(&dir, &yard.health));
-    let blobs = Arc::new(MemoryBlobs::new(Arc::new(RealClock::new())));
-    let store = yard.store(Arc::<RedbMeta>::clone(&meta), blobs);
-    let first = upkeep(&store, Arc::clone(&meta), &dir, &scope);
-    assert_eq!((first.scrub_age().await, first.snapshot_age()), (None, None));
-    assert!(first.scrub().await.unwrap().complete);
-    first.snapshot().await.unwrap();
-    let second = upkeep(&store, meta, &dir, &scope);
-    let recent = |age: Option<Duration>| age.is_some_and(|age| age < Duration::from_secs(60));
-    assert!(recent(second.scrub_age().await) && recent(second.snapshot_age()));
 }

@@ -42,7 +42,9 @@ impl JobKind for ScrubJob {
             tokio::select! {
                 report = &mut scrub => break report?,
                 Ok(()) = read.changed() => {}
-                () = job.stopping(), if !scope.is_stopping() => _ = scope.stop(Duration::ZERO).await,
+                () = job.stopping(), if !scope.is_stopping() => {
+                    scope.stop(Duration::ZERO).await;
+                }
             }
         };
         let ScrubReport { blobs, bytes, quarantined, missing, complete, .. } = report;

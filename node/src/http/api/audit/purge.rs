@@ -1,4 +1,4 @@
-//! Purges of the audit log: when they run, what they did, stopping one. No state.
+//! Harbor's routes for purges of the audit log: a view on the jobs of the kind `audit-purge`. No state.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,13 @@ use super::super::ask::Ask;
 use super::super::error;
 use super::super::model::Time;
 use super::super::model::system::{ExecHistory, ScheduleReq, ScheduleTime};
-use super::{failed, shown};
+use super::shown;
 use crate::http::Response;
 use crate::http::error::Error;
-use storage::audit::{Cron, LONGEST_RETENTION, PurgeParameters, PurgeState, Purged, Schedule, ScheduleKind};
+use protocol::Timestamp;
+use services::jobs::{JobTiming, StoredSchedule};
+use storage::audit::{LONGEST_RETENTION, PurgeParameters};
+use wire::jobs::{JobInfo, JobLog, JobParameters, JobState, JobTrigger};
 
 /// Harbor's name of this kind of work.
 const JOB: &str = "PURGE_AUDIT_LOG";
@@ -26,34 +29,35 @@ const UNCHANGED: &str = "299 - \"schedule.type is missing: nothing was changed\"
 
 const HERE: &str = "/api/v2.0/system/purgeaudit";
 
-pub(in crate::http::api) async fn get_purge_history(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) fn get_purge_history(ask: &Ask<'_>) -> Result<Response, Error> {
     let list = ask.list()?;
-    let runs = ask.call.registry().purges(ask.system()?).await.map_err(failed)?;
+    let runs = ask.call.registry().purges(ask.system()?);
     list.page.of(runs.iter().map(job)).respond(&ask.call.head.uri)
 }
 
-pub(in crate::http::api) async fn get_purge_job(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&job(&run(ask).await?))
+pub(in crate::http::api) fn get_purge_job(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ask::json(&job(&run(ask)?.0))
 }
 
-pub(in crate::http::api) async fn get_purge_job_log(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ok(Ask::text(run(ask).await?.log()))
+pub(in crate::http::api) fn get_purge_job_log(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (run, log) = run(ask)?;
+    let head = format!("{} purge {} of {}\n", Timestamp(run.created), run.number, run.started_by);
+    let lines = log.lines.iter().map(|line| format!("{} {}\n", Timestamp(line.at), line.text));
+    Ok(Ask::text(std::iter::once(head).chain(lines).collect::<String>()))
 }
 
 pub(in crate::http::api) async fn stop_purge(ask: &Ask<'_>) -> Result<Response, Error> {
-    if ask.call.registry().stop_purge(ask.system()?, id(ask)?).await.map_err(failed)? {
+    if ask.call.registry().stop_purge(ask.system()?, id(ask)?).await {
         return Ok(Ask::done());
     }
     Err(error::not_found("purge"))
 }
 
-pub(in crate::http::api) async fn get_purge_schedule(ask: &Ask<'_>) -> Result<Response, Error> {
-    let schedule = ask.call.registry().purge_schedule(ask.system()?).await.map_err(failed)?;
-    if schedule.kind == ScheduleKind::None {
-        // Nothing is scheduled: an object without anything in it.
-        return Ask::json(&BTreeMap::<String, Value>::new());
+pub(in crate::http::api) fn get_purge_schedule(ask: &Ask<'_>) -> Result<Response, Error> {
+    match ask.call.registry().purge_schedule(ask.system()?) {
+        Some((schedule, next)) => Ask::json(&planned(schedule, next)),
+        None => Ask::json(&BTreeMap::<String, Value>::new()),
     }
-    Ask::json(&planned(&schedule, ask))
 }
 
 pub(in crate::http::api) async fn create_purge_schedule(ask: &mut Ask<'_>) -> Result<Response, Error> {
@@ -77,42 +81,43 @@ fn id(ask: &Ask<'_>) -> Result<u64, Error> {
     u64::try_from(ask.matched.id("purge_id")?).map_err(Error::internal)
 }
 
-async fn run(ask: &Ask<'_>) -> Result<Purged, Error> {
-    let id = id(ask)?;
-    let runs = ask.call.registry().purges(ask.system()?).await.map_err(failed)?;
-    runs.into_iter().find(|run| run.id == id).ok_or_else(|| error::not_found("purge"))
+fn run(ask: &Ask<'_>) -> Result<(JobInfo, JobLog), Error> {
+    ask.call.registry().purge(ask.system()?, id(ask)?).ok_or_else(|| error::not_found("purge"))
 }
 
-/// Runs a purge now, or sets when purges run; the number of the run, or 0.
+/// What a client asks for.
+enum Wish {
+    Now(PurgeParameters),
+    Schedule { label: String, when: JobTiming, parameters: Option<PurgeParameters> },
+}
+
+/// Starts a purge or sets the schedule. Returns the number of the purge, or 0.
 async fn schedule(ask: &Ask<'_>, asked: ScheduleReq) -> Result<u64, Error> {
-    let (kind, cron, parameters) = read(asked)?;
     let (registry, permit, request) = (ask.call.registry(), ask.system()?, &ask.call.id);
-    if kind == ScheduleKind::Manual {
-        return Ok(registry.begin_purge(permit, parameters, request).await.map_err(failed)?.id);
+    match read(asked)? {
+        Wish::Now(parameters) => Ok(registry.begin_purge(permit, parameters, request).await?.number),
+        Wish::Schedule { label, when, parameters } => {
+            registry.set_purge_schedule(permit, label, when, parameters, request).await?;
+            Ok(0)
+        }
     }
-    registry.set_purge_schedule(permit, kind, cron, parameters, request).await.map_err(failed)?;
-    Ok(0)
 }
 
-fn read(asked: ScheduleReq) -> Result<(ScheduleKind, String, PurgeParameters), Error> {
+fn read(asked: ScheduleReq) -> Result<Wish, Error> {
     let schedule = asked.schedule.ok_or_else(|| error::bad_request("schedule is missing"))?;
-    let given = schedule.cron.unwrap_or_default();
-    let (kind, usual) = match schedule.kind.as_deref() {
-        Some("Hourly") => (ScheduleKind::Hourly, "0 0 * * * *"),
-        Some("Daily") => (ScheduleKind::Daily, "0 0 0 * * *"),
-        Some("Weekly") => (ScheduleKind::Weekly, "0 0 0 * * 0"),
-        Some("Custom") => (ScheduleKind::Custom, ""),
-        Some("Manual") => (ScheduleKind::Manual, ""),
-        Some("None") => return Ok((ScheduleKind::None, String::new(), PurgeParameters::default())),
-        Some(_) | None => {
-            return Err(error::bad_request("schedule.type is Hourly, Daily, Weekly, Custom, Manual or None"));
-        }
+    let (label, given) = (schedule.kind.unwrap_or_default(), asked.parameters.unwrap_or_default());
+    let usual = match label.as_str() {
+        "Hourly" => "0 0 * * * *",
+        "Daily" => "0 0 0 * * *",
+        "Weekly" => "0 0 0 * * 0",
+        "Custom" => "",
+        "Manual" => return Ok(Wish::Now(parameters(&given)?)),
+        "None" => return Ok(Wish::Schedule { label, when: JobTiming::Off, parameters: None }),
+        _ => return Err(error::bad_request("schedule.type is Hourly, Daily, Weekly, Custom, Manual or None")),
     };
-    let cron = if given.is_empty() { usual.to_owned() } else { given };
-    if kind != ScheduleKind::Manual {
-        cron.parse::<Cron>().map_err(|error| error::bad_request(format!("schedule.cron: {error}")))?;
-    }
-    Ok((kind, cron, parameters(&asked.parameters.unwrap_or_default())?))
+    let cron = schedule.cron.as_deref().filter(|cron| !cron.is_empty()).unwrap_or(usual);
+    let when = JobTiming::cron(cron).map_err(|error| error::bad_request(format!("schedule.cron: {error}")))?;
+    Ok(Wish::Schedule { label, when, parameters: Some(parameters(&given)?) })
 }
 
 fn parameters(given: &BTreeMap<String, Value>) -> Result<PurgeParameters, Error> {
@@ -133,73 +138,47 @@ fn parameters(given: &BTreeMap<String, Value>) -> Result<PurgeParameters, Error>
         Some(Value::Bool(flag)) => *flag,
         Some(_) => return Err(error::bad_request("parameters.dry_run is true or false")),
     };
-    let (types, operations) = (text("include_event_types")?, text("include_operations")?);
-    let words = || types.split(',').map(str::trim).filter(|word| !word.is_empty());
-    if words().next().is_none() && operations.trim().is_empty() {
-        return Err(error::bad_request("parameters.include_event_types is missing: nothing would be purged"));
-    }
-    if let Some(unknown) = words().find(|word| PurgeParameters::types_named(word).is_empty()) {
-        return Err(error::bad_request(format!("parameters.include_event_types: there is no type {unknown}")));
-    }
-    Ok(PurgeParameters {
-        audit_retention_hour: hours,
-        include_event_types: types,
-        include_operations: operations,
-        dry_run,
-    })
+    let (include_event_types, include_operations) = (text("include_event_types")?, text("include_operations")?);
+    let parameters = PurgeParameters { audit_retention_hour: hours, include_event_types, include_operations, dry_run };
+    parameters.check().map_err(|wrong| error::bad_request(format!("parameters.{wrong}")))?;
+    Ok(parameters)
 }
 
-/// How a schedule was chosen, as Harbor calls it.
-const fn word(kind: ScheduleKind) -> &'static str {
-    match kind {
-        ScheduleKind::Hourly => "Hourly",
-        ScheduleKind::Daily => "Daily",
-        ScheduleKind::Weekly => "Weekly",
-        ScheduleKind::Custom => "Custom",
-        ScheduleKind::Manual => "Manual",
-        ScheduleKind::None => "None",
-        ScheduleKind::Schedule => "Schedule",
-    }
+/// Clients get the parameters as a text, so the fields keep a fixed order.
+fn job_parameters(parameters: JobParameters) -> String {
+    let typed = serde_json::from_value::<PurgeParameters>(parameters.into());
+    typed.and_then(|typed| serde_json::to_string(&typed)).unwrap_or_default()
 }
 
-fn job_parameters(parameters: &PurgeParameters) -> String {
-    serde_json::to_string(parameters).unwrap_or_default()
-}
-
-fn job(run: &Purged) -> ExecHistory {
-    let trigger = if run.trigger == ScheduleKind::Manual { "MANUAL" } else { "SCHEDULE" };
-    let kind = word(run.trigger).to_owned();
+fn job(run: &JobInfo) -> ExecHistory {
+    let kind = if run.trigger == JobTrigger::Manual { "Manual" } else { "Schedule" };
     ExecHistory {
-        id: i64::try_from(run.id).unwrap_or(i64::MAX),
+        id: wire::number(run.number),
         job_name: JOB.into(),
-        job_kind: trigger.into(),
-        job_parameters: job_parameters(&run.parameters),
-        schedule: Some(ScheduleTime { kind, cron: String::new(), next_scheduled_time: Time::NEVER }),
+        job_kind: kind.to_uppercase(),
+        job_parameters: job_parameters(run.parameters.clone()),
+        schedule: Some(ScheduleTime { kind: kind.into(), cron: String::new(), next_scheduled_time: Time::NEVER }),
         job_status: match run.state {
-            PurgeState::Running => "Running",
-            PurgeState::Done(_) => "Success",
-            PurgeState::Stopped => "Stopped",
-            PurgeState::Failed(_) => "Error",
+            JobState::Waiting | JobState::Running => "Running",
+            JobState::Succeeded => "Success",
+            JobState::Stopped => "Stopped",
+            JobState::Failed => "Error",
         }
         .into(),
         deleted: false,
-        creation_time: shown(run.begun),
-        update_time: shown(run.ended),
+        creation_time: shown(Timestamp(run.created)),
+        update_time: shown(Timestamp(run.ended.unwrap_or(run.created))),
     }
 }
 
-fn planned(schedule: &Schedule, ask: &Ask<'_>) -> ExecHistory {
-    let next = schedule.next_after(ask.call.app.clock().now()).map_or(Time::NEVER, shown);
+fn planned(schedule: StoredSchedule, next: Option<Timestamp>) -> ExecHistory {
+    let (kind, cron) = schedule.as_harbor();
     ExecHistory {
         id: 0,
         job_name: JOB.into(),
-        job_kind: schedule.cron.clone(),
-        job_parameters: job_parameters(&schedule.parameters),
-        schedule: Some(ScheduleTime {
-            kind: word(schedule.kind).into(),
-            cron: schedule.cron.clone(),
-            next_scheduled_time: next,
-        }),
+        job_kind: cron.clone(),
+        job_parameters: job_parameters(schedule.parameters.unwrap_or_default()),
+        schedule: Some(ScheduleTime { kind, cron, next_scheduled_time: next.map_or(Time::NEVER, shown) }),
         job_status: String::new(),
         deleted: false,
         creation_time: shown(schedule.created),
@@ -214,9 +193,12 @@ mod tests {
 
     use super::*;
 
-    fn asked(value: Value) -> Result<(ScheduleKind, String, PurgeParameters), u16> {
+    fn asked(value: Value) -> Result<(String, PurgeParameters), u16> {
         let asked: ScheduleReq = serde_json::from_value(value).unwrap();
-        read(asked).map_err(|error| error.status().as_u16())
+        Ok(match read(asked).map_err(|error| error.status().as_u16())? {
+            Wish::Now(parameters) => ("now".into(), parameters),
+            Wish::Schedule { when, parameters, .. } => (when.into(), parameters.unwrap_or_default()),
+        })
     }
 
     fn plan(kind: &str, cron: &str) -> Value {
@@ -232,11 +214,11 @@ mod tests {
             ("Daily", "0 30 2 * * *", "0 30 2 * * *"),
             ("Weekly", "", "0 0 0 * * 0"),
             ("Custom", "0 0 3 * * *", "0 0 3 * * *"),
-            ("None", "", ""),
+            ("None", "", "off"),
         ] {
-            assert_eq!(asked(plan(kind, given)).unwrap().1, cron, "{kind}");
+            assert_eq!(asked(plan(kind, given)).unwrap().0, cron, "{kind}");
         }
-        assert!(asked(plan("Manual", "")).unwrap().2.dry_run);
+        assert!(asked(plan("Manual", "")).unwrap().1.dry_run);
         for bad in [plan("Custom", ""), plan("Custom", "every so often"), plan("Schedule", "0 0 0 * * *"), plan("", "")]
         {
             assert_eq!(asked(bad), Err(400));
@@ -273,7 +255,7 @@ mod tests {
         for (words, purged) in [("push", "create_artifact"), ("Pull", "pull_artifact pull_blob")] {
             let mut one = plan("Manual", "");
             one["parameters"]["include_event_types"] = json!(words);
-            let types = asked(one).unwrap().2.rules(protocol::Timestamp(0)).types;
+            let types = asked(one).unwrap().1.rules(Timestamp(0)).types;
             assert_eq!(types.into_iter().map(|of| of.name()).collect::<Vec<_>>().join(" "), purged);
         }
     }

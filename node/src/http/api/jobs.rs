@@ -1,0 +1,102 @@
+//! The routes of jobs and their schedules. All are for administrators: parameters and logs name private things. No state.
+
+use wire::jobs::{JobInfo, JobLog, JobReport, JobRequest, JobSchedule, JobScheduleRequest};
+
+use super::ask::Ask;
+use super::error;
+use super::route::Need::Administrator;
+use super::route::{NO_PROJECT, Names, Param, Route, delete, get, of, post, put, routes};
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::registry::Registry;
+use services::jobs::{JobError, JobWaitError, Jobs};
+
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "listNodeJobs" => list(ask),
+        get("/mesh/jobs", "mesh", Administrator, "The jobs of this site, the newest first.")
+            .pages(of::<JobInfo>).with(&[Param::text("kind", Names::Nothing)]);
+    "startNodeJob" => start(ask).await,
+        post("/mesh/jobs", "mesh", Administrator, "Starts a job without waiting for it.")
+            .takes(of::<JobRequest>, NO_PROJECT).gives(of::<JobInfo>);
+    "getNodeJob" => Ask::json(&jobs(ask)?.get(id(ask))?),
+        get("/mesh/jobs/{job}", "mesh", Administrator, "The state, progress and result of a job.")
+            .gives(of::<JobInfo>);
+    "getNodeJobLog" => Ask::json(&jobs(ask)?.log(id(ask))?),
+        get("/mesh/jobs/{job}/log", "mesh", Administrator, "The newest lines of a job's log.")
+            .gives(of::<JobLog>);
+    "stopNodeJob" => Ask::json(&jobs(ask)?.stop(id(ask), &ask.administrator()?.actor().name).await?),
+        post("/mesh/jobs/{job}/stop", "mesh", Administrator, "Asks a job to stop.")
+            .gives(of::<JobInfo>);
+    "retryNodeJob" => Ask::json(&ask.call.registry().retry_job(ask.administrator()?, id(ask), &ask.call.id).await?),
+        post("/mesh/jobs/{job}/retry", "mesh", Administrator, "Starts a new job like one that failed or was stopped.")
+            .gives(of::<JobInfo>);
+    "reportNodeJob" => report(ask).await,
+        post("/mesh/jobs/{job}/report", "mesh", Administrator, "Reports on a job whose work the client does, such as an import.")
+            .takes(of::<JobReport>, NO_PROJECT).gives(of::<JobInfo>);
+    "listJobSchedules" => Ask::json(&jobs(ask)?.schedules()),
+        get("/mesh/job-schedules", "mesh", Administrator, "The kinds of jobs and their schedules at this site.")
+            .gives(of::<Vec<JobSchedule>>);
+    "getJobSchedule" => Ask::json(&jobs(ask)?.schedule(kind(ask))?),
+        get("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "The schedule of a kind of job.")
+            .gives(of::<JobSchedule>);
+    "setJobSchedule" => { let wanted = ask.read().await?; schedule(ask, Some(wanted)).await },
+        put("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "Sets the schedule of a kind of job at this site.")
+            .takes(of::<JobScheduleRequest>, NO_PROJECT).gives(of::<JobSchedule>);
+    "resetJobSchedule" => schedule(ask, None).await,
+        delete("/mesh/job-schedules/{job_kind}", "mesh", Administrator, "Returns to the configured schedule.")
+            .gives(of::<JobSchedule>);
+};
+
+fn jobs<'a>(ask: &'a Ask<'_>) -> Result<&'a Jobs<Registry>, Error> {
+    Ok(ask.call.registry().jobs(ask.administrator()?))
+}
+
+fn id<'a>(ask: &'a Ask<'_>) -> &'a str {
+    ask.matched.param("job").unwrap_or_default()
+}
+
+fn kind<'a>(ask: &'a Ask<'_>) -> &'a str {
+    ask.matched.param("job_kind").unwrap_or_default()
+}
+
+fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+    let found = jobs(ask)?.list(ask.call.query()?.one("kind")?)?;
+    ask.list()?.page.of(found).respond(&ask.call.head.uri)
+}
+
+async fn start(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let request = ask.read().await?;
+    Ask::json(&ask.call.registry().start_job(ask.administrator()?, request, &ask.call.id).await?)
+}
+
+async fn report(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let report = ask.read().await?;
+    Ask::json(&jobs(ask)?.report(id(ask), report).await?)
+}
+
+async fn schedule(ask: &Ask<'_>, wanted: Option<JobScheduleRequest>) -> Result<Response, Error> {
+    Ask::json(&ask.call.registry().schedule_job(ask.administrator()?, kind(ask), wanted, &ask.call.id).await?)
+}
+
+impl From<JobError> for Error {
+    fn from(refusal: JobError) -> Self {
+        match refusal {
+            JobError::Unknown(text) => Self::absent("NOT_FOUND", text),
+            JobError::Invalid(text) => error::bad_request(text),
+            JobError::Conflict(text) => error::conflict(text),
+            JobError::Busy(_) => Self::too_many(60, refusal.to_string()),
+            JobError::ShuttingDown => Self::unavailable(10, refusal.to_string()),
+            JobError::Meta(error) => error.into(),
+            JobError::Lost(lost) => Self::internal(lost),
+        }
+    }
+}
+
+impl<E: Into<Self>> From<JobWaitError<E>> for Error {
+    fn from(error: JobWaitError<E>) -> Self {
+        match error {
+            JobWaitError::Failed(error) => error.into(),
+            JobWaitError::Job(error) => error.into(),
+        }
+    }
+}
