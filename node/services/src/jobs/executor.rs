@@ -50,7 +50,7 @@ mod tests {
     fn jobs_are_spread_over_the_sites_and_the_choice_never_changes() {
         let sites = sites();
         let chosen = |job| sites.iter().position(|site| choose(&format!("job {job}"), &sites) == Some(*site));
-        assert_eq!((0..24).map(|job| chosen(job).unwrap().to_string()).collect::<String>(), "PINNED");
+        assert_eq!((0..24).map(|job| chosen(job).unwrap().to_string()).collect::<String>(), "441020242042222223323014");
     }
 
     #[test]
