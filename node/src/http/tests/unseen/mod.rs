@@ -94,7 +94,7 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("reference", _) => text(&["project"]),
         ("sort", _) => text(&["-used.storage"]),
         ("site" | "ldap_group_dn", _) => text(&["vault"]),
-        ("kind", _) => text(&["prefetch"]),
+        ("kind", _) => text(&["import"]),
         ("older_than", _) => text(&["1h"]),
         (other, _) => panic!("nothing private is planted for the parameter {other}"),
     }
@@ -111,7 +111,7 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
             "reference" => vec!["v1".to_owned(), world.digest.to_string()],
             "tag_name" => vec!["v1".to_owned()],
             "addition" => vec!["build_history".to_owned()],
-            "job" => vec!["prefetch-1".to_owned()],
+            "job" => vec!["import-1".to_owned()],
             "job_kind" => vec!["prefetch".to_owned()],
             "meta_name" => vec!["public".to_owned()],
             "id" if route.path.starts_with("/registries") => vec![world.id("registry").to_string()],

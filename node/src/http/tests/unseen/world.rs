@@ -107,6 +107,10 @@ impl World {
         let registry = number(&edge.order("POST", "/registries", registry).await);
         let stands = json!({ "project_name": "hidden-proxy", "registries": ["hidden-hub"] });
         assert_eq!(edge.order("POST", "/projects", stands).await.status, 201);
+        let job = json!({ "kind": "import", "external": true, "parameters": { "source": SAID[0] } });
+        assert_eq!(edge.order("POST", "/mesh/jobs", job).await.status, 200);
+        let schedule = json!({ "when": "off", "parameters": { "image": "vault/plan:v1" } });
+        assert_eq!(edge.order("PUT", "/mesh/job-schedules/prefetch", schedule).await.status, 200);
         let person = |who| basic_of(who, super::super::asking::PILOT);
         let outsiders = vec![
             Outsider { who: "nobody", by: By::Headers(String::new()) },
@@ -150,7 +154,10 @@ impl World {
 
     /// Takes away the rest.
     pub(super) async fn remove_the_vault(&self) {
+        let ended = json!({ "outcome": { "failed": SAID[0] } });
+        assert_eq!(self.edge.order("POST", "/mesh/jobs/import-1/report", ended).await.status, 200);
         let paths = [
+            "/mesh/job-schedules/prefetch".to_owned(),
             "/mesh/projects/vault".to_owned(),
             "/mesh/projects/hidden-proxy".to_owned(),
             format!("/registries/{}", self.id("registry")),
