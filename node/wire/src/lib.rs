@@ -15,6 +15,7 @@ pub mod history;
 pub mod https;
 pub mod images;
 pub mod membership;
+pub mod jobs;
 pub mod mesh;
 pub mod node;
 pub mod people;

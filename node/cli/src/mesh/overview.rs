@@ -115,6 +115,10 @@ fn glance(mesh: &MeshOverview) -> String {
     }
     lines.extend(mesh.notes.iter().cloned());
     lines.extend(totals(mesh));
+    if !mesh.level_held_back_by.is_empty() {
+        let older = mesh.level_held_back_by.join(", ");
+        lines.push(format!("mesh level {}, held back by {older} (older version, or not heard from yet)", mesh.level));
+    }
     let others = mesh.sites.iter().filter(|site| site.is_member() && site.fresh && !site.here);
     if let Some((lag @ 1.., site)) = others.filter_map(|site| Some((site.status.as_ref()?.lag, &site.site))).max() {
         lines.push(format!("furthest behind: {site}, {lag} s"));
