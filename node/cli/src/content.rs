@@ -10,7 +10,7 @@ use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::label;
+use super::governed::Collection;
 use super::transport::{API, Column, artifact, image, number, project, raw, repository, rows, segment};
 
 /// Names of tags asked for at a time.
@@ -184,12 +184,12 @@ impl Labelled {
         let (of, _) = image(&self.name)?;
         let project = of.split('/').next().unwrap_or_default();
         if !self.global {
-            let own = label::list(node, label::of_project(node, project)?)?;
+            let own = Collection::labels(node, Some(project))?.list()?;
             if let Some(own) = own.iter().find(|own| raw(own, "/name") == self.label) {
                 return number(own, "/id");
             }
         }
-        number(&label::find(node, None, &self.label)?, "/id")
+        Collection::labels(node, None)?.id(&self.label)
     }
 }
 

@@ -15,10 +15,10 @@ mod content;
 pub mod doctor;
 pub mod exit;
 pub mod failure;
+mod governed;
 mod group;
 mod habits;
 mod import;
-mod label;
 mod login;
 mod maintenance;
 mod member;
@@ -40,7 +40,6 @@ mod settings;
 mod status;
 pub mod terminal;
 mod transport;
-mod upstream;
 mod user;
 mod wait;
 pub mod welcome;
@@ -186,9 +185,6 @@ enum Command {
     /// Projects.
     #[command(subcommand)]
     Project(project::Project),
-    /// Registries outside the mesh that content is taken from.
-    #[command(subcommand)]
-    Upstream(upstream::Upstream),
     /// Fetch images of other registries or sites before anybody needs them.
     Prefetch(prefetch::Prefetch),
     /// Bring content here from another registry, an image layout or a Harbor.
@@ -206,12 +202,8 @@ enum Command {
     /// Accounts for programs.
     #[command(subcommand)]
     Robot(robot::Robot),
-    /// What members may do.
-    #[command(subcommand)]
-    Role(role::Role),
-    /// Labels for artifacts of every project. Those of one: portolan project label.
-    #[command(subcommand)]
-    Label(label::Label),
+    #[command(flatten)]
+    Governed(governed::SystemCommand),
     /// What is set about the whole installation. The node's own file: portolan config.
     #[command(subcommand)]
     Settings(settings::Settings),
@@ -369,18 +361,13 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Backup(backup) => backup.run(session),
         Command::Restore(restore) => restore.run(session),
         Command::Project(project) => project.run(session),
-        Command::Upstream(upstream) => upstream.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
         Command::Import(import) => import.run(session),
         Command::Mirror(mirror) => mirror.run(session),
         Command::User(user) => user.run(session),
         Command::Group(group) => group.run(session),
         Command::Robot(robot) => robot.run(session),
-        Command::Role(role) => role.run(session),
-        Command::Label(label) => {
-            let node = session.connection()?;
-            label.run(session, &node, None)
-        }
+        Command::Governed(command) => command.run(session),
         Command::Settings(settings) => settings.run(session),
         Command::Repository(repository) => repository.run(session),
         Command::Artifact(artifact) => artifact.run(session),

@@ -10,7 +10,7 @@ use super::Session;
 use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::label::{Label, of_project};
+use super::governed::ProjectCommand;
 use super::member::{Grants, Members};
 use super::quota::{self, OfProject};
 use super::settings::key_value;
@@ -134,13 +134,8 @@ pub(super) enum Project {
     /// What it may hold.
     #[command(subcommand)]
     Quota(OfProject),
-    /// Its labels.
-    Label {
-        /// The project.
-        project: String,
-        #[command(subcommand)]
-        label: Label,
-    },
+    #[command(flatten)]
+    Governed(ProjectCommand),
 }
 
 impl Project {
@@ -157,7 +152,7 @@ impl Project {
             | Self::Delete { .. }
             | Self::Undelete { .. }
             | Self::Merge { .. }
-            | Self::Label { .. } => {}
+            | Self::Governed(_) => {}
         }
         let node = session.connection()?;
         match self {
@@ -242,7 +237,7 @@ impl Project {
                 };
                 session.done(&said, &json!({ "project": name, "merged": !end }))
             }
-            Self::Label { project, label } => label.run(session, &node, of_project(&node, project)?),
+            Self::Governed(command) => command.run_at(session, &node),
             Self::Member(_) | Self::Grant(_) | Self::Quota(_) => Ok(Exit::Ok),
         }
     }

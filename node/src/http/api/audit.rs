@@ -119,7 +119,7 @@ fn asked(list: &ListQuery) -> Result<Asked, Error> {
             .map(|pattern| Operation::ALL.into_iter().filter(|one| pattern.accepts(Field::Text(one.name()))).collect()),
         kinds: wanted
             .get("resource_type")
-            .map(|pattern| Resource::ALL.into_iter().filter(|one| pattern.accepts(Field::Text(one.name()))).collect()),
+            .map(|pattern| Resource::all().filter(|one| pattern.accepts(Field::Text(one.name()))).collect()),
         resource: text(wanted, "resource")?,
         username: text(wanted, "username")?,
         since,

@@ -43,7 +43,7 @@ use serde::{Deserialize, Serialize};
 
 pub use author::{Author, Membership};
 pub use engine::MetaStore;
-pub use entry::{Amend, Amended, Entry, Write};
+pub use entry::{Amend, Amended, Entry, Write, is_governed};
 pub use event::{Event, Governed, GovernedKind, Operation, What};
 pub use intent::{
     BringOver, Choice, ChooseHead, Chosen, DecideTag, Decided, DeletedManifest, DeletedTag, LinkBlob, MountBlob,

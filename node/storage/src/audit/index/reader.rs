@@ -165,7 +165,7 @@ impl Reader {
             let wanted = |one: &Operation| filter.operations.as_ref().is_none_or(|these| these.contains(one));
             let of_kind = |one: &Resource| filter.kinds.as_ref().is_none_or(|these| these.contains(one));
             for operation in Operation::ALL.into_iter().filter(wanted) {
-                for kind in Resource::ALL.into_iter().filter(of_kind) {
+                for kind in Resource::all().filter(of_kind) {
                     found.extend(named(&format!("t:{}", EventType { operation, kind }.name()))?);
                 }
             }
