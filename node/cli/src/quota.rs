@@ -13,20 +13,20 @@ use ground::config::ByteSize;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Quotas {
-    /// What the projects may hold, and hold.
+    /// List the storage limit and usage of each project.
     List,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum OfProject {
-    /// What the project may hold, and holds.
+    /// Show the storage limit and usage of a project.
     Show {
-        /// The project.
+        /// Name of the project.
         project: String,
     },
-    /// Change what the project may hold.
+    /// Change the storage limit of a project.
     Set {
-        /// The project.
+        /// Name of the project.
         project: String,
         /// A size such as 10GiB or 10G (as in Kubernetes, a G is 1000 MB, a Gi 1024 MiB), or none.
         #[arg(value_name = "SIZE|none", allow_negative_numbers = true)]
@@ -89,7 +89,7 @@ pub(super) fn parse(text: &str) -> Result<i64, Failure> {
     if matches!(text, "none" | "-1") {
         return Ok(-1);
     }
-    let wrong = || Failure::new(Code::Usage, format!("{text:?} is no size")).next("10GiB, 500MB, or none");
+    let wrong = || Failure::new(Code::Usage, format!("{text:?} is not a size")).next("10GiB, 500MB, or none");
     size(text).and_then(|size| i64::try_from(size).ok()).filter(|size| *size > 0).ok_or_else(wrong)
 }
 

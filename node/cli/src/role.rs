@@ -1,117 +1,20 @@
-//! `portolan role`, and the words for permissions that robots and grants use too.
+//! Roles by name, and permissions as users write them.
 
-use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::Session;
 use super::connection::Connection;
-use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::transport::{API, Column, number, one, raw, word};
+use super::governed::Collection;
+use super::transport::raw;
 use services::policy::{Resource, Verb};
-
-const COLUMNS: [Column; 4] =
-    [("NAME", "/name"), ("BUILT IN", "/built_in"), ("ID", "/id"), ("DESCRIPTION", "/description")];
-
-#[derive(Debug, Subcommand)]
-pub(super) enum Role {
-    /// The roles, built in and the installation's own.
-    List,
-    /// A role with what it allows.
-    Show {
-        /// Its name.
-        name: String,
-    },
-    /// Make a role.
-    Create {
-        /// Its name.
-        name: String,
-        /// What it allows: repository:pull.
-        #[arg(long, value_name = "RESOURCE:ACTION", required = true, num_args = 1..)]
-        permission: Vec<String>,
-        /// Free text.
-        #[arg(long, value_name = "TEXT")]
-        description: Option<String>,
-    },
-    /// Change a role.
-    Edit {
-        /// Its name.
-        name: String,
-        /// What it allows from now on.
-        #[arg(long, value_name = "RESOURCE:ACTION", num_args = 1..)]
-        permission: Vec<String>,
-        /// Free text.
-        #[arg(long, value_name = "TEXT")]
-        description: Option<String>,
-        /// Its new name.
-        #[arg(long, value_name = "NAME")]
-        rename: Option<String>,
-    },
-    /// Delete a role that nobody has.
-    Delete {
-        /// Its name.
-        name: String,
-    },
-}
-
-impl Role {
-    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let node = session.connection()?;
-        match self {
-            Self::List => session.show_list(&COLUMNS, &node.list(&format!("{API}/mesh/roles"))?),
-            Self::Show { name } => session.show(&find(&node, name)?),
-            Self::Create { name, permission, description } => {
-                let document = json!({
-                    "name": name,
-                    "description": description.clone().unwrap_or_default(),
-                    "permissions": pairs(permission)?,
-                });
-                node.send(&format!("{API}/mesh/roles"), &document)?;
-                session.done(name, &json!({ "name": name }))
-            }
-            Self::Edit { name, permission, description, rename } => {
-                let mut role = find(&node, name)?;
-                if !permission.is_empty() {
-                    role["permissions"] = pairs(permission)?;
-                }
-                if let Some(description) = description {
-                    role["description"] = json!(description);
-                }
-                if let Some(rename) = rename {
-                    role["name"] = json!(rename);
-                }
-                node.put(&path(number(&role, "/id")?), &role)?;
-                session.done(&word(&role, "/name"), &json!({ "name": role["name"] }))
-            }
-            Self::Delete { name } => {
-                let id = number(&find(&node, name)?, "/id")?;
-                session.sure(&format!("Delete the role {name}?"))?;
-                node.delete(&path(id))?;
-                session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
-            }
-        }
-    }
-}
-
-/// The path of a role.
-pub(super) fn path(id: i64) -> String {
-    format!("{API}/mesh/roles/{id}")
-}
-
-/// A role by its name.
-///
-/// # Errors
-/// [`Code::NotFound`].
-pub(super) fn find(node: &Connection, name: &str) -> Result<Value, Failure> {
-    one(node, &format!("{API}/mesh/roles"), "/name", name, "role")
-}
+use services::registry::governed::{Governed, RoleKind};
 
 /// The number of a role by its name.
 ///
 /// # Errors
 /// [`Code::NotFound`].
 pub(super) fn id(node: &Connection, name: &str) -> Result<i64, Failure> {
-    number(&find(node, name)?, "/id")
+    Collection::open(node, RoleKind::SPEC, None)?.id(name)
 }
 
 /// One permission `RESOURCE:ACTION` in its parts.
@@ -120,7 +23,7 @@ pub(super) fn id(node: &Connection, name: &str) -> Result<i64, Failure> {
 /// [`Code::Usage`]: a word is not known, with the nearest one that is.
 pub(super) fn pair(text: &str) -> Result<(Resource, Verb), Failure> {
     let wrong = |what: &str, word: &str, known: Vec<&str>| {
-        let failure = Failure::new(Code::Usage, format!("{word:?} in {text:?} is no {what}"));
+        let failure = Failure::new(Code::Usage, format!("{word:?} in {text:?} is not a known {what}"));
         match nearest(word, known) {
             Some(known) => failure.next(known),
             None => failure.next("portolan role show projectAdmin"),

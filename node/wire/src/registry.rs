@@ -162,6 +162,59 @@ requests! {
     }
 }
 
+/// What a request to create, update or ping a registry asks for. `None` leaves a field unchanged.
+#[derive(Clone, Debug)]
+pub struct RegistryChange {
+    pub name: Option<String>,
+    pub kind: Option<String>,
+    pub url: Option<String>,
+    pub description: Option<String>,
+    pub insecure: Option<bool>,
+    pub ca_certificate: Option<String>,
+    pub credential: RegistryCredentialReq,
+    pub ours: RegistryOurs,
+}
+
+impl RegistryCredentialReq {
+    /// Updates and pings can also carry the login in fields of their own, which take precedence.
+    fn overridden(self, kind: Option<String>, key: Option<String>, secret: Option<Hidden>) -> Self {
+        Self {
+            kind: kind.or(self.kind),
+            access_key: key.or(self.access_key),
+            access_secret: secret.or(self.access_secret),
+        }
+    }
+}
+
+impl From<RegistryReq> for RegistryChange {
+    fn from(body: RegistryReq) -> Self {
+        let ours = body.ours();
+        let RegistryReq { name, kind, url, description, insecure, ca_certificate, credential, .. } = body;
+        let credential = credential.unwrap_or_default();
+        Self { name, kind, url, description, insecure, ca_certificate, credential, ours }
+    }
+}
+
+impl From<RegistryUpdate> for RegistryChange {
+    fn from(body: RegistryUpdate) -> Self {
+        let ours = body.ours();
+        let RegistryUpdate { name, url, description, insecure, ca_certificate, credential, .. } = body;
+        let credential =
+            credential.unwrap_or_default().overridden(body.credential_type, body.access_key, body.access_secret);
+        Self { name, kind: None, url, description, insecure, ca_certificate, credential, ours }
+    }
+}
+
+impl From<RegistryPing> for RegistryChange {
+    fn from(body: RegistryPing) -> Self {
+        let ours = body.ours();
+        let RegistryPing { kind, url, insecure, ca_certificate, credential, .. } = body;
+        let credential =
+            credential.unwrap_or_default().overridden(body.credential_type, body.access_key, body.access_secret);
+        Self { name: None, kind, url, description: None, insecure, ca_certificate, credential, ours }
+    }
+}
+
 /// What can be done with a kind of registry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 pub struct RegistryInfo {

@@ -6,23 +6,22 @@ use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::items;
 use super::plan::{Desired, Fields, Key, Kind};
+use super::sections::{Sections, WithSections};
 use crate::failure::{Code, Failure};
 use crate::project::REGISTRIES;
 use crate::quota;
 use crate::role::{nearest, pair};
-use services::directory::{PRESETS, Proxied, origin};
+use services::directory::Proxied;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
     settings: Option<Settings>,
-    roles: Option<Vec<Role>>,
     users: Option<Vec<User>>,
     groups: Option<Vec<Group>>,
-    labels: Option<Vec<Label>>,
-    upstreams: Option<Vec<Upstream>>,
-    projects: Option<Vec<Project>>,
+    projects: Option<Vec<WithSections<Project, true>>>,
     robots: Option<Vec<Robot>>,
 }
 
@@ -48,14 +47,6 @@ struct Settings {
     disabled_audit_log_event_types: Option<String>,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Role {
-    name: String,
-    description: Option<String>,
-    permissions: Vec<String>,
-}
-
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct User {
@@ -74,37 +65,6 @@ struct User {
 struct Group {
     name: String,
     members: Option<Vec<String>>,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-struct Label {
-    #[serde(skip_serializing)]
-    name: String,
-    color: Option<String>,
-    description: Option<String>,
-}
-
-/// By what a node logs in at one is said to that node: no file has it.
-#[derive(Debug, Default, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-struct Upstream {
-    #[serde(skip_serializing)]
-    name: String,
-    #[serde(skip_serializing)]
-    preset: Option<String>,
-    #[serde(rename = "type")]
-    kind: Option<String>,
-    url: Option<String>,
-    description: Option<String>,
-    ca_certificate: Option<String>,
-    insecure: Option<bool>,
-    private_address: Option<bool>,
-    public: Option<bool>,
-    realms: Option<Vec<String>>,
-    max_connections: Option<u32>,
-    requests_per_minute: Option<u32>,
-    bytes_per_second: Option<u64>,
 }
 
 /// How a project stands for other registries.
@@ -131,7 +91,6 @@ struct Project {
     proxy: Option<Proxy>,
     members: Option<Vec<Member>>,
     grants: Option<Vec<Grant>>,
-    labels: Option<Vec<Label>>,
     robots: Option<Vec<ProjectRobot>>,
 }
 
@@ -228,16 +187,12 @@ fn wrong(cause: String) -> Failure {
     Failure::new(Code::Usage, format!("the file is wrong: {cause}"))
 }
 
-fn desired(document: Document) -> Result<Desired, Failure> {
+fn desired(WithSections(document, sections): WithSections<Document, false>) -> Result<Desired, Failure> {
     let mut out = Desired::default();
     if let Some(settings) = document.settings {
         put(&mut out, Kind::Settings, None, "settings", said(&settings))?;
     }
-    for role in section(&mut out, Kind::Role, None, document.roles) {
-        let mut fields = Fields::from([("permissions".to_owned(), permissions(&role.permissions)?)]);
-        set(&mut fields, "description", role.description);
-        put(&mut out, Kind::Role, None, &role.name, fields)?;
-    }
+    governed(&mut out, None, sections)?;
     for user in section(&mut out, Kind::User, None, document.users) {
         put(&mut out, Kind::User, None, &user.name, said(&user))?;
     }
@@ -245,13 +200,6 @@ fn desired(document: Document) -> Result<Desired, Failure> {
         let mut fields = Fields::new();
         set(&mut fields, "members", group.members.map(sorted));
         put(&mut out, Kind::Group, None, &group.name, fields)?;
-    }
-    for label in section(&mut out, Kind::Label, None, document.labels) {
-        put(&mut out, Kind::Label, None, &label.name, said(&label))?;
-    }
-    for one in section(&mut out, Kind::Upstream, None, document.upstreams) {
-        let name = one.name.clone();
-        put(&mut out, Kind::Upstream, None, &name, upstream(one)?)?;
     }
     for one in section(&mut out, Kind::Project, None, document.projects) {
         project(&mut out, one)?;
@@ -270,19 +218,20 @@ fn desired(document: Document) -> Result<Desired, Failure> {
     Ok(out)
 }
 
-fn upstream(mut one: Upstream) -> Result<Fields, Failure> {
-    if let Some(name) = &one.preset {
-        let known = PRESETS.iter().find(|known| known.name == name);
-        let known = known.ok_or_else(|| wrong(format!("upstream {}: there is no preset {name:?}", one.name)))?;
-        one.kind.get_or_insert_with(|| known.kind.to_owned());
-        one.url.get_or_insert_with(|| known.url.to_owned());
-        one.realms.get_or_insert_with(|| known.realms.iter().map(|realm| (*realm).to_owned()).collect());
+fn governed(out: &mut Desired, project: Option<&str>, sections: Sections) -> Result<(), Failure> {
+    for (spec, written) in sections {
+        let kind = Kind::of(spec, project.is_some());
+        for mut item in section(out, kind, project, written) {
+            let name = item.remove("name").unwrap_or_default();
+            let name = name.as_str().unwrap_or_default();
+            let named = |failure: Failure| Failure {
+                next: failure.next,
+                ..wrong(format!("{} {name}: {}", spec.word(), failure.cause))
+            };
+            put(out, kind, project, name, items::wanted(spec, item).map_err(named)?)?;
+        }
     }
-    one.realms = one.realms.map(sorted);
-    // As the node will say it, so that there is nothing to change the next time.
-    one.url = one.url.map(|url| origin(&url)).transpose().map_err(|error| wrong(error.to_string()))?;
-    one.ca_certificate = one.ca_certificate.map(|pem| pem.trim().to_owned());
-    Ok(said(&one))
+    Ok(())
 }
 
 /// What is set about a project that stands for others, in the spelling the node keeps it in.
@@ -304,7 +253,7 @@ fn proxy(fields: &mut Fields, proxy: Proxy) -> Result<(), Failure> {
     Ok(())
 }
 
-fn project(out: &mut Desired, one: Project) -> Result<(), Failure> {
+fn project(out: &mut Desired, WithSections(one, sections): WithSections<Project, true>) -> Result<(), Failure> {
     let name: ProjectName = one.name.parse().map_err(|error| wrong(format!("project {:?}: {error}", one.name)))?;
     let (name, of) = (name.as_str(), Some(name.as_str()));
     let mut fields = Fields::new();
@@ -322,9 +271,7 @@ fn project(out: &mut Desired, one: Project) -> Result<(), Failure> {
         let fields = Fields::from([("role".to_owned(), json!(grant.role))]);
         put(out, Kind::Grant, of, &format!("{who} {}", grant.repository), fields)?;
     }
-    for label in section(out, Kind::ProjectLabel, of, one.labels) {
-        put(out, Kind::ProjectLabel, of, &label.name, said(&label))?;
-    }
+    governed(out, of, sections)?;
     for robot in section(out, Kind::Robot, of, one.robots) {
         let rights = json!({ name: permissions(&robot.permissions)? });
         put(out, Kind::Robot, of, &robot.name, of_robot(robot.description, robot.days, robot.disabled, rights))?;
@@ -418,6 +365,18 @@ mod tests {
     }
 
     #[test]
+    fn sections_of_governed_kinds_are_read_as_strictly() {
+        for (text, meant) in [("\n\nlables: []", "labels"), ("labels:\n  - name: a\n    colour: x", "color")] {
+            let failure = read(text, Written::Yaml).unwrap_err();
+            assert!(failure.cause.contains("line 3"), "{failure:?}");
+            assert_eq!(failure.next, Some(format!("`{meant}` was likely meant")));
+        }
+        assert!(read("labels:", Written::Yaml).unwrap().covers.is_empty(), "an empty key prunes nothing");
+        let yaml = read("labels: [{name: a}]", Written::Yaml).unwrap();
+        assert_eq!((yaml.things.len(), &yaml), (1, &read("[[labels]]\nname='a'", Written::Toml).unwrap()));
+    }
+
+    #[test]
     fn the_three_ways_of_writing_mean_the_same() {
         let yaml = "users:\n  - {name: eve, admin: false}\nprojects:\n  - name: team\n    public: true\n    quota: 1KiB\n    members: [{user: eve, role: guest}]\n";
         let toml = "users = [{name='eve', admin=false}]\n[[projects]]\nname='team'\npublic=true\nquota='1KiB'\nmembers=[{user='eve', role='guest'}]";
@@ -438,6 +397,11 @@ mod tests {
             "projects: [{name: Team}]",
             "projects: [{name: team, members: [{role: guest}]}]",
             "roles: [{name: r, permissions: [repository:pul]}]",
+            "roles: [{name: r}]",
+            "labels: [{color: '#fff'}]",
+            "projects: [{name: team, roles: []}]",
+            "upstreams: [{name: hub, credential: x}]",
+            "upstreams: [{name: hub, max_connections: many}]",
             "users: [{name: ''}]",
             "users: [{name: eve, password: x}]",
             "upstreams: [{name: hub, preset: hubble}]",

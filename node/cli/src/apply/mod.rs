@@ -4,9 +4,11 @@
 //! shall be from another installation, for `portolan import harbor`.
 
 mod file;
+mod items;
 mod needed;
 mod node;
 mod plan;
+mod sections;
 mod theirs;
 
 use std::collections::BTreeSet;
@@ -28,19 +30,19 @@ pub(super) use theirs::{Taken, Takeover};
 /// A file larger than this is a mistake.
 const MAX_FILE: u64 = 4 << 20;
 
-/// Make projects, accounts and all that governs them what a file says.
+/// Create and change projects, accounts and settings to match a file.
 ///
-/// Shows what it will do, asks, and does it. Doing it again does nothing. What the file does not name stays, unless
-/// --prune. Passwords of new users and secrets of new robots are made, and shown this once.
+/// Shows the plan, asks, and carries it out. A second run changes nothing. Items that the file does not name stay, unless
+/// --prune is given. Passwords of new users and secrets of new robots are generated and shown once.
 #[derive(Debug, Args)]
 pub(super) struct Apply {
     /// The file: .toml, .json, else YAML; - for YAML or JSON on stdin.
     #[arg(short, long, value_name = "FILE")]
     file: PathBuf,
-    /// Only say what would be done.
+    /// Show the plan and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Delete what is in a section of the file's and not named there.
+    /// For each section in the file, delete the items that it does not name.
     #[arg(long)]
     prune: bool,
 }

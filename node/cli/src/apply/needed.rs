@@ -22,7 +22,7 @@ pub(super) fn check(node: &Connection, desired: &Desired, steps: &[Step]) -> Res
     for (kind, name) in needed.into_iter().filter(|(kind, name)| !is_made(*kind, name)) {
         let (what, found) = if kind == Kind::Group {
             ("group", group::find(node, &name).map(drop))
-        } else if kind == Kind::Role {
+        } else if kind == Kind::ROLE {
             ("role", role::id(node, &name).map(drop))
         } else {
             ("user", user::find(node, &name).map(drop))
@@ -50,16 +50,15 @@ fn needs(step: &Step) -> Vec<(Kind, String)> {
         Kind::Group => texts(&fields, "members").into_iter().map(|name| (Kind::User, name)).collect(),
         Kind::Member | Kind::Grant => {
             let (who, is_group, _) = parts(&step.key.name);
-            let role = fields.get("role").and_then(Value::as_str).map(|role| (Kind::Role, role.to_owned()));
+            let role = fields.get("role").and_then(Value::as_str).map(|role| (Kind::ROLE, role.to_owned()));
             [(if is_group { Kind::Group } else { Kind::User }, who.to_owned())].into_iter().chain(role).collect()
         }
         Kind::Settings
-        | Kind::Role
+        | Kind::RightsItem(_)
         | Kind::User
-        | Kind::Label
-        | Kind::Upstream
+        | Kind::SystemItem(_)
         | Kind::Project
-        | Kind::ProjectLabel
+        | Kind::ProjectItem(_)
         | Kind::Robot => Vec::new(),
     }
 }

@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
+use super::items;
 use super::plan::{Act, Desired, Fields, Key, Kind, State, Step};
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::login::Secret;
-use crate::role::{pairs, words_of};
 use crate::transport::{API, number, project, raw};
-use crate::{group, label, member, project as projects, quota, robot, role, settings, upstream, user};
+use crate::{group, member, project as projects, quota, robot, settings, user};
 
 /// A secret that is shown once.
 #[derive(Debug)]
@@ -24,11 +24,8 @@ pub(super) struct Shown {
 /// # Errors
 /// [`Failure`].
 pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Failure> {
-    let mut state = State::new();
-    let speaks = |kind: Kind, of: Option<&str>| {
-        desired.covers.contains(&(kind, of.map(str::to_owned)))
-            || desired.things.keys().any(|key| key.kind == kind && key.project.as_deref() == of)
-    };
+    let mut state = items::current(node, desired, None)?;
+    let speaks = |kind: Kind, of: Option<&str>| desired.mentions(kind, of);
     let mut put = |kind: Kind, of: Option<&str>, name: String, fields: Fields| {
         state.insert(Key { kind, project: of.map(str::to_owned), name }, fields);
     };
@@ -41,20 +38,10 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
         let values = items.map(|(name, item)| (name.clone(), item["value"].clone())).collect();
         put(Kind::Settings, None, "settings".into(), values);
     }
-    if speaks(Kind::Role, None) {
-        for one in node.list(&format!("{API}/mesh/roles"))? {
-            let name = raw(&one, "/name");
-            // A built-in role can't go: it is there only for who names it.
-            if one["built_in"] != true || named(Kind::Role, &name) {
-                let permissions = json!(words_of(&one["permissions"]));
-                put(Kind::Role, None, name, of(&one, &["description"], [("permissions", permissions)]));
-            }
-        }
-    }
     if speaks(Kind::User, None) {
         for one in node.list(&format!("{API}/users"))? {
             let name = raw(&one, "/username");
-            // The first account can't go either.
+            // The first account can't be pruned.
             if one["user_id"] != 1 || named(Kind::User, &name) {
                 let admin = json!(one["sysadmin_flag"] == true);
                 let (disabled, login_at) = (json!(one["disabled"] == true), json!(one["login_at"].as_array()));
@@ -68,17 +55,6 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
             let mut members = group::members(node, number(&one, "/id")?)?;
             members.sort();
             put(Kind::Group, None, raw(&one, "/group_name"), of(&one, &[], [("members", json!(members))]));
-        }
-    }
-    if speaks(Kind::Label, None) {
-        for one in label::list(node, None)? {
-            put(Kind::Label, None, raw(&one, "/name"), of(&one, &["color", "description"], []));
-        }
-    }
-    if speaks(Kind::Upstream, None) {
-        for one in upstream::list(node)? {
-            let said = upstream::said(&one).into_iter().map(|(field, value)| (field.to_owned(), value));
-            put(Kind::Upstream, None, raw(&one, "/name"), said.collect());
         }
     }
     let prefix = if desired.things.keys().any(|key| key.kind == Kind::Robot)
@@ -111,10 +87,8 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
             if wanted.contains_key("quota") {
                 fields.insert("quota".into(), json!(number(&quota::find(node, &name)?, "/hard/storage")?));
             }
-            if speaks(Kind::ProjectLabel, within) {
-                for label in label::list(node, Some(number(&one, "/project_id")?))? {
-                    put(Kind::ProjectLabel, within, raw(&label, "/name"), of(&label, &["color", "description"], []));
-                }
+            for (key, item) in items::current(node, desired, within)? {
+                put(key.kind, within, key.name, item);
             }
             if speaks(Kind::Member, within) {
                 for member in member::list(node, &name)? {
@@ -193,11 +167,6 @@ fn within(key: &Key) -> &str {
     key.project.as_deref().unwrap_or_default()
 }
 
-/// Whose labels a label is among.
-fn labels(node: &Connection, key: &Key) -> Result<label::Of, Failure> {
-    key.project.as_deref().map_or(Ok(None), |name| label::of_project(node, name))
-}
-
 /// Whom a member or grant is about, over which repositories: name, whether it is a group, pattern.
 pub(super) fn parts(name: &str) -> (&str, bool, &str) {
     let (who, pattern) = name.split_once(' ').unwrap_or((name, ""));
@@ -217,10 +186,8 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
     let name = key.name.as_str();
     match key.kind {
         Kind::Settings => change(node, key, fields),
-        Kind::Role => {
-            let mut document = json!({ "name": name, "permissions": pairs(&texts(fields, "permissions"))? });
-            document["description"] = fields.get("description").cloned().unwrap_or(json!(""));
-            node.send(&format!("{API}/mesh/roles"), &document)
+        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::ProjectItem(spec) => {
+            items::create(node, spec, key, fields)
         }
         Kind::User => {
             let secret = user::generated();
@@ -241,16 +208,6 @@ fn create(node: &Connection, key: &Key, fields: &Fields, shown: &mut Vec<Shown>)
         Kind::Group => {
             group::create(node, name)?;
             change(node, key, fields)
-        }
-        Kind::Label | Kind::ProjectLabel => {
-            let mut document = json!(fields);
-            document["name"] = json!(name);
-            label::create(node, labels(node, key)?, &document)
-        }
-        Kind::Upstream => {
-            let mut document = json!(fields);
-            document["name"] = json!(name);
-            upstream::create(node, &document)
         }
         Kind::Project => {
             let mut metadata = fields.clone();
@@ -316,15 +273,8 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
     let name = key.name.as_str();
     match key.kind {
         Kind::Settings => node.put(&format!("{API}{}", settings::PATH), &json!(fields)),
-        Kind::Role => {
-            let mut document = role::find(node, name)?;
-            if fields.contains_key("permissions") {
-                document["permissions"] = pairs(&texts(fields, "permissions"))?;
-            }
-            if let Some(description) = fields.get("description") {
-                document["description"] = description.clone();
-            }
-            node.put(&role::path(number(&document, "/id")?), &document)
+        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::ProjectItem(spec) => {
+            items::change(node, spec, key, fields)
         }
         Kind::User => {
             let id = user::find(node, name)?;
@@ -347,18 +297,6 @@ fn change(node: &Connection, key: &Key, fields: &Fields) -> Result<(), Failure> 
             let id = number(&group::find(node, name)?, "/id")?;
             group::set_members(node, id, &texts(fields, "members"))
         }
-        Kind::Label | Kind::ProjectLabel => {
-            let mut document = label::find(node, labels(node, key)?, name)?;
-            for (field, value) in fields {
-                document[field] = value.clone();
-            }
-            node.put(&label::path(number(&document, "/id")?), &document)
-        }
-        Kind::Upstream if fields.contains_key("type") => {
-            let cause = format!("what kind of registry {name} is can't be changed");
-            Err(Failure::new(Code::Conflict, cause).next(format!("portolan upstream delete {name}")))
-        }
-        Kind::Upstream => node.put(&upstream::path(number(&upstream::find(node, name)?, "/id")?), &json!(fields)),
         Kind::Project => {
             let mut metadata = fields.clone();
             if let Some(limit) = metadata.remove("quota").and_then(|limit| limit.as_i64()) {
@@ -384,13 +322,9 @@ fn delete(node: &Connection, key: &Key) -> Result<(), Failure> {
     let name = key.name.as_str();
     match key.kind {
         Kind::Settings => Ok(()),
-        Kind::Role => node.delete(&role::path(role::id(node, name)?)),
+        Kind::RightsItem(spec) | Kind::SystemItem(spec) | Kind::ProjectItem(spec) => items::delete(node, spec, key),
         Kind::User => node.delete(&user::path(user::find(node, name)?)),
         Kind::Group => node.delete(&group::path(number(&group::find(node, name)?, "/id")?)),
-        Kind::Label | Kind::ProjectLabel => {
-            node.delete(&label::path(number(&label::find(node, labels(node, key)?, name)?, "/id")?))
-        }
-        Kind::Upstream => node.delete(&upstream::path(number(&upstream::find(node, name)?, "/id")?)),
         Kind::Project => node.delete(&project(name)),
         Kind::Member => {
             let (who, group, _) = parts(name);

@@ -7,26 +7,25 @@ use serde_json::Value;
 
 use crate::plain::line;
 use crate::quota;
+use services::registry::governed::{Governed, KindAccess, KindSpec, LabelKind, RoleKind};
 
 /// What is governed, in the order in which one thing needs another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     /// All settings together: one thing, always there.
     Settings,
-    /// A role of the installation's own.
-    Role,
+    /// An item of a governed kind that defines rights, such as a role.
+    RightsItem(&'static KindSpec),
     /// An account.
     User,
     /// A group, with its members.
     Group,
-    /// A label.
-    Label,
-    /// A registry that content is taken from.
-    Upstream,
+    /// Any other item of a governed kind in the system.
+    SystemItem(&'static KindSpec),
     /// A project, with its settings and quota.
     Project,
-    /// A label of a project.
-    ProjectLabel,
+    /// An item of a governed kind in a project.
+    ProjectItem(&'static KindSpec),
     /// A user or group in a project.
     Member,
     /// A right over single repositories.
@@ -124,16 +123,35 @@ pub(super) fn is_empty(steps: &[Step]) -> bool {
     steps.iter().all(|step| step.act == Act::Leave)
 }
 
+impl Desired {
+    /// Whether the file has a section or an item of this kind in a project, or in the system.
+    pub(super) fn mentions(&self, kind: Kind, project: Option<&str>) -> bool {
+        self.covers.contains(&(kind, project.map(str::to_owned)))
+            || self.things.keys().any(|key| key.kind == kind && key.project.as_deref() == project)
+    }
+}
+
 impl Kind {
+    pub(super) const ROLE: Self = Self::of(RoleKind::SPEC, false);
+    pub(super) const LABEL: Self = Self::of(LabelKind::SPEC, false);
+    pub(super) const PROJECT_LABEL: Self = Self::of(LabelKind::SPEC, true);
+
+    /// The place of a governed kind in the order of a plan.
+    pub(super) const fn of(spec: &'static KindSpec, in_project: bool) -> Self {
+        match (in_project, spec.access) {
+            (true, _) => Self::ProjectItem(spec),
+            (false, KindAccess::Administrator) => Self::RightsItem(spec),
+            (false, _) => Self::SystemItem(spec),
+        }
+    }
+
     /// The word for it.
     pub(super) const fn word(self) -> &'static str {
         match self {
             Self::Settings => "settings",
-            Self::Role => "role",
             Self::User => "user",
             Self::Group => "group",
-            Self::Label | Self::ProjectLabel => "label",
-            Self::Upstream => "upstream",
+            Self::RightsItem(spec) | Self::SystemItem(spec) | Self::ProjectItem(spec) => spec.word(),
             Self::Project => "project",
             Self::Member => "member",
             Self::Grant => "grant",
@@ -294,8 +312,8 @@ mod tests {
     /// A state in which whatever is in a project has that project.
     fn some_state() -> impl Strategy<Value = State> {
         let kinds =
-            prop_oneof![Just(Kind::Role), Just(Kind::User), Just(Kind::Group), Just(Kind::Label), Just(Kind::Project)];
-        let inner = prop_oneof![Just(Kind::ProjectLabel), Just(Kind::Member), Just(Kind::Grant), Just(Kind::Robot)];
+            prop_oneof![Just(Kind::ROLE), Just(Kind::User), Just(Kind::Group), Just(Kind::LABEL), Just(Kind::Project)];
+        let inner = prop_oneof![Just(Kind::PROJECT_LABEL), Just(Kind::Member), Just(Kind::Grant), Just(Kind::Robot)];
         let top = prop::collection::btree_map((kinds, "[xyz]"), some_fields(), 0..8);
         let within = prop::collection::btree_map((inner, "[xyz]", "[mn]"), some_fields(), 0..8);
         (top, within).prop_map(|(top, within)| {
@@ -312,9 +330,9 @@ mod tests {
     /// All sections of what is wanted, so that everything else may go.
     fn all_of(things: &State) -> BTreeSet<Section> {
         let mut covers: BTreeSet<Section> =
-            [Kind::Role, Kind::User, Kind::Group, Kind::Label, Kind::Project].map(|kind| (kind, None)).into();
+            [Kind::ROLE, Kind::User, Kind::Group, Kind::LABEL, Kind::Project].map(|kind| (kind, None)).into();
         for project in things.keys().filter(|key| key.kind == Kind::Project) {
-            for kind in [Kind::ProjectLabel, Kind::Member, Kind::Grant, Kind::Robot] {
+            for kind in [Kind::PROJECT_LABEL, Kind::Member, Kind::Grant, Kind::Robot] {
                 covers.insert((kind, Some(project.name.clone())));
             }
         }

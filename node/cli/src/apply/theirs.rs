@@ -64,7 +64,7 @@ impl Takeover {
             return Err(Failure::new(Code::NotFound, cause).next("--login NAME of an administrator there"));
         }
         if sight.all {
-            asked.covers.insert((Kind::Label, None));
+            asked.covers.insert((Kind::LABEL, None));
             if administers {
                 asked.covers.extend([(Kind::User, None), (Kind::Robot, None)]);
             }
@@ -96,7 +96,7 @@ impl Takeover {
         }
         let fields = if sight.administers { Fields::from([("quota".into(), Value::Null)]) } else { Fields::new() };
         asked.things.insert(Key { kind: Kind::Project, project: None, name: name.to_owned() }, fields);
-        asked.covers.insert((Kind::ProjectLabel, Some(name.to_owned())));
+        asked.covers.insert((Kind::PROJECT_LABEL, Some(name.to_owned())));
         // Who sees a project need not see who is in it.
         for (kind, what, seen) in [
             (Kind::Member, "members", member::list(theirs, name).is_ok()),
@@ -141,11 +141,10 @@ impl Takeover {
                     wanted.entry(Key { kind, project: None, name: name.to_owned() }).or_insert(fields);
                 }
                 Kind::Settings
-                | Kind::Role
+                | Kind::RightsItem(_)
                 | Kind::Group
-                | Kind::Label
-                | Kind::Upstream
-                | Kind::ProjectLabel
+                | Kind::SystemItem(_)
+                | Kind::ProjectItem(_)
                 | Kind::Grant => {}
             }
             wanted.insert(key, fields);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::record::governed::{
-    Configured, CustomRole, Entity, Group, LabelledKey, Member, MemberKey, ParticularsKey, Quota, Robot, User,
+    Configured, CustomRole, Entity, Group, Label, LabelledKey, Member, MemberKey, ParticularsKey, Quota, Robot, User,
 };
 use protocol::record::value::{Life, Project, Value};
 use protocol::record::{Kind, MeshId, ScopeId};
@@ -15,12 +15,13 @@ use protocol::{Digest, ProjectName, RepositoryName};
 
 use super::apart::Accounts;
 use super::draft::IdOf;
-use super::entry::{GroupEntry, LabelEntry, Named, Placed, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
+use super::entry::{GroupEntry, Named, Placed, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 use super::labelled::Labelled;
 use super::login_at::Logins;
 use super::people::USER_ADMIN;
 use super::proxied::Proxied;
 use super::register::{Numbered, Register};
+use super::stored::ItemsById;
 use super::upstreams::Upstreams;
 use storage::meta::Entry;
 
@@ -47,7 +48,7 @@ pub struct Contested {
 
 impl std::fmt::Display for Contested {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} {}: {}", self.of.name(), self.id, self.names.join(", "))
+        write!(f, "{} {}: {}", self.of.kind(), self.id, self.names.join(", "))
     }
 }
 
@@ -72,7 +73,7 @@ pub struct Book {
     pub(super) roles: Register<Arc<str>, Named<CustomRole>>,
     members: BTreeMap<ScopeId, BTreeMap<MemberKey, Arc<Member>>>,
     pub(super) robots: Register<RobotKey, Placed<Named<Robot>>>,
-    labels: BTreeMap<u32, LabelEntry>,
+    items: ItemsById,
     labelled: Labelled,
     quotas: BTreeMap<ScopeId, Quota>,
     configuration: BTreeMap<Arc<str>, Configured>,
@@ -106,7 +107,7 @@ impl Book {
             roles: Register::default(),
             members: BTreeMap::new(),
             robots: Register::default(),
-            labels: BTreeMap::new(),
+            items: ItemsById::default(),
             labelled: Labelled::default(),
             quotas: BTreeMap::new(),
             configuration: BTreeMap::new(),
@@ -212,11 +213,10 @@ impl Book {
                 (None, _) => drop(self.configuration.remove(&name)),
             },
             (Kind::UPSTREAM, Some(key)) if is_mesh_wide => {
-                let id = self.upstreams.take(&key, entry.value);
-                id.into_iter().for_each(|id| self.given_out(IdOf::Upstream, id));
+                self.upstreams.take(&key, entry.value.clone());
+                self.take_item(kind, None, &key, entry.value);
             }
             (Kind::ROBOT, Some(name)) => self.take_robot(place, name, entry.value),
-            (Kind::LABEL, Some(name)) => self.take_label(place, &name, entry.value),
             (Kind::LABELLED, _) if !is_mesh_wide => {
                 let is_on = matches!(entry.value, Some(Value::Labelled(_)));
                 // A key speaks of repositories of the project whose scope it stands in; another's is not found by it.
@@ -245,7 +245,9 @@ impl Book {
                     }
                 }
             }
-            _ => {}
+            // Misplaced records of these kinds must not use up ids.
+            (Kind::ROLE | Kind::UPSTREAM, _) | (_, None) => {}
+            (_, Some(key)) => self.take_item(kind, place, &key, entry.value),
         }
     }
 
@@ -321,7 +323,7 @@ impl Book {
 
     fn take_role(&mut self, name: &Arc<str>, value: Option<Value>) {
         let entry = if let Some(Value::Role(is)) = value { Some(is) } else { None };
-        let entry = entry.inspect(|is| self.given_out(IdOf::Role, is.id));
+        let entry = entry.inspect(|is| self.given_out(IdOf::Item(Kind::ROLE), is.id));
         self.roles.take(name, entry.map(|is| Arc::new(Named { name: Arc::clone(name), is })));
     }
 
@@ -332,19 +334,9 @@ impl Book {
         self.robots.take(&(scope, name), entry);
     }
 
-    fn take_label(&mut self, scope: Option<ScopeId>, key: &str, value: Option<Value>) {
-        let Ok(id) = key.parse::<u32>() else { return };
-        match value {
-            // The key names it: a value that says another id is somebody's trick.
-            Some(Value::Label(is)) if is.id == id => {
-                self.given_out(IdOf::Label, is.id);
-                self.labels.insert(id, Arc::new(Placed { scope, is }));
-            }
-            _ => {
-                if self.labels.get(&id).is_some_and(|old| old.scope == scope) {
-                    self.labels.remove(&id);
-                }
-            }
+    fn take_item(&mut self, kind: Kind, scope: Option<ScopeId>, key: &str, value: Option<Value>) {
+        if let Some(id) = self.items.take(kind, scope, key, value) {
+            self.given_out(IdOf::Item(kind), id);
         }
     }
 
@@ -568,19 +560,22 @@ impl Book {
             .chain(each(IdOf::User, &self.users, |user| user.name.to_string()))
             .chain(each(IdOf::Group, &self.groups, |group| group.name.to_string()))
             .chain(each(IdOf::Robot, &self.robots, robot))
-            .chain(each(IdOf::Role, &self.roles, |role| role.name.to_string()))
+            .chain(each(IdOf::Item(Kind::ROLE), &self.roles, |role| role.name.to_string()))
             .collect()
     }
 
-    /// A label by id.
+    /// The items of governed kinds whose record key is an id.
     #[must_use]
-    pub fn label(&self, id: u32) -> Option<&LabelEntry> {
-        self.labels.get(&id).filter(|label| label.scope.is_none_or(|scope| self.scopes.contains_key(&scope)))
+    pub const fn items(&self) -> &ItemsById {
+        &self.items
     }
 
-    /// The labels of a project, or of the whole mesh.
-    pub fn labels(&self, scope: Option<ScopeId>) -> impl DoubleEndedIterator<Item = &LabelEntry> {
-        self.labels.values().filter(move |label| label.scope == scope)
+    /// A label that can be used in a project: one of the system, or its own.
+    pub(super) fn label(&self, project: ScopeId, id: u32) -> Option<Placed<&Label>> {
+        [None, Some(project)].into_iter().find_map(|scope| {
+            let Value::Label(is) = self.items.get(Kind::LABEL, scope, id)? else { return None };
+            (is.id == id).then_some(Placed { scope, is })
+        })
     }
 
     /// Which manifests have which labels.
@@ -590,11 +585,10 @@ impl Book {
     }
 
     /// The labels on a manifest that are there and may be on it, by id: those of its project and of the whole mesh.
-    pub fn labels_on(&self, repository: &RepositoryName, digest: &Digest) -> impl Iterator<Item = &LabelEntry> {
+    pub fn labels_on(&self, repository: &RepositoryName, digest: &Digest) -> impl Iterator<Item = Placed<&Label>> {
         let scope = self.project(&repository.project()).map(|project| project.scope);
         let ids = scope.into_iter().flat_map(move |scope| self.labelled.on(scope, repository, digest));
-        let labels = ids.filter_map(|id| self.label(id));
-        labels.filter(move |label| label.scope.is_none() || label.scope == scope)
+        ids.filter_map(move |id| self.label(scope?, id))
     }
 
     /// The registries that content is taken from.

@@ -24,7 +24,7 @@ use storage::meta::GovernedKind;
 const AT_ONCE: usize = 100;
 
 /// Kinds that are settled.
-const KINDS: [IdOf; 5] = [IdOf::Project, IdOf::User, IdOf::Group, IdOf::Robot, IdOf::Role];
+const KINDS: [IdOf; 5] = [IdOf::Project, IdOf::User, IdOf::Group, IdOf::Robot, IdOf::Item(Kind::ROLE)];
 
 /// Contested ids of this site's block, and who has them, the earliest first.
 fn ours<K: Ord + Clone, T: Numbered>(book: &Book, register: &Register<K, T>) -> Vec<(u32, Vec<Arc<T>>)> {
@@ -40,9 +40,9 @@ impl Draft<'_> {
             IdOf::User => self.settle_users(),
             IdOf::Group => self.settle_groups(),
             IdOf::Robot => self.settle_robots(),
-            IdOf::Role => self.settle_roles(),
+            IdOf::Item(Kind::ROLE) => self.settle_roles(),
             // The first has rights over nothing, the others have their ids for keys.
-            IdOf::Member | IdOf::Label | IdOf::Upstream => Ok(0),
+            IdOf::Member | IdOf::Item(_) => Ok(0),
         }
     }
 
@@ -84,7 +84,7 @@ impl Draft<'_> {
     fn settle_roles(&mut self) -> Result<usize, DirectoryError> {
         let contested = ours(self.book, &self.book.roles);
         for role in contested.iter().flat_map(|(_, roles)| roles) {
-            let is = CustomRole { id: self.id(IdOf::Role)?, updated: self.now, ..role.is.clone() };
+            let is = CustomRole { id: self.id(IdOf::Item(Kind::ROLE))?, updated: self.now, ..role.is.clone() };
             let (name, before) = (&*role.name, Some(&role.is));
             self.tell(&Told { kind: GovernedKind::Role, name, project: None, before, after: Some(&is) });
             self.put(self.mesh_wide(Kind::ROLE, name), &Value::Role(is));

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::DirectoryError;
 use super::book::Book;
-use storage::meta::{Act, Amend, Governed, GovernedKind, Operation, What, Write};
+use storage::meta::{Act, Amend, Governed, GovernedKind, Operation, What, Write, is_governed};
 
 /// Things with an id. Each kind counts for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,43 +22,39 @@ pub enum IdOf {
     Group,
     Member,
     Robot,
-    Role,
-    Label,
-    Upstream,
+    /// An item of a governed kind.
+    Item(Kind),
 }
 
 impl IdOf {
-    /// All kinds.
-    pub const ALL: [Self; 8] =
-        [Self::Project, Self::User, Self::Group, Self::Member, Self::Robot, Self::Role, Self::Label, Self::Upstream];
+    /// Every kind that may have ids.
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        let own = [Self::Project, Self::User, Self::Group, Self::Member, Self::Robot];
+        let is_item = move |kind: &Kind| is_governed(*kind) && own.iter().all(|of| of.kind() != *kind);
+        own.into_iter().chain(Kind::ALL.iter().copied().filter(is_item).map(Self::Item))
+    }
 
-    /// Under which name this node keeps the last one it gave out.
+    /// The name of the local value that holds the last id this node gave out.
     pub(super) fn local(self) -> String {
-        format!("last-id.{}", self.name())
+        format!("last-id.{}", self.kind())
     }
 
-    /// What it is called.
+    /// The kind of the records that have these ids.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub const fn kind(self) -> Kind {
         match self {
-            Self::Project => "project",
-            Self::User => "user",
-            Self::Group => "group",
-            Self::Member => "member",
-            Self::Robot => "robot",
-            Self::Role => "role",
-            Self::Label => "label",
-            Self::Upstream => "upstream",
+            Self::Project => Kind::PROJECT,
+            Self::User => Kind::USER,
+            Self::Group => Kind::GROUP,
+            Self::Member => Kind::MEMBER,
+            Self::Robot => Kind::ROBOT,
+            Self::Item(kind) => kind,
         }
     }
 
-    /// The first one of a kind is one more than this: ids up to it are built in.
-    const fn floor(self) -> u32 {
-        match self {
-            // Harbor's roles.
-            Self::Role => 5,
-            Self::Project | Self::User | Self::Group | Self::Member | Self::Robot | Self::Label | Self::Upstream => 0,
-        }
+    /// Ids up to this one are built in.
+    fn floor(self) -> u32 {
+        if self.kind() == Kind::ROLE { super::BUILT_IN } else { 0 }
     }
 }
 

@@ -35,10 +35,10 @@ pub type RoleEntry = Arc<Named<CustomRole>>;
 /// A robot.
 pub type RobotEntry = Arc<Placed<Named<Robot>>>;
 /// A label.
-pub type LabelEntry = Arc<Placed<Label>>;
+pub type LabelEntry = Placed<Label>;
 
 /// Something and its name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Named<T> {
     /// The name.
     pub name: Arc<str>,

@@ -164,8 +164,7 @@ impl Draft<'_> {
         label: u32,
     ) -> Result<(Topic, String), DirectoryError> {
         let project = self.book.project(&repository.project()).ok_or(DirectoryError::Absent("project"))?;
-        let theirs = |found: &&super::LabelEntry| found.scope.is_none_or(|scope| scope == project.scope);
-        let found = self.book.label(label).filter(theirs).ok_or(DirectoryError::Absent("label"))?;
+        let found = self.book.label(project.scope, label).ok_or(DirectoryError::Absent("label"))?;
         let key = LabelledKey { repository: repository.clone(), digest: *digest, label };
         Ok((Topic { scope: project.scope, kind: Kind::LABELLED, key: key.to_key() }, found.is.name.clone()))
     }

@@ -12,7 +12,6 @@ mod draft;
 mod entry;
 mod expression;
 mod labelled;
-mod labels;
 mod login_at;
 mod names;
 mod people;
@@ -21,6 +20,8 @@ mod projects;
 mod proxied;
 mod register;
 mod robots;
+mod settings;
+mod stored;
 mod taken_over;
 mod upstreams;
 mod verifiers;
@@ -44,10 +45,9 @@ use storage::meta::{Act, Amend, Amended, MetaError, MetaStore, Via};
 
 pub use book::{Book, Contested, only_alike};
 pub use draft::{Draft, IdOf};
-pub use entry::{GroupEntry, LabelEntry, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
+pub use entry::{GroupEntry, LabelEntry, Named, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
-pub use labels::NewLabel;
 pub use login_at::Sites;
 use people::verifier_name;
 pub use people::{Profile, USER_ADMIN, may_name_a_person};
@@ -55,9 +55,12 @@ pub use presets::{KINDS, PRESETS, Preset};
 pub use projects::{MERGE, NewProject, ProjectChange};
 pub use proxied::{Freshness, OF_PROXIES, Proxied, UPSTREAMS, kept_upstreams};
 pub use robots::{MAX_PERMISSIONS, NewRobot, RobotChange};
+pub(crate) use stored::stored_by_id;
+pub use stored::{ItemsById, StoredItem};
 pub use taken_over::{BUILT_IN, Before, TakenOver};
-pub use upstreams::{KeptLogin, NewUpstream, UpstreamEntry, Upstreams, answers_at, namespace_of, origin};
+pub use upstreams::{UpstreamEntry, Upstreams, answers_at, namespace_of, origin};
 pub use verifiers::{Account, MayHold};
+pub(crate) use wording::Wording;
 pub use wording::is_hidden;
 
 /// Most entries read at once.
@@ -126,7 +129,7 @@ impl Directory {
     async fn giving(block: IdBlock, store: Arc<Store>, scope: Scope) -> Result<Arc<Self>, MetaError> {
         let mesh = MeshId::of(&store.meta().membership().root);
         let mut book = Book::new(mesh).giving(block);
-        for of in IdOf::ALL {
+        for of in IdOf::all() {
             if let Some(bytes) = store.meta().local(of.local()).await? {
                 book.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
             }
@@ -293,7 +296,7 @@ impl Directory {
         let amended = self.store.meta().amend(amend).await?;
         if amended == Amended::Done {
             let mut book = self.book.write().unwrap_or_else(PoisonError::into_inner);
-            for of in IdOf::ALL {
+            for of in IdOf::all() {
                 let given = ids.iter().find(|(name, _)| *name == of.local()).and_then(|(_, value)| value.as_ref());
                 if let Some(last) = given.and_then(|bytes| postcard::from_bytes(bytes).ok()) {
                     book.given_out(of, last);

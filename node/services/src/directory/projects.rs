@@ -158,21 +158,6 @@ impl Draft<'_> {
         self.write(Write::Reopen(name.clone()));
         Ok(())
     }
-
-    /// Says how much a project may hold; `None`: as much as there is room.
-    ///
-    /// # Errors
-    /// [`DirectoryError::Absent`].
-    pub fn set_quota(&mut self, name: &ProjectName, bytes: Option<u64>) -> Result<(), DirectoryError> {
-        let scope = self.project_or(name)?.scope;
-        let old = self.book.quota(&scope);
-        let quota = Quota { bytes, updated: self.now };
-        let before = Some(old.unwrap_or_default());
-        let (kind, name, project) = (GovernedKind::Quota, name.as_str(), Some(name));
-        self.tell(&Told { kind, name, project, before: before.as_ref(), after: Some(&quota) });
-        self.put(quota_topic(scope), &Value::Quota(quota));
-        Ok(())
-    }
 }
 
 pub(super) fn quota_topic(scope: ScopeId) -> Topic {

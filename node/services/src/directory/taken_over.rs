@@ -118,6 +118,7 @@ impl Draft<'_> {
                 robot.is.name
             )
         }));
+        left.extend(items_left(&before.book, None));
         left.truncate(MOST);
         let taken = TakenOver { left, made };
         self.keep(TAKEN.into(), postcard::to_stdvec(&taken).ok());
@@ -181,7 +182,7 @@ impl Draft<'_> {
                     continue;
                 }
                 None => {
-                    let id = self.id(IdOf::Role)?;
+                    let id = self.id(IdOf::Item(Kind::ROLE))?;
                     let is = CustomRole { id, updated: self.now, ..role.is.clone() };
                     let (name, after) = (&*role.name, Some(&is));
                     self.tell(&Told { kind: GovernedKind::Role, name, project: None, before: None, after });
@@ -229,6 +230,7 @@ impl Draft<'_> {
         }
         self.take_over_robots(before, old, scope, left)?;
         self.take_over_labels(before, old, scope)?;
+        left.extend(items_left(before, Some(old)));
         Ok(scope)
     }
 
@@ -256,8 +258,8 @@ impl Draft<'_> {
     /// Labels of a project, and which manifests have them.
     fn take_over_labels(&mut self, before: &Book, old: &ProjectEntry, scope: ScopeId) -> Result<(), DirectoryError> {
         let mut labels = BTreeMap::new();
-        for label in before.labels(Some(old.scope)) {
-            let is = Label { id: self.id(IdOf::Label)?, updated: self.now, ..label.is.clone() };
+        for label in before.items().ids(Kind::LABEL, Some(old.scope)).filter_map(|id| before.label(old.scope, id)) {
+            let is = Label { id: self.id(IdOf::Item(Kind::LABEL))?, updated: self.now, ..label.is.clone() };
             labels.insert(label.is.id, is.id);
             self.put(Self::topic(scope, Kind::LABEL, &is.id.to_string()), &Value::Label(is));
         }
@@ -269,6 +271,17 @@ impl Draft<'_> {
         }
         Ok(())
     }
+}
+
+/// One line for each governed kind with items in a project, or in the system, that are not taken over.
+/// Labels and upstreams are not listed: a line keeps the migration open until an administrator ends it.
+fn items_left(before: &Book, project: Option<&ProjectEntry>) -> Vec<String> {
+    let place = project.map_or_else(|| "system".to_owned(), |project| format!("project {}", project.name));
+    let line = |kind: &Kind| {
+        let count = before.items().ids(*kind, project.map(|project| project.scope)).count();
+        (count > 0).then(|| format!("{place}: {count} of kind {kind} not taken over: create them again if needed"))
+    };
+    Kind::ALL.iter().filter(|kind| !matches!(**kind, Kind::LABEL | Kind::UPSTREAM)).filter_map(line).collect()
 }
 
 /// Who had rights in a project that the mesh has already, and has none there; `None`: nobody.

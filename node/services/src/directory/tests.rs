@@ -1,7 +1,7 @@
 //! Stories of the directory over a real store.
 
 use proptest::prelude::*;
-use protocol::record::governed::{Entity, MemberKey, Robot, User};
+use protocol::record::governed::{Entity, Label, MemberKey, Quota, Robot, User};
 use protocol::record::value::Value;
 use protocol::record::{Kind, RecordKey, ScopeId};
 use protocol::view::Topic;
@@ -470,7 +470,13 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
         }
         let part = MemberKey { entity: Entity::User(person), repositories: Some("team/**".into()) };
         house.change(|draft| draft.add_member(&bank, &part, 3)).await.unwrap();
-        house.change(|draft| draft.set_quota(&shop, Some(4096))).await.unwrap();
+        let scope = house.directory.read(|book| book.project(&shop).unwrap().scope);
+        let quota = Value::Quota(Quota { bytes: Some(4096), updated: Timestamp(1) });
+        let set = house.change(|draft| {
+            draft.put(projects::quota_topic(scope), &quota);
+            Ok(())
+        });
+        set.await.unwrap();
         let robot = |name: &str, project: Option<&ProjectName>| NewRobot {
             name: format!("{name}{start}"),
             project: project.cloned(),
@@ -484,8 +490,8 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
         for new in [robot("ci", Some(&shop)), robot("ferry", None), robot("gone", Some(&bank))] {
             house.change(|draft| draft.create_robot(&new)).await.unwrap();
         }
-        let label = NewLabel { name: format!("hot{start}"), description: String::new(), color: String::new() };
-        house.change(|draft| draft.create_label(Some(&shop), &label)).await.unwrap();
+        let label = Label { name: format!("hot{start}"), ..Label::default() };
+        house.change(|draft| draft.save_item(Some(scope), None, label.clone())).await.unwrap();
         // What went is not there again, and takes its own with it.
         house.change(|draft| draft.delete_project(&bank, true)).await.unwrap();
         house.change(|draft| draft.set_disabled(person, true)).await.unwrap();

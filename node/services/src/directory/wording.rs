@@ -12,32 +12,32 @@ pub fn is_hidden(c: char) -> bool {
 
 /// What a text may be.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wording {
+pub(crate) struct Wording {
     /// What it is called in a refusal: `a label's name`.
-    pub(super) what: &'static str,
+    pub(crate) what: &'static str,
     /// Whether it may be left out.
-    pub(super) may_be_empty: bool,
+    pub(crate) may_be_empty: bool,
     /// Most bytes.
-    pub(super) most: usize,
+    pub(crate) most: usize,
     /// Which characters it may have.
-    pub(super) good: fn(char) -> bool,
+    pub(crate) good: fn(char) -> bool,
     /// The same in words, for who used another: `letters and digits`.
-    pub(super) has: &'static str,
+    pub(crate) has: &'static str,
 }
 
 /// Any character one can see.
-pub(super) fn visible(c: char) -> bool {
+pub(crate) fn visible(c: char) -> bool {
     !c.is_control()
 }
 
 impl Wording {
     /// A name of visible characters.
-    pub(super) const fn name(what: &'static str, most: usize) -> Self {
+    pub(crate) const fn name(what: &'static str, most: usize) -> Self {
         Self { what, may_be_empty: false, most, good: visible, has: "no control characters" }
     }
 
     /// Free text of any characters.
-    pub(super) const fn text(what: &'static str, most: usize) -> Self {
+    pub(crate) const fn text(what: &'static str, most: usize) -> Self {
         Self { what, may_be_empty: true, most, good: |_| true, has: "any characters" }
     }
 
@@ -45,7 +45,7 @@ impl Wording {
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`].
-    pub(super) fn check(&self, text: &str) -> Result<(), DirectoryError> {
+    pub(crate) fn check(&self, text: &str) -> Result<(), DirectoryError> {
         let Self { what, may_be_empty, most, good, has } = *self;
         let why = if text.is_empty() && !may_be_empty {
             format!("{what} is empty: it has 1 to {most} characters")

@@ -297,7 +297,11 @@ impl Registry {
             accessories.extend(self.cached_accessories(name, &view.digest, cached).await?);
         }
         let labels = if with.labels {
-            self.directory.read(|book| book.labels_on(name, &view.digest).cloned().collect())
+            self.directory.read(|book| {
+                book.labels_on(name, &view.digest)
+                    .map(|label| LabelEntry { scope: label.scope, is: label.is.clone() })
+                    .collect()
+            })
         } else {
             Vec::new()
         };

@@ -1,12 +1,25 @@
 //! The words of the audit log: kinds of things and types of events, as Harbor's clients know them. Owns no state.
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
-use crate::meta::{GovernedKind, Operation};
+use protocol::record::Kind;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use crate::meta::{GovernedKind, Operation, is_governed};
+
+/// The governed kinds that the log calls by the name of their record kind.
+static ITEM_WORDS: LazyLock<BTreeMap<Kind, String>> = LazyLock::new(|| {
+    let is_item = |kind: &Kind| is_governed(*kind) && GovernedKind::of(*kind) == GovernedKind::Item(*kind);
+    Kind::ALL.iter().copied().filter(is_item).map(|kind| (kind, kind.to_string())).collect()
+});
+
+fn item_kinds() -> impl Iterator<Item = Resource> {
+    ITEM_WORDS.keys().copied().map(Resource::Item)
+}
 
 /// A kind of thing, by the name Harbor gives it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Resource {
     /// A manifest.
     Artifact,
@@ -42,11 +55,25 @@ pub enum Resource {
     Site,
     /// A registry that content is taken from.
     Registry,
+    /// An item of any other governed kind.
+    Item(Kind),
+}
+
+impl Serialize for Resource {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
+impl<'de> Deserialize<'de> for Resource {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        Self::all().find(|known| known.name() == name).ok_or_else(|| de::Error::custom(format!("unknown kind {name}")))
+    }
 }
 
 impl Resource {
-    /// All of them.
-    pub const ALL: [Self; 17] = [
+    const FIXED: [Self; 17] = [
         Self::Artifact,
         Self::Tag,
         Self::Blob,
@@ -66,9 +93,14 @@ impl Resource {
         Self::Registry,
     ];
 
+    /// All of them.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::FIXED.into_iter().chain(item_kinds())
+    }
+
     /// Its name.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Artifact => "artifact",
             Self::Tag => "tag",
@@ -87,6 +119,7 @@ impl Resource {
             Self::Audit => "audit",
             Self::Site => "site",
             Self::Registry => "registry",
+            Self::Item(kind) => ITEM_WORDS.get(&kind).map_or("configuration", String::as_str),
         }
     }
 
@@ -112,6 +145,7 @@ impl From<GovernedKind> for Resource {
             GovernedKind::Audit => Self::Audit,
             GovernedKind::Site => Self::Site,
             GovernedKind::Upstream => Self::Registry,
+            GovernedKind::Item(kind) => Self::Item(kind),
         }
     }
 }
@@ -213,7 +247,8 @@ impl EventType {
 
     /// What an operator may switch off or purge, Harbor's types first. What the log says of itself is not among them.
     pub fn all() -> impl Iterator<Item = Self> {
-        TYPES.into_iter().map(|(operation, kind)| Self { operation, kind })
+        let changes = |kind| [Operation::Create, Operation::Update, Operation::Delete].map(|change| (change, kind));
+        TYPES.into_iter().chain(item_kinds().flat_map(changes)).map(|(operation, kind)| Self { operation, kind })
     }
 
     /// Its name: `create_artifact`.
@@ -253,7 +288,7 @@ mod tests {
         assert_eq!(distinct.len(), ours.len());
         assert_eq!(EventType::parse(" Pull_Artifact ").unwrap().operation, Operation::Pull);
         assert_eq!(EventType::parse("purge_audit"), None);
-        for kind in Resource::ALL {
+        for kind in Resource::all() {
             assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());
         }
         for operation in Operation::ALL {

@@ -1,32 +1,16 @@
 //! Entries: what is in force about who may do what, as the records say. Owns no state; the engines keep them.
 //!
-//! An engine keeps one entry for each topic of a [`GOVERNED`] kind, and one for each project that its name means. It
+//! An engine keeps one entry for each topic of a governed kind, and one for each project that its name means. It
 //! numbers every change of one, so that whoever holds all of them in memory asks for what came since. An [`Amend`] is
 //! decided on what was read at some number and done only if that is still the last: it needs no lock over both.
 
 use protocol::ProjectName;
 use protocol::Timestamp;
 use protocol::record::value::Value;
-use protocol::record::{Kind, ScopeId};
+use protocol::record::{Action, Kind, ScopeId};
 use protocol::view::Topic;
 
 use super::{Act, What};
-
-/// The kinds whose topics have an entry; beside them, projects have one.
-pub const GOVERNED: [Kind; 12] = [
-    Kind::USER,
-    Kind::GROUP,
-    Kind::CONFIGURATION,
-    Kind::MEMBER,
-    Kind::ROBOT,
-    Kind::ROLE,
-    Kind::QUOTA,
-    Kind::LABEL,
-    Kind::LABELLED,
-    Kind::UPSTREAM,
-    Kind::PARTICULARS,
-    Kind::ROBOT_RIGHTS,
-];
 
 /// What is in force of a topic, as of its last change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,10 +72,13 @@ pub enum Amended {
     Unknown,
 }
 
-/// Whether a topic of this kind has an entry.
+/// Whether a topic of this kind has an entry: administrators write it, and this version can read its value. Projects have
+/// entries by name instead; sites, denials and policies have none.
 #[must_use]
 pub fn is_governed(kind: Kind) -> bool {
-    GOVERNED.contains(&kind)
+    kind.action() == Some(Action::Administer)
+        && !matches!(kind, Kind::PROJECT | Kind::SITE | Kind::DENIAL | Kind::POLICY)
+        && !matches!(Value::read(kind, &[]), Ok(Value::Opaque(_)))
 }
 
 /// The key of an entry: the order of kinds, scopes and keys.

@@ -1,6 +1,6 @@
 //! Events: what happened, in the order of its commit. Owns no state; the engines keep them in their outbox.
 
-use protocol::record::ScopeId;
+use protocol::record::{Kind, ScopeId};
 use protocol::{Digest, ProjectName, RepositoryName, Tag};
 use serde::{Deserialize, Serialize};
 
@@ -169,6 +169,27 @@ pub enum GovernedKind {
     Site,
     /// A registry that content is taken from.
     Upstream,
+    /// An item of any other governed kind.
+    Item(Kind),
+}
+
+impl GovernedKind {
+    /// What a change to a record of this kind is reported as. A new kind needs no line here.
+    #[must_use]
+    pub const fn of(kind: Kind) -> Self {
+        match kind {
+            Kind::USER | Kind::PARTICULARS => Self::User,
+            Kind::GROUP => Self::Group,
+            Kind::MEMBER => Self::Member,
+            Kind::ROBOT | Kind::ROBOT_RIGHTS => Self::Robot,
+            Kind::ROLE => Self::Role,
+            Kind::QUOTA => Self::Quota,
+            Kind::LABEL | Kind::LABELLED => Self::Label,
+            Kind::CONFIGURATION => Self::Configuration,
+            Kind::UPSTREAM => Self::Upstream,
+            _ => Self::Item(kind),
+        }
+    }
 }
 
 /// What was done to something.

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use protocol::record::governed;
 use protocol::seam::FileSystem;
 
-use super::super::upstreams::UpstreamLogin;
+use super::super::governed::UpstreamLogin;
 use crate::directory::{UpstreamEntry, answers_at};
 use crate::proxy::{
     AddressBlock, Credentials, Login, Origin, Preset, Seams, Secret, Standing, Terms, Through, Upstream, UpstreamError,

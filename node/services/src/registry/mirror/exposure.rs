@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use protocol::Digest;
+use protocol::record::governed::Upstream;
 
-use crate::directory::{NewUpstream, origin};
+use crate::directory::origin;
 use crate::proxy::Preset;
 
 const INSECURE: &str = "insecure";
@@ -16,8 +17,8 @@ const CA: &str = "ca ";
 pub(in crate::registry) struct Exposure(BTreeSet<String>);
 
 impl Exposure {
-    pub(in crate::registry) fn of(upstream: impl Into<NewUpstream>) -> Self {
-        let NewUpstream { kind, url, mut realms, insecure, certificates, .. } = upstream.into();
+    pub(in crate::registry) fn of(upstream: &Upstream) -> Self {
+        let Upstream { kind, url, mut realms, insecure, certificates, .. } = upstream.clone();
         if let Ok(terms) = kind.parse::<Preset>().and_then(|preset| preset.terms(None)) {
             realms.extend(terms.realms);
         }
@@ -52,22 +53,22 @@ mod tests {
 
     #[test]
     fn wider_settings_are_told_from_narrower_ones() {
-        let usual = || NewUpstream { url: "https://registry.test".into(), ..NewUpstream::default() };
-        let realm = |host: &str| NewUpstream { realms: [host.to_owned()].into(), ..usual() };
-        let ca = |pem: &str| NewUpstream { certificates: pem.into(), ..usual() };
-        let insecure = || NewUpstream { insecure: true, ..usual() };
+        let usual = || Upstream { url: "https://registry.test".into(), ..Upstream::default() };
+        let realm = |host: &str| Upstream { realms: [host.to_owned()].into(), ..usual() };
+        let ca = |pem: &str| Upstream { certificates: pem.into(), ..usual() };
+        let insecure = || Upstream { insecure: true, ..usual() };
         for (old, new, is_wider) in [
             (usual(), realm("a.test"), true),
             (realm("a.test:1"), realm("a.test"), true),
             (usual(), insecure(), true),
             (ca("one"), ca("two"), true),
-            (usual(), NewUpstream { kind: "gitlab".into(), ..usual() }, true),
+            (usual(), Upstream { kind: "gitlab".into(), ..usual() }, true),
             (realm("a.test"), realm("A.test"), false),
             (realm("a.test"), usual(), false),
             (ca("one"), ca("one\n"), false),
             (insecure(), ca("one"), false),
         ] {
-            let (old, new) = (Exposure::of(old), Exposure::of(new));
+            let (old, new) = (Exposure::of(&old), Exposure::of(&new));
             assert_eq!(!new.beyond(&old.text()).is_empty(), is_wider, "{old:?} to {new:?}");
         }
     }

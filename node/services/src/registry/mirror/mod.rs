@@ -38,7 +38,7 @@ use protocol::record::{ScopeId, governed};
 use protocol::seam::{Clock, Entropy, FileSystem};
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
-use super::upstreams::{UpstreamLogin, login_at};
+use super::governed::UpstreamLogin;
 use crate::directory::{Directory, Proxied, UpstreamEntry};
 use crate::fetch::Fetch;
 use crate::policy::rights::matches;
@@ -406,7 +406,7 @@ impl Inner {
             return Ok(client);
         }
         let parts = &self.parts;
-        let login = login_at(&parts.store, &parts.directory, upstream).await;
+        let login = UpstreamLogin::stored(&parts.store, upstream).await;
         let login = login.map_err(|error| UpstreamError::Terms(error.to_string()))?;
         let terms = clients::terms(upstream, login, &parts.own, self.file_login_for(upstream).await?, &*parts.fs)?;
         self.clients.make(upstream, terms, self.seams())

@@ -5,7 +5,7 @@ use protocol::Reference;
 use tokio::sync::Semaphore;
 
 use super::*;
-use crate::directory::{KeptLogin, NewUpstream, ProjectChange, UPSTREAMS};
+use crate::directory::{ProjectChange, UPSTREAMS};
 use crate::fetch::tests::Place as Site;
 use crate::proxy::hostile::{self, Asked, Evil, INDEX, MANIFEST, answer, head, index};
 use crate::proxy::stage::{soon, until};
@@ -44,16 +44,16 @@ impl Hub {
 
     /// The project `a` of a site stands for an upstream.
     async fn over(site: Site, set: &[(&str, &str)], evil: Evil) -> Self {
-        let upstream = NewUpstream {
+        let upstream = governed::Upstream {
             name: "there".into(),
             kind: "docker-registry".into(),
             url: "http://registry.test".into(),
-            ..NewUpstream::default()
+            ..governed::Upstream::default()
         };
         let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Via::default() };
         let (book, project) = (&site.directory, "a".parse().unwrap());
-        let made = book.change(&act, |draft| draft.create_upstream(&upstream, KeptLogin::Gone)).await;
-        let mut metadata = vec![(UPSTREAMS.to_owned(), Some(made.unwrap().to_string()))];
+        let made = book.change(&act, |draft| draft.save_item(None, None, upstream.clone())).await;
+        let mut metadata = vec![(UPSTREAMS.to_owned(), Some(made.unwrap().id.to_string()))];
         metadata.extend(set.iter().map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))));
         let change = ProjectChange { metadata, ..ProjectChange::default() };
         book.change(&act, |draft| draft.change_project(&project, &change)).await.unwrap();
@@ -271,8 +271,8 @@ async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
     assert!(seen > 0);
     let act = Act { actor: "test".into(), at: Timestamp(2), request: "r".into(), via: Via::default() };
     let is = hub.place.upstreams[0].clone();
-    let moved = NewUpstream { url: "http://elsewhere.test".into(), ..NewUpstream::from(&*is) };
-    let change = hub.site.directory.change(&act, |draft| draft.change_upstream(is.id, &moved, KeptLogin::AsItIs));
+    let moved = governed::Upstream { url: "http://elsewhere.test".into(), ..(*is).clone() };
+    let change = hub.site.directory.change(&act, |draft| draft.save_item(None, Some(&*is), moved.clone()));
     change.await.unwrap();
     // Also by a node that starts anew and knows what was written down.
     let parts = &hub.mirror.0.parts;

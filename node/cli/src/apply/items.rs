@@ -1,0 +1,95 @@
+//! Items of governed kinds in `apply`: what a file and a node say of them in one spelling, and the steps that change them.
+
+use serde_json::{Value, json};
+
+use super::node::texts;
+use super::plan::{Desired, Fields, Key, Kind, State};
+use crate::connection::Connection;
+use crate::failure::{Code, Failure};
+use crate::governed::{Collection, kinds, preset};
+use crate::role::{pairs, words_of};
+use crate::transport::raw;
+use services::directory::origin;
+use services::registry::governed::{FieldInput, FieldSpec, KindSpec};
+
+fn fields_of(spec: &KindSpec) -> impl Iterator<Item = &FieldSpec> {
+    spec.commands.iter().flat_map(|commands| commands.fields)
+}
+
+/// The fields of an item of a file, spelt as the node will show them, so that a second run changes nothing.
+pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failure> {
+    if let Some((name, commands)) = item.remove("preset").zip(spec.commands.as_ref()) {
+        for (key, value) in preset(commands, &raw(&name, ""))?.fields.as_object().into_iter().flatten() {
+            item.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+    }
+    for field in fields_of(spec) {
+        let Some(Value::String(text)) = item.get_mut(field.key) else { continue };
+        if field.input == FieldInput::RegistryUrl {
+            *text = origin(text).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
+        } else if field.input == FieldInput::TextFile {
+            *text = text.trim().to_owned();
+        }
+    }
+    body(spec, &item).map(|_| item)
+}
+
+/// The node's items in a project, or in the system, for the kinds that the file mentions there.
+pub(super) fn current(node: &Connection, desired: &Desired, project: Option<&str>) -> Result<State, Failure> {
+    let mut state = State::new();
+    for (spec, _) in kinds(project.is_some()) {
+        let kind = Kind::of(spec, project.is_some());
+        if !desired.mentions(kind, project) {
+            continue;
+        }
+        for item in Collection::open(node, spec, project)?.list()? {
+            let key = Key { kind, project: project.map(str::to_owned), name: raw(&item, "/name") };
+            // A built-in item can't be pruned, so it counts only if the file names it.
+            if item["built_in"] != true || desired.things.contains_key(&key) {
+                let field = |field: &FieldSpec| Some((field.key.to_owned(), shown(field.input, &item[field.key])?));
+                state.insert(key, fields_of(spec).filter_map(field).collect());
+            }
+        }
+    }
+    Ok(state)
+}
+
+/// A field of an answer as a file would have it. An absent field has its default.
+fn shown(input: FieldInput, value: &Value) -> Option<Value> {
+    Some(match input {
+        FieldInput::Text(_) | FieldInput::TextFile | FieldInput::RegistryUrl => json!(raw(value, "")),
+        FieldInput::Set(_) => json!(value.as_array().cloned().unwrap_or_default()),
+        FieldInput::Switch => json!(*value == true),
+        FieldInput::Count | FieldInput::Bytes => json!(value.as_u64().unwrap_or_default()),
+        FieldInput::Permissions => json!(words_of(value)),
+        FieldInput::Login | FieldInput::Secret => return None,
+    })
+}
+
+fn body(spec: &KindSpec, fields: &Fields) -> Result<Value, Failure> {
+    let mut body = json!(fields);
+    for field in fields_of(spec).filter(|field| field.input == FieldInput::Permissions) {
+        if let Some(value) = body.get_mut(field.key) {
+            *value = pairs(&texts(fields, field.key))?;
+        }
+    }
+    Ok(body)
+}
+
+pub(super) fn create(node: &Connection, spec: &'static KindSpec, key: &Key, fields: &Fields) -> Result<(), Failure> {
+    Collection::open(node, spec, key.project.as_deref())?.create(&key.name, body(spec, fields)?)
+}
+
+pub(super) fn change(node: &Connection, spec: &'static KindSpec, key: &Key, fields: &Fields) -> Result<(), Failure> {
+    let items = Collection::open(node, spec, key.project.as_deref())?;
+    if let Some(field) = fields_of(spec).find(|field| field.fixed.is_some() && fields.contains_key(field.key)) {
+        let cause = format!("the {} of {} can't be changed", field.key, key.name);
+        return Err(Failure::new(Code::Conflict, cause).next(items.command(&format!("delete {}", key.name))));
+    }
+    items.update(&key.name, &body(spec, fields)?)
+}
+
+pub(super) fn delete(node: &Connection, spec: &'static KindSpec, key: &Key) -> Result<(), Failure> {
+    let items = Collection::open(node, spec, key.project.as_deref())?;
+    items.delete(items.id(&key.name)?)
+}

@@ -1,0 +1,98 @@
+//! The API client for the items of one governed kind, in the system or in one project.
+
+use serde_json::{Value, json};
+
+use crate::connection::Connection;
+use crate::failure::{Code, Failure};
+use crate::transport::{API, number, project as project_path, segment};
+use services::registry::governed::{Governed, KindAccess, KindSpec, LabelKind};
+
+/// The items of one kind in one place.
+pub(crate) struct Collection<'a> {
+    node: &'a Connection,
+    spec: &'static KindSpec,
+    project: Option<&'a str>,
+    path: String,
+    /// `scope` and `project_id`, for kinds whose path does not name the project.
+    scope: Option<(&'static str, Option<i64>)>,
+}
+
+impl<'a> Collection<'a> {
+    pub(crate) fn open(
+        node: &'a Connection,
+        spec: &'static KindSpec,
+        project: Option<&'a str>,
+    ) -> Result<Self, Failure> {
+        let scope = match (spec.access, project) {
+            (KindAccess::SystemOrProject(_), None) => Some(("g", None)),
+            (KindAccess::SystemOrProject(_), Some(name)) => {
+                Some(("p", Some(number(&node.get::<Value>(&project_path(name))?, "/project_id")?)))
+            }
+            (KindAccess::Administrator | KindAccess::System(_) | KindAccess::Project(_), _) => None,
+        };
+        let path = format!("{API}{}", spec.routes.collection_in(&segment(project.unwrap_or_default())));
+        Ok(Self { node, spec, project, path, scope })
+    }
+
+    pub(crate) fn labels(node: &'a Connection, project: Option<&'a str>) -> Result<Self, Failure> {
+        Self::open(node, LabelKind::SPEC, project)
+    }
+
+    /// A command line for these items, to suggest after an error.
+    pub(crate) fn command(&self, rest: &str) -> String {
+        match self.project {
+            Some(project) => format!("portolan project {} {project} {rest}", self.spec.word()),
+            None => format!("portolan {} {rest}", self.spec.word()),
+        }
+    }
+
+    pub(crate) fn list(&self) -> Result<Vec<Value>, Failure> {
+        self.node.list(&match self.scope {
+            Some((scope, Some(id))) => format!("{}?scope={scope}&project_id={id}", self.path),
+            Some((scope, None)) => format!("{}?scope={scope}", self.path),
+            None => self.path.clone(),
+        })
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Result<Value, Failure> {
+        self.list()?.into_iter().find(|item| item["name"] == name).ok_or_else(|| {
+            Failure::new(Code::NotFound, format!("there is no {} {name:?}", self.spec.word()))
+                .next(self.command("list"))
+        })
+    }
+
+    pub(crate) fn id(&self, name: &str) -> Result<i64, Failure> {
+        number(&self.find(name)?, "/id")
+    }
+
+    pub(crate) fn create(&self, name: &str, mut body: Value) -> Result<(), Failure> {
+        body["name"] = json!(name);
+        if let Some((scope, project)) = self.scope {
+            body["scope"] = json!(scope);
+            if let Some(id) = project {
+                body["project_id"] = json!(id);
+            }
+        }
+        self.node.send(&self.path, &body)
+    }
+
+    /// Changes the given fields and leaves the others.
+    pub(crate) fn update(&self, name: &str, changes: &Value) -> Result<(), Failure> {
+        let item = self.find(name)?;
+        let path = format!("{}/{}", self.path, number(&item, "/id")?);
+        let sends_whole = self.spec.commands.as_ref().is_some_and(|commands| commands.sends_whole);
+        let mut body = if sends_whole { item } else { json!({}) };
+        for (key, value) in changes.as_object().into_iter().flatten() {
+            body[key] = value.clone();
+        }
+        self.node.put(&path, &body)
+    }
+
+    pub(crate) fn delete(&self, id: i64) -> Result<(), Failure> {
+        self.node.delete(&format!("{}/{id}", self.path))
+    }
+
+    pub(super) fn ping(&self, name: &str) -> Result<(), Failure> {
+        self.node.send(&format!("{}/ping", self.path), &json!({ "id": self.id(name)? }))
+    }
+}

@@ -1,0 +1,146 @@
+//! The subcommands and flags of a governed kind, and the JSON that a flag stands for.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use serde_json::{Value, json};
+
+use crate::connection::unreadable;
+use crate::failure::Failure;
+use crate::{quota, role, secret};
+use services::registry::governed::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec};
+
+pub(super) const NAME: &str = "name";
+pub(super) const PRESET: &str = "preset";
+pub(super) const PROJECT: &str = "project";
+pub(super) const RENAME: &str = "rename";
+const SECRET_FILE: &str = "secret-file";
+
+/// The largest file that a flag may name.
+const MAX_TEXT: u64 = 1 << 20;
+
+/// The command of a kind, with its subcommands.
+pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool) -> Command {
+    let (word, routes) = (commands.word, &spec.routes);
+    let name = || Arg::new(NAME).value_name("NAME").required(true).help(format!("Name of the {word}"));
+    let verb =
+        |verb: &'static str, (_, summary): OperationSpec| Command::new(verb).about(summary.trim_end_matches('.'));
+    let rename = option(RENAME, "NAME").help("New name");
+    let editable = commands.fields.iter().filter(|field| field.fixed.is_none()).flat_map(flags);
+    let verbs = [
+        Some(verb("list", routes.list)),
+        Some(verb("show", routes.get).arg(name())),
+        commands.presets.map(|_| Command::new("presets").about("List the presets for create --preset")),
+        routes.create.map(|create| with_create_flags(verb("create", create).arg(name()), commands)),
+        Some(verb("edit", routes.update).arg(name()).arg(rename).args(editable)),
+        commands.ping.map(|help| Command::new("ping").about(help).arg(name())),
+        routes.delete.map(|delete| verb("delete", delete).arg(name())),
+    ];
+    let command = Command::new(word).about(commands.about).subcommands(verbs.into_iter().flatten());
+    let command = command.subcommand_required(true).arg_required_else_help(true);
+    if in_project {
+        command.arg(Arg::new(PROJECT).value_name("PROJECT").required(true).help("Name of the project"))
+    } else if spec.access.lives(true) {
+        command.about(format!("{} of all projects. For one project: portolan project {word}", commands.about))
+    } else {
+        command
+    }
+}
+
+fn with_create_flags(mut create: Command, commands: &KindCommands) -> Command {
+    let has_presets = commands.presets.is_some();
+    let require = |flag: Arg| {
+        if has_presets { flag.required(false).required_unless_present(PRESET) } else { flag.required(true) }
+    };
+    if has_presets {
+        let replaced = commands.fields.iter().filter(|field| is_set_by_presets(field)).map(|field| field.flag);
+        let help =
+            format!("Start from a preset, which also gives the default name (portolan {} presets)", commands.word);
+        create = create.mut_arg(NAME, require).arg(option(PRESET, "NAME").conflicts_with_all(replaced).help(help));
+    }
+    for field in commands.fields {
+        let flags = flags(field).into_iter().map(|flag| flag.default_value(field.fixed));
+        create = create.args(flags.map(|flag| if field.required { require(flag) } else { flag }));
+    }
+    create
+}
+
+/// Whether every preset sets this field, so that its flag can't be combined with `--preset`.
+pub(super) const fn is_set_by_presets(field: &FieldSpec) -> bool {
+    field.required || field.fixed.is_some()
+}
+
+fn option(flag: &'static str, placeholder: &'static str) -> Arg {
+    Arg::new(flag).long(flag).value_name(placeholder)
+}
+
+fn flags(field: &FieldSpec) -> Vec<Arg> {
+    let flag = |placeholder| option(field.flag, placeholder).help(field.help);
+    let flag = match field.input {
+        FieldInput::Text(placeholder) => flag(placeholder),
+        FieldInput::Set(placeholder) => flag(placeholder).action(ArgAction::Append),
+        FieldInput::TextFile | FieldInput::Secret => flag("FILE").value_parser(value_parser!(PathBuf)),
+        FieldInput::Switch => {
+            flag("BOOL").value_parser(value_parser!(bool)).num_args(0..=1).default_missing_value("true")
+        }
+        FieldInput::Count => flag("NUMBER").value_parser(value_parser!(u32)),
+        FieldInput::Bytes => {
+            flag("SIZE").value_parser(|text: &str| quota::size(text).ok_or("write a size such as 10M or 512KiB"))
+        }
+        FieldInput::RegistryUrl => flag("URL"),
+        FieldInput::Permissions => flag("RESOURCE:ACTION").action(ArgAction::Append).num_args(1..),
+        FieldInput::Login => {
+            let help = format!("File with the password for --{}, or - for stdin. Default: ask for it", field.flag);
+            let file = option(SECRET_FILE, "FILE").value_parser(value_parser!(PathBuf)).requires(field.flag);
+            return vec![flag("NAME"), file.help(help)];
+        }
+    };
+    vec![flag]
+}
+
+/// The text of an argument; `None` also if this command has no such argument.
+pub(super) fn text<'a>(arguments: &'a ArgMatches, id: &str) -> Option<&'a str> {
+    arguments.try_get_one::<String>(id).ok().flatten().map(String::as_str)
+}
+
+/// Puts the value of a field's flag into a request body, if the flag was given.
+pub(super) fn read(field: &FieldSpec, arguments: &ArgMatches, creates: bool, body: &mut Value) -> Result<(), Failure> {
+    let id = field.flag;
+    if !arguments.try_contains_id(id).unwrap_or(false) {
+        return Ok(());
+    }
+    let texts = || arguments.get_many::<String>(id).into_iter().flatten().cloned().collect::<Vec<_>>();
+    let file = |id| arguments.get_one::<PathBuf>(id).map(PathBuf::as_path);
+    body[field.key] = match field.input {
+        FieldInput::Text(_) => json!(text(arguments, id)),
+        FieldInput::Set(_) => json!(texts()),
+        FieldInput::TextFile => json!(file(id).map(file_text).transpose()?),
+        FieldInput::Switch => json!(arguments.get_one::<bool>(id)),
+        FieldInput::Count => json!(arguments.get_one::<u32>(id)),
+        FieldInput::Bytes => json!(arguments.get_one::<u64>(id)),
+        FieldInput::RegistryUrl => json!(text(arguments, id).map(registry_url)),
+        FieldInput::Permissions => role::pairs(&texts())?,
+        FieldInput::Secret => json!(secret::given(file(id), field.key)?),
+        FieldInput::Login => {
+            let user = text(arguments, id).unwrap_or_default();
+            let password = (!user.is_empty()).then(|| secret::given(file(SECRET_FILE), user)).transpose()?;
+            if !creates {
+                // Harbor's update takes the login at the top level.
+                (body["access_key"], body["access_secret"]) = (json!(user), json!(password));
+                return Ok(());
+            }
+            json!({ "type": "basic", "access_key": user, "access_secret": password })
+        }
+    };
+    Ok(())
+}
+
+fn file_text(path: &Path) -> Result<String, Failure> {
+    ground::config::text::read(path, MAX_TEXT).map_err(|error| unreadable(path, &error))
+}
+
+/// The URL of a registry, from its address as other tools take it.
+fn registry_url(typed: &str) -> String {
+    let (scheme, rest) = typed.split_once("://").unwrap_or(("https", typed));
+    format!("{scheme}://{}", rest.trim_end_matches('/').strip_suffix("/v2").unwrap_or(rest))
+}

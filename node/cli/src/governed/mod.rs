@@ -1,0 +1,172 @@
+//! The commands of all governed kinds, built from their descriptions: `portolan KIND …` and `portolan project KIND PROJECT …`.
+
+mod collection;
+mod flags;
+#[cfg(test)]
+mod tests;
+
+use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
+use serde_json::{Value, json};
+
+use crate::Session;
+use crate::connection::Connection;
+use crate::exit::Exit;
+use crate::failure::{Code, Failure};
+use flags::{NAME, PRESET, PROJECT, RENAME, text};
+use services::registry::governed::{FieldInput, GOVERNED_KINDS, ItemPreset, KindCommands, KindSpec};
+
+pub(crate) use collection::Collection;
+
+/// The kinds with commands whose items live in projects, or in the system.
+pub(crate) fn kinds(in_project: bool) -> impl Iterator<Item = (&'static KindSpec, &'static KindCommands)> {
+    let here = GOVERNED_KINDS.iter().filter(move |spec| spec.access.lives(in_project));
+    here.filter_map(|spec| Some((*spec, spec.commands.as_ref()?)))
+}
+
+/// A preset by its name.
+pub(crate) fn preset(commands: &KindCommands, name: &str) -> Result<ItemPreset, Failure> {
+    presets(commands).find(|preset| preset.name == name).ok_or_else(|| {
+        Failure::new(Code::Usage, format!("there is no preset {name:?}"))
+            .next(format!("portolan {} presets", commands.word))
+    })
+}
+
+fn presets(commands: &KindCommands) -> impl Iterator<Item = ItemPreset> {
+    commands.presets.into_iter().flat_map(|presets| presets())
+}
+
+/// A command on items of the system.
+pub(crate) type SystemCommand = KindCommand<false>;
+/// A command on items of a project.
+pub(crate) type ProjectCommand = KindCommand<true>;
+
+/// A parsed command of a governed kind.
+#[derive(Debug)]
+pub(crate) struct KindCommand<const IN_PROJECT: bool> {
+    spec: &'static KindSpec,
+    commands: &'static KindCommands,
+    project: Option<String>,
+    verb: String,
+    arguments: ArgMatches,
+}
+
+impl<const IN_PROJECT: bool> Subcommand for KindCommand<IN_PROJECT> {
+    fn augment_subcommands(parent: Command) -> Command {
+        parent.subcommands(kinds(IN_PROJECT).map(|(spec, commands)| flags::command(spec, commands, IN_PROJECT)))
+    }
+
+    fn augment_subcommands_for_update(parent: Command) -> Command {
+        Self::augment_subcommands(parent)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        kinds(IN_PROJECT).any(|(_, commands)| commands.word == name)
+    }
+}
+
+impl<const IN_PROJECT: bool> FromArgMatches for KindCommand<IN_PROJECT> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let parsed = matches.subcommand().and_then(|(word, matches)| {
+            let (spec, commands) = kinds(IN_PROJECT).find(|(_, commands)| commands.word == word)?;
+            let (verb, arguments) = matches.subcommand()?;
+            let project = text(matches, PROJECT).map(str::to_owned);
+            Some(Self { spec, commands, project, verb: verb.to_owned(), arguments: arguments.clone() })
+        });
+        parsed.ok_or_else(|| clap::Error::new(clap::error::ErrorKind::MissingSubcommand))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|parsed| *self = parsed)
+    }
+}
+
+impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
+    pub(crate) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        // Presets need no node.
+        if self.verb == "presets" {
+            return self.list_presets(session);
+        }
+        let has_user = session.global.user.is_some();
+        let outcome = session.connection().and_then(|node| self.run_at(session, &node));
+        outcome.map_err(|failure| if has_user { self.explain_user(failure) } else { failure })
+    }
+
+    pub(crate) fn run_at(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
+        let items = Collection::open(node, self.spec, self.project.as_deref())?;
+        let name = text(&self.arguments, NAME).or(text(&self.arguments, PRESET)).unwrap_or_default();
+        match self.verb.as_str() {
+            "list" => session.show_list(self.commands.columns, &items.list()?),
+            "show" => session.show(&items.find(name)?),
+            "presets" => self.list_presets(session),
+            "create" => {
+                let (body, mut answer) = (self.body()?, json!({ "name": name }));
+                // The answer shows how an address was completed.
+                for field in self.commands.fields.iter().filter(|field| field.input == FieldInput::RegistryUrl) {
+                    answer[field.key] = body[field.key].clone();
+                }
+                items.create(name, body)?;
+                session.done(name, &answer)
+            }
+            "edit" => {
+                let body = self.body()?;
+                if body == json!({}) && !self.commands.sends_whole {
+                    return Err(Failure::new(Code::Usage, "nothing to change").next(items.command("edit --help")));
+                }
+                items.update(name, &body)?;
+                let name = text(&self.arguments, RENAME).unwrap_or(name);
+                session.done(&crate::plain::line(name), &json!({ "name": name }))
+            }
+            "ping" => {
+                items.ping(name)?;
+                session.done(&format!("{name} answers"), &json!({ "name": name, "answers": true }))
+            }
+            "delete" => {
+                let id = items.id(name)?;
+                session.sure(&format!("Delete the {} {name}?", self.commands.word))?;
+                items.delete(id)?;
+                session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
+            }
+            other => Err(Failure::new(Code::Usage, format!("there is no command {other}"))),
+        }
+    }
+
+    /// The request body for the given flags, on top of the preset if one is named.
+    fn body(&self) -> Result<Value, Failure> {
+        let preset = text(&self.arguments, PRESET).map(|name| preset(self.commands, name)).transpose()?;
+        let has_preset = preset.is_some();
+        let mut body = preset.map_or_else(|| json!({}), |preset| preset.fields);
+        for field in self.commands.fields.iter().filter(|field| !(has_preset && flags::is_set_by_presets(field))) {
+            flags::read(field, &self.arguments, self.verb == "create", &mut body)?;
+        }
+        if let Some(name) = text(&self.arguments, RENAME) {
+            body["name"] = json!(name);
+        }
+        Ok(body)
+    }
+
+    fn list_presets(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let row = |preset: ItemPreset| {
+            let mut row = json!({ "name": preset.name, "description": preset.about });
+            for field in self.commands.fields.iter().filter(|field| flags::is_set_by_presets(field)) {
+                row[field.key] = preset.fields[field.key].clone();
+            }
+            row
+        };
+        let rows: Vec<Value> = presets(self.commands).map(row).collect();
+        let mut columns = self.commands.columns.to_vec();
+        columns.retain(|(_, pointer)| rows.iter().any(|row| row.pointer(pointer).is_some()));
+        session.show_list(&columns, &rows)
+    }
+
+    /// A refused `--user` was probably meant as the login of the item.
+    fn explain_user(&self, failure: Failure) -> Failure {
+        let login = self.commands.fields.iter().find(|field| field.input == FieldInput::Login);
+        let Some(flag) = login.map(|field| field.flag) else { return failure };
+        let takes_login = matches!(self.verb.as_str(), "create" | "edit");
+        if failure.code != Code::Denied || !takes_login || text(&self.arguments, flag).is_some() {
+            return failure;
+        }
+        let word = self.commands.word;
+        failure.next(format!("--{flag} NAME --secret-file FILE for the {word}'s account; --user is for this node"))
+    }
+}

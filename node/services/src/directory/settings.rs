@@ -1,0 +1,39 @@
+//! Changes to the settings of the whole mesh. Decides only.
+
+use std::collections::BTreeMap;
+
+use protocol::record::Kind;
+use protocol::record::governed::Configured;
+use protocol::record::value::Value;
+
+use super::DirectoryError;
+use super::draft::{Draft, Told};
+use storage::meta::GovernedKind;
+
+/// Most bytes of a setting.
+const MAX_SETTING: usize = 16 * 1024;
+
+impl Draft<'_> {
+    /// Sets something for the whole mesh, as JSON. That it may be set so is the caller's to know.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`] when it is too long.
+    pub fn configure(&mut self, settings: &BTreeMap<String, String>) -> Result<(), DirectoryError> {
+        for (name, value) in settings {
+            if value.len() > MAX_SETTING {
+                return Err(DirectoryError::Invalid(format!("{name} has at most {MAX_SETTING} characters")));
+            }
+            let before = self.book.configured(name);
+            if before == Some(value) {
+                continue;
+            }
+            let (kind, before) = (GovernedKind::Configuration, Some(before.unwrap_or_default()));
+            self.tell(&Told { kind, name, project: None, before: before.as_ref(), after: Some(&value.as_str()) });
+            self.put(
+                self.mesh_wide(Kind::CONFIGURATION, name),
+                &Value::Configured(Configured { value: value.clone() }),
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,132 @@
+//! Labels of a project or of the system. Putting them on artifacts is in `registry/labels.rs`.
+
+use std::sync::Arc;
+
+use protocol::record::Kind;
+use protocol::record::governed::Label;
+use wire::content::LabelReq;
+
+use super::FieldInput::Text;
+use super::{
+    FieldSpec, Governed, GovernedPermit, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules,
+    assign, invalid,
+};
+use crate::directory::{Book, DirectoryError, Draft, Wording, stored_by_id};
+use crate::policy::Resource;
+use crate::registry::Registry;
+
+/// From how many manifests a deleted label is removed in one transaction.
+const BATCH: usize = 500;
+
+/// Labels.
+#[derive(Debug)]
+pub struct LabelKind;
+
+stored_by_id!(Label, LABEL);
+
+impl Governed for LabelKind {
+    const SPEC: &'static KindSpec = &KindSpec {
+        record: Kind::LABEL,
+        noun: "label",
+        access: KindAccess::SystemOrProject(Resource::Label),
+        limit: 1000,
+        routes: KindRoutes {
+            path: "/labels/{label_id}",
+            tag: "label",
+            filters: &["name"],
+            list: ("ListLabels", "List labels."),
+            create: Some(("CreateLabel", "Create a label.")),
+            get: ("GetLabelByID", "Show a label."),
+            update: ("UpdateLabel", "Change a label."),
+            delete: Some(("DeleteLabel", "Delete a label and remove it from all artifacts.")),
+        },
+        commands: Some(KindCommands {
+            word: "label",
+            section: "labels",
+            about: "Manage labels for artifacts",
+            columns: &[("NAME", "/name"), ("COLOR", "/color"), ("ID", "/id"), ("DESCRIPTION", "/description")],
+            fields: &[
+                FieldSpec::new("color", Text("COLOR"), "Colour, as #RRGGBB"),
+                FieldSpec::new("description", Text("TEXT"), "Description"),
+            ],
+            sends_whole: true,
+            presets: None,
+            ping: None,
+        }),
+        example: r##"{"name": "example-label", "color": "#FF0000", "description": "Handle with care"}"##,
+    };
+    const SECRET: Option<SecretRules<Self>> = None;
+
+    type Item = Label;
+    type Create = LabelReq;
+    type Update = LabelReq;
+    type Change = LabelReq;
+    type Answer = wire::content::Label;
+
+    fn apply(change: &LabelReq, label: &mut Label) -> Result<(), DirectoryError> {
+        label.name = change.name.clone().unwrap_or_default();
+        assign(&mut label.description, &change.description);
+        assign(&mut label.color, &change.color);
+        Wording::name("a label's name", 128).check(&label.name)?;
+        Wording::text("a label's description", 1024).check(&label.description)?;
+        let is_hex = |hex: &str| matches!(hex.len(), 3 | 6) && hex.bytes().all(|b| b.is_ascii_hexdigit());
+        if !label.color.is_empty() && !label.color.strip_prefix('#').is_some_and(is_hex) {
+            return Err(invalid(format!("color must be #RRGGBB, not {:?}", label.color)));
+        }
+        Ok(())
+    }
+
+    fn in_use(_: &Book, _: &Label) -> Option<String> {
+        None
+    }
+
+    async fn show(_: &Registry, label: &Label, project: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+        Ok(Self::answer(label, project))
+    }
+
+    fn property<'a>(label: &'a Label, key: &str) -> Option<ItemProperty<'a>> {
+        Some(match key {
+            "id" | "ID" => ItemProperty::Number(label.id.into()),
+            "name" | "Name" => ItemProperty::Text(&label.name),
+            "description" | "Description" => ItemProperty::Text(&label.description),
+            "color" | "Color" => ItemProperty::Text(&label.color),
+            "creation_time" | "CreationTime" => ItemProperty::Time(label.created),
+            "update_time" | "UpdateTime" => ItemProperty::Time(label.updated),
+            _ => return None,
+        })
+    }
+
+    fn requested_scope(change: &LabelReq) -> (Option<&str>, Option<i64>) {
+        (change.scope.as_deref(), change.project_id)
+    }
+
+    async fn before_delete(
+        registry: &Registry,
+        permit: &GovernedPermit,
+        label: &Label,
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
+        let act = registry.act(permit.actor(), request);
+        let batch =
+            |draft: &mut Draft<'_>| permit.recheck(draft.book).map(|()| draft.forget_places_of(label.id, BATCH));
+        while registry.directory.change(&act, batch).await? > 0 {}
+        Ok(())
+    }
+}
+
+impl LabelKind {
+    /// A label as the API shows it, also within an artifact. `project` is the id of its project.
+    #[must_use]
+    pub fn answer(label: &Label, project: Option<u32>) -> wire::content::Label {
+        wire::content::Label {
+            id: label.id.into(),
+            name: label.name.clone(),
+            description: label.description.clone(),
+            color: label.color.clone(),
+            scope: if project.is_some() { "p" } else { "g" }.into(),
+            project_id: project.map_or(0, i64::from),
+            creation_time: wire::time(label.created),
+            update_time: wire::time(label.updated),
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Governed kinds: things that administrators list, create, change and delete. A kind is one file that implements
+//! [`Governed`], and one line in the list below. Its routes, commands, section of `apply` and reference pages follow from
+//! that; see `docs/extending.md`. No state.
+// A kind that is missing from the list is dead code.
+#![deny(dead_code)]
+
+mod operations;
+mod spec;
+
+use std::collections::BTreeMap;
+use std::future::{Future, ready};
+use std::sync::Arc;
+
+use protocol::Timestamp;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Registry;
+use crate::directory::{Book, DirectoryError, StoredItem};
+use storage::secrets::SecretSlot;
+
+pub use operations::{GovernedError, GovernedPermit};
+pub use spec::{FieldInput, FieldSpec, ItemPreset, KindAccess, KindCommands, KindRoutes, KindSpec, OperationSpec};
+
+macro_rules! kinds {
+    ($($module:ident::$kind:ident,)+) => {
+        $(pub use $module::$kind;)+
+
+        /// The descriptions of all governed kinds.
+        pub const GOVERNED_KINDS: &[&KindSpec] = &[$($kind::SPEC,)+];
+
+        /// Calls the visitor with the type of every governed kind.
+        pub fn visit_kinds(visitor: &mut impl KindVisitor) {
+            $(visitor.visit::<$kind>();)+
+        }
+    };
+}
+
+// The `mod` lines stand outside the macro, where rustfmt finds them.
+mod label;
+mod quota;
+mod role;
+mod upstream;
+
+kinds! {
+    quota::QuotaKind,
+    label::LabelKind,
+    upstream::UpstreamKind,
+    role::RoleKind,
+}
+
+pub use upstream::UpstreamLogin;
+
+/// Does something for each kind, with its types.
+pub trait KindVisitor {
+    /// Called once for each kind.
+    fn visit<K: Governed>(&mut self);
+}
+
+/// A governed kind. Everything that is unsafe to forget has no default.
+pub trait Governed: Sized + 'static {
+    /// Its names, permission, limit, routes and commands.
+    const SPEC: &'static KindSpec;
+    /// Its secret, if it has one. The secret is no part of [`Governed::Item`], so it reaches no record or audit line.
+    const SECRET: Option<SecretRules<Self>>;
+    /// Whether an update that changes nothing is written and audited all the same.
+    const WRITES_UNCHANGED: bool = true;
+
+    /// What is stored. Other sites and the audit log see all of it.
+    type Item: StoredItem;
+    /// The body that creates an item.
+    type Create: DeserializeOwned + JsonSchema + Into<Self::Change> + Send;
+    /// The body that updates an item.
+    type Update: DeserializeOwned + JsonSchema + Into<Self::Change> + Send;
+    /// What either body asks for. Usually the three are one type.
+    type Change: Send + Sync;
+    /// An item as the API shows it.
+    type Answer: Serialize + JsonSchema + Send;
+
+    /// Applies a request to an item and checks the result. A new item starts as its default, with id 0.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`] with the rule that is broken.
+    fn apply(change: &Self::Change, item: &mut Self::Item) -> Result<(), DirectoryError>;
+
+    /// Why an item can't be deleted now; `None` if it can.
+    fn in_use(book: &Book, item: &Self::Item) -> Option<String>;
+
+    /// The answer for an item. `project` is the id of the project it is listed in.
+    fn show(
+        registry: &Registry,
+        item: &Self::Item,
+        project: Option<u32>,
+    ) -> impl Future<Output = Result<Self::Answer, DirectoryError>> + Send;
+
+    /// The value of a key of `q` and `sort`. Unknown keys are ignored.
+    fn property<'a>(item: &'a Self::Item, key: &str) -> Option<ItemProperty<'a>>;
+
+    /// Whether two names count as the same. Names are unique within a project, or within the system.
+    fn same_name(one: &str, other: &str) -> bool {
+        one == other
+    }
+
+    /// The name of the built-in item with this id. Built-in items can't be changed or deleted.
+    fn built_in(_id: u32) -> Option<&'static str> {
+        None
+    }
+
+    /// `scope` and `project_id` of a request, for [`KindAccess::SystemOrProject`].
+    fn requested_scope(_change: &Self::Change) -> (Option<&str>, Option<i64>) {
+        (None, None)
+    }
+
+    /// Narrows a list by the [`KindRoutes::filters`] of a request.
+    fn select(
+        _registry: &Registry,
+        items: &mut Vec<Self::Item>,
+        filters: &ListFilters<'_>,
+    ) -> impl Future<Output = Result<(), DirectoryError>> + Send {
+        if let Some(part) = filters.get("name").map(|part| part.to_lowercase()) {
+            items.retain(|item| item.name().to_lowercase().contains(&part));
+        }
+        ready(Ok(()))
+    }
+
+    /// Runs before an item is created or updated, outside the transaction.
+    fn before_save(
+        _registry: &Registry,
+        _old: Option<&Self::Item>,
+        _change: &mut Self::Change,
+    ) -> impl Future<Output = ()> + Send {
+        ready(())
+    }
+
+    /// Runs before an item is deleted, outside the transaction.
+    fn before_delete(
+        _registry: &Registry,
+        _permit: &GovernedPermit,
+        _item: &Self::Item,
+        _request: &Arc<str>,
+    ) -> impl Future<Output = Result<(), DirectoryError>> + Send {
+        ready(Ok(()))
+    }
+
+    /// Runs after this node has created, updated or deleted an item.
+    fn after_change(_registry: &Registry, _id: u32) {}
+}
+
+/// The parameters of a list request that are set, by name.
+pub type ListFilters<'a> = BTreeMap<&'static str, &'a str>;
+
+/// A value by which lists are filtered and sorted.
+#[derive(Clone, Copy, Debug)]
+pub enum ItemProperty<'a> {
+    /// Text.
+    Text(&'a str),
+    /// A number.
+    Number(i64),
+    /// True or false.
+    Flag(bool),
+    /// A time.
+    Time(Timestamp),
+}
+
+/// How a kind keeps a secret. It is sealed, stays on this node, and is written and deleted in one transaction with its item.
+#[derive(Debug)]
+pub struct SecretRules<K: Governed> {
+    /// The purpose among the secrets of the site, such as `upstream-login`.
+    pub purpose: &'static str,
+    /// When the item was created. With the id it names the secret, so that no later item inherits it.
+    pub created: fn(&K::Item) -> Timestamp,
+    /// The address the secret is sent to. When the address changes, the secret is dropped.
+    pub bound_to: fn(&K::Item) -> String,
+    /// What a request does to the secret.
+    pub change: fn(SecretContext<'_, K>) -> Result<SecretChange, DirectoryError>,
+}
+
+impl<K: Governed> SecretRules<K> {
+    fn slot(&self, item: &K::Item) -> SecretSlot {
+        let name = format!("{}.{}", (self.created)(item).0, item.id());
+        SecretSlot::new(self.purpose, &name).bound_to((self.bound_to)(item))
+    }
+}
+
+/// What [`SecretRules::change`] decides on.
+pub struct SecretContext<'a, K: Governed> {
+    /// The request.
+    pub change: &'a K::Change,
+    /// The item before it.
+    pub old: Option<&'a K::Item>,
+    /// The item after it.
+    pub new: &'a K::Item,
+    /// The stored secret, unless the address has changed.
+    pub stored: Option<&'a [u8]>,
+}
+
+/// What happens to the secret of an item.
+pub enum SecretChange {
+    /// It stays, unless the address has changed.
+    Keep,
+    /// It is removed.
+    Remove,
+    /// It is replaced.
+    Set(Vec<u8>),
+}
+
+/// Shown in place of a secret. A client that sends it back leaves the secret unchanged.
+const SECRET_MASK: &str = "*****";
+
+/// Sets a field if the request has a value for it.
+fn assign<T: Clone>(field: &mut T, requested: &Option<T>) {
+    if let Some(value) = requested {
+        field.clone_from(value);
+    }
+}
+
+fn invalid(rule: impl Into<String>) -> DirectoryError {
+    DirectoryError::Invalid(rule.into())
+}

@@ -1,0 +1,259 @@
+//! List, read, save and delete for any governed kind: the permit, unique names, the limit and the secret. No state.
+
+use std::sync::Arc;
+
+use protocol::record::ScopeId;
+
+use super::{Governed, KindAccess, KindSpec, ListFilters, SecretChange, SecretContext, invalid};
+use crate::auth::Actor;
+use crate::directory::{Book, DirectoryError, Draft, ProjectEntry, StoredItem};
+use crate::policy::{AdminPermit, Permission, ProjectPermit, SystemPermit, Verb};
+use crate::registry::Registry;
+use crate::registry::projects::{still, still_administers};
+use storage::Store;
+use storage::meta::MetaError;
+
+/// Why an item was not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum GovernedError {
+    /// The item is built in.
+    #[error("{0} is built in and can't be changed or deleted")]
+    BuiltIn(&'static str),
+    /// Any other reason.
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+}
+
+/// The right to one operation on the items of the system, or of one project.
+#[derive(Debug)]
+pub enum GovernedPermit {
+    /// Any account. It is enough only for what every account may read.
+    Account(Actor),
+    /// A system administrator.
+    Administrator(AdminPermit),
+    /// A system permission.
+    System(SystemPermit),
+    /// A permission in a project.
+    Project(ProjectPermit),
+}
+
+impl GovernedPermit {
+    /// The project it is for.
+    #[must_use]
+    pub const fn project(&self) -> Option<&Arc<ProjectEntry>> {
+        if let Self::Project(permit) = self { Some(permit.project()) } else { None }
+    }
+
+    pub(super) const fn actor(&self) -> &Actor {
+        match self {
+            Self::Account(actor) => actor,
+            Self::Administrator(permit) => permit.actor(),
+            Self::System(permit) => permit.actor(),
+            Self::Project(permit) => permit.actor(),
+        }
+    }
+
+    /// The scope of the permit, if it is the one that this operation needs.
+    fn scope_for(&self, spec: &KindSpec, verb: Verb) -> Result<Option<ScopeId>, DirectoryError> {
+        let fits = match (self, spec.access) {
+            (Self::Account(_), access) => access.is_open_to_accounts(verb),
+            (Self::Administrator(_), KindAccess::Administrator) => true,
+            (Self::System(permit), KindAccess::System(resource) | KindAccess::SystemOrProject(resource)) => {
+                permit.permission() == Permission::new(resource, verb)
+            }
+            (Self::Project(permit), KindAccess::Project(resource) | KindAccess::SystemOrProject(resource)) => {
+                permit.permission() == Permission::new(resource, verb)
+            }
+            (_, _) => false,
+        };
+        if !fits {
+            return Err(DirectoryError::Refused(format!("this account may not {verb} a {}", spec.noun)));
+        }
+        Ok(self.project().map(|project| project.scope))
+    }
+
+    /// Checks the permit again before a write: rights may have changed since it was issued.
+    pub(super) fn recheck(&self, book: &Book) -> Result<(), DirectoryError> {
+        match self {
+            Self::Account(_) | Self::System(_) => Ok(()),
+            Self::Administrator(permit) => still_administers(book, permit),
+            Self::Project(permit) => still(book, permit),
+        }
+    }
+}
+
+impl KindAccess {
+    /// Whether every account may do this with the items of the system.
+    #[must_use]
+    pub const fn is_open_to_accounts(self, verb: Verb) -> bool {
+        matches!((self, verb), (Self::Administrator, Verb::List | Verb::Read) | (Self::SystemOrProject(_), Verb::List))
+    }
+}
+
+/// The secret that this node keeps for an item at its present address.
+pub(super) async fn secret_of<K: Governed>(store: &Store, item: &K::Item) -> Result<Option<Vec<u8>>, MetaError> {
+    let Some(slot) = K::SECRET.map(|rules| rules.slot(item)) else { return Ok(None) };
+    store.secrets().get(&slot).await
+}
+
+fn existing<K: Governed>(book: &Book, scope: Option<ScopeId>, id: u32) -> Result<K::Item, DirectoryError> {
+    K::Item::get(book, scope, id).ok_or(DirectoryError::Absent(K::SPEC.noun))
+}
+
+fn refuse_built_in<K: Governed>(id: u32) -> Result<(), GovernedError> {
+    K::built_in(id).map_or(Ok(()), |name| Err(GovernedError::BuiltIn(name)))
+}
+
+/// Refuses a name that is taken, and one item too many.
+fn check_among_others<K: Governed>(
+    book: &Book,
+    scope: Option<ScopeId>,
+    old: Option<&K::Item>,
+    new: &K::Item,
+) -> Result<(), DirectoryError> {
+    if old.is_some_and(|old| old.name() == new.name()) {
+        return Ok(());
+    }
+    let KindSpec { noun, limit, .. } = *K::SPEC;
+    let mut others = K::Item::all(book, scope);
+    others.retain(|other| other.id() != new.id() && K::built_in(other.id()).is_none());
+    if others.iter().any(|other| K::same_name(other.name(), new.name())) {
+        return Err(DirectoryError::Exists(format!("{noun} {}", new.name())));
+    }
+    if old.is_none() && others.len() >= limit {
+        return Err(DirectoryError::Refused(format!("the limit of {limit} is reached: delete another {noun} first")));
+    }
+    Ok(())
+}
+
+impl Registry {
+    /// Where the item with this id lives, which decides the permit it needs: in a project, or (`Some(None)`) in the system.
+    #[must_use]
+    pub fn project_of_item(&self, spec: &KindSpec, id: u32) -> Option<Option<Arc<ProjectEntry>>> {
+        self.directory.read(|book| {
+            let project =
+                |scope: Option<ScopeId>| scope.map_or(Some(None), |scope| book.project_of(&scope).cloned().map(Some));
+            book.items().scopes_of(spec.record, id).find_map(project)
+        })
+    }
+
+    /// The items in the scope of the permit.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn items<K: Governed>(
+        &self,
+        permit: &GovernedPermit,
+        filters: &ListFilters<'_>,
+    ) -> Result<Vec<K::Item>, DirectoryError> {
+        const { assert!(K::SPEC.record.0 == K::Item::KIND.0, "a kind's spec names another record than its item") };
+        let scope = permit.scope_for(K::SPEC, Verb::List)?;
+        let mut items = self.directory.read(|book| K::Item::all(book, scope));
+        K::select(self, &mut items, filters).await?;
+        Ok(items)
+    }
+
+    /// One item.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`], also for an item outside the scope of the permit.
+    pub fn item<K: Governed>(&self, permit: &GovernedPermit, id: u32) -> Result<K::Item, DirectoryError> {
+        let scope = permit.scope_for(K::SPEC, Verb::Read)?;
+        self.directory.read(|book| existing::<K>(book, scope, id))
+    }
+
+    /// Updates the item with this id, or creates one. Returns its id.
+    ///
+    /// # Errors
+    /// [`GovernedError`].
+    pub async fn save_item<K: Governed>(
+        &self,
+        permit: &GovernedPermit,
+        id: Option<u32>,
+        mut change: K::Change,
+        request: &Arc<str>,
+    ) -> Result<u32, GovernedError> {
+        let scope = permit.scope_for(K::SPEC, if id.is_some() { Verb::Update } else { Verb::Create })?;
+        id.map_or(Ok(()), refuse_built_in::<K>)?;
+        // An unknown id is refused only in the transaction: a site that forwards changes may not have the item yet.
+        let seen = self.directory.read(|book| K::Item::get(book, scope, id?));
+        K::before_save(self, seen.as_ref(), &mut change).await;
+        let stored = match &seen {
+            Some(seen) => secret_of::<K>(&self.store, seen).await.map_err(DirectoryError::from)?,
+            None => None,
+        };
+        let decide = |draft: &mut Draft<'_>| {
+            permit.recheck(draft.book)?;
+            let old = id.map(|id| existing::<K>(draft.book, scope, id)).transpose()?;
+            let old = old.as_ref();
+            let mut new = old.cloned().unwrap_or_default();
+            K::apply(&change, &mut new)?;
+            check_among_others::<K>(draft.book, scope, old, &new)?;
+            if K::WRITES_UNCHANGED || old != Some(&new) {
+                new = draft.save_item(scope, old, new)?;
+            }
+            let context = SecretContext::<K> { change: &change, old, new: &new, stored: stored.as_deref() };
+            self.save_secret(draft, seen.as_ref(), context).map(|()| new.id())
+        };
+        let id = self.directory.change(&self.act(permit.actor(), request), decide).await?;
+        K::after_change(self, id);
+        Ok(id)
+    }
+
+    /// Adds the change of the secret to a draft. `seen` is the item for which the stored secret was opened.
+    fn save_secret<K: Governed>(
+        &self,
+        draft: &mut Draft<'_>,
+        seen: Option<&K::Item>,
+        context: SecretContext<'_, K>,
+    ) -> Result<(), DirectoryError> {
+        let Some(rules) = K::SECRET else { return Ok(()) };
+        let (old_slot, slot) = (context.old.map(|old| rules.slot(old)), rules.slot(context.new));
+        if seen.map(|seen| rules.slot(seen)) != old_slot {
+            return Err(DirectoryError::Contended);
+        }
+        let same_address = old_slot.as_ref() == Some(&slot);
+        let stored = context.stored.filter(|_| same_address);
+        match (rules.change)(SecretContext { stored, ..context })? {
+            SecretChange::Keep if same_address => {}
+            SecretChange::Keep | SecretChange::Remove => draft.write_secret(slot.removal()),
+            SecretChange::Set(secret) => {
+                let sealed = self.store.secrets().seal(&*self.entropy, &slot, &secret);
+                draft.write_secret(sealed.map_err(|error| invalid(error.to_string()))?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes an item and its secret. The id is never used again.
+    ///
+    /// # Errors
+    /// [`GovernedError`].
+    pub async fn delete_item<K: Governed>(
+        &self,
+        permit: &GovernedPermit,
+        id: u32,
+        request: &Arc<str>,
+    ) -> Result<(), GovernedError> {
+        let scope = permit.scope_for(K::SPEC, Verb::Delete)?;
+        refuse_built_in::<K>(id)?;
+        if let Some(item) = self.directory.read(|book| K::Item::get(book, scope, id)) {
+            K::before_delete(self, permit, &item, request).await?;
+        }
+        let decide = |draft: &mut Draft<'_>| {
+            permit.recheck(draft.book)?;
+            let item = existing::<K>(draft.book, scope, id)?;
+            if let Some(reason) = K::in_use(draft.book, &item) {
+                return Err(DirectoryError::InUse(reason));
+            }
+            if let Some(rules) = K::SECRET {
+                draft.write_secret(rules.slot(&item).removal());
+            }
+            draft.remove_item(scope, &item);
+            Ok(())
+        };
+        self.directory.change(&self.act(permit.actor(), request), decide).await?;
+        K::after_change(self, id);
+        Ok(())
+    }
+}

@@ -1,0 +1,220 @@
+//! Storage quotas. Every project has exactly one, under the project's id. The store enforces it when a manifest is pushed.
+
+use std::collections::BTreeMap;
+
+use protocol::record::governed::Quota;
+use protocol::record::value::Value;
+use protocol::record::{Kind, RecordKey, ScopeId};
+use protocol::{ProjectName, Timestamp};
+use serde_json::json;
+use wire::system::QuotaUpdateReq;
+
+use super::{Governed, ItemProperty, KindAccess, KindRoutes, KindSpec, ListFilters, SecretRules, invalid};
+use crate::directory::{Book, DirectoryError, ProjectEntry, StoredItem};
+use crate::policy::Resource;
+use crate::registry::Registry;
+
+/// The only resource that is counted, in bytes.
+const STORAGE: &str = "storage";
+
+/// Storage quotas.
+#[derive(Debug)]
+pub struct QuotaKind;
+
+/// The quota of a project, with what the API shows of the project.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ProjectQuota {
+    id: u32,
+    project: Option<(ProjectName, ScopeId)>,
+    /// The id is 0 when the account no longer exists.
+    owner: (u32, String),
+    created: Timestamp,
+    /// What was set for this project.
+    set: Option<Quota>,
+    /// What was set, or else the default for all projects.
+    limit: Option<u64>,
+    /// Filled in only when a list is sorted by it.
+    used: u64,
+}
+
+impl Governed for QuotaKind {
+    const SPEC: &'static KindSpec = &KindSpec {
+        record: Kind::QUOTA,
+        noun: "quota",
+        access: KindAccess::System(Resource::Quota),
+        limit: 1,
+        routes: KindRoutes {
+            path: "/quotas/{id}",
+            tag: "quota",
+            filters: &["reference", "reference_id", "sort"],
+            list: ("listQuotas", "List the storage limit and usage of each project."),
+            create: None,
+            get: ("getQuota", "Show the storage limit and usage of a project."),
+            update: ("updateQuota", "Change the storage limit of a project."),
+            delete: None,
+        },
+        // On the command line and in `apply`, the quota is a setting of its project.
+        commands: None,
+        example: r#"{"hard": {"storage": 1073741824}}"#,
+    };
+    const SECRET: Option<SecretRules<Self>> = None;
+
+    type Item = ProjectQuota;
+    type Create = QuotaUpdateReq;
+    type Update = QuotaUpdateReq;
+    type Change = QuotaUpdateReq;
+    type Answer = wire::system::Quota;
+
+    fn apply(change: &QuotaUpdateReq, quota: &mut ProjectQuota) -> Result<(), DirectoryError> {
+        let bytes = change.hard.as_ref().filter(|hard| hard.len() == 1).and_then(|hard| hard.get(STORAGE));
+        let bytes = bytes.ok_or_else(|| invalid("hard must have the key storage and no other"))?;
+        quota.set.get_or_insert_default().bytes = Self::read_limit(*bytes)?;
+        Ok(())
+    }
+
+    fn in_use(_: &Book, _: &ProjectQuota) -> Option<String> {
+        Some("a quota is deleted with its project".into())
+    }
+
+    async fn show(registry: &Registry, quota: &ProjectQuota, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+        let storage = |bytes: i64| BTreeMap::from([(STORAGE.to_owned(), bytes)]);
+        let reference = [
+            ("id", json!(quota.id)),
+            ("name", json!(quota.name())),
+            ("owner_id", json!(quota.owner.0)),
+            ("owner_name", json!(quota.owner.1)),
+        ];
+        Ok(wire::system::Quota {
+            id: quota.id.into(),
+            reference: reference.map(|(key, value)| (key.to_owned(), value)).into(),
+            hard: storage(Self::shown_limit(quota.limit)),
+            used: storage(wire::number(quota.usage(registry).await?)),
+            creation_time: wire::time(quota.created),
+            update_time: wire::time(quota.updated()),
+        })
+    }
+
+    fn property<'a>(quota: &'a ProjectQuota, key: &str) -> Option<ItemProperty<'a>> {
+        Some(match key {
+            "id" => ItemProperty::Number(quota.id.into()),
+            "hard.storage" => ItemProperty::Number(Self::shown_limit(quota.limit)),
+            "used.storage" => ItemProperty::Number(wire::number(quota.used)),
+            "creation_time" => ItemProperty::Time(quota.created),
+            "update_time" => ItemProperty::Time(quota.updated()),
+            _ => return None,
+        })
+    }
+
+    async fn select(
+        registry: &Registry,
+        quotas: &mut Vec<ProjectQuota>,
+        filters: &ListFilters<'_>,
+    ) -> Result<(), DirectoryError> {
+        let accepts = |key: &str, value: &str| filters.get(key).is_none_or(|wanted| *wanted == value);
+        quotas.retain(|quota| accepts("reference", "project") && accepts("reference_id", &quota.id.to_string()));
+        if filters.get("sort").is_some_and(|keys| keys.contains("used.storage")) {
+            for quota in quotas {
+                quota.used = quota.usage(registry).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl QuotaKind {
+    /// Reads a storage limit of the API, where -1 means no limit.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`] for 0 and other negative numbers.
+    pub fn read_limit(bytes: i64) -> Result<Option<u64>, DirectoryError> {
+        match bytes {
+            -1 => Ok(None),
+            1.. => Ok(Some(bytes.unsigned_abs())),
+            _ => Err(invalid("a storage limit must be a number of bytes above 0, or -1 for no limit")),
+        }
+    }
+
+    /// A storage limit as the API shows it.
+    #[must_use]
+    pub fn shown_limit(bytes: Option<u64>) -> i64 {
+        bytes.map_or(-1, wire::number)
+    }
+}
+
+fn limit_of(book: &Book, set: Option<Quota>) -> Option<u64> {
+    let default = || book.configured_number("storage_per_project").and_then(|bytes| u64::try_from(bytes).ok());
+    set.map_or_else(default, |quota| quota.bytes)
+}
+
+impl Registry {
+    /// The storage limit that is enforced for a project, in bytes.
+    #[must_use]
+    pub fn quota_of(&self, name: &ProjectName) -> Option<u64> {
+        self.directory.read(|book| {
+            let limit = limit_of(book, book.project(name).and_then(|project| book.quota(&project.scope)));
+            limit.filter(|_| book.configured_flag("quota_per_project_enable") != Some(false))
+        })
+    }
+}
+
+impl ProjectQuota {
+    fn of(book: &Book, project: &ProjectEntry) -> Self {
+        let set = book.quota(&project.scope);
+        Self {
+            id: project.settings.id,
+            project: Some((project.name.clone(), project.scope)),
+            owner: (book.owner_of(project).map_or(0, |owner| owner.is.id), project.settings.owner.clone()),
+            created: project.settings.created,
+            set,
+            limit: limit_of(book, set),
+            used: 0,
+        }
+    }
+
+    fn updated(&self) -> Timestamp {
+        self.set.map_or(self.created, |set| set.updated)
+    }
+
+    async fn usage(&self, registry: &Registry) -> Result<u64, DirectoryError> {
+        let Some((name, _)) = &self.project else { return Ok(0) };
+        Ok(registry.store.meta().project_totals(name).await?.bytes)
+    }
+}
+
+impl StoredItem for ProjectQuota {
+    const KIND: Kind = Kind::QUOTA;
+
+    fn id(&self) -> u32 {
+        self.id
+    }
+
+    fn name(&self) -> &str {
+        self.project.as_ref().map_or("", |(name, _)| name.as_str())
+    }
+
+    fn all(book: &Book, _: Option<ScopeId>) -> Vec<Self> {
+        let mut all: Vec<_> = book.projects().map(|project| Self::of(book, project)).collect();
+        all.sort_unstable_by_key(|quota| quota.id);
+        all
+    }
+
+    fn get(book: &Book, _: Option<ScopeId>, id: u32) -> Option<Self> {
+        book.project_by_id(id).map(|project| Self::of(book, project))
+    }
+
+    fn stamp(&mut self, _: Option<u32>, now: Timestamp) {
+        self.set.get_or_insert_default().updated = now;
+    }
+
+    fn record(&self) -> (RecordKey, Value) {
+        (RecordKey::single(), Value::Quota(self.set.unwrap_or_default()))
+    }
+
+    fn record_scope(&self) -> Option<ScopeId> {
+        self.project.as_ref().map(|(_, scope)| *scope)
+    }
+
+    fn audited(&self) -> serde_json::Value {
+        json!(self.set.unwrap_or_default())
+    }
+}

@@ -1,0 +1,174 @@
+//! Roles: the built-in ones, and custom sets of permissions. The name of a role is the key of its record.
+
+use protocol::Timestamp;
+use protocol::record::governed::CustomRole;
+use protocol::record::value::Value;
+use protocol::record::{Kind, RecordKey, ScopeId};
+use wire::mesh::{PairReq, RoleReq};
+use wire::people::PermissionPair;
+
+use super::FieldInput::{Permissions, Text};
+use super::{FieldSpec, Governed, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, invalid};
+use crate::directory::{Book, DirectoryError, Named, StoredItem, Wording};
+use crate::policy::Permission;
+use crate::policy::roles::{PROJECT_VOCABULARY, ROLES, role_name, role_permissions};
+use crate::registry::Registry;
+
+/// Roles.
+#[derive(Debug)]
+pub struct RoleKind;
+
+type NamedRole = Named<CustomRole>;
+
+impl Governed for RoleKind {
+    const SPEC: &'static KindSpec = &KindSpec {
+        record: Kind::ROLE,
+        noun: "role",
+        access: KindAccess::Administrator,
+        limit: 1000,
+        routes: KindRoutes {
+            path: "/mesh/roles/{role_id}",
+            tag: "mesh",
+            filters: &[],
+            list: ("listRoles", "List built-in and custom roles."),
+            create: Some(("createRole", "Create a role.")),
+            get: ("getRole", "Show a role and its permissions."),
+            update: ("updateRole", "Change a role."),
+            delete: Some(("deleteRole", "Delete a role that no member has.")),
+        },
+        commands: Some(KindCommands {
+            word: "role",
+            section: "roles",
+            about: "Manage roles: what the members of a project may do",
+            columns: &[("NAME", "/name"), ("BUILT IN", "/built_in"), ("ID", "/id"), ("DESCRIPTION", "/description")],
+            fields: &[
+                FieldSpec::new("permissions", Permissions, "All permissions of the role, such as repository:pull")
+                    .flag("permission")
+                    .required(),
+                FieldSpec::new("description", Text("TEXT"), "Description"),
+            ],
+            sends_whole: true,
+            presets: None,
+            ping: None,
+        }),
+        example: r#"{"name": "example-role", "permissions": [{"resource": "tag", "action": "list"}]}"#,
+    };
+    const SECRET: Option<SecretRules<Self>> = None;
+
+    type Item = NamedRole;
+    type Create = RoleReq;
+    type Update = RoleReq;
+    type Change = RoleReq;
+    type Answer = wire::mesh::Role;
+
+    fn apply(change: &RoleReq, role: &mut NamedRole) -> Result<(), DirectoryError> {
+        match change.name.as_deref() {
+            Some(name) if role.is.id == 0 => role.name = name.into(),
+            Some(name) if *name != *role.name => return Err(invalid("a role can't be renamed")),
+            Some(_) | None => {}
+        }
+        role.is.description = change.description.clone().unwrap_or_default();
+        role.is.permissions = change.permissions.iter().flatten().map(permission).collect::<Result<_, _>>()?;
+        let good: fn(char) -> bool = |c| c.is_ascii_alphanumeric() || "._- ".contains(c);
+        let has = "letters, digits, spaces, . _ -";
+        Wording { good, has, ..Wording::name("a role's name", 128) }.check(&role.name)?;
+        Wording::text("a role's description", 1024).check(&role.is.description)?;
+        if ROLES.into_iter().filter_map(role_name).any(|name| Self::same_name(name, &role.name)) {
+            return Err(invalid(format!("{} is the name of a built-in role", role.name)));
+        }
+        if role.is.permissions.is_empty() {
+            return Err(invalid("a role needs at least one permission"));
+        }
+        Ok(())
+    }
+
+    fn in_use(book: &Book, role: &NamedRole) -> Option<String> {
+        let members = book.projects().flat_map(|project| book.members(&project.scope));
+        let count = members.filter(|(_, member)| member.roles.contains(&role.is.id)).count();
+        (count > 0).then(|| format!("{count} members have this role: give them another role first"))
+    }
+
+    async fn show(_: &Registry, role: &NamedRole, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+        let built_in = role_name(role.is.id).is_some();
+        let words = role.is.permissions.iter().filter_map(|word| word.split_once(':'));
+        let custom = words.filter_map(|(resource, action)| Permission::from_words(resource, action));
+        let pair =
+            |one: Permission| PermissionPair { resource: one.resource.to_string(), action: one.action.to_string() };
+        let time = |at| if built_in { wire::Time::NEVER } else { wire::time(at) };
+        Ok(wire::mesh::Role {
+            id: role.is.id.into(),
+            name: role.name.to_string(),
+            description: role.is.description.clone(),
+            built_in,
+            permissions: role_permissions(role.is.id).iter().copied().chain(custom).map(pair).collect(),
+            creation_time: time(role.is.created),
+            update_time: time(role.is.updated),
+        })
+    }
+
+    fn property<'a>(role: &'a NamedRole, key: &str) -> Option<ItemProperty<'a>> {
+        Some(match key {
+            "id" => ItemProperty::Number(role.is.id.into()),
+            "name" => ItemProperty::Text(&role.name),
+            "built_in" => ItemProperty::Flag(role_name(role.is.id).is_some()),
+            _ => return None,
+        })
+    }
+
+    fn same_name(one: &str, other: &str) -> bool {
+        one.eq_ignore_ascii_case(other)
+    }
+
+    fn built_in(id: u32) -> Option<&'static str> {
+        role_name(id)
+    }
+}
+
+/// A permission as it is stored. A role may have those of project robots and of the built-in roles.
+fn permission(PairReq { resource, action }: &PairReq) -> Result<String, DirectoryError> {
+    let mut allowed = PROJECT_VOCABULARY.iter().chain(ROLES.into_iter().flat_map(role_permissions));
+    match Permission::from_words(resource, action) {
+        Some(permission) if allowed.any(|known| *known == permission) => Ok(permission.to_string()),
+        Some(permission) => Err(invalid(format!("a role can't have {permission}: it is not a project permission"))),
+        None => Err(invalid(format!("there is no permission {resource}:{action}"))),
+    }
+}
+
+fn built_in_role(id: u32) -> Option<NamedRole> {
+    Some(Named { name: role_name(id)?.into(), is: CustomRole { id, ..CustomRole::default() } })
+}
+
+impl StoredItem for NamedRole {
+    const KIND: Kind = Kind::ROLE;
+
+    fn id(&self) -> u32 {
+        self.is.id
+    }
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn all(book: &Book, _: Option<ScopeId>) -> Vec<Self> {
+        ROLES.into_iter().filter_map(built_in_role).chain(book.roles().map(|role| Self::clone(role))).collect()
+    }
+
+    fn get(book: &Book, _: Option<ScopeId>, id: u32) -> Option<Self> {
+        built_in_role(id).or_else(|| book.role_by_id(id).map(|role| Self::clone(role)))
+    }
+
+    fn stamp(&mut self, new_id: Option<u32>, now: Timestamp) {
+        if let Some(id) = new_id {
+            (self.is.id, self.is.created) = (id, now);
+        }
+        self.is.updated = now;
+    }
+
+    fn record(&self) -> (RecordKey, Value) {
+        (RecordKey::named(&self.name), Value::Role(self.is.clone()))
+    }
+
+    fn audited(&self) -> serde_json::Value {
+        serde_json::json!(self.is)
+    }
+}

@@ -1,0 +1,226 @@
+//! The description of a governed kind as constant data, read by the HTTP server and the command line.
+
+use std::cmp::Ordering;
+
+use protocol::record::Kind;
+use serde_json::Value;
+
+use crate::policy::Resource;
+
+/// Names, permission, limit, routes and commands of a kind.
+#[derive(Debug)]
+pub struct KindSpec {
+    /// The kind of its records. Its name is also the word of the audit log, as in `create_label`.
+    pub record: Kind,
+    /// What messages of the API call an item.
+    pub noun: &'static str,
+    /// Where items live, and who may use them.
+    pub access: KindAccess,
+    /// The most items in one project, or in the system.
+    pub limit: usize,
+    /// Its routes.
+    pub routes: KindRoutes,
+    /// Its commands and its section of `apply`. `None` for a kind that users see as a setting of something else.
+    pub commands: Option<KindCommands>,
+    /// A JSON body that creates an item, or updates one if none can be created. The tests of permissions and privacy use it.
+    /// A secret in it has the value `example-secret`.
+    pub example: &'static str,
+}
+
+impl KindSpec {
+    /// What the command line calls an item.
+    #[must_use]
+    pub const fn word(&self) -> &'static str {
+        if let Some(commands) = &self.commands { commands.word } else { self.noun }
+    }
+}
+
+impl PartialEq for KindSpec {
+    fn eq(&self, other: &Self) -> bool {
+        self.record == other.record
+    }
+}
+
+impl Eq for KindSpec {}
+
+impl PartialOrd for KindSpec {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// Older kinds come first, because a newer kind may refer to them.
+impl Ord for KindSpec {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.record.cmp(&other.record)
+    }
+}
+
+/// Where the items of a kind live, and who may use them. The verb of a permission follows from the operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KindAccess {
+    /// In the system. Every account reads them, and system administrators change them from any site.
+    Administrator,
+    /// In the system, with a system permission.
+    System(Resource),
+    /// In the project that the path names, with a permission in that project.
+    Project(Resource),
+    /// In either, chosen by `scope` and `project_id`. Every account may list those of the system.
+    SystemOrProject(Resource),
+}
+
+impl KindAccess {
+    /// Whether items can live in a project (`true`), or in the system (`false`).
+    #[must_use]
+    pub const fn lives(self, in_project: bool) -> bool {
+        match self {
+            Self::Administrator | Self::System(_) => !in_project,
+            Self::Project(_) => in_project,
+            Self::SystemOrProject(_) => true,
+        }
+    }
+}
+
+/// The OpenAPI id and the summary of an operation. The summary is also the help of its command.
+pub type OperationSpec = (&'static str, &'static str);
+
+/// The routes of a kind.
+#[derive(Debug)]
+pub struct KindRoutes {
+    /// The path of one item below `/api/v2.0`. It ends with the id, and has `{project_name_or_id}` for [`KindAccess::Project`].
+    pub path: &'static str,
+    /// The OpenAPI tag.
+    pub tag: &'static str,
+    /// Text parameters of the list. Every list also takes `q` and `sort`, unless `sort` is named here.
+    pub filters: &'static [&'static str],
+    /// Lists the items.
+    pub list: OperationSpec,
+    /// Creates an item.
+    pub create: Option<OperationSpec>,
+    /// Reads an item.
+    pub get: OperationSpec,
+    /// Updates an item.
+    pub update: OperationSpec,
+    /// Deletes an item.
+    pub delete: Option<OperationSpec>,
+}
+
+impl KindRoutes {
+    /// The path of the list.
+    #[must_use]
+    pub fn collection(&self) -> &'static str {
+        self.path.rsplit_once('/').map_or("", |(collection, _)| collection)
+    }
+
+    /// The path of the list, with a project filled in where the path names one.
+    #[must_use]
+    pub fn collection_in(&self, project: &str) -> String {
+        self.collection().replace("{project_name_or_id}", project)
+    }
+
+    /// The name of the path variable that holds the id.
+    #[must_use]
+    pub fn id_variable(&self) -> &'static str {
+        self.path.rsplit('/').next().unwrap_or_default().trim_matches(['{', '}'])
+    }
+}
+
+/// The commands of a kind, and its section of `apply`.
+#[derive(Debug)]
+pub struct KindCommands {
+    /// The command: `portolan WORD`, or `portolan project WORD PROJECT`.
+    pub word: &'static str,
+    /// The key of its section in a file for `apply`.
+    pub section: &'static str,
+    /// The help of the command.
+    pub about: &'static str,
+    /// The columns of `list`: heading and JSON pointer.
+    pub columns: &'static [(&'static str, &'static str)],
+    /// The fields besides the name.
+    pub fields: &'static [FieldSpec],
+    /// Whether an update must send the whole item rather than the changed fields.
+    pub sends_whole: bool,
+    /// Ready-made items, for `presets` and `--preset`.
+    pub presets: Option<fn() -> Vec<ItemPreset>>,
+    /// The help of `ping`, if the kind has a route `…/ping` that takes an id.
+    pub ping: Option<&'static str>,
+}
+
+/// A ready-made item.
+#[derive(Clone, Debug)]
+pub struct ItemPreset {
+    /// Its name.
+    pub name: &'static str,
+    /// What it is.
+    pub about: &'static str,
+    /// The fields it sets, as a JSON object.
+    pub fields: Value,
+}
+
+/// A field as users type it.
+#[derive(Clone, Copy, Debug)]
+pub struct FieldSpec {
+    /// Its key in requests, answers and files.
+    pub key: &'static str,
+    /// Its flag, without the dashes.
+    pub flag: &'static str,
+    /// What it holds.
+    pub input: FieldInput,
+    /// The help of the flag.
+    pub help: &'static str,
+    /// Whether `create` needs it.
+    pub required: bool,
+    /// For a field that is chosen once and can't be changed: its default.
+    pub fixed: Option<&'static str>,
+}
+
+impl FieldSpec {
+    pub(super) const fn new(key: &'static str, input: FieldInput, help: &'static str) -> Self {
+        Self { key, flag: key, input, help, required: false, fixed: None }
+    }
+
+    pub(super) const fn flag(self, flag: &'static str) -> Self {
+        Self { flag, ..self }
+    }
+
+    pub(super) const fn required(self) -> Self {
+        Self { required: true, ..self }
+    }
+
+    pub(super) const fn fixed(self, default: &'static str) -> Self {
+        Self { fixed: Some(default), ..self }
+    }
+}
+
+/// What a field holds. A text in a variant is the placeholder that the help shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FieldInput {
+    /// Text.
+    Text(&'static str),
+    /// A set of texts. The flag is repeated.
+    Set(&'static str),
+    /// Long text. The flag names a file.
+    TextFile,
+    /// True or false.
+    Switch,
+    /// A whole number.
+    Count,
+    /// A number of bytes. The flag takes units.
+    Bytes,
+    /// The address of a registry.
+    RegistryUrl,
+    /// A set of `RESOURCE:ACTION`.
+    Permissions,
+    /// A user name, with the password from `--secret-file` or a prompt, sent as Harbor's `credential`.
+    Login,
+    /// A secret. The flag names a file.
+    Secret,
+}
+
+impl FieldInput {
+    /// Whether it holds a secret. Files for `apply` can't have such a field.
+    #[must_use]
+    pub const fn is_secret(self) -> bool {
+        matches!(self, Self::Login | Self::Secret)
+    }
+}

@@ -1,0 +1,392 @@
+//! Upstreams: registries outside the mesh that proxy projects pull from. Harbor's API calls them registries.
+//!
+//! The login is the secret of this kind. It is used only with the URL, token hosts and certificate settings it was given
+//! for, so the right to edit an upstream does not reveal its password.
+
+use std::sync::Arc;
+
+use protocol::record::Kind;
+use protocol::record::governed::Upstream;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+use serde_json::json;
+use wire::registry::{RegistryChange, RegistryCredential, RegistryOurs, RegistryReq, RegistryUpdate};
+
+use super::FieldInput::{Bytes, Count, Login, RegistryUrl, Set, Switch, Text, TextFile};
+use super::operations::secret_of;
+use super::{
+    FieldSpec, Governed, GovernedPermit, ItemPreset, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
+    SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid,
+};
+use crate::auth::Secret;
+use crate::directory::{Book, DirectoryError, KINDS, PRESETS, Preset, Proxied, Wording, origin, stored_by_id};
+use crate::policy::{Resource, SystemPermit};
+use crate::proxy::Origin;
+use crate::registry::Registry;
+use crate::registry::mirror::Exposure;
+use storage::Store;
+use storage::meta::MetaError;
+
+/// The most token hosts of an upstream.
+const MAX_REALMS: usize = 16;
+/// The most bytes of certificates, so that they fit into a record.
+const MAX_CERTIFICATES: usize = 32 * 1024;
+/// The most bytes of user name and password together. Tokens of cloud registries are long.
+const MAX_LOGIN: usize = 16 * 1024;
+
+/// Upstream registries.
+#[derive(Debug)]
+pub struct UpstreamKind;
+
+stored_by_id!(Upstream, UPSTREAM);
+
+const FIELDS: &[FieldSpec] = &[
+    FieldSpec::new("url", RegistryUrl, "HOST, HOST:PORT or a URL (http:// for no TLS). Changing it removes the login")
+        .required(),
+    FieldSpec::new("type", Text("TYPE"), "Type of registry: docker-registry, harbor, aws-ecr, gitlab, …")
+        .fixed("docker-registry"),
+    FieldSpec::new("description", Text("TEXT"), "Description"),
+    FieldSpec::new("credential", Login, "User name at the upstream, stored on this node only; \"\" removes the login")
+        .flag("login"),
+    FieldSpec::new("realms", Set("HOST"), "Another host that may issue tokens for the upstream").flag("realm"),
+    FieldSpec::new("ca_certificate", TextFile, "PEM file with certificates to trust besides the system's")
+        .flag("certificates"),
+    FieldSpec::new("insecure", Switch, "Do not verify the upstream's certificate"),
+    FieldSpec::new("private_address", Switch, "Allow an address in a private network").flag("private-address"),
+    FieldSpec::new("public", Switch, "Let anyone pull the upstream's content through this node, without an account"),
+    FieldSpec::new("max_connections", Count, "Maximum open connections; 0 for no limit").flag("max-connections"),
+    FieldSpec::new("requests_per_minute", Count, "Maximum requests per minute; 0 for no limit")
+        .flag("requests-per-minute"),
+    FieldSpec::new("bytes_per_second", Bytes, "Maximum bytes per second, such as 10M; 0 for no limit")
+        .flag("bytes-per-second"),
+];
+
+impl Governed for UpstreamKind {
+    const SPEC: &'static KindSpec = &KindSpec {
+        record: Kind::UPSTREAM,
+        noun: "registry",
+        access: KindAccess::System(Resource::Registry),
+        limit: 1000,
+        routes: KindRoutes {
+            path: "/registries/{id}",
+            tag: "registry",
+            filters: &["name"],
+            list: ("listRegistries", "List upstream registries."),
+            create: Some(("createRegistry", "Add an upstream registry.")),
+            get: ("getRegistry", "Show an upstream registry."),
+            update: ("updateRegistry", "Change an upstream registry. Settings that are not given stay unchanged."),
+            delete: Some(("deleteRegistry", "Delete an upstream registry that no project uses.")),
+        },
+        commands: Some(KindCommands {
+            word: "upstream",
+            section: "upstreams",
+            about: "Manage upstreams: the registries that proxy projects pull from",
+            columns: &[
+                ("NAME", "/name"),
+                ("TYPE", "/type"),
+                ("URL", "/url"),
+                ("LOG IN AS", "/credential/access_key"),
+                ("PUBLIC", "/public"),
+                ("DESCRIPTION", "/description"),
+            ],
+            fields: FIELDS,
+            sends_whole: false,
+            presets: Some(presets),
+            ping: Some("Check that the node reaches an upstream and can log in"),
+        }),
+        example: r#"{"name": "example-upstream", "type": "harbor", "url": "https://registry.example",
+            "credential": {"access_key": "deck", "access_secret": "example-secret"}}"#,
+    };
+    const SECRET: Option<SecretRules<Self>> = Some(SecretRules {
+        purpose: "upstream-login",
+        created: |upstream| upstream.created,
+        bound_to: |upstream| format!("log in at {}", upstream.url),
+        change: change_login,
+    });
+    const WRITES_UNCHANGED: bool = false;
+
+    type Item = Upstream;
+    type Create = RegistryReq;
+    type Update = RegistryUpdate;
+    type Change = RegistryChange;
+    type Answer = wire::registry::Registry;
+
+    fn apply(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), DirectoryError> {
+        merge(change, upstream)?;
+        if upstream.id == 0 && change.ours.realms.is_none() {
+            // Harbor's clients can't send realms, so those of public registries are filled in.
+            let known = PRESETS.iter().filter(|preset| preset.url == upstream.url);
+            upstream.realms = known.flat_map(|preset| preset.realms).map(|realm| (*realm).to_owned()).collect();
+        }
+        check(upstream)
+    }
+
+    fn in_use(book: &Book, upstream: &Upstream) -> Option<String> {
+        // No names: the caller may not be allowed to see these projects.
+        let count =
+            book.projects().filter(|project| Proxied::upstreams_of(&project.settings).contains(&upstream.id)).count();
+        let (noun, them) = if count == 1 { ("project", "it") } else { ("projects", "them") };
+        let name = &upstream.name;
+        (count > 0)
+            .then(|| format!("{name} is used by {count} {noun}: delete {them}, or give {them} another registry first"))
+    }
+
+    async fn show(registry: &Registry, upstream: &Upstream, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+        let credential = registry.upstream_login(upstream).await?.map(|login| RegistryCredential {
+            kind: "basic".into(),
+            access_key: login.user,
+            access_secret: SECRET_MASK.into(),
+        });
+        let standing = registry.mirror.standings().into_iter().find(|(known, _)| known.id == upstream.id);
+        Ok(wire::registry::Registry {
+            id: upstream.id.into(),
+            name: upstream.name.clone(),
+            kind: upstream.kind.clone(),
+            url: upstream.url.clone(),
+            description: upstream.description.clone(),
+            credential,
+            insecure: upstream.insecure,
+            ca_certificate: (!upstream.certificates.is_empty()).then(|| upstream.certificates.clone()),
+            status: standing.map(|(_, how)| if how.resting { "unhealthy" } else { "healthy" }.to_owned()),
+            creation_time: wire::time(upstream.created),
+            update_time: wire::time(upstream.updated),
+            ours: RegistryOurs {
+                realms: (!upstream.realms.is_empty()).then(|| upstream.realms.iter().cloned().collect()),
+                private_address: upstream.private.then_some(true),
+                public: upstream.open.then_some(true),
+                max_connections: upstream.limits.connections,
+                requests_per_minute: upstream.limits.requests,
+                bytes_per_second: upstream.limits.bytes,
+            },
+        })
+    }
+
+    fn property<'a>(upstream: &'a Upstream, key: &str) -> Option<ItemProperty<'a>> {
+        Some(match key {
+            "id" | "ID" => ItemProperty::Number(upstream.id.into()),
+            "name" | "Name" => ItemProperty::Text(&upstream.name),
+            "type" | "Type" => ItemProperty::Text(&upstream.kind),
+            "url" | "URL" => ItemProperty::Text(&upstream.url),
+            "description" | "Description" => ItemProperty::Text(&upstream.description),
+            "insecure" | "Insecure" => ItemProperty::Flag(upstream.insecure),
+            "creation_time" | "CreationTime" => ItemProperty::Time(upstream.created),
+            "update_time" | "UpdateTime" => ItemProperty::Time(upstream.updated),
+            _ => return None,
+        })
+    }
+
+    async fn before_save(registry: &Registry, old: Option<&Upstream>, change: &mut RegistryChange) {
+        // Harbor's clients can't send `private_address`.
+        if change.ours.private_address.is_none() && moves_to_private_network(registry, old, change).await {
+            change.ours.private_address = Some(true);
+        }
+        if let Some(old) = old {
+            registry.mirror.settle_login(old).await;
+        }
+    }
+
+    async fn before_delete(
+        registry: &Registry,
+        _: &GovernedPermit,
+        upstream: &Upstream,
+        _: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
+        registry.mirror.settle_login(upstream).await;
+        Ok(())
+    }
+
+    fn after_change(registry: &Registry, id: u32) {
+        registry.mirror.close(id);
+    }
+}
+
+fn presets() -> Vec<ItemPreset> {
+    let item = |Preset { name, kind, url, realms, about }| ItemPreset {
+        name,
+        about,
+        fields: json!({ "type": kind, "url": url, "realms": realms }),
+    };
+    PRESETS.map(item).into()
+}
+
+/// Sets the requested fields, in the spelling in which they are stored.
+fn merge(change: &RegistryChange, upstream: &mut Upstream) -> Result<(), DirectoryError> {
+    let RegistryChange { name, kind, url, description, insecure, ca_certificate, credential, ours } = change;
+    let RegistryOurs { realms, private_address, public, max_connections, requests_per_minute, bytes_per_second } = ours;
+    if let Some(other) = credential.kind.as_deref().filter(|kind| !matches!(*kind, "" | "basic" | "secret")) {
+        return Err(invalid(format!("the type of credentials must be basic, not {}", other.escape_default())));
+    }
+    upstream.url = origin(url.as_ref().unwrap_or(&upstream.url))?;
+    assign(&mut upstream.name, name);
+    assign(&mut upstream.kind, kind);
+    assign(&mut upstream.description, description);
+    assign(&mut upstream.insecure, insecure);
+    assign(&mut upstream.certificates, &ca_certificate.as_ref().map(|pem| pem.trim().to_owned()));
+    assign(&mut upstream.private, private_address);
+    assign(&mut upstream.open, public);
+    if let Some(realms) = realms {
+        upstream.realms = realms.iter().map(|realm| realm.to_ascii_lowercase()).collect();
+    }
+    let limits = &mut upstream.limits;
+    limits.connections = max_connections.or(limits.connections).filter(|limit| *limit > 0);
+    limits.requests = requests_per_minute.or(limits.requests).filter(|limit| *limit > 0);
+    limits.bytes = bytes_per_second.or(limits.bytes).filter(|limit| *limit > 0);
+    Ok(())
+}
+
+fn check(Upstream { name, description, kind, realms, certificates, .. }: &Upstream) -> Result<(), DirectoryError> {
+    Wording::name("a registry's name", 128).check(name)?;
+    Wording::text("a registry's description", 1024).check(description)?;
+    if name.trim() != name {
+        return Err(invalid("a registry's name must not begin or end with a space"));
+    }
+    if !KINDS.iter().any(|(known, _)| known == kind) {
+        return Err(invalid(format!("a registry's type must be one of {}", KINDS.map(|(kind, _)| kind).join(", "))));
+    }
+    let is_host = |text: &String| !text.contains('/') && origin(&format!("https://{text}")).is_ok();
+    if realms.len() > MAX_REALMS || !realms.iter().all(is_host) {
+        return Err(invalid(format!("realms must be at most {MAX_REALMS} token hosts, each HOST or HOST:PORT")));
+    }
+    let mut pem = CertificateDer::pem_slice_iter(certificates.as_bytes()).peekable();
+    let is_pem = pem.peek().is_some() && pem.all(|certificate| certificate.is_ok());
+    if certificates.len() > MAX_CERTIFICATES || !(is_pem || certificates.is_empty()) {
+        return Err(invalid("ca_certificate must be one or more PEM certificates, at most 32 KiB"));
+    }
+    Ok(())
+}
+
+/// Whether the upstream gets a host name that has only private addresses and that no certificate proves. The name is
+/// resolved only now, so the owner of a public name can't lead the node into a private network later.
+async fn moves_to_private_network(registry: &Registry, old: Option<&Upstream>, change: &RegistryChange) -> bool {
+    let (old_url, was_insecure) = old.map_or(("", false), |old| (old.url.as_str(), old.insecure));
+    let insecure = change.insecure.unwrap_or(was_insecure);
+    let Ok(url) = origin(change.url.as_deref().unwrap_or(old_url)) else { return false };
+    let Ok(place) = url.parse::<Origin>() else { return false };
+    let is_new = url != old_url || insecure != was_insecure;
+    is_new && (insecure || !place.is_secure()) && registry.mirror.is_private_name(place.host()).await
+}
+
+/// This node's account at an upstream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UpstreamLogin {
+    /// The user name.
+    pub user: String,
+    /// The password or token.
+    pub password: Secret,
+}
+
+impl UpstreamLogin {
+    /// The stored login, if it was given for the upstream's present settings.
+    pub(in crate::registry) async fn stored(store: &Store, upstream: &Upstream) -> Result<Option<Self>, MetaError> {
+        Ok(secret_of::<UpstreamKind>(store, upstream).await?.and_then(|bytes| Self::decode(&bytes, upstream)))
+    }
+
+    /// User name and password, then the text of the [`Exposure`]. Logins stored by older versions lack that text.
+    fn decode(bytes: &[u8], upstream: &Upstream) -> Option<Self> {
+        let ((user, password), rest) = postcard::take_from_bytes::<(String, String)>(bytes).ok()?;
+        // The upstream may have been changed at another site.
+        let fits = rest.is_empty() || Exposure::of(upstream).beyond(postcard::from_bytes(rest).ok()?).is_empty();
+        fits.then(|| Self { user, password: Secret::new(password) })
+    }
+
+    fn encode(&self, upstream: &Upstream) -> Result<Vec<u8>, DirectoryError> {
+        let (user, password) = (&self.user, self.password.reveal());
+        if user.contains([':', '\n']) || user.len() + password.len() > MAX_LOGIN || password.contains(['\r', '\n']) {
+            return Err(invalid(
+                "access_key must have no colon, access_secret must be one line, and both at most 16 KiB",
+            ));
+        }
+        postcard::to_stdvec(&(user, password, Exposure::of(upstream).text()))
+            .map_err(|error| invalid(error.to_string()))
+    }
+
+    /// The requested login, with missing parts taken from the stored one. `None` if neither has a password.
+    fn completed(user: Option<&str>, password: Option<&str>, stored: Option<Self>) -> Option<Self> {
+        let (stored_user, stored_password) = stored.map(|login| (login.user, login.password)).unzip();
+        let user = user.map(str::to_owned).or(stored_user).unwrap_or_default();
+        Some(Self { user, password: password.map(Secret::new).or(stored_password)? })
+    }
+}
+
+/// Whether a login that was given for `old` may be used with `new`.
+fn keeps_login(old: &Upstream, new: &Upstream) -> bool {
+    new.url == old.url && Exposure::of(new).beyond(&Exposure::of(old).text()).is_empty()
+}
+
+/// The user name and the password in a request.
+fn requested_login(RegistryChange { credential, .. }: &RegistryChange) -> (Option<&str>, Option<&str>) {
+    let password = credential.access_secret.as_ref().map(wire::Hidden::reveal);
+    (credential.access_key.as_deref(), password.filter(|password| *password != SECRET_MASK))
+}
+
+fn change_login(context: SecretContext<'_, UpstreamKind>) -> Result<SecretChange, DirectoryError> {
+    let SecretContext { change, old, new, stored } = context;
+    let login = match (old, requested_login(change)) {
+        (Some(old), (None, None)) if keeps_login(old, new) => return Ok(SecretChange::Keep),
+        (None, (None | Some(""), None | Some(""))) | (Some(_), (None, None) | (Some(""), _)) => {
+            return Ok(SecretChange::Remove);
+        }
+        (None, (user, password)) => UpstreamLogin::completed(user, password.or(Some("")), None),
+        (Some(old), (user, password)) => {
+            let stored = stored.filter(|_| keeps_login(old, new)).and_then(|bytes| UpstreamLogin::decode(bytes, old));
+            UpstreamLogin::completed(user, password, stored)
+        }
+    };
+    let missing = || invalid("access_secret is required: no password is stored for this URL, realms and certificates");
+    login.ok_or_else(missing)?.encode(new).map(SecretChange::Set)
+}
+
+impl Registry {
+    /// This node's login at an upstream.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Meta`].
+    pub async fn upstream_login(&self, upstream: &Upstream) -> Result<Option<UpstreamLogin>, DirectoryError> {
+        Ok(UpstreamLogin::stored(&self.store, upstream).await?)
+    }
+
+    /// Checks that an upstream answers this node: a stored one with trial changes, or one that the request describes.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`] with the reason, [`DirectoryError::Absent`].
+    pub async fn ping_upstream(
+        &self,
+        permit: SystemPermit,
+        id: Option<u32>,
+        mut change: RegistryChange,
+    ) -> Result<(), DirectoryError> {
+        let old = id.map(|id| self.item::<UpstreamKind>(&GovernedPermit::System(permit), id)).transpose()?;
+        UpstreamKind::before_save(self, old.as_ref(), &mut change).await;
+        let mut trial = Upstream { id: 0, ..old.clone().unwrap_or_default() };
+        merge(&change, &mut trial)?;
+        let old = old.filter(|old| trial.name == old.name && keeps_login(old, &trial));
+        let stored = match &old {
+            Some(old) => self.upstream_login(old).await?,
+            None => None,
+        };
+        let (user, password) = requested_login(&change);
+        let [user, password] = [user, password].map(|text| text.filter(|text| !text.is_empty()));
+        let answer = self.mirror.ping(&trial, UpstreamLogin::completed(user, password, stored), old.is_some()).await;
+        answer.map_err(|error| invalid(format!("the registry can't be used: {error}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_stored_by_released_versions_are_found_and_read() {
+        let created = protocol::Timestamp(5);
+        let upstream = Upstream { id: 7, created, url: "https://a.test".into(), insecure: true, ..Upstream::default() };
+        let slot = storage::secrets::SecretSlot::new("upstream-login", "5.7").bound_to("log in at https://a.test");
+        assert_eq!(UpstreamKind::SECRET.map(|rules| rules.slot(&upstream)), Some(slot));
+        let login = UpstreamLogin { user: "u".into(), password: Secret::new("pw") };
+        assert_eq!(login.encode(&upstream).unwrap(), b"\x01u\x02pw\x08insecure");
+        for (bytes, fits) in
+            [(&b"\x01u\x02pw"[..], true), (b"\x01u\x02pw\x08insecure", true), (b"\x01u\x02pw\0", false)]
+        {
+            assert_eq!(UpstreamLogin::decode(bytes, &upstream), fits.then(|| login.clone()));
+        }
+    }
+}
