@@ -155,6 +155,11 @@ async fn say_everything(edge: &Edge) {
         "url": "https://zz-registry-host.example",
     });
     edge.say("POST", "/registries", registry).await;
+    for project in [None, project.as_u64()] {
+        for spec in super::governed::creatable(project.is_some()) {
+            edge.plant(spec, project).await;
+        }
+    }
     edge.say("PUT", "/configurations", json!({ "robot_name_prefix": "zz-setting$" })).await;
 }
 
