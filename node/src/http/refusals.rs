@@ -11,8 +11,9 @@ use super::call::Call;
 use super::error::Error;
 use super::v2::route::Route;
 use crate::registry::Refusal;
+use crate::registry::governed::GOVERNED_KINDS;
 use storage::audit::Resource;
-use storage::meta::Operation;
+use storage::meta::{GovernedKind, Operation};
 
 /// Seconds until it is worth trying again at a site that is about to leave.
 const LEAVING: u32 = 10;
@@ -99,8 +100,11 @@ fn kind_of(call: &Call) -> Resource {
         "user" => Resource::User,
         "usergroup" => Resource::UserGroup,
         "robot" => Resource::Robot,
-        "quota" => Resource::Quota,
-        "label" => Resource::Label,
-        _ => Resource::Configuration,
+        // Many routes share this tag.
+        "mesh" => Resource::Configuration,
+        tag => {
+            let kind = GOVERNED_KINDS.iter().find(|kind| kind.routes.tag == tag);
+            kind.map_or(Resource::Configuration, |kind| GovernedKind::of(kind.record).into())
+        }
     }
 }

@@ -470,10 +470,10 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
         }
         let part = MemberKey { entity: Entity::User(person), repositories: Some("team/**".into()) };
         house.change(|draft| draft.add_member(&bank, &part, 3)).await.unwrap();
-        let scope = house.directory.read(|book| book.project(&shop).unwrap().scope);
+        let of_shop = house.directory.read(|book| book.project(&shop).unwrap().scope);
         let quota = Value::Quota(Quota { bytes: Some(4096), updated: Timestamp(1) });
         let set = house.change(|draft| {
-            draft.put(projects::quota_topic(scope), &quota);
+            draft.put(projects::quota_topic(of_shop), &quota);
             Ok(())
         });
         set.await.unwrap();
@@ -491,7 +491,7 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
             house.change(|draft| draft.create_robot(&new)).await.unwrap();
         }
         let label = Label { name: format!("hot{start}"), ..Label::default() };
-        house.change(|draft| draft.save_item(Some(scope), None, label.clone())).await.unwrap();
+        house.change(|draft| draft.save_item(Some(of_shop), None, label.clone())).await.unwrap();
         // What went is not there again, and takes its own with it.
         house.change(|draft| draft.delete_project(&bank, true)).await.unwrap();
         house.change(|draft| draft.set_disabled(person, true)).await.unwrap();
@@ -801,7 +801,7 @@ async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
 
     // A site of an earlier version deletes the account alone; and one that is made anew is another one.
     house.directory.hear(topic.clone(), said);
-    let next = Arc::new(entry::Named { name: "ann".into(), is: User { created: Timestamp(6), ..first.is.clone() } });
+    let next = Arc::new(Named { name: "ann".into(), is: User { created: Timestamp(6), ..first.is.clone() } });
     assert_eq!(house.directory.read(|book| book.login_at(&first).cloned()), Some(sites(&["shop"])));
     assert_eq!(house.directory.read(|book| book.login_at(&next).cloned()), None);
 

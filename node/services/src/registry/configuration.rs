@@ -380,14 +380,14 @@ mod tests {
         (EVENTS_OFF, "obey_configuration"),
         ("notification_enable", "allows webhooks, of which none can be made"),
         ("project_creation_restriction", include_str!("../policy/gate.rs")),
-        ("quota_per_project_enable", include_str!("quotas.rs")),
+        ("quota_per_project_enable", include_str!("governed/quota.rs")),
         (READ_ONLY, "is_read_only"),
         ("robot_name_prefix", include_str!("../auth/authenticator.rs")),
         ("robot_token_duration", include_str!("../../../wire/src/settings.rs")),
         ("scanner_skip_update_pulltime", "is about scanners, of which none can be added"),
         ("self_registration", include_str!("../policy/accounts.rs")),
         ("session_timeout", include_str!("../auth/authenticator.rs")),
-        ("storage_per_project", include_str!("quotas.rs")),
+        ("storage_per_project", include_str!("governed/quota.rs")),
         (TOKEN_MINUTES, include_str!("../auth/authenticator.rs")),
     ];
 

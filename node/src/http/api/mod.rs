@@ -10,6 +10,7 @@ mod content;
 pub(in crate::http) mod dispatch;
 mod elsewhere;
 pub(crate) mod error;
+mod governed;
 mod mesh;
 use wire as model;
 mod node;

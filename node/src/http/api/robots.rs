@@ -1,6 +1,5 @@
 //! Robots, and what they can be given. No state.
 
-pub(super) mod roles;
 pub(super) mod why;
 
 use std::collections::BTreeMap;

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::audit::purge;
 use super::content::{artifacts, mirrored, repositories, search, tags};
-use super::model::content::{Accessory, Artifact, Label, LabelReq, Repository, RepositoryReq, Tag, TagReq};
-use super::model::mesh::{Grant, GrantReq, GroupMembers, Role, RoleReq, Undeleted, Why};
+use super::model::content::{Accessory, Artifact, LabelReq, Repository, RepositoryReq, Tag, TagReq};
+use super::model::mesh::{Grant, GrantReq, GroupMembers, Undeleted, Why};
 use super::model::people::{
     CliSecretReq, PasswordReq, PermissionPair, Permissions, Robot, RobotCreate, RobotCreated, RobotReq, RobotSec,
     RobotSecReq, RobotsLeft, UserCreationReq, UserDisabledFlag, UserGroup, UserGroupReq, UserGroupSearchItem,
@@ -17,21 +17,19 @@ use super::model::people::{
 use super::model::project::{
     Project, ProjectDeletable, ProjectMember, ProjectMemberEntity, ProjectReq, ProjectSummary, RoleRequest,
 };
-use super::model::registry::{
-    Registry, RegistryInfo, RegistryPing, RegistryProviderInfos, RegistryReq, RegistryUpdate,
-};
+use super::model::registry::{RegistryInfo, RegistryPing, RegistryProviderInfos};
 use super::model::settings::{Configurations, ConfigurationsResponse, InternalConfig};
 use super::model::system::{
-    AuditLog, AuditLogEventType, AuditLogExt, ExecHistory, GeneralInfo, OverallHealthStatus, Quota, QuotaUpdateReq,
-    ScheduleReq, SearchResult, Statistic, SystemInfo,
+    AuditLog, AuditLogEventType, AuditLogExt, ExecHistory, GeneralInfo, OverallHealthStatus, ScheduleReq, SearchResult,
+    Statistic, SystemInfo,
 };
 use super::people::groups;
-use super::projects::{labels, members, metadata, project, quotas};
-use super::robots::{roles, why};
+use super::projects::{members, metadata, project};
+use super::robots::why;
 use super::route::Need::{Administrator, Handler, LoggedIn, Nothing};
 use super::route::{NO_PROJECT, Names, Param, Route, Words, delete, get, head, of, patch, post, put, routes};
 use super::route::{on_project as project, on_system as system};
-use super::{audit, mesh, node, people, registries, robots, system};
+use super::{audit, governed, mesh, node, people, registries, robots, system};
 use crate::policy::Resource as R;
 use crate::policy::Verb::{Create, Delete, List, Pull, Read, Stop, Update};
 
@@ -47,7 +45,7 @@ const WITH: [Param; 7] = [
 
 /// Every route there is.
 pub(crate) fn all() -> &'static [Route] {
-    static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| [LISTED].concat());
+    static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| [LISTED, &governed::routes()].concat());
     &ALL
 }
 
@@ -246,43 +244,6 @@ const LISTED: &[Route] = routes! { |ask|
     "getPermissions" => robots::vocabulary(ask),
         get("/permissions", "permissions", Handler, "The permissions that robots can have. For callers who may create robots.")
             .gives(of::<Permissions>);
-    "listQuotas" => quotas::list(ask).await,
-        get("/quotas", "quota", system(R::Quota, List), "Storage limits and usage of all projects.")
-            .pages(of::<Quota>).with(&[Param::text("reference", Names::Nothing), Param::text("reference_id", Names::Nothing), Param::text("sort", Names::Nothing)]);
-    "getQuota" => quotas::get(ask).await,
-        get("/quotas/{id}", "quota", system(R::Quota, Read), "Storage limit and usage of one project.")
-            .gives(of::<Quota>);
-    "updateQuota" => quotas::update(ask).await,
-        put("/quotas/{id}", "quota", system(R::Quota, Update), "Changes the storage limit of a project.")
-            .takes(of::<QuotaUpdateReq>, NO_PROJECT);
-    "ListLabels" => labels::list(ask),
-        get("/labels", "label", Handler, "Labels of the system, or of the project the query names.")
-            .lists(of::<Label>).with(&[Param::text("name", Names::Nothing), Param::text("scope", Names::Nothing), Param::number("project_id", Names::Project)]);
-    "CreateLabel" => labels::create(ask).await,
-        post("/labels", "label", Handler, "Creates a label.")
-            .takes(of::<LabelReq>, &["project_id"]).creates();
-    "GetLabelByID" => labels::get(ask),
-        get("/labels/{label_id}", "label", Handler, "A label.")
-            .gives(of::<Label>);
-    "UpdateLabel" => labels::update(ask).await,
-        put("/labels/{label_id}", "label", Handler, "Changes a label.")
-            .takes(of::<LabelReq>, NO_PROJECT);
-    "DeleteLabel" => labels::delete(ask).await,
-        delete("/labels/{label_id}", "label", Handler, "Deletes a label.");
-    "listRegistries" => registries::list(ask).await,
-        get("/registries", "registry", system(R::Registry, List), "Upstream registries.")
-            .lists(of::<Registry>).with(&[Param::text("name", Names::Nothing)]);
-    "createRegistry" => registries::create(ask).await,
-        post("/registries", "registry", system(R::Registry, Create), "Adds an upstream registry.")
-            .takes(of::<RegistryReq>, NO_PROJECT).creates();
-    "getRegistry" => registries::get(ask).await,
-        get("/registries/{id}", "registry", system(R::Registry, Read), "An upstream registry.")
-            .gives(of::<Registry>);
-    "updateRegistry" => registries::update(ask).await,
-        put("/registries/{id}", "registry", system(R::Registry, Update), "Changes an upstream registry.")
-            .takes(of::<RegistryUpdate>, NO_PROJECT);
-    "deleteRegistry" => registries::delete(ask).await,
-        delete("/registries/{id}", "registry", system(R::Registry, Delete), "Deletes an upstream registry that no project uses.");
     "pingRegistry" => registries::ping(ask).await,
         post("/registries/ping", "registry", system(R::Registry, Read), "Tests the connection to an upstream registry, saved or described in the body.")
             .takes(of::<RegistryPing>, NO_PROJECT);
@@ -408,20 +369,6 @@ const LISTED: &[Route] = routes! { |ask|
     "hearRoot" => mesh::hear_root(ask).await,
         post("/mesh/root/words", "mesh", Administrator, "Applies a request that the root key has signed.")
             .takes(of::<Value>, NO_PROJECT).gives(of::<Value>);
-    "listRoles" => roles::list_roles(ask),
-        get("/mesh/roles", "mesh", LoggedIn, "Built-in and custom roles.")
-            .lists(of::<Role>);
-    "createRole" => roles::create_role(ask).await,
-        post("/mesh/roles", "mesh", Administrator, "Creates a role.")
-            .takes(of::<RoleReq>, NO_PROJECT).creates().of_all_sites();
-    "getRole" => roles::get_role(ask),
-        get("/mesh/roles/{role_id}", "mesh", LoggedIn, "A role.")
-            .gives(of::<Role>);
-    "updateRole" => roles::update_role(ask).await,
-        put("/mesh/roles/{role_id}", "mesh", Administrator, "Changes a role.")
-            .takes(of::<RoleReq>, NO_PROJECT).of_all_sites();
-    "deleteRole" => roles::delete_role(ask).await,
-        delete("/mesh/roles/{role_id}", "mesh", Administrator, "Deletes a role that nobody has.").of_all_sites();
     "listGrants" => members::list_grants(ask),
         get("/mesh/projects/{project_name_or_id}/grants", "mesh", project(R::Member, List), "Rights over single repositories of a project.")
             .lists(of::<Grant>);

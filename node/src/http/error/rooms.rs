@@ -22,9 +22,7 @@ use crate::http::v2::route::RouteError;
 use crate::mesh::MeshError;
 use crate::proxy::UpstreamError;
 use crate::registry::mirror::MirrorError;
-use crate::registry::{
-    BlobError, Fault, ManifestError, PeopleError, RecordsError, RoleError, ShelfError, TagError, UploadError,
-};
+use crate::registry::{BlobError, Fault, ManifestError, PeopleError, RecordsError, ShelfError, TagError, UploadError};
 use storage::blobs::BlobStoreError;
 use storage::meta::MetaError;
 use storage::store::StoreError;
@@ -361,15 +359,6 @@ impl From<PeopleError> for Error {
             PeopleError::Weak(_) | PeopleError::Same => Self::bad("BAD_REQUEST", error.to_string()),
             PeopleError::WrongPassword => Self::new(StatusCode::FORBIDDEN, "FORBIDDEN", error.to_string()),
             PeopleError::Auth(error) => Self::authentication(error, Challenge::administration()),
-        }
-    }
-}
-
-impl From<RoleError> for Error {
-    fn from(error: RoleError) -> Self {
-        match error {
-            RoleError::Directory(error) => error.into(),
-            RoleError::Held(_) => Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", error.to_string()),
         }
     }
 }

@@ -9,6 +9,7 @@ mod connections;
 mod content;
 mod detours;
 mod garbage;
+mod governed;
 mod labelled;
 mod login;
 mod matrix;

@@ -31,6 +31,9 @@ async fn a_registry_is_described_changed_and_deleted_as_harbors_clients_do() {
     assert_eq!(edge.told("POST", "/registries", &hub()).await.status, 409);
     for bad in [
         json!({ "name": "x", "type": "docker-hub" }),
+        json!({ "name": "x", "type": "harbor", "url": "reg.example" }),
+        json!({ "name": "x", "type": "harbor", "url": "https://reg.example", "ca_certificate": "no certificate" }),
+        json!({ "name": "x", "type": "harbor", "url": "https://reg.example", "realms": ["auth.example/token"] }),
         json!({ "name": "x", "type": "bananas", "url": "https://reg.example" }),
         json!({ "name": "x", "type": "harbor", "url": "https://reg.example/x" }),
         json!({ "name": "x", "type": "harbor", "url": "https://reg.example", "speed": 1 }),
@@ -66,6 +69,7 @@ async fn the_password_of_a_registry_is_told_to_nobody_and_stays_with_its_host() 
     // A client that sends back what it was shown changes nothing.
     let back = json!({ "access_key": "deck", "access_secret": "*****", "credential_type": "basic" });
     assert_eq!(edge.told("PUT", &path, &back).await.status, 200);
+    assert_eq!(edge.told("PUT", &path, &json!({ "description": "for all" })).await.status, 200);
     assert_eq!(edge.login_of("hub").await.as_deref(), Some("deck:s3cret-of-the-hub"));
     // Who may change where it is does not learn the password by that.
     let moved = json!({ "url": "https://evil.example" });
@@ -77,7 +81,7 @@ async fn the_password_of_a_registry_is_told_to_nobody_and_stays_with_its_host() 
     assert_eq!((edge.login_of("hub").await, edge.get_by("admin", &path).await.json().get("credential")), (None, None));
     edge.drain().await;
     let log = edge.get_by("admin", "/auditlog-exts?q=resource_type%3Dregistry").await;
-    assert_eq!(log.json().as_array().unwrap().len(), 2, "made, and moved: {log:?}");
+    assert_eq!(log.json().as_array().unwrap().len(), 3, "made, described and moved: {log:?}");
     let files = std::fs::read(edge.dir.path("meta.redb")).unwrap();
     assert!(!files.windows(17).any(|part| part == b"s3cret-of-the-hub"), "it is sealed where it is kept");
 }
@@ -112,6 +116,8 @@ async fn a_project_stands_for_registries_if_an_administrator_says_so() {
     assert_eq!(edge.get_by("admin", "/projects/mirror").await.json()["registries"], json!(["spare", "hub"]));
     let deleted = edge.told("DELETE", &format!("/registries/{hub}"), &Value::Null).await;
     assert_eq!(deleted.status, 412, "{deleted:?}");
+    let why = deleted.json().to_string();
+    assert!(why.contains("1 project") && !why.contains("mirror"), "{why}");
     // Its own administrators say how, not for what it stands.
     edge.member("mirror", "eve", 1).await;
     let pinned = json!({ "metadata": { "proxy_cache_freshness": "pinned" } });
@@ -126,4 +132,5 @@ async fn a_project_stands_for_registries_if_an_administrator_says_so() {
     for bad in [json!({ "registry_id": 999 }), json!({ "registries": ["nowhere"] }), pinned] {
         assert_eq!(edge.told("PUT", "/projects/mirror", &bad).await.status, 400, "{bad}");
     }
+    assert_eq!(edge.told("DELETE", &format!("/registries/{hub}"), &Value::Null).await.status, 200);
 }

@@ -5,7 +5,7 @@ use protocol::Timestamp;
 use crate::directory::Book;
 use crate::http::api::model::content::{Accessory, AdditionLink, Artifact, Platform, Reference, Repository, Tag};
 use crate::http::api::model::{Time, number, time};
-use crate::http::api::projects::show_label as label;
+use crate::registry::governed::LabelKind;
 use crate::registry::{self, ChartPart, accessory_kind};
 use storage::meta::{ArtifactView, RepositoryView, TagView};
 
@@ -100,7 +100,7 @@ pub(super) fn artifact(book: &Book, artifact: registry::Artifact) -> Artifact {
         references: described.children.into_iter().map(reference).collect(),
         tags: tags.iter().map(|shown| tag(&repository, &view, shown)).collect(),
         addition_links: link,
-        labels: labels.iter().map(|one| label(one, one.scope.and(Some(project)))).collect(),
+        labels: labels.iter().map(|one| LabelKind::answer(&one.is, one.scope.and(Some(project)))).collect(),
         scan_overview: None,
         sbom_overview: None,
         accessories: accessories.iter().map(|one| accessory(&name, &view, one)).collect(),

@@ -7,7 +7,7 @@ use protocol::ProjectName;
 use protocol::record::value::TagMode;
 use serde::{Deserialize, Serialize};
 
-use super::{header_flag, limit, number, shown_limit, time};
+use super::{header_flag, number, time};
 use crate::directory::{Book, ProjectChange, ProjectEntry, Proxied, UPSTREAMS, kept_upstreams};
 use crate::http::Response;
 use crate::http::api::ask::{Ask, refused, refused_by_system};
@@ -22,6 +22,7 @@ use crate::http::api::q::{Field, SortKey, flag};
 use crate::http::error::Error;
 use crate::policy::roles::{DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN};
 use crate::policy::{Denied, On, Permission, Resource, Verb};
+use crate::registry::governed::QuotaKind;
 use crate::registry::{AboutProject, NewProject, metadata};
 
 /// Most vulnerabilities of a list of those that are not counted, as far as they fit into a record.
@@ -124,7 +125,9 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
     // How much a project may hold is for administrators to say; what others say is not obeyed (CVE-2019-16097).
     let quota = match asked.storage_limit {
         None | Some(0) => None,
-        Some(bytes) => Some(limit(bytes)?).filter(|_| ask.call.gate().is_administrator(ask.principal())),
+        Some(bytes) => {
+            Some(QuotaKind::read_limit(bytes)?).filter(|_| ask.call.gate().is_administrator(ask.principal()))
+        }
     };
     let set = change.metadata.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let new = NewProject {
@@ -397,7 +400,7 @@ pub(in crate::http::api) async fn summary(ask: &Ask<'_>) -> Result<Response, Err
     }
     if may(QUOTA) {
         let storage = |bytes| BTreeMap::from([("storage".to_owned(), bytes)]);
-        let hard = storage(shown_limit(registry.quota_of(permit.name())));
+        let hard = storage(QuotaKind::shown_limit(registry.quota_of(permit.name())));
         summary.quota =
             Some(ProjectSummaryQuota { hard, used: storage(number(registry.project_totals(permit).await?.bytes)) });
     }

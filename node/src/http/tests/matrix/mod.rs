@@ -9,8 +9,10 @@ use std::fmt::Write as _;
 
 use self::model::{Object, expected};
 use self::world::{REPOSITORY, Scheme, World};
-use crate::http::api::route::{Holds, Need, PREFIX, Route};
+use super::governed::kind_of;
+use crate::http::api::route::{Holds, Listing, Need, PREFIX, Route};
 use crate::http::api::table;
+use crate::registry::governed::KindAccess;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/tests/matrix/matrix.txt");
 
@@ -66,20 +68,20 @@ fn rows() -> Vec<Row> {
     rows
 }
 
+fn chooses_scope(route: &Route) -> bool {
+    kind_of(route).is_some_and(|spec| matches!(spec.access, KindAccess::SystemOrProject(_)))
+}
+
 /// On which objects a route is asked.
 fn objects(route: &Route) -> Vec<Object> {
     let has = |name: &str| route.path.contains(name);
     let mut objects = vec![];
     if has("{project_name") {
         objects.extend([Object::Own, Object::Foreign, Object::Open, Object::Absent]);
-        if has("{mid}") || has("{grant_id}") {
+        if has("{mid}") || has("{grant_id}") || kind_of(route).is_some_and(|spec| has(spec.routes.path)) {
             objects.push(Object::Swapped);
         }
-    } else if has("{robot_id}")
-        || has("{label_id}")
-        || route.operation == "ListRobot"
-        || route.operation == "ListLabels"
-    {
+    } else if has("{robot_id}") || route.operation == "ListRobot" || (chooses_scope(route) && route.method != "POST") {
         objects.extend([Object::None, Object::Own, Object::Foreign, Object::Absent]);
     } else if has('{'.to_string().as_str()) {
         objects.extend([Object::None, Object::Absent]);
@@ -126,7 +128,7 @@ fn path(route: &Route, object: Object, world: &World) -> String {
     let listed = object != Object::None;
     if route.operation == "ListRobot" && listed {
         pairs.push(format!("q=Level%3Dproject,ProjectID%3D{}", project(object.project())));
-    } else if route.operation == "ListLabels" {
+    } else if chooses_scope(route) && route.listing != Listing::No {
         let scope = if listed { format!("scope=p&project_id={}", project(object.project())) } else { "scope=g".into() };
         pairs.push(scope);
     }
@@ -142,6 +144,11 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
         Object::Own | Object::Foreign | Object::Open => number(format!("{} {thing}", object.project())),
     };
     let of_all = |thing: &str| if object == Object::Absent { "999999".to_owned() } else { number(thing.to_owned()) };
+    if let Some(spec) =
+        kind_of(route).filter(|spec| spec.routes.create.is_some() && spec.routes.id_variable() == variable)
+    {
+        return of_project(spec.noun);
+    }
     match variable {
         "project_name" | "project_name_or_id" => object.project().to_owned(),
         "repository_name" => REPOSITORY.to_owned(),
@@ -155,9 +162,7 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
         "robot_id" => of_project("robot"),
         "user_id" => of_all("user"),
         "group_id" => of_all("group"),
-        "role_id" => of_all("role"),
         "id" if object == Object::Absent => "999999".into(),
-        "id" if route.path.starts_with("/registries") => number("registry".into()),
         "id" => number("own quota".into()),
         "purge_id" => "999999".to_owned(),
         other => panic!("no value for {other}"),

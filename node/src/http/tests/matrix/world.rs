@@ -9,12 +9,11 @@ use protocol::record::governed::{Entity, MemberKey};
 use protocol::{Digest, ProjectName, Timestamp};
 use serde_json::Value;
 
+use super::super::governed::creatable;
 use super::super::{Edge, basic};
 use crate::auth::{Secret, quick_verifier, robot_secret_kept};
 use crate::config::Config;
-use crate::directory::{
-    Directory, DirectoryError, KeptLogin, NewLabel, NewProject, NewRobot, NewUpstream, Profile, ProjectChange,
-};
+use crate::directory::{Directory, DirectoryError, NewProject, NewRobot, Profile, ProjectChange};
 use crate::policy::rights::{EVERYWHERE, SYSTEM, robot_permission};
 use crate::policy::roles::{
     DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN, PROJECT_VOCABULARY, SYSTEM_VOCABULARY,
@@ -163,8 +162,7 @@ impl World {
         self.make("a victim", |draft| {
             let profile = Profile { email: "victim@shop.example".into(), ..Profile::default() };
             there(draft.create_user("victim", &profile, false, verifier.clone()))?;
-            there(draft.create_group("victims", 2, ""))?;
-            draft.put_role("victim", ["tag:list".to_owned()].into(), "")
+            there(draft.create_group("victims", 2, ""))
         })
         .await;
         for project in ["own", "foreign", "open"] {
@@ -189,17 +187,20 @@ impl World {
         if directory(&self.edge).read(|book| book.project(&name("absent")).is_some()) {
             self.make("nothing", |draft| draft.delete_project(&name("absent"), true)).await;
         }
-        let label = NewLabel { name: "global".into(), description: String::new(), color: String::new() };
-        self.make("a label", |draft| there(draft.create_label(None, &label))).await;
-        let upstream = NewUpstream {
-            name: "victim".into(),
-            kind: "docker-registry".into(),
-            url: "https://reg.example".into(),
-            ..NewUpstream::default()
-        };
-        self.make("a registry", |draft| there(draft.create_upstream(&upstream, KeptLogin::Gone))).await;
         self.robots().await;
         self.note();
+        self.plant_examples().await;
+    }
+
+    /// One item of every governed kind, wherever it can live.
+    async fn plant_examples(&mut self) {
+        for prefix in ["", "own ", "foreign ", "open "] {
+            let project = self.things.ids.get(&format!("{prefix}quota")).map(|id| u64::from(*id));
+            for spec in creatable(project.is_some()) {
+                let id = self.edge.plant(spec, project).await;
+                self.things.ids.insert(format!("{prefix}{}", spec.noun), id.try_into().unwrap());
+            }
+        }
     }
 
     async fn make<T: Default>(
@@ -211,7 +212,7 @@ impl World {
         assert!(made.is_ok(), "{what}: {:?}", made.err());
     }
 
-    /// Members, a grant, a label and an image of a project.
+    /// Members, a grant and an image of a project.
     async fn fill(&mut self, project: &str) {
         let user = |who: &str| MemberKey { entity: Entity::User(self.user(who)), repositories: None };
         let mut members = vec![(user("victim"), GUEST)];
@@ -232,8 +233,6 @@ impl World {
         for (key, role) in &members {
             self.make("a member", |draft| there(draft.add_member(&name(project), key, *role))).await;
         }
-        let label = NewLabel { name: "of-project".into(), description: String::new(), color: String::new() };
-        self.make("a label", |draft| there(draft.create_label(Some(&name(project)), &label))).await;
         self.push(project).await;
     }
 
@@ -293,10 +292,7 @@ impl World {
         directory(&self.edge).read(|book| {
             ids.insert("user".into(), book.user("victim").unwrap().is.id);
             ids.insert("group".into(), book.group("victims").unwrap().is.id);
-            ids.insert("role".into(), book.role("victim").unwrap().is.id);
             ids.insert("robot".into(), book.robot(None, "victim").unwrap().is.is.id);
-            ids.insert("registry".into(), book.upstreams().named("victim").unwrap().id);
-            ids.insert("label".into(), book.labels(None).next().unwrap().is.id);
             for project in ["own", "foreign", "open"] {
                 let entry = book.project(&name(project)).unwrap();
                 ids.insert(format!("{project} quota"), entry.settings.id);
@@ -304,7 +300,6 @@ impl World {
                 let mut members = book.members(&entry.scope).filter(|(key, _)| key.entity == victim);
                 ids.insert(format!("{project} member"), members.next().unwrap().1.id);
                 ids.insert(format!("{project} grant"), members.next().unwrap().1.id);
-                ids.insert(format!("{project} label"), book.labels(Some(entry.scope)).next().unwrap().is.id);
                 let robot = book.robot(Some(entry.scope), "victim").map(|robot| robot.is.is.id);
                 ids.extend(robot.map(|id| (format!("{project} robot"), id)));
             }

@@ -10,10 +10,12 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use self::world::{Asking, By, Outsider, SAID, Told, World};
+use super::governed::{example, kind_of};
 use super::matrix::REGISTRY;
 use crate::http::api::paths::find;
 use crate::http::api::route::{Holds, Listing, PREFIX, Param, Reach, Route};
 use crate::http::api::table;
+use crate::registry::governed::{GOVERNED_KINDS, KindAccess};
 
 /// Reads that tell even an administrator nothing of projects and what belongs to them.
 const OF_NOTHING_PRIVATE: &[&str] = &[
@@ -37,8 +39,6 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "listPending",
     "showMigration",
     "pingSite",
-    "listRoles",
-    "getRole",
     "getOpenapi",
 ];
 
@@ -111,10 +111,12 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
             "tag_name" => vec!["v1".to_owned()],
             "addition" => vec!["build_history".to_owned()],
             "meta_name" => vec!["public".to_owned()],
-            "id" if route.path.starts_with("/registries") => vec![world.id("registry").to_string()],
             "id" if route.path.starts_with("/quotas") => vec![world.id("project").to_string()],
-            // Neither of these is of any project.
-            "role_id" | "purge_id" => vec!["1".to_owned()],
+            _ if kind_of(route).is_some() => {
+                let planted = world.examples.iter().find(|(spec, _)| kind_of(route) == Some(*spec));
+                vec![planted.map_or(1, |(_, id)| *id).to_string()]
+            }
+            "purge_id" => vec!["1".to_owned()],
             other => vec![world.id(other).to_string()],
         };
         let with = |path: &String| {
@@ -129,13 +131,15 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
 #[expect(clippy::wildcard_enum_match_arm, reason = "what the table says of a new route is checked there")]
 fn body(route: &Route, world: &World) -> Value {
     let project = world.id("project");
+    if let Some(spec) = kind_of(route) {
+        return example(spec, Some(project));
+    }
     let access = json!([{ "resource": "repository", "action": "pull" }]);
     let permissions = json!([{ "kind": "project", "namespace": "vault", "access": access }]);
     match route.operation {
         "createProject" => json!({ "project_name": "vault", "registries": ["hidden-hub"] }),
         "CreateRobot" => json!({ "name": "x", "level": "project", "duration": 1, "permissions": permissions }),
         "UpdateRobot" => json!({ "permissions": permissions }),
-        "CreateLabel" => json!({ "name": "x", "scope": "p", "project_id": project }),
         "addLabel" => json!({ "id": world.id("label_id") }),
         "setGroupMembers" => json!({ "usernames": ["stranger"] }),
         "createProjectMember" => json!({ "role_id": 1, "member_user": { "username": "stranger" } }),
@@ -271,7 +275,9 @@ async fn private_things_show_nowhere() {
             asked_in_vain.remove(&operation);
         }
     }
-    let expected: BTreeSet<&str> = OF_NOTHING_PRIVATE.iter().copied().collect();
+    let open = GOVERNED_KINDS.iter().filter(|spec| spec.access == KindAccess::Administrator);
+    let open = open.flat_map(|spec| [spec.routes.list.0, spec.routes.get.0]);
+    let expected: BTreeSet<&str> = OF_NOTHING_PRIVATE.iter().copied().chain(open).collect();
     assert_eq!(
         asked_in_vain, expected,
         "routes that were asked about nothing private, and those known to tell nothing of it"

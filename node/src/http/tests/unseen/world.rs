@@ -10,16 +10,24 @@ use protocol::identity::NodeKey;
 use serde_json::{Value, json};
 
 use super::super::asking::{basic_of, number};
+use super::super::governed::{collection, creatable, example};
 use super::super::{Edge, basic};
 use crate::http::body::Source;
 use crate::http::forwarded::Forwarded;
 use crate::http::traffic::Traffic;
 use crate::http::{Origin, Surface, respond};
 use crate::mesh::forward::{Administration, Asked, Asker, Caller};
+use crate::registry::governed::{KindAccess, KindSpec};
 
 /// What is said of private things, and asked by nobody.
-pub(super) const SAID: [&str; 5] =
-    ["plans of the old owner", "label-of-the-vault", "robot-of-the-vault", "person-of-the-vault", "hidden.example"];
+pub(super) const SAID: [&str; 6] = [
+    "plans of the old owner",
+    "label-of-the-vault",
+    "robot-of-the-vault",
+    "person-of-the-vault",
+    "hidden.example",
+    "item-of-the-vault",
+];
 
 /// Where what an outsider is told differs between two askings of the same.
 const VARYING: [&str; 4] = ["date", "x-request-id", "location", "docker-upload-uuid"];
@@ -62,6 +70,8 @@ pub(super) struct World {
     pub(super) upstream: String,
     _unasked: std::net::TcpListener,
     ids: Vec<(&'static str, u64)>,
+    /// The id of one item of each governed kind that can be private.
+    pub(super) examples: Vec<(&'static KindSpec, u64)>,
 }
 
 impl World {
@@ -127,7 +137,15 @@ impl World {
             ("robot_id", robot),
             ("registry", registry),
         ];
-        Self { edge, outsiders, partner, digest, blob, upstream, _unasked: unasked, ids }
+        let mut examples = Vec::new();
+        let of_system = creatable(false).filter(|spec| matches!(spec.access, KindAccess::System(_)));
+        for spec in creatable(true).chain(of_system) {
+            let project = spec.access.lives(true).then_some(project);
+            let mut body = example(spec, project);
+            body["name"] = json!(SAID[5]);
+            examples.push((spec, number(&edge.order("POST", &collection(spec, project), body).await)));
+        }
+        Self { edge, outsiders, partner, digest, blob, upstream, _unasked: unasked, ids, examples }
     }
 
     pub(super) fn id(&self, name: &str) -> u64 {
@@ -143,7 +161,8 @@ impl World {
             format!("/projects/vault/members/{}", self.id("mid")),
             format!("/mesh/projects/vault/grants/{}", self.id("grant_id")),
         ];
-        for path in paths {
+        let item = |(spec, id): &(&KindSpec, u64)| format!("{}/{id}", spec.routes.collection_in("vault"));
+        for path in paths.into_iter().chain(self.examples.iter().map(item)) {
             assert_eq!(self.edge.order("DELETE", &path, Value::Null).await.status, 200, "{path}");
         }
     }

@@ -1,0 +1,202 @@
+//! The routes and handlers of all governed kinds, built from their descriptions. No state.
+
+use http::StatusCode;
+
+use super::ask::{Ask, refused_by_system};
+use super::paged::{Page, Paged};
+use super::q::{self, Field, Filter, ListQuery};
+use super::route::{self, Listing, NO_PROJECT, Names, Need, PREFIX, Param, Places, ProjectKey, Route, RouteSpec, of};
+use super::{error, sorted};
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::policy::{Permission, Verb};
+use crate::registry::governed::{
+    Governed, GovernedError, GovernedPermit, ItemProperty, KindAccess, KindSpec, KindVisitor, ListFilters, visit_kinds,
+};
+
+/// The routes of all kinds. Called once, for the table of routes.
+pub(super) fn routes() -> Vec<Route> {
+    let mut routes = KindTable(Vec::new());
+    visit_kinds(&mut routes);
+    routes.0
+}
+
+struct KindTable(Vec<Route>);
+
+impl KindVisitor for KindTable {
+    fn visit<K: Governed>(&mut self) {
+        let KindSpec { access, routes, .. } = K::SPEC;
+        let (collection, item, tag) = (routes.collection(), routes.path, routes.tag);
+        let need = |verb| need(*access, verb);
+        let write = |route: RouteSpec| if *access == KindAccess::Administrator { route.of_all_sites() } else { route };
+        let mut params: Vec<_> = routes.filters.iter().map(|name| Param::text(name, Names::Nothing)).collect();
+        let mut places: Places = NO_PROJECT;
+        if chooses_scope(K::SPEC) {
+            params.extend([Param::text("scope", Names::Nothing), Param::number("project_id", Names::Project)]);
+            places = &["project_id"];
+        }
+
+        let route = route::get(collection, tag, need(Verb::List), routes.list.1).with(params.leak());
+        let route =
+            if routes.filters.contains(&"sort") { route.pages(of::<K::Answer>) } else { route.lists(of::<K::Answer>) };
+        self.0.push(route.serves(routes.list.0, |ask| Box::pin(list::<K>(ask))));
+        if let Some((id, summary)) = routes.create {
+            let route = route::post(collection, tag, need(Verb::Create), summary).takes(of::<K::Create>, places);
+            self.0.push(write(route).creates().serves(id, |ask| Box::pin(create::<K>(ask))));
+        }
+        let route = route::get(item, tag, need(Verb::Read), routes.get.1).gives(of::<K::Answer>);
+        self.0.push(route.serves(routes.get.0, |ask| Box::pin(get::<K>(ask))));
+        let route = route::put(item, tag, need(Verb::Update), routes.update.1).takes(of::<K::Update>, NO_PROJECT);
+        self.0.push(write(route).serves(routes.update.0, |ask| Box::pin(update::<K>(ask))));
+        if let Some((id, summary)) = routes.delete {
+            let route = route::delete(item, tag, need(Verb::Delete), summary);
+            self.0.push(write(route).serves(id, |ask| Box::pin(delete::<K>(ask))));
+        }
+    }
+}
+
+/// What the frame checks before it calls a handler.
+const fn need(access: KindAccess, verb: Verb) -> Need {
+    match access {
+        KindAccess::Administrator if access.is_open_to_accounts(verb) => Need::LoggedIn,
+        KindAccess::Administrator => Need::Administrator,
+        KindAccess::System(resource) => route::on_system(resource, verb),
+        KindAccess::Project(resource) => route::on_project(resource, verb),
+        KindAccess::SystemOrProject(_) => Need::Handler,
+    }
+}
+
+const fn chooses_scope(spec: &KindSpec) -> bool {
+    matches!(spec.access, KindAccess::SystemOrProject(_))
+}
+
+/// The permit for an operation in a project, or in the system.
+fn permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb, project: Option<&ProjectKey>) -> Result<GovernedPermit, Error> {
+    match (spec.access, project) {
+        (access, None) if access.is_open_to_accounts(verb) => Ok(GovernedPermit::Account(ask.logged_in()?.actor())),
+        (KindAccess::Administrator, None) => {
+            let permit = ask.call.gate().permit_administration(ask.principal());
+            permit.map(GovernedPermit::Administrator).map_err(|denied| refused_by_system(ask.call, denied))
+        }
+        (KindAccess::System(resource) | KindAccess::SystemOrProject(resource), None) => {
+            ask.permit_system(Permission::new(resource, verb)).map(GovernedPermit::System)
+        }
+        (KindAccess::Project(resource) | KindAccess::SystemOrProject(resource), Some(project)) => {
+            ask.permit_project(Permission::new(resource, verb), project).map(GovernedPermit::Project)
+        }
+        (_, _) => Err(Error::internal(format!("the path {} does not fit the access of its kind", spec.routes.path))),
+    }
+}
+
+/// The permit for the place that a request names: by its path, or by `scope` and `project_id`.
+fn place_permit(
+    ask: &Ask<'_>,
+    spec: &KindSpec,
+    verb: Verb,
+    scope: (Option<&str>, Option<i64>),
+) -> Result<GovernedPermit, Error> {
+    let project = match scope {
+        _ if !chooses_scope(spec) => ask.matched.project(ask.call.headers())?,
+        (Some("g"), _) => None,
+        (Some("p"), Some(id @ 1..)) => Some(ProjectKey::Id(id)),
+        (Some("p"), _) => return Err(error::bad_request("scope p needs a project_id")),
+        _ => return Err(error::bad_request("scope must be g for the system or p for a project")),
+    };
+    permit(ask, spec, verb, project.as_ref())
+}
+
+/// The id in the path, and the permit for that item. An item that the caller may not see is answered like an absent one.
+pub(super) fn item_permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb) -> Result<(u32, GovernedPermit), Error> {
+    let absent = || error::not_found(spec.noun);
+    let id = u32::try_from(ask.matched.id(spec.routes.id_variable())?).map_err(|_| absent())?;
+    if !chooses_scope(spec) {
+        return Ok((id, place_permit(ask, spec, verb, (None, None))?));
+    }
+    let Some(project) = ask.call.registry().project_of_item(spec, id) else {
+        return ask.logged_in().and_then(|_| Err(absent()));
+    };
+    let project = project.map(|project| ProjectKey::Id(project.settings.id.into()));
+    // A caller may see a project and still not its items.
+    let is_hidden = || project.is_some() && permit(ask, spec, Verb::Read, project.as_ref()).is_err();
+    match permit(ask, spec, verb, project.as_ref()) {
+        Err(error) if error.status() == StatusCode::NOT_FOUND => Err(absent()),
+        Err(error) if error.status() == StatusCode::FORBIDDEN && is_hidden() => Err(absent()),
+        permit => Ok((id, permit?)),
+    }
+}
+
+fn project_id(permit: &GovernedPermit) -> Option<u32> {
+    permit.project().map(|project| project.settings.id)
+}
+
+fn field<'a, K: Governed>(item: &'a K::Item, key: &str) -> Option<Field<'a>> {
+    Some(match K::property(item, key)? {
+        ItemProperty::Text(text) => Field::Text(text),
+        ItemProperty::Number(number) => Field::Number(number),
+        ItemProperty::Flag(flag) => Field::Flag(flag),
+        ItemProperty::Time(at) => Field::at(at),
+    })
+}
+
+async fn list<K: Governed>(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (query, registry) = (ask.call.query()?, ask.call.registry());
+    let mut filters = ListFilters::new();
+    for Param { name, .. } in ask.matched.route.params {
+        filters.extend(query.one(name)?.filter(|value| !value.is_empty()).map(|value| (*name, value)));
+    }
+    let asked = if ask.matched.route.listing == Listing::Queried {
+        ask.list()?
+    } else {
+        let sort = q::sort(query.one("sort")?.unwrap_or_default())?;
+        ListQuery { filter: Filter::parse("")?, sort, page: Page::read(&query)? }
+    };
+    let project = filters.get("project_id").map(|id| id.parse::<i64>()).transpose();
+    let project = project.map_err(|_| error::unprocessable("project_id in query must be a number"))?;
+    let permit = place_permit(ask, K::SPEC, Verb::List, (filters.get("scope").copied(), project))?;
+    let items = registry.items::<K>(&permit, &filters).await?;
+    let Paged { items, total, page } = sorted::page(&asked, items.into_iter(), |item, key| field::<K>(item, key));
+    let mut shown = Vec::with_capacity(items.len());
+    for item in items {
+        shown.push(K::show(registry, &item, project_id(&permit)).await?);
+    }
+    Paged { items: shown, total, page }.respond(&ask.call.head.uri)
+}
+
+async fn create<K: Governed>(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    ask.logged_in()?;
+    let change: K::Change = ask.read::<K::Create>().await?.into();
+    let permit = place_permit(ask, K::SPEC, Verb::Create, K::requested_scope(&change))?;
+    let id = ask.call.registry().save_item::<K>(&permit, None, change, &ask.call.id).await?;
+    let collection = K::SPEC.routes.collection_in(&project_id(&permit).unwrap_or_default().to_string());
+    Ok(ask.created(&format!("{PREFIX}{collection}/{id}")))
+}
+
+async fn get<K: Governed>(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (id, permit) = item_permit(ask, K::SPEC, Verb::Read)?;
+    let item = ask.call.registry().item::<K>(&permit, id)?;
+    Ask::json(&K::show(ask.call.registry(), &item, project_id(&permit)).await?)
+}
+
+async fn update<K: Governed>(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    // Checked before the body is read, and again after it: rights may change while it is uploaded.
+    item_permit(ask, K::SPEC, Verb::Update)?;
+    let change: K::Change = ask.read::<K::Update>().await?.into();
+    let (id, permit) = item_permit(ask, K::SPEC, Verb::Update)?;
+    ask.call.registry().save_item::<K>(&permit, Some(id), change, &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+async fn delete<K: Governed>(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (id, permit) = item_permit(ask, K::SPEC, Verb::Delete)?;
+    ask.call.registry().delete_item::<K>(&permit, id, &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+impl From<GovernedError> for Error {
+    fn from(error: GovernedError) -> Self {
+        match error {
+            GovernedError::BuiltIn(_) => error::denied(error.to_string()),
+            GovernedError::Directory(error) => error.into(),
+        }
+    }
+}
