@@ -14,7 +14,7 @@ use super::Session;
 use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::label;
+use super::governed::Collection;
 use super::transport::{API, artifact, image, number, project, raw, repository, segment};
 use super::typed::{Field, listing, or_empty, when};
 use super::words::bytes;
@@ -205,12 +205,12 @@ impl Labelled {
         let (of, _) = image(&self.name)?;
         let project = of.split('/').next().unwrap_or_default();
         if !self.global {
-            let own = label::list(node, label::of_project(node, project)?)?;
+            let own = Collection::labels(node, Some(project))?.list()?;
             if let Some(own) = own.iter().find(|own| raw(own, "/name") == self.label) {
                 return number(own, "/id");
             }
         }
-        number(&label::find(node, None, &self.label)?, "/id")
+        Collection::labels(node, None)?.id(&self.label)
     }
 }
 

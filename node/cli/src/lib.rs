@@ -15,11 +15,11 @@ mod content;
 pub mod doctor;
 pub mod exit;
 pub mod failure;
+mod governed;
 mod group;
 mod habits;
 mod import;
 mod job;
-mod label;
 mod login;
 mod maintenance;
 mod member;
@@ -42,7 +42,6 @@ mod status;
 pub mod terminal;
 mod transport;
 mod typed;
-mod upstream;
 mod user;
 mod wait;
 pub mod welcome;
@@ -187,9 +186,6 @@ enum Command {
     /// Manage projects.
     #[command(subcommand)]
     Project(project::Project),
-    /// Manage upstreams: the external registries that projects cache.
-    #[command(subcommand)]
-    Upstream(upstream::Upstream),
     /// Download images from upstreams or other sites ahead of the first pull.
     Prefetch(prefetch::Prefetch),
     /// List, run, stop and schedule the background jobs of a node.
@@ -210,12 +206,8 @@ enum Command {
     /// Manage robots: accounts for programs.
     #[command(subcommand)]
     Robot(robot::Robot),
-    /// Manage roles: the permissions of project members.
-    #[command(subcommand)]
-    Role(role::Role),
-    /// Manage global labels. For the labels of one project, see `portolan project label`.
-    #[command(subcommand)]
-    Label(label::Label),
+    #[command(flatten)]
+    Governed(governed::SystemCommand),
     /// Show or change the settings of the whole mesh. For one node's configuration, see `portolan config`.
     #[command(subcommand)]
     Settings(settings::Settings),
@@ -374,7 +366,6 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Backup(backup) => backup.run(session),
         Command::Restore(restore) => restore.run(session),
         Command::Project(project) => project.run(session),
-        Command::Upstream(upstream) => upstream.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
         Command::Job(job) => job.run(session),
         Command::Import(import) => import.run(session),
@@ -382,11 +373,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::User(user) => user.run(session),
         Command::Group(group) => group.run(session),
         Command::Robot(robot) => robot.run(session),
-        Command::Role(role) => role.run(session),
-        Command::Label(label) => {
-            let node = session.connection()?;
-            label.run(session, &node, None)
-        }
+        Command::Governed(command) => command.run(session),
         Command::Settings(settings) => settings.run(session),
         Command::Repository(repository) => repository.run(session),
         Command::Artifact(artifact) => artifact.run(session),

@@ -15,7 +15,7 @@ use super::Session;
 use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::label::{Label, of_project};
+use super::governed::ProjectCommand;
 use super::member::{Grants, Members};
 use super::quota::{self, OfProject};
 use super::settings::key_value;
@@ -148,13 +148,8 @@ pub(super) enum Project {
     /// Manage the storage quota of a project.
     #[command(subcommand)]
     Quota(OfProject),
-    /// Manage the labels of a project.
-    Label {
-        /// The project.
-        project: String,
-        #[command(subcommand)]
-        label: Label,
-    },
+    #[command(flatten)]
+    Governed(ProjectCommand),
 }
 
 impl Project {
@@ -171,7 +166,7 @@ impl Project {
             | Self::Delete { .. }
             | Self::Undelete { .. }
             | Self::Merge { .. }
-            | Self::Label { .. } => {}
+            | Self::Governed(_) => {}
         }
         let node = session.connection()?;
         match self {
@@ -253,7 +248,7 @@ impl Project {
                 };
                 session.done(&said, &json!({ "project": name, "merged": !end }))
             }
-            Self::Label { project, label } => label.run(session, &node, of_project(&node, project)?),
+            Self::Governed(command) => command.run_at(session, &node),
             Self::Member(_) | Self::Grant(_) | Self::Quota(_) => Ok(Exit::Ok),
         }
     }

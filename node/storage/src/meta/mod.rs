@@ -44,7 +44,7 @@ pub use wire::node::{ContentCounts as Counts, LeasedGarbage as Waiting};
 
 pub use author::{Author, Membership};
 pub use engine::MetaStore;
-pub use entry::{Amend, Amended, Entry, Write};
+pub use entry::{Amend, Amended, Entry, Write, is_governed};
 pub use event::{Event, Governed, GovernedKind, Operation, What};
 pub use intent::{
     BringOver, Choice, ChooseHead, Chosen, DecideTag, Decided, DeletedManifest, DeletedTag, LinkBlob, MountBlob,

@@ -90,9 +90,9 @@ impl Site {
         let agreed = picture.as_ref().and_then(|picture| Some(picture.agreed?.as_secs()));
         let named = |node: &NodeKey| newest(&trust, node).map(|grant| grant.site.clone());
         let levels = trust.levels(self.store.meta().author());
-let mut shown = MeshOverview {
-level: levels.level().0,
-level_held_back_by: levels.held_back_by(),
+        let mut shown = MeshOverview {
+            level: levels.level().0,
+            level_held_back_by: levels.held_back_by(),
             alone: picture.as_ref().and_then(|picture| Some(picture.alone?.as_secs())),
             refused_by: picture.iter().flat_map(|picture| &picture.refused_by).filter_map(named).collect(),
             notes: Vec::new(),
