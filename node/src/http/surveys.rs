@@ -49,17 +49,11 @@ pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error
     answered.map_err(|_| Error::unavailable(AGAIN, "this takes too long to look through: ask for less of it"))?
 }
 
-/// An account has its share wherever it asks from; who did not log in has that of their address. Anybody can make a
-/// project with robots, so these use the share of its owner; in an administrator's project they have one share together.
+/// An account has one share wherever it asks from. Anonymous callers share by address.
 pub(super) fn party(call: &Call) -> Party {
     match call.principal.kind() {
         Kind::User(id) => Party::User(id),
-        Kind::Robot(id) => call.registry().directory().read(|book| {
-            let project = book.robot_by_id(id).and_then(|robot| book.project_of(robot.scope.as_ref()?));
-            let owner = project.and_then(|project| book.owner_of(project)).filter(|owner| !owner.is.administrator);
-            let robots = project.map_or(Party::Robot(id), |project| Party::Project(project.scope));
-            owner.map_or(robots, |owner| Party::User(owner.is.id))
-        }),
+        Kind::Robot(id) => call.registry().party_of_robot(id),
         Kind::Operator => Party::Operator,
         Kind::Anonymous => call.party().map_or(Party::Operator, Party::Address),
     }

@@ -139,8 +139,14 @@ impl Directory {
         Ok(this)
     }
 
-    /// Looks something up. Whoever asks must not wait meanwhile.
-    pub fn read<T>(&self, ask: impl FnOnce(&Book) -> T) -> T {
+    /// Reads the directory without a filter.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn read_in_test<T>(&self, ask: impl FnOnce(&Book) -> T) -> T {
+        self.read(ask)
+    }
+
+    /// Looks something up. `ask` must not wait. The HTTP server reads through `policy::VisibleDirectory` instead.
+    pub(crate) fn read<T>(&self, ask: impl FnOnce(&Book) -> T) -> T {
         ask(&self.book.read().unwrap_or_else(PoisonError::into_inner))
     }
 

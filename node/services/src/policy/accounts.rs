@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::gate::{Denied, Gate, denied};
 use super::permission::{Permission, Resource, Verb};
 use super::rights::{self, On};
-use super::{CreateUser, PersonPermit, RobotPermit};
+use super::{CreateUser, PersonPermit, ProjectKey, RobotPermit};
 use crate::auth::{Kind, Principal};
-use crate::directory::{Book, ProjectEntry};
+use crate::directory::{Book, ProjectEntry, RobotEntry};
 
 const CREATE_USER: Permission = Permission::new(Resource::User, Verb::Create);
 
@@ -54,11 +54,40 @@ impl Gate {
         Err(Denied::Forbidden)
     }
 
-    /// A permit for something with robots: `find` finds the project they belong to; without one, those of the system.
+    /// A permit for something with the robots of a project, or of the system.
     ///
     /// # Errors
     /// As [`Gate::permit_project`], [`Gate::permit_system`].
     pub fn permit_robots(
+        &self,
+        principal: &Principal,
+        action: Verb,
+        project: Option<&ProjectKey>,
+    ) -> Result<RobotPermit, Denied> {
+        self.permit_robots_of(principal, action, project.map(|key| move |book: &Book| key.find(book).cloned()))
+    }
+
+    /// A robot, with a permit to do something with it.
+    ///
+    /// # Errors
+    /// [`Denied::Absent`] when there is no such robot or the caller may not see it; else as [`Gate::permit_robots`].
+    pub fn permit_robot(
+        &self,
+        principal: &Principal,
+        action: Verb,
+        id: u32,
+    ) -> Result<(RobotPermit, RobotEntry), Denied> {
+        let robot = self.directory.read(|book| book.robot_by_id(id).cloned()).ok_or(Denied::Absent)?;
+        let find = robot.scope.map(|scope| move |book: &Book| book.project_of(&scope).cloned());
+        match self.permit_robots_of(principal, action, find) {
+            Err(Denied::Forbidden) if self.permit_robots_of(principal, Verb::Read, find).is_err() => {
+                Err(Denied::Absent)
+            }
+            permit => Ok((permit?, robot)),
+        }
+    }
+
+    fn permit_robots_of(
         &self,
         principal: &Principal,
         action: Verb,
@@ -72,7 +101,7 @@ impl Gate {
                 Ok(RobotPermit { actor: permit.actor, holder, within: None })
             }
             Some(find) => {
-                let permit = self.permit_project(principal, permission, find)?;
+                let permit = self.permit_found_project(principal, permission, find)?;
                 Ok(RobotPermit { actor: permit.actor.clone(), holder, within: Some(permit) })
             }
         }

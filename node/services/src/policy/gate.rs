@@ -173,12 +173,21 @@ impl Gate {
         Err(denied(principal))
     }
 
-    /// A permit for something in the project that `find` finds.
+    /// A permit for something in a project.
     ///
     /// # Errors
     /// [`Denied::Absent`] when it is not there, or one who logged in may not know of it; [`Denied::Challenge`] in both
     /// cases for who did not; [`Denied::Forbidden`] for one who may know of it.
     pub fn permit_project(
+        &self,
+        principal: &Principal,
+        permission: Permission,
+        key: &super::ProjectKey,
+    ) -> Result<ProjectPermit, Denied> {
+        self.permit_found_project(principal, permission, |book| key.find(book).cloned())
+    }
+
+    pub(crate) fn permit_found_project(
         &self,
         principal: &Principal,
         permission: Permission,
@@ -219,7 +228,7 @@ impl Gate {
             let permit = |project| ProjectPermit { actor, holder, permission, project, within };
             return project.map(permit).ok_or(Denied::Absent);
         }
-        self.permit_project(principal, permission, |book| book.project(&repository.project()).cloned())
+        self.permit_found_project(principal, permission, |book| book.project(&repository.project()).cloned())
     }
 }
 

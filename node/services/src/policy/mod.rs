@@ -9,6 +9,7 @@ pub mod permission;
 pub mod rights;
 pub mod roles;
 mod sight;
+mod visible;
 pub mod why;
 
 use std::marker::PhantomData;
@@ -24,6 +25,7 @@ pub use gate::{Denied, Gate, MAX_SCOPES, permission_of};
 pub use permission::{Permission, Resource, Verb};
 pub use rights::{Because, On};
 pub use sight::{Parts, Seen, Sight};
+pub use visible::{ProjectKey, VisibleDirectory};
 pub use why::{Explanation, Step};
 
 /// A right a permit can prove over a repository.

@@ -26,7 +26,7 @@ pub enum On<'a> {
 }
 
 impl On<'_> {
-    pub(super) fn project(self) -> Option<ProjectName> {
+    pub(crate) fn project(self) -> Option<ProjectName> {
         match self {
             Self::System => None,
             Self::Project(name) => Some(name.clone()),

@@ -8,6 +8,7 @@ mod attached;
 mod audit;
 mod blobs;
 mod cached;
+mod callers;
 pub mod chart;
 mod configuration;
 mod copy;

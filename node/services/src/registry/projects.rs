@@ -9,7 +9,7 @@ use protocol::record::governed::{Metadata, Quota};
 use super::{Fault, Registry, members};
 use crate::auth::Kind;
 use crate::directory::{self, Book, DirectoryError, ProjectEntry, Proxied};
-use crate::policy::{AdminPermit, CreateProject, ProjectPermit, Sight, rights};
+use crate::policy::{AdminPermit, CreateProject, ProjectPermit, Sight, VisibleDirectory, rights};
 use storage::meta::Act;
 
 /// Most projects that belong to one person, who does not administer the system.
@@ -159,10 +159,14 @@ impl Registry {
 
     /// The projects someone may see and `wants`, by name. Asks what is wanted first: it costs less than what may be seen.
     #[must_use]
-    pub fn seen_projects(&self, sight: &Sight, wants: impl Fn(&Book, &ProjectEntry) -> bool) -> Vec<Arc<ProjectEntry>> {
+    pub fn seen_projects(
+        &self,
+        sight: &Sight,
+        wants: impl Fn(VisibleDirectory<'_>, &ProjectEntry) -> bool,
+    ) -> Vec<Arc<ProjectEntry>> {
         self.directory.read(|book| {
-            let wanted = book.projects().filter(|project| wants(book, project));
-            wanted.filter(|project| sight.sees(book, &project.name)).cloned().collect()
+            let seen = book.projects().filter(|project| sight.sees(book, &project.name));
+            seen.filter(|project| wants(VisibleDirectory { book, sight: *sight }, project)).cloned().collect()
         })
     }
 

@@ -147,7 +147,7 @@ impl Running {
     async fn hears_of(&self, project: &str) {
         let name = project.parse().unwrap();
         let directory = self.node.registry.directory();
-        eventually(project, async || directory.read(|book| book.project(&name).is_some())).await;
+        eventually(project, async || directory.read_in_test(|book| book.project(&name).is_some())).await;
     }
 }
 

@@ -3,7 +3,7 @@
 
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Method, StatusCode};
-use protocol::{ProjectName, RepositoryName};
+use protocol::RepositoryName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -11,13 +11,12 @@ use super::error;
 use super::q::ListQuery;
 use super::route::{Matched, Need, ProjectKey};
 use crate::auth::Principal;
-use crate::directory::Book;
 use crate::http::Response;
 use crate::http::body::{Body, Receiving};
 use crate::http::call::Call;
 use crate::http::challenge::Challenge;
 use crate::http::error::Error;
-use crate::policy::{AdminPermit, Permission, ProjectPermit, Sight, SystemPermit};
+use crate::policy::{AdminPermit, Permission, ProjectPermit, Sight, SystemPermit, VisibleDirectory};
 
 /// What the frame found out before the handler was called: whoever handles a route holds what it needs.
 #[derive(Debug)]
@@ -77,6 +76,11 @@ impl<'a> Ask<'a> {
         self.call.gate().sight(&self.call.principal)
     }
 
+    /// Looks something up in the part of the directory that the caller may see.
+    pub(crate) fn visible<T>(&self, read: impl FnOnce(VisibleDirectory<'_>) -> T) -> T {
+        self.call.gate().visible(&self.call.principal, read)
+    }
+
     /// The permit of a route that needs one in its project.
     pub(crate) fn project(&self) -> Result<&ProjectPermit, Error> {
         match &self.access {
@@ -111,7 +115,7 @@ impl<'a> Ask<'a> {
     /// # Errors
     /// As [`Ask::open`].
     pub(crate) fn permit_project(&self, permission: Permission, key: &ProjectKey) -> Result<ProjectPermit, Error> {
-        let permit = self.call.gate().permit_project(&self.call.principal, permission, |book| find(book, key));
+        let permit = self.call.gate().permit_project(&self.call.principal, permission, key);
         permit.map_err(|denied| lacks(self.call, denied, permission))
     }
 
@@ -228,14 +232,6 @@ impl<'a> Ask<'a> {
     }
 }
 
-/// The project a key names.
-pub(crate) fn find(book: &Book, key: &ProjectKey) -> Option<std::sync::Arc<crate::directory::ProjectEntry>> {
-    match key {
-        ProjectKey::Id(id) => book.project_by_id(u32::try_from(*id).ok()?).cloned(),
-        ProjectKey::Name(name) => book.project(&name.parse::<ProjectName>().ok()?).cloned(),
-    }
-}
-
 /// The permit of a route with a project, and perhaps a repository, in its path.
 fn project(call: &Call, matched: &Matched, permission: Permission) -> Result<ProjectPermit, Error> {
     let key = matched.project(call.headers())?.ok_or_else(|| Error::internal("a route without a project"))?;
@@ -245,7 +241,7 @@ fn project(call: &Call, matched: &Matched, permission: Permission) -> Result<Pro
     };
     let permit = match in_repository() {
         Some(repository) => call.gate().permit_in_repository(&call.principal, permission, &repository),
-        None => call.gate().permit_project(&call.principal, permission, |book| find(book, &key)),
+        None => call.gate().permit_project(&call.principal, permission, &key),
     };
     permit.map_err(|denied| lacks(call, denied, permission))
 }

@@ -15,10 +15,8 @@ use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use serde_json::Value;
 
-use super::ask::find;
 use super::error;
 use super::route::{Holds, Matched, Names, Param, ProjectKey, Reach};
-use crate::auth::robot_prefix;
 use crate::http::Response;
 use crate::http::body::Receiving;
 use crate::http::call::Call;
@@ -77,13 +75,12 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
     let collected = body.collect_short(error::MAX_BODY, "a request").await?;
     let asked = asked(call, collected, false)?;
     let _place = place(call, None).await?;
-    let directory = call.registry().directory();
-    let before = directory.read(crate::directory::Book::last);
+    let before = call.registry().directory_version();
     let answered = call.registry().site().ask_authority(&asked, CHANGE).await.map_err(Error::from)?;
     refusals::note_elsewhere(call, "an authority", answered.status);
     if (200..300).contains(&answered.status) {
         let heard = async {
-            while directory.read(crate::directory::Book::last) == before {
+            while call.registry().directory_version() == before {
                 call.app.clock().sleep(Duration::from_millis(20)).await;
             }
         };
@@ -150,28 +147,17 @@ pub(super) fn tells(call: &Call) -> impl Fn(Option<&ScopeId>) -> bool {
 
 /// Refuses what a site that is not for all projects would learn by handing it on: that of others there are any.
 pub(super) async fn check(call: &Call, matched: &Matched, body: &mut Receiving) -> Result<(), Error> {
-    let Some((node, roster)) = partial(call) else { return Ok(()) };
-    let directory = call.registry().directory();
-    let covers = |key: &ProjectKey| {
-        let found = directory.read(|book| find(book, key).map(|project| (project.scope, project.name.clone())));
-        match (found, key) {
-            (Some((scope, name)), _) => roster.would_hold(&node, Some(&scope), &name),
-            (None, ProjectKey::Name(name)) => name.parse().is_ok_and(|name| roster.would_hold(&node, None, &name)),
-            (None, ProjectKey::Id(_)) => false,
-        }
-    };
-    let covers_robot = |id: &str| {
-        let id = id.parse::<u32>().ok();
-        let scope = directory.read(|book| Some(book.robot_by_id(id?)?.scope));
-        scope.flatten().is_some_and(|scope| roster.may_hold(&node, &scope))
-    };
+    let Some((node, _)) = partial(call) else { return Ok(()) };
+    let covers = |key: &ProjectKey| call.registry().site_covers_project(&node, key);
+    let covers_robot = |id: &str| id.parse().is_ok_and(|id| call.registry().site_covers_robot(&node, id));
+    let prefix = call.gate().visible(&call.principal, |directory| directory.robot_prefix());
     let said = if matched.route.places.is_empty() {
         Value::Null
     } else {
         // What can't be read may name anything: it names no project of the site's.
         serde_json::from_slice(&body.collect_short(error::MAX_BODY, "a request").await?).unwrap_or_default()
     };
-    let site = Partial { covers: &covers, covers_robot: &covers_robot, prefix: directory.read(robot_prefix) };
+    let site = Partial { covers: &covers, covers_robot: &covers_robot, prefix };
     site.check(matched, (call.headers(), &call.query()?, &said))
 }
 

@@ -68,11 +68,6 @@ pub(crate) fn precondition(message: impl Into<String>) -> Error {
     Error::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", message.into())
 }
 
-/// 412: a rule of the project is against it.
-pub(crate) fn policy_violation(message: impl Into<String>) -> Error {
-    Error::new(StatusCode::PRECONDITION_FAILED, "PROJECTPOLICYVIOLATION", message.into())
-}
-
 /// 422: a parameter is out of its range.
 pub(crate) fn unprocessable(message: impl Into<String>) -> Error {
     Error::new(StatusCode::UNPROCESSABLE_ENTITY, "UNPROCESSABLE_ENTITY", message.into())
@@ -102,7 +97,6 @@ mod tests {
             (denied("x"), 403, "DENIED"),
             (conflict("x"), 409, "CONFLICT"),
             (precondition("x"), 412, "PRECONDITION"),
-            (policy_violation("x"), 412, "PROJECTPOLICYVIOLATION"),
             (unprocessable("x"), 422, "UNPROCESSABLE_ENTITY"),
         ] {
             assert_eq!(error.status().as_u16(), status, "{code}");

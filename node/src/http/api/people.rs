@@ -24,7 +24,7 @@ const UPDATE: Permission = Permission::new(Resource::User, Verb::Update);
 const DELETE: Permission = Permission::new(Resource::User, Verb::Delete);
 
 pub(super) fn get_user(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&shown(ask, &found(ask, person(ask, Some(READ))?.user())?))
+    Ask::json(&shown(ask, &found(ask, &person(ask, Some(READ))?)?))
 }
 
 pub(super) async fn delete_user(ask: &Ask<'_>) -> Result<Response, Error> {
@@ -51,8 +51,8 @@ fn person(ask: &Ask<'_>, permission: Option<Permission>) -> Result<PersonPermit,
     permit.map_err(|denied| super::ask::refused_by_system(ask.call, denied))
 }
 
-fn found(ask: &Ask<'_>, id: u32) -> Result<UserEntry, Error> {
-    let user = ask.call.registry().directory().read(|book| book.user_by_id(id).cloned());
+fn found(ask: &Ask<'_>, permit: &PersonPermit) -> Result<UserEntry, Error> {
+    let user = ask.visible(|directory| directory.account(permit).cloned());
     user.ok_or_else(|| error::not_found("user"))
 }
 
@@ -65,7 +65,7 @@ fn secret(hidden: Option<Hidden>) -> Secret {
 }
 
 fn shown(ask: &Ask<'_>, user: &UserEntry) -> UserResp {
-    let login_at = ask.call.registry().directory().read(|book| book.login_at(user).cloned());
+    let login_at = ask.visible(|directory| directory.login_at(user).cloned());
     UserResp {
         email: user.is.email.clone(),
         realname: user.is.real_name.clone(),
@@ -103,11 +103,12 @@ pub(super) fn has_piece(text: &str, piece: &str) -> bool {
 }
 
 pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
-    ask.system()?;
+    let permit = ask.system()?;
     let (asked, query) = (ask.list()?, ask.call.query()?);
     let (name, email) = (query.one("username")?.unwrap_or_default(), query.one("email")?.unwrap_or_default());
-    let page = ask.call.registry().directory().read(|book| {
-        let users = book.users().filter(|user| has_piece(&user.name, name) && has_piece(&user.is.email, email));
+    let page = ask.visible(|directory| {
+        let users =
+            directory.users(permit).filter(|user| has_piece(&user.name, name) && has_piece(&user.is.email, email));
         sorted::page(&asked, users.cloned(), field)
     });
     page.map(|user| shown(ask, &user)).respond(&ask.call.head.uri)
@@ -133,11 +134,8 @@ fn profile(email: Option<String>, real_name: Option<String>, comment: Option<Str
 }
 
 pub(super) fn current(ask: &Ask<'_>) -> Result<Response, Error> {
-    match ask.principal().kind() {
-        Kind::User(id) => Ask::json(&shown(ask, &found(ask, id)?)),
-        Kind::Operator => Ask::json(&shown(ask, &found(ask, crate::directory::USER_ADMIN)?)),
-        Kind::Robot(_) | Kind::Anonymous => Err(error::precondition("a robot is no user")),
-    }
+    let user = ask.visible(|directory| directory.own_account().cloned());
+    Ask::json(&shown(ask, &user.ok_or_else(|| error::precondition("a robot is no user"))?))
 }
 
 /// What a search by name is asked for: the piece, and the page.
@@ -150,9 +148,9 @@ pub(super) fn piece(ask: &Ask<'_>, name: &'static str) -> Result<(String, ListQu
 
 pub(super) fn search(ask: &Ask<'_>) -> Result<Response, Error> {
     let (piece, asked) = piece(ask, "username")?;
-    let page = ask.call.registry().directory().read(|book| {
-        let found = book.users().filter(|user| has_piece(&user.name, &piece));
-        asked.page.of(found.map(|user| (user.is.id, std::sync::Arc::clone(&user.name))))
+    let page = ask.visible(|directory| {
+        let found = directory.user_names().filter(|(_, name)| has_piece(name, &piece));
+        asked.page.of(found.map(|(id, name)| (id, std::sync::Arc::clone(name))))
     });
     let shown = page.map(|(id, name)| UserSearchRespItem { user_id: id.into(), username: name.to_string() });
     shown.respond(&ask.call.head.uri)
@@ -170,13 +168,12 @@ pub(super) fn permissions(ask: &Ask<'_>) -> Result<Response, Error> {
     };
     let project = scope.strip_prefix("/project/").and_then(|rest| rest.split('/').next()?.parse::<u32>().ok());
     let project = project.ok_or_else(|| error::bad_request("scope is /project/ and the id of a project"))?;
-    let who = ask.principal().kind();
-    let held: Vec<_> = ask.call.registry().directory().read(|book| {
-        let Some(project) = book.project_by_id(project) else { return Vec::new() };
+    let held: Vec<_> = ask.visible(|directory| {
+        let Some(project) = directory.project_by_id(project) else { return Vec::new() };
         let known =
             ROLES.iter().flat_map(|role| role_permissions(*role)).chain(PROJECT_VOCABULARY).chain(PUBLIC_PROJECT);
         let known: std::collections::BTreeSet<_> = known.copied().collect();
-        let may = |permission: &Permission| rights::allows(book, who, *permission, On::Project(&project.name));
+        let may = |permission: &Permission| directory.may(*permission, &project.name);
         known.into_iter().filter(may).collect()
     });
     let pair = |permission: Permission| {

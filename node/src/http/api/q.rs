@@ -33,6 +33,7 @@ pub(crate) enum Field<'a> {
     /// A time, in milliseconds since 1970.
     Time(i64),
     /// Several texts: labels, tags.
+    #[cfg_attr(not(test), expect(dead_code, reason = "part of Harbor's query language that no list uses yet"))]
     Set(&'a [&'a str]),
 }
 

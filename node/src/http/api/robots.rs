@@ -18,10 +18,11 @@ use super::q::{Field, ListQuery, Pattern};
 use super::route::ProjectKey;
 use super::sorted;
 use super::{elsewhere, error};
-use crate::auth::{Kind, Secret, full_name, may_be_robot_secret};
-use crate::directory::{Book, ProjectEntry, RobotEntry};
+use crate::auth::{Kind, Secret, may_be_robot_secret};
+use crate::directory::RobotEntry;
 use crate::http::Response;
 use crate::http::error::Error;
+use crate::policy::VisibleDirectory;
 use crate::policy::rights::{EVERYWHERE, SYSTEM};
 use crate::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
 use crate::policy::{Denied, Permission, RobotPermit, Verb};
@@ -29,7 +30,7 @@ use crate::registry::{Gift, NewRobot, PeopleError, RobotWish, creator, gifts_of}
 
 pub(super) fn get_robot(ask: &Ask<'_>) -> Result<Response, Error> {
     let (_, robot) = existing(ask, Verb::Read)?;
-    Ask::json(&ask.call.registry().directory().read(|book| shown(book, &robot)))
+    Ask::json(&ask.visible(|directory| shown(directory, &robot)))
 }
 
 pub(super) async fn delete_robot(ask: &Ask<'_>) -> Result<Response, Error> {
@@ -42,8 +43,7 @@ pub(super) async fn delete_robot(ask: &Ask<'_>) -> Result<Response, Error> {
 
 /// A permit over the robots of a project, or of the system.
 fn permit(ask: &Ask<'_>, action: Verb, project: Option<&ProjectKey>) -> Result<RobotPermit, Error> {
-    let find = project.map(|key| move |book: &Book| ask::find(book, key));
-    let permit = ask.call.gate().permit_robots(ask.principal(), action, find);
+    let permit = ask.call.gate().permit_robots(ask.principal(), action, project);
     permit.map_err(|denied| match project {
         Some(_) => ask::refused(ask.call, denied),
         None => ask::refused_by_system(ask.call, denied),
@@ -53,29 +53,10 @@ fn permit(ask: &Ask<'_>, action: Verb, project: Option<&ProjectKey>) -> Result<R
 /// The robot of the path, for those who may do this with it; for others there is none.
 fn existing(ask: &Ask<'_>, action: Verb) -> Result<(RobotPermit, RobotEntry), Error> {
     ask.logged_in()?;
-    let robot = id(ask, "robot_id")?;
-    let found = ask.call.registry().directory().read(|book| {
-        let robot = book.robot_by_id(robot)?;
-        let project: Option<Arc<ProjectEntry>> = match robot.scope {
-            Some(scope) => Some(Arc::clone(book.project_of(&scope)?)),
-            None => None,
-        };
-        Some((Arc::clone(robot), project))
-    });
-    let (robot, project) = found.ok_or_else(|| error::not_found("robot"))?;
-    let find = project.map(|project| move |_: &Book| Some(project));
-    let sees = || {
-        let gate = ask.call.gate();
-        gate.permit_robots(ask.principal(), Verb::Read, find.clone()).is_ok()
-    };
-    let permit =
-        ask.call.gate().permit_robots(ask.principal(), action, find.clone()).map_err(|denied| match denied {
-            Denied::Absent => error::not_found("robot"),
-            // Who may see no robots there hears of none.
-            Denied::Forbidden if !sees() => error::not_found("robot"),
-            denied @ (Denied::Challenge | Denied::Forbidden) => ask::refused(ask.call, denied),
-        })?;
-    Ok((permit, robot))
+    ask.call.gate().permit_robot(ask.principal(), action, id(ask, "robot_id")?).map_err(|denied| match denied {
+        Denied::Absent => error::not_found("robot"),
+        Denied::Challenge | Denied::Forbidden => ask::refused(ask.call, denied),
+    })
 }
 
 fn expires_at(robot: &RobotEntry) -> i64 {
@@ -86,7 +67,7 @@ fn level(robot: &RobotEntry) -> &'static str {
     if robot.scope.is_some() { "project" } else { "system" }
 }
 
-fn shown(book: &Book, robot: &RobotEntry) -> Robot {
+fn shown(directory: VisibleDirectory<'_>, robot: &RobotEntry) -> Robot {
     let mut places: BTreeMap<String, Vec<Access>> = BTreeMap::new();
     for Gift { namespace, permission } in gifts_of(robot) {
         let word = |text: &str| Some(text.to_owned());
@@ -104,7 +85,7 @@ fn shown(book: &Book, robot: &RobotEntry) -> Robot {
     };
     Robot {
         id: robot.is.is.id.into(),
-        name: full_name(book, robot),
+        name: directory.robot_name(robot),
         description: robot.is.is.description.clone(),
         level: level(robot).to_owned(),
         duration: Some(robot.is.is.days.map_or(-1, i64::from)),
@@ -147,14 +128,13 @@ pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let asked = ask.list()?;
     let permit = permit(ask, Verb::List, asked_project(&asked)?.as_ref())?;
-    let scope = permit.project().map(|project| project.scope);
-    let page = ask.call.registry().directory().read(|book| {
-        let prefix = crate::auth::robot_prefix(book);
-        let mut robots: Vec<_> = book.robots().filter(|robot| robot.scope == scope).collect();
+    let page = ask.visible(|directory| {
+        let prefix = directory.robot_prefix();
+        let mut robots: Vec<_> = directory.robots(&permit).collect();
         // The newest first, as Harbor has them.
         robots.sort_unstable_by_key(|robot| std::cmp::Reverse(robot.is.is.id));
         let rows = robots.into_iter().map(|robot| {
-            let full = full_name(book, robot);
+            let full = directory.robot_name(robot);
             let stored = full.strip_prefix(&prefix).unwrap_or(&full).to_owned();
             Row { robot: Arc::clone(robot), full, stored }
         });
@@ -164,7 +144,7 @@ pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
             [&*row.full, &*row.stored, &*row.robot.is.name].into_iter().any(|name| wanted.accepts(Field::Text(name)))
         };
         let rows = rows.filter(|row| name.is_none_or(|wanted| spellings(row, wanted)));
-        sorted::page(&asked, rows, field).map(|row| shown(book, &row.robot))
+        sorted::page(&asked, rows, field).map(|row| shown(directory, &row.robot))
     });
     page.respond(&ask.call.head.uri)
 }
@@ -261,11 +241,11 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let registry = ask.call.registry();
     let made = registry.create_robot(&permit, ask.call.authenticator(), new, &ask.call.id).await;
     let (id, secret) = made.map_err(given)?;
-    let made = registry.directory().read(|book| {
-        let robot = book.robot_by_id(id)?;
+    let made = ask.visible(|directory| {
+        let robot = directory.robot(&permit, id)?;
         Some(RobotCreated {
             id: id.into(),
-            name: full_name(book, robot),
+            name: directory.robot_name(robot),
             secret: secret.reveal().to_owned(),
             creation_time: time(robot.is.is.created),
             expires_at: expires_at(robot),
@@ -281,7 +261,7 @@ pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     existing(ask, Verb::Update)?;
     let asked: RobotReq = ask.read().await?;
     let (permit, robot) = existing(ask, Verb::Update)?;
-    let full = ask.call.registry().directory().read(|book| full_name(book, &robot));
+    let full = ask.visible(|directory| directory.robot_name(&robot));
     if asked.name.is_some_and(|name| name != full) || asked.level.is_some_and(|said| said != level(&robot)) {
         return Err(error::bad_request("name and level of a robot stay as they are"));
     }

@@ -12,6 +12,7 @@ use super::error;
 use super::q::flag;
 use crate::http::Response;
 use crate::http::error::Error;
+pub(crate) use crate::policy::ProjectKey;
 use crate::policy::{Permission, Resource, Verb};
 
 /// What all paths begin with.
@@ -352,15 +353,6 @@ pub(super) fn variable(segment: &'static str) -> Option<&'static str> {
 pub(crate) struct Matched {
     pub(crate) route: &'static Route,
     pub(super) params: Vec<(&'static str, String)>,
-}
-
-/// A project as a path names it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ProjectKey {
-    /// By number.
-    Id(i64),
-    /// By name, not yet checked.
-    Name(String),
 }
 
 impl Matched {

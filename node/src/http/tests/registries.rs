@@ -90,7 +90,7 @@ impl Edge {
     /// By what this node would log in at a registry.
     async fn login_of(&self, name: &str) -> Option<String> {
         let registry = &self.app.parts.registry;
-        let upstream = registry.directory().read(|book| book.upstreams().named(name).cloned()).unwrap();
+        let upstream = registry.directory().read_in_test(|book| book.upstreams().named(name).cloned()).unwrap();
         let login = registry.upstream_login(&upstream).await.unwrap();
         login.map(|login| format!("{}:{}", login.user, login.password.reveal()))
     }

@@ -8,7 +8,6 @@ use http::header::CONTENT_TYPE;
 use protocol::{Reference, RepositoryName, Timestamp};
 
 use super::{flag, lists, reference, repository, show};
-use crate::directory::Book;
 use crate::http::Response;
 use crate::http::api::ask::Ask;
 use crate::http::api::error;
@@ -16,6 +15,7 @@ use crate::http::api::model::content::LabelReq;
 use crate::http::api::q::{Field, Filter, ListQuery, Pattern, SortKey};
 use crate::http::error::Error;
 use crate::http::surveys;
+use crate::policy::VisibleDirectory;
 use crate::policy::{Permission, Resource, Verb};
 use crate::registry::{Candidate, ChartPart, LIST_ARTIFACTS, PULL, READ_ARTIFACT, ShelfError, Source, Survey, With};
 
@@ -106,15 +106,13 @@ impl<'a> Wanted<'a> {
     fn of(&self, ask: &Ask<'_>, mut all: Vec<Candidate>) -> Vec<Candidate> {
         all.retain(|candidate| self.takes(candidate));
         if !self.labels.is_empty() {
-            let directory = ask.call.registry().directory();
-            directory.read(|book| all.retain(|candidate| self.is_labelled(book, candidate)));
+            ask.visible(|directory| all.retain(|candidate| self.is_labelled(directory, candidate)));
         }
         all
     }
 
-    fn is_labelled(&self, book: &Book, candidate: &Candidate) -> bool {
-        let on = book.labels_on(&candidate.repository.name, &candidate.view.digest);
-        let on: Vec<u32> = on.map(|label| label.is.id).collect();
+    fn is_labelled(&self, directory: VisibleDirectory<'_>, candidate: &Candidate) -> bool {
+        let on = directory.label_ids(LIST_ARTIFACTS, &candidate.repository.name, &candidate.view.digest);
         self.labels.iter().all(|label| on.contains(label))
     }
 
@@ -193,8 +191,7 @@ fn page(
     artifacts: Vec<crate::registry::Artifact>,
     total: u64,
 ) -> Result<Response, Error> {
-    let directory = ask.call.registry().directory();
-    let items = directory.read(|book| artifacts.into_iter().map(|one| show::artifact(book, one)).collect());
+    let items = ask.visible(|directory| artifacts.into_iter().map(|one| show::artifact(directory, one)).collect());
     lists::respond(ask, list.page, items, total)
 }
 
@@ -205,9 +202,7 @@ pub(in crate::http::api) async fn list_of_project(ask: &Ask<'_>) -> Result<Respo
     ask.logged_in()?;
     let key = ask.matched.project(ask.call.headers())?.ok_or_else(|| error::not_found("project"))?;
     let permit = ask.permit_project(SEE_PROJECT, &key).or_else(|_| ask.permit_project(LIST_ARTIFACTS, &key))?;
-    let sight = ask.sight();
-    let seen = |book: &Book| sight.repositories(book, LIST_ARTIFACTS, Some(permit.name()));
-    if ask.call.registry().directory().read(seen).is_nothing() {
+    if ask.visible(|directory| directory.repositories(LIST_ARTIFACTS, permit.name())).is_nothing() {
         ask.permit_project(LIST_ARTIFACTS, &key)?;
     }
     let wanted = Wanted::read(&list)?;
@@ -229,7 +224,7 @@ pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> 
     let with = with(ask, false)?;
     flag(ask, "with_signature", false)?;
     let found = ask.call.registry().artifact(ask.project()?, &repository(ask)?, &reference(ask)?, with).await?;
-    Ask::json(&ask.call.registry().directory().read(|book| show::artifact(book, found)))
+    Ask::json(&ask.visible(|directory| show::artifact(directory, found)))
 }
 
 /// Which sites hold an artifact whole: for accounts alone, since it names sites and has each of them look.

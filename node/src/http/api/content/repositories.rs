@@ -5,7 +5,6 @@ use std::sync::Arc;
 use protocol::ProjectName;
 
 use super::{lists, repository, show};
-use crate::directory::Book;
 use crate::http::Response;
 use crate::http::api::ask::Ask;
 use crate::http::api::model::content::RepositoryReq;
@@ -65,9 +64,7 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
     // Who may see some repositories of it may know of the project.
     let permit = ask.permit_project(SEE_PROJECT, &key).or_else(|_| ask.permit_project(LIST_REPOSITORIES, &key))?;
     let project = Arc::clone(permit.project());
-    let (sight, registry) = (ask.sight(), ask.call.registry());
-    let seen = |book: &Book| sight.repositories(book, LIST_REPOSITORIES, Some(&project.name));
-    if registry.directory().read(seen).is_nothing() {
+    if ask.visible(|directory| directory.repositories(LIST_REPOSITORIES, &project.name)).is_nothing() {
         ask.permit_project(LIST_REPOSITORIES, &key)?;
     }
     find(ask, &list, Some(&project.name)).await
@@ -84,9 +81,7 @@ pub(in crate::http::api) async fn list_all(ask: &Ask<'_>) -> Result<Response, Er
     let project = match list.filter.get("project_id").or_else(|| list.filter.get("ProjectID")) {
         None => None,
         Some(Pattern::Exact(id)) => {
-            let find = |id: u32| {
-                ask.call.registry().directory().read(|book| book.project_by_id(id).map(|found| found.name.clone()))
-            };
+            let find = |id: u32| ask.visible(|directory| directory.project_by_id(id).map(|found| found.name.clone()));
             match id.parse().ok().and_then(find) {
                 Some(project) => Some(project),
                 None => return page(ask, &list, Shown { items: Vec::new(), total: 0 }),
@@ -144,15 +139,14 @@ async fn find(ask: &Ask<'_>, list: &ListQuery, project: Option<&ProjectName>) ->
 }
 
 fn page(ask: &Ask<'_>, list: &ListQuery, shown: Shown<RepositoryView>) -> Result<Response, Error> {
-    let directory = ask.call.registry().directory();
-    let items = directory.read(|book| shown.items.iter().map(|view| show::repository(book, view)).collect());
+    let items = ask.visible(|directory| shown.items.iter().map(|view| show::repository(directory, view)).collect());
     lists::respond(ask, list.page, items, shown.total)
 }
 
 /// A repository.
 pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> {
     let view = ask.call.registry().repository(ask.project()?, &repository(ask)?).await?;
-    Ask::json(&ask.call.registry().directory().read(|book| show::repository(book, &view)))
+    Ask::json(&ask.visible(|directory| show::repository(directory, &view)))
 }
 
 /// Changes what is said of a repository.

@@ -1,13 +1,13 @@
 //! One word, looked for in the names of projects and repositories that the asker may see. Both lists are bounded.
 
 use super::show;
-use crate::directory::Book;
 use crate::http::Response;
 use crate::http::api::ask::Ask;
 use crate::http::api::error;
 use crate::http::api::model::system::{SearchRepository, SearchResult};
 use crate::http::api::projects::shown_project;
 use crate::http::error::Error;
+use crate::policy::VisibleDirectory;
 use crate::registry::Repositories;
 use storage::meta::{RepositoryKey, RepositoryView};
 
@@ -38,13 +38,13 @@ pub(in crate::http::api) async fn search(ask: &Ask<'_>) -> Result<Response, Erro
     let asked = Repositories { contains: word, wanted: None, blob: None, by, descending, page: 1, size: MAX_FOUND };
     let shown = registry.repositories(&sight, None, asked).await?;
     let repository =
-        registry.directory().read(|book| shown.items.iter().filter_map(|view| show_repository(book, view)).collect());
+        ask.visible(|directory| shown.items.iter().filter_map(|view| show_repository(directory, view)).collect());
     Ask::json(&SearchResult { project: projects, repository })
 }
 
-fn show_repository(book: &Book, view: &RepositoryView) -> Option<SearchRepository> {
-    let project = book.project(&view.name.project())?;
-    let shown = show::repository(book, view);
+fn show_repository(directory: VisibleDirectory<'_>, view: &RepositoryView) -> Option<SearchRepository> {
+    let project = directory.project(&view.name.project())?;
+    let shown = show::repository(directory, view);
     Some(SearchRepository {
         project_id: shown.project_id,
         project_name: project.name.to_string(),

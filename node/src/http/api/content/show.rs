@@ -2,9 +2,9 @@
 
 use protocol::Timestamp;
 
-use crate::directory::Book;
 use crate::http::api::model::content::{Accessory, AdditionLink, Artifact, Platform, Reference, Repository, Tag};
 use crate::http::api::model::{Time, number, time};
+use crate::policy::VisibleDirectory;
 use crate::registry::governed::LabelKind;
 use crate::registry::{self, ChartPart, accessory_kind};
 use storage::meta::{ArtifactView, RepositoryView, TagView};
@@ -14,14 +14,14 @@ fn perhaps(at: Option<Timestamp>) -> Time {
     at.map_or(Time::NEVER, time)
 }
 
-fn project_id(book: &Book, repository: &RepositoryView) -> i64 {
-    book.project(&repository.name.project()).map_or(0, |project| project.settings.id.into())
+fn project_id(directory: VisibleDirectory<'_>, repository: &RepositoryView) -> i64 {
+    directory.project(&repository.name.project()).map_or(0, |project| project.settings.id.into())
 }
 
-pub(super) fn repository(book: &Book, view: &RepositoryView) -> Repository {
+pub(super) fn repository(directory: VisibleDirectory<'_>, view: &RepositoryView) -> Repository {
     Repository {
         id: view.id.into(),
-        project_id: project_id(book, view),
+        project_id: project_id(directory, view),
         name: view.name.to_string(),
         description: view.description.clone(),
         artifact_count: number(view.artifacts),
@@ -58,7 +58,7 @@ pub(super) fn accessory(repository: &str, subject: &ArtifactView, view: &Artifac
     }
 }
 
-pub(super) fn artifact(book: &Book, artifact: registry::Artifact) -> Artifact {
+pub(super) fn artifact(directory: VisibleDirectory<'_>, artifact: registry::Artifact) -> Artifact {
     let registry::Artifact { view, repository, tags, described, accessories, labels } = artifact;
     let name = repository.name.to_string();
     let additions = match (described.is_image(), described.is_chart()) {
@@ -80,7 +80,7 @@ pub(super) fn artifact(book: &Book, artifact: registry::Artifact) -> Artifact {
         annotations: child.annotations,
         urls: child.urls.unwrap_or_default(),
     };
-    let project = u32::try_from(project_id(book, &repository)).unwrap_or_default();
+    let project = u32::try_from(project_id(directory, &repository)).unwrap_or_default();
     let unread = described.media_type.is_empty();
     Artifact {
         id: view.id.into(),
@@ -88,7 +88,7 @@ pub(super) fn artifact(book: &Book, artifact: registry::Artifact) -> Artifact {
         media_type: if unread { view.media_type.as_str().to_owned() } else { described.media_type },
         manifest_media_type: view.media_type.as_str().to_owned(),
         artifact_type: described.artifact_type.or_else(|| view.artifact_type.as_ref().map(|is| is.as_str().to_owned())),
-        project_id: project_id(book, &repository),
+        project_id: project_id(directory, &repository),
         repository_id: repository.id.into(),
         digest: view.digest.to_string(),
         size: number(view.total),

@@ -27,10 +27,8 @@ pub(in crate::http::api) async fn delete_user_group(ask: &Ask<'_>) -> Result<Res
 
 pub(in crate::http::api) fn get_group_members(ask: &Ask<'_>) -> Result<Response, Error> {
     let group = found(ask)?;
-    let names = ask.call.registry().directory().read(|book| {
-        let users = group.is.members.iter().filter_map(|id| book.user_by_id(*id));
-        users.map(|user| user.name.to_string()).collect()
-    });
+    let permit = ask.system()?;
+    let names = ask.visible(|directory| directory.member_names(permit, &group));
     Ask::json(&GroupMembers { usernames: names })
 }
 
@@ -46,9 +44,8 @@ fn group(ask: &Ask<'_>) -> Result<u32, Error> {
 }
 
 fn found(ask: &Ask<'_>) -> Result<GroupEntry, Error> {
-    ask.system()?;
-    let id = group(ask)?;
-    let group = ask.call.registry().directory().read(|book| book.group_by_id(id).cloned());
+    let (permit, id) = (ask.system()?, group(ask)?);
+    let group = ask.visible(|directory| directory.group(permit, id).cloned());
     group.ok_or_else(|| error::not_found("group"))
 }
 
@@ -65,9 +62,9 @@ pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
     ask.system()?;
     let (asked, query) = (ask.list()?, ask.call.query()?);
     let (name, dn) = (query.one("group_name")?.unwrap_or_default(), query.one("ldap_group_dn")?.unwrap_or_default());
-    let page = ask.call.registry().directory().read(|book| {
+    let page = ask.visible(|directory| {
         let is_dn = |group: &GroupEntry| dn.is_empty() || group.is.dn.eq_ignore_ascii_case(dn);
-        asked.page.of(book.groups().filter(|group| has_piece(&group.name, name) && is_dn(group)).cloned())
+        asked.page.of(directory.groups().filter(|group| has_piece(&group.name, name) && is_dn(group)).cloned())
     });
     page.map(|group| shown(&group)).respond(&ask.call.head.uri)
 }
@@ -75,10 +72,7 @@ pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
 pub(in crate::http::api) fn search(ask: &Ask<'_>) -> Result<Response, Error> {
     let (piece, asked) = piece(ask, "groupname")?;
     let page = ask
-        .call
-        .registry()
-        .directory()
-        .read(|book| asked.page.of(book.groups().filter(|group| has_piece(&group.name, &piece)).cloned()));
+        .visible(|directory| asked.page.of(directory.groups().filter(|group| has_piece(&group.name, &piece)).cloned()));
     let shown = page.map(|group| UserGroupSearchItem {
         id: group.is.id.into(),
         group_name: group.name.to_string(),

@@ -8,7 +8,7 @@ use protocol::record::value::TagMode;
 use serde::{Deserialize, Serialize};
 
 use super::{header_flag, number, time};
-use crate::directory::{Book, ProjectChange, ProjectEntry, Proxied, UPSTREAMS, kept_upstreams};
+use crate::directory::{ProjectChange, ProjectEntry, Proxied, UPSTREAMS, kept_upstreams};
 use crate::http::Response;
 use crate::http::api::ask::{Ask, refused, refused_by_system};
 use crate::http::api::error;
@@ -20,6 +20,7 @@ use crate::http::api::model::project::{
 use crate::http::api::paged::Paged;
 use crate::http::api::q::{Field, SortKey, flag};
 use crate::http::error::Error;
+use crate::policy::VisibleDirectory;
 use crate::policy::roles::{DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN};
 use crate::policy::{Denied, On, Permission, Resource, Verb};
 use crate::registry::governed::QuotaKind;
@@ -37,14 +38,14 @@ fn no_token(ask: &Ask<'_>) -> Result<(), Error> {
 }
 
 /// A property of a project by the names clients have for it.
-fn field<'a>(book: &Book, project: &'a ProjectEntry, name: &str) -> Option<Field<'a>> {
+fn field<'a>(directory: VisibleDirectory<'_>, project: &'a ProjectEntry, name: &str) -> Option<Field<'a>> {
     let settings = &project.settings;
     match name {
         "name" | "Name" => Some(Field::Text(project.name.as_str())),
         "project_id" | "ProjectID" => Some(Field::Number(settings.id.into())),
         "public" | "Public" => Some(Field::Flag(settings.public)),
         "owner" | "owner_name" | "OwnerName" => Some(Field::Text(&settings.owner)),
-        "owner_id" | "OwnerID" => Some(Field::Number(book.owner_of(project).map_or(0, |owner| i64::from(owner.is.id)))),
+        "owner_id" | "OwnerID" => Some(Field::Number(directory.owner_id(project).map_or(0, i64::from))),
         "creation_time" | "CreationTime" => Some(Field::at(settings.created)),
         "update_time" | "UpdateTime" => Some(Field::at(settings.updated)),
         _ => None,
@@ -75,12 +76,12 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
         None | Some("") => None,
         Some(text) => Some(flag(text).ok_or_else(|| error::unprocessable("public is true or false"))?),
     };
-    let wants = |book: &Book, project: &ProjectEntry| {
+    let wants = |directory: VisibleDirectory<'_>, project: &ProjectEntry| {
         // Names have only small letters.
         project.name.as_str().contains(&part)
             && owner.is_none_or(|owner| project.settings.owner == owner)
             && public.is_none_or(|public| project.settings.public == public)
-            && asked.filter.matches(|name| field(book, project, name))
+            && asked.filter.matches(|name| field(directory, project, name))
     };
     let seen = ask.call.registry().seen_projects(&sight, wants);
     let page = asked.page.sorted(seen, |a, b| compare(&asked.sort, a, b));
@@ -95,14 +96,8 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
 pub(in crate::http::api) fn head(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let name = query.one("project_name")?.ok_or_else(|| error::unprocessable("project_name in query is required"))?;
-    let (gate, sight) = (ask.call.gate(), ask.sight());
-    let makes = gate.permit_create_project(ask.principal()).is_ok();
-    let there = name.parse::<ProjectName>().is_ok_and(|name| {
-        ask.call.registry().directory().read(|book| {
-            let is_known = makes || sight.sees(book, &name);
-            is_known && book.project(&name).is_some()
-        })
-    });
+    let permit = ask.call.gate().permit_create_project(ask.principal()).ok();
+    let there = name.parse().is_ok_and(|name| ask.visible(|directory| directory.is_name_taken(&name, permit.as_ref())));
     if there { Ok(Ask::done()) } else { Err(error::not_found("project")) }
 }
 
@@ -143,12 +138,15 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
 }
 
 /// The registries a client names for a project, by id, in their order; `None`: it says nothing about that.
-fn registries(book: &Book, asked: &ProjectReq, now: &[u32]) -> Result<Option<Vec<u32>>, Error> {
+fn registries(known: &[(String, u32)], asked: &ProjectReq, now: &[u32]) -> Result<Option<Vec<u32>>, Error> {
     let absent = |what: &str| error::bad_request(format!("there is no registry {what} that a project could stand for"));
-    let by_id = |id: i64| u32::try_from(id).ok().filter(|id| book.upstreams().get(*id).is_some() || now.contains(id));
+    let by_id =
+        |id: i64| u32::try_from(id).ok().filter(|id| known.iter().any(|(_, known)| known == id) || now.contains(id));
     match (&asked.registries, asked.registry_id) {
         (Some(names), _) => {
-            let by_name = |name: &String| book.upstreams().named(name).map(|is| is.id).ok_or_else(|| absent(name));
+            let by_name = |name: &String| {
+                known.iter().find(|(known, _)| known == name).map(|(_, id)| *id).ok_or_else(|| absent(name))
+            };
             names.iter().map(by_name).collect::<Result<_, _>>().map(Some)
         }
         // Clients that know of one registry send that one back.
@@ -168,11 +166,12 @@ fn stand_for(
 ) -> Result<(), Error> {
     const BIND: Permission = Permission::new(Resource::Registry, Verb::Update);
     let now = project.map(|project| Proxied::upstreams_of(&project.settings)).unwrap_or_default();
-    let named = ask.call.registry().directory().read(|book| registries(book, asked, &now));
+    let permit = ask.permit_system(BIND);
+    let named = registries(&ask.visible(|directory| directory.upstream_ids(permit.as_ref().ok(), &now)), asked, &now);
     if named.as_ref().is_ok_and(|named| named.as_ref().is_none_or(|named| *named == now)) {
         return Ok(());
     }
-    ask.permit_system(BIND)?;
+    permit?;
     let wanted = named?.unwrap_or_default();
     let kept = (!wanted.is_empty()).then(|| kept_upstreams(&wanted));
     change.metadata.push((UPSTREAMS.to_owned(), kept));

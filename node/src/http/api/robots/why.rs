@@ -2,17 +2,13 @@
 
 use protocol::{ProjectName, RepositoryName};
 
-use crate::auth::{Action, Kind};
+use crate::auth::Action;
 use crate::http::Response;
 use crate::http::api::ask::{self, Ask};
 use crate::http::api::error;
 use crate::http::api::model::mesh::{Why, WhyStep};
 use crate::http::error::Error;
-use crate::policy::why::{self, Listener};
-use crate::policy::{Denied, On, Permission, Resource, Verb, permission_of};
-
-/// What one has to hold in a project to ask about others there.
-const MEMBERS: Permission = Permission::new(Resource::Member, Verb::Create);
+use crate::policy::{On, Permission, permission_of};
 
 pub(in crate::http::api) fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
     let who = ask.logged_in()?;
@@ -25,33 +21,9 @@ pub(in crate::http::api) fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
     let permission = permission(action)?;
     let place = Place::read(image)?;
     let name = query.one("principal")?.filter(|name| !name.is_empty());
-    let (gate, is_own) = (ask.call.gate(), name.is_none_or(|name| *name == **who.name()));
-    let project = place.project();
-    let listener = if gate.is_administrator(who) {
-        Listener::OfSystem
-    } else if gate.may(who, MEMBERS, On::Project(&project)) {
-        Listener::OfProject
-    } else if is_own {
-        Listener::Oneself
-    } else {
-        return Err(ask::refused(ask.call, Denied::Forbidden));
-    };
     let name = name.unwrap_or_else(|| who.name());
-    let now = ask.call.registry().now();
-    let on = place.on();
-    let found = ask.call.registry().directory().read(|book| {
-        let kind = match listener {
-            _ if is_own => Some(who.kind()),
-            Listener::OfSystem => why::account(book, name),
-            Listener::OfProject | Listener::Oneself => why::account_in(book, name, &project),
-        };
-        let found = why::explain(book, now, (name, kind), (permission, on), listener);
-        let logs_in = match kind {
-            Some(Kind::User(id)) => is_own || ask.call.registry().site().takes_log_in(book, id),
-            Some(Kind::Anonymous | Kind::Robot(_) | Kind::Operator) | None => true,
-        };
-        if logs_in { found } else { found.elsewhere(name) }
-    });
+    let found = ask.call.registry().explain_right(who, name, permission, place.on());
+    let found = found.map_err(|denied| ask::refused(ask.call, denied))?;
     let steps = found.steps.into_iter().map(|step| WhyStep { rule: step.rule.to_owned(), outcome: step.outcome });
     Ask::json(&Why {
         principal: name.to_owned(),
@@ -97,18 +69,12 @@ impl Place {
             Self::Repository(name) => On::Repository(name),
         }
     }
-
-    fn project(&self) -> ProjectName {
-        match self {
-            Self::Project(name) => name.clone(),
-            Self::Repository(name) => name.project(),
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::policy::{Resource, Verb};
 
     #[test]
     fn images_are_named_as_people_name_them() {
@@ -116,7 +82,6 @@ mod tests {
         for image in ["shop/till/app", "shop/till/app:1.0", &format!("shop/till/app:1.0@{digest}")] {
             let place = Place::read(image).ok().unwrap();
             assert!(matches!(&place, Place::Repository(name) if name.as_str() == "shop/till/app"), "{image}");
-            assert_eq!(place.project().as_str(), "shop");
         }
         assert!(matches!(Place::read("shop").ok().unwrap(), Place::Project(_)));
         assert!(matches!(Place::read("shop:1").ok().unwrap(), Place::Repository(_)));

@@ -153,7 +153,7 @@ impl World {
     }
 
     fn user(&self, name: &str) -> u32 {
-        directory(&self.edge).read(|book| book.user(name).unwrap().is.id)
+        directory(&self.edge).read_in_test(|book| book.user(name).unwrap().is.id)
     }
 
     /// Makes what is not there (any more), and notes under which numbers things are.
@@ -184,7 +184,7 @@ impl World {
             self.fill(project).await;
         }
         // An administrator's push makes a project.
-        if directory(&self.edge).read(|book| book.project(&name("absent")).is_some()) {
+        if directory(&self.edge).read_in_test(|book| book.project(&name("absent")).is_some()) {
             self.make("nothing", |draft| draft.delete_project(&name("absent"), true)).await;
         }
         self.robots().await;
@@ -222,10 +222,10 @@ impl World {
         if project != "foreign" {
             members.extend(ROLES.iter().map(|(who, role)| (user(who), *role)));
             members.push((user(SHUT_OUT), PROJECT_ADMIN));
-            let looker = directory(&self.edge).read(|book| book.role("looker").unwrap().is.id);
+            let looker = directory(&self.edge).read_in_test(|book| book.role("looker").unwrap().is.id);
             members.push((user("custom"), looker));
             members.push((MemberKey { repositories: part, ..user("grantee") }, DEVELOPER));
-            let crew = directory(&self.edge).read(|book| book.group("crew").unwrap().is.id);
+            let crew = directory(&self.edge).read_in_test(|book| book.group("crew").unwrap().is.id);
             members.push((MemberKey { entity: Entity::Group(crew), repositories: None }, GUEST));
             let in_group: std::collections::BTreeSet<u32> = [self.user("in-group")].into();
             self.make("the crew", |draft| draft.set_group_members(crew, in_group.clone())).await;
@@ -289,7 +289,7 @@ impl World {
 
     fn note(&mut self) {
         let mut ids = BTreeMap::new();
-        directory(&self.edge).read(|book| {
+        directory(&self.edge).read_in_test(|book| {
             ids.insert("user".into(), book.user("victim").unwrap().is.id);
             ids.insert("group".into(), book.group("victims").unwrap().is.id);
             ids.insert("robot".into(), book.robot(None, "victim").unwrap().is.is.id);

@@ -1,0 +1,159 @@
+//! The directory as one caller may see it. The HTTP server can't read the directory in any other way: `Directory::read`
+//! is private to this crate. Each lookup here is filtered by the caller's [`Sight`], or takes a permit.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::{Digest, ProjectName, RepositoryName};
+
+use super::rights::{self, On};
+use super::{CreateProject, Gate, Permission, PersonPermit, RobotPermit, Seen, Sight, SystemPermit};
+use crate::auth::{self, Kind, Principal};
+use crate::directory::{Book, GroupEntry, ProjectEntry, RobotEntry, USER_ADMIN, UserEntry};
+
+/// A project as a request names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProjectKey {
+    /// By number.
+    Id(i64),
+    /// By name, not yet checked.
+    Name(String),
+}
+
+impl ProjectKey {
+    pub(crate) fn find<'b>(&self, book: &'b Book) -> Option<&'b Arc<ProjectEntry>> {
+        match self {
+            Self::Id(id) => book.project_by_id(u32::try_from(*id).ok()?),
+            Self::Name(name) => book.project(&name.parse().ok()?),
+        }
+    }
+}
+
+/// See the module.
+#[derive(Clone, Copy)]
+pub struct VisibleDirectory<'b> {
+    pub(crate) book: &'b Book,
+    pub(crate) sight: Sight,
+}
+
+impl Gate {
+    /// Looks something up for a caller. `read` must not wait.
+    pub fn visible<T>(&self, principal: &Principal, read: impl FnOnce(VisibleDirectory<'_>) -> T) -> T {
+        let sight = self.sight(principal);
+        self.directory.read(|book| read(VisibleDirectory { book, sight }))
+    }
+}
+
+impl<'b> VisibleDirectory<'b> {
+    /// Whether the caller has a permission in a whole project.
+    pub fn may(self, permission: Permission, project: &ProjectName) -> bool {
+        self.sight.has(self.book, permission, project)
+    }
+
+    /// A project in which the caller has any right.
+    pub fn project(self, name: &ProjectName) -> Option<&'b Arc<ProjectEntry>> {
+        self.book.project(name).filter(|project| rights::knows_of(self.book, self.sight.holder(), project))
+    }
+
+    /// As [`Self::project`], by id.
+    pub fn project_by_id(self, id: u32) -> Option<&'b Arc<ProjectEntry>> {
+        self.project(&self.book.project_by_id(id)?.name)
+    }
+
+    /// Whether a project of this name exists. A caller who may create projects would find that out by trying.
+    pub fn is_name_taken(self, name: &ProjectName, permit: Option<&CreateProject>) -> bool {
+        (permit.is_some() || self.sight.sees(self.book, name)) && self.book.project(name).is_some()
+    }
+
+    /// The id of a project's owner.
+    pub fn owner_id(self, project: &ProjectEntry) -> Option<u32> {
+        self.book.owner_of(project).map(|owner| owner.is.id)
+    }
+
+    /// The repositories of a project in which the caller has a permission.
+    pub fn repositories(self, permission: Permission, project: &ProjectName) -> Seen {
+        self.sight.repositories(self.book, permission, Some(project))
+    }
+
+    /// The ids of the labels on an artifact, if the caller has `permission` in its repository.
+    pub fn label_ids(self, permission: Permission, repository: &RepositoryName, digest: &Digest) -> Vec<u32> {
+        let may = rights::allows(self.book, self.sight.holder(), permission, On::Repository(repository));
+        self.book.labels_on(repository, digest).filter(|_| may).map(|label| label.is.id).collect()
+    }
+
+    /// The caller's own account. The machine's operator acts as the first administrator.
+    pub fn own_account(self) -> Option<&'b UserEntry> {
+        match self.sight.holder() {
+            Kind::User(id) => self.book.user_by_id(id),
+            Kind::Operator => self.book.user_by_id(USER_ADMIN),
+            Kind::Anonymous | Kind::Robot(_) => None,
+        }
+    }
+
+    /// The account that a permit is for.
+    pub fn account(self, permit: &PersonPermit) -> Option<&'b UserEntry> {
+        self.book.user_by_id(permit.user())
+    }
+
+    /// All accounts.
+    pub fn users(self, _: &SystemPermit) -> impl Iterator<Item = &'b UserEntry> {
+        self.book.users()
+    }
+
+    /// The id and name of each account. Every account may see these, to add members to a project.
+    pub fn user_names(self) -> impl Iterator<Item = (u32, &'b Arc<str>)> {
+        self.book.users().take_while(move |_| self.is_account()).map(|user| (user.is.id, &user.name))
+    }
+
+    /// The sites that were set for an account's log-ins.
+    pub fn login_at(self, user: &UserEntry) -> Option<&'b BTreeSet<String>> {
+        self.book.login_at(user)
+    }
+
+    /// All groups. Every account may search them, to add members to a project.
+    pub fn groups(self) -> impl Iterator<Item = &'b GroupEntry> {
+        self.book.groups().take_while(move |_| self.is_account())
+    }
+
+    /// One group.
+    pub fn group(self, _: &SystemPermit, id: u32) -> Option<&'b GroupEntry> {
+        self.book.group_by_id(id)
+    }
+
+    /// The names of a group's members.
+    pub fn member_names(self, _: &SystemPermit, group: &GroupEntry) -> Vec<String> {
+        group.is.members.iter().filter_map(|id| self.book.user_by_id(*id)).map(|user| user.name.to_string()).collect()
+    }
+
+    /// The robots of the project, or of the system, that a permit is for.
+    pub fn robots(self, permit: &RobotPermit) -> impl Iterator<Item = &'b RobotEntry> {
+        let scope = permit.project().map(|project| project.scope);
+        self.book.robots().filter(move |robot| robot.scope == scope)
+    }
+
+    /// One of [`Self::robots`].
+    pub fn robot(self, permit: &RobotPermit, id: u32) -> Option<&'b RobotEntry> {
+        self.book.robot_by_id(id).filter(|robot| robot.scope == permit.project().map(|project| project.scope))
+    }
+
+    /// The name by which a robot logs in.
+    pub fn robot_name(self, robot: &RobotEntry) -> String {
+        auth::full_name(self.book, robot)
+    }
+
+    /// The prefix of all robots' names.
+    pub fn robot_prefix(self) -> String {
+        auth::robot_prefix(self.book)
+    }
+
+    /// The name and id of each upstream that the caller may name for a project: all with a permit, else those that the
+    /// project has already.
+    pub fn upstream_ids(self, permit: Option<&SystemPermit>, present: &[u32]) -> Vec<(String, u32)> {
+        let all = self.book.upstreams().all().map(|upstream| (upstream.name.clone(), upstream.id));
+        all.filter(|(_, id)| permit.is_some() || present.contains(id)).collect()
+    }
+
+    fn is_account(self) -> bool {
+        self.sight.holder() != Kind::Anonymous
+    }
+}

@@ -1,0 +1,83 @@
+//! Questions about the caller of a request that need the whole directory. The answers name nothing private.
+
+use ground::workers::places::Party;
+use protocol::identity::NodeKey;
+use protocol::roster::Roster as _;
+
+use super::Registry;
+use crate::auth::{Kind, Principal};
+use crate::directory::Book;
+use crate::policy::why::{self, Listener};
+use crate::policy::{Denied, Explanation, On, Permission, ProjectKey, Resource, Verb, rights};
+
+impl Registry {
+    /// The share of costly work that a robot uses. Anybody can create a project with robots, so these use the share of its
+    /// owner. In an administrator's project they have one share together.
+    pub fn party_of_robot(&self, id: u32) -> Party {
+        self.directory.read(|book| {
+            let project = book.robot_by_id(id).and_then(|robot| book.project_of(robot.scope.as_ref()?));
+            let owner = project.and_then(|project| book.owner_of(project)).filter(|owner| !owner.is.administrator);
+            let robots = project.map_or(Party::Robot(id), |project| Party::Project(project.scope));
+            owner.map_or(robots, |owner| Party::User(owner.is.id))
+        })
+    }
+
+    /// Whether a site's grant covers a project, or would once the project exists.
+    pub fn site_covers_project(&self, site: &NodeKey, key: &ProjectKey) -> bool {
+        let roster = self.site().records().present();
+        match (self.directory.read(|book| key.find(book).cloned()), key) {
+            (Some(project), _) => roster.would_hold(site, Some(&project.scope), &project.name),
+            (None, ProjectKey::Name(name)) => name.parse().is_ok_and(|name| roster.would_hold(site, None, &name)),
+            (None, ProjectKey::Id(_)) => false,
+        }
+    }
+
+    /// Whether a robot belongs to a project that a site holds.
+    pub fn site_covers_robot(&self, site: &NodeKey, id: u32) -> bool {
+        let scope = self.directory.read(|book| book.robot_by_id(id)?.scope);
+        scope.is_some_and(|scope| self.site().records().present().may_hold(site, &scope))
+    }
+
+    /// A number that grows with each change of the directory.
+    pub fn directory_version(&self) -> u64 {
+        self.directory.read(Book::last)
+    }
+
+    /// Explains why the account `name` has or lacks a permission, in as much detail as the caller may know.
+    ///
+    /// # Errors
+    /// [`Denied::Forbidden`] when the caller asks about another account and may not add members to the project.
+    pub fn explain_right(
+        &self,
+        caller: &Principal,
+        name: &str,
+        permission: Permission,
+        on: On<'_>,
+    ) -> Result<Explanation, Denied> {
+        const ADD_MEMBERS: Permission = Permission::new(Resource::Member, Verb::Create);
+        let project = on.project().filter(|_| caller.scope_allows_administration()).ok_or(Denied::Forbidden)?;
+        let is_own = *name == **caller.name();
+        self.directory.read(|book| {
+            let listener = if rights::is_administrator(book, caller.kind()) {
+                Listener::OfSystem
+            } else if rights::allows(book, caller.kind(), ADD_MEMBERS, On::Project(&project)) {
+                Listener::OfProject
+            } else if is_own {
+                Listener::Oneself
+            } else {
+                return Err(Denied::Forbidden);
+            };
+            let kind = match listener {
+                _ if is_own => Some(caller.kind()),
+                Listener::OfSystem => why::account(book, name),
+                Listener::OfProject | Listener::Oneself => why::account_in(book, name, &project),
+            };
+            let found = why::explain(book, self.now(), (name, kind), (permission, on), listener);
+            let logs_in_here = match kind {
+                Some(Kind::User(id)) => is_own || self.site().takes_log_in(book, id),
+                Some(Kind::Anonymous | Kind::Robot(_) | Kind::Operator) | None => true,
+            };
+            Ok(if logs_in_here { found } else { found.elsewhere(name) })
+        })
+    }
+}
