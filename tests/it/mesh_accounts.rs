@@ -251,6 +251,18 @@ fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
         assert_eq!(answer.status, 404, "{name}");
     }
 
+    // Nor does an authority tell it of another project or of a password. A refused change is not logged as done.
+    let sites = said(&second, &["mesh", "sites"]);
+    let edge = sites.as_array().unwrap().iter().find(|site| site["here"] == true).unwrap()["site"].as_str().unwrap();
+    let at_edge = |method, path: &str| first.admin().send(method, path, &[("Portolan-Site", edge)], &[]).status;
+    assert_eq!(at_edge("DELETE", "/api/v2.0/projects/press"), 404);
+    assert_eq!(at_edge("PUT", "/api/v2.0/users/1/password"), 403);
+    assert_eq!(at_edge("DELETE", "/api/v2.0/projects/no-such"), 404);
+    for node in [&first, &second] {
+        wait::until("the refusal", SOON, || log_has(node, &["/projects/no-such", "refused"]).then_some(()));
+    }
+    assert!(!log_has(&second, &["/projects/press"]) && !log_has(&second, &["/users/1/password"]));
+
     // The word of the site alone does not count: who sits at it has no account elsewhere.
     let refused = second.cli(&["project", "create", "team-three"]);
     assert!(!refused.succeeded() && refused.everything().contains("at an authority"), "{refused:?}");
@@ -274,6 +286,7 @@ fn any_site_is_administered_from_any_other() {
         let here = sites.as_array().unwrap().iter().find(|site| site["here"] == true).cloned();
         here.unwrap()["site"].as_str().unwrap().to_owned()
     };
+    wait::until("the invitation", SOON, || log_has(&first, &["operator", "plant", "invited"]).then_some(()));
     let name = here(&first, &[]);
     assert_eq!(here(&first, &["--site", "shop"]), "shop");
     assert!(first.cli(&["--site", "shop", "gc"]).succeeded());

@@ -122,7 +122,7 @@ impl Call {
         let name = if let Credentials::Basic { name, .. } = credentials { Some(name.as_str()) } else { None };
         let mut failed = FailedLogin { call: self, name };
         let outcome = self.authenticator().authenticate(credentials, self.party()).await;
-        failed.name.take_if(|_| !matches!(outcome, Err(AuthError::Invalid | AuthError::Slow(_))));
+        failed.name.take_if(|_| !matches!(outcome, Err(AuthError::Invalid | AuthError::Slow(_) | AuthError::Busy)));
         outcome
     }
 

@@ -52,15 +52,27 @@ fn operation(call: &Call) -> Option<Operation> {
 pub(super) fn note_elsewhere(call: &Call, site: &str, status: u16) {
     if let Some(operation) = operation(call) {
         let how = json!({ "asked_of": site, "status": status });
-        call.registry().note_travelled((operation, kind_of(call)), call.path(), how, &call.principal.actor(), &call.id);
+        call.registry().note_travelled(
+            (operation, kind_of(call)),
+            call.path(),
+            (how, status),
+            &call.principal.actor(),
+            &call.id,
+        );
     }
 }
 
 /// Notes a change that was asked for over another site.
-pub(super) fn note_over(call: &Call, site: &str) {
+pub(super) fn note_over(call: &Call, site: &str, status: u16) {
     if let Some(operation) = operation(call) {
         let how = json!({ "asked_over": site });
-        call.registry().note_travelled((operation, kind_of(call)), call.path(), how, &call.principal.actor(), &call.id);
+        call.registry().note_travelled(
+            (operation, kind_of(call)),
+            call.path(),
+            (how, status),
+            &call.principal.actor(),
+            &call.id,
+        );
     }
 }
 

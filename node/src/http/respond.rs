@@ -12,6 +12,8 @@ use super::error::Error;
 use super::{AppState, Origin, Response, Surface, acme, health, refusals, router, v2};
 
 const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+/// Bytes of a path in a log line. The longest repository name with a digest fits.
+const MAX_LOGGED_PATH: usize = 512;
 const NOSNIFF: HeaderName = HeaderName::from_static("x-content-type-options");
 
 /// Answers a request. Never fails: what goes wrong is an answer too.
@@ -120,10 +122,13 @@ fn log(call: &Call, response: &Response, took: Duration) {
     let (method, path, status) = (call.method().as_str(), call.path(), response.status().as_u16());
     let (request, who, ms) = (&*call.id, &**call.principal.name(), took.as_secs_f64() * 1000.0);
     let client = call.client.address.map(tracing::field::display);
+    let path = &path[..path.floor_char_boundary(MAX_LOGGED_PATH)];
+    // Strangers must not decide how much is logged. The audit log counts their attempts.
+    let is_stranger = call.principal.is_anonymous() && response.status().is_client_error();
     let reads = matches!(*call.method(), Method::GET | Method::HEAD);
     if response.status().is_server_error() {
         tracing::warn!(request, who, client, method, path, status, ms, "answered");
-    } else if reads {
+    } else if reads || is_stranger {
         tracing::debug!(request, who, client, method, path, status, ms, "answered");
     } else {
         tracing::info!(request, who, client, method, path, status, ms, "answered");

@@ -199,6 +199,23 @@ async fn a_password_that_was_tried_costs_no_second_hash_under_any_name() {
 }
 
 #[tokio::test]
+async fn a_guess_that_finds_the_line_full_counts() {
+    let house = House::new().await;
+    let _turn = house.auth.line.hold();
+    let invented: Vec<_> = (0..200).map(|n| basic(&format!("invented{n}"), "wrong")).collect();
+    let mut waiting: Vec<_> =
+        invented.iter().map(|shown| Box::pin(house.auth.authenticate(shown, address(1)))).collect();
+    waiting.retain_mut(|one| {
+        one.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_pending()
+    });
+    for n in 0..22 {
+        let outcome = house.auth.authenticate(&basic(ADMIN, &format!("guess {n}")), address(1)).await;
+        assert!(matches!(outcome, Err(AuthError::Busy)), "{outcome:?}");
+    }
+    assert_eq!(house.yard.clock.monotonic(), Duration::from_secs(10), "two guesses came after the first twenty");
+}
+
+#[tokio::test]
 async fn guesses_are_held_and_whose_password_was_right_before_is_not() {
     let house = House::new().await;
     house.person("ann").await;

@@ -12,11 +12,11 @@
 //! An owner whose password was right at an address before does not wait there. That shows a guesser at the same address that
 //! a guess which has to wait is wrong, so it ends after 100 such guesses, until none has come for 15 minutes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Entries kept at most.
+/// Entries kept at most, besides one for each account that exists.
 const MOST: usize = 65_536;
 /// After so long without a guess, all is forgotten.
 const FORGOTTEN: Duration = Duration::from_secs(15 * 60);
@@ -59,7 +59,11 @@ struct Count {
 
 /// What is remembered of guesses.
 #[derive(Debug, Default)]
-pub(super) struct Backoff(HashMap<Key, Count>);
+pub(super) struct Backoff {
+    counts: HashMap<Key, Count>,
+    /// Names of accounts that exist.
+    protected: HashSet<[u8; 16]>,
+}
 
 fn short(account: &str) -> [u8; 16] {
     let hash = blake3::hash(account.as_bytes());
@@ -74,13 +78,18 @@ fn keys(account: &str, address: Option<IpAddr>) -> impl Iterator<Item = Key> + C
 }
 
 impl Backoff {
+    /// Notes that an account exists, so that a flood of invented names can't push its counts out.
+    pub(super) fn protect(&mut self, account: &str) {
+        self.protected.insert(short(account));
+    }
+
     /// Begins a guess at `now`.
     ///
     /// # Errors
     /// How long it has to wait, when it is too early.
     pub(super) fn begin(&mut self, account: &str, address: Option<IpAddr>, now: Duration) -> Result<(), Duration> {
         let keys = keys(account, address);
-        let waits = keys.clone().filter_map(|key| self.0.get(&key)?.until.checked_sub(now));
+        let waits = keys.clone().filter_map(|key| self.counts.get(&key)?.until.checked_sub(now));
         if let Some(wait) = waits.filter(|wait| !wait.is_zero()).max() {
             let early = self.entry(Key::Early(short(account), address), now);
             let before = if now.saturating_sub(early.last) > FORGOTTEN { 0 } else { early.count };
@@ -106,13 +115,13 @@ impl Backoff {
     pub(super) fn is_flooded(&self, account: &str, address: Option<IpAddr>, now: Duration) -> bool {
         let key = Key::Early(short(account), address);
         let (most, period) = key.pace();
-        self.0.get(&key).is_some_and(|early| early.count >= most && now.saturating_sub(early.last) <= period)
+        self.counts.get(&key).is_some_and(|early| early.count >= most && now.saturating_sub(early.last) <= period)
     }
 
     /// What began at `begun` was no guess: the password was right, or known to be wrong.
     pub(super) fn take_back(&mut self, account: &str, address: Option<IpAddr>, begun: Duration) {
         for key in keys(account, address) {
-            let Some(entry) = self.0.get_mut(&key) else { continue };
+            let Some(entry) = self.counts.get_mut(&key) else { continue };
             entry.count = entry.count.saturating_sub(1);
             if entry.last == begun {
                 entry.until = begun;
@@ -135,19 +144,26 @@ impl Backoff {
 
     fn entry(&mut self, key: Key, now: Duration) -> &mut Count {
         self.make_room(key, now);
-        self.0.entry(key).or_insert(Count { count: 0, last: now, until: now })
+        self.counts.entry(key).or_insert(Count { count: 0, last: now, until: now })
     }
 
-    /// Entries that are over go when the map is full; then those of the fewest guesses.
+    /// Halves a full table, so that this is rare. Invented names go first, then the addresses with the fewest guesses.
+    /// The count of all guesses at an existing account stays.
     fn make_room(&mut self, key: Key, now: Duration) {
-        if self.0.len() < MOST || self.0.contains_key(&key) {
+        if self.counts.len() < MOST + self.protected.len() || self.counts.contains_key(&key) {
             return;
         }
-        self.0.retain(|_, count| now.saturating_sub(count.last) <= FORGOTTEN);
-        let mut least = 1;
-        while self.0.len() >= MOST {
-            self.0.retain(|_, count| count.count > least);
-            least *= 2;
+        self.counts.retain(|_, count| now.saturating_sub(count.last) <= FORGOTTEN);
+        let worth = |(key, entry): (&Key, &Count)| match key {
+            Key::Account(name) if self.protected.contains(name) => None,
+            Key::Both(name, _) | Key::Early(name, _) => Some(((self.protected.contains(name), entry.count), *key)),
+            Key::Account(_) => Some(((false, entry.count), *key)),
+            Key::Answers(..) => Some(((false, 0), *key)),
+        };
+        let mut removable: Vec<_> = self.counts.iter().filter_map(worth).collect();
+        removable.sort_unstable_by_key(|(worth, _)| std::cmp::Reverse(*worth));
+        for (_, key) in removable.iter().skip(MOST / 2) {
+            self.counts.remove(key);
         }
     }
 }
@@ -210,6 +226,23 @@ mod tests {
     }
 
     #[test]
+    fn a_flood_of_invented_names_gives_no_more_guesses() {
+        let mut backoff = Backoff::default();
+        backoff.protect("ann");
+        let mut guesses = 0;
+        for n in 0..MOST {
+            for _ in 0..2 {
+                let _ = backoff.begin(&n.to_string(), address(1), at(1));
+                backoff.answer(&n.to_string(), address(1), at(1));
+            }
+            if n > MOST / 3 && n % 500 == 0 {
+                guesses += usize::from(backoff.begin("ann", address(1), at(1)).is_ok());
+            }
+        }
+        assert_eq!(guesses, 20);
+    }
+
+    #[test]
     fn it_forgets_and_is_bounded() {
         let mut backoff = Backoff::default();
         for _ in 0..20 {
@@ -221,6 +254,6 @@ mod tests {
         for n in 0..2 * MOST {
             let _ = backoff.begin(&n.to_string(), None, at(2000));
         }
-        assert!(backoff.0.len() <= MOST);
+        assert!(backoff.counts.len() <= MOST);
     }
 }

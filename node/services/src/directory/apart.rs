@@ -19,7 +19,7 @@ use super::book::Book;
 use super::draft::Draft;
 
 /// What records say of accounts, each by itself.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Accounts {
     /// The accounts' own records, of the whole mesh.
     own: BTreeMap<(Kind, Arc<str>), Value>,

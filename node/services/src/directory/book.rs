@@ -53,7 +53,7 @@ impl std::fmt::Display for Contested {
 }
 
 /// Everything that is in force.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Book {
     mesh: MeshId,
     /// From which this site gives out ids.

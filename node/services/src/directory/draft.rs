@@ -62,7 +62,7 @@ impl IdOf {
 #[derive(Debug)]
 pub struct Draft<'b> {
     /// What is in force.
-    pub book: &'b Book,
+    pub(crate) book: &'b Book,
     /// Now.
     pub now: Timestamp,
     writes: Vec<Write>,

@@ -19,7 +19,7 @@ pub const MAX_ON_ONE: usize = 100;
 pub const MAX_IN_PROJECT: usize = 100_000;
 
 /// Which manifests have which labels.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Labelled {
     on: BTreeMap<ScopeId, Labels>,
 }

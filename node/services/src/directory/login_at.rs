@@ -41,7 +41,7 @@ struct LoginAt {
 }
 
 /// What is said of people, by their names; `None`: something that this version can't read.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Logins(BTreeMap<Arc<str>, Option<LoginAt>>);
 
 impl Logins {

@@ -108,7 +108,9 @@ pub enum DirectoryError {
 #[derive(Debug)]
 pub struct Directory {
     store: Arc<Store>,
-    book: RwLock<Book>,
+    /// Readers take a reference and release the lock. A change copies the book while one of them still reads it, so a long
+    /// list delays neither changes nor the requests behind them.
+    book: RwLock<Arc<Book>>,
     /// One change at a time: they would only make each other decide again.
     turn: tokio::sync::Mutex<()>,
     scope: Scope,
@@ -134,7 +136,8 @@ impl Directory {
                 book.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
             }
         }
-        let this = Arc::new(Self { store, book: RwLock::new(book), turn: tokio::sync::Mutex::new(()), scope });
+        let this =
+            Arc::new(Self { store, book: RwLock::new(Arc::new(book)), turn: tokio::sync::Mutex::new(()), scope });
         this.refresh().await?;
         Ok(this)
     }
@@ -147,7 +150,8 @@ impl Directory {
 
     /// Looks something up. `ask` must not wait. The HTTP server reads through `policy::VisibleDirectory` instead.
     pub(crate) fn read<T>(&self, ask: impl FnOnce(&Book) -> T) -> T {
-        ask(&self.book.read().unwrap_or_else(PoisonError::into_inner))
+        let book = Arc::clone(&self.book.read().unwrap_or_else(PoisonError::into_inner));
+        ask(&book)
     }
 
     /// Takes in what changed since, by this node's changes or by records of others.
@@ -160,7 +164,8 @@ impl Directory {
             let entries = self.store.meta().entries(last, PAGE).await?;
             let more = entries.len() == PAGE;
             if !entries.is_empty() {
-                let mut book = self.book.write().unwrap_or_else(PoisonError::into_inner);
+                let mut shared = self.book.write().unwrap_or_else(PoisonError::into_inner);
+                let book = Arc::make_mut(&mut shared);
                 // Another refresh may have been faster, and have had newer ones.
                 let known = book.last();
                 book.take_all(entries.into_iter().filter(|entry| entry.at > known));
@@ -292,7 +297,8 @@ impl Directory {
     /// Takes in what another site is said to have said.
     #[cfg(any(test, feature = "testing"))]
     pub fn hear(&self, topic: protocol::view::Topic, value: protocol::record::value::Value) {
-        let mut book = self.book.write().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.book.write().unwrap_or_else(PoisonError::into_inner);
+        let book = Arc::make_mut(&mut shared);
         let at = book.last();
         book.take(storage::meta::Entry { at, topic, value: Some(value) });
     }
@@ -301,7 +307,8 @@ impl Directory {
         let ids = amend.local.clone();
         let amended = self.store.meta().amend(amend).await?;
         if amended == Amended::Done {
-            let mut book = self.book.write().unwrap_or_else(PoisonError::into_inner);
+            let mut shared = self.book.write().unwrap_or_else(PoisonError::into_inner);
+            let book = Arc::make_mut(&mut shared);
             for of in IdOf::all() {
                 let given = ids.iter().find(|(name, _)| *name == of.local()).and_then(|(_, value)| value.as_ref());
                 if let Some(last) = given.and_then(|bytes| postcard::from_bytes(bytes).ok()) {

@@ -20,7 +20,7 @@ pub(super) trait Numbered {
 }
 
 /// Things of one kind.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Register<K, T> {
     there: BTreeMap<K, Arc<T>>,
     ids: BTreeMap<u32, K>,

@@ -97,7 +97,7 @@ macro_rules! stored_by_id {
 pub(crate) use stored_by_id;
 
 /// The values of all kinds whose record key is an id. The book needs no code for a new kind of this sort.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ItemsById(BTreeMap<(Option<ScopeId>, Kind, u32), Value>);
 
 impl ItemsById {

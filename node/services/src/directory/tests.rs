@@ -810,3 +810,24 @@ async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
     house.directory.hear(topic, Value::Configured(later));
     assert_eq!(house.directory.read(|book| book.login_at(&next).cloned()), Some(Sites::new()));
 }
+
+#[tokio::test]
+async fn a_long_read_does_not_delay_a_change() {
+    let house = House::new().await;
+    let (directory, (end, ended)) = (Arc::clone(&house.directory), std::sync::mpsc::channel());
+    let (begin, begun) = tokio::sync::oneshot::channel();
+    let scope = Scope::new();
+    let reading = scope.run_blocking("read", move || {
+        directory.read(|book| {
+            begin.send(()).unwrap();
+            ended.recv_timeout(std::time::Duration::from_secs(20)).map(|()| book.user("ann").is_none())
+        })
+    });
+    let changing = async {
+        begun.await.unwrap();
+        house.person("ann").await.unwrap();
+        assert!(house.directory.read(|book| book.user("ann").is_some()));
+        end.send(()).unwrap();
+    };
+    assert_eq!(tokio::join!(reading, changing).0.unwrap(), Ok(true), "the reader keeps the state it began with");
+}

@@ -23,7 +23,7 @@ const DOCKER_HUB: &str = "https://registry-1.docker.io";
 pub type UpstreamEntry = Arc<Upstream>;
 
 /// All upstreams, by id.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Upstreams(BTreeMap<u32, UpstreamEntry>);
 
 impl Upstreams {

@@ -148,12 +148,12 @@ impl Registry {
         &self,
         (operation, kind): (Operation, Resource),
         path: &str,
-        how: serde_json::Value,
+        (how, status): (serde_json::Value, u16),
         actor: &Actor,
         request: &Arc<str>,
     ) {
         let told = Told { after: Some(how), ..Told::done(operation, kind, path) };
-        self.note(actor, request, told);
+        self.note(actor, request, if status < 400 { told } else { told.refused(&status.to_string()) });
     }
 
     /// Notes that something that would change something was refused.

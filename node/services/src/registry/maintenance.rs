@@ -86,6 +86,11 @@ impl Upkeep {
         &self.parts.audit
     }
 
+    /// Whether the disk is too full for uploads.
+    pub fn is_refusing_uploads(&self) -> bool {
+        self.parts.room.status().is_ok_and(|room| room.refusing_uploads.is_some())
+    }
+
     /// Takes the ballast's room again when there is room to spare.
     pub fn restore_ballast(&self) {
         if let Err(error) = self.parts.room.restore_ballast() {

@@ -45,8 +45,11 @@ impl Registry {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn invite(&self, _permit: &AdminPermit, invite: Invite) -> Result<String, MeshError> {
-        Ok(self.mesh.invite(invite).await?.to_string())
+    pub async fn invite(&self, permit: &AdminPermit, invite: Invite, request: &Arc<str>) -> Result<String, MeshError> {
+        let (site, terms) = audited(&invite);
+        let token = self.mesh.invite(invite).await?;
+        self.note_site(permit, &site, terms, request);
+        Ok(token.to_string())
     }
 
     /// Invites several sites, or none; each with its token.
@@ -55,10 +58,15 @@ impl Registry {
     /// [`MeshError`].
     pub async fn invite_all(
         &self,
-        _permit: &AdminPermit,
+        permit: &AdminPermit,
         invites: Vec<Invite>,
+        request: &Arc<str>,
     ) -> Result<Vec<(String, String)>, MeshError> {
+        let entries: Vec<_> = invites.iter().map(audited).collect();
         let tokens = self.mesh.invite_all(invites).await?;
+        for (site, terms) in entries {
+            self.note_site(permit, &site, terms, request);
+        }
         Ok(tokens.into_iter().map(|(site, token)| (site, token.to_string())).collect())
     }
 
@@ -66,8 +74,11 @@ impl Registry {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn enrol(&self, _permit: &AdminPermit, enrol: Enrol) -> Result<String, MeshError> {
-        Ok(self.mesh.enrol(enrol).await?.to_string())
+    pub async fn enrol(&self, permit: &AdminPermit, enrol: Enrol, request: &Arc<str>) -> Result<String, MeshError> {
+        let (name, terms) = (enrol.name.clone(), json!({ "enrolment_key": { "projects": enrol.projects } }));
+        let token = self.mesh.enrol(enrol).await?;
+        self.note_site(permit, &name, terms, request);
+        Ok(token.to_string())
     }
 
     /// Machines that ask, and what lets others come.
@@ -99,16 +110,20 @@ impl Registry {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn deny(&self, _permit: &AdminPermit, machine: &str) -> Result<(), MeshError> {
-        self.mesh.deny(machine).await
+    pub async fn deny(&self, permit: &AdminPermit, machine: &str, request: &Arc<str>) -> Result<(), MeshError> {
+        self.mesh.deny(machine).await?;
+        self.note_site(permit, machine, json!({ "denied": true }), request);
+        Ok(())
     }
 
     /// Takes back an invitation, or an enrolment key.
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn withdraw(&self, _permit: &AdminPermit, name: &str) -> Result<(), MeshError> {
-        self.mesh.withdraw(name).await
+    pub async fn withdraw(&self, permit: &AdminPermit, name: &str, request: &Arc<str>) -> Result<(), MeshError> {
+        self.mesh.withdraw(name).await?;
+        self.note_site(permit, name, json!({ "withdrawn": true }), request);
+        Ok(())
     }
 
     /// Ends a site's rights, at once and everywhere it is heard of.
@@ -235,6 +250,11 @@ impl Registry {
         let told = Told { after: Some(after), ..Told::done(Operation::Update, Resource::Site, name) };
         self.audit_sink().note(Draft { act: self.act(permit.actor(), request), told });
     }
+}
+
+/// The site and the terms of an invitation, for the audit log.
+fn audited(invite: &Invite) -> (String, serde_json::Value) {
+    (invite.site.clone(), json!({ "invited": { "authority": invite.authority, "projects": invite.projects } }))
 }
 
 /// Whose secrets a site may know that had these projects.

@@ -62,7 +62,7 @@ async fn protect_browsers(current: CurrentRequest, request: Request, next: Next)
 async fn answer(Extension(matched): Extension<Matched>, mut current: CurrentRequest) -> Result<Response, Error> {
     let (call, body) = current.parts();
     elsewhere::check(call, &matched, body).await?;
-    match elsewhere::by_name(call, body).await? {
+    match elsewhere::by_name(call, &matched, body).await? {
         Some(response) => Ok(response),
         None => here(call, matched, body).await,
     }
@@ -80,7 +80,8 @@ async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Res
     match (answered, call.through()) {
         (Err(error), None) if error.is_for_authority() => elsewhere::by_authority(call, body).await,
         (answered, Some(through)) => {
-            refusals::note_over(call, &through.caller.site);
+            let status = answered.as_ref().map_or_else(Error::status, Response::status);
+            refusals::note_over(call, &through.caller.site, status.as_u16());
             answered
         }
         (answered, None) => answered,

@@ -39,7 +39,7 @@ const NAMED: Duration = Duration::from_secs(280);
 const HEARD: Duration = Duration::from_secs(2);
 
 /// Answers what is for another site; `None`: it is for this one.
-pub(super) async fn by_name(call: &Call, body: &mut Receiving) -> Result<Option<Response>, Error> {
+pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving) -> Result<Option<Response>, Error> {
     let Some(name) = call.header(PORTOLAN_SITE) else { return Ok(None) };
     let here = call.registry().site();
     if name == here.name() {
@@ -58,6 +58,9 @@ pub(super) async fn by_name(call: &Call, body: &mut Receiving) -> Result<Option<
     if partial(call).is_some() && here.records().present().administers(&node) {
         return Err(Error::from(NotForwarded::NoSite(name.to_owned())));
     }
+    if here.administers() && !here.records().present().administers(&node) {
+        may_reach(call, matched, &node)?;
+    }
     let _place = place(call, Some(node)).await?;
     let answered = if here.administers() || here.records().present().administers(&node) {
         here.ask_site(node, &asked(call, collected, false)?, NAMED).await
@@ -68,6 +71,19 @@ pub(super) async fn by_name(call: &Call, body: &mut Receiving) -> Result<Option<
     let answered = answered.map_err(Error::from)?;
     refusals::note_elsewhere(call, name, answered.status);
     Ok(Some(repeated(answered)))
+}
+
+/// Keeps passwords and the names of other projects from a site that is not an authority. It would refuse these requests too,
+/// but only after reading them.
+fn may_reach(call: &Call, matched: &Matched, site: &NodeKey) -> Result<(), Error> {
+    if super::ask::changes(call.method()) && matches!(matched.route.tag, "user" | "robot") {
+        return Err(error::denied("only an authority changes accounts: repeat the request without naming a site"));
+    }
+    let Some(key) = matched.project(call.headers())? else { return Ok(()) };
+    // A name that is hidden from the caller travels like an absent one, or the time of the answer would tell them apart.
+    let is_known = matches!(&key, ProjectKey::Name(name)
+        if name.parse().is_ok_and(|name| call.gate().visible(&call.principal, |seen| seen.project(&name).is_some())));
+    if is_known && !call.registry().site_covers_project(site, &key) { Err(error::not_found("project")) } else { Ok(()) }
 }
 
 /// Has a site that administers the mesh make the change that this one may not.

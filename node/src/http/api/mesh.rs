@@ -72,14 +72,14 @@ pub(super) async fn get_mesh(ask: &Ask<'_>) -> Result<Response, Error> {
 
 pub(super) async fn invite_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let invite = invite_of(ask.read().await?)?;
-    let token = ask.call.registry().invite(ask.administrator()?, invite).await?;
+    let token = ask.call.registry().invite(ask.administrator()?, invite, &ask.call.id).await?;
     Ask::json(&JoinToken { token })
 }
 
 pub(super) async fn invite_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked = ask.read::<InviteBatchReq>().await?.sites.into_iter();
     let invites = asked.map(invite_of).collect::<Result<_, _>>()?;
-    let tokens = ask.call.registry().invite_all(ask.administrator()?, invites).await?;
+    let tokens = ask.call.registry().invite_all(ask.administrator()?, invites, &ask.call.id).await?;
     let invitations = tokens.into_iter().map(|(site, token)| SiteToken { site, token }).collect();
     Ask::json(&InviteBatch { invitations })
 }
@@ -93,7 +93,7 @@ pub(super) async fn enrol_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
         labels: asked.labels,
         projects: asked.projects,
     };
-    let token = ask.call.registry().enrol(ask.administrator()?, enrol).await?;
+    let token = ask.call.registry().enrol(ask.administrator()?, enrol, &ask.call.id).await?;
     Ask::json(&JoinToken { token })
 }
 
@@ -108,8 +108,8 @@ pub(super) async fn deny_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked = ask.read::<DenyReq>().await?;
     let (registry, permit) = (ask.call.registry(), ask.administrator()?);
     match asked {
-        DenyReq { machine: Some(machine), invitation: None } => registry.deny(permit, &machine).await?,
-        DenyReq { machine: None, invitation: Some(name) } => registry.withdraw(permit, &name).await?,
+        DenyReq { machine: Some(machine), invitation: None } => registry.deny(permit, &machine, &ask.call.id).await?,
+        DenyReq { machine: None, invitation: Some(name) } => registry.withdraw(permit, &name, &ask.call.id).await?,
         DenyReq { .. } => {
             return Err(error::bad_request("set either machine or invitation"));
         }

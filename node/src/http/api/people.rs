@@ -8,7 +8,7 @@ use super::model::people::{
     UserResp, UserSearchRespItem, UserSysAdminFlag,
 };
 use super::model::{Hidden, time};
-use super::q::{Field, ListQuery, flag};
+use super::q::{Field, ListQuery, flag, has_piece};
 use super::sorted;
 use super::{elsewhere, error};
 use crate::auth::{Kind, Secret};
@@ -95,11 +95,6 @@ fn field<'u>(user: &'u UserEntry, key: &str) -> Option<Field<'u>> {
         "update_time" | "UpdateTime" => Field::at(user.is.updated),
         _ => return None,
     })
-}
-
-/// Whether `piece` is in `text`, in letters of any case.
-pub(super) fn has_piece(text: &str, piece: &str) -> bool {
-    text.to_lowercase().contains(&piece.to_lowercase())
 }
 
 pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -157,12 +157,17 @@ fn order(field: Field<'_>, value: &str) -> Option<std::cmp::Ordering> {
     }
 }
 
+/// Whether `text` contains `piece`, in any letter case. The cost does not grow with a long `piece`.
+pub(crate) fn has_piece(text: &str, piece: &str) -> bool {
+    // Another case makes a letter at most three times as long.
+    piece.len() <= 3 * text.len() && text.to_lowercase().contains(&piece.to_lowercase())
+}
+
 fn contains(field: Field<'_>, wanted: &str) -> bool {
-    let wanted = wanted.to_lowercase();
     match field {
-        Field::Text(held) => held.to_lowercase().contains(&wanted),
-        Field::Number(held) => held.to_string().contains(&wanted),
-        Field::Set(held) => held.iter().any(|held| held.to_lowercase().contains(&wanted)),
+        Field::Text(held) => has_piece(held, wanted),
+        Field::Number(held) => held.to_string().contains(wanted),
+        Field::Set(held) => held.iter().any(|held| has_piece(held, wanted)),
         Field::Flag(_) | Field::Time(_) => false,
     }
 }

@@ -47,9 +47,9 @@ pub(super) fn get_openapi() -> Result<Response, Error> {
 }
 
 /// Whether the parts are well, without saying more to strangers than that.
-pub(super) async fn health(call: &Call) -> Result<Response, Error> {
+pub(super) fn health(call: &Call) -> Result<Response, Error> {
     let parts = &call.app.parts;
-    let (full, audit) = call.registry().condition().await?;
+    let (full, audit) = call.registry().condition();
     let component = |name: &str, wrong: Option<&str>| ComponentHealthStatus {
         name: name.into(),
         status: if wrong.is_some() { "unhealthy".into() } else { "healthy".into() },

@@ -61,7 +61,7 @@ const LISTED: &[Route] = routes! { |ask|
     "getPing" => system::get_ping(),
         get("/ping", "ping", Nothing, "Answers \"Pong\".")
             .text();
-    "getHealth" => system::health(ask.call).await,
+    "getHealth" => system::health(ask.call),
         get("/health", "health", Nothing, "The health of this node's components.")
             .gives(of::<OverallHealthStatus>);
     "getSystemInfo" => system::info(ask.call),
@@ -90,7 +90,7 @@ const LISTED: &[Route] = routes! { |ask|
             .takes(of::<ProjectReq>, &["project_name"]).creates().of_named();
     "getProject" => project::get(ask).await,
         get("/projects/{project_name_or_id}", "project", project(R::Project, Read), "A project.")
-            .gives(of::<Project>);
+            .gives(of::<Project>).surveys();
     "updateProject" => project::update(ask).await,
         put("/projects/{project_name_or_id}", "project", project(R::Project, Update), "Changes a project.")
             .takes(of::<ProjectReq>, NO_PROJECT);
@@ -101,7 +101,7 @@ const LISTED: &[Route] = routes! { |ask|
             .gives(of::<ProjectDeletable>);
     "getProjectSummary" => project::summary(ask).await,
         get("/projects/{project_name_or_id}/summary", "project", project(R::Project, Read), "Counts and quota of a project.")
-            .gives(of::<ProjectSummary>);
+            .gives(of::<ProjectSummary>).surveys();
     "listArtifactsOfProject" => artifacts::list_of_project(ask).await,
         get("/projects/{project_name_or_id}/artifacts", "project", Handler, "Artifacts of all the project's repositories that the caller may see.")
             .lists(of::<Artifact>).with(&WITH).with_flag("latest_in_repository");

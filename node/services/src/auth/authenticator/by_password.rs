@@ -95,6 +95,9 @@ impl Authenticator {
         if self.find(&claim.marks) == Known::Wrong {
             return Err(self.wrong_again(name, party));
         }
+        if matches!(claim.account, Account::Person(Some(_)) | Account::Robot(Some(_))) {
+            self.failures().protect(name);
+        }
         let may_skip = self.may_skip_guessers(name, &claim.marks, party);
         let begun = if may_skip { None } else { Some(self.begin_guess(name, party).await?) };
         let outcome = match self.find(&claim.marks) {
@@ -103,7 +106,8 @@ impl Authenticator {
                 self.hash(claim, password, party, known == Known::WasRight).await
             }
         };
-        let is_guess = matches!(outcome, Ok(Checking::Guessed));
+        // An error counts too: a remembered password would have got no error, so the client learns that this one is wrong.
+        let is_guess = matches!(outcome, Ok(Checking::Guessed) | Err(_));
         if let Some(begun) = begun.filter(|_| !is_guess) {
             self.failures().take_back(name, party, begun);
         }
