@@ -55,18 +55,18 @@ impl Secret {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// No such invitation, or none any more: wrong, expired, used by another machine, or tried too often.
-    #[error("the invitation is not good (any more): it is wrong, expired, or used by another machine")]
+    #[error("the invitation is not valid: it is wrong, expired, or used by another machine")]
     NotInvited,
     /// The site can't take anybody in: it may not issue grants, or could not write one.
-    #[error("that site can't take anybody in now")]
+    #[error("the inviting site can't admit new sites at the moment")]
     NotNow,
     /// A person there has to approve this machine first: it may ask again.
-    #[error("somebody has to approve this machine first")]
+    #[error("an administrator has to approve this machine first")]
     Waits,
     /// This key was in that mesh and was taken out: it does not come back.
     #[error(
-        "the key of this node was in that mesh before and was taken out, which is for good: it joins with another one, in a \
-         data directory that has none (or by storage.key)"
+        "this node's key was permanently removed from that mesh: join with a new key, by using a data directory \
+         without a key (or by setting storage.key)"
     )]
     Ended,
     /// The mesh has written records of this level, which the newcomer does not read.
@@ -125,7 +125,7 @@ pub enum NotJoined {
     #[error(transparent)]
     Refused(Refusal),
     /// What it said is no answer, or does not let this node in.
-    #[error("the answer is none that lets this node in: {0}")]
+    #[error("no valid admission was received: {0}")]
     Malformed(&'static str),
 }
 
@@ -164,7 +164,7 @@ fn read(sheet: Sheet) -> Option<Held> {
 /// The chain, when it lets this node in by that root.
 pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Result<Vec<Held>, NotJoined> {
     if admission.root != root {
-        return Err(NotJoined::Malformed("it is of another mesh"));
+        return Err(NotJoined::Malformed("it belongs to another mesh"));
     }
     let chain: Option<Vec<Held>> = admission.chain.into_iter().map(read).collect();
     let chain = chain.ok_or(NotJoined::Malformed("a grant is not signed by its author"))?;
@@ -173,7 +173,7 @@ pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Resul
     if own.is_some_and(|own| trust.grants_of(&me).any(|grant| grant == own)) {
         Ok(chain)
     } else {
-        Err(NotJoined::Malformed("its grants do not reach this node"))
+        Err(NotJoined::Malformed("its chain of grants does not end at this node"))
     }
 }
 
@@ -184,7 +184,7 @@ pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Resul
 pub async fn hear(link: &Link) -> Result<(Secret, Reply), NotJoined> {
     let Exchange { head, send, mut recv } = link.accept().await?;
     if head != HEAD {
-        return Err(NotJoined::Malformed("the head is another"));
+        return Err(NotJoined::Malformed("the stream header is wrong"));
     }
     recv.allow(2 * MAX_ASK as u64);
     let frame = recv.next_within(MAX_ASK).await?.ok_or(NotJoined::Malformed("it is empty"))?;

@@ -1,4 +1,4 @@
-//! What Portolan carries.
+//! The network transport between sites.
 //!
 //! The I/O shell around the mesh's machines in `protocol`: it owns endpoints, links and their tasks. It knows no
 //! database, and of HTTP no more than that links travel in it where UDP does not pass.

@@ -22,7 +22,7 @@ pub enum NotRenewed {
     #[error("the connection broke: {0}")]
     Broken(#[from] Broken),
     /// That site gives none: it is no authority, or may not judge this one.
-    #[error("that site gives this one no grant")]
+    #[error("the other site refuses to renew this site's grant")]
     Refused,
     /// What it said is no answer, or does not let this node in.
     #[error(transparent)]

@@ -109,16 +109,15 @@ pub enum ServeError {
     NoMetadata(String),
     /// Another node holds the data directory.
     #[error(
-        "a node runs with the data directory {0} already, or a back-up of it is being taken: portolan status, with the same --data, shows it"
+        "the data directory {0} is in use by a running node or a back-up: check with portolan status and the \
+         same --data"
     )]
     Locked(String),
     /// The data directory.
     #[error("the data directory {0} can't be used: {1}")]
     Data(String, io::Error),
     /// A directory with what others put there.
-    #[error(
-        "{0} holds {1:?}, which no node put there: give this one a directory that is empty or not there yet (--data DIR)"
-    )]
+    #[error("{0} holds {1:?}, which is not a Portolan file: use an empty or new directory (--data DIR)")]
     Foreign(String, String),
     /// A directory with a part of a back-up.
     #[error("a restore into {0} did not finish: run `portolan restore FILE` again, or empty the directory")]
@@ -139,7 +138,7 @@ pub enum ServeError {
     #[error("the accounts can't be opened: {0}")]
     Auth(#[from] AuthError),
     /// Who and what is governed.
-    #[error("who and what is governed can't be read: {0}")]
+    #[error("accounts, projects and settings can't be read: {0}")]
     Directory(#[from] DirectoryError),
     /// The store.
     #[error(transparent)]
@@ -157,7 +156,7 @@ pub enum ServeError {
     #[error(transparent)]
     Log(#[from] telemetry::logs::LogError),
     /// Signalled twice, or work that would not end.
-    #[error("stopped before everything had ended")]
+    #[error("stopped before all tasks had finished")]
     Aborted,
 }
 
@@ -254,7 +253,7 @@ async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Re
     *untold = None;
     tracing::info!(listen = ?addresses(&bound), "ready");
     signals.next().await;
-    tracing::info!("stopping: running requests may finish; a second signal does not wait");
+    tracing::info!("stopping: running requests may finish; a second signal stops the node immediately");
     tokio::select! {
         outcome = node.stop(config, &part) => outcome,
         () = signals.next() => {
@@ -282,7 +281,7 @@ async fn take_up_invitation(config: &Config, world: &World) -> Result<(), ServeE
     }
     let tell = &mut |line: &str| tracing::info!("{line}");
     let site = sites::take_up(config, world, token, tell).await?;
-    tracing::info!(site, "the invitation was taken up");
+    tracing::info!(site, "the invitation was accepted");
     Ok(())
 }
 
@@ -371,10 +370,10 @@ impl Node {
         let migration = earlier::open(config, world, &engines).transpose().map(|earlier| {
             // The mesh has what is of now, and a node that serves that is worth more than none.
             let earlier = earlier.map(|earlier| earlier as Arc<dyn MetaStore>).map_err(|error| {
-                tracing::error!(%error, "what this node had before it joined can't be read");
+                tracing::error!(%error, "this node's data from before it joined can't be read");
                 format!(
-                    "what this node had before it joined can't be read: {error}. Put earlier/meta.redb back from a copy and start \
-                     again, or give it up: portolan mesh migration --end"
+                    "this node's data from before it joined can't be read: {error}. Restore earlier/meta.redb from \
+                     a copy and restart, or discard the data: portolan mesh migration --end"
                 )
             });
             let (fs, data) = (Arc::clone(&world.fs), data.clone());
@@ -474,7 +473,7 @@ impl Node {
         for (name, url) in [(cli::ADDRESS, Some(main)), (cli::MIRROR_ADDRESS, mirror)] {
             let file = config.storage.data.join(name);
             if let Err(error) = write_address(&*world.fs, &file, url.as_deref()) {
-                tracing::warn!(file = %file.display(), %error, "programs can't find the address of this node there");
+                tracing::warn!(file = %file.display(), %error, "this node's address file can't be written");
             }
         }
         let data = config.storage.data.display().to_string();

@@ -66,13 +66,13 @@ impl FromStr for Algorithm {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DigestError {
     /// No colon between algorithm and hash.
-    #[error("a digest is written algorithm:hex, for example sha256:e3b0…")]
+    #[error("a digest must be written algorithm:hex, for example sha256:e3b0…")]
     NoColon,
     /// An algorithm this registry does not support.
     #[error("unsupported digest algorithm: use sha256 or sha512")]
     UnsupportedAlgorithm,
     /// The hash has another length than the algorithm's.
-    #[error("a {algorithm} digest has {} hexadecimal characters, this one has {found}", algorithm.len() * 2)]
+    #[error("a {algorithm} digest must have {} hexadecimal characters, this one has {found}", algorithm.len() * 2)]
     WrongLength {
         /// The algorithm named.
         algorithm: Algorithm,
@@ -80,7 +80,7 @@ pub enum DigestError {
         found: usize,
     },
     /// A character outside `0-9a-f`.
-    #[error("a digest is written in lower-case hexadecimal")]
+    #[error("a digest must be written in lower-case hexadecimal")]
     NotLowerHex,
 }
 

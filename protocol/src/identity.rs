@@ -27,7 +27,7 @@ pub struct Signature(pub [u8; 64]);
 
 /// A text that is no node key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a node key is 64 hexadecimal digits")]
+#[error("a node key must be 64 hexadecimal digits")]
 pub struct NotAKey;
 
 impl NodeSecret {

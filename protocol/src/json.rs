@@ -146,7 +146,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
             }
             let names = self.names.below(&key.0);
             if !seen.insert(key) {
-                return Err(serde::de::Error::custom("a key stands twice in one object"));
+                return Err(serde::de::Error::custom("a key appears twice in one object"));
             }
             map.next_value_seed(Walk { depth, left: &mut *self.left, names })?;
         }

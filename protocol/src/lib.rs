@@ -1,4 +1,4 @@
-//! What Portolan decides.
+//! Portolan's types and decision logic, without I/O.
 //!
 //! This crate holds the words of the OCI distribution specification as types whose invalid values cannot exist, and
 //! the pure machines of the mesh. It performs no I/O, reads no clock and draws no randomness: time, entropy, the disk

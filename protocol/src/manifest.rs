@@ -95,7 +95,7 @@ impl ManifestKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
     /// Larger than [`MAX_BYTES`].
-    #[error("a manifest has at most {MAX_BYTES} bytes, this one has {found}")]
+    #[error("a manifest may have at most {MAX_BYTES} bytes, this one has {found}")]
     TooLarge {
         /// The number of bytes found.
         found: usize,
@@ -104,7 +104,7 @@ pub enum ManifestError {
     #[error("the manifest is not acceptable JSON: {0}")]
     Json(JsonError),
     /// JSON, but not of the shape the specification gives.
-    #[error("the manifest does not have the shape of the specification: {0}")]
+    #[error("the manifest does not follow the specification: {0}")]
     Shape(String),
     /// Docker schema 1.
     #[error("Docker image manifest schema 1 is not supported: push with a client newer than Docker 1.10")]
@@ -270,14 +270,14 @@ impl Manifest {
         if kind.is_index() {
             if is_of_image || matches!(outline.manifests, Children::Absent) {
                 return Err(ManifestError::Shape(
-                    "an index has the member manifests, and neither config nor layers".into(),
+                    "an index must have a manifests field, and neither config nor layers".into(),
                 ));
             }
         } else if outline.config.is_none() {
-            return Err(ManifestError::Shape("an image manifest has the member config".into()));
+            return Err(ManifestError::Shape("an image manifest must have a config field".into()));
         }
         if matches!(kind, ManifestKind::DockerImage | ManifestKind::DockerList) && outline.media_type.is_none() {
-            return Err(ManifestError::Shape("a Docker schema 2 manifest names its mediaType".into()));
+            return Err(ManifestError::Shape("a Docker schema 2 manifest must have a mediaType".into()));
         }
         Ok(())
     }

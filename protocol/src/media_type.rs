@@ -25,7 +25,7 @@ pub const OCI_EMPTY: &str = "application/vnd.oci.empty.v1+json";
 
 /// Why a string is no media type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a media type is type/subtype in at most 255 printable ASCII characters (RFC 6838 4.2)")]
+#[error("a media type must be type/subtype in at most 255 printable ASCII characters (RFC 6838 4.2)")]
 pub struct MediaTypeError;
 
 /// A media type without parameters, as RFC 6838 section 4.2 names them.

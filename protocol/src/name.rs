@@ -17,21 +17,22 @@ pub const LIBRARY: &str = "library";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// Nothing at all, or nothing between two slashes.
-    #[error("a name has no empty component")]
+    #[error("a name must not have an empty component")]
     Empty,
     /// Longer than 255 characters.
-    #[error("a name has at most {max} characters, this one has {found}", max = RepositoryName::MAX)]
+    #[error("a name may have at most {max} characters, this one has {found}", max = RepositoryName::MAX)]
     TooLong {
         /// The number of characters found.
         found: usize,
     },
     /// A character or a separator in a place the grammar does not allow.
     #[error(
-        "a name component is lower-case letters and digits, joined by one '.', one or two '_', or any number of '-'"
+        "a name component must be lower-case letters and digits, joined by one '.', one or two '_', or any \
+         number of '-'"
     )]
     Grammar,
     /// A project name with a slash in it.
-    #[error("a project name has no '/'")]
+    #[error("a project name must not contain '/'")]
     Slash,
 }
 

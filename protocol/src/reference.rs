@@ -13,7 +13,7 @@ use crate::name::text_type;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReferenceError {
     /// Not `[a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}` (distribution-spec, "Pulling manifests").
-    #[error("a tag is 1 to 128 letters, digits, '_', '.', '-', and starts with a letter, a digit or '_'")]
+    #[error("a tag must be 1 to 128 letters, digits, '_', '.', '-', and start with a letter, a digit or '_'")]
     Tag,
     /// It has a colon, so it should be a digest, and is not.
     #[error("not a digest: {0}")]

@@ -102,7 +102,7 @@ impl Iterator for Steps {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadPiece {
     /// Not as many bytes as come next.
-    #[error("a piece of {found} bytes where {expected} were due")]
+    #[error("received a piece of {found} bytes, expected {expected}")]
     Length {
         /// Bytes that were due.
         expected: usize,
@@ -110,7 +110,7 @@ pub enum BadPiece {
         found: usize,
     },
     /// The root does not vouch for these bytes.
-    #[error("the bytes at {0} are not those of the content root")]
+    #[error("the bytes at {0} do not match the content root")]
     Bytes(u64),
     /// Nothing more is due.
     #[error("a piece after the last one")]

@@ -9,7 +9,7 @@ first_pull container.log $start image
 container=$(docker ps -q)
 same "$(stat -c %u "/proc/$(docker inspect -f '{{.State.Pid}}' "$container")")" 65532
 docker exec "$container" portolan project list
-refused 'wants TLS' docker run --rm portolan
+refused 'needs TLS' docker run --rm portolan
 
 PASSWORD=$(password_in container.log)
 image=127.0.0.1:5000/library/portolan:$VERSION

@@ -403,12 +403,12 @@ fn the_command_line_says_why_someone_is_denied() {
         };
         assert_eq!(done, allowed, "{action}");
     };
-    same("pull", 4, false, "none in shop");
+    same("pull", 4, false, "nor any of its groups is a member of shop");
     member(&admin, "shop", "ann", 3);
     same("pull", 0, true, "role guest allows it");
     same("push", 4, false, "role guest does not allow it");
     put(&admin, &format!("/api/v2.0/mesh/users/{ann}/disabled"), &json!({"disabled": true})).expect(200);
-    same("pull", 4, false, "is shut out");
+    same("pull", 4, false, "is disabled");
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn an_invitation_is_good_for_one_machine() {
     let first = TestNode::with(setup(None));
     let token = invite(&first, "shop", &[]);
     let twice = first.cli(&["mesh", "invite", "shop"]);
-    assert!(!twice.succeeded() && twice.everything().contains("is there or invited"), "{twice:?}");
+    assert!(!twice.succeeded() && twice.everything().contains("already exists or is invited"), "{twice:?}");
     let used = TestNode::with(setup(Some(token.clone())));
     wait::until("the site", SOON, || site(&first, "shop").filter(|site| site["fresh"] == true));
     // Somebody copied it.

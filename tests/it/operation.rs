@@ -231,7 +231,7 @@ fn two_nodes_do_not_share_a_data_directory() {
     let node = TestNode::plain();
     let second = node.cli(&["serve", "--listen", "127.0.0.1:0"]);
     assert!(!second.succeeded());
-    assert!(second.everything().contains("a node runs with the data directory"), "{}", second.everything());
+    assert!(second.everything().contains("is in use by a running node"), "{}", second.everything());
 }
 
 #[test]

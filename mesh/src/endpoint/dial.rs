@@ -55,7 +55,7 @@ impl fmt::Display for Address {
 
 /// Text that is no address of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an address of a peer is quic:IP:PORT or tcp:IP:PORT")]
+#[error("a peer address must be quic:IP:PORT or tcp:IP:PORT")]
 pub struct NoAddress;
 
 impl FromStr for Address {

@@ -385,7 +385,7 @@ impl Inner {
         if refused.next <= now {
             let others = refused.count - 1;
             *refused = Refused { count: 0, next: now + TOLD_EVERY };
-            tracing::warn!(%remote, ?peer, %why, others, "a machine that is no site of this mesh tried to speak with it");
+            tracing::warn!(%remote, ?peer, %why, others, "a machine that is not a site of this mesh tried to connect");
         }
     }
 

@@ -60,7 +60,7 @@ pub enum Fault {
     #[error(transparent)]
     Piece(#[from] BadPiece),
     /// The request is none that may be made.
-    #[error("this can't be asked for")]
+    #[error("the request is invalid")]
     Unaskable,
 }
 
@@ -126,17 +126,19 @@ pub async fn ask(link: &Link, request: &Request) -> Result<Answered, Fault> {
     })
     .await?;
     let verdict = canonical::decode::<Verdict>(&first.ok_or(Fault::Truncated)?);
-    let (said, root_said) = match verdict.map_err(|_| Fault::Malformed("not the encoding of a verdict"))? {
+    let (said, root_said) = match verdict.map_err(|_| Fault::Malformed("the response header can't be decoded"))? {
         Verdict::NotHere => return Ok(Answered::NotHere),
         Verdict::OtherRoot if root.is_some() => return Ok(Answered::OtherRoot),
-        Verdict::OtherRoot => return Err(Fault::Malformed("another root than none")),
+        Verdict::OtherRoot => {
+            return Err(Fault::Malformed("a root mismatch was reported, but the request named no root"));
+        }
         Verdict::Here { size, root } => (size, root),
     };
     if link.guards().has(Guard::Claim) {
         match (size, root) {
             (Some(expected), _) if expected != said => return Err(Fault::Size { expected, said }),
             (_, Some(wanted)) if wanted != root_said => {
-                return Err(Fault::Malformed("another root than was asked for"));
+                return Err(Fault::Malformed("the content root is not the requested one"));
             }
             _ => {}
         }
@@ -201,9 +203,9 @@ pub async fn have(link: &Link, scope: &ScopeId, digests: &[Digest]) -> Result<Ve
         recv.next_within(len + 8).await?.ok_or(Fault::Truncated)
     })
     .await?;
-    let here: Vec<u8> = canonical::decode(&answer).map_err(|_| Fault::Malformed("not the encoding of an answer"))?;
+    let here: Vec<u8> = canonical::decode(&answer).map_err(|_| Fault::Malformed("the response can't be decoded"))?;
     if here.len() != len {
-        return Err(Fault::Malformed("an answer about other digests"));
+        return Err(Fault::Malformed("the response is about other digests"));
     }
     Ok((0..digests.len()).map(|at| here.get(at / 8).is_some_and(|byte| byte >> (at % 8) & 1 == 1)).collect())
 }

@@ -430,14 +430,14 @@ async fn what_a_sender_makes_up_is_not_taken() {
     for (evil, fault, lie) in [
         (Evil::WrongByte, Fault::Piece(BadPiece::Bytes(2 * G as u64)), true),
         (Evil::WrongNode, Fault::Piece(BadPiece::Bytes(2 * G as u64)), true),
-        (Evil::WrongRoot, Fault::Malformed("another root than was asked for"), true),
+        (Evil::WrongRoot, Fault::Malformed("the content root is not the requested one"), true),
         (Evil::WrongSize, Fault::Size { expected: 5 * G as u64, said: 5 * G as u64 + 1 }, true),
         (Evil::ShortPiece, Fault::Piece(BadPiece::Length { expected: due, found: due - 1 }), true),
         (Evil::Truncated, Fault::Truncated, false),
         (Evil::Endless, Fault::Broken(Broken::Frame(crate::link::BadFrame::TooLong(1000))), true),
         (Evil::Reset, Fault::Broken(Broken::Reset), false),
         (Evil::Silent, Fault::Slow, false),
-        (Evil::NoVerdict, Fault::Malformed("not the encoding of a verdict"), true),
+        (Evil::NoVerdict, Fault::Malformed("the response header can't be decoded"), true),
     ] {
         assert_eq!(from_evil(evil, Guards::default()).await, Some(Err(fault)), "{evil:?}");
         assert_eq!(fault.is_lie(), lie, "{evil:?}");

@@ -157,7 +157,7 @@ impl From<Broken> for Stopped {
 
 impl From<io::Error> for Stopped {
     fn from(error: io::Error) -> Self {
-        tracing::warn!(%error, "a blob can't be given to a peer");
+        tracing::warn!(%error, "a blob can't be sent to a peer");
         Self::Gone
     }
 }

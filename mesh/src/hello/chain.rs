@@ -24,16 +24,16 @@ pub(super) struct Shown {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadChain {
     /// None, or more than there can be.
-    #[error("a chain of {0} grants")]
+    #[error("the chain of grants has an invalid length ({0})")]
     Length(usize),
     /// Not a grant of that mesh: not encoded, signed or valued as one.
-    #[error("what is shown is no grant")]
+    #[error("the chain contains an invalid grant")]
     NoGrant,
     /// A grant was not issued under the one before it, or the first not by the root.
-    #[error("the grants do not follow from each other")]
+    #[error("the grants do not form a chain")]
     Issuer,
     /// The last is somebody else's.
-    #[error("the grant is of another node")]
+    #[error("the grant belongs to another node")]
     OthersGrant,
 }
 

@@ -228,18 +228,18 @@ async fn what_is_no_hello_is_refused() {
     let mesh = MeshOf::root(1);
     let hello = canonical::encode(&Message::Hello(honest(&mesh)));
     let malformed = |what| Err(NotMet::Malformed(what));
-    let no_encoding = || malformed("not the encoding of a hello");
+    let no_encoding = || malformed("the hello can't be decoded");
     let mut unknown = hello.clone();
     unknown[0] = 7;
     assert_eq!(raw(vec![unknown], Guards::default()).await, no_encoding());
     assert_eq!(raw(vec![hello[..hello.len() - 1].to_vec()], Guards::default()).await, no_encoding());
     assert_eq!(raw(vec![[&hello[..], &[0]].concat()], Guards::default()).await, no_encoding());
-    assert_eq!(raw(vec![], Guards::default()).await, malformed("nothing was said"));
+    assert_eq!(raw(vec![], Guards::default()).await, malformed("the peer sent nothing"));
     let welcome = Message::Welcome { by: honest(&mesh), version: 1, received: Received::Full };
-    assert_eq!(opened_with(&welcome, Guards::default()).await, malformed("a welcome where a hello was due"));
+    assert_eq!(opened_with(&welcome, Guards::default()).await, malformed("expected a hello, received a welcome"));
     // More frames than one.
     let flood = vec![hello.clone(), vec![0]];
-    assert_eq!(raw(flood.clone(), Guards::default()).await, malformed("more than a hello"));
+    assert_eq!(raw(flood.clone(), Guards::default()).await, malformed("extra data after the hello"));
     assert_eq!(raw(flood, Guards::without(&[Guard::Quiet])).await, Ok(()));
     let flood = [vec![hello], vec![vec![0; 16 * 1024]; 50]].concat();
     let why = raw(flood, Guards::default()).await.unwrap_err();
@@ -307,7 +307,7 @@ async fn a_hello_that_does_not_come_is_not_waited_for() {
 async fn a_lapsed_site_is_received_to_renew_and_gets_little() {
     let (mesh, clock) = (MeshOf::root(1), Hand::new());
     clock.advance(Duration::from_secs(200 * 24 * 60 * 60));
-    let only_renews = Err(NotMet::NotAdmitted("it may only renew its grant"));
+    let only_renews = Err(NotMet::NotAdmitted("the peer may only renew its grant"));
     let cases = [
         (Lane::Control, Guards::default(), Ok(None), Ok(Some(Received::RenewOnly))),
         (Lane::Blob, Guards::default(), only_renews, Err(NotMet::RefusedByPeer(Code::NOT_ADMITTED))),

@@ -131,7 +131,7 @@ pub enum NotMet {
     #[error("nobody answers")]
     NotReached,
     /// Who answers is not whom we wanted, or does not believe our certificate.
-    #[error("the handshake of TLS failed")]
+    #[error("the TLS handshake failed")]
     NotProven,
     /// The peer closed: [`Code`] is all it says.
     #[error("refused by the peer: {0:?}")]
@@ -143,28 +143,28 @@ pub enum NotMet {
     #[error("malformed hello: {0}")]
     Malformed(&'static str),
     /// Said by, or meant for, another node than TLS has proven.
-    #[error("the hello is not of, or to, the node that TLS has proven")]
+    #[error("the hello's sender or recipient does not match the TLS identity")]
     Misbound,
     /// Of another mesh.
-    #[error("the peer is of another mesh")]
+    #[error("the peer belongs to another mesh")]
     Foreign,
     /// No version in common, or not the greatest.
-    #[error("no version in common, or not the greatest")]
+    #[error("no common protocol version, or the highest one was not chosen")]
     Version,
     /// The chain of grants does not hold.
     #[error(transparent)]
     Chain(BadChain),
     /// The door says no.
-    #[error("not let in: {0}")]
+    #[error("not admitted: {0}")]
     NotAdmitted(&'static str),
     /// It took longer than [`HELLO_TIME`].
     #[error("the hello took too long")]
     TooSlow,
     /// This site has no chain that can be shown.
-    #[error("this site's own chain of grants can't be shown")]
+    #[error("this site has no usable chain of grants")]
     OwnChain,
     /// Too many are dialled already, or the endpoint is shut.
-    #[error("this endpoint does not dial now")]
+    #[error("this node is dialling too many peers, or is stopping")]
     Busy,
 }
 
@@ -260,7 +260,7 @@ impl Host {
         let (send, recv) = link.open(HEAD).await?;
         say(send, &Message::Hello(self.introduction(link.peer()))).await?;
         let Message::Welcome { by, version, received } = self.hear(recv).await? else {
-            return Err(NotMet::Malformed("a hello where a welcome was due"));
+            return Err(NotMet::Malformed("expected a welcome, received a hello"));
         };
         let (grant, chain, common) = self.judge(link, by).await?;
         if version != common && self.guards.has(Guard::Version) {
@@ -276,7 +276,7 @@ impl Host {
             return Err(NotMet::Malformed("another exchange before the hello"));
         }
         let Message::Hello(by) = self.hear(exchange.recv).await? else {
-            return Err(NotMet::Malformed("a welcome where a hello was due"));
+            return Err(NotMet::Malformed("expected a hello, received a welcome"));
         };
         let (grant, chain, version) = self.judge(link, by).await?;
         self.admit(link, grant);
@@ -294,11 +294,11 @@ impl Host {
     /// The one frame of the peer.
     async fn hear(&self, mut recv: Recv) -> Result<Message, NotMet> {
         recv.allow(MAX_HELLO as u64 + 64);
-        let frame = recv.next_within(MAX_HELLO).await?.ok_or(NotMet::Malformed("nothing was said"))?;
+        let frame = recv.next_within(MAX_HELLO).await?.ok_or(NotMet::Malformed("the peer sent nothing"))?;
         if recv.next_within(1).await?.is_some() && self.guards.has(Guard::Quiet) {
-            return Err(NotMet::Malformed("more than a hello"));
+            return Err(NotMet::Malformed("extra data after the hello"));
         }
-        canonical::decode(&frame).map_err(|_| NotMet::Malformed("not the encoding of a hello"))
+        canonical::decode(&frame).map_err(|_| NotMet::Malformed("the hello can't be decoded"))
     }
 
     async fn judge(&self, link: &Link, by: Introduction) -> Result<(Option<RecordId>, Vec<Held>, u16), NotMet> {
@@ -319,11 +319,11 @@ impl Host {
         }
         let chain = chain::checked(by.chain, &by.mesh, &by.from).map_err(NotMet::Chain)?;
         let verdict = self.door.judge(peer, chain.clone()).await;
-        match verdict.unwrap_or(Verdict::Refused("this site can't find out who may come in")) {
+        match verdict.unwrap_or(Verdict::Refused("this site can't check the peer's grant")) {
             Verdict::Full(grant) => Ok((Some(grant), chain, version)),
             Verdict::RenewOnly if !self.guards.has(Guard::Lapse) => Ok((Some(RecordId::NONE), chain, version)),
             Verdict::RenewOnly if link.lane() == Lane::Control => Ok((None, chain, version)),
-            Verdict::RenewOnly => Err(NotMet::NotAdmitted("it may only renew its grant")),
+            Verdict::RenewOnly => Err(NotMet::NotAdmitted("the peer may only renew its grant")),
             Verdict::Refused(why) => Err(NotMet::NotAdmitted(why)),
         }
     }

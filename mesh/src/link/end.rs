@@ -67,16 +67,16 @@ pub enum Broken {
     #[error("the link ended: {0:?}")]
     Ended(End),
     /// The peer gave this stream up.
-    #[error("the peer gave the stream up")]
+    #[error("the peer reset the stream")]
     Reset,
     /// The peer took nothing for [`STALL_TIME`](super::STALL_TIME).
-    #[error("the peer takes nothing")]
+    #[error("the peer has stopped reading")]
     Stalled,
     /// The peer sent what is no frame.
     #[error(transparent)]
     Frame(#[from] BadFrame),
     /// What was to be sent is empty or too long for the lane, or an earlier send was given up half-way.
-    #[error("this can't be sent")]
+    #[error("the message is empty or too long, or an earlier send was interrupted")]
     Unsendable,
 }
 

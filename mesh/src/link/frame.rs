@@ -17,19 +17,19 @@ pub(super) const HEADER: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadFrame {
     /// A format of another version.
-    #[error("a frame of the unknown format {0}")]
+    #[error("a frame has the unknown format {0}")]
     Format(u8),
     /// Longer than the lane allows.
-    #[error("a frame of {0} bytes")]
+    #[error("a frame of {0} bytes is too large")]
     TooLong(usize),
     /// It says nothing.
     #[error("an empty frame")]
     Empty,
     /// The stream ended within a frame.
-    #[error("a frame cut short")]
+    #[error("a frame is truncated")]
     Truncated,
     /// All of them together are more than the reader of the exchange allows.
-    #[error("an exchange without end")]
+    #[error("the exchange exceeds its size limit")]
     Endless,
 }
 

@@ -59,7 +59,7 @@ const DOUBLED: &str = "another machine runs under this site's key: a copy of its
 
 /// What its neighbours say of it.
 const ARE_TWO: &str =
-    "two machines seem to run under its key, and end each other's links: was a copy of its data directory started?";
+    "two machines seem to use its key and keep disconnecting each other: was a copy of its data directory started?";
 
 /// How long a peer whose link broke is dialled before it counts as lost.
 const SOUND: Duration = Duration::from_secs(10);
@@ -290,7 +290,7 @@ impl Actor {
             }
         }
         if self.presence.publish(fields, now, self.carrier.clock.now()).is_err() {
-            tracing::warn!("what this site has to say of itself is too long to be told");
+            tracing::warn!("this site's status is too long to publish");
         }
     }
 
@@ -660,8 +660,7 @@ impl Actor {
         if is_refused && self.roster.place(&peer).is_some() && self.refused_by.insert(peer) {
             tracing::error!(
                 ?peer,
-                "a site of the mesh lets this one in no more: it has left, or was taken out (removed or revoked); an authority \
-                 knows"
+                "another site refuses this site, which has left or was removed or revoked: check at an authority"
             );
         }
     }
@@ -680,7 +679,7 @@ impl Actor {
     pub(super) fn blame(&mut self, peer: NodeKey, why: &'static str) {
         // What one of them begins, the other knows nothing of.
         let perhaps = self.swaps.are_two(&peer, self.now()).then_some(ARE_TWO);
-        tracing::warn!(?peer, why, perhaps, "a peer did wrong and was cut off");
+        tracing::warn!(?peer, why, perhaps, "a peer violated the protocol and was disconnected");
         let why = perhaps.unwrap_or(why);
         let blamed = self.blamed.entry(peer).or_insert((0, why));
         *blamed = (blamed.0.saturating_add(1), why);
@@ -755,7 +754,7 @@ impl Actor {
         self.reading = false;
         let goes_on = place != self.place;
         self.place = place;
-        // What the keeper keeps it tells itself, and from whom it came.
+        // The keeper reports the records that it stores, with their sender.
         let own: Vec<Stored> =
             some.iter().filter(|stored| !self.arriving.contains(&stored.notice.id)).copied().collect();
         self.on_shelf(&own, Came::Here, now);

@@ -244,7 +244,7 @@ impl Carrier {
                 Ok(Some(frame)) => match Part::decode(&frame) {
                     Some(Part::Records(bytes)) => {
                         let Some(parcels) = parcels(&bytes) else {
-                            let wrong = "records of a reconciliation that can't be read";
+                            let wrong = "unreadable records during reconciliation";
                             drop(self.events.send(Event::Wrong(conn, peer, wrong)).await);
                             return;
                         };
@@ -260,7 +260,7 @@ impl Carrier {
                         continue;
                     }
                     Some(part) => Event::MeetHeard(which, part),
-                    None => Event::Wrong(conn, peer, "a word of a reconciliation that can't be read"),
+                    None => Event::Wrong(conn, peer, "an unreadable reconciliation message"),
                 },
                 Ok(None) | Err(_) => break,
             };

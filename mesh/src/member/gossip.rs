@@ -52,7 +52,7 @@ impl Actor {
                     let effects = self.holdings.receive(peer, &bytes, now, &*roster);
                     self.on_holdings(effects);
                 }
-                None => self.blame(peer, "a word that can't be read"),
+                None => self.blame(peer, "an unreadable message"),
             },
             Stream::Cast | Stream::Urgent => {
                 let effects = self.cast.receive(peer, frame, &self.shelf, now, &*roster);
@@ -65,7 +65,7 @@ impl Actor {
         for effect in effects {
             match effect {
                 presence::Effect::Send(to, bytes) => self.talk(&to, Topic::Presence, &bytes),
-                presence::Effect::Failed(peer, _) => self.blame(peer, "a word of presence that breaks its rules"),
+                presence::Effect::Failed(peer, _) => self.blame(peer, "an invalid presence message"),
             }
         }
     }
@@ -74,7 +74,7 @@ impl Actor {
         for effect in effects {
             match effect {
                 holdings::Effect::Send(to, bytes) => self.talk(&to, Topic::Holdings, &bytes),
-                holdings::Effect::Failed(peer, _) => self.blame(peer, "a word of holdings that breaks its rules"),
+                holdings::Effect::Failed(peer, _) => self.blame(peer, "an invalid holdings message"),
                 holdings::Effect::Asked { peer, id, scope, digests } => self.asked(peer, id, scope, digests),
                 // The transfer asks over its own streams; the machine notes what came of it.
                 holdings::Effect::Answered { .. } | holdings::Effect::Unanswered { .. } => {}
@@ -105,7 +105,7 @@ impl Actor {
                 overlay::Effect::Close(peer) => self.close(&peer, Code::DONE),
                 overlay::Effect::Send(to, bytes) => self.talk(&to, Topic::Overlay, &bytes),
                 overlay::Effect::Remember(passive) => self.remember_peers(passive),
-                overlay::Effect::Failed(peer, _) => self.blame(peer, "a word of the overlay that breaks its rules"),
+                overlay::Effect::Failed(peer, _) => self.blame(peer, "an invalid overlay message"),
                 overlay::Effect::Up(peer) => {
                     self.cast.up(peer, now, &*roster);
                     self.presence.up(peer, now, &*roster);
@@ -151,7 +151,7 @@ impl Actor {
                 }
                 broadcast::Effect::Meet(peer) => self.meet(peer, now),
                 broadcast::Effect::Failed(peer, _) => {
-                    self.blame(peer, "a word of the broadcast that breaks its rules");
+                    self.blame(peer, "an invalid broadcast message");
                 }
             }
         }

@@ -97,7 +97,7 @@ impl Taking {
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "records of a peer could not be kept; they will come again");
+                    tracing::warn!(%error, "records from a peer could not be stored; they will be fetched again");
                     for (number, held) in batch {
                         outcomes[*number].refused.push(held.record.id());
                         outcomes[*number].failed = true;
@@ -202,7 +202,7 @@ impl Keeper {
                 for ((record, value), id) in self.open(some).into_iter().zip(values).zip(ids) {
                     match record {
                         Ok(record) => self.sort(record, value, &mut taking),
-                        Err(_) => taking.refuse(id, Some("a record whose signature does not hold")),
+                        Err(_) => taking.refuse(id, Some("a record with an invalid signature")),
                     }
                 }
                 tokio::task::yield_now().await;
@@ -271,7 +271,7 @@ impl Keeper {
     fn judge(&self, record: &Record, value: Option<&[u8]>) -> Result<Timeliness, &'static str> {
         // Who does not hold the value any more sends none; another one is a lie.
         if value.is_some() && record.check_value(value).is_err() && self.guards.has(Guard::Value) {
-            return Err("a record with a value that is not its own");
+            return Err("a record whose value does not match its hash");
         }
         if !self.guards.has(Guard::Time) {
             return Ok(Timeliness::Due);

@@ -133,7 +133,7 @@ impl Meeting {
             (Part::Session(lane, bytes), _) => {
                 let lane = *lane;
                 if usize::from(lane) >= LANES {
-                    return vec![Do::Failed("more lanes than there are")];
+                    return vec![Do::Failed("too many lanes")];
                 }
                 if !self.began {
                     if let Ok(Message::Open(open)) = Message::decode(bytes) {
@@ -153,7 +153,7 @@ impl Meeting {
                 self.carry_out(lane, effects)
             }
             (Part::Done, false) => vec![Do::Over(self.tally)],
-            (_, _) => vec![Do::Failed("a word of a reconciliation where it can't be")],
+            (_, _) => vec![Do::Failed("an unexpected reconciliation message")],
         }
     }
 
@@ -217,7 +217,7 @@ impl Meeting {
                         done.extend(self.open_later());
                     }
                 }
-                Effect::Failed(_) => done.push(Do::Failed("a session that broke its rules")),
+                Effect::Failed(_) => done.push(Do::Failed("a session that violated the protocol")),
             }
         }
         done

@@ -419,7 +419,7 @@ impl Member {
                 links.insert(peer, (link.clone(), self.clock.monotonic()));
                 Ok(link)
             }
-            Ok(_) => Err(NotMet::NotAdmitted("it may only renew its grant")),
+            Ok(_) => Err(NotMet::NotAdmitted("the peer may only renew its grant")),
             // Who can't be dialled, behind a NAT, has dialled us: its control link carries exchanges as well.
             Err(why) => control.ok_or(why),
         }

@@ -684,7 +684,7 @@ async fn a_forged_record_is_not_kept_and_its_sender_is_named() {
         let kept = !scene.stores[0].ids().is_empty();
         assert_eq!(kept, guard.is_some());
         if guard.is_none() {
-            assert_eq!(scene.blamed(0, 1).await, Some("a record whose signature does not hold"));
+            assert_eq!(scene.blamed(0, 1).await, Some("a record with an invalid signature"));
             assert!(link.end().is_some(), "it is cut off");
         }
     }
@@ -698,7 +698,7 @@ async fn a_record_with_anothers_value_is_not_kept() {
         let sheet = Sheet { value: Some(b"valve".to_vec()), ..Sheet::of(&held) };
         give(&scene, vec![sheet]).await;
         assert_eq!(scene.stores[0].ids().is_empty(), guard.is_none());
-        let wrong = guard.is_none().then_some("a record with a value that is not its own");
+        let wrong = guard.is_none().then_some("a record whose value does not match its hash");
         assert_eq!(scene.blamed(0, 1).await, wrong);
     }
 }
@@ -799,7 +799,7 @@ async fn a_second_stream_of_a_kind_or_a_word_nobody_knows_ends_the_link() {
     let (mut send, _recv) = link.open(wire::TALK).await.unwrap();
     send.send(Bytes::from_static(&[9, 9, 9])).await.unwrap();
     scene.within(Duration::from_secs(5), |_| link.end().is_some()).await;
-    assert_eq!(scene.blamed(0, 2).await, Some("a word that can't be read"));
+    assert_eq!(scene.blamed(0, 2).await, Some("an unreadable message"));
 }
 
 #[tokio::test]

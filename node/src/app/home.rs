@@ -15,7 +15,7 @@ pub(super) fn recognise(fs: &dyn FileSystem, data: &Path) -> Result<(), ServeErr
     let shown = || data.display().to_string();
     let entries = list(fs, data).map_err(|error| {
         let is_file = error.kind() == io::ErrorKind::NotADirectory;
-        let error = if is_file { io::Error::new(error.kind(), "it is a file, and no directory") } else { error };
+        let error = if is_file { io::Error::new(error.kind(), "it is a file, not a directory") } else { error };
         ServeError::Data(shown(), error)
     })?;
     if entries.iter().any(|entry| entry.name.starts_with(METADATA)) {
@@ -50,7 +50,7 @@ pub(super) fn warn_if_open(data: &Path) {
     let mode = std::fs::metadata(data).map_or(0, |found| found.mode() & 0o777);
     if mode & 0o077 != 0 {
         let (data, mode) = (data.display(), format!("{mode:o}"));
-        tracing::warn!(%data, mode, "other users can enter the data directory: chmod 700 takes that from them");
+        tracing::warn!(%data, mode, "other users can enter the data directory: restrict it with chmod 700");
     }
 }
 
@@ -96,6 +96,6 @@ mod tests {
         let dir = Scratch::new();
         std::fs::write(dir.path("a.toml"), "x").unwrap();
         let refused = make(&RealDisk, &dir.path("a.toml")).unwrap_err().to_string();
-        assert!(refused.ends_with("it is a file, and no directory"), "{refused}");
+        assert!(refused.ends_with("it is a file, not a directory"), "{refused}");
     }
 }

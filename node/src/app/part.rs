@@ -57,7 +57,7 @@ impl Part {
         if means.config.mesh.listen.is_none() && is_to_take_part(&means.store).await? {
             tracing::info!(
                 listen = USUAL_MESH_LISTEN,
-                "this node has joined a mesh and mesh.listen is not set: it takes the usual port"
+                "this node has joined a mesh and mesh.listen is not set: using the default port"
             );
             Arc::make_mut(&mut means.config).mesh.listen = Some(USUAL_MESH_LISTEN.into());
         }
@@ -68,8 +68,11 @@ impl Part {
         match Taken::take(&means, listen).await {
             Ok(now) => drop(taken.set(now)),
             Err(error) if is_in_use(&error) => {
-                tracing::error!(%error, "this node takes no part in its mesh until that port is free; it serves its clients");
-                means.site.is_kept_out(Some(format!("{error}: stop what listens there, or set another mesh.listen")));
+                tracing::error!(%error,
+                    "this node can't connect to its mesh until that port is free; it still serves clients");
+                means
+                    .site
+                    .is_kept_out(Some(format!("{error}: stop the program that uses the port, or change mesh.listen")));
                 part.tries.spawn("part in the mesh", async move {
                     tokio::select! {
                         () = until_taken(means, listen, &taken) => {}
@@ -124,7 +127,7 @@ async fn until_taken(means: Means, listen: SocketAddr, taken: &OnceLock<Taken>) 
             }
             Err(error) if is_in_use(&error) => {}
             Err(error) => {
-                tracing::error!(%error, "this node takes no part in its mesh");
+                tracing::error!(%error, "this node is not connected to its mesh");
                 means.site.is_kept_out(Some(error.to_string()));
             }
         }
@@ -154,7 +157,7 @@ impl Taken {
         let blobs = Arc::new(SiteBlobs { store: Arc::clone(store), site: Arc::clone(site), scope: scope.clone() });
         // Hints of where others are: whoever has none is found by them, or finds them by what it kept itself.
         let seeds = identity::seeds(&*world.fs, &config.storage.data, &world.entropy).unwrap_or_else(|error| {
-            tracing::warn!(%error, "where others were when this site joined can't be read");
+            tracing::warn!(%error, "the peer addresses saved when this site joined can't be read");
             None
         });
         let seeds = seeds::read(&seeds.unwrap_or_default());
@@ -164,7 +167,7 @@ impl Taken {
         if !news.is_empty()
             && let Err(error) = site.records().take_in(news).await
         {
-            tracing::warn!(%error, "grants that came with the invitation can't be kept now; others bring them");
+            tracing::warn!(%error, "the invitation's grants can't be stored now; other sites will send them again");
         }
         let member = Member::start(MemberParts {
             secret: secret.clone(),
@@ -204,7 +207,7 @@ fn follow_rights(endpoint: Arc<Endpoint>, site: Arc<Site>, scope: &Scope) {
     scope.spawn("door for newcomers", async move {
         loop {
             if let Err(error) = endpoint.take_newcomers(site.may_issue()) {
-                tracing::error!(%error, "newcomers are received as before");
+                tracing::error!(%error, "the admission of new sites can't be switched on or off");
             }
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() {

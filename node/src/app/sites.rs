@@ -31,17 +31,16 @@ pub enum MeshStart {
     Token(#[from] NoToken),
     /// The data directory was used.
     #[error(
-        "{0} holds what a node knows that is in a mesh of its own: bring that along (--with-data), or join with an empty \
-         directory (--data DIR)"
+        "{0} already holds a node's data: bring the data along (--with-data), or join with an empty directory \
+         (--data DIR)"
     )]
     Used(String),
     /// It is in a mesh with others.
-    #[error("this node is in a mesh with other sites: let it leave that one first (`portolan mesh leave`)")]
+    #[error("this node is in a mesh with other sites: leave that mesh first (`portolan mesh leave`)")]
     WithOthers,
     /// It joined before, with data that is not all in that mesh yet.
     #[error(
-        "what this node brought along into the mesh it is in is not all there yet: see to that first (`portolan mesh \
-         migration`)"
+        "this node is still migrating its data into its current mesh: finish that first (`portolan mesh migration`)"
     )]
     Migrating,
     /// The key, or the files of the mesh.
@@ -51,7 +50,10 @@ pub enum MeshStart {
     #[error("the mesh endpoint: {0}")]
     Endpoint(#[from] NotOpened),
     /// The site that invited was not reached.
-    #[error("the site that invited was not reached: {0}. Check the way to it, by UDP or TCP, and the invitation's age")]
+    #[error(
+        "the inviting site was not reached: {0}. Check the UDP or TCP route to it, and that the invitation has \
+         not expired"
+    )]
     NotMet(#[from] NotMet),
     /// It did not take this node in.
     #[error(transparent)]
@@ -75,7 +77,7 @@ impl Door for Shut {
     }
 
     fn judge(&self, _: NodeKey, _: Vec<Held>) -> Answer<'_, Verdict> {
-        Box::pin(async { Ok(Verdict::Refused("a newcomer takes nobody in")) })
+        Box::pin(async { Ok(Verdict::Refused("a joining node accepts no peers")) })
     }
 }
 
@@ -180,8 +182,8 @@ pub(super) fn warn_of_another_mesh(config: &Config, root: NodeKey) {
     let token = config.mesh.join.as_deref().and_then(|token| token.parse::<Token>().ok());
     if token.is_some_and(|token| token.root != root) {
         tracing::warn!(
-            "mesh.join invites this node into another mesh than it is in, and is passed over: `portolan mesh join TOKEN --with-data` \
-             takes it there with what it has, while it does not run"
+            "mesh.join is ignored because it is an invitation to another mesh: to move there with this node's \
+             data, stop the node and run `portolan mesh join TOKEN --with-data`"
         );
     }
 }
@@ -235,7 +237,9 @@ async fn ask(
             // For `status` and `doctor`. Joining works without it.
             let written = write_address(&*world.fs, &marker, Some(&fingerprint));
             marked = written.ok().and_then(|()| world.fs.lock(&marker).ok());
-            tell(&format!("this machine is {fingerprint}: it waits for `portolan mesh approve {fingerprint}` there"));
+            tell(&format!(
+                "this machine is {fingerprint}: it waits for `portolan mesh approve {fingerprint}` at the inviting site"
+            ));
         }
         world.clock.sleep(ASK_AGAIN).await;
     };
@@ -269,7 +273,7 @@ async fn ask_once(
     let late = world.clock.sleep(mesh::endpoint::JOIN_TIME);
     let outcome = tokio::select! {
         outcome = join::ask(&link, token.secret, token.root, me) => outcome,
-        () = late => Err(NotJoined::Malformed("it did not come in time")),
+        () = late => Err(NotJoined::Malformed("the request timed out")),
     };
     link.close(Code::DONE);
     Ok(outcome?)

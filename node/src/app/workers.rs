@@ -148,8 +148,8 @@ pub(super) async fn drain_audit(scope: Scope, audit: Arc<Audit>, when: Drain) {
     };
     match scope.run_blocking("audit", work).await {
         Ok(Ok(Ok(_))) => {}
-        Ok(Ok(Err(error))) => tracing::error!(%error, "events wait: they could not be written to the audit log"),
-        Ok(Err(_)) => tracing::warn!("events wait: writing the audit log took too long"),
+        Ok(Ok(Err(error))) => tracing::error!(%error, "events stay queued: they could not be written to the audit log"),
+        Ok(Err(_)) => tracing::warn!("events stay queued: writing the audit log took too long"),
         // Said where it happened.
         Err(Lost(_)) => {}
     }

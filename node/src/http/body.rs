@@ -49,7 +49,7 @@ pub enum BodyError {
     #[error(transparent)]
     Lost(#[from] Lost),
     /// The rest of it did not come.
-    #[error("a blob that was read while it came did not come whole: {0}")]
+    #[error("a blob's download failed while it was being served: {0}")]
     Fetch(#[from] FetchError),
     /// The body of a routed answer failed.
     #[error(transparent)]
@@ -185,12 +185,12 @@ impl Receiving {
 }
 
 fn stalled() -> Error {
-    Error::new(http::StatusCode::REQUEST_TIMEOUT, "SIZE_INVALID", "the body came too slowly: send it again")
+    Error::new(http::StatusCode::REQUEST_TIMEOUT, "SIZE_INVALID", "the request body arrived too slowly: send it again")
         .header(http::header::CONNECTION, http::HeaderValue::from_static("close"))
 }
 
 fn broken(error: &hyper::Error) -> Error {
-    Error::bad("SIZE_INVALID", "the body ended before its end: send it again").cause(error)
+    Error::bad("SIZE_INVALID", "the request body is incomplete: send it again").cause(error)
 }
 
 /// One piece of a response.
@@ -326,7 +326,7 @@ impl http_body::Body for Body {
         }
         if let Some(Err(error)) = &polled {
             let request = self.exchange.as_ref().map_or("", Exchange::request);
-            tracing::error!(request, %error, "a download was broken off");
+            tracing::error!(request, %error, "a download was interrupted");
         }
         Poll::Ready(polled.map(|bytes| bytes.map(Frame::data)))
     }
@@ -478,7 +478,7 @@ pub fn read_whole(file: &dyn File, buf: &mut [u8], at: u64) -> io::Result<()> {
 }
 
 fn short() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "the file ends before the blob does")
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the blob's file is truncated")
 }
 
 #[cfg(test)]

@@ -18,8 +18,8 @@ use crate::policy::{CatalogPermit, Denied, Gate, Permit, Right};
 use crate::registry::Registry;
 
 /// What is said of a wrong password where not everybody logs in: the same for all names, so that nobody learns who there is.
-const NOT_HERE: &str = "wrong name or password, or this account does not log in at this site: `portolan user login-at NAME \
-                        SITE` at an authority";
+const NOT_HERE: &str = "wrong name or password, or this account may not log in at this site: `portolan user login-at \
+                        NAME SITE` at an authority";
 
 /// The cookie that names a browser's session.
 pub(super) const SESSION_COOKIE: &str = "sid";
@@ -265,8 +265,8 @@ impl Call {
         match denied {
             Denied::Challenge => {
                 if self.shown {
-                    let why = "what was shown does not allow this: get a token for what is named here; if that does not \
-                               help, this account may not do it";
+                    let why = "these credentials do not allow this: get a token for the scope in the challenge; if \
+                               that does not help, this account lacks the permission";
                     return Error::unauthorized(help().insufficient(), why);
                 }
                 Error::unauthorized(help(), Denied::Challenge.to_string())

@@ -37,8 +37,10 @@ impl Challenge {
             Action::Delete => "delete in",
         };
         let project = name.project();
-        let mut denial =
-            format!("you may not {does} {name}: log in as who may, or ask an administrator of project {project}");
+        let mut denial = format!(
+            "you may not {does} {name}: log in with an account that has access, or ask an administrator of \
+             project {project}"
+        );
         if action == Action::Push {
             // Whether the project exists is not told.
             denial += &format!("; to make a new project: portolan project create {project}");
@@ -141,7 +143,7 @@ mod tests {
         );
         assert_eq!(
             text(Challenge::repository(&name, Action::Pull).insufficient()),
-            r#"Bearer realm="https://r.example:5000/service/token",service="portolan",scope="repository:a/b:pull",error="insufficient_scope",error_description="you may not pull a/b: log in as who may, or ask an administrator of project a""#
+            r#"Bearer realm="https://r.example:5000/service/token",service="portolan",scope="repository:a/b:pull",error="insufficient_scope",error_description="you may not pull a/b: log in with an account that has access, or ask an administrator of project a""#
         );
         assert_eq!(
             text(Challenge::default()),

@@ -100,7 +100,7 @@ impl Error {
     /// 413.
     #[must_use]
     pub fn too_large(limit: u64, what: &str) -> Self {
-        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "SIZE_INVALID", format!("{what} has at most {limit} bytes here"))
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "SIZE_INVALID", format!("{what} may have at most {limit} bytes here"))
     }
 
     /// 416 for a download.
@@ -114,7 +114,7 @@ impl Error {
     /// 500: something here failed; the log has `cause`.
     #[must_use]
     pub fn internal(cause: impl std::fmt::Display) -> Self {
-        let message = "this node failed at the request; its log says more under the request id";
+        let message = "internal error: look up the request id in this node's log";
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN", message).cause(cause)
     }
 

@@ -55,7 +55,7 @@ impl Administration for Forwarded {
     fn answer(&self, caller: Caller, asked: Asked) -> Answering<'_> {
         Box::pin(async move {
             let id = asked.request.clone();
-            tracing::info!(request = id, site = caller.site, method = asked.method, "a site hands a request on");
+            tracing::info!(request = id, site = caller.site, method = asked.method, "a site forwarded a request");
             match self.request(caller, asked) {
                 Ok((origin, request)) => answered(respond(Arc::clone(&self.0), origin, request).await).await,
                 Err(error) => refusal(&error, &id),
@@ -84,7 +84,8 @@ impl Forwarded {
             }
             Asker::Said(said) if caller.administers => Some(Credentials::Vouched(said)),
             Asker::Said(_) => {
-                let why = "the word of a site that does not administer the mesh does not count here: show a password";
+                let why =
+                    "the forwarding site does not administer the mesh and can't vouch for a user: give a password";
                 return Err(Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", why));
             }
         };

@@ -1,4 +1,4 @@
-//! The HTTP edge: requests in, rooms below asked, answers out.
+//! The HTTP server: turns requests into calls to the rooms below, and their results into responses.
 //!
 //! [`Server`] owns the listeners and the connections. [`respond()`] takes one request through the same steps whatever it
 //! asks for: an id, who is asking, which route, the handler, the numbers and the log line. A handler reaches the

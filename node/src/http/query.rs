@@ -18,7 +18,7 @@ pub enum QueryError {
     #[error("the query is not percent-encoded UTF-8")]
     Encoding,
     /// A parameter that may stand once stands twice.
-    #[error("the parameter {0} stands more than once")]
+    #[error("the parameter {0} appears more than once")]
     Twice(&'static str),
 }
 

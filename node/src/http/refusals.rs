@@ -26,14 +26,14 @@ pub(super) fn read_only(call: &Call) -> Option<Error> {
         return None;
     }
     if call.registry().is_leaving() {
-        let message = "this site is about to leave its mesh, which would not take that in: try again in a minute";
+        let message = "this site is about to leave its mesh and accepts no changes: try again in a minute";
         return Some(Error::unavailable(LEAVING, message));
     }
     let may = path.trim_end_matches('/') == "/api/v2.0/configurations" || path.starts_with("/api/v2.0/mesh/node/");
     if may || !call.registry().is_read_only() {
         return None;
     }
-    let message = "the system is set read-only: nothing can be changed until an administrator ends that";
+    let message = "the system is set read-only: nothing can be changed until an administrator turns read-only mode off";
     Some(Error::new(StatusCode::FORBIDDEN, "DENIED", message))
 }
 

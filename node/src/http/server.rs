@@ -454,12 +454,12 @@ impl Door {
             }
             End::Stalled => {
                 self.app.metrics().refused("stalled");
-                return Err("nobody read the answer for too long".into());
+                return Err("the client stopped reading the response".into());
             }
         };
         match tokio::time::timeout(limit, connection).await {
             Ok(ended) => ended.map_err(|error| error.to_string()),
-            Err(_) => Err("cut after the time for ending".into()),
+            Err(_) => Err("closed after the shutdown timeout".into()),
         }
     }
 

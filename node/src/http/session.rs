@@ -35,10 +35,10 @@ async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
     same_origin(call)?;
     let kind = call.header(CONTENT_TYPE).unwrap_or_default();
     if !kind.starts_with("application/x-www-form-urlencoded") {
-        return Err(Error::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED", "log in with a form"));
+        return Err(Error::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED", "send the credentials as a form"));
     }
     let bytes = body.collect_short(MAX_FORM, "a form").await?;
-    let text = std::str::from_utf8(&bytes).map_err(|_| Error::bad("BAD_REQUEST", "the form is no text"))?;
+    let text = std::str::from_utf8(&bytes).map_err(|_| Error::bad("BAD_REQUEST", "the form is not valid UTF-8"))?;
     let form = Query::parse(Some(text))?;
     let (Some(name), Some(password)) = (form.one("principal")?, form.one("password")?) else {
         return Err(Error::bad("BAD_REQUEST", "principal and password are needed"));

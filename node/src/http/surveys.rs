@@ -36,7 +36,7 @@ pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error
     call: &Call,
     answer: impl FnOnce(Call) -> F + Send + 'static,
 ) -> Result<T, Error> {
-    let busy = || Error::too_many(AGAIN, "too many lists and searches are asked for at once: ask again in a moment");
+    let busy = || Error::too_many(AGAIN, "too many lists and searches are running at once: try again in a moment");
     let place = tokio::time::timeout(LONGEST.0, call.app.surveys.take(party(call))).await;
     let place = place.map_err(|_| busy())?.map_err(|_| busy())?;
     let own = call.clone();
@@ -46,7 +46,7 @@ pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error
         tokio::time::timeout(LONGEST.1, answer(own)).await
     };
     let answered = call.app.parts.scope.drive("survey", work).await.map_err(Error::internal)?;
-    answered.map_err(|_| Error::unavailable(AGAIN, "this takes too long to look through: ask for less of it"))?
+    answered.map_err(|_| Error::unavailable(AGAIN, "the search takes too long: narrow it down"))?
 }
 
 /// An account has one share wherever it asks from. Anonymous callers share by address.

@@ -65,12 +65,12 @@ struct Key {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The key was to be somewhere else.
-    #[error("{0} is not there, where storage.key says that the key of this node is")]
+    #[error("the key file {0}, set by storage.key, does not exist")]
     NoKey(String),
     /// There are records, and no key or no mesh.
     #[error(
-        "{0} is missing, and the metadata beside it holds records signed by this node: put the file back from a copy. A \
-         node without it can't go on with what it wrote"
+        "{0} is missing, and the metadata beside it holds records signed by this node: put the file back from a \
+         copy. The node can't use its data without this key"
     )]
     Missing(String),
     /// The file is there and is not what it should be.
@@ -80,7 +80,7 @@ pub enum IdentityError {
     #[error("{0} can't be read or made: {1}")]
     Disk(String, io::Error),
     /// It is in a mesh already.
-    #[error("{0} is there: this node is in a mesh already. Another one needs a data directory of its own (--data)")]
+    #[error("{0} exists: this node is in a mesh already. To join another mesh, use a separate data directory (--data)")]
     InAMesh(String),
     /// The mesh could not be begun.
     #[error("the first grant of this node can't be signed: {0}")]

@@ -1,4 +1,4 @@
-//! Where a node keeps what it promised to keep.
+//! A node's durable storage.
 //!
 //! Three engines behind seams, and one facade over them:
 //! - [`meta`]: what is known (projects, manifests, tags, links, leases): [`meta::MetaStore`];

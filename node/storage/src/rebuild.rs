@@ -59,9 +59,10 @@ impl std::fmt::Display for RebuildReport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "{} files: {} known already, {} damaged; {} manifests recovered into {REPOSITORY} with {} blobs ({} bytes), \
-             {} left out because something they name is not here; of what was known, {} blobs came back from the trash \
-             and {} are missing until they are pushed again; {} records, with which the index differs in {} places",
+            "{} files: {} known already, {} damaged; {} manifests recovered into {REPOSITORY} with {} blobs ({} \
+             bytes), {} left out because content they refer to is missing; of the known blobs, {} came back from \
+             the trash and {} are missing until they are pushed again; {} records, from which the index differs in \
+             {} places",
             self.files,
             self.known,
             self.damaged,
@@ -110,7 +111,7 @@ impl Rebuild {
         }
         let checked = check::rows_follow_records(self.store.meta()).await?;
         for difference in &checked.differences {
-            tracing::warn!(%difference, "the index is not what the records say");
+            tracing::warn!(%difference, "the index does not match the records");
         }
         (self.report.records, self.report.differences) = (checked.records, checked.differences.len() as u64);
         Ok(self.report)
@@ -156,7 +157,7 @@ impl Rebuild {
             }
             damage = Damage::Content;
         }
-        tracing::warn!(%digest, "the bytes of a blob are gone: it is out of service until it is pushed again");
+        tracing::warn!(%digest, "a blob's file is missing: the blob is unavailable until it is pushed again");
         self.report.missing += u64::from(self.store.quarantine(digest, row, damage, self.act()).await?);
         Ok(())
     }

@@ -110,7 +110,7 @@ impl Room {
         self.0.fs.remove_file(&self.ballast())?;
         state.ballast = false;
         state.seen = None;
-        tracing::warn!("the disk is full: the ballast file was given up");
+        tracing::warn!("the disk is full: the ballast file was deleted to free space");
         Ok(true)
     }
 
@@ -231,7 +231,7 @@ impl Room {
         let used = u128::from(space.total.saturating_sub(space.available)) * 100;
         let percent = used.checked_div(u128::from(space.total)).unwrap_or(0);
         (percent >= u128::from(limits.refuse_uploads_at)).then(|| {
-            format!("the disk is {percent} % full and uploads are refused from {} % on", limits.refuse_uploads_at)
+            format!("the disk is {percent} % full and uploads are refused at {} % or more", limits.refuse_uploads_at)
         })
     }
 }

@@ -185,7 +185,7 @@ impl Store {
     /// Sees to it that a delete can be committed on a full disk: gives the ballast up when there is next to no room.
     pub fn make_room(&self) {
         if let Err(error) = self.engines.room.release_when_low() {
-            tracing::warn!(%error, "no room could be made by giving up the ballast");
+            tracing::warn!(%error, "the ballast file could not be deleted to free space");
         }
     }
 
@@ -352,7 +352,7 @@ impl Store {
             Ok::<(), StoreError>(())
         };
         if let Err(error) = gone.await {
-            tracing::warn!(%digest, %error, "bytes no row points at stay until the next scrub");
+            tracing::warn!(%digest, %error, "an unreferenced blob file stays until the next scrub");
         }
     }
 

@@ -69,7 +69,7 @@ pub enum Message {
 
 /// Bytes that are no message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no message of the broadcast")]
+#[error("not a broadcast message")]
 pub struct NotAMessage;
 
 impl Message {

@@ -145,7 +145,7 @@ pub enum Effect {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// Bytes that are no message, or too many.
-    #[error("the neighbour sent bytes that are no message of the broadcast")]
+    #[error("the neighbour sent an invalid broadcast message")]
     Message,
     /// A record that can't be read.
     #[error("the neighbour sent a malformed record")]

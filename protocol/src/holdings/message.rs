@@ -22,16 +22,16 @@ pub enum Fault {
     #[error("the message is too long")]
     TooLong,
     /// Bytes that are no message.
-    #[error("the bytes are no message of holdings")]
+    #[error("not a holdings message")]
     Encoding,
     /// More entries than a message may have, or a size that is none.
-    #[error("the message goes beyond its bounds")]
+    #[error("the message exceeds its limits")]
     Bounds,
     /// A statement that the site it names did not sign.
     #[error("a statement is not signed by the site it names")]
     Signature,
     /// Changes or pages that do not make the set the site has signed.
-    #[error("what was handed on is not what the site has signed")]
+    #[error("the forwarded data does not match the site's signature")]
     Root,
     /// A filter with so many bits set that it claims everything.
     #[error("a filter claims everything")]

@@ -90,13 +90,13 @@ pub enum WriteError {
     #[error(transparent)]
     Malformed(#[from] Malformed),
     /// The project's tags have a home, and it is not here: send it there.
-    #[error("the tags of this project are written at {0} alone")]
+    #[error("the tags of this project can only be written at {0}")]
     Home(String),
     /// There is no such project, or it is closed.
-    #[error("the project is not there, or it is closed")]
+    #[error("the project does not exist or is closed")]
     NoProject,
     /// What was to be brought back is not deleted.
-    #[error("there is nothing to bring back")]
+    #[error("there is nothing to restore")]
     NotDeleted,
 }
 

@@ -42,13 +42,13 @@ pub enum Effect {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// Bytes that are no message, or too many.
-    #[error("a message of the overlay that can't be read")]
+    #[error("an unreadable overlay message")]
     Encoding,
     /// An answer to nothing, or a word only neighbours may say.
-    #[error("a message of the overlay where it can't be")]
+    #[error("an unexpected overlay message")]
     OutOfOrder,
     /// Many times the messages an honest site sends.
-    #[error("too many messages of the overlay")]
+    #[error("too many overlay messages")]
     Flood,
 }
 

@@ -18,10 +18,10 @@ pub enum Fault {
     #[error("the message is too long")]
     TooLong,
     /// Bytes that are no message.
-    #[error("the bytes are no message of presence")]
+    #[error("not a presence message")]
     Encoding,
     /// More entries than a message may have, fields too long for a status, an order that is none.
-    #[error("the message goes beyond its bounds")]
+    #[error("the message exceeds its limits")]
     Bounds,
     /// A status that the site it names did not sign.
     #[error("a status is not signed by the site it names")]

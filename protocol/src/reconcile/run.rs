@@ -54,7 +54,7 @@ impl Pace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// Not a message.
-    #[error("the peer sent bytes that are no message")]
+    #[error("the peer sent an unreadable message")]
     Encoding,
     /// A message that makes no sense now.
     #[error("the peer sent a message out of order")]
@@ -66,7 +66,7 @@ pub enum Fault {
     #[error("the peer asked twice about the same range")]
     Overlap,
     /// An answer to what was not asked.
-    #[error("the peer answered what was not asked")]
+    #[error("the peer sent an unrequested answer")]
     NotAsked,
     /// A list left without an answer.
     #[error("the peer left a list unanswered")]

@@ -120,10 +120,10 @@ pub enum Malformed {
     #[error("the predecessors of the record are not in ascending order")]
     Order,
     /// Counted from 1.
-    #[error("the record has no place among its author's records")]
+    #[error("the record has an invalid sequence number")]
     Position,
     /// The signature is not the author's.
-    #[error("the signature of the record does not hold")]
+    #[error("the record's signature is invalid")]
     Signature,
     /// The value is not the one the header names.
     #[error("the value is not the one the record names")]

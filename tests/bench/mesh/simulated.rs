@@ -201,7 +201,7 @@ impl Door for Records {
         let verdict = match self.known().trust.handshake(&peer, self.clock.now(), false) {
             Handshake::Full(grant) => Verdict::Full(grant),
             Handshake::RenewOnly => Verdict::RenewOnly,
-            Handshake::Refused => Verdict::Refused("no grant of it counts here"),
+            Handshake::Refused => Verdict::Refused("the peer has no valid grant"),
         };
         Box::pin(async move { Ok(verdict) })
     }

@@ -48,7 +48,7 @@ fn a_certificate_by_tls_alpn_outlasts_the_ca_and_follows_the_names() {
     }
     let mut ca = Pebble::stopped();
     let mut node = TestNode::with(configured(&ca, &[]));
-    reports(&node, "is not reached", "check the uplink");
+    reports(&node, "can't be reached", "check the uplink");
     assert_eq!(metrics(&node.telemetry(), "acme"), [0, 1]);
     ca.start(json!({ "tlsPort": port_of(&node) }));
     let first = Connection::to(&node, NAME, &ca.issuer()).certificate();

@@ -60,7 +60,7 @@ fn a_list_without_an_end_is_refused() {
     });
     let node = TestNode::plain();
     let refused = node.cli(&["import", "registry", &there.url()]).expect_failure();
-    assert!(refused.contains("its list does not end"), "{refused}");
+    assert!(refused.contains("its paginated list never ends"), "{refused}");
     assert!(there.asked().len() < 10, "{:?}", there.asked());
 }
 

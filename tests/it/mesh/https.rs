@@ -51,7 +51,7 @@ fn who_trusts_the_mesh_pulls_from_its_sites_by_https() {
     assert!(asks("registry.shop.example.org").succeeded());
     let refused = asks("bank.example");
     assert!(!refused.succeeded() && refused.everything().contains("bank.example"), "{refused:?}");
-    assert!(shop.log().contains("a label https=NAME"), "{}", shop.log());
+    assert!(shop.log().contains("site label https=NAME"), "{}", shop.log());
     // An authority lets it use that name, too.
     let labelled = first.cli(&["mesh", "label", "shop", "https.2=bank.example"]);
     assert!(labelled.succeeded(), "{labelled:?}");

@@ -44,7 +44,7 @@ fn sites_are_invited_from_a_file_all_or_none_and_leave_by_themselves() {
     let path = file.display().to_string();
     let write = |text: &str| std::fs::write(&file, text).unwrap();
     write("site,labels,projects,authority\nshop-1,region=north,library,\nshop 2,,,\nshop-1,,,\n");
-    fails(&first, &["mesh", "invite", "--from", &path], "nobody was invited");
+    fails(&first, &["mesh", "invite", "--from", &path], "no site was invited");
     assert_eq!(said(&first, &["mesh", "pending"])["invitations"], json!([]));
     write("site,labels,projects,authority\nshop-1,region=north;tier=2,,yes\nhub,region=south,library shop*,\n");
     let text = does(&first, &["mesh", "invite", "--from", &path]);
@@ -150,14 +150,14 @@ fn the_root_key_is_kept_elsewhere_and_speaks_from_there() {
         does(asked, &["mesh", "root", "apply", &path("signed")])
     };
     let founder = own_name(&first);
-    fails(&hub, &["mesh", "suspend", &founder, "--yes"], "no authority this site may suspend");
+    fails(&hub, &["mesh", "suspend", &founder, "--yes"], "not an authority that this site may suspend");
     assert!(says(&first, "authority", "hub").contains("site hub"));
     wait::until("the hub beside the first", SOON, || {
         hub.cli(&["mesh", "suspend", &founder, "--yes"]).succeeded().then_some(())
     });
     wait::until("the suspension", SOON, || (site(&first, &founder)?["standing"] == "suspended").then_some(()));
     fails(&first, &["mesh", "invite", "shop"], "suspended");
-    assert!(says(&hub, "reinstate", &founder).contains("suspended no more"));
+    assert!(says(&hub, "reinstate", &founder).contains("no longer suspended"));
     wait::until("the root's word", SOON, || first.cli(&["mesh", "invite", "shop"]).succeeded().then_some(()));
 
     // The hub falls into other hands. Its equal can't judge it; the root does.

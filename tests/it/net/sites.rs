@@ -157,7 +157,7 @@ fn a_revoked_site_is_out() {
         });
     }
     wait::until("word of who is kept out", SOON, || {
-        let told = [harbour, shop].iter().any(|site| site.node.log().contains("no site of this mesh"));
+        let told = [harbour, shop].iter().any(|site| site.node.log().contains("not a site of this mesh"));
         told.then_some(())
     });
     push::image(&stolen, "library/app", "evil", "of a stolen box");

@@ -18,7 +18,7 @@ fn what_is_here_is_served_while_the_upstream_is_gone_also_after_a_crash() {
         }
         assert_eq!(edge.pull("hub/library/app", "v1"), image.digest, "after a crash: {crashed}");
         let got = edge.web().get("/v2/hub/library/app/manifests/v1").expect(200);
-        assert!(got.header("Warning").contains("asked last"), "{got:?}");
+        assert!(got.header("Warning").contains("last known version"), "{got:?}");
     }
     let absent = edge.web().get("/v2/hub/library/app/manifests/v2");
     assert!(matches!(absent.status, 502..=504), "{absent:?}");

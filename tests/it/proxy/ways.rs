@@ -64,7 +64,7 @@ fn what_is_fetched_ahead_is_served_without_the_upstream() {
     upstream.go_away();
     assert_eq!(edge.pull("hub/library/app", "v1"), image.digest);
     let why = edge.cli(&["why", "pull", "hub/library/app:v1"]);
-    assert!(why.contains("served from here") && why.contains("there"), "{why}");
+    assert!(why.contains("served from the cache") && why.contains("there"), "{why}");
 }
 
 #[test]

@@ -30,7 +30,7 @@ def resets(world: World) -> None:
     changed("robot$shop+ci", secret, laptop.type("robot refresh").pick(r"^\S+$"))
 
     node.run("portolan user disable bob")
-    node.type("why denied", code=4).pick("disabled|shut out")
+    node.type("why denied", code=4).pick("disabled")
     node.type_quoted("portolan user enable bob")
     node.type("why denied")
 

@@ -20,7 +20,7 @@ def runtimes(world: World) -> None:
     box = nodes.serve(world.machine("box"))
     hub, image = cache(world, box)
     box.type("portolan prefetch")
-    box.type_block("why pull").has("served from here", "answers")
+    box.type_block("why pull").has("served from the cache", "answers")
     # From here on, what a runtime gets came from the node.
     hub.run("systemctl stop registry")
 

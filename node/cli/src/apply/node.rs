@@ -133,7 +133,7 @@ fn who(entity: &Value) -> String {
     format!("{kind}:{}", raw(entity, "/entity_name"))
 }
 
-/// What robots' names begin with here. Who may not read the settings works with what Harbor begins with.
+/// The prefix of robot names. Falls back to Harbor's default if the settings can't be read.
 pub(super) fn prefix(node: &Connection) -> String {
     let items = node.get::<Value>(&format!("{API}{}", settings::PATH));
     let prefix = items.map(|items| raw(&items, "/robot_name_prefix/value")).unwrap_or_default();

@@ -60,7 +60,7 @@ pub(super) fn put(file: &Written) -> io::Result<()> {
     fs::rename(&part, path)
 }
 
-/// Writes a file that nobody may read who could not read the one that `had` these permissions: there may be passwords in it.
+/// Writes the file with permissions no wider than the old file's (`had`): it may contain passwords.
 fn write(path: &Path, text: &str, had: Option<&Permissions>) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true);

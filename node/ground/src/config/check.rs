@@ -81,14 +81,18 @@ impl Check<'_> {
         if let Some(telemetry) = &http.telemetry_listen {
             self.address("http.telemetry_listen", telemetry);
             if *telemetry == http.listen && !telemetry.ends_with(":0") {
-                self.refuse("http.telemetry_listen", "is the address of http.listen", Some("leave it out to share it"));
+                self.refuse(
+                    "http.telemetry_listen",
+                    "is the address of http.listen",
+                    Some("omit it to share that listener"),
+                );
             }
         }
         let open = http.listen.parse::<SocketAddr>().is_ok() && !is_loopback(&http.listen);
         if open && !http.is_secure() && !http.plain {
             self.refuse(
                 "http.listen",
-                "an address other machines reach wants TLS",
+                "an address that other machines can reach needs TLS",
                 Some("set http.acme, http.names or http.tls, or http.plain = true (PORTOLAN__HTTP__PLAIN=true) in a network you trust or behind a proxy that adds TLS"),
             );
         }
@@ -99,8 +103,8 @@ impl Check<'_> {
             Ok(_) if http.names.is_some() && http.tls.is_some() => {
                 self.refuse(
                     "http.names",
-                    "is for a certificate of the mesh, and http.tls names another",
-                    Some("set one"),
+                    "asks for a certificate from the mesh's CA, and http.tls names another certificate",
+                    Some("set only one of them"),
                 );
             }
             Ok(_) => {}
@@ -127,7 +131,7 @@ impl Check<'_> {
         if let Some(https) = &config.mesh.https {
             self.address("mesh.https", https);
             if !http.is_secure() {
-                self.refuse("mesh.https", "wants an HTTPS listener", Some("set http.acme, http.names or http.tls"));
+                self.refuse("mesh.https", "needs an HTTPS listener", Some("set http.acme, http.names or http.tls"));
             }
         }
         if let Err(text) = config.mesh.discovers() {
@@ -156,7 +160,7 @@ impl Check<'_> {
         for (other, is_set) in [("http.names", http.names.is_some()), ("http.tls", http.tls.is_some())] {
             if is_set {
                 let problem = format!("asks for a certificate by ACME, and {other} names another certificate");
-                self.refuse("http.acme.names", problem, Some("set one"));
+                self.refuse("http.acme.names", problem, Some("set only one of them"));
             }
         }
         let url = acme.directory_url();
@@ -255,7 +259,7 @@ impl Check<'_> {
         // A word that is no level is the name of a part of the program, and all others fall silent.
         for word in config.log.filter.split(',').map(str::trim) {
             if let Some(level) = level_meant(word) {
-                let problem = format!("{word:?} is no level, and would silence the log");
+                let problem = format!("{word:?} is not a log level, and would silence the log");
                 self.refuse("log.filter", problem, Some(&format!("did you mean `{level}`?")));
             }
         }

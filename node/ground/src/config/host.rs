@@ -18,7 +18,7 @@ pub enum Host {
 
 /// Text that is neither.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is neither a host's name nor an address")]
+#[error("{0:?} is neither a host name nor an address")]
 pub struct NoHost(pub String);
 
 impl Host {

@@ -183,12 +183,7 @@ impl Gather {
                 let path = format!("{prefix}{name}");
                 let refused = self.errors.iter().any(|error| error.key.as_ref() == Some(&path));
                 if !self.values.contains_key(&path) && !refused {
-                    self.error(
-                        origin.clone(),
-                        Some(path),
-                        format!("must be set too, since [{}] is", section.path),
-                        None,
-                    );
+                    self.error(origin.clone(), Some(path), format!("is required when [{}] is set", section.path), None);
                 }
             }
         }

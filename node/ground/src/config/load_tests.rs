@@ -158,7 +158,7 @@ fn a_wrong_form_is_refused_where_it_stands() {
 #[test]
 fn half_of_tls_is_refused() {
     let errors = problems("[http.tls]\ncert = 'c.pem'\n");
-    assert_eq!(errors, ["config.toml:2:1: `http.tls.key`: must be set too, since [http.tls] is"]);
+    assert_eq!(errors, ["config.toml:2:1: `http.tls.key`: is required when [http.tls] is set"]);
 }
 
 #[test]

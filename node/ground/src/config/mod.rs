@@ -1,8 +1,8 @@
 //! What an operator may set, as types.
 //!
-//! A key's name, meaning, unit and default stand at its field: the reference (`docs/configuration.md`), the JSON schema
-//! and `portolan config show` are made from here. Where values come from, and in which order they win, is in
-//! [`load`].
+//! Each field gives a key's name, meaning, unit and default. The reference (`docs/configuration.md`), the JSON schema
+//! and `portolan config show` are generated from the fields. [`load`] defines the sources of values and their
+//! precedence.
 
 mod acme;
 mod check;
@@ -38,19 +38,19 @@ pub struct Config {
     pub storage: Storage,
     /// Garbage collection.
     pub gc: Gc,
-    /// Scrub: reading every byte again to find rot.
+    /// Scrub: re-reading all stored blobs to detect corruption.
     pub scrub: Scrub,
     /// Projects.
     pub projects: Projects,
-    /// Who may log in, and how long a token lives.
+    /// Lifetimes of tokens and cached credentials.
     pub auth: Auth,
-    /// Bounds on what clients may use.
+    /// Limits on the resources that clients may use.
     pub limits: Limits,
     /// The mesh of sites.
     pub mesh: Mesh,
-    /// Registries that content is taken from, as this node alone knows them.
+    /// This node's local settings for upstream registries.
     pub proxy: Proxy,
-    /// A listener for container runtimes that do not say which registry they mean.
+    /// A listener for container runtimes that do not name the upstream registry in their requests.
     pub mirror: Mirror,
     /// Logs.
     pub log: Log,
@@ -59,27 +59,29 @@ pub struct Config {
 /// Where a node listens for other sites that has joined a mesh and is not told where.
 pub const USUAL_MESH_LISTEN: &str = "0.0.0.0:7420";
 
-/// The mesh of sites. A node without `mesh.listen` that has joined none is alone, and serves all the same.
+/// The mesh of sites. A node that has no `mesh.listen` and has not joined a mesh runs as a standalone registry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Mesh {
-    /// Address and port for other sites, by UDP and by TCP. Unset: `0.0.0.0:7420` once this node has joined a mesh; before
-    /// that it takes part in none.
+    /// Address and port for other sites, UDP and TCP. Unset: `0.0.0.0:7420` once this node has joined a mesh, and no
+    /// mesh listener before that.
     #[schemars(example = "0.0.0.0:7420")]
     pub listen: Option<String>,
-    /// Where other sites find this node, addresses or names with ports, commas between them. A name is looked up while the node is
-    /// not reached: give it one when its address changes. Unset: `mesh.listen`, unless that is every address of the machine.
+    /// Comma-separated addresses or host names, with ports, at which other sites reach this node. Use a name if the
+    /// address changes: sites look it up again while the node is unreachable. Unset: `mesh.listen`, unless that is a
+    /// wildcard address.
     #[schemars(example = "203.0.113.7:7420")]
     pub advertise: Option<String>,
-    /// Where other sites find this node's HTTPS listener: address and port. Set, they are served there, too, beside
-    /// clients, which helps where nothing but port 443 passes. Wants `http.acme`, `http.names` or `http.tls`.
+    /// Address and port at which other sites reach this node's HTTPS listener. If set, that listener serves sites as
+    /// well as clients, which helps where only port 443 is open. Needs `http.acme`, `http.names` or `http.tls`.
     #[schemars(example = "203.0.113.7:443")]
     pub https: Option<String>,
-    /// How sites of one LAN find each other, by multicast to UDP port 7421: `off`, or this machine's address on the LAN
-    /// that is meant. Unset: on the LAN the system takes for multicast; `off` when `mesh.listen` is loopback.
+    /// Discovery of sites on the same LAN, by multicast to UDP port 7421: `off`, or this machine's address on the LAN
+    /// to use. Unset: the LAN of `mesh.listen` if that is a single IPv4 address, otherwise the system's default for
+    /// multicast; `off` if `mesh.listen` is loopback.
     #[schemars(example = "192.168.7.20")]
     pub discover: Option<String>,
-    /// An invitation to take up at the first start, with an empty data directory: for containers. Others say
+    /// An invitation to accept at the first start, with an empty data directory. Meant for containers; elsewhere, run
     /// `portolan mesh join`.
     #[schemars(example = "portolan-join-1.…")]
     pub join: Option<String>,
@@ -157,22 +159,22 @@ pub fn is_name(text: &str) -> bool {
     text.len() <= MAX_NAME && text.split('.').all(is_label) && !last.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Registries that content is taken from, as this node alone knows them. What they are is said once for the whole mesh:
+/// This node's local settings for upstream registries. The upstreams themselves are defined for the whole mesh with
 /// `portolan upstream`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Proxy {
-    /// A directory with what this node logs in with: for each upstream a file of its name, with `NAME:PASSWORD` or Docker's
-    /// `config.json`, or a program `NAME.helper` that speaks the protocol of Docker's credential helpers.
+    /// A directory with this node's credentials for upstreams. For each upstream: a file named after it that holds
+    /// `NAME:PASSWORD` or Docker's `config.json`, or a Docker credential helper named `NAME.helper`.
     #[schemars(example = "/etc/portolan/upstreams")]
     pub credentials: Option<PathBuf>,
-    /// The HTTP proxy on the way to upstreams.
+    /// The HTTP proxy for connections to upstreams.
     #[schemars(example = "http://proxy.example.org:3128")]
     pub through: Option<String>,
-    /// Upstreams that are reached without that proxy: names with all below them, addresses, blocks; commas between them.
+    /// Upstreams that bypass the HTTP proxy: comma-separated domains (including subdomains), addresses and networks.
     #[schemars(example = "registry.internal,10.0.0.0/8")]
     pub direct: Option<String>,
-    /// How much room the content of upstreams may take here, all together. Zero: until uploads would be refused.
+    /// Total disk space for cached upstream content. Zero: caches may grow until uploads would be refused.
     pub cache: ByteSize,
 }
 
@@ -182,15 +184,15 @@ impl Default for Proxy {
     }
 }
 
-/// A listener for container runtimes that do not say which registry they mean, as Docker's `registry-mirrors`. It gives
-/// what anyone may pull of one upstream, and nothing else.
+/// A listener for container runtimes that do not name the upstream registry in their requests, such as Docker with
+/// `registry-mirrors`. It serves only the public content of one upstream.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Mirror {
-    /// Its address and port, plain HTTP. Unset: there is none.
+    /// Address and port of the mirror listener, plain HTTP. Unset: no mirror listener.
     #[schemars(example = "127.0.0.1:5005")]
     pub listen: Option<String>,
-    /// The upstream, as runtimes call it.
+    /// The upstream's host name, as it appears in image references.
     pub upstream: String,
 }
 
@@ -204,31 +206,32 @@ impl Default for Mirror {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Http {
-    /// Address and port of the main listener. One that is not loopback wants `http.acme`, `http.names` or `http.tls`, or
+    /// Address and port of the main listener. A non-loopback address needs `http.acme`, `http.names` or `http.tls`, or
     /// `http.plain = true`.
     pub listen: String,
-    /// Serve without TLS on an address that is not loopback: only behind a proxy that adds it.
+    /// Serve without TLS on a non-loopback address. Use this only behind a proxy that adds TLS.
     pub plain: bool,
-    /// The URL clients use, when a proxy in front of this node changes `Host` or does not say that clients come by HTTPS.
-    /// They log in by no other name then.
+    /// The URL that clients use. Set it if a proxy in front of this node changes `Host` or does not report that clients
+    /// use HTTPS. Clients can then log in only at this URL.
     #[schemars(example = "https://registry.example.org")]
     pub public_url: Option<String>,
-    /// Proxies in front of this node whose word of a client's address counts (`X-Forwarded-For`, or `Forwarded`): addresses
-    /// and networks, commas between them. Unset: the client is whoever connects.
+    /// Proxies that are trusted to report the client's address (`X-Forwarded-For` or `Forwarded`): comma-separated
+    /// addresses and networks. Unset: the address of the connection is used.
     #[schemars(example = "127.0.0.1,10.0.0.0/8")]
     pub trusted_proxies: Option<String>,
-    /// A listener of its own, plain HTTP, for `/livez`, `/readyz` and `/metrics`. Unset: they are on the main one.
+    /// A separate plain HTTP listener for `/livez`, `/readyz` and `/metrics`. Unset: the main listener serves them.
     #[schemars(example = "127.0.0.1:5001")]
     pub telemetry_listen: Option<String>,
-    /// Names and addresses by which clients know this node, with commas between them. Set, it speaks TLS with a certificate of
-    /// the mesh's own CA, which it renews by itself: `portolan mesh ca` prints what clients are to trust.
+    /// Comma-separated names and addresses that clients use for this node. If set, the node serves TLS with a
+    /// certificate from the mesh's own CA and renews it automatically. `portolan mesh ca` prints the CA certificate for
+    /// clients to trust.
     #[schemars(example = "registry.shop-2.example.org,10.0.2.5")]
     pub names: Option<String>,
     /// TLS from files.
     pub tls: Option<Tls>,
     /// A certificate from Let's Encrypt or another ACME CA, renewed by the node. Setting this accepts the CA's terms of service.
     pub acme: Option<Acme>,
-    /// How long running requests may take to end after a stop was asked for.
+    /// How long running requests may take to finish when the node stops.
     pub drain: Period,
 }
 
@@ -278,10 +281,10 @@ impl Http {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Tls {
-    /// The certificate chain, PEM, the node's own first.
+    /// The certificate chain in PEM, with the node's certificate first.
     #[schemars(example = "/etc/portolan/tls.crt")]
     pub cert: PathBuf,
-    /// Its private key, PEM.
+    /// The certificate's private key in PEM.
     #[schemars(example = "/etc/portolan/tls.key")]
     pub key: PathBuf,
 }
@@ -290,10 +293,10 @@ pub struct Tls {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Sync {
-    /// Before anything is acknowledged: what the durability contract promises.
+    /// Before any write is acknowledged, as the durability guarantee requires.
     #[default]
     On,
-    /// Never: a power cut loses acknowledged pushes. For measuring what durability costs, and nothing else.
+    /// Never: a power cut loses acknowledged pushes. Use this only for benchmarks.
     Off,
 }
 
@@ -303,23 +306,23 @@ pub enum Sync {
 pub struct Storage {
     /// The data directory.
     pub data: PathBuf,
-    /// A file with the key of this node, when it is not to lie in the data directory: one that systemd or a TPM unseals for the
-    /// node alone. `deploy/README.md` says how.
+    /// A file with this node's key, to keep the key outside the data directory: for example a file that systemd or a
+    /// TPM unseals for the node. See `deploy/README.md`.
     #[schemars(example = "/run/credentials/portolan.service/node.key")]
     pub key: Option<PathBuf>,
     /// When data is forced to the disk.
     pub sync: Sync,
     /// Memory for the metadata engine's page cache.
     pub metadata_cache: ByteSize,
-    /// A file that only takes room, given up when the disk is full so that deletes and GC can still commit.
+    /// Size of a reserve file that is deleted when the disk is full, so that deletes and GC can still commit.
     pub ballast: ByteSize,
     /// Refuse uploads when more than this share of the disk is used, in percent.
     pub refuse_uploads_at: u8,
-    /// Refuse uploads when less than this is left, whatever the share.
+    /// Refuse uploads when less than this much disk space is free, whatever the percentage.
     pub keep_free: ByteSize,
-    /// How often a consistent copy of the metadata is made.
+    /// How often a snapshot of the metadata is taken.
     pub snapshot_every: Period,
-    /// How many such copies are kept.
+    /// How many metadata snapshots are kept.
     pub snapshots_kept: u32,
 }
 
@@ -343,15 +346,15 @@ impl Default for Storage {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Gc {
-    /// How often it runs.
+    /// How often garbage collection runs.
     pub every: Period,
-    /// How long a pushed or mounted blob waits for the first manifest that names it.
+    /// How long a pushed or mounted blob is kept before any manifest refers to it.
     pub blob_lease: Period,
-    /// How long a blob stays after a pusher was told that it exists.
+    /// How long a blob is kept after a pushing client was told that it exists.
     pub exists_lease: Period,
-    /// How long removed bytes stay in the trash, while there is room.
+    /// How long removed blobs stay in the trash, if disk space allows.
     pub trash_ttl: Period,
-    /// How long a manifest is kept that no tag and no index names. Zero: until somebody deletes it.
+    /// How long to keep a manifest that no tag or index refers to. Zero: until it is deleted explicitly.
     pub untagged_after: Period,
 }
 
@@ -367,13 +370,13 @@ impl Default for Gc {
     }
 }
 
-/// Scrub: reading every byte again to find rot.
+/// Scrub: re-reading all stored blobs to detect corruption.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scrub {
-    /// How often every blob is read. Zero: never by itself.
+    /// How often every blob is read. Zero: only on request.
     pub every: Period,
-    /// Most bytes read in a second.
+    /// Maximum bytes read per second.
     pub rate: ByteSize,
 }
 
@@ -383,14 +386,14 @@ impl Default for Scrub {
     }
 }
 
-/// How projects come to be.
+/// How projects are created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Create {
-    /// An administrator's push makes a missing project, private.
+    /// An administrator's push creates a missing project as a private project.
     #[default]
     Push,
-    /// Only the administration API makes projects.
+    /// Only the administration API creates projects.
     Explicit,
 }
 
@@ -398,17 +401,18 @@ pub enum Create {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Projects {
-    /// How projects come to be.
+    /// How projects are created.
     pub create: Create,
 }
 
-/// Who may log in, and how long a token lives.
+/// Lifetimes of tokens and cached credentials.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Auth {
-    /// How long a bearer token is good; at most five minutes.
+    /// How long a bearer token is valid; at most five minutes.
     pub token_ttl: Period,
-    /// How long a verified password is taken without hashing it again. Zero: each time it is hashed, and nothing of it is remembered.
+    /// How long a verified password is accepted without hashing it again. Zero: nothing is cached, and the password is
+    /// hashed every time.
     pub credential_cache: Period,
 }
 
@@ -418,7 +422,7 @@ impl Default for Auth {
     }
 }
 
-/// Bounds on what clients may use.
+/// Limits on the resources that clients may use.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
@@ -426,22 +430,23 @@ pub struct Limits {
     pub connections: u32,
     /// Open connections from one address.
     pub connections_per_address: u32,
-    /// Time for a TLS handshake, and for the head of the first request.
+    /// Time allowed for the TLS handshake, and for the headers of the first request.
     pub head_timeout: Period,
-    /// Time without a byte on a body, either way, and time without a request, after which a connection is closed. A proxy in
-    /// front of the node should close its own before.
+    /// A connection is closed after this long without a request, or without progress on a request or response body. A
+    /// proxy in front of the node should use a shorter idle timeout.
     pub idle_timeout: Period,
     /// Largest blob.
     pub blob: ByteSize,
-    /// Upload sessions of clients, all together. The downloads of the node have as many of their own.
+    /// Open upload sessions of all clients together. The node's own downloads have a separate limit of the same size.
     pub uploads: u32,
-    /// Upload sessions of one principal. At this limit a new one takes the place of an empty one unused for 5 minutes.
+    /// Open upload sessions of one account. At this limit, a new session replaces an empty one that has been idle for 5
+    /// minutes.
     pub uploads_per_principal: u32,
-    /// Time without a request after which an upload session is given up.
+    /// An upload session expires after this long without a request.
     pub upload_idle: Period,
-    /// Time after which an upload session is given up whatever happens.
+    /// An upload session expires at this age, even if it is active.
     pub upload_age: Period,
-    /// Most items a page of a listing has.
+    /// Maximum number of items on one page of a list.
     pub page: u32,
     /// Log-in attempts that are checked at the same time.
     pub password_checks: u32,
@@ -469,10 +474,10 @@ impl Default for Limits {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -480,9 +485,9 @@ pub enum LogFormat {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
-    /// Which lines: a level, or `tracing` directives.
+    /// Which messages are logged: a level, or `tracing` directives.
     pub filter: String,
-    /// How they look.
+    /// The format of log lines.
     pub format: LogFormat,
 }
 

@@ -60,15 +60,19 @@ pub(super) struct MeshGauges {
 
 impl MeshGauges {
     pub(super) fn register(&self, r: &mut Registry) {
-        r.register("mesh_sites", "Sites ever let in, by how they stand", self.standings.clone());
-        r.register("mesh_links", "Connections with other sites, by what carries them", self.links.clone());
-        r.register("mesh_sites_fresh", "Sites that were seen lately, this one with them", self.fresh.clone());
-        r.register("mesh_records", "Records the mesh keeps here", self.records.clone());
-        r.register("mesh_lag_seconds", "Since this site agreed with another on all records", self.lag.clone());
-        r.register("mesh_worst_lag_seconds", "The most that another site says of itself", self.worst_lag.clone());
-        r.register("mesh_blamed_peers", "How often peers were cut off for doing wrong", self.blamed.clone());
-        r.register("mesh_grant_end_seconds", "When this site's grant ends, since 1970", self.grant_ends.clone());
-        r.register("mesh_kept_out", "1 while this site takes no part, though it should", self.kept_out.clone());
+        r.register("mesh_sites", "Sites ever admitted, by membership state", self.standings.clone());
+        r.register("mesh_links", "Connections to other sites, by transport", self.links.clone());
+        r.register("mesh_sites_fresh", "Sites seen recently, including this site", self.fresh.clone());
+        r.register("mesh_records", "Mesh records stored at this site", self.records.clone());
+        r.register("mesh_lag_seconds", "Time since this site was last in sync with another site", self.lag.clone());
+        r.register("mesh_worst_lag_seconds", "Highest lag reported by another site", self.worst_lag.clone());
+        r.register("mesh_blamed_peers", "Times a peer was disconnected for a protocol violation", self.blamed.clone());
+        r.register("mesh_grant_end_seconds", "When this site's grant expires, as Unix time", self.grant_ends.clone());
+        r.register(
+            "mesh_kept_out",
+            "1 while this site should take part in the mesh but does not",
+            self.kept_out.clone(),
+        );
     }
 
     pub(super) fn set(&self, now: &MeshLevels) {

@@ -254,7 +254,7 @@ impl Metrics {
     fn register_http(&mut self) {
         let r = &mut self.registry;
         r.register("http_requests", "Requests answered, by route, method and class of status", self.requests.clone());
-        r.register("http_head_seconds", "Time to the head of the answer, by route", self.durations.clone());
+        r.register("http_head_seconds", "Time until the response headers, by route", self.durations.clone());
         r.register("http_in_flight", "Requests being answered", self.in_flight.clone());
         r.register("http_connections", "Open connections", self.connections.clone());
         r.register("http_refused_connections", "Connections not served, by reason", self.refused.clone());
@@ -270,9 +270,9 @@ impl Metrics {
             "1 while the last attempt to get a new certificate has failed",
             self.certificate_failing.clone(),
         );
-        r.register("auth_attempts", "Credentials looked at, by outcome", self.auth.clone());
+        r.register("auth_attempts", "Credential checks, by outcome", self.auth.clone());
         r.register("uploads_begun", "Upload sessions begun", self.uploads_begun.clone());
-        r.register("uploads_finished", "Blobs received whole", self.uploads_finished.clone());
+        r.register("uploads_finished", "Blob uploads completed", self.uploads_finished.clone());
         r.register("blob_mounts", "Blobs mounted from another repository", self.mounts.clone());
         r.register("blobs_served", "Blob downloads begun", self.blobs_served.clone());
         r.register("manifests_served", "Manifests served", self.manifests_served.clone());
@@ -280,7 +280,7 @@ impl Metrics {
 
     fn register_upkeep(&mut self) {
         let r = &mut self.registry;
-        r.register("gc_runs", "Garbage collections that ended", self.gc_runs.clone());
+        r.register("gc_runs", "Garbage collections finished", self.gc_runs.clone());
         r.register("gc_freed_blobs", "Blobs freed by garbage collection", self.gc_freed.clone());
         r.register("gc_freed_bytes", "Bytes freed by garbage collection", self.gc_freed_bytes.clone());
         r.register("scrub_blobs", "Blobs read by scrubs", self.scrub_blobs.clone());
@@ -295,26 +295,26 @@ impl Metrics {
         r.register("store_manifests", "Manifests, by repository", s.manifests.clone());
         r.register("store_tags", "Tags", s.tags.clone());
         r.register("store_repositories", "Repositories", s.repositories.clone());
-        r.register("gc_candidates", "Candidates garbage collection has to look at", s.gc_candidates.clone());
+        r.register("gc_candidates", "Candidates waiting for garbage collection", s.gc_candidates.clone());
         r.register("uploads_open", "Open upload sessions", s.uploads_open.clone());
-        r.register("fetches", "Blobs on their way here from peers and upstreams", s.fetches.clone());
+        r.register("fetches", "Blobs being downloaded from peers and upstreams", s.fetches.clone());
         r.register("disk_total_bytes", "Size of the file system", s.disk_total.clone());
         r.register("disk_available_bytes", "Bytes left on the file system", s.disk_available.clone());
-        r.register("store_read_only", "1 while the store takes no writes", s.read_only.clone());
-        r.register("task_panics", "Tasks that panicked: each is a fault of the program", s.task_panics.clone());
+        r.register("store_read_only", "1 while the store is read-only", s.read_only.clone());
+        r.register("task_panics", "Tasks that panicked; each is a bug", s.task_panics.clone());
     }
 
     fn register_proxy(&mut self) {
         let (r, p) = (&mut self.registry, &self.proxy);
-        r.register("proxy_hits", "Requests for an upstream's content answered from here", p.hits.clone());
+        r.register("proxy_hits", "Requests for upstream content served from the cache", p.hits.clone());
         r.register("proxy_misses", "Requests for which an upstream was needed", p.misses.clone());
-        r.register("proxy_stale", "Answers that an upstream could not confirm", p.stale.clone());
-        r.register("proxy_served_bytes", "Bytes of upstreams' content given to clients", p.served.clone());
-        r.register("proxy_fetched_bytes", "Bytes taken from upstreams", p.fetched.clone());
+        r.register("proxy_stale", "Cached responses served without the upstream's confirmation", p.stale.clone());
+        r.register("proxy_served_bytes", "Bytes of upstream content served to clients", p.served.clone());
+        r.register("proxy_fetched_bytes", "Bytes downloaded from upstreams", p.fetched.clone());
         r.register("proxy_requests", "Requests to upstreams", p.requests.clone());
-        r.register("proxy_evicted_bytes", "Bytes that left caches for want of room", p.evicted.clone());
+        r.register("proxy_evicted_bytes", "Bytes evicted from caches to free space", p.evicted.clone());
         r.register("proxy_held_bytes", "Bytes in caches", p.held.clone());
-        r.register("proxy_rate_limit_remaining", "Pulls an upstream says are left", p.allowances.clone());
+        r.register("proxy_rate_limit_remaining", "Pulls left in an upstream's rate limit", p.allowances.clone());
         r.register("proxy_upstream_connections", "Connections to an upstream in use", p.connections.clone());
         r.register("proxy_upstream_waits", "Requests that waited for their turn at an upstream", p.waits.clone());
         r.register("proxy_upstream_wait_seconds", "How long requests waited for their turn", p.waited.clone());

@@ -1,4 +1,4 @@
-//! What a node tells about itself: logs, request ids, numbers.
+//! Logs, request ids and metrics.
 //!
 //! Nothing here knows HTTP or the registry; those call in. Metrics carry labels with few values only, never a string a
 //! client chose (CVE-2026-49835).

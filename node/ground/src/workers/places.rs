@@ -39,7 +39,7 @@ pub struct Bounds {
 
 /// The line is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("too much waits for this already")]
+#[error("too many requests are already waiting")]
 pub struct Full;
 
 /// The places for one kind of work. Cheap to clone; all clones are the same places.

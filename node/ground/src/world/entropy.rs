@@ -13,7 +13,7 @@ impl Entropy for RealEntropy {
         if let Err(error) = SysRng.try_fill_bytes(out) {
             // Keys and session ids made of anything else could be guessed: better no node than such a node. On Linux
             // this can only happen where the call is forbidden altogether.
-            tracing::error!(%error, "the operating system gives no randomness");
+            tracing::error!(%error, "the operating system's random number generator failed");
             std::process::abort();
         }
     }

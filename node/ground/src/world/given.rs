@@ -28,7 +28,7 @@ pub fn believing(
     provider: Arc<CryptoProvider>,
 ) -> Result<Arc<dyn ServerCertVerifier>, String> {
     for certificate in &given {
-        roots.add(certificate.clone()).map_err(|error| format!("an authority can't be used: {error}"))?;
+        roots.add(certificate.clone()).map_err(|error| format!("a CA certificate can't be used: {error}"))?;
     }
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
     Ok(Arc::new(Given { usual: usual.map_err(|error| error.to_string())?, given }))

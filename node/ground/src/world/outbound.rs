@@ -125,7 +125,7 @@ impl HttpClient {
             .with_safe_default_protocol_versions()
             .map_err(|error| invalid(error.to_string()))?;
         let mut roots = RootCertStore::empty();
-        let nobody = || invalid("there is no certificate to believe".into());
+        let nobody = || invalid("there are no trusted CA certificates".into());
         let builder = match &self.trust {
             Trust::System => {
                 roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

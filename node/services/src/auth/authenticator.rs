@@ -44,7 +44,7 @@ const TOKEN_KEY_SETTING: &str = "auth.token-key.1";
 pub enum AuthError {
     /// Wrong name or password, or a token that is not ours, expired, or older than the account's last change. Which of
     /// these is not said.
-    #[error("these credentials are not valid (any more): log in again")]
+    #[error("these credentials are not valid or have expired: log in again")]
     Invalid,
     /// Too many passwords are being checked at the moment.
     #[error("too many log-ins at the same moment: try again shortly")]

@@ -135,7 +135,8 @@ fn with_hash(mut kept: [u8; 32], secret: &Secret) -> Result<[u8; 32], Damaged> {
 /// A password that is too easy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a password has 8 to 128 characters, with an upper-case letter, a lower-case letter and a digit, and neither begins nor ends with a space"
+    "a password must have 8 to 128 characters, with an upper-case letter, a lower-case letter and a digit, and \
+     must not begin or end with a space"
 )]
 pub struct WeakPassword;
 

@@ -12,7 +12,7 @@ pub(super) const MAX_SCOPE: usize = 512;
 
 /// Not a scope this node knows. Clients may ask for others; they are left out of the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a scope this node knows: write repository:NAME:pull,push,delete or registry:catalog:*")]
+#[error("unknown scope: write repository:NAME:pull,push,delete or registry:catalog:*")]
 pub struct ScopeError;
 
 impl FromStr for Scope {

@@ -102,7 +102,7 @@ impl<'b> Draft<'b> {
         let block = self.book.block();
         let last = self.given.get(&of).copied().or_else(|| self.book.last_id(of));
         let next = last.map_or(Some(block.first), |last| last.checked_add(1)).map(|next| next.max(of.floor() + 1));
-        let none = || DirectoryError::Refused("this site has no further id for this".into());
+        let none = || DirectoryError::Refused("this site has used up its ids for this kind of object".into());
         let id = next.filter(|id| block.contains(*id)).ok_or_else(none)?;
         self.given.insert(of, id);
         Ok(id)

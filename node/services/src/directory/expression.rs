@@ -36,16 +36,16 @@ impl Expression {
     /// What is wrong with it, for people.
     pub fn read(text: &str) -> Result<Self, String> {
         if text.len() > MAX_TEXT {
-            return Err(format!("a regular expression has at most {MAX_TEXT} bytes"));
+            return Err(format!("a regular expression may have at most {MAX_TEXT} bytes"));
         }
         if text.contains("**") {
             // It would be taken, and match nothing that its author meant.
-            return Err("** is a pattern of doublestar: in a regular expression .* stands for anything".into());
+            return Err("** is doublestar syntax: in a regular expression, use .* to match anything".into());
         }
         // Alone first: `a)|(b` is none, and would be one within the group.
         let alone = compile(text);
         let machine = alone.and_then(|_| compile(&format!("^(?:{text})$")));
-        let machine = machine.map_err(|error| format!("this is no regular expression that can be used: {error}"))?;
+        let machine = machine.map_err(|error| format!("invalid regular expression: {error}"))?;
         Ok(Self { text: text.to_owned(), machine })
     }
 

@@ -106,10 +106,12 @@ impl Draft<'_> {
             return Err(DirectoryError::Exists(format!("the label {name} of {repository}@{digest}")));
         }
         if on.len() >= MAX_ON_ONE {
-            return Err(DirectoryError::Refused(format!("a manifest has at most {MAX_ON_ONE} labels")));
+            return Err(DirectoryError::Refused(format!("a manifest may have at most {MAX_ON_ONE} labels")));
         }
         if self.book.labelled().on.get(&scope).is_some_and(|labels| labels.count >= MAX_IN_PROJECT) {
-            return Err(DirectoryError::Refused(format!("a project has at most {MAX_IN_PROJECT} labels on manifests")));
+            return Err(DirectoryError::Refused(format!(
+                "a project may have at most {MAX_IN_PROJECT} labels on manifests"
+            )));
         }
         self.tell_labelled(repository, digest, (None, Some(&name)));
         self.put(topic, &Value::Labelled(Word { at: self.now }));

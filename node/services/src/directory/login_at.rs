@@ -138,7 +138,7 @@ fn check(sites: &Sites) -> Result<(), DirectoryError> {
         return Ok(());
     }
     Err(DirectoryError::Invalid(format!(
-        "login_at is at most {MOST} names of sites and labels NAME=VALUE, of 1 to {MAX_WORD} letters, digits and \
-         -_.:/ each"
+        "login_at takes at most {MOST} site names or NAME=VALUE labels, each of 1 to {MAX_WORD} letters, \
+         digits and -_.:/"
     )))
 }

@@ -1,9 +1,9 @@
-//! Who and what is governed here: projects, people, groups, robots, roles, members, labels, quotas, settings.
+//! The governed objects: projects, users, groups, robots, roles, members, labels, quotas and settings.
 //!
-//! The records decide; the store keeps what is in force of them as entries; this room holds all entries in memory
-//! ([`Book`]), so that asking who may do what costs no read of a disk. State: the [`Directory`] owns the one book of a node.
-//! A change is decided purely on the book ([`Draft`]), done by the store only if nothing changed meanwhile, and is in the
-//! book before its caller hears of it: whoever was told that an account is shut out will not see it let in again.
+//! Records are the source of truth, and the store keeps each object's current state as an entry. The [`Directory`]
+//! holds all entries in memory in one [`Book`], so a permission check reads no disk. A change is computed from the book
+//! ([`Draft`]), committed only if nothing changed meanwhile, and applied to the book before the caller gets the result:
+//! once disabling an account has succeeded, the account can't log in.
 
 mod apart;
 mod book;
@@ -76,7 +76,7 @@ pub enum DirectoryError {
     #[error("there is no such {0}")]
     Absent(&'static str),
     /// One like it is there already.
-    #[error("{0} is there already")]
+    #[error("{0} already exists")]
     Exists(String),
     /// What was asked for makes no sense.
     #[error("{0}")]
@@ -86,7 +86,7 @@ pub enum DirectoryError {
     Refused(String),
     /// What this site says of it would not count.
     #[error(
-        "the grant of this site does not let it administer, so nothing was changed: do it at an authority (`portolan \
+        "this site may not administer the mesh, so nothing was changed: make the change at an authority (`portolan \
          mesh sites` shows them)"
     )]
     NotHere,
@@ -97,7 +97,7 @@ pub enum DirectoryError {
     #[error("{0}")]
     InUse(String),
     /// Others changed it again and again meanwhile.
-    #[error("others are changing the same at the moment: try again")]
+    #[error("another change was made at the same time: try again")]
     Contended,
     /// The store.
     #[error(transparent)]

@@ -55,23 +55,25 @@ fn check_user_name(name: &str) -> Result<(), DirectoryError> {
     let forbidden = |c: char| c.is_control() || ",~#\"'%\\/:*?<>|$+ ".contains(c);
     if name.is_empty() || name.len() > MAX_TEXT || name.contains(forbidden) {
         return Err(DirectoryError::Invalid(format!(
-            "a user name has 1 to {MAX_TEXT} characters, no spaces and none of ,~#\"'%\\/:*?<>|$+"
+            "a user name must have 1 to {MAX_TEXT} characters, no spaces and none of ,~#\"'%\\/:*?<>|$+"
         )));
     }
     if let Some(hidden) = names::hidden(name) {
         let shown = names::shown(hidden);
         return Err(DirectoryError::Invalid(format!(
-            "a user name has no {shown}: it is not seen, or passes for another character"
+            "a user name must not contain {shown}: it is invisible or looks like another character"
         )));
     }
     if let Some(foreign) = names::foreign(name) {
         let shown = names::shown(foreign);
-        let why =
-            format!("{foreign} ({shown}) does not go with the letters before it: they are of scripts that look alike");
+        let why = format!(
+            "{foreign} ({shown}) can't be mixed with the letters before it: they belong to different scripts \
+             that look alike"
+        );
         return Err(DirectoryError::Invalid(why));
     }
     if RESERVED.iter().any(|own| name.eq_ignore_ascii_case(own)) {
-        return Err(DirectoryError::Invalid(format!("{name} is a name this node uses itself")));
+        return Err(DirectoryError::Invalid(format!("{name} is a reserved name")));
     }
     Ok(())
 }
@@ -92,11 +94,11 @@ fn check_profile(profile: &Profile, is_email_wanted: bool) -> Result<(), Directo
     };
     let Profile { email, real_name, comment } = profile;
     if email.len() > MAX_TEXT || !(is_email(email) || (email.is_empty() && !is_email_wanted)) {
-        return Err(DirectoryError::Invalid("email is an address like ann@example.com".into()));
+        return Err(DirectoryError::Invalid("email must be an address like ann@example.com".into()));
     }
     for (what, text) in [("realname", real_name), ("comment", comment)] {
         if text.len() > MAX_TEXT || text.contains(char::is_control) {
-            return Err(DirectoryError::Invalid(format!("{what} has at most {MAX_TEXT} characters")));
+            return Err(DirectoryError::Invalid(format!("{what} may have at most {MAX_TEXT} characters")));
         }
     }
     Ok(())
@@ -128,7 +130,7 @@ impl Draft<'_> {
         check_user_name(name)?;
         check_profile(profile, name != "admin")?;
         if self.book.users().len() >= MAX_PEOPLE {
-            return Err(DirectoryError::Refused(format!("this mesh has {MAX_PEOPLE} people, the most there may be")));
+            return Err(DirectoryError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} users")));
         }
         // Two names that differ by case alone would be one person to every reader.
         if self.book.is_user_said(name) || self.book.users().any(|user| user.name.eq_ignore_ascii_case(name)) {
@@ -200,7 +202,7 @@ impl Draft<'_> {
     /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Absent`].
     pub fn set_administrator(&mut self, id: u32, administrator: bool) -> Result<(), DirectoryError> {
         if id == USER_ADMIN && !administrator {
-            return Err(DirectoryError::Refused("the built-in administrator stays one".into()));
+            return Err(DirectoryError::Refused("the built-in administrator must remain an administrator".into()));
         }
         self.change_user(id, |user| {
             user.generation += u64::from(user.administrator && !administrator);
@@ -219,7 +221,7 @@ impl Draft<'_> {
     /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Absent`].
     pub fn set_disabled(&mut self, id: u32, disabled: bool) -> Result<(), DirectoryError> {
         if id == USER_ADMIN && disabled {
-            return Err(DirectoryError::Refused("the built-in administrator can't be shut out".into()));
+            return Err(DirectoryError::Refused("the built-in administrator can't be disabled".into()));
         }
         self.change_user(id, |user| {
             user.generation += u64::from(disabled && !user.disabled);
@@ -281,7 +283,7 @@ impl Draft<'_> {
     pub fn create_group(&mut self, name: &str, origin: u8, dn: &str) -> Result<u32, DirectoryError> {
         check_group(name, origin, dn)?;
         if self.book.groups().len() >= MAX_PEOPLE {
-            return Err(DirectoryError::Refused(format!("this mesh has {MAX_PEOPLE} groups, the most there may be")));
+            return Err(DirectoryError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} groups")));
         }
         let same_dn = |group: &&super::GroupEntry| !dn.is_empty() && group.is.dn.eq_ignore_ascii_case(dn);
         if self.book.is_group_said(name) || self.book.groups().any(|group| same_dn(&group)) {
@@ -327,7 +329,7 @@ impl Draft<'_> {
             return Err(DirectoryError::Absent("user"));
         }
         if members.len() > MAX_GROUP {
-            return Err(DirectoryError::Invalid(format!("a group has at most {MAX_GROUP} local members")));
+            return Err(DirectoryError::Invalid(format!("a group may have at most {MAX_GROUP} local members")));
         }
         if old.is.members != members {
             self.put_group(&old.name, Some(&old.is), Group { members, updated: self.now, ..old.is.clone() });
@@ -362,8 +364,8 @@ impl Draft<'_> {
             let patterns = theirs.filter_map(|(other, _)| other.repositories.as_ref()).chain([pattern]);
             if patterns.map(|pattern| pattern.trim_matches(|c| c != '*').len()).sum::<usize>() > MAX_WILDCARDS {
                 return Err(DirectoryError::Invalid(format!(
-                    "the patterns of {name} in one project have at most {MAX_WILDCARDS} characters from their first * to their \
-                     last, all together: use fewer or simpler ones"
+                    "the patterns of {name} in one project may total at most {MAX_WILDCARDS} characters, counted \
+                     from the first * to the last: use fewer or simpler patterns"
                 )));
             }
         }
@@ -371,7 +373,7 @@ impl Draft<'_> {
             return Err(DirectoryError::Exists(format!("this membership of {name}")));
         }
         if self.book.members(&project.scope).count() >= MAX_MEMBERS {
-            return Err(DirectoryError::Invalid(format!("a project has at most {MAX_MEMBERS} memberships")));
+            return Err(DirectoryError::Invalid(format!("a project may have at most {MAX_MEMBERS} memberships")));
         }
         let id = self.id(IdOf::Member)?;
         let member = Member { id, roles: [role].into(), created: self.now, updated: self.now };
@@ -447,14 +449,14 @@ fn check_group(name: &str, origin: u8, dn: &str) -> Result<(), DirectoryError> {
     if let Some(hidden) = names::hidden(name) {
         let shown = names::shown(hidden);
         return Err(DirectoryError::Invalid(format!(
-            "a group name has no {shown}: it is not seen, or passes for another character"
+            "a group name must not contain {shown}: it is invisible or looks like another character"
         )));
     }
     if !(1..=3).contains(&origin) {
-        return Err(DirectoryError::Invalid("group_type is 1 (LDAP), 2 (HTTP) or 3 (OIDC)".into()));
+        return Err(DirectoryError::Invalid("group_type must be 1 (LDAP), 2 (HTTP) or 3 (OIDC)".into()));
     }
     if dn.len() > 512 || dn.contains(char::is_control) || (origin == 1 && !dn.contains('=')) {
-        return Err(DirectoryError::Invalid("ldap_group_dn is a distinguished name".into()));
+        return Err(DirectoryError::Invalid("ldap_group_dn must be a distinguished name".into()));
     }
     Ok(())
 }
@@ -464,7 +466,8 @@ pub(super) fn check_pattern(pattern: &str) -> Result<(), DirectoryError> {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-/*".contains(c);
     if pattern.is_empty() || pattern.len() > 255 || !pattern.chars().all(good) || pattern.matches('*').count() > 8 {
         return Err(DirectoryError::Invalid(
-            "repositories is a pattern of at most 255 characters: lower-case letters, digits, . _ - /, and up to 8 times *"
+            "repositories must be a pattern of at most 255 characters: lower-case letters, digits, . _ - /, and up \
+             to 8 wildcards (*)"
                 .into(),
         ));
     }

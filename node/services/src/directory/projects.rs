@@ -170,7 +170,7 @@ fn check_metadata(metadata: &Metadata) -> Result<(), DirectoryError> {
     };
     if metadata.len() > MAX_METADATA || !metadata.iter().all(good) {
         return Err(DirectoryError::Invalid(format!(
-            "a project has at most {MAX_METADATA} settings of at most {MAX_METADATA_VALUE} characters"
+            "a project may have at most {MAX_METADATA} settings of at most {MAX_METADATA_VALUE} characters"
         )));
     }
     Ok(())

@@ -80,9 +80,9 @@ impl FromStr for Freshness {
             _ => {
                 let period = text.strip_prefix("ttl=").and_then(|text| text.parse::<Period>().ok());
                 let period = period.filter(|period| !period.0.is_zero());
-                period
-                    .map(|period| Self::Ttl(period.0))
-                    .ok_or_else(|| "freshness is upstream-first, ttl=TIME (ttl=10m), local-first or pinned".to_owned())
+                period.map(|period| Self::Ttl(period.0)).ok_or_else(|| {
+                    "freshness must be upstream-first, ttl=TIME (ttl=10m), local-first or pinned".to_owned()
+                })
             }
         }
     }
@@ -179,17 +179,17 @@ impl Proxied {
         let refused = |why: String| DirectoryError::Invalid(format!("{name}: {why}"));
         let list = words(value);
         if list.len() > MAX_WORDS {
-            return Err(refused(format!("at most {MAX_WORDS} of them")));
+            return Err(refused(format!("at most {MAX_WORDS} entries are allowed")));
         }
         match name {
             FRESHNESS => value.parse::<Freshness>().map(|kept| kept.to_string()).map_err(refused),
             BYTES => match value.parse::<ByteSize>() {
                 Ok(size) if size.0 > 0 => Ok(size.to_string()),
-                Ok(_) => Err(refused("a project without room for a cache is none that stands for another".into())),
+                Ok(_) => Err(refused("the cache size of a proxy project must be above 0".into())),
                 Err(error) => Err(refused(error.to_string())),
             },
             ALLOW_KIND if matches!(value, "doublestar" | REGEX) => Ok(value.to_owned()),
-            ALLOW_KIND => Err(refused("patterns are written as doublestar or regex".into())),
+            ALLOW_KIND => Err(refused("the pattern syntax must be doublestar or regex".into())),
             // Which of the two it is to be, the project as a whole says: see `check`.
             ALLOW if list.iter().any(|pattern| check_pattern(pattern).is_err()) => {
                 Expression::read(value.trim()).map(|_| value.trim().to_owned()).map_err(refused)
@@ -202,7 +202,7 @@ impl Proxied {
                 // What remains of the pattern without its stars has to be of what tags are made of.
                 let good = |word: &&String| word.replace('*', "x").parse::<Tag>().is_ok();
                 match list.iter().find(|word| !good(word)) {
-                    Some(bad) => Err(refused(format!("{bad:?} is no pattern over tags"))),
+                    Some(bad) => Err(refused(format!("{bad:?} is not a valid tag pattern"))),
                     None => Ok(list.join(",")),
                 }
             }
@@ -212,7 +212,7 @@ impl Proxied {
                     parts.is_some_and(|(repository, _)| check_pattern(repository).is_ok())
                 };
                 match list.iter().find(|word| !good(word)) {
-                    Some(bad) => Err(refused(format!("{bad:?} is no pattern of REPOSITORY:TAG"))),
+                    Some(bad) => Err(refused(format!("{bad:?} is not a valid REPOSITORY:TAG pattern"))),
                     None => Ok(list.join(",")),
                 }
             }
@@ -221,11 +221,11 @@ impl Proxied {
                     |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'.');
                 let good = |word: &&String| (2..=3).contains(&word.split('/').count()) && word.split('/').all(part);
                 match list.iter().find(|word| !good(word)) {
-                    Some(bad) => Err(refused(format!("{bad:?} is no platform: OS/ARCHITECTURE[/VARIANT]"))),
+                    Some(bad) => Err(refused(format!("{bad:?} is not a platform: write OS/ARCHITECTURE[/VARIANT]"))),
                     None => Ok(list.join(",")),
                 }
             }
-            _ => Err(DirectoryError::Invalid(format!("{name} can't be set about a project"))),
+            _ => Err(DirectoryError::Invalid(format!("{name} is not a project setting"))),
         }
     }
 }
@@ -266,7 +266,7 @@ pub(super) fn check(book: &Book, before: Option<&Metadata>, metadata: &Metadata)
     let invalid = |text: String| Err(DirectoryError::Invalid(text));
     let Some(text) = metadata.get(UPSTREAMS) else {
         return match OF_PROXIES.iter().find(|name| metadata.contains_key(**name)) {
-            Some(name) => invalid(format!("{name} is for projects that stand for another registry")),
+            Some(name) => invalid(format!("{name} applies only to proxy projects")),
             None => Ok(()),
         };
     };
@@ -277,10 +277,10 @@ pub(super) fn check(book: &Book, before: Option<&Metadata>, metadata: &Metadata)
     let ids = ids(text);
     let distinct: std::collections::BTreeSet<_> = ids.iter().collect();
     if ids.is_empty() || ids.len() > MAX_UPSTREAMS || distinct.len() < ids.len() || kept_upstreams(&ids) != *text {
-        return invalid(format!("a project takes from 1 to {MAX_UPSTREAMS} registries, each once"));
+        return invalid(format!("a proxy project needs 1 to {MAX_UPSTREAMS} registries, without duplicates"));
     }
     match ids.iter().find(|id| book.upstreams().get(**id).is_none()) {
-        Some(id) => invalid(format!("there is no registry {id} that a project could stand for")),
+        Some(id) => invalid(format!("there is no registry {id} to use as an upstream")),
         None => Ok(()),
     }
 }

@@ -68,21 +68,23 @@ fn check_name(name: &str) -> Result<(), DirectoryError> {
     let has = "lower-case letters, digits, . _ -";
     Wording { good, has, ..Wording::name("a robot's name", 255) }.check(name)?;
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
-        return Err(DirectoryError::Invalid("a robot's name begins with a letter or digit".into()));
+        return Err(DirectoryError::Invalid("a robot's name must begin with a letter or digit".into()));
     }
     Ok(())
 }
 
 fn check_permissions(permissions: &[String]) -> Result<(), DirectoryError> {
     if permissions.is_empty() || permissions.len() > MAX_PERMISSIONS {
-        return Err(DirectoryError::Invalid(format!("a robot has 1 to {MAX_PERMISSIONS} permissions")));
+        return Err(DirectoryError::Invalid(format!("a robot must have 1 to {MAX_PERMISSIONS} permissions")));
     }
     Ok(())
 }
 
 fn check(days: Option<u32>, description: &str) -> Result<(), DirectoryError> {
     if days == Some(0) {
-        return Err(DirectoryError::Invalid("duration is a number of days, at least 1, or -1 for ever".into()));
+        return Err(DirectoryError::Invalid(
+            "duration must be a number of days, at least 1, or -1 for no expiry".into(),
+        ));
     }
     let (good, has) = (|c: char| c == '\n' || visible(c), "no control characters but line breaks");
     Wording { good, has, ..Wording::text("a robot's description", 1024) }.check(description)
@@ -109,7 +111,7 @@ impl Draft<'_> {
             return Err(DirectoryError::Exists(format!("robot {}", new.name)));
         }
         if self.book.robots().count() >= MAX_ROBOTS {
-            return Err(DirectoryError::Refused(format!("this mesh has {MAX_ROBOTS} robots, the most there may be")));
+            return Err(DirectoryError::Refused(format!("this mesh has reached its limit of {MAX_ROBOTS} robots")));
         }
         let mut permissions = new.permissions.clone();
         permissions.sort_unstable();

@@ -21,7 +21,7 @@ impl Draft<'_> {
     pub fn configure(&mut self, settings: &BTreeMap<String, String>) -> Result<(), DirectoryError> {
         for (name, value) in settings {
             if value.len() > MAX_SETTING {
-                return Err(DirectoryError::Invalid(format!("{name} has at most {MAX_SETTING} characters")));
+                return Err(DirectoryError::Invalid(format!("{name} may have at most {MAX_SETTING} characters")));
             }
             let before = self.book.configured(name);
             if before == Some(value) {

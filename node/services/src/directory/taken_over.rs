@@ -106,7 +106,7 @@ impl Draft<'_> {
                     made.insert(self.take_over_project(&before.book, project, *nonce, &ids, &mut left)?);
                 }
                 Some(_) | None => left.push(format!(
-                    "project {}: it is a cache of another registry: make it anew, and it fills again",
+                    "project {}: it is a cache of another registry: create it again, and pulls will refill it",
                     project.name
                 )),
             }
@@ -114,7 +114,7 @@ impl Draft<'_> {
         let system = before.book.robots().filter(|robot| robot.scope.is_none());
         left.extend(system.map(|robot| {
             format!(
-                "robot {}: it had rights over all projects of this node: make it anew for what it is to do",
+                "robot {}: it had rights over all projects of this node: create it again with the permissions it needs",
                 robot.is.name
             )
         }));
@@ -135,7 +135,8 @@ impl Draft<'_> {
         for user in before.book.users().filter(|user| user.is.id != USER_ADMIN) {
             if self.book.is_user_said(&user.name) || taken.contains(&user.name.to_lowercase()) {
                 left.push(format!(
-                    "user {}: the mesh has one of that name. If that is the same person, give the roles of before again",
+                    "user {}: the mesh already has a user of that name. If it is the same person, assign the \
+                     previous roles again",
                     user.name
                 ));
                 continue;
@@ -144,7 +145,10 @@ impl Draft<'_> {
             let email = if self.book.is_taken(&user.is.email, 0) { String::new() } else { user.is.email.clone() };
             let is = User { id, email, administrator: false, updated: self.now, ..user.is.clone() };
             if user.is.administrator {
-                left.push(format!("user {}: administered this node, and does not administer the mesh", user.name));
+                left.push(format!(
+                    "user {}: was an administrator of this node, but is not an administrator of the mesh",
+                    user.name
+                ));
             }
             self.tell(&people::told(&user.name, None, Some(&is)));
             if let Some(verifier) = before.verifiers.get(&user.name) {
@@ -160,7 +164,7 @@ impl Draft<'_> {
         for group in before.groups() {
             if self.book.is_group_said(&group.name) {
                 left.push(format!(
-                    "group {}: the mesh has one of that name: give it the roles of before again",
+                    "group {}: the mesh already has a group of that name: assign its previous roles again",
                     group.name
                 ));
                 continue;
@@ -178,7 +182,10 @@ impl Draft<'_> {
             let id = match self.book.role(&role.name) {
                 Some(known) if known.is.permissions == role.is.permissions => known.is.id,
                 Some(_) => {
-                    left.push(format!("role {}: the mesh has one of that name that allows something else", role.name));
+                    left.push(format!(
+                        "role {}: the mesh already has a role of that name with different permissions",
+                        role.name
+                    ));
                     continue;
                 }
                 None => {
@@ -247,7 +254,7 @@ impl Draft<'_> {
             let is = &robot.is.is;
             let permissions: Vec<String> = is.permissions.iter().filter(|one| one.starts_with(&own)).cloned().collect();
             if permissions.len() < is.permissions.len() {
-                left.push(format!("robot {}+{}: what it may do in other projects", old.name, robot.is.name));
+                left.push(format!("robot {}+{}: its permissions in other projects", old.name, robot.is.name));
             }
             let is = Robot { id: self.id(IdOf::Robot)?, permissions, updated: self.now, ..is.clone() };
             self.put_robot(Some(scope), &robot.is.name, None, Some(is));
@@ -296,7 +303,8 @@ fn strangers(before: &Book, old: &ProjectEntry) -> Option<String> {
         (_, _) => format!("{members} members and robots {robots}"),
     };
     Some(format!(
-        "project {}: the mesh has one of that name, with people of its own: {who} of before have no rights there",
+        "project {}: the mesh already has a project of that name with its own members: the previous {who} have no \
+         rights there",
         old.name
     ))
 }

@@ -68,7 +68,8 @@ impl Upstreams {
 pub fn origin(url: &str) -> Result<String, DirectoryError> {
     let wrong = || {
         DirectoryError::Invalid(format!(
-            "{:?} is no URL of a registry: https://HOST[:PORT], without a path. In Nexus and Artifactory, give the repository a port or a host name of its own",
+            "{:?} is not a registry URL: write https://HOST[:PORT], without a path. In Nexus and Artifactory, give \
+             the repository a port or a host name of its own",
             url
         ))
     };

@@ -48,12 +48,12 @@ impl Wording {
     pub(crate) fn check(&self, text: &str) -> Result<(), DirectoryError> {
         let Self { what, may_be_empty, most, good, has } = *self;
         let why = if text.is_empty() && !may_be_empty {
-            format!("{what} is empty: it has 1 to {most} characters")
+            format!("{what} is empty: it must have 1 to {most} characters")
         } else if text.len() > most {
-            format!("{what} has at most {most} bytes, and this one {}", text.len())
+            format!("{what} may have at most {most} bytes, but has {}", text.len())
         } else if let Some((at, bad)) = text.chars().enumerate().find(|(_, c)| !good(*c)) {
             let shown = if is_hidden(bad) { format!("U+{:04X}", u32::from(bad)) } else { format!("{bad:?}") };
-            format!("{what} has {has}, and character {} of this one is {shown}", at + 1)
+            format!("{what} may contain {has}, but character {} is {shown}", at + 1)
         } else {
             return Ok(());
         };
@@ -70,10 +70,10 @@ mod tests {
         let name = Wording::name("a label's name", 8);
         let small = Wording { good: |c| c.is_ascii_lowercase(), has: "lower-case letters", ..name };
         let cases = [
-            (name, "", "a label's name is empty: it has 1 to 8 characters"),
-            (name, "äöü äöü", "a label's name has at most 8 bytes, and this one 13"),
-            (name, "ü\u{7}x", "a label's name has no control characters, and character 2 of this one is U+0007"),
-            (small, "ab$", "a label's name has lower-case letters, and character 3 of this one is '$'"),
+            (name, "", "a label's name is empty: it must have 1 to 8 characters"),
+            (name, "äöü äöü", "a label's name may have at most 8 bytes, but has 13"),
+            (name, "ü\u{7}x", "a label's name may contain no control characters, but character 2 is U+0007"),
+            (small, "ab$", "a label's name may contain lower-case letters, but character 3 is '$'"),
         ];
         for (wording, text, why) in cases {
             assert_eq!(wording.check(text).unwrap_err().to_string(), why);

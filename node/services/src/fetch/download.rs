@@ -75,7 +75,8 @@ impl Inner {
         let state = match outcome {
             Ok(blob) => State::Here(blob),
             Err(why) => {
-                tracing::warn!(digest = %wanted.digest, repository = %wanted.repository, %why, "a blob did not come");
+                tracing::warn!(digest = %wanted.digest, repository = %wanted.repository, %why,
+                    "a blob could not be fetched");
                 self.downloads().remove(&(wanted.ground.clone(), wanted.digest));
                 match &*tell.borrow() {
                     State::Verified(blob) => State::Unkept(blob.clone(), why),
@@ -125,7 +126,7 @@ impl Inner {
                 sources.iter().for_each(|source| source.misled(wanted));
                 // Of no use to a later download.
                 self.parts.store.uploads().cancel(&id).await?;
-                Err(FetchError::Wrong(format!("it has {actual}")))
+                Err(FetchError::Wrong(format!("its digest is {actual}")))
             }
             Err(error) => Err(error.into()),
         }
@@ -208,7 +209,7 @@ impl Inner {
             State::Waiting | State::Verified(_) | State::Here(_) | State::Unkept(..) | State::Failed(_) => None,
         });
         if at > from || from > size || known.is_some_and(|known| known != size) {
-            let why = format!("a source gives {size} bytes from {at}, wanted are {known:?} from {from}");
+            let why = format!("a source sends {size} bytes from offset {at}; expected {known:?} from {from}");
             return Ok(Err(SourceError::Broken(why)));
         }
         let coming = |to| State::Coming { blob: OpenBlob { file: Arc::clone(&desk.file), size }, to };
@@ -225,7 +226,7 @@ impl Inner {
                         bytes = bytes.slice(over..);
                         skip -= over as u64;
                         if at + bytes.len() as u64 > size {
-                            outcome = Err(SourceError::Broken(format!("a source gives more than {size} bytes")));
+                            outcome = Err(SourceError::Broken(format!("a source sent more than {size} bytes")));
                             break;
                         }
                         at += bytes.len() as u64;

@@ -47,7 +47,7 @@ impl Fetch {
                 if round == 0
                     && let Err(error) = self.tell_all(&mut told).await
                 {
-                    tracing::warn!(%error, "which images are here can't be read");
+                    tracing::warn!(%error, "the list of local images can't be read");
                 }
                 round = (round + 1) % ALL_AFTER;
                 self.tell_touched(&mut told).await;

@@ -75,7 +75,7 @@ impl Fetch {
         let actual = Digest::of(digest.algorithm(), &bytes);
         if actual != *digest {
             peers.misled(&wanted);
-            return Err(FetchError::Wrong(format!("it has {actual}")));
+            return Err(FetchError::Wrong(format!("its digest is {actual}")));
         }
         let parsed = Manifest::parse(&bytes, said.media_type.as_ref())
             .map_err(|why| FetchError::Wrong(format!("the manifest can't be read: {why}")))?;
@@ -117,7 +117,7 @@ impl Fetch {
             if self.0.parts.site.member().is_some()
                 && let Err(error) = self.bring_absent(&mut tries).await
             {
-                tracing::warn!(%error, "which manifests are absent can't be read");
+                tracing::warn!(%error, "the list of missing manifests can't be read");
             }
             tokio::select! {
                 changed = commits.changed() => if changed.is_err() {
@@ -193,7 +193,7 @@ async fn whole(source: &dyn Source, wanted: &Wanted) -> Result<Bytes, SourceErro
     let Opened { size, mut pieces, .. } = source.open(wanted, 0).await?;
     let size = usize::try_from(size).unwrap_or(usize::MAX);
     if size > MAX_BYTES {
-        return Err(SourceError::Broken(format!("a manifest of {size} bytes is none")));
+        return Err(SourceError::Broken(format!("a manifest of {size} bytes is too large")));
     }
     let mut all = BytesMut::with_capacity(size);
     while let Some(piece) = pieces.next().await? {

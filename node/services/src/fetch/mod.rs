@@ -1,12 +1,13 @@
-//! The one place that obtains content which is not here.
+//! Fetches content that is not stored at this node.
 //!
-//! Who wants a blob joins the download of it that is on, or starts one ([`Fetch::blob`]): its bytes go to an upload session
-//! and to all who follow ([`Follower`]), each at its own pace, and become a blob of every repository that wanted it once the
-//! digest is verified. Where they come from is behind [`Source`]: `peers` here, registries outside in `proxy`. Manifests,
-//! which are small, come whole (`manifests`). What is here others are told (`holdings`).
+//! A caller joins the running download of a blob, or starts one ([`Fetch::blob`]). The bytes go to an upload session
+//! and to every [`Follower`], each at its own pace. Once the digest is verified, the blob is linked into every
+//! repository that asked for it. A [`Source`] supplies the bytes: other sites (`peers`) or upstream registries
+//! (`proxy`). Manifests are small and are fetched whole (`manifests`). `holdings` tells other sites which images are
+//! stored here.
 //!
-//! State: [`Fetch`] owns the table of downloads that are on. What a crash leaves of one is its upload session, which the
-//! next download of that digest goes on with.
+//! State: [`Fetch`] owns the table of running downloads. After a crash, the next download of a digest resumes its
+//! upload session.
 
 mod download;
 mod follower;
@@ -55,16 +56,16 @@ const EARLY: Duration = Duration::from_secs(4);
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FetchError {
     /// Whoever could be asked does not have it.
-    #[error("it is not here, and whoever could be asked does not have it")]
+    #[error("the content is not stored here, and no reachable source has it")]
     Absent,
     /// Somebody who may have it can't be asked.
-    #[error("it is not here, and can't be had at the moment: {0}")]
+    #[error("the content is not stored here and can't be fetched at the moment: {0}")]
     Unreachable(String),
     /// What came was something else.
-    #[error("what came did not have the digest it was asked for by: {0}")]
+    #[error("the fetched content does not match the requested digest: {0}")]
     Wrong(String),
     /// There is no room for it, or the disk failed.
-    #[error("it can't be kept here: {0}")]
+    #[error("the content can't be stored here: {0}")]
     Unkept(String),
 }
 
@@ -165,7 +166,7 @@ impl Fetch {
             follower = Follower::begin(state.clone()) => follower,
             // Clients wait for bytes much longer than for the head of an answer.
             () = early, if size.is_some() => Ok(Follower::early(state, size.unwrap_or_default())),
-            () = late => Err(FetchError::Unreachable(format!("nothing came of it within {} s", begins.as_secs()))),
+            () = late => Err(FetchError::Unreachable(format!("no data arrived within {} s", begins.as_secs()))),
         }
     }
 

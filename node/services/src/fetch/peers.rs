@@ -158,10 +158,10 @@ impl Peers {
         let away = self.fetch.away(&scope).await;
         Err(match (away, unreachable) {
             (Some(away), _) => {
-                SourceError::Unreachable(format!("no site that can be reached has it, and {away} can't be"))
+                SourceError::Unreachable(format!("no reachable site has it, and {away} can't be reached"))
             }
             (None, Some(why)) => SourceError::Unreachable(why),
-            (None, None) => SourceError::Absent(format!("none of {asked} sites that were asked")),
+            (None, None) => SourceError::Absent(format!("the mesh ({asked} sites asked)")),
         })
     }
 
@@ -221,7 +221,7 @@ impl Fetch {
 
     fn failed(&self, peer: NodeKey, fault: &Fault) -> SourceError {
         if fault.is_lie() {
-            tracing::warn!(?peer, %fault, "a site gave what is not so, and is not asked for a while");
+            tracing::warn!(?peer, %fault, "a site sent invalid data and is skipped for a while");
             self.0.shunned.add(peer, self.0.parts.clock.monotonic());
         }
         SourceError::Broken(fault.to_string())
@@ -257,7 +257,7 @@ impl Source for Peers {
         // Its pieces were those of the root it named, and the whole was another blob: one of them lied.
         let now = self.clock().monotonic();
         for peer in self.gave.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
-            tracing::warn!(?peer, digest = %wanted.digest, "a site gave another blob than it was asked for");
+            tracing::warn!(?peer, digest = %wanted.digest, "a site sent the wrong blob");
             self.fetch.0.shunned.add(peer, now);
         }
     }

@@ -114,7 +114,7 @@ impl Accounts {
             if !is_old || lacking > 0 {
                 again = if is_old { (again * 2).min(AGAIN.1) } else { AGAIN.0 };
                 lacking = self.catch_up(&roster, round).await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, "how passwords are checked could not be kept");
+                    tracing::warn!(%error, "password verifiers could not be stored");
                     1
                 });
                 (looked, round) = (Some((roster, last)), round + 1);
@@ -154,7 +154,11 @@ impl Accounts {
                 };
                 let taken = self.directory.take_verifiers(&heard).await?;
                 if taken < heard.len() {
-                    tracing::warn!(?peer, refused = heard.len() - taken, "a site gave passwords that no record names");
+                    tracing::warn!(
+                        ?peer,
+                        refused = heard.len() - taken,
+                        "a site sent password verifiers that match no record"
+                    );
                 }
             }
             lacking = self.directory.lacking(&At(roster, roster.me())).await?;

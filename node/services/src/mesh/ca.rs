@@ -58,13 +58,13 @@ pub enum NotCertified {
     #[error("the certificate can't be made: {0}")]
     Made(#[from] rcgen::Error),
     /// The time is beyond any calendar.
-    #[error("the clock shows a time no certificate can have")]
+    #[error("the clock is outside the range of dates that a certificate allows")]
     Time,
     /// It can't be shown.
     #[error("the certificate can't be used: {0}")]
     Shown(#[from] rustls::Error),
     /// What another site answered, or what is kept, is none.
-    #[error("these are no certificates")]
+    #[error("the certificates are malformed")]
     Malformed,
     /// The disk.
     #[error(transparent)]

@@ -58,7 +58,7 @@ impl Certificates {
         if let Some(mesh) = begins.filter(|_| certificates.authority().is_none()) {
             let made = Authority::of_mesh(&mesh, certificates.clock.now(), &*certificates.entropy);
             if let Err(error) = made.and_then(|made| certificates.keep(made)) {
-                tracing::error!(%error, "the CA of this mesh can't be made: no site gets an HTTPS certificate of it");
+                tracing::error!(%error, "the mesh's CA can't be created, so it issues no HTTPS certificates");
             }
         }
         Ok(certificates)
@@ -89,7 +89,9 @@ impl Certificates {
     pub fn certify(&self, key: &[u8], subject: &str, names: Vec<String>) -> Option<Certified> {
         let certified = self.authority()?.certify(key, subject, names, self.clock.now(), &*self.entropy);
         certified
-            .inspect_err(|error| tracing::warn!(%error, subject, "a site gets no right to HTTPS certificates"))
+            .inspect_err(
+                |error| tracing::warn!(%error, subject, "a site's CA certificate for HTTPS could not be issued"),
+            )
             .ok()
     }
 
@@ -103,9 +105,9 @@ impl Certificates {
                     let left_out: Vec<String> = shown.left_out.iter().map(ToString::to_string).collect();
                     if !left_out.is_empty() {
                         let names = left_out.join(", ");
-                        tracing::warn!(names, "an authority has to let this site use these names: a label https=NAME");
+                        tracing::warn!(names, "an authority must allow these names with the site label https=NAME");
                     }
-                    tracing::info!("this site has a new HTTPS certificate, by the mesh's own CA");
+                    tracing::info!("this site has a new HTTPS certificate from the mesh's own CA");
                     state.shown = Some(shown);
                 }
                 Err(error) => tracing::error!(%error, "no new HTTPS certificate: the old one stays, if there is one"),

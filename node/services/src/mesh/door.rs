@@ -40,13 +40,13 @@ impl Door for SiteDoor {
             if chain.iter().any(|held| trust.grant(&held.record.id()).is_none()) {
                 // On a full disk it is judged by what is known: its earlier grant may be good still.
                 if let Err(error) = self.records.take_in(chain).await {
-                    tracing::warn!(?peer, %error, "new grants of a peer can't be kept");
+                    tracing::warn!(?peer, %error, "a peer's new grants can't be stored");
                 }
             }
             Ok(match meta.trust().handshake(&peer, self.clock.now(), false) {
                 Handshake::Full(grant) => Verdict::Full(grant),
                 Handshake::RenewOnly => Verdict::RenewOnly,
-                Handshake::Refused => Verdict::Refused("no grant of it counts here"),
+                Handshake::Refused => Verdict::Refused("the peer has no valid grant"),
             })
         })
     }

@@ -124,16 +124,18 @@ pub enum NotForwarded {
     #[error("no site is called {0:?}: `portolan mesh sites` shows them")]
     NoSite(String),
     /// The node is alone.
-    #[error("this node takes no part in its mesh, so it reaches no other site: set mesh.listen, and start it again")]
+    #[error(
+        "this node is not connected to its mesh, so it can't reach other sites: set mesh.listen and restart the node"
+    )]
     Alone,
     /// None of those who could do it was reached. Nothing was done.
     #[error("{0} can't be reached at the moment, so nothing was done: try again later")]
     Unreachable(String),
     /// It was reached, and then no more.
-    #[error("{0} took the request and did not answer: look whether it was done before you try again")]
+    #[error("{0} received the request but did not answer: check whether it took effect before you try again")]
     Lost(String),
     /// It is too long.
-    #[error("the request is too long to be handed on")]
+    #[error("the request is too large to forward")]
     TooLong,
 }
 
@@ -222,7 +224,7 @@ impl Site {
             let (send, recv) = match begun {
                 Ok(streams) => streams,
                 Err(error) => {
-                    tracing::info!(?node, %error, request = asked.request, "a site did not take a request");
+                    tracing::info!(?node, %error, request = asked.request, "a site did not accept a forwarded request");
                     continue;
                 }
             };
@@ -231,7 +233,8 @@ impl Site {
                 () = clock.sleep(within) => Err(io::ErrorKind::TimedOut.into()),
             };
             return answered.map_err(|error| {
-                tracing::warn!(?node, %error, request = asked.request, "a site did not answer a request it took");
+                tracing::warn!(?node, %error, request = asked.request,
+                    "a site accepted a forwarded request but did not answer");
                 NotForwarded::Lost(self.caller(*node).site)
             });
         }

@@ -111,14 +111,14 @@ impl Site {
         };
         // To say the same again is no harm, so it does not matter whether it was heard.
         answer.map_err(|error| {
-            tracing::info!(home, %error, request = tagging.request, "the home of a project did not answer");
+            tracing::info!(home, %error, request = tagging.request, "a project's home site did not answer");
             away()
         })
     }
 }
 
-/// Serves a peer that wants tags committed. It may when its grant lets it tag in the project: then it could write them by
-/// itself if every site did, and its word for who wants it is as good.
+/// Commits tags for a peer. Allowed if the peer's grant may tag in this project; such a peer is trusted to name the
+/// user.
 ///
 /// # Errors
 /// What went wrong with the link.
@@ -136,8 +136,7 @@ pub(super) async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, exchange:
     let verdict = match may {
         Some(project) => home.tag(project, tagging).await,
         None => Verdict::Refused(
-            "the project is another there by now, or the grant of the site that hands it on does not let it tag in it"
-                .into(),
+            "the name now belongs to a different project, or the forwarding site may not tag in this project".into(),
         ),
     };
     send.send(canonical::encode(&verdict).into()).await.map_err(io::Error::other)?;

@@ -40,7 +40,9 @@ pub struct Token {
 
 /// Text that is no token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is no invitation: it begins with {PREFIX:?} and is one line, as `portolan mesh invite` printed it")]
+#[error(
+    "this is not an invitation: expected one line that begins with {PREFIX:?}, as printed by `portolan mesh invite`"
+)]
 pub struct NoToken;
 
 impl fmt::Display for Token {

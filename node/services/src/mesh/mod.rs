@@ -1,15 +1,15 @@
-//! This node in its mesh: what the mesh asks of a node, over the store and the directory.
+//! This node as a site: implements the ports of the mesh on top of the store and the directory.
 //!
-//! - [`roster`]: who is who, and who may hold what;
-//! - [`records`]: the records of this node, for others to have and to add to;
-//! - [`blobs`]: its blobs, for those that may have them;
-//! - [`door`]: who may come in;
-//! - [`invitation`], [`enrolment`] and [`site`]: who is taken in, whose rights end, what is known of all sites;
+//! - [`roster`]: the sites, and the scopes that each may hold;
+//! - [`records`]: reading records for peers, and storing theirs;
+//! - [`blobs`]: serving blobs to authorised peers;
+//! - [`door`]: admitting or refusing a peer's connection;
+//! - [`invitation`], [`enrolment`] and [`site`]: adding and removing sites, and their status;
 //! - [`ca`] and [`certificates`]: HTTPS by the mesh's own CA;
-//! - [`accounts`]: log-in wherever a person belongs;
-//! - [`forward`]: administration on its way to another site;
+//! - [`accounts`]: sending password verifiers to the sites where a user may log in;
+//! - [`forward`]: forwarding administration requests to another site;
 //! - [`home`]: tags of projects that have a home;
-//! - [`root`]: what only the root may say, carried to its key and back;
+//! - [`root`]: requests that the root key must sign;
 //! - [`services`]: what this node does for peers beyond records.
 
 pub mod accounts;

@@ -80,7 +80,7 @@ impl Records {
             }
             // A verdict on a site, or a conflict that somebody settled, changes accounts without a word about them.
             if let Err(error) = self.directory.refresh().await {
-                tracing::warn!(%error, "what changed about accounts can't be read");
+                tracing::warn!(%error, "account changes can't be read");
             }
             self.renew(false).await;
             self.changes.send_modify(|changes| *changes += 1);

@@ -32,10 +32,10 @@ pub const MAX_TEXT: usize = 1024 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoWords {
     /// No request.
-    #[error("this is no request: it is one line that `portolan mesh root request` printed")]
+    #[error("this is not a root request: expected the line printed by `portolan mesh root request`")]
     Request,
     /// Nothing signed.
-    #[error("this is nothing the root has signed: it is one line that `portolan mesh root sign` printed")]
+    #[error("this is not a signed root request: expected the line printed by `portolan mesh root sign`")]
     Signed,
     /// For another root.
     #[error("this is for the root key of another mesh")]
@@ -148,7 +148,7 @@ fn line(kind: Kind, value: &[u8]) -> String {
         Ok(Value::Grant(grant)) => {
             let rights: Vec<String> = grant.rights.iter().map(|right| format!("{:?}", right.action)).collect();
             format!(
-                "site {} ({}) is let in until {} with the rights {}",
+                "site {} ({}) is admitted until {} with the rights {}",
                 grant.site,
                 fingerprint(&grant.node),
                 day(grant.not_after),
@@ -161,18 +161,18 @@ fn line(kind: Kind, value: &[u8]) -> String {
                 Target::Grant(grant) => format!("the grant {grant}"),
             };
             let how = match verdict {
-                Verdict::Retired { .. } => "is retired: what it wrote stands".to_owned(),
-                Verdict::Narrowed { .. } => "ends, and what it wrote stands in part".to_owned(),
+                Verdict::Retired { .. } => "is retired: its records stay valid".to_owned(),
+                Verdict::Narrowed { .. } => "ends, and only some of its records stay valid".to_owned(),
                 Verdict::Compromised(verdict) => {
-                    format!("is compromised since {}: only what is endorsed stands", day(verdict.since))
+                    format!("is compromised since {}: only its endorsed records stay valid", day(verdict.since))
                 }
             };
             format!("{whom} {how}")
         }
         Ok(Value::Suspension(suspension)) if suspension.lifted => {
-            format!("the node {} is suspended no more", fingerprint(&suspension.node))
+            format!("the node {} is no longer suspended", fingerprint(&suspension.node))
         }
-        Ok(_) | Err(_) => format!("something this version does not know: {kind}"),
+        Ok(_) | Err(_) => format!("a kind of record that this version does not know: {kind}"),
     }
 }
 
@@ -232,13 +232,13 @@ mod tests {
     fn each_act_is_told_in_words() {
         let node = NodeKey([7; 32]);
         let lifted = canonical::encode(&Suspension { node, lifted: true, last: Vec::new() });
-        assert!(line(Kind::SUSPENSION, &lifted).ends_with("is suspended no more"));
+        assert!(line(Kind::SUSPENSION, &lifted).ends_with("is no longer suspended"));
         let verdict = Verdict::Retired { farewell: None };
         let retired = canonical::encode(&Revocation { target: Target::Node(node), verdict });
         assert_eq!(
             line(Kind::REVOCATION, &retired),
-            "the node 0707-0707-0707-0707-0707 is retired: what it wrote stands"
+            "the node 0707-0707-0707-0707-0707 is retired: its records stay valid"
         );
-        assert!(line(Kind::GRANT, b"?").starts_with("something"));
+        assert!(line(Kind::GRANT, b"?").starts_with("a kind of record"));
     }
 }

@@ -58,45 +58,47 @@ pub enum MeshError {
     #[error("{0}")]
     Invalid(String),
     /// Of several sites some can't be invited, so none was.
-    #[error("nobody was invited: {0}")]
+    #[error("no site was invited: {0}")]
     Several(String),
     /// There is no such site.
     #[error("no site is called {0:?}: `portolan mesh sites` shows them")]
     NoSite(String),
     /// No machine with this fingerprint asks to be let in.
-    #[error("no machine {0:?} asks to be let in, or more than one: `portolan mesh pending` shows them")]
+    #[error("no machine {0:?} is waiting for approval, or several match: `portolan mesh pending` shows them")]
     NoMachine(String),
     /// No invitation or key is called so.
     #[error("no invitation and no enrolment key is called {0:?}: `portolan mesh pending` shows them")]
     NoInvitation(String),
     /// A site of that name is there, or invited.
-    #[error("a site called {0:?} is there or invited already: each has a name of its own")]
+    #[error("a site called {0:?} already exists or is invited: choose another name")]
     Taken(String),
     /// This node's grant does not say so.
-    #[error("this site may not do that: its grant has no right to issue. Ask at an authority (`portolan mesh sites`)")]
+    #[error(
+        "this site may not do that: it has no right to issue grants. Do it at an authority (`portolan mesh sites`)"
+    )]
     NotAllowed,
     /// Another authority suspended this one.
-    #[error("this site is suspended by another authority: it may do that again when the root says so")]
+    #[error("this site is suspended by another authority: only the root key can lift the suspension")]
     Suspended,
     /// That site does not stand below this one; who may judge it.
-    #[error("this site may not judge that one: {0}")]
+    #[error("this site has no authority over that site: {0}")]
     NotBelow(String),
     /// Only authorities are suspended.
-    #[error("{0:?} is no authority this site may suspend: `portolan mesh revoke` ends the rights of a site below")]
+    #[error(
+        "{0:?} is not an authority that this site may suspend: for a site below this one, use `portolan mesh revoke`"
+    )]
     NotSuspended(String),
     /// All ids are shared out.
     #[error(
-        "this site has no block of ids left to give another: invite it at the first site, or let the root make one an authority \
-         (`portolan mesh root request authority SITE`)"
+        "this site has no block of ids left for a new site: invite it at the first site, or use the root key to \
+         create an authority (`portolan mesh root request authority SITE`)"
     )]
     NoIds,
     /// Too many invitations are open.
     #[error("{MAX_INVITATIONS} invitations are open: wait until some are used or expire")]
     TooMany,
     /// The node has no endpoint.
-    #[error(
-        "this node takes no part in a mesh: set mesh.listen and start it again, or see what `portolan status` says"
-    )]
+    #[error("this node is not connected to a mesh: set mesh.listen and restart the node, or check `portolan status`")]
     NoEndpoint,
     /// Another site was not reached, or did not answer.
     #[error("{0}")]
@@ -298,7 +300,8 @@ impl Site {
         let (mut there, gone): (Vec<NodeKey>, Vec<NodeKey>) = named.partition(|node| trust.lasting(node).is_some());
         if there.len() > 1 {
             return Err(MeshError::Invalid(format!(
-                "{} sites are called {site:?}: say which by the beginning of its key, from `portolan mesh sites --output json`",
+                "{} sites are called {site:?}: choose one by a prefix of its key, from `portolan mesh sites \
+                 --output json`",
                 there.len()
             )));
         }

@@ -176,8 +176,8 @@ impl Gate {
     /// A permit for something in a project.
     ///
     /// # Errors
-    /// [`Denied::Absent`] when it is not there, or one who logged in may not know of it; [`Denied::Challenge`] in both
-    /// cases for who did not; [`Denied::Forbidden`] for one who may know of it.
+    /// [`Denied::Absent`]: no such project, or this user may not see it. [`Denied::Challenge`]: the same for anonymous
+    /// callers. [`Denied::Forbidden`]: the project is visible, but the action is not permitted.
     pub fn permit_project(
         &self,
         principal: &Principal,

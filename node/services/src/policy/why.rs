@@ -35,9 +35,9 @@ impl Explanation {
     pub fn elsewhere(self, name: &str) -> Self {
         let step = |rule, outcome| Step { rule, outcome };
         let decides = |step: &Step| matches!(step.rule, "account" | "allowed" | "denied" | "advice");
-        let mut steps = vec![step("account", format!("{name} does not log in at this site"))];
+        let mut steps = vec![step("account", format!("{name} may not log in at this site"))];
         steps.extend(self.steps.into_iter().filter(|step| !decides(step)));
-        steps.push(step("denied", "a right password is refused here, too".into()));
+        steps.push(step("denied", "even the correct password is refused here".into()));
         steps.push(step("advice", format!("at an authority: portolan user login-at {name} SITE")));
         Self { allowed: false, steps }
     }
@@ -90,7 +90,11 @@ pub fn explain(
     let mut tell = |rule, outcome: String| told.push(Step { rule, outcome });
     let Some(who) = who else {
         tell("account", format!("there is no account {name}"));
-        tell("advice", "check the name; a robot's begins with its prefix and, in a project, the project and +".into());
+        tell(
+            "advice",
+            "check the name; a robot's name begins with the robot prefix, followed by PROJECT+ for a project robot"
+                .into(),
+        );
         return Explanation { allowed: false, steps: told };
     };
     let (permission, on) = asked;
@@ -127,7 +131,7 @@ pub fn explain(
 fn tell_account(book: &Book, now: Timestamp, who: Kind, tell: &mut impl FnMut(&'static str, String)) -> bool {
     match who {
         Kind::Anonymous => {
-            tell("account", "nobody logged in".into());
+            tell("account", "anonymous (not logged in)".into());
             true
         }
         Kind::Operator => {
@@ -136,7 +140,7 @@ fn tell_account(book: &Book, now: Timestamp, who: Kind, tell: &mut impl FnMut(&'
         }
         Kind::User(id) => {
             let Some(user) = book.user_by_id(id) else { return false };
-            let state = if user.is.disabled { "is shut out" } else { "can log in" };
+            let state = if user.is.disabled { "is disabled" } else { "can log in" };
             let power = if user.is.administrator { ", and administers the system" } else { "" };
             tell("account", format!("{} {state}{power}", user.name));
             !user.is.disabled
@@ -145,7 +149,7 @@ fn tell_account(book: &Book, now: Timestamp, who: Kind, tell: &mut impl FnMut(&'
             let Some(robot) = book.robot_by_id(id) else { return false };
             let is_over = robot.is.is.expires.is_some_and(|until| until <= now);
             let state = match (robot.is.is.disabled, is_over) {
-                (true, _) => "is shut out",
+                (true, _) => "is disabled",
                 (false, true) => "has expired",
                 (false, false) => "can log in",
             };
@@ -168,13 +172,13 @@ fn tell_project(
     let Kind::User(id) = who else { return };
     let mut memberships = book.memberships(&entry.scope, id).peekable();
     if memberships.peek().is_none() {
-        tell("membership", format!("none in {name}, neither of the account nor of a group it is in"));
+        tell("membership", format!("neither the account nor any of its groups is a member of {name}"));
     }
     for (key, member) in memberships.take(MAX_TOLD) {
         let gives = match (rights::covers(key, permission, on), rights::permits(book, member, permission)) {
             (true, true) => "allows it",
             (true, false) => "does not allow it",
-            (false, _) => "is about other repositories, or not about this",
+            (false, _) => "does not apply to this repository or action",
         };
         tell("membership", format!("{}: {} {gives}", membership(book, key), roles(book, member)));
     }
@@ -194,10 +198,10 @@ fn tell_robot(
     let is_given = of_it.any(|(_, held)| held == wanted);
     // What the record of a project's robot says of other projects counts nowhere.
     let outcome = match (is_given, rights::own(book, who, permission, on).is_some()) {
-        (_, true) => format!("it was given {permission} here"),
-        (_, false) if listener == Listener::OfProject => format!("it was not given {permission} here"),
-        (false, false) => format!("{permission} is not among what it was given"),
-        (true, false) => format!("it was given {permission} elsewhere, not here"),
+        (_, true) => format!("the robot has {permission} here"),
+        (_, false) if listener == Listener::OfProject => format!("the robot does not have {permission} here"),
+        (false, false) => format!("{permission} is not among the robot's permissions"),
+        (true, false) => format!("the robot has {permission} elsewhere, not here"),
     };
     tell("robot", outcome);
 }
@@ -206,7 +210,7 @@ fn membership(book: &Book, key: &MemberKey) -> String {
     let who = match key.entity {
         Entity::User(_) => "own membership".to_owned(),
         Entity::Group(id) => {
-            format!("membership of group {}", book.group_by_id(id).map_or("that is no more", |group| &group.name))
+            format!("membership of group {}", book.group_by_id(id).map_or("(deleted)", |group| &group.name))
         }
     };
     match &key.repositories {
@@ -219,7 +223,7 @@ fn roles(book: &Book, member: &Member) -> String {
     let name = |role: &u32| match (role_name(*role), book.role_by_id(*role)) {
         (Some(name), _) => name.to_owned(),
         (None, Some(role)) => role.name.to_string(),
-        (None, None) => "a role that is no more".to_owned(),
+        (None, None) => "(deleted)".to_owned(),
     };
     let names: Vec<_> = member.roles.iter().map(name).collect();
     format!("role {}", names.join(" and "))
@@ -242,14 +246,14 @@ fn reason(book: &Book, entry: Option<&std::sync::Arc<ProjectEntry>>, because: &B
 fn advice(who: Kind, is_in: bool, permission: Permission, project: Option<&ProjectName>) -> String {
     let place = project.map_or_else(|| "the system".to_owned(), |name| format!("project {name}"));
     match who {
-        Kind::Anonymous => "log in with an account that may".into(),
-        Kind::User(_) if !is_in => "ask an administrator of the system to let this account in again".into(),
-        Kind::Robot(_) if !is_in => "enable the robot, or give it a longer life".into(),
-        Kind::Robot(_) => format!("give the robot {permission} in {place}, or use another"),
+        Kind::Anonymous => "log in with an account that has this permission".into(),
+        Kind::User(_) if !is_in => "ask an administrator of the system to enable this account".into(),
+        Kind::Robot(_) if !is_in => "enable the robot, or extend its duration".into(),
+        Kind::Robot(_) => format!("give the robot {permission} in {place}, or use another robot"),
         Kind::User(_) | Kind::Operator if project.is_some() => {
             format!("ask an administrator of {place} for a role that has {permission}")
         }
-        Kind::User(_) | Kind::Operator => "this is for administrators of the system".into(),
+        Kind::User(_) | Kind::Operator => "only administrators of the system may do this".into(),
     }
 }
 

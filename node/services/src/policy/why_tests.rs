@@ -241,6 +241,6 @@ fn who_logs_in_elsewhere_is_told_where_that_is_changed() {
     let told = Explanation { allowed: true, steps }.elsewhere("carl");
     let rules: Vec<&str> = told.steps.iter().map(|step| step.rule).collect();
     assert_eq!((told.allowed, rules), (false, vec!["account", "project", "denied", "advice"]));
-    assert!(told.steps[0].outcome.contains("does not log in at this site"));
+    assert!(told.steps[0].outcome.contains("may not log in at this site"));
     assert!(told.steps[3].outcome.ends_with("portolan user login-at carl SITE"));
 }

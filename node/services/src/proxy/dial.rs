@@ -154,7 +154,7 @@ async fn connect_through(stream: &mut Box<dyn Stream>, to: &Origin, proxy: &Thro
     // Byte by byte: what follows the head belongs to the upstream.
     while !answer.ends_with(b"\r\n\r\n") {
         if answer.len() == MAX_CONNECT {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the proxy's answer does not end"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the proxy's response headers are too long"));
         }
         answer.push(stream.read_u8().await?);
     }
@@ -163,7 +163,10 @@ async fn connect_through(stream: &mut Box<dyn Stream>, to: &Origin, proxy: &Thro
     if status.len() == 3 && status.starts_with('2') {
         return Ok(());
     }
-    Err(io::Error::new(io::ErrorKind::PermissionDenied, format!("the proxy gives no way to {target} ({status:?})")))
+    Err(io::Error::new(
+        io::ErrorKind::PermissionDenied,
+        format!("the proxy refuses to connect to {target} ({status:?})"),
+    ))
 }
 
 /// Whether a host is reached without the proxy.

@@ -28,26 +28,27 @@ pub enum Stage {
 pub enum Fault {
     /// Tokens are to be asked for somewhere nobody allowed.
     #[error(
-        "it sends for tokens to {0}, which is not allowed: if that is right, name the host among the realms, and give the login again if there is one"
+        "its token service is at {0}, which is not allowed: if you trust that host, add it to the upstream's \
+         realms and enter any credentials again"
     )]
     Realm(String),
     /// A name that resolves to no public address.
     #[error(
-        "{0} is not a public address: if that is right, let this upstream stand in a private network (portolan upstream edit NAME \
-         --private-address)"
+        "{0} is not a public address: if that is intended, allow private addresses for this upstream (portolan \
+         upstream edit NAME --private-address)"
     )]
     Address(IpAddr),
     /// A redirect that can't be read, or leads to no registry.
-    #[error("its redirect leads nowhere")]
+    #[error("its redirect has no valid location")]
     Redirect,
     /// Too many redirects, or a circle.
-    #[error("its redirects do not end")]
+    #[error("it redirects too many times")]
     Hops,
     /// From HTTPS to HTTP.
     #[error("it redirects from HTTPS to HTTP")]
     Downgrade,
     /// Dot segments in a redirect.
-    #[error("it redirects to a path that climbs")]
+    #[error("it redirects to a path with dot segments")]
     Traversal,
     /// Other bytes than were asked for.
     #[error("the bytes have the digest {found}, not {expected}")]
@@ -58,7 +59,7 @@ pub enum Fault {
         found: Digest,
     },
     /// More or fewer bytes than were said.
-    #[error("{found} bytes came, {expected} were said")]
+    #[error("received {found} bytes, expected {expected}")]
     Length {
         /// What was said.
         expected: u64,
@@ -72,31 +73,31 @@ pub enum Fault {
     #[error("the answer has more than {0} bytes")]
     TooLarge(u64),
     /// No manifest this registry stores.
-    #[error("what it sends is no manifest: {0}")]
+    #[error("it sent an invalid manifest: {0}")]
     Manifest(ManifestError),
     /// Packed, though nobody asked for it.
     #[error("the answer is encoded as {0}, which was not asked for")]
     Encoding(String),
     /// Another part of the blob than was asked for.
-    #[error("it sends another part of the blob than was asked for")]
+    #[error("it sent the wrong range of the blob")]
     Part,
     /// One header, two values.
-    #[error("it says {0} twice, and not the same")]
+    #[error("it sent conflicting {0} headers")]
     Twice(&'static str),
     /// A header, or a body of JSON, that can't be read.
     #[error("its {0} can't be read")]
     Unreadable(&'static str),
     /// A token no header can carry.
-    #[error("its token is longer than any header")]
+    #[error("its token is too long for a header")]
     Token,
     /// Pages of a list that do not go on.
-    #[error("its list does not end")]
+    #[error("its paginated list never ends")]
     Pages,
     /// A web page where a registry should be.
-    #[error("it is no registry: it answers with a web page or other text")]
+    #[error("it is not a registry: it answers with a web page or other text")]
     Page,
     /// An answer that fits no question of ours.
-    #[error("it answers with {0}, which makes no sense here")]
+    #[error("it answers with the unexpected status {0}")]
     Status(u16),
 }
 
@@ -124,7 +125,7 @@ pub enum UpstreamError {
         source: Arc<io::Error>,
     },
     /// No TLS connection: most often a certificate that is not believed.
-    #[error("{host} can't prove who it is: {}", tls_advice(source))]
+    #[error("the identity of {host} can't be verified: {}", tls_advice(source))]
     Tls {
         /// Who.
         host: Arc<str>,
@@ -143,7 +144,7 @@ pub enum UpstreamError {
         limit: Duration,
     },
     /// The connection ended too early, or what came is no HTTP.
-    #[error("{host} broke off")]
+    #[error("the connection to {host} was interrupted")]
     Broken {
         /// Who.
         host: Arc<str>,
@@ -152,7 +153,7 @@ pub enum UpstreamError {
         source: Arc<hyper::Error>,
     },
     /// Not with these credentials, or there is none of that name: many registries say the same to both.
-    #[error("{host} refuses ({status}): look at the credentials, and at the name")]
+    #[error("{host} refuses ({status}): check the credentials and the name")]
     Denied {
         /// Who.
         host: Arc<str>,
@@ -160,7 +161,7 @@ pub enum UpstreamError {
         status: u16,
     },
     /// Too many requests.
-    #[error("{host} wants fewer requests")]
+    #[error("{host} is rate-limiting requests")]
     Limited {
         /// Who.
         host: Arc<str>,
@@ -168,7 +169,7 @@ pub enum UpstreamError {
         after: Option<Duration>,
     },
     /// An error of its own.
-    #[error("{host} fails ({status})")]
+    #[error("{host} failed ({status})")]
     Failing {
         /// Who.
         host: Arc<str>,
@@ -176,7 +177,7 @@ pub enum UpstreamError {
         status: u16,
     },
     /// It failed several times, and is left alone for a while.
-    #[error("{host} failed again and again: it is asked again in {rest:?}")]
+    #[error("{host} failed repeatedly: the next attempt is in {rest:?}")]
     Resting {
         /// Who.
         host: Arc<str>,
@@ -184,7 +185,7 @@ pub enum UpstreamError {
         rest: Duration,
     },
     /// It did what nobody may do. Trying again makes no sense.
-    #[error("{host} is not to be relied on: {fault}")]
+    #[error("the response from {host} was rejected: {fault}")]
     Hostile {
         /// Who.
         host: Arc<str>,
@@ -196,9 +197,9 @@ pub enum UpstreamError {
 /// Why a handshake failed, and what helps.
 fn tls_advice(error: &io::Error) -> &'static str {
     match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-        Some(rustls::Error::InvalidMessage(_)) => "it speaks no TLS; give it an http:// URL",
+        Some(rustls::Error::InvalidMessage(_)) => "it does not use TLS; give it an http:// URL",
         Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
-            "its certificate is by an unknown CA; name that with --certificates FILE"
+            "its certificate is from an unknown CA; add the CA with --certificates FILE"
         }
         Some(rustls::Error::InvalidCertificate(_)) => {
             "its certificate is expired, for another name, or otherwise invalid"

@@ -31,7 +31,7 @@ pub(super) async fn get(program: &Path, server: &str, clock: &dyn Clock, scope: 
         () = clock.sleep(TIME) => return Err(format!("{shown} takes longer than {TIME:?}")),
     };
     let said = said.map_err(|error| format!("{shown}: {error}"))?;
-    if said.len() as u64 > MAX_OUTPUT { Err(format!("{shown} says more than {MAX_OUTPUT} bytes")) } else { Ok(said) }
+    if said.len() as u64 > MAX_OUTPUT { Err(format!("{shown} printed more than {MAX_OUTPUT} bytes")) } else { Ok(said) }
 }
 
 fn run(program: &Path, server: &str, held: &Mutex<Held>) -> io::Result<Vec<u8>> {

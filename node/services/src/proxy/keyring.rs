@@ -130,8 +130,8 @@ impl Keyring {
         }
         let given_for = self.given_for.as_ref().map_or_else(|| "another registry".to_owned(), ToString::to_string);
         Err(format!(
-            "what this node logs in with was put there for {given_for}: to have it used here, write {} above it in its file, in \
-             a line of its own",
+            "the stored credentials are for {given_for}: to use them for this upstream, add {} as the first line \
+             of their file",
             self.origin
         ))
     }
@@ -219,19 +219,18 @@ fn parse(text: &str, origin: &Origin) -> Result<Found, &'static str> {
             Some((url, pair)) if url.contains("://") => (Some(url.trim()), pair.trim()),
             Some(_) | None => (None, text),
         };
-        let (name, secret) =
-            pair.split_once(':').ok_or("it holds neither NAME:PASSWORD nor a config.json of Docker")?;
+        let (name, secret) = pair.split_once(':').ok_or("it holds neither NAME:PASSWORD nor a Docker config.json")?;
         let named = match url.map(str::parse::<Origin>) {
             None => Named::No,
             Some(Ok(named)) if named.is_secure() == origin.is_secure() && is_for(&named.authority(), origin) => {
                 Named::Whole
             }
             Some(Ok(_)) => return Err("its first line names another registry"),
-            Some(Err(_)) => return Err("its first line is no URL of a registry: https://HOST[:PORT]"),
+            Some(Err(_)) => return Err("its first line is not a registry URL: https://HOST[:PORT]"),
         };
         return Ok(Some((login(name.to_owned(), secret.to_owned()), named)));
     }
-    let config: DockerConfig = serde_json::from_str(text).map_err(|_| "it is no config.json of Docker")?;
+    let config: DockerConfig = serde_json::from_str(text).map_err(|_| "it is not a Docker config.json")?;
     let Some((key, entry)) = config.auths.into_iter().find(|(key, _)| is_for(key, origin)) else { return Ok(None) };
     let named = if key.starts_with("http://") { Named::Whole } else { Named::Host };
     if let Some(token) = entry.identitytoken.filter(|token| !token.reveal().is_empty()) {

@@ -1,10 +1,10 @@
 //! Registries outside the mesh: [`Upstream`] asks one of them for manifests, blobs and lists.
 //!
-//! What comes back is a stranger's word. Manifests are held against their digest here; a blob's bytes are held against it
-//! by whoever takes them (`fetch`), since only all of them can be. Each wait has an end and each answer a size. The room
-//! keeps nothing on disk: connections, tokens and what it knows of an upstream's health go with the process.
+//! Responses are untrusted. Manifests are checked against their digest here; blobs are checked by `fetch`, which sees
+//! all their bytes. Every wait has a timeout and every response a size limit. Nothing is kept on disk: connections,
+//! tokens and the health of upstreams are held in memory.
 //!
-//! What an upstream can do, and what is done against it, is told by the tests in `hostile`.
+//! The tests in `hostile` show how an upstream can misbehave, and the defences.
 
 mod ask;
 mod blobs;

@@ -25,9 +25,7 @@ pub struct Origin {
 
 /// The text is no address of a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the address of a registry is https://HOST, http://HOST or HOST, with :PORT where it has one, and nothing behind it"
-)]
+#[error("a registry address must be https://HOST, http://HOST or HOST, with an optional :PORT and no path")]
 pub struct OriginError;
 
 impl Origin {

@@ -48,7 +48,7 @@ pub enum PresetError {
     #[error("no such kind of registry: see the list of presets")]
     Unknown,
     /// One of many: say which.
-    #[error("there are many registries of the kind {0}: say its address")]
+    #[error("registries of the kind {0} have no default address: specify one")]
     NoAddress(Preset),
 }
 

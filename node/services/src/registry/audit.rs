@@ -18,7 +18,7 @@ const CLAIMED: usize = 255;
 /// Which entries, in which order.
 #[derive(Clone, Debug, Default)]
 pub struct Asked {
-    /// Which; the projects are set by who asks.
+    /// The filter. Its project list is replaced by the projects that the caller may see.
     pub filter: Filter,
     /// Which first.
     pub order: Order,

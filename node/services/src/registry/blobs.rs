@@ -149,7 +149,7 @@ impl Registry {
             }
             if self.take_out(digest).await? {
                 let found = found.map(|open| open.size);
-                tracing::error!(%digest, recorded = blob.size, ?found, "the bytes of a blob are not those of its row");
+                tracing::error!(%digest, recorded = blob.size, ?found, "a blob's file does not match its metadata");
                 return Err(BlobError::Damaged);
             }
         }

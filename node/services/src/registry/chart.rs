@@ -113,7 +113,7 @@ impl Registry {
         let found = self.scope.run_blocking("unpack a chart", work).await.map_err(Fault::from)??;
         found.map(|file| file.unwrap_or_default().into()).map_err(|error| {
             tracing::debug!(%name, %error, "a chart can't be unpacked");
-            ShelfError::Unreadable("its archive is damaged, or larger than is unpacked")
+            ShelfError::Unreadable("its archive is damaged or too large to unpack")
         })
     }
 }
@@ -163,7 +163,8 @@ struct Bounded<R> {
 impl<R: Read> Read for Bounded<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(into)?;
-        self.left = self.left.checked_sub(read as u64).ok_or_else(|| io::Error::other("it unpacks to too much"))?;
+        self.left =
+            self.left.checked_sub(read as u64).ok_or_else(|| io::Error::other("it is too large when unpacked"))?;
         Ok(read)
     }
 }
@@ -208,7 +209,7 @@ mod tests {
         };
         let bomb = [member(header.as_bytes()), member(&zeros).repeat(1024)].concat();
         assert!((bomb.len() as u64) < MAX_ARCHIVE, "{} bytes are taken", bomb.len());
-        assert!(file(&bomb, "values.yaml").unwrap_err().to_string().contains("too much"));
+        assert!(file(&bomb, "values.yaml").unwrap_err().to_string().contains("too large when unpacked"));
         let long = vec![b'#'; MAX_FILE as usize + 1];
         assert!(file(&packed(&[("shop/values.yaml", &long)]), "values.yaml").is_err());
         let many: Vec<(String, &[u8])> = (0..=MAX_ENTRIES).map(|n| (format!("shop/{n}"), &b""[..])).collect();

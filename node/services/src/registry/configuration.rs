@@ -162,7 +162,7 @@ pub struct Configured {
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigurationError {
     /// There is no such item.
-    #[error("there is no item {0}")]
+    #[error("there is no setting {0}")]
     Unknown(String),
     /// It can't be that.
     #[error("{name}: {why}")]
@@ -213,31 +213,31 @@ impl Range {
         let unless = |good: bool, why: &str| (!good).then(|| why.to_owned());
         match self {
             Self::Fixed => Some(NO_FEATURE.into()),
-            Self::Flag => unless(value.is_boolean(), "it is true or false"),
+            Self::Flag => unless(value.is_boolean(), "it must be true or false"),
             Self::Word(words) => {
                 let known = value.as_str().is_some_and(|text| words.contains(&text));
-                (!known).then(|| format!("it is one of {}", words.join(", ")))
+                (!known).then(|| format!("it must be one of {}", words.join(", ")))
             }
             Self::Number(least, most) => {
                 let good = value.as_i64().is_some_and(|number| (least..=most).contains(&number));
-                (!good).then(|| format!("it is a number from {least} to {most}"))
+                (!good).then(|| format!("it must be a number from {least} to {most}"))
             }
             Self::Bytes => {
                 let good = value.as_i64().is_some_and(|number| number == -1 || number > 0);
-                unless(good, "it is a number of bytes, or -1 for no bound")
+                unless(good, "it must be a number of bytes, or -1 for no limit")
             }
             Self::Text(most) => {
                 let good = value.as_str().is_some_and(|text| text.chars().count() <= most);
-                (!good).then(|| format!("it is text of at most {most} characters"))
+                (!good).then(|| format!("it must be text of at most {most} characters"))
             }
             Self::Prefix => {
                 let plain = |c: char| c.is_ascii_alphanumeric() || "$._-@!#".contains(c);
                 let good = value.as_str().is_some_and(|t| !t.is_empty() && t.len() <= 64 && t.chars().all(plain));
-                unless(good, "it is 1 to 64 letters, digits and $ . _ - @ ! #")
+                unless(good, "it must be 1 to 64 letters, digits and $ . _ - @ ! #")
             }
             Self::EventTypes => match value.as_str() {
                 Some(text) => unknown_type(text).map(|name| format!("there is no type {name}")),
-                None => Some("it is text".into()),
+                None => Some("it must be text".into()),
             },
         }
     }

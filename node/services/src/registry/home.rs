@@ -118,13 +118,13 @@ impl Home for Registry {
             self.tag_here(project, tagging).await.unwrap_or_else(|error| match error {
                 // It is on its way, or will be.
                 ManifestError::Fetch(why) => {
-                    tracing::info!(%why, "what another site wants tagged did not come yet");
+                    tracing::info!(%why, "the manifest that another site wants to tag has not arrived yet");
                     Verdict::NotYet
                 }
                 // What happened is for this site's log.
                 ManifestError::Fault(fault) => {
                     tracing::error!(error = %fault, "tags of another site could not be committed");
-                    Verdict::Refused("the store there failed".into())
+                    Verdict::Refused("the home site's store failed".into())
                 }
                 ManifestError::Unknown
                 | ManifestError::Invalid(_)

@@ -52,22 +52,22 @@ pub enum ManifestError {
         actual: u64,
     },
     /// The project is not there, and a push does not make it.
-    #[error("the project is not there, and this node makes none on push: create it first")]
+    #[error("the project does not exist, and this node does not create projects on push: create it first")]
     NoProject,
     /// Tags of the project are written elsewhere.
-    #[error("tags of this project are written at {0} alone: do it there")]
+    #[error("tags of this project can only be written at {0}: use that site")]
     NotHome(String),
     /// The home of the project's tags can't be reached, or can't get the bytes.
     #[error(
-        "tags of this project are committed at {0}, which can't be reached at the moment: all that was pushed is kept here, \
-         so push again later and only the tag is left to do"
+        "tags of this project are committed at {0}, which can't be reached at the moment: the pushed content is \
+         kept here, so push again later to set the tag"
     )]
     HomeAway(String),
     /// The home of the project's tags is against it.
-    #[error("tags of this project are committed at {0}, and it refuses: {1}")]
+    #[error("tags of this project are committed at {0}, which refused: {1}")]
     RefusedAtHome(String, String),
     /// A tag that had to be new is there.
-    #[error("the tag {0} is there already")]
+    #[error("the tag {0} already exists")]
     TagExists(Tag),
     /// More tags than one push may set.
     #[error("one push sets at most {MAX_TAGS} tags, this one has {found}")]
@@ -80,8 +80,8 @@ pub enum ManifestError {
     TooManyChildren,
     /// The project would use more than its quota.
     #[error(
-        "the project uses {used} of its {limit} bytes and this would add {adds}: delete what is not needed any more, or \
-         ask an administrator for a greater quota"
+        "the project uses {used} of its {limit} bytes and this would add {adds}: delete unused images, or ask an \
+         administrator for a larger quota"
     )]
     OverQuota {
         /// Bytes it uses.

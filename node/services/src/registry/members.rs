@@ -117,7 +117,9 @@ fn check_role(draft: &Draft<'_>, permit: &ProjectPermit, role: u32) -> Result<()
         return Err(DirectoryError::Invalid(format!("there is no role {role}")));
     }
     if !rights::may_appoint(draft.book, permit.holder(), role, permit.name()) {
-        return Err(DirectoryError::Refused("only who administers the project gives more than they may do".into()));
+        return Err(DirectoryError::Refused(
+            "only a project administrator may assign a role with more permissions than their own".into(),
+        ));
     }
     Ok(())
 }
@@ -129,7 +131,9 @@ fn check_held(draft: &Draft<'_>, permit: &ProjectPermit, id: u32) -> Result<(), 
     if member.roles.iter().all(may) {
         return Ok(());
     }
-    Err(DirectoryError::Refused("only who administers the project changes members who may do more than they".into()))
+    Err(DirectoryError::Refused(
+        "only a project administrator may change a member with more permissions than their own".into(),
+    ))
 }
 
 /// The membership `id` of a project if it is of the kind that was asked for.

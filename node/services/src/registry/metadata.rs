@@ -47,9 +47,9 @@ enum Obeyed {
     No(&'static str),
 }
 
-const SIGNED: &str = "this node asks for no signatures, so unsigned images would still be pulled";
-const SCANNED: &str = "this node scans no images, so vulnerable ones would still be pulled";
-const MADE: &str = "this node makes no SBOMs";
+const SIGNED: &str = "this node does not check signatures, so unsigned images would still be pulled";
+const SCANNED: &str = "this node does not scan images, so vulnerable ones would still be pulled";
+const MADE: &str = "this node does not generate SBOMs";
 
 const NAMES: [(&str, Holds, Obeyed); 22] = [
     (PUBLIC, Holds::Flag, Obeyed::Yes),
@@ -117,7 +117,7 @@ fn flag(text: &str) -> Option<bool> {
 /// [`DirectoryError::Invalid`] for a name there is not, and for what it can't hold.
 pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
     let Some((_, holds, _)) = NAMES.iter().find(|(known, ..)| *known == name) else {
-        return Err(DirectoryError::Invalid(format!("{name} can't be set about a project")));
+        return Err(DirectoryError::Invalid(format!("{name} is not a project setting")));
     };
     let number = || value.parse::<i32>().ok();
     let kept = match holds {

@@ -1,7 +1,7 @@
 //! What the product does: the rules of a registry, without HTTP.
 //!
-//! Every method takes a permit of [`crate::policy`] that proves the caller may do just that, here. What is answered is
-//! a value or an error enum of its own file; the HTTP server turns them into status codes.
+//! Every method takes a permit of [`crate::policy`] that proves the caller may perform that action. It returns a value
+//! or an error enum defined in the same file; the HTTP server turns them into status codes.
 
 mod artifacts;
 mod attached;

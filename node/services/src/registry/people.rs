@@ -22,7 +22,7 @@ pub enum PeopleError {
     #[error(transparent)]
     Weak(#[from] WeakPassword),
     /// The password is the one of before.
-    #[error("the new password is the old one: choose another")]
+    #[error("the new password is the same as the old one: choose another")]
     Same,
     /// The password of before is another.
     #[error("the old password is wrong")]
@@ -57,9 +57,9 @@ pub struct NewPerson {
 /// A password someone wants.
 #[derive(Clone, Debug)]
 pub struct NewPassword {
-    /// The one of before: wanted of who changes their own.
+    /// The current password; required when users change their own.
     pub old: Option<Secret>,
-    /// The one from now on.
+    /// The new password.
     pub new: Secret,
 }
 
@@ -79,7 +79,7 @@ fn check_profile(profile: &Profile) -> Result<(), DirectoryError> {
         return Err(DirectoryError::Invalid("realname is missing".into()));
     }
     if profile.comment.chars().count() > MAX_COMMENT {
-        return Err(DirectoryError::Invalid(format!("comment has at most {MAX_COMMENT} characters")));
+        return Err(DirectoryError::Invalid(format!("comment may have at most {MAX_COMMENT} characters")));
     }
     Ok(())
 }
@@ -128,7 +128,7 @@ impl Registry {
     /// [`DirectoryError`].
     pub async fn delete_person(&self, permit: &PersonPermit, request: &Arc<str>) -> Result<(), DirectoryError> {
         if permit.is_own() {
-            return Err(DirectoryError::Refused("nobody deletes their own account: ask another administrator".into()));
+            return Err(DirectoryError::Refused("you can't delete your own account: ask another administrator".into()));
         }
         let act = self.act(permit.actor(), request);
         self.directory.change(&act, |draft| draft.delete_user(permit.user())).await
@@ -175,7 +175,9 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<(), DirectoryError> {
         if permit.is_own() {
-            return Err(DirectoryError::Refused("nobody shuts themselves out: ask another administrator".into()));
+            return Err(DirectoryError::Refused(
+                "you can't disable your own account: ask another administrator".into(),
+            ));
         }
         let act = self.act(permit.actor(), request);
         self.directory.change(&act, |draft| draft.set_disabled(permit.user(), disabled)).await
@@ -283,8 +285,7 @@ impl Registry {
             let joins = before.is_some_and(|before| !members.is_subset(before));
             if joins && !rights::may_fill(draft.book, permit.holder(), group) {
                 return Err(DirectoryError::Refused(
-                    "this group has roles in projects that this account could not give to anybody: ask an administrator \
-                     of the system"
+                    "this group has project roles that this account may not assign: ask an administrator of the system"
                         .into(),
                 ));
             }

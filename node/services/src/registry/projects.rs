@@ -45,7 +45,7 @@ pub struct AboutProject {
     pub mirror_of: Option<String>,
 }
 
-/// That what a permit proves is still so, for decisions: between the two the client sent a body, at its leisure.
+/// Checks the permit again before writing: rights may have changed while the client sent the body.
 pub(super) fn still(book: &Book, permit: &ProjectPermit) -> Result<(), DirectoryError> {
     if permit.holds_in(book) {
         Ok(())
@@ -70,8 +70,8 @@ fn has_room(book: &Book, owner: Option<u32>) -> Result<(), DirectoryError> {
         return Ok(());
     }
     Err(DirectoryError::Refused(format!(
-        "{MAX_OWNED} projects belong to this account, as many as may: delete some, or have an administrator of the system \
-         make this one"
+        "this account has reached its limit of {MAX_OWNED} projects: delete some, or ask an administrator of the \
+         system to create this one"
     )))
 }
 

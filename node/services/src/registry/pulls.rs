@@ -61,7 +61,7 @@ impl PullLog {
     pub(super) async fn flush(&self, meta: &dyn MetaStore) -> Result<(), MetaError> {
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
-            tracing::warn!(dropped, "more different manifests were pulled than are counted at a time");
+            tracing::warn!(dropped, "some pulls were not counted: too many different manifests were pulled at once");
         }
         let counted = std::mem::take(&mut *self.counted.lock().unwrap_or_else(PoisonError::into_inner));
         let pulled = |((repository, digest, tag), (count, last))| Pulled { repository, digest, tag, count, last };

@@ -21,27 +21,27 @@ const MOST: usize = 1000;
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
     /// Nothing was ever said of it.
-    #[error("nothing was ever said of that here: check repository, tag and digest")]
+    #[error("this site has no record of that: check the repository, tag and digest")]
     Unknown,
     /// There is nothing to undo or to choose.
     #[error(
-        "there is nothing to settle: it is not deleted, and there is no conflict about it (`portolan conflicts list`)"
+        "there is nothing to restore or resolve: it is neither deleted nor in conflict (`portolan conflicts list`)"
     )]
     Settled,
     /// No side of the conflict names that.
     #[error("no side of the conflict names that digest: choose one that `portolan conflicts list` shows")]
     NoHead,
     /// A tag is settled by what it shall name.
-    #[error("that is a version of {0}:{1}: choose the digest it shall name")]
+    #[error("that record is a version of the tag {0}:{1}: choose the digest that the tag should point to")]
     NeedsDigest(RepositoryName, Tag),
     /// The manifest is not in the repository.
     #[error("the manifest {0} is not in this repository any more: push it again")]
     ManifestGone(Digest),
     /// The bytes of the manifest are not here, or are no manifest.
-    #[error("the bytes of that manifest are not here any more: push it again")]
+    #[error("the content of that manifest is no longer stored here: push it again")]
     BytesGone,
     /// What it needs is not here any more.
-    #[error("that manifest can't come back: {0}")]
+    #[error("that manifest can't be restored: {0}")]
     Refused(ManifestError),
     /// Not the client's fault.
     #[error(transparent)]
@@ -187,7 +187,7 @@ impl Registry {
     /// Whoever is told that something is decided finds accounts as they are by it.
     pub(super) async fn hear_of_accounts(&self) {
         if let Err(error) = self.directory.refresh().await {
-            tracing::warn!(%error, "what changed about accounts can't be read yet");
+            tracing::warn!(%error, "account changes can't be read yet");
         }
     }
 

@@ -62,7 +62,7 @@ impl Voice<'_> {
             };
             let record = draft.sign(self.secret);
             let record =
-                record.map_err(|error| MetaError::Damaged(format!("a record can't be said again: {error}")))?;
+                record.map_err(|error| MetaError::Damaged(format!("a record can't be signed again: {error}")))?;
             said.push(Held { record, value: Some(Arc::from(value)) });
         }
         Ok(said)

@@ -81,10 +81,10 @@ fn check_gifts(project: Option<&ProjectName>, gifts: &[Gift]) -> Result<(), Dire
     for Gift { namespace, permission } in gifts {
         let vocabulary = if namespace == SYSTEM { SYSTEM_VOCABULARY } else { PROJECT_VOCABULARY };
         if !vocabulary.contains(permission) {
-            return invalid(format!("{permission} is nothing a robot can be given there: see /permissions"));
+            return invalid(format!("a robot can't be given {permission} at that level: see /permissions"));
         }
         if project.is_some_and(|own| own.as_str() != namespace) {
-            return invalid("a robot of a project has permissions in that project alone".into());
+            return invalid("a project robot can have permissions only in its own project".into());
         }
     }
     Ok(())
@@ -95,7 +95,7 @@ fn check_giver<'g>(book: &Book, giver: Kind, gifts: impl IntoIterator<Item = &'g
     for Gift { namespace, permission } in gifts {
         if !may_hand_on(book, giver, *permission, namespace) {
             return Err(DirectoryError::Refused(format!(
-                "this account does not hold {permission} in {namespace} itself, so it can't give it"
+                "this account can't grant {permission} in {namespace}, because it does not hold that permission itself"
             )));
         }
         if namespace != SYSTEM && namespace != EVERYWHERE {
@@ -246,7 +246,7 @@ impl Registry {
             let gifts = gifts_of(robot);
             gifts.iter().try_for_each(|Gift { namespace, permission }| {
                 let may = may_hand_on(draft.book, permit.holder(), *permission, namespace);
-                let why = || DirectoryError::Refused("this robot may do more than this account".into());
+                let why = || DirectoryError::Refused("this robot has permissions that this account lacks".into());
                 if may { Ok(()) } else { Err(why()) }
             })?;
             draft.change_robot(id, &change)

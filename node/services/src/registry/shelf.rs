@@ -46,18 +46,17 @@ pub enum ShelfError {
     #[error("this artifact has no such tag")]
     UnknownTag,
     /// The tag is there.
-    #[error("the tag {0} is there already")]
+    #[error("the tag {0} already exists")]
     TagExists(protocol::Tag),
     /// What speaks about another artifact has no place of its own.
-    #[error("this artifact speaks about another one and goes with that: copy that")]
+    #[error("this artifact is an accessory of another artifact: copy that artifact instead")]
     Accessory,
     /// An index needs it.
     #[error("the index {0} names this artifact: delete that first")]
     Needed(Digest),
     /// It is what another registry says.
     #[error(
-        "this project stands for other registries: what is in it is theirs, and nothing is pushed, copied or tagged here. \
-         Use a project of your own for that"
+        "this project is a proxy cache of other registries: you can't push, copy or tag in it. Use a regular project"
     )]
     OfAnother,
     /// The artifact has no such addition.
@@ -67,13 +66,13 @@ pub enum ShelfError {
     #[error("this addition of the chart can't be shown: {0}")]
     Unreadable(&'static str),
     /// The description is too long.
-    #[error("a description has at most {MAX_DESCRIPTION} bytes, this one has {found}")]
+    #[error("a description may have at most {MAX_DESCRIPTION} bytes, this one has {found}")]
     TooLong {
         /// Its length.
         found: usize,
     },
     /// More than is looked through for one answer.
-    #[error("more than {most} {what} would have to be looked through: ask for less")]
+    #[error("the request would search more than {most} {what}: narrow it down")]
     TooMany {
         /// What.
         what: &'static str,
@@ -81,7 +80,7 @@ pub enum ShelfError {
         most: usize,
     },
     /// Tags of the project are written elsewhere.
-    #[error("tags of this project are written at {0} alone: do it there")]
+    #[error("tags of this project can only be written at {0}: use that site")]
     NotHome(String),
     /// A manifest was not taken.
     #[error(transparent)]
@@ -90,7 +89,7 @@ pub enum ShelfError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// The permit proves something else: a mistake of ours.
-    #[error("the permit does not prove {0} here")]
+    #[error("the permit does not cover {0} here")]
     Unproven(Permission),
     /// Not the client's fault.
     #[error(transparent)]

@@ -24,7 +24,7 @@ pub enum TagError {
     #[error("this repository has no such tag")]
     Unknown,
     /// Tags of the project are written elsewhere.
-    #[error("tags of this project are written at {0} alone: delete it there")]
+    #[error("tags of this project can only be written at {0}: delete the tag there")]
     NotHome(String),
     /// Another registry has them, and can't be asked.
     #[error(transparent)]

@@ -80,7 +80,7 @@ impl Twins {
                 match self.look().await {
                     Ok(()) => seen = Some((last, trust)),
                     Err(error) => {
-                        tracing::warn!(%error, "projects of one name could not be brought together: again soon")
+                        tracing::warn!(%error, "projects with the same name could not be merged; retrying soon")
                     }
                 }
             }
@@ -107,7 +107,7 @@ impl Twins {
             }
             let Some(later) = self.open(&scope).await? else { continue };
             let why = self.directory.read(|book| withheld(book, &meant, &scope, &later));
-            let why = why.map(|why| format!("{why}. To show both as one: portolan project merge {name}"));
+            let why = why.map(|why| format!("{why}. To merge them: portolan project merge {name}"));
             if let Some(why) = why.or_else(|| self.shut(&meant)) {
                 if self.has_said(&scope).await? {
                     waits.insert(name, why);
@@ -141,12 +141,16 @@ impl Twins {
         let (trust, grant) = (meta.trust(), meta.membership().grant);
         let may = |action| trust.allows(&grant, action, &project.scope, Some(&project.name));
         if !may(Action::Push) || !may(Action::Tag) {
-            return Some("what this site pushed to the later is shown when it may write to the earlier, too".into());
+            return Some(
+                "this site's pushes to the later project stay hidden until the site may also write to the \
+                 earlier project"
+                    .into(),
+            );
         }
         match &project.settings.mode {
             TagMode::Home(site) if *site != self.site.name() => Some(format!(
-                "tags of the earlier are written at {site} alone, so what this site pushed to the later is not shown. Take that \
-                 back for a while, or push it again"
+                "tags of the earlier project can only be written at {site}, so this site's pushes to the later \
+                 project are hidden. Unset tag_home for a while, or push the images again"
             )),
             TagMode::Home(_) | TagMode::Converge => None,
         }
@@ -204,7 +208,7 @@ impl Twins {
                 Some(_) | None => break,
             }
         }
-        tracing::info!(project = %meant.name, records = count, "two projects of one name are one: what was said here is said there");
+        tracing::info!(project = %meant.name, records = count, "two projects with the same name were merged");
         Ok(())
     }
 
@@ -262,7 +266,7 @@ fn withheld(book: &Book, meant: &ProjectEntry, later: &ScopeId, settings: &Setti
         return None;
     }
     if meant.settings.public {
-        return Some("the later is private and the earlier is public");
+        return Some("the later project is private and the earlier one is public");
     }
     let pulls = |member: &Member| {
         let may = |role: &u32| {
@@ -275,7 +279,8 @@ fn withheld(book: &Book, meant: &ProjectEntry, later: &ScopeId, settings: &Setti
         let mut members = book.members(later);
         members.any(|(key, member)| key.entity == entity && key.repositories.is_none() && pulls(member))
     };
-    has_others(book, &meant.scope, could).then_some("the earlier has members or robots that could not see the later")
+    has_others(book, &meant.scope, could)
+        .then_some("the earlier project has members or robots that could not see the later one")
 }
 
 /// Whether a project has members other than those, and than who administers the system, or robots of its own.

@@ -20,10 +20,10 @@ const MOUNT_SOURCES: usize = 32;
 #[derive(Debug, thiserror::Error)]
 pub enum UploadError {
     /// The project is not there, and a push does not make it.
-    #[error("the project is not there, and this node makes none on push: create it first")]
+    #[error("the project does not exist, and this node does not create projects on push: create it first")]
     NoProject,
     /// A chunk starts elsewhere than where the session is.
-    #[error("the next byte this session takes is {offset}: send from there")]
+    #[error("this upload session continues at byte {offset}: send from there")]
     OutOfOrder {
         /// Where the session is.
         offset: u64,

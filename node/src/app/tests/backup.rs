@@ -164,7 +164,7 @@ fn names_outside_the_directory_and_later_formats_are_refused() {
         head.set_size(0);
         head.set_cksum();
         let refused = restore(&SimDisk::new(), &[header, head.as_bytes()].concat()).unwrap_err();
-        assert!(refused.to_string().contains("no file of a node"), "{name}: {refused}");
+        assert!(refused.to_string().contains("not a Portolan file"), "{name}: {refused}");
     }
     let later = String::from_utf8_lossy(header).replace("\"format\": 1", "\"format\": 2");
     assert!(matches!(restore(&SimDisk::new(), later.as_bytes()), Err(BackupError::TooNew(_))));

@@ -35,7 +35,7 @@ async fn a_site_whose_port_is_taken_serves_and_takes_part_when_it_is_free() {
     let world = World { clock: Arc::new(Hasty(RealClock::new())), ..World::real() };
     let node = Node::open(&config, &world, &mut None).await.unwrap();
     let part = Part::take(node.means(&config)).await.expect("it starts all the same");
-    assert!(node.site.kept_out().unwrap().contains("set another mesh.listen"));
+    assert!(node.site.kept_out().unwrap().contains("change mesh.listen"));
     assert!(node.site.levels().await.is_kept_out);
     assert!(node.site.member().is_none());
     drop(other);

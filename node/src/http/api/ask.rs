@@ -247,7 +247,7 @@ fn project(call: &Call, matched: &Matched, permission: Permission) -> Result<Pro
 }
 
 fn unauthorized() -> Error {
-    Error::unauthorized(Challenge::administration(), "log in first: this is for accounts")
+    Error::unauthorized(Challenge::administration(), "log in first: this request needs an account")
 }
 
 pub(in crate::http) fn refused(call: &Call, denied: crate::policy::Denied) -> Error {

@@ -94,8 +94,8 @@ fn new(entry: &Entry) -> AuditLogExt {
 
 fn failed(error: AuditError) -> Error {
     match error {
-        AuditError::ReadOnly(_) => Error::unavailable(60, "the store takes no writes at the moment"),
-        AuditError::Index(_) => Error::unavailable(2, "the index of the audit log is being made").cause(error),
+        AuditError::ReadOnly(_) => Error::unavailable(60, "the store is read-only at the moment"),
+        AuditError::Index(_) => Error::unavailable(2, "the index of the audit log is being built").cause(error),
         AuditError::Io(_)
         | AuditError::Meta(_)
         | AuditError::Json(_)
@@ -142,14 +142,14 @@ fn text(wanted: &Wanted, key: &str) -> Result<Option<Text>, Error> {
         Some(Pattern::Fuzzy(part)) => Some(Text::Contains(part.clone())),
         Some(Pattern::Any(all)) => Some(Text::OneOf(all.clone())),
         Some(Pattern::Range(..) | Pattern::All(_)) => {
-            return Err(error::bad_request(format!("q: {key} is text: one, ~a part, or {{one another}}")));
+            return Err(error::bad_request(format!("q: {key} must be a value, ~substring, or {{value1 value2}}")));
         }
     })
 }
 
 fn times(wanted: &Wanted) -> Result<(Option<Timestamp>, Option<Timestamp>), Error> {
     let read = |text: &String| {
-        let at = time(text).ok_or_else(|| error::bad_request(format!("q: op_time: {text} is no time")))?;
+        let at = time(text).ok_or_else(|| error::bad_request(format!("q: op_time: {text} is not a valid time")))?;
         Ok::<_, Error>(Timestamp(u64::try_from(at).unwrap_or_default()))
     };
     match wanted.get("op_time") {
@@ -159,7 +159,7 @@ fn times(wanted: &Wanted) -> Result<(Option<Timestamp>, Option<Timestamp>), Erro
             Ok((from.as_ref().map(read).transpose()?, to.as_ref().map(read).transpose()?))
         }
         Some(Pattern::Fuzzy(_) | Pattern::Any(_) | Pattern::All(_)) => {
-            Err(error::bad_request("q: op_time is [from~to]"))
+            Err(error::bad_request("q: op_time must be [from~to]"))
         }
     }
 }

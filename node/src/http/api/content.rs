@@ -14,7 +14,7 @@ use super::ask::Ask;
 use super::{error, q};
 use crate::http::error::Error;
 
-/// The repository of the path. A name that is none is one that is not there.
+/// The repository of the path. An invalid name is treated as not found.
 fn repository(ask: &Ask<'_>) -> Result<RepositoryName, Error> {
     let project = ask.project()?.name();
     let path = ask.matched.param("repository_name").unwrap_or_default();

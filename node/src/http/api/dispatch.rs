@@ -119,6 +119,6 @@ pub(in crate::http) fn same_origin(call: &Call) -> Result<(), Error> {
     if ours {
         Ok(())
     } else {
-        Err(Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", "this request came from another site's page"))
+        Err(Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", "this request came from a page of another website"))
     }
 }

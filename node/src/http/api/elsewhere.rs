@@ -46,7 +46,7 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
         return Ok(None);
     }
     if call.principal.is_anonymous() || !call.principal.scope_allows_administration() {
-        return Err(Error::unauthorized(Challenge::administration(), "log in first: this is for accounts"));
+        return Err(Error::unauthorized(Challenge::administration(), "log in first: this request needs an account"));
     }
     let node = here.node_let_in(name).ok_or_else(|| Error::from(NotForwarded::NoSite(name.to_owned())))?;
     let collected = body.collect_short(error::MAX_BODY, "a request").await?;
@@ -115,7 +115,7 @@ async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<Place>, Error> 
     place
         .ok()
         .and_then(Result::ok)
-        .ok_or_else(|| Error::too_many(5, "too many requests wait for other sites: ask again"))
+        .ok_or_else(|| Error::too_many(5, "too many requests are waiting for other sites: try again"))
 }
 
 /// The request as another site is asked it; `further`: it names the site that is to answer.
@@ -128,8 +128,8 @@ fn asked(call: &Call, body: Bytes, further: bool) -> Result<Asked, Error> {
         shown.map(|text| Asker::Shown(text.to_owned()))
     };
     let asker = asker.ok_or_else(|| {
-        let why = "this site does not administer the mesh, and its word does not count elsewhere: show a name and a \
-                   password for it (--user NAME), or do it at an authority (`portolan mesh sites` shows them)";
+        let why = "this site does not administer the mesh, so other sites do not accept its log-ins: give a user name \
+                   and password (--user NAME), or do this at an authority (`portolan mesh sites` shows them)";
         Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", why)
     })?;
     let header = |name: &&str| Some(((*name).to_owned(), call.header(*name)?.to_owned()));
@@ -186,7 +186,7 @@ struct Partial<'s> {
 
 impl Partial<'_> {
     fn check(&self, matched: &Matched, (headers, query, body): (&HeaderMap, &Query<'_>, &Value)) -> Result<(), Error> {
-        let refused = || error::denied("the site this came over is not for all projects: ask elsewhere");
+        let refused = || error::denied("the forwarding site does not hold all projects: use another site");
         match matched.route.reach() {
             Reach::Nothing => return Err(refused()),
             Reach::Everything => return Ok(()),

@@ -1,8 +1,8 @@
 //! The frame of the administration interface (`/api/v2.0`): which routes there are and who may use them, how lists are
 //! asked for, what bodies look like, and the document that says all this.
 //!
-//! [`dispatch`] finds out whom a request is from and that they may, by the table alone, before the handler of its operation
-//! is called with the permit. Nothing here keeps state.
+//! [`dispatch`] authenticates the caller and obtains the permit that the route table requires, then calls the handler
+//! with that permit. Nothing here keeps state.
 
 mod ask;
 mod audit;

@@ -197,7 +197,7 @@ fn success(route: &Route, generator: &mut SchemaGenerator) -> Value {
     }
     if route.listing != Listing::No {
         response["headers"] = json!({
-            "X-Total-Count": { "schema": { "type": "integer" }, "description": "Number of items of the whole list." },
+            "X-Total-Count": { "schema": { "type": "integer" }, "description": "Total number of items." },
             "Link": { "schema": { "type": "string" }, "description": "Links to the previous and next page." },
         });
     }
@@ -216,7 +216,7 @@ pub(crate) fn need(need: Need) -> String {
         Need::Administrator => "The system administrator.".into(),
         Need::System(right) => format!("`{right}` over the system."),
         Need::Project(right) => format!("`{right}` in the project."),
-        Need::Handler => "Depends on what is asked for.".into(),
+        Need::Handler => "Depends on the request.".into(),
     }
 }
 

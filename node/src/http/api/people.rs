@@ -38,7 +38,7 @@ pub(super) async fn delete_user(ask: &Ask<'_>) -> Result<Response, Error> {
 pub(super) async fn set_cli_secret(ask: &mut Ask<'_>) -> Result<Response, Error> {
     person(ask, None)?;
     ask.read::<CliSecretReq>().await?;
-    Err(error::precondition("accounts are kept here: there is no secret beside the password"))
+    Err(error::precondition("local accounts have no CLI secret: use the password"))
 }
 
 /// The number of the path as ids are here; one too large is nobody's.
@@ -130,7 +130,7 @@ fn profile(email: Option<String>, real_name: Option<String>, comment: Option<Str
 
 pub(super) fn current(ask: &Ask<'_>) -> Result<Response, Error> {
     let user = ask.visible(|directory| directory.own_account().cloned());
-    Ask::json(&shown(ask, &user.ok_or_else(|| error::precondition("a robot is no user"))?))
+    Ask::json(&shown(ask, &user.ok_or_else(|| error::precondition("a robot is not a user"))?))
 }
 
 /// What a search by name is asked for: the piece, and the page.
@@ -156,13 +156,13 @@ pub(super) fn permissions(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let is_relative = match query.one("relative")? {
         None | Some("") => false,
-        Some(text) => flag(text).ok_or_else(|| error::unprocessable("relative in query is true or false"))?,
+        Some(text) => flag(text).ok_or_else(|| error::unprocessable("relative in query must be true or false"))?,
     };
     let Some(scope) = query.one("scope")?.filter(|scope| !scope.is_empty()) else {
         return Ask::json(&Vec::<PermissionPair>::new());
     };
     let project = scope.strip_prefix("/project/").and_then(|rest| rest.split('/').next()?.parse::<u32>().ok());
-    let project = project.ok_or_else(|| error::bad_request("scope is /project/ and the id of a project"))?;
+    let project = project.ok_or_else(|| error::bad_request("scope must be /project/ followed by a project id"))?;
     let held: Vec<_> = ask.visible(|directory| {
         let Some(project) = directory.project_by_id(project) else { return Vec::new() };
         let known =

@@ -20,6 +20,6 @@ fn id(ask: &Ask<'_>, name: &str, what: &str) -> Result<u32, Error> {
 fn header_flag(ask: &Ask<'_>, name: &'static str) -> Result<bool, Error> {
     match ask.call.header(name) {
         None | Some("") => Ok(false),
-        Some(text) => q::flag(text).ok_or_else(|| error::unprocessable(format!("{name} is true or false"))),
+        Some(text) => q::flag(text).ok_or_else(|| error::unprocessable(format!("{name} must be true or false"))),
     }
 }

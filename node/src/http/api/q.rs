@@ -75,7 +75,7 @@ impl Filter {
             return Ok(Self(terms));
         }
         if text.len() > MAX_LENGTH {
-            return Err(error::bad_request(format!("q has at most {MAX_LENGTH} bytes")));
+            return Err(error::bad_request(format!("q may have at most {MAX_LENGTH} bytes")));
         }
         // A plus the first decoding left is one: media types have them.
         let kept = text.replace('+', "%2B");
@@ -84,14 +84,16 @@ impl Filter {
         for term in text.split(',') {
             let Some((key, value)) = term.split_once('=').filter(|(key, value)| !key.is_empty() && !value.is_empty())
             else {
-                return Err(error::bad_request("q is key=value terms between commas, and none of them is empty"));
+                return Err(error::bad_request(
+                    "q must be comma-separated key=value terms, with no empty key or value",
+                ));
             };
-            let pattern = pattern(value).ok_or_else(|| error::bad_request(format!("q: no such value: {value}")))?;
+            let pattern = pattern(value).ok_or_else(|| error::bad_request(format!("q: invalid value: {value}")))?;
             // The later one counts.
             terms.retain(|(other, _)| other != key);
             terms.push((key.to_owned(), pattern));
             if terms.len() > MAX_TERMS {
-                return Err(error::bad_request(format!("q has at most {MAX_TERMS} terms")));
+                return Err(error::bad_request(format!("q may have at most {MAX_TERMS} terms")));
             }
         }
         Ok(Self(terms))
@@ -237,7 +239,7 @@ pub(crate) struct SortKey {
 pub(crate) fn sort(text: &str) -> Result<Vec<SortKey>, Error> {
     let keys: Vec<_> = text.split(',').filter(|key| !key.is_empty()).take(MAX_TERMS + 1).collect();
     if text.len() > MAX_LENGTH || keys.len() > MAX_TERMS {
-        return Err(error::bad_request(format!("sort has at most {MAX_TERMS} keys")));
+        return Err(error::bad_request(format!("sort may have at most {MAX_TERMS} keys")));
     }
     let key = |text: &str| match text.strip_prefix('-') {
         Some(key) => SortKey { key: key.to_owned(), descending: true },

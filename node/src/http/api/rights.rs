@@ -26,7 +26,7 @@ pub(crate) fn markdown() -> String {
     };
 
     out.push_str("\n## Routes\n");
-    let _ = writeln!(out, "Below `{PREFIX}`. A mark: the role in the project is enough.\n");
+    let _ = writeln!(out, "Paths are relative to `{PREFIX}`. A mark means that the project role is enough.\n");
     header(&mut out, "route | takes");
     // One column more than the roles have.
     out = out.replacen("|---|", "|---|---|", 1);

@@ -108,12 +108,12 @@ fn asked_project(asked: &ListQuery) -> Result<Option<ProjectKey>, Error> {
         Some(Pattern::Exact(level)) if level == "system" => Ok(None),
         Some(Pattern::Exact(level)) if level == "project" => match exact(["ProjectID", "project_id"]) {
             Some(Pattern::Exact(id)) => {
-                let id = id.parse().map_err(|_| error::bad_request("ProjectID in q is a number"))?;
+                let id = id.parse().map_err(|_| error::bad_request("ProjectID in q must be a number"))?;
                 Ok(Some(ProjectKey::Id(id)))
             }
             Some(_) | None => Err(error::bad_request("q needs ProjectID=… with Level=project")),
         },
-        Some(_) => Err(error::bad_request("Level in q is system or project")),
+        Some(_) => Err(error::bad_request("Level in q must be system or project")),
     }
 }
 
@@ -171,16 +171,18 @@ fn gifts(permissions: &[RobotPermission]) -> Result<Vec<Gift>, Error> {
         let namespace = match kind.as_deref() {
             Some("system") if matches!(namespace, "" | SYSTEM) => SYSTEM,
             Some("project") if !matches!(namespace, "" | SYSTEM) => namespace,
-            Some("system" | "project") => return Err(error::bad_request("namespace does not fit kind")),
-            Some(_) | None => return Err(error::bad_request("kind of a permission is system or project")),
+            Some("system" | "project") => {
+                return Err(error::bad_request("a permission's namespace does not match its kind"));
+            }
+            Some(_) | None => return Err(error::bad_request("a permission's kind must be system or project")),
         };
         let access = access.as_deref().unwrap_or_default();
         if access.is_empty() {
-            return Err(error::bad_request("a permission has an access list that is not empty"));
+            return Err(error::bad_request("a permission's access list must not be empty"));
         }
         for Access { resource, action, effect } in access {
             if !matches!(effect.as_deref(), None | Some("" | "allow")) {
-                return Err(error::bad_request("effect is allow: what is not allowed is denied"));
+                return Err(error::bad_request("effect must be allow: everything else is denied by default"));
             }
             let (resource, action) = (resource.as_deref().unwrap_or_default(), action.as_deref().unwrap_or_default());
             let permission = Permission::from_words(resource, action)
@@ -199,7 +201,7 @@ fn days(duration: i64) -> Result<Option<u32>, Error> {
     match duration {
         -1 => Ok(None),
         days if (1..i64::from(i32::MAX)).contains(&days) => Ok(u32::try_from(days).ok()),
-        _ => Err(error::bad_request("duration is a number of days, at least 1, or -1 for ever")),
+        _ => Err(error::bad_request("duration must be a number of days, at least 1, or -1 for no expiry")),
     }
 }
 
@@ -211,7 +213,9 @@ fn only_project(permissions: &[RobotPermission]) -> Result<ProjectKey, Error> {
         {
             Ok(ProjectKey::Name(name.clone()))
         }
-        _ => Err(error::bad_request("a robot of a project has one permission, of kind project, in that project")),
+        _ => Err(error::bad_request(
+            "a project robot must have exactly one permission, of kind project, for its own project",
+        )),
     }
 }
 
@@ -232,7 +236,7 @@ pub(super) async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let project = match asked.level.as_deref() {
         Some("system") => None,
         Some("project") => Some(only_project(&wanted)?),
-        Some(_) | None => return Err(error::bad_request("level is system or project")),
+        Some(_) | None => return Err(error::bad_request("level must be system or project")),
     };
     let permit = permit(ask, Verb::Create, project.as_ref())?;
     let name = asked.name.unwrap_or_default();
@@ -263,7 +267,7 @@ pub(super) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let (permit, robot) = existing(ask, Verb::Update)?;
     let full = ask.visible(|directory| directory.robot_name(&robot));
     if asked.name.is_some_and(|name| name != full) || asked.level.is_some_and(|said| said != level(&robot)) {
-        return Err(error::bad_request("name and level of a robot stay as they are"));
+        return Err(error::bad_request("a robot's name and level can't be changed"));
     }
     let wish = RobotWish {
         gifts: asked.permissions.as_deref().map(gifts).transpose()?,
@@ -286,8 +290,8 @@ pub(super) async fn refresh(ask: &mut Ask<'_>) -> Result<Response, Error> {
         }
         Some(secret) if !secret.reveal().is_empty() => {
             return Err(error::bad_request(
-                "a secret has 8 to 128 characters, with an upper-case letter, a lower-case letter and a digit; \
-                 leave it out and one is made",
+                "a secret must have 8 to 128 characters, with an upper-case letter, a lower-case letter and a \
+                 digit; omit it to have one generated",
             ));
         }
         Some(_) | None => None,
@@ -297,7 +301,8 @@ pub(super) async fn refresh(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ask::json(&RobotSec { secret: made.map_or_else(String::new, |secret| secret.reveal().to_owned()) })
 }
 
-/// What robots can be given: all of it for who may make those of the system, a project's for who may make such.
+/// The permissions that robots can have: the full list for callers who may create system robots, and only project
+/// permissions for callers who may create project robots.
 pub(super) fn vocabulary(ask: &Ask<'_>) -> Result<Response, Error> {
     let (of_system, of_any) = ask.call.gate().makes_robots(ask.logged_in()?);
     if !of_any {

@@ -385,7 +385,7 @@ impl Matched {
             (Some(text), None) => std::str::from_utf8(text).ok().and_then(flag),
             (Some(_) | None, _) => None,
         };
-        let is_name = is_name.ok_or_else(|| error::unprocessable("X-Is-Resource-Name is true or false"))?;
+        let is_name = is_name.ok_or_else(|| error::unprocessable("X-Is-Resource-Name must be true or false"))?;
         let id = if is_name { None } else { digits(text) };
         Ok(Some(id.map_or_else(|| ProjectKey::Name(text.to_owned()), ProjectKey::Id)))
     }

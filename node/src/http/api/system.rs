@@ -39,7 +39,7 @@ fn own_root(call: &Call) -> Option<String> {
 
 /// Harbor offers this to its own services, which prove themselves by a secret. A node has no such services.
 pub(super) fn get_internalconfig() -> Result<Response, Error> {
-    Err(Error::unauthorized(Challenge::administration(), "this is for services of the installation itself"))
+    Err(Error::unauthorized(Challenge::administration(), "this route is reserved for internal services"))
 }
 
 pub(super) fn get_openapi() -> Result<Response, Error> {
@@ -57,7 +57,7 @@ pub(super) fn health(call: &Call) -> Result<Response, Error> {
     };
     let components = vec![
         component("core", call.app.readiness().not_ready()),
-        component("database", parts.health.read_only().map(|_| "the store takes no writes")),
+        component("database", parts.health.read_only().map(|_| "the store is read-only")),
         component("registry", full.then_some("there is no room for uploads")),
         component("audit", audit.then_some("the audit log can't be written")),
     ];

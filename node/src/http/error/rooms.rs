@@ -52,7 +52,7 @@ impl Error {
         match error {
             UploadError::NoProject => Self::no_project(),
             UploadError::OutOfOrder { offset, id } => {
-                let message = format!("the next byte this upload takes is {offset}: send from there");
+                let message = format!("this upload continues at byte {offset}: send from there");
                 Self::new(StatusCode::RANGE_NOT_SATISFIABLE, "BLOB_UPLOAD_INVALID", message)
                     .text_header(LOCATION, location::upload(repository, &id))
                     .text_header(RANGE, location::progress(offset))
@@ -90,7 +90,8 @@ impl Error {
     fn no_project() -> Self {
         Self::absent(
             "NAME_UNKNOWN",
-            "the project (the first part of the name) is not there, and this node makes none on push: create it first",
+            "the project (the first part of the name) does not exist, and this node does not create projects on \
+             push: create it first",
         )
     }
 
@@ -248,12 +249,12 @@ impl From<FetchError> for Error {
             FetchError::Absent => Self::absent("BLOB_UNKNOWN", error.to_string()),
             FetchError::Unreachable(_) | FetchError::Wrong(_) => Self::unavailable(
                 10,
-                "another site has this, and it can't be had at the moment: try again (`portolan mesh sites` shows who is \
-                 reached)",
+                "this content is at another site and can't be fetched at the moment: try again (`portolan mesh \
+                 sites` shows which sites are reachable)",
             )
             .cause(error),
             FetchError::Unkept(_) => {
-                Self::unavailable(60, "this node can't keep what it would have to fetch for that").cause(error)
+                Self::unavailable(60, "this node can't store the content that it would have to fetch").cause(error)
             }
         }
     }

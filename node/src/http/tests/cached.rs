@@ -101,7 +101,7 @@ async fn nothing_is_copied_or_tagged_into_what_another_registry_has() {
         let refused = edge.by("admin", "POST", &path, &body).await;
         assert_eq!(refused.status, 405, "{path}: {refused:?}");
         let text = refused.json()["errors"][0]["message"].as_str().unwrap().to_owned();
-        assert!(text.contains("stands for other registries"), "{text}");
+        assert!(text.contains("proxy cache of other registries"), "{text}");
     }
     let kept = edge.by("admin", "DELETE", &format!("{AT}/artifacts/v1/tags/v1"), &Value::Null).await;
     assert_eq!(kept.status, 405, "its tags are the upstream's");

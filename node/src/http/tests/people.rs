@@ -252,7 +252,10 @@ async fn why_is_told_to_oneself_and_to_who_administers_and_hides_what_is_hidden(
     assert_eq!((&there["allowed"], hide(there.clone(), "shop")), (&json!(false), hide(gone, "gone")));
     let steps = |told: &Value| told["steps"].to_string();
     let denied = told(&basic(), "ann").await;
-    assert!(denied["allowed"] == false && steps(&denied).contains("none in shop"), "{denied}");
+    assert!(
+        denied["allowed"] == false && steps(&denied).contains("nor any of its groups is a member of shop"),
+        "{denied}"
+    );
     edge.appoint("shop", json!({ "username": "ann" }), 3).await;
     let allowed = told(&ann, "").await;
     assert!(allowed["allowed"] == true && steps(&allowed).contains("role guest allows it"), "{allowed}");
@@ -264,7 +267,7 @@ async fn why_is_told_to_oneself_and_to_who_administers_and_hides_what_is_hidden(
         200
     );
     let out = told(&basic(), "ben").await;
-    assert!(out["allowed"] == false && steps(&out).contains("shut out"), "{out}");
+    assert!(out["allowed"] == false && steps(&out).contains("is disabled"), "{out}");
     assert_eq!(told(&basic(), "nobody").await["allowed"], false);
     assert_eq!(told(&basic(), "anonymous").await["allowed"], false);
     for bad in ["action=fly&image=shop/app", "action=pull", "action=pull&image=//", "image=shop/app"] {

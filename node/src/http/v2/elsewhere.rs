@@ -90,5 +90,5 @@ pub(super) fn nothing(route: &Route) -> Result<Response, Error> {
         | Route::Upload { .. }
         | Route::Uploads { .. } => "NAME_UNKNOWN",
     };
-    Err(Error::absent(code, "this node has no content of that registry for you: ask the registry itself"))
+    Err(Error::absent(code, "this node does not mirror that registry for you: pull from the registry directly"))
 }

@@ -108,7 +108,7 @@ fn content_type(call: &Call) -> Result<Option<MediaType>, Error> {
     let parsed = header.to_str().ok().map(MediaType::from_header);
     match parsed {
         Some(Ok(media_type)) => Ok(Some(media_type)),
-        Some(Err(_)) | None => Err(Error::bad("MANIFEST_INVALID", "Content-Type is no media type")),
+        Some(Err(_)) | None => Err(Error::bad("MANIFEST_INVALID", "Content-Type is not a valid media type")),
     }
 }
 
@@ -129,6 +129,6 @@ pub(super) async fn delete(call: &Call, name: &RepositoryName, reference: &Refer
 
 /// Tells who deleted a part of an index that it goes with the index. The form is the distribution specification's.
 fn still_served(index: Digest) -> Option<HeaderValue> {
-    let text = format!("299 - \"deleted; it is served until {index}, which names it, is deleted, too\"");
+    let text = format!("299 - \"deleted, but still served until the index {index} is deleted too\"");
     HeaderValue::from_maybe_shared(Bytes::from(text)).ok()
 }

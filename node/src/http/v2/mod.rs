@@ -2,8 +2,8 @@
 //!
 //! `answer` reads the path once ([`route`]), finds out who is asking, and calls the handler of route and method.
 //!
-//! A read that names another registry by `ns`, or comes in at the listener for mirrors, is one of the project that stands for
-//! that registry (`elsewhere`), or of nothing.
+//! A read that names another registry by `ns`, or arrives at the mirror listener, is served by that registry's proxy
+//! project (`elsewhere`). Without such a project it is not found.
 
 mod base;
 mod blobs;

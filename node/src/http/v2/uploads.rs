@@ -84,7 +84,7 @@ fn wider_token_helps(call: &Call, name: &RepositoryName, from: &RepositoryName) 
         return Ok(());
     }
     let help = Challenge::repository(name, Action::Push).and_pull(from).insufficient();
-    Err(Error::unauthorized(help, "this token leaves no room for reading the source of the mount: get one that does"))
+    Err(Error::unauthorized(help, "this token does not allow reading the source of the mount: get one that does"))
 }
 
 /// A single POST with the whole blob.
@@ -151,7 +151,7 @@ pub(super) async fn delete(call: &Call, name: &RepositoryName, id: &UploadId) ->
 }
 
 fn named_digest(query: &Query<'_>) -> Result<Digest, Error> {
-    let missing = || Error::bad("DIGEST_INVALID", "say which digest the blob has: ?digest=sha256:…");
+    let missing = || Error::bad("DIGEST_INVALID", "the blob's digest is missing: add ?digest=sha256:…");
     Ok(query.one("digest")?.ok_or_else(missing)?.parse()?)
 }
 
@@ -159,7 +159,7 @@ fn named_digest(query: &Query<'_>) -> Result<Digest, Error> {
 fn chunk(call: &Call) -> Result<Option<ByteRange>, Error> {
     let Some(header) = call.headers().get(CONTENT_RANGE) else { return Ok(None) };
     let Some(range) = header.to_str().ok().and_then(parse_chunk) else {
-        return Err(Error::bad("BLOB_UPLOAD_INVALID", "Content-Range of a chunk is written first-last, both included"));
+        return Err(Error::bad("BLOB_UPLOAD_INVALID", "Content-Range of a chunk must be FIRST-LAST, both inclusive"));
     };
     match call.content_length() {
         Some(length) if length != range.len() => {

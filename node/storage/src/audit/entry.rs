@@ -33,7 +33,7 @@ pub struct Chain([u8; 32]);
 
 /// Text that is no chain value.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("a chain value has 64 hex digits, small letters")]
+#[error("a chain value must be 64 lower-case hex digits")]
 pub struct NotAChain;
 
 impl Chain {
@@ -318,9 +318,9 @@ pub fn split(line: &[u8]) -> Result<(&[u8], Chain), &'static str> {
 /// What is wrong.
 pub fn read(line: &[u8]) -> Result<Line, &'static str> {
     if line.starts_with(b"{\"purged\":") {
-        return serde_json::from_slice(line).map(Line::Stone).map_err(|_| "the line is no mark of a purge");
+        return serde_json::from_slice(line).map(Line::Stone).map_err(|_| "the line is not a valid purge marker");
     }
-    serde_json::from_slice(line).map(|entry| Line::Entry(Box::new(entry))).map_err(|_| "the line is no entry")
+    serde_json::from_slice(line).map(|entry| Line::Entry(Box::new(entry))).map_err(|_| "the line is not a valid entry")
 }
 
 /// Ends a line: `content` as JSON without its last brace, then the chain value.

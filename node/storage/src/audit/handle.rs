@@ -176,7 +176,7 @@ impl Audit {
         let mut log = self.log.lock().await;
         let report = log.purge_unless(rules, act, self.meta(), stop).await?;
         if let Err(error) = self.index.lock().await.catch_up(log.head().seq) {
-            tracing::warn!(%error, "the index of the audit log follows later");
+            tracing::warn!(%error, "the index of the audit log could not be updated yet");
         }
         Ok(report)
     }

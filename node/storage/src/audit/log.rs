@@ -294,7 +294,7 @@ impl AuditLog {
             // It would stand in the way of the file before, which goes on.
             if walked.keep {
                 let aside = free_name(&*self.fs, &self.dir, segment.first, 0)?;
-                tracing::warn!(file = %aside, "a file of the audit log holds none of its lines; it is put aside");
+                tracing::warn!(file = %aside, "an audit log file has no valid entries and was set aside");
                 self.fs.rename(&path, &self.dir.join(aside))?;
             } else {
                 self.fs.remove_file(&path)?;
@@ -397,7 +397,7 @@ fn keep_beside(
     part: std::ops::Range<u64>,
 ) -> Result<(), AuditError> {
     let name = free_name(fs, dir, first, part.start)?;
-    tracing::warn!(file = %name, "the audit log held lines that do not follow; they are kept beside");
+    tracing::warn!(file = %name, "audit log lines that break the chain were moved to a separate file");
     let copy = fs.open(&dir.join(name), Access::Create)?;
     let (mut buffer, mut at) = (vec![0; 256 * 1024], part.start);
     while at < part.end {

@@ -1,9 +1,9 @@
-//! The audit log: what was done, by whom, in the order it was committed, so that nobody changes it unseen.
+//! The audit log: a tamper-evident list of actions and their actors, in commit order.
 //!
-//! Entries come from two sources. An event of the store is written in the transaction of what it tells (the outbox of
-//! [`MetaStore`](super::meta::MetaStore)), so none is lost and none is made up; what is no transaction (log-ins, refusals,
-//! pulls) comes through [`AuditSink`], which never makes anyone wait and says how much it had to drop.
-//! [`AuditLog::drain`] moves both into append-only files, `audit/<first position>.jsonl`, one JSON object a line.
+//! Entries come from two sources. A store event is written in the same transaction as its change (the outbox of
+//! [`MetaStore`](super::meta::MetaStore)), so none is lost or invented. Log-ins, refusals and pulls have no transaction
+//! and come through [`AuditSink`], which never blocks and counts the entries that it drops. [`AuditLog::drain`] moves
+//! both into append-only files, `audit/<first position>.jsonl`, one JSON object per line.
 //!
 //! - [`entry`]: what a line says, and how its chain value follows from the line before;
 //! - [`log`]: appending, and what a crash left;

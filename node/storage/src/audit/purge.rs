@@ -268,7 +268,7 @@ fn each(
         let line = match lines.next()? {
             Next::Line(line) => line,
             Next::End => return Ok(()),
-            Next::Torn => return Err(damaged(seq, "the line has no end")),
+            Next::Torn => return Err(damaged(seq, "the line is incomplete")),
         };
         let (content, chain) = split(&line).map_err(|why| damaged(seq, why))?;
         let read = read(&line).map_err(|why| damaged(seq, why))?;
@@ -276,13 +276,13 @@ fn each(
             (Line::Stone(stone), _) if stone.purged == seq => (stone.follows, stone.to, stone.event),
             (Line::Entry(entry), _) if entry.seq == seq => {
                 let follows = before.map(|(_, follows)| follows).or(entry.follows);
-                let follows = follows.ok_or_else(|| damaged(seq, "the file does not say what it follows"))?;
+                let follows = follows.ok_or_else(|| damaged(seq, "the file does not name the preceding entry"))?;
                 if follows.chain.next(content) != chain {
                     return Err(damaged(seq, "the line was changed"));
                 }
                 (follows, seq, entry.event.unwrap_or(follows.event))
             }
-            (Line::Stone(_) | Line::Entry(_), _) => return Err(damaged(seq, "the line stands in the wrong place")),
+            (Line::Stone(_) | Line::Entry(_), _) => return Err(damaged(seq, "the line is out of order")),
         };
         with(&line, &read, follows, event)?;
         before = Some((to, Follows { chain, event }));

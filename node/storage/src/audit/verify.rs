@@ -149,7 +149,7 @@ impl Walk {
                 return Err(format!("entries {next} to {} are missing, and no purge removed them", first - 1));
             };
             if signed.follows != self.found.head.chain {
-                return Err(format!("what comes before entry {next}, removed by a purge, was changed"));
+                return Err(format!("the log was changed before entry {next}, which a purge removed"));
             }
             let head = Head { seq: signed.to, chain: signed.chain };
             if self.found.entries == 0 {
@@ -173,7 +173,7 @@ impl Walk {
             return Ok(broken(0, self.found.head.seq + 1, why));
         }
         if segment.first != self.found.head.seq + 1 {
-            return Ok(broken(0, self.found.head.seq + 1, "the file begins with another position".into()));
+            return Ok(broken(0, self.found.head.seq + 1, "the file begins at the wrong position".into()));
         }
         self.found.files += 1;
         let (mut number, mut hash, mut marked) = (0, blake3::Hasher::new(), false);
@@ -188,7 +188,7 @@ impl Walk {
                         self.found.unfinished = segment.len - at;
                         break;
                     }
-                    return Ok(broken(number + 1, expected, "the line has no end".into()));
+                    return Ok(broken(number + 1, expected, "the line is incomplete".into()));
                 }
             };
             number += 1;
@@ -217,12 +217,12 @@ impl Walk {
                     return Err("the log was found cut or changed when the node started; see `before`".into());
                 }
                 if entry.follows.is_some() != first || entry.seq != before.seq + 1 {
-                    return Err("the line stands in the wrong place".into());
+                    return Err("the line is out of order".into());
                 }
                 let follows = entry.follows;
                 self.event = match entry.event {
                     Some(event) if event <= self.event => {
-                        return Err(format!("event {event} of the store is told again"));
+                        return Err(format!("event {event} of the store appears twice"));
                     }
                     event => event.or(follows.map(|follows| follows.event)).unwrap_or(self.event),
                 };
@@ -231,7 +231,7 @@ impl Walk {
             }
             Line::Stone(stone) => {
                 if stone.purged != before.seq + 1 || stone.to < stone.purged {
-                    return Err("the mark of a purge stands in the wrong place".into());
+                    return Err("a purge marker is out of order".into());
                 }
                 self.found.purged += stone.to + 1 - stone.purged;
                 self.event = stone.event;
@@ -239,12 +239,12 @@ impl Walk {
             }
         };
         if follows.is_some_and(|follows| follows.chain != before.chain) {
-            return Err("the line follows another one than the one before".into());
+            return Err("the line does not refer to the preceding line".into());
         }
         self.found.head = head;
         match self.anchor {
             Some(anchor) if anchor.seq == head.seq && anchor.chain != head.chain => {
-                Err("the end of the log is not the one the metadata knows".into())
+                Err("the end of the log does not match the metadata".into())
             }
             Some(_) | None => Ok(matches!(line.get(2), Some(b'p'))),
         }

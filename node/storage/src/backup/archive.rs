@@ -170,7 +170,7 @@ pub(super) fn read(
             break read_note(&mut entry, CONTENTS, &mut tally)?;
         }
         if !entry.header().entry_type().is_file() || !belongs_in_backup(&name) {
-            return Err(damaged(&format!("it holds {name:?}, which is no file of a node")));
+            return Err(damaged(&format!("it holds {name:?}, which is not a Portolan file")));
         }
         tally.begin(&name, entry.size());
         unpack.as_mut().map_or(Ok(()), |unpack| unpack.begin(&name))?;

@@ -1,4 +1,4 @@
-//! The bytes: the contract of the blob engines.
+//! The contract of the blob engines.
 //!
 //! A blob is immutable and named by its digest. [`BlobStore::commit`] takes only a [`Staged`] file, which exists only
 //! when its bytes were hashed, compared and synced ([`crate::uploads`]): there is no other way in.

@@ -27,16 +27,16 @@ pub const SHORTEST: usize = 12;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotOpened {
     /// It is something else.
-    #[error("this is no root key of Portolan, neither sealed nor plain, or it is damaged")]
+    #[error("this is not a Portolan root key (sealed or plain), or it is damaged")]
     NoKey,
     /// The passphrase is another.
     #[error("the passphrase does not open this key")]
     Passphrase,
     /// It protects nothing.
-    #[error("a passphrase for the root key has {SHORTEST} characters or more")]
+    #[error("a passphrase for the root key must have {SHORTEST} characters or more")]
     Short,
     /// There is no memory for it.
-    #[error("the passphrase can't be worked out: it takes 64 MiB of memory")]
+    #[error("the key can't be derived from the passphrase: that needs 64 MiB of memory")]
     Memory,
 }
 

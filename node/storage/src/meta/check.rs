@@ -147,7 +147,7 @@ impl Checking<'_> {
             let heads: Vec<RecordId> = heads.iter().map(|version| version.rank.id).collect();
             let kept = self.meta.heads(&topic).await?;
             let kept: Vec<RecordId> = kept.iter().map(|held| held.record.id()).collect();
-            self.hold(kept == heads, || format!("{topic:?} has the heads {heads:?}, kept are {kept:?}"));
+            self.hold(kept == heads, || format!("{topic:?} has the heads {heads:?}, but the index has {kept:?}"));
             if is_governed(topic.kind) || topic == Topic::project(topic.scope) {
                 self.in_force.extend(view.in_force(records, &topic).map(|value| (topic, value)));
             }
@@ -200,7 +200,7 @@ impl Checking<'_> {
             }
             page = Page { after: last, limit: PAGE };
         }
-        self.hold(found == *expected, || format!("projects are {found:?}, by the records {expected:?}"));
+        self.hold(found == *expected, || format!("projects are {found:?}, but the records say {expected:?}"));
         Ok(())
     }
 
@@ -218,7 +218,7 @@ impl Checking<'_> {
         let shown = |topic: &Topic| is_governed(topic.kind) || meant.contains(&topic.scope);
         let expected: BTreeMap<Topic, Value> =
             std::mem::take(&mut self.in_force).into_iter().filter(|(topic, _)| shown(topic)).collect();
-        self.hold(found == expected, || format!("entries are {found:?}, by the records {expected:?}"));
+        self.hold(found == expected, || format!("entries are {found:?}, but the records say {expected:?}"));
         Ok(())
     }
 
@@ -235,7 +235,7 @@ impl Checking<'_> {
             }
             page = Page { after: listing.items.last().map(ToString::to_string), limit: PAGE };
         }
-        self.hold(expected.is_empty(), || format!("by the records there are the repositories {expected:?}"));
+        self.hold(expected.is_empty(), || format!("according to the records, the repositories are {expected:?}"));
         Ok(())
     }
 
@@ -262,7 +262,7 @@ impl Checking<'_> {
             page = Page { after: listing.items.last().map(ToString::to_string), limit: PAGE };
         }
         let same = served && found.iter().eq(expected.keys());
-        self.hold(same, || format!("the tags of {repository} are {found:?}, by the records {expected:?}"));
+        self.hold(same, || format!("the tags of {repository} are {found:?}, but the records say {expected:?}"));
         Ok(())
     }
 
@@ -280,7 +280,9 @@ impl Checking<'_> {
                     expected.manifests.contains_key(&(other, *digest))
                 });
                 let shown = self.meta.manifest(repository, &Reference::Digest(*digest)).await?.is_some();
-                self.hold(of_other || !shown, || format!("{repository}@{digest} is of a project without its name"));
+                self.hold(of_other || !shown, || {
+                    format!("{repository}@{digest} belongs to a project that has lost its name")
+                });
                 continue;
             }
             let found = self.meta.manifest(repository, &Reference::Digest(*digest)).await?;
@@ -296,11 +298,11 @@ impl Checking<'_> {
             let found = found.map(|manifest| manifest.media_type);
             let may_differ = !self.alone || media_type.is_none();
             self.hold(may_differ || found == *media_type, || {
-                format!("{repository}@{digest} is {found:?}, by the records {media_type:?}")
+                format!("{repository}@{digest} is {found:?}, but the records say {media_type:?}")
             });
         }
         let counted = self.meta.counts().await?.manifests;
-        self.hold(counted == count, || format!("there are {counted} manifests, {count} of them by the records"));
+        self.hold(counted == count, || format!("there are {counted} manifests, but the records account for {count}"));
         self.usage(published).await
     }
 }

@@ -1,7 +1,7 @@
-//! What is known: the contract of the metadata engines.
+//! The contract of the metadata engines.
 //!
-//! [`MetaStore`] speaks intents, not tables: each method is one thing the product wants to have happened, whole or not
-//! at all. The invariants stand here, at each intent, and one suite (`contract.rs`) holds every engine to them.
+//! [`MetaStore`] offers intents, not tables: each method is one atomic operation of the product. Each intent documents
+//! its invariants, and one suite (`contract.rs`) tests every engine against them.
 //!
 //! Engines: [`redb`] (embedded, the default) and [`memory`] (for tests of what stands above).
 //!
@@ -287,9 +287,9 @@ impl TagVersion {
     /// # Errors
     /// What is wrong with it: it speaks of something else, or its value is not here.
     pub fn read(held: &Held) -> Result<Self, &'static str> {
-        let body = held.record.body().ok_or("the record is of a later format")?;
+        let body = held.record.body().ok_or("the record has a newer format")?;
         let value = held.value.as_deref().map(|value| Value::read(body.kind, value));
-        let Some(Ok(Value::Tagged(tagged))) = value else { return Err("the record does not speak of a tag") };
+        let Some(Ok(Value::Tagged(tagged))) = value else { return Err("the record is not about a tag") };
         let (actor, at) = (body.actor.as_str().into(), held.record.time().moment());
         Ok(Self { digest: tagged.digest, actor, at, record: held.record.id() })
     }

@@ -69,7 +69,8 @@ impl Store {
                     }
                     // It stays a candidate, and what comes after it is no worse for it.
                     Err(StoreError::Meta(MetaError::Damaged(what))) => {
-                        tracing::error!(digest = %candidate.digest, %what, "a candidate can't be judged: left as it is");
+                        tracing::error!(digest = %candidate.digest, %what,
+                            "a garbage candidate can't be checked and is kept");
                     }
                     Err(error) => return Err(error),
                 }

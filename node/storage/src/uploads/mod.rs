@@ -1,4 +1,4 @@
-//! Bytes on their way in.
+//! Upload sessions: blobs that are still being received.
 //!
 //! An upload session is a file `uploads/<id>`, the tree over it `uploads/<id>.tree`, and a sidecar `uploads/<id>.session`
 //! that says whose it is and how far its hash has come. The sidecar is replaced by rename after each PATCH and at
@@ -110,7 +110,7 @@ pub enum UploadError {
         limit: u64,
     },
     /// More bytes than one blob may have.
-    #[error("a blob has at most {limit} bytes here")]
+    #[error("a blob may have at most {limit} bytes here")]
     TooLarge {
         /// The limit met.
         limit: u64,

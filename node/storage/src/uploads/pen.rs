@@ -122,7 +122,7 @@ impl Pen {
             }
         };
         if !intact {
-            tracing::warn!(upload = %id, "an upload lost bytes in a crash and is given up");
+            tracing::warn!(upload = %id, "an upload lost bytes in a crash and was discarded");
             let _ = home.fs.remove_file(&copy);
             pen.claim.discard();
             return Err(UploadError::Unknown);

@@ -14,7 +14,7 @@ pub struct UploadId(Arc<str>);
 
 /// Not an upload id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an upload id is 32 lower-case hexadecimal characters")]
+#[error("an upload id must be 32 lower-case hexadecimal characters")]
 pub struct UploadIdError;
 
 impl UploadId {

@@ -481,7 +481,7 @@ impl Claim {
         if data.len().is_ok_and(|len| len > offset)
             && let Err(error) = data.set_len(offset)
         {
-            tracing::warn!(upload = %self.id, %error, "bytes behind the checkpoint of an upload keep their room");
+            tracing::warn!(upload = %self.id, %error, "an upload's file could not be truncated to its checkpoint");
         }
     }
 

@@ -13,7 +13,7 @@ const MAX_CAUSE: usize = 600;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
-    #[error("the CA at {0} is not reached: {1}{detail}", detail = detail(.1))]
+    #[error("the CA at {0} can't be reached: {1}{detail}", detail = detail(.1))]
     Unreachable(String, OutboundError),
     #[error("{0} answered {1}")]
     Status(String, StatusCode),

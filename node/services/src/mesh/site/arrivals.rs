@@ -83,7 +83,7 @@ impl Site {
         let mut quiet = None;
         loop {
             if let Err(error) = self.mark_arrival(&mut quiet).await {
-                tracing::warn!(%error, "when records arrived could not be noted");
+                tracing::warn!(%error, "the arrival times of records could not be saved");
             }
             self.clock.sleep(EVERY).await;
         }

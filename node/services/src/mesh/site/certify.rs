@@ -94,7 +94,7 @@ impl Site {
     }
 
     async fn ask_to_certify(&self, authority: NodeKey) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        let member = self.member.get().ok_or("this node takes part in no mesh")?;
+        let member = self.member.get().ok_or("this node is not connected to a mesh")?;
         let key = new_key()?;
         let (mut send, mut recv) = member.open(authority, HEAD).await?;
         recv.allow(2 * MAX_ANSWER as u64);
@@ -102,7 +102,8 @@ impl Site {
         send.finish().await?;
         let answer = recv.next_within(MAX_ANSWER).await?.ok_or(NotCertified::Malformed)?;
         let certified: Option<Certified> = canonical::decode(&answer)?;
-        self.certificates.keep(Authority::take_up(key, certified.ok_or("it can't, as yet")?)?)?;
+        self.certificates
+            .keep(Authority::take_up(key, certified.ok_or("the authority can't issue certificates yet")?)?)?;
         Ok(())
     }
 

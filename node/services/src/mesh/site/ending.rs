@@ -117,7 +117,7 @@ impl Site {
     /// Who may judge a node when this site may not.
     pub(super) fn not_below(&self, trust: &Trust, node: &NodeKey) -> MeshError {
         if *node == self.store.meta().author() {
-            return MeshError::NotBelow("it is this site itself, which leaves by `portolan mesh leave`".into());
+            return MeshError::NotBelow("a site can't do this to itself; to leave, run `portolan mesh leave`".into());
         }
         let (now, scope) = (self.clock.now(), ScopeId::trust(trust.mesh()));
         let may = |judge: &NodeKey| match trust.handshake(judge, now, false) {
@@ -130,8 +130,8 @@ impl Site {
         };
         let judge = trust.nodes().filter(may).find_map(|judge| Some(newest(trust, &judge)?.site.clone()));
         MeshError::NotBelow(match judge {
-            Some(site) => format!("{site} may, by `portolan --site {site} mesh …`, and the root"),
-            None => "only the root may (`portolan mesh root request`)".into(),
+            Some(site) => format!("use {site} (`portolan --site {site} mesh …`) or the root key"),
+            None => "use the root key (`portolan mesh root request`)".into(),
         })
     }
 
@@ -222,7 +222,7 @@ impl Site {
         Ok(std::iter::once(first.0).chain(first.1.chunks(JUDGED)).map(verdict).collect())
     }
 
-    /// Stops another authority until the root speaks: what it says from now on of who is in does not count.
+    /// Suspends another authority until the root lifts the suspension: its new membership decisions are ignored.
     ///
     /// # Errors
     /// [`MeshError`].

@@ -42,7 +42,7 @@ impl Site {
     async fn enrolment(&self, now: Timestamp) -> Result<Enrolment, MeshError> {
         let Some(bytes) = self.store.meta().setting(ENROLMENT).await? else { return Ok(Enrolment::default()) };
         let mut enrolment: Enrolment = postcard::from_bytes(&bytes)
-            .map_err(|_| MetaError::Damaged("the list of machines that ask can't be read".into()))?;
+            .map_err(|_| MetaError::Damaged("the list of pending machines can't be read".into()))?;
         enrolment.tidy(now);
         Ok(enrolment)
     }
@@ -88,7 +88,7 @@ impl Site {
             Heard::Full => return Err(Refusal::NotNow),
             Heard::Waits(changed) => {
                 if changed {
-                    tracing::info!(fingerprint = fingerprint(&newcomer), ?from, "a machine asks to be let in");
+                    tracing::info!(fingerprint = fingerprint(&newcomer), ?from, "a machine asks to join");
                     self.keep_enrolment(&enrolment).await.map_err(not_now)?;
                 }
                 return Err(Refusal::Waits);

@@ -79,7 +79,7 @@ impl Site {
         self.issues()?;
         self.running()?;
         if invites.is_empty() || invites.len() > MAX_AT_ONCE {
-            return Err(MeshError::Invalid(format!("1 to {MAX_AT_ONCE} sites are invited at once")));
+            return Err(MeshError::Invalid(format!("invite 1 to {MAX_AT_ONCE} sites at a time")));
         }
         let _turn = self.turn.lock().await;
         let mut adding = self.adding().await?;
@@ -151,7 +151,7 @@ impl Site {
         let addresses: Vec<Address> = if asked.is_empty() { own() } else { asked };
         if addresses.is_empty() || addresses.len() > MAX_ADDRESSES {
             return Err(MeshError::Invalid(format!(
-                "where to reach this node is not known: give 1 to {MAX_ADDRESSES} addresses, or set mesh.advertise"
+                "this node's address is unknown: give 1 to {MAX_ADDRESSES} addresses, or set mesh.advertise"
             )));
         }
         Ok(addresses)
@@ -179,31 +179,33 @@ pub(super) fn check(
         (1..=MAX_WORD).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c))
     };
     if !is_word(site) {
-        return Err(MeshError::Invalid(format!("a site's name has 1 to {MAX_WORD} letters, digits and -_.:/")));
+        return Err(MeshError::Invalid(format!("a site's name must have 1 to {MAX_WORD} letters, digits and -_.:/")));
     }
     if labels.len() > MAX_LABELS {
-        return Err(MeshError::Invalid(format!("a site has at most {MAX_LABELS} labels")));
+        return Err(MeshError::Invalid(format!("a site may have at most {MAX_LABELS} labels")));
     }
     if let Some((name, value)) = labels.iter().find(|(name, value)| !is_word(name) || !is_word(value)) {
         let label = format!("{name:.80}={value:.80}");
         return Err(MeshError::Invalid(format!(
-            "{label:?} is no label: write NAME=VALUE, of 1 to {MAX_WORD} letters, digits and -_.:/ each"
+            "{label:?} is not a label: write NAME=VALUE, of 1 to {MAX_WORD} letters, digits and -_.:/ each"
         )));
     }
     if authority && !projects.is_empty() {
-        return Err(MeshError::Invalid("an authority has all projects: leave the projects out".into()));
+        return Err(MeshError::Invalid("an authority holds all projects: omit the list of projects".into()));
     }
     if projects.is_empty() {
         return Ok(vec![Over::Everything]);
     }
     let is_pattern = |text: &String| is_word(text.strip_suffix('*').filter(|rest| !rest.is_empty()).unwrap_or(text));
     if projects.len() > MAX_LABELS {
-        return Err(MeshError::Invalid(format!("at most {MAX_LABELS} projects: names, or beginnings of names and *")));
+        return Err(MeshError::Invalid(format!(
+            "give at most {MAX_LABELS} projects, each as a name or as a prefix followed by *"
+        )));
     }
     if let Some(wrong) = projects.iter().find(|text| !is_pattern(text) || text.contains(char::is_uppercase)) {
         let wrong = format!("{wrong:.80}");
         return Err(MeshError::Invalid(format!(
-            "{wrong:?} names no project: write a name in lower case, or the beginning of names and *"
+            "{wrong:?} is not a project name: write a lower-case name, or a prefix followed by *"
         )));
     }
     Ok(projects.iter().map(|pattern| Over::Projects(pattern.clone())).collect())

@@ -106,7 +106,8 @@ impl Site {
         let authorities = self.authorities(&trust, &meta.membership().grant, is_above);
         if authorities.is_empty() {
             return Err(MeshError::Invalid(format!(
-                "no site stands above this one, so the root lets it go: `portolan mesh root request retire {}`",
+                "this site has no authority above it, so only the root key can retire it: `portolan mesh root \
+                 request retire {}`",
                 self.name()
             )));
         }
@@ -170,7 +171,8 @@ impl Site {
             self.clock.sleep(AGAIN).await;
         }
         Err(MeshError::Unreached(
-            "no authority was reached that has all this site wrote: try again when the mesh is (`portolan mesh status`)"
+            "no reachable authority has all of this site's records: try again when the mesh is connected \
+             (`portolan mesh status`)"
                 .into(),
         ))
     }
@@ -187,7 +189,7 @@ impl Site {
         let farewell = meta.testify(topic, Some(value), self.store.due(), act.clone(), None).await?;
         let held = meta.held_records(vec![farewell]).await?;
         let at = held.first().and_then(|held| Some(held.record.body()?.position));
-        let at = at.ok_or_else(|| MetaError::Damaged("the farewell of this site is not kept".into()))?;
+        let at = at.ok_or_else(|| MetaError::Damaged("the record of this site's departure is missing".into()))?;
         let mut places: BTreeMap<_, _> = last.iter().map(|place| (place.incarnation, place.seq)).collect();
         places.insert(at.incarnation, at.seq);
         let places = places.into_iter().map(|(incarnation, seq)| Position { incarnation, seq }).collect();

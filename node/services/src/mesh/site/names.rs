@@ -65,7 +65,7 @@ impl Site {
             at.retain(|(Address::Quic(at) | Address::Tcp(at))| !at.ip().is_loopback() && !at.ip().is_unspecified());
             self.is_named(at);
             if let Err(error) = self.look_up(network).await {
-                tracing::warn!(%error, "the names of other sites can't be kept");
+                tracing::warn!(%error, "the names of other sites can't be saved");
             }
             self.clock.sleep(LOOK).await;
         }

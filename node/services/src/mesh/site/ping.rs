@@ -46,7 +46,7 @@ impl Site {
                 send.send(vec![number].into()).await.map_err(|why| why.to_string())?;
                 let said = recv.next_within(MAX_SAID).await.map_err(|why| why.to_string())?;
                 if said.as_deref() != Some(&[number]) {
-                    return Err("it says back something else".to_owned());
+                    return Err("the reply does not match the ping".to_owned());
                 }
                 let took = self.clock.monotonic().saturating_sub(start);
                 microseconds.push(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));

@@ -67,7 +67,7 @@ impl Site {
                 Ok(OwnGrant::Lapsed) => AGAIN,
                 Ok(OwnGrant::Lasts | OwnGrant::Renewed | OwnGrant::Due | OwnGrant::Ended) => LOOK,
                 Err(error) => {
-                    tracing::error!(%error, "the grant of this site can't be seen to");
+                    tracing::error!(%error, "this site's grant can't be checked or renewed");
                     LOOK
                 }
             };
@@ -111,7 +111,7 @@ impl Site {
         }
         let days = grant.not_after.since(now).as_secs() / (24 * 60 * 60);
         if grant.ends_within(RENEW_DAYS - SLACK_DAYS, now) {
-            tracing::warn!(days, "the grant of this site ends, and no authority was reached that renews it");
+            tracing::warn!(days, "this site's grant is expiring, and no reachable authority has renewed it");
         }
         Ok(if grant.ends_within(0, now) { OwnGrant::Lapsed } else { OwnGrant::Due })
     }
@@ -155,7 +155,7 @@ impl Site {
             tracing::info!(authority = ?link.peer(), "the grant of this site was renewed");
             Ok(())
         } else {
-            Err(MeshError::Unreached("it gave this site the grant it has".into()))
+            Err(MeshError::Unreached("the authority returned no newer grant".into()))
         }
     }
 
@@ -170,7 +170,7 @@ impl Site {
         let path = trust.path(&best);
         let chain = meta.held_records(path.clone()).await?;
         if chain.len() != path.len() || chain.iter().any(|held| held.value.is_none()) {
-            return Err(MetaError::Damaged("a grant above this site's own is not here".into()).into());
+            return Err(MetaError::Damaged("a grant in this site's chain is missing".into()).into());
         }
         let Some(membership) = Membership::by(*trust.root(), chain) else { return Ok(false) };
         // The file first: a node that shows a grant shows it after a crash, too.

@@ -44,8 +44,8 @@ impl Site {
                 let grant = trust.grant(&last).ok_or_else(|| MeshError::NoSite(site.into()))?;
                 if what == RootAct::Renew && trust.path(&last).len() > 1 {
                     return Err(MeshError::Invalid(format!(
-                        "{site:?} has its grant from an authority, which renews it; when no authority is left, have the root make it one: \
-                         `portolan mesh root request authority {site}`"
+                        "{site:?} has its grant from an authority, which renews it; if no authority is left, make \
+                         the site an authority: `portolan mesh root request authority {site}`"
                     )));
                 }
                 let next =

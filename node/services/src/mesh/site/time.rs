@@ -113,11 +113,11 @@ impl Site {
         if right.is_some() && !was_behind {
             tracing::warn!(
                 seconds = behind.as_secs(),
-                "the clock of this machine is behind: the time of other sites is taken"
+                "the clock of this machine is behind: using the time of other sites"
             );
         }
         if certain > 0 {
-            tracing::warn!(seconds = certain, "the clock of this machine is ahead of other sites': set it");
+            tracing::warn!(seconds = certain, "the clock of this machine is ahead of other sites: correct it");
         }
         if behind > SLACK || ahead > SLACK { OwnClock::Off } else { OwnClock::Right }
     }
@@ -126,13 +126,13 @@ impl Site {
     async fn write_again(&self) {
         self.time.is_right();
         if let Err(error) = self.forget_later_arrivals().await {
-            tracing::warn!(%error, "marks of a clock that was ahead can't be removed");
+            tracing::warn!(%error, "arrival times saved while the clock was ahead can't be removed");
         }
         match redate(self.store.meta(), self.time.now(), self.store.due()).await {
             Ok(0) => {}
-            Ok(records) => tracing::warn!(records, "what was written while the clock was ahead is written again"),
+            Ok(records) => tracing::warn!(records, "records written while the clock was ahead were rewritten"),
             Err(error) => {
-                tracing::warn!(%error, "what was written while the clock was ahead can't be written again now")
+                tracing::warn!(%error, "records written while the clock was ahead can't be rewritten yet")
             }
         }
     }

@@ -38,9 +38,9 @@ impl Site {
         };
         match outcome {
             Ok(admission) => {
-                tracing::info!(?newcomer, "a site was taken in");
+                tracing::info!(?newcomer, "a site has joined");
                 let others = self.others().await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, "a newcomer was told of no other site");
+                    tracing::warn!(%error, "the list of sites could not be sent to a joining site");
                     Others::default()
                 });
                 reply.admit(admission, &others).await?;
@@ -49,7 +49,7 @@ impl Site {
                 if refusal == Refusal::Waits {
                     tracing::debug!(?newcomer, "a machine waits to be approved");
                 } else {
-                    tracing::warn!(?newcomer, remote = ?link.remote(), %refusal, "a newcomer was refused");
+                    tracing::warn!(?newcomer, remote = ?link.remote(), %refusal, "a joining site was refused");
                 }
                 reply.refuse(refusal).await?;
             }
@@ -131,6 +131,6 @@ impl Site {
 }
 
 pub(super) fn not_now(error: MeshError) -> Refusal {
-    tracing::error!(%error, "a newcomer can't be taken in");
+    tracing::error!(%error, "a joining site could not be admitted");
     Refusal::NotNow
 }

@@ -62,7 +62,7 @@ impl Migration {
         progress.at = None;
         progress.done.insert(old.name.clone(), count);
         self.keep(progress).await?;
-        tracing::info!(project = %old.name, manifests = count, "the content of before is in the mesh");
+        tracing::info!(project = %old.name, manifests = count, "the project's content was migrated to the mesh");
         Ok(())
     }
 
@@ -130,7 +130,7 @@ impl Migration {
                 let (size, root, lease) = (row.size, row.root, store.lease_end());
                 let link = LinkBlob { repository, project: None, digest: blob.digest, size, root, lease, act };
                 if !store.adopt(link).await? {
-                    tracing::warn!(digest = %blob.digest, "a blob of before is not on this disk any more");
+                    tracing::warn!(digest = %blob.digest, "a blob to migrate is no longer on this disk");
                 }
             }
         }

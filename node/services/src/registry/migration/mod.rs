@@ -114,7 +114,7 @@ impl Migration {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "what this node had before it joined could not be brought on: again soon")
+                    tracing::warn!(%error, "the migration of this node's earlier data failed; retrying soon")
                 }
             }
             self.parts.clock.sleep(LOOK).await;
@@ -184,13 +184,13 @@ impl Migration {
     /// Why nothing can be brought yet.
     async fn is_early(&self) -> Option<String> {
         let Some(member) = self.parts.site.member() else {
-            return Some("this site takes no part in its mesh: set mesh.listen".into());
+            return Some("this site is not connected to its mesh: set mesh.listen".into());
         };
         if self.parts.site.is_leaving() {
             return Some("this site is about to leave its mesh".into());
         }
         let has_heard = member.picture().await.is_some_and(|picture| picture.agreed.is_some());
-        (!has_heard).then(|| "this site has not heard all of its mesh yet (`portolan mesh status`)".into())
+        (!has_heard).then(|| "this site has not caught up with its mesh yet (`portolan mesh status`)".into())
     }
 
     async fn progress(&self) -> Result<Progress, MigrationError> {
@@ -225,11 +225,12 @@ impl Migration {
         let name = &old.name;
         let Some(new) = self.parts.directory.read(|book| book.project(name).cloned()) else {
             return Way::Waits(format!(
-                "the mesh has no such project, and this site may make none: `portolan --user WHO project create {name}`"
+                "the mesh has no such project, and this site may not create projects: `portolan --user WHO project \
+                 create {name}`"
             ));
         };
         if new.proxied.is_some() {
-            return Way::Waits("in the mesh it is a cache of another registry: nobody pushes there".into());
+            return Way::Waits("in the mesh it is a cache of another registry, which accepts no pushes".into());
         }
         if !old.settings.public && !made.contains(&new.scope) && !is_merged(&new) {
             let is_seen = if new.settings.public {
@@ -240,7 +241,7 @@ impl Migration {
             };
             if let Some(how) = is_seen {
                 return Way::Waits(format!(
-                    "it was private here and {how}. To show its images to them: portolan project merge {name}"
+                    "it was private here and {how}. To share its images anyway: portolan project merge {name}"
                 ));
             }
         }
@@ -248,12 +249,12 @@ impl Migration {
         let (trust, grant) = (meta.trust(), meta.membership().grant);
         let may = |action| trust.allows(&grant, action, &new.scope, Some(name));
         if !may(Action::Push) || !may(Action::Tag) {
-            return Way::Waits("this site is not for that project (`portolan mesh invite --project`)".into());
+            return Way::Waits("this site was not invited for that project (`portolan mesh invite --project`)".into());
         }
         match &new.settings.mode {
-            TagMode::Home(site) if *site != self.parts.site.name() => {
-                Way::Waits(format!("its tags are written at {site} alone: take that back until its images are here"))
-            }
+            TagMode::Home(site) if *site != self.parts.site.name() => Way::Waits(format!(
+                "its tags can only be written at {site}: unset tag_home until its images are migrated"
+            )),
             TagMode::Home(_) | TagMode::Converge => Way::Into(new),
         }
     }
@@ -265,7 +266,7 @@ impl Migration {
         self.parts.store.meta().put_setting(PROGRESS, Vec::new()).await?;
         self.parts.store.spare(Spared::Nothing);
         self.show(|shown| *shown = MigrationStatus::default());
-        tracing::info!("what this node had before it joined is part of the mesh");
+        tracing::info!("this node's earlier data was migrated to the mesh");
         Ok(())
     }
 }
@@ -304,7 +305,10 @@ fn ungoverned(before: &Before) -> Vec<String> {
     let line = |(kind, names): (&str, BTreeSet<String>)| {
         let shown: Vec<&str> = names.iter().take(20).map(String::as_str).collect();
         let more = if names.len() > shown.len() { " and more" } else { "" };
-        format!("{kind} {}{more}: this site may not administer: make them anew where they are wanted", shown.join(", "))
+        format!(
+            "{kind} {}{more}: this site may not administer the mesh: create them again at an authority if needed",
+            shown.join(", ")
+        )
     };
     kinds.into_iter().filter(|(_, names)| !names.is_empty()).map(line).collect()
 }
@@ -322,10 +326,10 @@ pub enum MigrationError {
     #[error(transparent)]
     Directory(DirectoryError),
     /// A record can't be written.
-    #[error("a record can't be written anew: {0}")]
+    #[error("a record can't be rewritten: {0}")]
     Record(#[from] protocol::record::Malformed),
     /// What was before can't be removed.
-    #[error("what is kept of before can't be removed: {0}")]
+    #[error("the data from before the join can't be removed: {0}")]
     Disk(io::Error),
 }
 

@@ -35,7 +35,7 @@ impl Given {
     pub(super) fn open(beside: &Note) -> Self {
         let note = beside.beside(NAME);
         let known = note.read().unwrap_or_else(|error| {
-            tracing::warn!(%error, "for which registries files of credentials are can't be read: they are noted anew");
+            tracing::warn!(%error, "the list that ties credential files to registries can't be read; rebuilding it");
             None
         });
         let known = known.as_deref().and_then(|text| postcard::from_bytes(text).ok()).unwrap_or_default();
@@ -100,7 +100,8 @@ impl Inner {
         let note = self.given.note.clone();
         let written = self.parts.scope.run_blocking("note what a login is for", move || note.write(&text)).await;
         if let Ok(Err(error)) = written {
-            tracing::warn!(upstream = upstream.name, %error, "for which registry its login is can't be written down");
+            tracing::warn!(upstream = upstream.name, %error,
+                "the registry that a credential file belongs to can't be saved");
         }
         self.given.of(&upstream.name)
     }

@@ -36,7 +36,7 @@ impl Mirror {
             if inner.write().await {
                 // Not before: of what is not written down nobody knows after a crash, and it should not stay for long.
                 if let Err(error) = inner.extend().await {
-                    tracing::warn!(%error, "the store can't be told what to keep for the caches");
+                    tracing::warn!(%error, "the leases of cached content can't be extended");
                 }
             } else {
                 inner.changes.fetch_add(changes, Ordering::Relaxed);
@@ -58,7 +58,7 @@ impl Inner {
         match written.await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
-                tracing::warn!(%error, "what the caches hold can't be written down");
+                tracing::warn!(%error, "the cache index can't be saved");
                 false
             }
             Err(_) => false,
@@ -138,7 +138,7 @@ impl Inner {
             let evicted = self.numbers.evicted.load(Ordering::Relaxed);
             self.shrink(held.saturating_sub(short)).await;
             let (left, evicted) = (self.shelf().all_bytes(), self.numbers.evicted.load(Ordering::Relaxed) - evicted);
-            tracing::warn!(short, evicted, left, "the disk is nearly full: caches of other registries give room back");
+            tracing::warn!(short, evicted, left, "the disk is nearly full: evicting content from proxy caches");
             if left == held {
                 // The rest is pinned.
                 return;
@@ -152,7 +152,7 @@ impl Inner {
                 match self.parts.store.drop_cached((repository, project), &digest).await {
                     Ok(freed) => drop(self.numbers.evicted.fetch_add(freed, Ordering::Relaxed)),
                     Err(error) => {
-                        tracing::warn!(%digest, %repository, %error, "a cache can't let go of something");
+                        tracing::warn!(%digest, %repository, %error, "cached content can't be evicted");
                         return;
                     }
                 }

@@ -199,7 +199,8 @@ impl Inner {
                 Ok(Some(Said::Here(here))) => return Ok(self.keep(place, reference, here).await),
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::info!(upstream = upstream.name, repository = %place.repository, %reference, %error, "an upstream did not give a manifest");
+                    tracing::info!(upstream = upstream.name, repository = %place.repository, %reference, %error,
+                        "a manifest could not be fetched from an upstream");
                     why = worse(why, error);
                 }
             }
@@ -256,7 +257,7 @@ impl Inner {
                 self.verified.keep(Arc::new(read));
             }
             (Ok(_), _) => {}
-            (Err(error), _) => tracing::warn!(%digest, %error, "a manifest of an upstream is served and can't be kept"),
+            (Err(error), _) => tracing::warn!(%digest, %error, "an upstream's manifest was served but can't be cached"),
         }
     }
 

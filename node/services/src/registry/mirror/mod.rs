@@ -79,22 +79,22 @@ const MOST_KNOWN: usize = 100_000;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum MirrorError {
     /// No upstream has it.
-    #[error("it is not here, and {0} has nothing of that name")]
+    #[error("the content is not cached, and {0} has nothing of that name")]
     Absent(String),
     /// The project does not take it.
-    #[error("the project does not take {0} from its upstream: its settings say which repositories it takes")]
+    #[error("the project does not take {0} from its upstream: its filters exclude it")]
     NotTaken(String),
     /// It is not here, and is not fetched by itself.
-    #[error("the project serves what was fetched ahead, and this was not: `portolan prefetch` does that")]
+    #[error("the project serves only prefetched images: fetch this one with `portolan prefetch`")]
     Pinned,
     /// An upstream can't be asked, or does not answer.
-    #[error("it is not here, and can't be had: {0}")]
+    #[error("the content is not cached and can't be fetched: {0}")]
     Upstream(#[from] UpstreamError),
     /// It began to come and did not end, or was not what its name says.
-    #[error("it is not here, and did not come whole: {0}")]
+    #[error("the content is not cached, and its download failed: {0}")]
     Broken(String),
     /// This node.
-    #[error("it can't be kept or read here: {0}")]
+    #[error("the content can't be stored or read here: {0}")]
     Here(String),
 }
 
@@ -271,7 +271,7 @@ impl Mirror {
     #[must_use]
     pub fn open(parts: OpenMirror) -> Self {
         let shelf = parts.note.read().unwrap_or_else(|error| {
-            tracing::warn!(%error, "what the caches hold can't be read: it is noted anew as it is wanted");
+            tracing::warn!(%error, "the cache index can't be read; it is rebuilt as content is pulled");
             None
         });
         let scope = |name: &ProjectName| parts.directory.read(|book| book.project(name).map(|project| project.scope));

@@ -43,7 +43,8 @@ impl Share {
             // The semaphore is never closed.
             turn = Arc::clone(&self.turns).acquire_owned() => Ok(Turn(turn.ok())),
             () = clock.sleep(Patience::QUEUE) => Err(SourceError::Unreachable(format!(
-                "the project takes {most} blobs at once from its upstreams (max_upstream_conn), and there was no turn within {} s",
+                "the project downloads at most {most} blobs at once (max_upstream_conn), and no slot became free \
+                 within {} s",
                 Patience::QUEUE.as_secs()
             ))),
         }

@@ -59,7 +59,7 @@ impl Source for FromUpstream {
     }
 
     fn misled(&self, wanted: &Wanted) {
-        tracing::warn!(upstream = self.upstream.name, digest = %wanted.digest, "an upstream gave another blob than it was asked for");
+        tracing::warn!(upstream = self.upstream.name, digest = %wanted.digest, "an upstream sent the wrong blob");
     }
 }
 

@@ -106,15 +106,16 @@ impl Mirror {
         let (known, here) = self.0.known(place, tag).await?;
         let last = self.0.last(place, tag).await?;
         let then = match freshness::plan(place.proxied.freshness, known) {
-            freshness::Plan::Serve => "it is served from here, and nobody is asked",
+            freshness::Plan::Serve => "the image is served from the cache without contacting the upstream",
             freshness::Plan::ServeAndAsk => {
-                "it is served from here at once, and the upstream is asked for the next pull"
+                "the image is served from the cache at once, and the tag is refreshed for the next pull"
             }
             freshness::Plan::Ask if here.is_some() => {
-                "the upstream is asked whether it names the same; if it does not answer within 2 s, what is here is served"
+                "the upstream is asked whether the tag has changed; if it does not answer within 2 s, the cached \
+                 image is served"
             }
-            freshness::Plan::Ask => "it is not here: the upstream is asked, and what comes is kept",
-            freshness::Plan::Nothing => "it is not here, and this project serves only what was fetched ahead",
+            freshness::Plan::Ask => "the image is not cached: it is fetched from the upstream and stored",
+            freshness::Plan::Nothing => "the image is not cached, and this project serves only prefetched images",
         };
         Ok(Plan { known: last.map(|last| (last.digest, known.age)), is_here: here.is_some(), then })
     }
@@ -204,7 +205,8 @@ impl Inner {
         if let Err(error) =
             self.parts.directory.observe(Self::topic(place, &place.repository, tag), &value, self.act()).await
         {
-            tracing::warn!(repository = %place.repository, %tag, %error, "what an upstream's tag names can't be written");
+            tracing::warn!(repository = %place.repository, %tag, %error,
+                "the digest of an upstream's tag can't be saved");
         }
     }
 
@@ -222,7 +224,7 @@ impl Inner {
 
     fn stale(&self, copy: StoredManifest, why: &str, place: &Place) -> Served {
         self.numbers.stale.fetch_add(1, Ordering::Relaxed);
-        let warning = format!("{} {why}: this is what the tag named when it was asked last", place.names());
+        let warning = format!("{} {why}: serving the last known version of the tag", place.names());
         Served { warning: Some(warning), ..copy.into() }
     }
 }

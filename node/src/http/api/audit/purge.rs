@@ -113,7 +113,7 @@ fn read(asked: ScheduleReq) -> Result<Wish, Error> {
         "Custom" => "",
         "Manual" => return Ok(Wish::Now(parameters(&given)?)),
         "None" => return Ok(Wish::Schedule { label, when: JobTiming::Off, parameters: None }),
-        _ => return Err(error::bad_request("schedule.type is Hourly, Daily, Weekly, Custom, Manual or None")),
+        _ => return Err(error::bad_request("schedule.type must be Hourly, Daily, Weekly, Custom, Manual or None")),
     };
     let cron = schedule.cron.as_deref().filter(|cron| !cron.is_empty()).unwrap_or(usual);
     let when = JobTiming::cron(cron).map_err(|error| error::bad_request(format!("schedule.cron: {error}")))?;
@@ -126,17 +126,19 @@ fn parameters(given: &BTreeMap<String, Value>) -> Result<PurgeParameters, Error>
         // Every run in the history keeps it.
         Some(Value::String(text)) if text.len() <= MAX_WORDS => Ok(text.clone()),
         Some(_) => Err(error::bad_request(format!(
-            "parameters.{name} is text: words with commas between them, at most {MAX_WORDS} bytes"
+            "parameters.{name} must be a comma-separated string of at most {MAX_WORDS} bytes"
         ))),
     };
     let hours = given.get("audit_retention_hour").and_then(Value::as_u64).and_then(|hours| u32::try_from(hours).ok());
     let hours = hours.filter(|hours| *hours <= LONGEST_RETENTION).ok_or_else(|| {
-        error::bad_request(format!("parameters.audit_retention_hour is a number of hours, at most {LONGEST_RETENTION}"))
+        error::bad_request(format!(
+            "parameters.audit_retention_hour must be a number of hours, at most {LONGEST_RETENTION}"
+        ))
     })?;
     let dry_run = match given.get("dry_run") {
         None | Some(Value::Null) => false,
         Some(Value::Bool(flag)) => *flag,
-        Some(_) => return Err(error::bad_request("parameters.dry_run is true or false")),
+        Some(_) => return Err(error::bad_request("parameters.dry_run must be true or false")),
     };
     let (include_event_types, include_operations) = (text("include_event_types")?, text("include_operations")?);
     let parameters = PurgeParameters { audit_retention_hour: hours, include_event_types, include_operations, dry_run };

@@ -64,7 +64,7 @@ impl<'a> Wanted<'a> {
         let all = match list.filter.get("base") {
             None => false,
             Some(Pattern::Exact(all)) if all == "*" => true,
-            Some(_) => return Err(error::bad_request("q: base is *")),
+            Some(_) => return Err(error::bad_request("q: base must be *")),
         };
         let tags = match list.filter.get("tags") {
             None => Tags::Any,
@@ -72,10 +72,10 @@ impl<'a> Wanted<'a> {
             Some(Pattern::Exact(any)) if any == "*" => Tags::Some,
             Some(pattern @ (Pattern::Exact(_) | Pattern::Fuzzy(_) | Pattern::Any(_))) => Tags::Matching(pattern),
             Some(Pattern::Range(..) | Pattern::All(_)) => {
-                return Err(error::bad_request("q: tags is nil, *, a name or ~a piece of one"));
+                return Err(error::bad_request("q: tags must be nil, *, a name or ~substring"));
             }
         };
-        let not_ids = || error::bad_request("q: labels is a list of ids: labels=(1 2)");
+        let not_ids = || error::bad_request("q: labels must be a list of ids: labels=(1 2)");
         let labels = match list.filter.get("labels") {
             None => Vec::new(),
             Some(Pattern::All(ids)) => {
@@ -253,7 +253,7 @@ pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Erro
 /// Puts a label on an artifact.
 pub(in crate::http::api) async fn add_label(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let LabelReq { id, .. } = ask.read().await?;
-    let label = id.ok_or_else(|| error::bad_request("id is the number of a label"))?;
+    let label = id.ok_or_else(|| error::bad_request("id must be a label id"))?;
     // One that is too large for any id is nobody's.
     let label = u32::try_from(label).map_err(|_| error::not_found("label"))?;
     let (name, reference) = (repository(ask)?, reference(ask)?);
@@ -273,8 +273,8 @@ pub(in crate::http::api) async fn remove_label(ask: &Ask<'_>) -> Result<Response
 pub(in crate::http::api) async fn copy(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
     let from = query.one("from")?.ok_or_else(|| error::unprocessable("from in query is required"))?;
-    let (from, wanted) =
-        parse(from).ok_or_else(|| error::bad_request("from is project/repository:tag or project/repository@digest"))?;
+    let (from, wanted) = parse(from)
+        .ok_or_else(|| error::bad_request("from must be project/repository:tag or project/repository@digest"))?;
     let source = ask.permit_repository(PULL, &from)?;
     let to = repository(ask)?;
     let source = Source { permit: &source, repository: &from, reference: &wanted };

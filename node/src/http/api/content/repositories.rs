@@ -34,10 +34,10 @@ fn asked(list: &ListQuery) -> Result<Repositories, Error> {
     let blob = match list.filter.get("blob_digest").or_else(|| list.filter.get("BlobDigest")) {
         None => None,
         Some(Pattern::Exact(digest)) => {
-            Some(digest.parse().map_err(|_| error::bad_request("q: blob_digest is the digest of a blob"))?)
+            Some(digest.parse().map_err(|_| error::bad_request("q: blob_digest must be the digest of a blob"))?)
         }
         Some(Pattern::Fuzzy(_) | Pattern::Range(..) | Pattern::Any(_) | Pattern::All(_)) => {
-            return Err(error::bad_request("q: blob_digest is one digest"));
+            return Err(error::bad_request("q: blob_digest must be one digest"));
         }
     };
     let name = list.filter.get("name").or_else(|| list.filter.get("Name"));
@@ -88,7 +88,7 @@ pub(in crate::http::api) async fn list_all(ask: &Ask<'_>) -> Result<Response, Er
             }
         }
         Some(Pattern::Fuzzy(_) | Pattern::Range(..) | Pattern::Any(_) | Pattern::All(_)) => {
-            return Err(error::bad_request("q: project_id is one number"));
+            return Err(error::bad_request("q: project_id must be one number"));
         }
     };
     find(ask, &list, project.as_ref()).await

@@ -25,7 +25,7 @@ pub(in crate::http::api) async fn search(ask: &Ask<'_>) -> Result<Response, Erro
     let query = ask.call.query()?;
     let word = query.one("q")?.ok_or_else(|| error::unprocessable("q in query is required"))?;
     if word.len() > MAX_WORD {
-        return Err(error::bad_request(format!("q has at most {MAX_WORD} bytes")));
+        return Err(error::bad_request(format!("q may have at most {MAX_WORD} bytes")));
     }
     let (registry, word) = (ask.call.registry(), word.to_lowercase());
     let sight = ask.sight();

@@ -36,7 +36,7 @@ fn show(project: u32, member: &Membership) -> ProjectMemberEntity {
 
 fn role(asked: Option<i64>) -> Result<u32, Error> {
     let role = asked.and_then(|role| u32::try_from(role).ok()).filter(|role| *role > 0);
-    role.ok_or_else(|| error::bad_request("role_id is the number of a role"))
+    role.ok_or_else(|| error::bad_request("role_id must be the id of a role"))
 }
 
 /// Whom the request means, in the order Harbor looks.
@@ -126,7 +126,7 @@ pub(in crate::http::api) async fn create_grant(ask: &mut Ask<'_>) -> Result<Resp
     let who = match entity_type.as_str() {
         "u" => Who::UserNamed(entity_name),
         "g" => Who::GroupNamed(entity_name),
-        _ => return Err(error::bad_request("entity_type is u for a user, g for a group")),
+        _ => return Err(error::bad_request("entity_type must be u for a user, g for a group")),
     };
     let role = role(Some(role_id))?;
     let made = ask.call.registry().add_member(ask.project()?, &who, Some(repository), role, &ask.call.id).await?;

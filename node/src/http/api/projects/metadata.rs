@@ -37,7 +37,7 @@ pub(in crate::http::api) async fn add(ask: &mut Ask<'_>) -> Result<Response, Err
 pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: Words = ask.read().await?;
     let name = name(ask);
-    let value = asked.get(name).ok_or_else(|| error::bad_request(format!("the body does not say what {name} is")))?;
+    let value = asked.get(name).ok_or_else(|| error::bad_request(format!("the body has no value for {name}")))?;
     let mut change = ProjectChange::default();
     change.set(name, Some(value))?;
     ask.call.registry().change_project(ask.project()?, change, &ask.call.id).await?;

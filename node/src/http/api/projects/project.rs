@@ -74,7 +74,7 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
     let owner = query.one("owner")?.filter(|owner| !owner.is_empty());
     let public = match query.one("public")? {
         None | Some("") => None,
-        Some(text) => Some(flag(text).ok_or_else(|| error::unprocessable("public is true or false"))?),
+        Some(text) => Some(flag(text).ok_or_else(|| error::unprocessable("public must be true or false"))?),
     };
     let wants = |directory: VisibleDirectory<'_>, project: &ProjectEntry| {
         // Names have only small letters.
@@ -114,7 +114,7 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
     let name: ProjectName = name.parse().map_err(|error| error::bad_request(format!("project_name: {error}")))?;
     let mut change = wanted(&asked)?;
     if matches!(change.mode, Some(TagMode::Home(_))) {
-        return Err(error::bad_request("tag_home is set once the project is there"));
+        return Err(error::bad_request("tag_home can only be set after the project is created"));
     }
     stand_for(ask, &asked, None, &mut change)?;
     // How much a project may hold is for administrators to say; what others say is not obeyed (CVE-2019-16097).
@@ -139,7 +139,7 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
 
 /// The registries a client names for a project, by id, in their order; `None`: it says nothing about that.
 fn registries(known: &[(String, u32)], asked: &ProjectReq, now: &[u32]) -> Result<Option<Vec<u32>>, Error> {
-    let absent = |what: &str| error::bad_request(format!("there is no registry {what} that a project could stand for"));
+    let absent = |what: &str| error::bad_request(format!("there is no registry {what} to use as an upstream"));
     let by_id =
         |id: i64| u32::try_from(id).ok().filter(|id| known.iter().any(|(_, known)| known == id) || now.contains(id));
     match (&asked.registries, asked.registry_id) {
@@ -263,7 +263,9 @@ fn kept(list: &CveAllowlist) -> Result<String, Error> {
     let items: Vec<String> = given.collect();
     let good = |id: &String| (1..=64).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_graphic());
     if items.len() > MAX_ALLOWED || !items.iter().all(good) {
-        return Err(error::bad_request(format!("cve_allowlist has at most {MAX_ALLOWED} items, each with a cve_id")));
+        return Err(error::bad_request(format!(
+            "cve_allowlist may have at most {MAX_ALLOWED} items, each with a cve_id"
+        )));
     }
     serde_json::to_string(&Allowlist { items, expires_at: list.expires_at }).map_err(Error::internal)
 }

@@ -37,8 +37,7 @@ pub(in crate::http::api) fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
 fn permission(action: &str) -> Result<Permission, Error> {
     let of_words = || action.split_once(':').and_then(|(resource, verb)| Permission::from_words(resource, verb));
     let permission = Action::from_word(action).map(permission_of).or_else(of_words);
-    permission
-        .ok_or_else(|| error::bad_request("action is pull, push, delete, or a resource and an action with a colon"))
+    permission.ok_or_else(|| error::bad_request("action must be pull, push, delete, or RESOURCE:ACTION"))
 }
 
 /// What an image names: a repository, or a project alone.
@@ -59,8 +58,9 @@ impl Place {
         let project = || bare.parse().ok().filter(|_| bare == image && !bare.contains('/')).map(Self::Project);
         let repository = || bare.parse().ok().map(Self::Repository);
         let place = project().or_else(repository);
-        place
-            .ok_or_else(|| error::bad_request("image is a project, or project/repository with perhaps :tag or @digest"))
+        place.ok_or_else(|| {
+            error::bad_request("image must be a project, or project/repository with an optional :tag or @digest")
+        })
     }
 
     const fn on(&self) -> On<'_> {

@@ -182,7 +182,7 @@ impl AuditIndex {
         let database = match self.open_file() {
             Ok(database) => database,
             Err(error) => {
-                tracing::warn!(%error, "the index of the audit log is made again");
+                tracing::warn!(%error, "rebuilding the index of the audit log");
                 self.fs.remove_file(&self.path())?;
                 self.open_file()?
             }
@@ -333,7 +333,7 @@ impl AuditIndex {
     /// # Errors
     /// [`AuditError::Index`].
     pub fn reader(&self) -> Result<Reader, AuditError> {
-        let database = self.database.as_ref().ok_or_else(|| failed("it is not made yet"))?;
+        let database = self.database.as_ref().ok_or_else(|| failed("it is not built yet"))?;
         let read = database.begin_read().map_err(failed)?;
         Ok(Reader {
             fs: Arc::clone(&self.fs),

@@ -130,7 +130,7 @@ impl View {
             let value = row.value.map(|value| Value::read(topic.kind, &value));
             let value = value.transpose().map_err(|error| rows.damaged(key, &error.to_string()))?;
             if tables::position(row.at) != at {
-                return Err(rows.damaged(key, "the row tells of another change"));
+                return Err(rows.damaged(key, "the row belongs to another change"));
             }
             entries.push(Entry { at: row.at, topic, value });
             Ok(entries.len() < limit)

@@ -45,7 +45,7 @@ impl Fill {
 }
 
 fn named<T: std::str::FromStr>(name: &str) -> Result<T, MetaError> {
-    name.parse().map_err(|_| MetaError::Engine(format!("{name} is no name")))
+    name.parse().map_err(|_| MetaError::Engine(format!("{name} is not a valid name")))
 }
 
 impl RedbMeta {

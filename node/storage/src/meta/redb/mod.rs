@@ -241,8 +241,8 @@ fn check_author(writing: &mut writing::Writing<'_>) -> Result<(), MetaError> {
     match writing.tables.author.get::<NodeKey>(tables::KEY)? {
         Some(known) if known == key => Ok(()),
         Some(known) => Err(MetaError::Engine(format!(
-            "the metadata was written by the node with the key {known}, and this one has {key}: put the key (in \
-             identity/) and the metadata of one node together"
+            "the metadata was written by the node with the key {known}, and this one has {key}: the key (in \
+             identity/) and the metadata must come from the same node"
         ))),
         None => Ok(writing.tables.author.put(tables::KEY, &key)?),
     }
@@ -260,7 +260,7 @@ fn check_format(found: &[u8]) -> Result<u32, MetaError> {
             "the metadata has format {older}, which no released version wrote: this program does not read it. \
              `portolan rebuild-index` starts from the blobs"
         ))),
-        Some(_) | None => Err(MetaError::Damaged(format!("format {} is none", found.escape_ascii()))),
+        Some(_) | None => Err(MetaError::Damaged(format!("format {} is invalid", found.escape_ascii()))),
     }
 }
 

@@ -145,7 +145,7 @@ impl View {
     pub(super) fn all_held(&self, after: Option<&Digest>, limit: usize) -> Result<Listing<(Digest, BlobRow)>, Failure> {
         let after = after.map(Digest::to_key);
         self.held()?.page(&[], after.as_deref(), limit, |key, value| {
-            let digest = Digest::from_key(key).ok_or("the key is no digest")?;
+            let digest = Digest::from_key(key).ok_or("the key is not a digest")?;
             Ok(Some((digest, rows::decode::<HeldRow>(value)?.blob)))
         })
     }
@@ -268,7 +268,7 @@ impl View {
         let page = self.names()?.page(&[], None, usize::MAX, |key, _| {
             let (name, scope) = key.split_last_chunk::<32>().ok_or("the scope can't be read")?;
             let name = name.strip_suffix(b"\0").and_then(tables::text).ok_or("the name can't be read")?;
-            Ok(Some((name.parse().map_err(|_| "the name is none")?, ScopeId(*scope))))
+            Ok(Some((name.parse().map_err(|_| "the name is invalid")?, ScopeId(*scope))))
         })?;
         Ok(page.items)
     }

@@ -111,7 +111,7 @@ impl Shared {
         if failure.is_full() && open.fate.end() == Some(End::NoRoom) {
             match Open::on_disk(Arc::clone(&self.file), self.sync, self.cache) {
                 Ok(again) => {
-                    tracing::warn!("a commit found no room on the disk: the metadata was opened again without it");
+                    tracing::warn!("a commit failed because the disk is full: the metadata was reopened without it");
                     *open = again;
                     return true;
                 }

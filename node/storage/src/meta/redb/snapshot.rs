@@ -179,7 +179,7 @@ pub fn newest_good(fs: &dyn FileSystem, dir: &Path) -> Result<Option<PathBuf>, M
         let path = path_of(dir, name);
         match fs.open(&path, Access::Read).map_err(|error| opening(&path, &error)).and_then(MetadataCopy::open) {
             Ok(_) => return Ok(Some(path)),
-            Err(error) => tracing::warn!(snapshot = %path.display(), %error, "a snapshot is no good"),
+            Err(error) => tracing::warn!(snapshot = %path.display(), %error, "a snapshot is unusable"),
         }
     }
     Ok(None)

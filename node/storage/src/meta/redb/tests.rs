@@ -573,7 +573,7 @@ async fn records_of_another_node_are_not_gone_on_with() {
         scope: Scope::new(),
     };
     match RedbMeta::open(options).map(|_| ()) {
-        Err(MetaError::Engine(why)) => assert!(why.contains("together"), "{why}"),
+        Err(MetaError::Engine(why)) => assert!(why.contains("from the same node"), "{why}"),
         other => panic!("{other:?}"),
     }
 }

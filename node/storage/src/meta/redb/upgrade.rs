@@ -116,7 +116,7 @@ const MOVES: [(&str, Into, OldKey); 19] = [
 impl Writing<'_> {
     /// Brings the tables of format 7 up to date.
     pub(super) fn upgrade(&mut self, transaction: &WriteTransaction) -> Result<(), Failure> {
-        tracing::info!("the metadata of an earlier version is brought up to date: the node starts when that is done");
+        tracing::info!("the metadata is from an earlier version: the node starts after upgrading it");
         let (numbers, shared) = self.number_projects()?;
         let mut count = 0;
         for (name, into, old) in MOVES {
@@ -129,7 +129,7 @@ impl Writing<'_> {
                 }
                 count += 1;
                 if count % TOLD == 0 {
-                    tracing::info!(rows = count, "the metadata is brought up to date");
+                    tracing::info!(rows = count, "upgrading the metadata");
                 }
             }
             drop(from);
@@ -148,7 +148,7 @@ impl Writing<'_> {
         let all = self.tables.names.page(&[], None, usize::MAX, |key, _| {
             let (name, scope) = key.split_last_chunk::<32>().ok_or("the scope can't be read")?;
             let name = name.strip_suffix(b"\0").and_then(tables::text).ok_or("the name can't be read")?;
-            Ok(Some((name.parse::<ProjectName>().map_err(|_| "the name is none")?, ScopeId(*scope))))
+            Ok(Some((name.parse::<ProjectName>().map_err(|_| "the name is invalid")?, ScopeId(*scope))))
         })?;
         let mut scopes: BTreeMap<ProjectName, Vec<ScopeId>> = BTreeMap::new();
         let mut numbers = Numbers::default();

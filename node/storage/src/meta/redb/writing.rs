@@ -185,7 +185,7 @@ impl<'t> Writing<'t> {
     pub(super) fn discount(&mut self, project: ProjectNumber, digest: &Digest, size: u64) -> Result<(), Failure> {
         let key = tables::counted(project, digest);
         match self.tables.counted.number(&key)?.unwrap_or_default() {
-            0 => Err(self.tables.counted.damaged(&key, "what was published is not counted")),
+            0 => Err(self.tables.counted.damaged(&key, "a published digest has no reference count")),
             1 => {
                 self.tables.counted.remove(&key)?;
                 self.change_usage(project, |usage| usage.bytes = usage.bytes.saturating_sub(size))
