@@ -12,7 +12,7 @@ const WIDTH: usize = 100;
 
 const PREFACE: &str = "# Command line
 
-<!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan -->
+<!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib -->
 
 A command acts on the node of this machine, as its operator, through the socket in its data directory
 (`--data DIR`, or `storage.data` of the configuration), or on the node at `--server HOST:PORT`. By default it uses the node in

@@ -103,21 +103,6 @@ pub(super) fn number(object: &Value, pointer: &str) -> Result<i64, Failure> {
     })
 }
 
-/// The one object of a list whose field is exactly this.
-///
-/// # Errors
-/// [`Code::NotFound`].
-pub(super) fn one(
-    connection: &Connection,
-    path: &str,
-    pointer: &str,
-    name: &str,
-    what: &str,
-) -> Result<Value, Failure> {
-    let found = connection.list(path)?.into_iter().find(|object| raw(object, pointer) == name);
-    found.ok_or_else(|| absent(what, name))
-}
-
 /// The object that a typed name means: by its exact spelling, or else the only one that differs by letter case.
 ///
 /// # Errors

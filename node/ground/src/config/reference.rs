@@ -1,6 +1,6 @@
 //! What is written from the keys: `docs/configuration.md` and `config/node.example.toml`.
 //!
-//! A test compares both with what is committed; `PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan` writes them anew.
+//! A test compares both with what is committed; `PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib` writes them anew.
 
 use std::fmt::Write;
 
@@ -9,7 +9,7 @@ use super::load::env_name;
 
 const PREFACE: &str = "# Configuration
 
-<!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan -->
+<!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib -->
 
 A node needs no configuration: without any it listens on the loopback address and keeps its data in `portolan-data`.
 
@@ -29,7 +29,7 @@ Sizes are a whole number with `B`, `KiB`, `MiB`, `GiB` or `TiB`; lengths of time
 ";
 
 const EXAMPLE_PREFACE: &str = "# Every key of a node, with its default or an example. Uncomment what you change.
-# Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan
+# Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib
 ";
 
 /// `docs/configuration.md`.
@@ -86,6 +86,7 @@ fn meaning(key: &Key) -> String {
 
 /// Fails when the file at `path` (from the repository's root) is not `expected`; rewrites it when asked to.
 #[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used, reason = "for tests only")]
 pub fn assert_written(path: &str, expected: &str) {
     let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
     if std::env::var_os("PORTOLAN_REWRITE_DOCS").is_some() {
@@ -93,7 +94,7 @@ pub fn assert_written(path: &str, expected: &str) {
         std::fs::write(&file, expected).unwrap();
     }
     let found = std::fs::read_to_string(&file).unwrap_or_default();
-    assert!(found == expected, "{path} is stale: run PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan, and commit it");
+    assert!(found == expected, "{path} is stale: run PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib, and commit it");
 }
 
 #[cfg(test)]

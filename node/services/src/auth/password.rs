@@ -59,6 +59,7 @@ impl Verifier {
 
 /// What is kept of a password where a test logs in thousands of times: the same, at the least cost there is.
 #[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used, reason = "for tests only")]
 pub fn quick_verifier(password: &Secret) -> Vec<u8> {
     let (cost, salt) = ((8, 1, 1), [7; 16]);
     let hash = hash(password, &salt, cost).unwrap();

@@ -24,7 +24,7 @@ pub struct Labelled {
     on: BTreeMap<ScopeId, Labels>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Labels {
     count: usize,
     of: BTreeMap<RepositoryName, BTreeMap<Digest, BTreeSet<u32>>>,

@@ -16,7 +16,7 @@ use crate::directory::{Profile, UserEntry};
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, role_permissions};
-use crate::policy::{On, Permission, PersonPermit, Resource, Verb, rights};
+use crate::policy::{Permission, PersonPermit, Resource, Verb};
 use crate::registry::{Asker, NewPassword, NewPerson};
 
 const READ: Permission = Permission::new(Resource::User, Verb::Read);

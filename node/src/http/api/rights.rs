@@ -11,7 +11,7 @@ use crate::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, SYSTEM_VOC
 
 const PREFACE: &str = "# Who may do what
 
-<!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test -p portolan -->
+<!-- Made from the code: PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib -->
 
 The system administrator may do everything. A robot may do what it was given, and no more than that.
 ";

@@ -211,6 +211,8 @@ mod tests {
 
     fn notes(alone: Option<u64>, refused_by: &[&str], sites: Vec<SiteOverview>) -> Vec<String> {
         let mut shown = MeshOverview {
+            level: 1,
+            level_held_back_by: Vec::new(),
             root: String::new(),
             root_is_here: false,
             site: "here".into(),

@@ -210,7 +210,7 @@ pub(in crate::http::api) async fn list_of_project(ask: &Ask<'_>) -> Result<Respo
     if latest && given("media_type") == given("artifact_type") {
         return Err(error::bad_request("latest_in_repository takes either media_type or artifact_type in q"));
     }
-    let all = ask.call.registry().survey_project(&permit, &sight, wanted.survey()).await?;
+    let all = ask.call.registry().survey_project(&permit, &ask.sight(), wanted.survey()).await?;
     let mut told = HashSet::new();
     // Those of a repository come newest first.
     let all = wanted.of(ask, all).into_iter().filter(|candidate| !latest || told.insert(candidate.repository.id));
