@@ -13,15 +13,15 @@ use protocol::canonical;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::MeshId;
 use protocol::seam::Clock;
-use protocol::signed::Signed;
+use protocol::signed::SignedStatement;
 use serde::{Deserialize, Serialize};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 
-use crate::endpoint::{Address, socket};
+use crate::endpoint::{PeerAddress, socket};
 use crate::guard::{Guard, Guards};
-use crate::pace::{Bucket, Pace};
+use crate::pace::{Bucket, RateLimit};
 
 /// Where sites speak and listen: a group of the LAN's own (RFC 2365), and a port beside that of the endpoint.
 pub const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 74, 20), 7421);
@@ -33,7 +33,7 @@ pub const EVERY: Duration = Duration::from_secs(30);
 pub const MAX_BEACON: usize = 192;
 
 /// How many are read; what is above waits in the socket, and is dropped there.
-pub const PACE: Pace = Pace { per_second: 20, burst: 100 };
+pub const PACE: RateLimit = RateLimit { per_second: 20, burst: 100 };
 
 const FORMAT: u8 = 1;
 
@@ -52,16 +52,16 @@ struct Place {
 struct Said {
     format: u8,
     by: NodeKey,
-    place: Signed<Place>,
+    place: SignedStatement<Place>,
 }
 
 /// Somebody of this mesh is on this LAN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Near {
+pub struct NearbySite {
     /// Who.
     pub site: NodeKey,
     /// Where.
-    pub at: Address,
+    pub at: PeerAddress,
 }
 
 /// A site's voice and ear on its LAN.
@@ -73,7 +73,7 @@ pub struct Beacon {
 }
 
 /// Who speaks.
-pub(crate) struct Speaker {
+pub(crate) struct BeaconIdentity {
     pub(crate) secret: NodeSecret,
     pub(crate) mesh: MeshId,
     pub(crate) clock: Arc<dyn Clock>,
@@ -89,8 +89,8 @@ impl Beacon {
     }
 
     /// Speaks and listens until it is dropped.
-    pub(crate) async fn run<E: From<Near>>(self, speaker: Speaker, tell: mpsc::Sender<E>) {
-        let Speaker { secret, mesh, clock, guards } = speaker;
+    pub(crate) async fn run<E: From<NearbySite>>(self, speaker: BeaconIdentity, tell: mpsc::Sender<E>) {
+        let BeaconIdentity { secret, mesh, clock, guards } = speaker;
         let mut open: Option<(Ipv4Addr, UdpSocket)> = None;
         let mut pace = Bucket::new(PACE, clock.monotonic());
         let hear = |bytes: &[u8]| hear(bytes, &mesh, guards);
@@ -136,11 +136,11 @@ impl Beacon {
 }
 
 /// Until nobody wants to hear of it any more.
-async fn listen<E: From<Near>>(
+async fn listen<E: From<NearbySite>>(
     socket: &UdpSocket,
     pace: &mut Bucket,
     clock: &dyn Clock,
-    hear: &(dyn Fn(&[u8]) -> Option<Near> + Send + Sync),
+    hear: &(dyn Fn(&[u8]) -> Option<NearbySite> + Send + Sync),
     tell: &mpsc::Sender<E>,
 ) {
     let mut bytes = [0; MAX_BEACON + 1];
@@ -161,14 +161,14 @@ async fn listen<E: From<Near>>(
 }
 
 fn say(secret: &NodeSecret, place: Place) -> Vec<u8> {
-    canonical::encode(&Said { format: FORMAT, by: secret.key(), place: Signed::new(place, CONTEXT, secret) })
+    canonical::encode(&Said { format: FORMAT, by: secret.key(), place: SignedStatement::new(place, CONTEXT, secret) })
 }
 
-fn hear(bytes: &[u8], mesh: &MeshId, guards: Guards) -> Option<Near> {
+fn hear(bytes: &[u8], mesh: &MeshId, guards: Guards) -> Option<NearbySite> {
     let said: Said = (bytes.len() <= MAX_BEACON).then(|| canonical::decode(bytes).ok())??;
     let is_good = said.format == FORMAT && said.place.said.mesh == *mesh;
     let is_its_own = !guards.has(Guard::Beacon) || said.place.is_by(&said.by, CONTEXT);
-    (is_good && is_its_own).then_some(Near { site: said.by, at: Address::Quic(said.place.said.at) })
+    (is_good && is_its_own).then_some(NearbySite { site: said.by, at: PeerAddress::Quic(said.place.said.at) })
 }
 
 #[cfg(test)]
@@ -188,7 +188,7 @@ mod tests {
         let mesh = MeshOf::root(1).id();
         let honest = say(&secret(2), place(1));
         assert!(honest.len() <= MAX_BEACON, "{}", honest.len());
-        let near = Near { site: secret(2).key(), at: Address::Quic(place(1).at) };
+        let near = NearbySite { site: secret(2).key(), at: PeerAddress::Quic(place(1).at) };
         assert_eq!(hear(&honest, &mesh, Guards::default()), Some(near));
         assert_eq!(hear(&honest, &MeshOf::root(7).id(), Guards::default()), None, "of another mesh");
         // A site of the mesh is said to be where somebody wants it dialled.
@@ -217,14 +217,18 @@ mod tests {
         let port = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let (clock, tasks) = (Hand::new(), Tasks::default());
         let begin = |node: u8| {
-            let (tell, told) = mpsc::channel::<Near>(8);
+            let (tell, told) = mpsc::channel::<NearbySite>(8);
             let beacon = Beacon {
                 group: SocketAddrV4::new(*GROUP.ip(), port),
                 lan: Some(Ipv4Addr::LOCALHOST),
                 endpoint: SocketAddr::from(([0, 0, 0, 0], 7000 + u16::from(node))),
             };
-            let speaker =
-                Speaker { secret: secret(node), mesh: place(0).mesh, clock: clock.seam(), guards: Guards::default() };
+            let speaker = BeaconIdentity {
+                secret: secret(node),
+                mesh: place(0).mesh,
+                clock: clock.seam(),
+                guards: Guards::default(),
+            };
             tasks.spawn("beacon", beacon.run(speaker, tell));
             told
         };
@@ -240,8 +244,8 @@ mod tests {
                 // One hears its own voice, too.
                 while told.recv().await.unwrap().site != secret(other).key() {}
             }
-            let at = Address::Quic(SocketAddr::from(([127, 0, 0, 1], 7002)));
-            while heard[1].recv().await.unwrap() != (Near { site: secret(2).key(), at }) {}
+            let at = PeerAddress::Quic(SocketAddr::from(([127, 0, 0, 1], 7002)));
+            while heard[1].recv().await.unwrap() != (NearbySite { site: secret(2).key(), at }) {}
         };
         tokio::select! {
             () = soon(hearing) => {}

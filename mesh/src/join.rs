@@ -2,21 +2,21 @@
 //!
 //! The newcomer shows the secret of its invitation, to a node whose key the invitation names and TLS has proven. What it
 //! gets is the chain of grants that lets it in; it believes that by the root key the invitation names. With it comes word of
-//! some other sites ([`Others`]): of forty newcomers the site that let them in can't be everyone's neighbour. Records follow
-//! once it is a peer.
+//! some other sites ([`FallbackSites`]): of forty newcomers the site that let them in can't be everyone's neighbour.
+//! Records follow once it is a peer.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::broadcast::Sheet;
+use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, Held, Parcel, RecordId};
-use protocol::trust::Trust;
+use protocol::record::{FormatLevel, RecordId, StoredRecord, UnverifiedRecord};
+use protocol::trust::MeshTrust;
 use serde::{Deserialize, Serialize};
 
-use crate::endpoint::Address;
-use crate::link::{Broken, Exchange, Link};
+use crate::endpoint::PeerAddress;
+use crate::link::{Exchange, Link, StreamError};
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"join/1";
@@ -35,15 +35,15 @@ const MAX_ADDRESSES: usize = 8;
 
 /// What shows that a newcomer was invited.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Secret(pub [u8; 32]);
+pub struct InvitationSecret(pub [u8; 32]);
 
-impl std::fmt::Debug for Secret {
+impl std::fmt::Debug for InvitationSecret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Secret")
     }
 }
 
-impl Secret {
+impl InvitationSecret {
     /// What is kept of it: nobody finds the secret by that, which is 32 random bytes.
     #[must_use]
     pub fn hash(&self) -> [u8; 32] {
@@ -53,7 +53,7 @@ impl Secret {
 
 /// Why a newcomer is not let in, as far as it is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
+pub enum JoinRefusal {
     /// No such invitation, or none any more: wrong, expired, used by another machine, or tried too often.
     #[error("the invitation is not valid: it is wrong, expired, or used by another machine")]
     NotInvited,
@@ -82,23 +82,23 @@ pub struct Admission {
     /// The key all trust of the mesh begins at.
     pub root: NodeKey,
     /// The grants, the root's first, the newcomer's own last.
-    pub chain: Vec<Sheet>,
+    pub chain: Vec<EncodedRecord>,
 }
 
 /// Other sites, for a newcomer to turn to when the one that let it in has no place for it. They prove themselves when they are
 /// met, as every site does: what is wrong here costs a dial in vain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Others {
+pub struct FallbackSites {
     /// The grants that let them in, each after the one it was issued under.
-    pub grants: Vec<Sheet>,
+    pub grants: Vec<EncodedRecord>,
     /// Where they are: at most [`MAX_OTHERS`].
-    pub sites: Vec<(NodeKey, Vec<Address>)>,
+    pub sites: Vec<(NodeKey, Vec<PeerAddress>)>,
 }
 
-impl Others {
+impl FallbackSites {
     /// The grants that can be read and are signed by their authors.
     #[must_use]
-    pub fn held(&self) -> Vec<Held> {
+    pub fn held(&self) -> Vec<StoredRecord> {
         self.grants.iter().cloned().filter_map(read).collect()
     }
 
@@ -112,18 +112,18 @@ impl Others {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Answer {
     Admitted(Admission),
-    Refused(Refusal),
+    Refused(JoinRefusal),
 }
 
 /// Why a newcomer did not become a site.
 #[derive(Debug, thiserror::Error)]
-pub enum NotJoined {
+pub enum MeshJoinError {
     /// The link broke.
     #[error("the connection broke: {0}")]
-    Broken(#[from] Broken),
+    Broken(#[from] StreamError),
     /// The site said no.
     #[error(transparent)]
-    Refused(Refusal),
+    Refused(JoinRefusal),
     /// What it said is no answer, or does not let this node in.
     #[error("no valid admission was received: {0}")]
     Malformed(&'static str),
@@ -133,8 +133,13 @@ pub enum NotJoined {
 /// `me` is the newcomer's own key.
 ///
 /// # Errors
-/// [`NotJoined`].
-pub async fn ask(link: &Link, secret: Secret, root: NodeKey, me: NodeKey) -> Result<(Vec<Held>, Others), NotJoined> {
+/// [`MeshJoinError`].
+pub async fn ask(
+    link: &Link,
+    secret: InvitationSecret,
+    root: NodeKey,
+    me: NodeKey,
+) -> Result<(Vec<StoredRecord>, FallbackSites), MeshJoinError> {
     let (mut send, mut recv) = link.open(HEAD).await?;
     recv.allow(2 * MAX_ANSWER as u64);
     send.send(canonical::encode(&secret).into()).await?;
@@ -142,55 +147,55 @@ pub async fn ask(link: &Link, secret: Secret, root: NodeKey, me: NodeKey) -> Res
     if send.send(canonical::encode(&FormatLevel::CURRENT).into()).await.is_ok() {
         let _ = send.finish().await;
     }
-    let frame = recv.next_within(MAX_ANSWER).await?.ok_or(NotJoined::Malformed("it is empty"))?;
-    match canonical::decode(&frame).map_err(|_| NotJoined::Malformed("it can't be read"))? {
-        Answer::Refused(refusal) => Err(NotJoined::Refused(refusal)),
+    let frame = recv.next_within(MAX_ANSWER).await?.ok_or(MeshJoinError::Malformed("it is empty"))?;
+    match canonical::decode(&frame).map_err(|_| MeshJoinError::Malformed("it can't be read"))? {
+        Answer::Refused(refusal) => Err(MeshJoinError::Refused(refusal)),
         Answer::Admitted(admission) => {
             let chain = believe(admission, root, me)?;
             // Nodes up to 0.1 say nothing of others, and it can be done without.
             let others = recv.next_within(MAX_ANSWER).await.ok().flatten();
-            let others = others.and_then(|frame| canonical::decode::<Others>(&frame).ok()).unwrap_or_default();
+            let others = others.and_then(|frame| canonical::decode::<FallbackSites>(&frame).ok()).unwrap_or_default();
             Ok((chain, others.checked()))
         }
     }
 }
 
-fn read(sheet: Sheet) -> Option<Held> {
-    let record = Parcel::parse(sheet.record).ok()?.open().ok()?;
+fn read(sheet: EncodedRecord) -> Option<StoredRecord> {
+    let record = UnverifiedRecord::parse(sheet.record).ok()?.open().ok()?;
     record.check_value(sheet.value.as_deref()).ok()?;
-    Some(Held { record, value: sheet.value.map(Arc::from) })
+    Some(StoredRecord { record, value: sheet.value.map(Arc::from) })
 }
 
 /// The chain, when it lets this node in by that root.
-pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Result<Vec<Held>, NotJoined> {
+pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Result<Vec<StoredRecord>, MeshJoinError> {
     if admission.root != root {
-        return Err(NotJoined::Malformed("it belongs to another mesh"));
+        return Err(MeshJoinError::Malformed("it belongs to another mesh"));
     }
-    let chain: Option<Vec<Held>> = admission.chain.into_iter().map(read).collect();
-    let chain = chain.ok_or(NotJoined::Malformed("a grant is not signed by its author"))?;
+    let chain: Option<Vec<StoredRecord>> = admission.chain.into_iter().map(read).collect();
+    let chain = chain.ok_or(MeshJoinError::Malformed("a grant is not signed by its author"))?;
     let own: Option<RecordId> = chain.last().map(|held| held.record.id());
-    let trust = Trust::evaluate(root, &chain);
+    let trust = MeshTrust::evaluate(root, &chain);
     if own.is_some_and(|own| trust.grants_of(&me).any(|grant| grant == own)) {
         Ok(chain)
     } else {
-        Err(NotJoined::Malformed("its chain of grants does not end at this node"))
+        Err(MeshJoinError::Malformed("its chain of grants does not end at this node"))
     }
 }
 
 /// Hears a newcomer out: the secret it shows, and the way to answer. One exchange; the link has its own time.
 ///
 /// # Errors
-/// [`NotJoined`]; then the link is to be closed.
-pub async fn hear(link: &Link) -> Result<(Secret, Reply), NotJoined> {
+/// [`MeshJoinError`]; then the link is to be closed.
+pub async fn hear(link: &Link) -> Result<(InvitationSecret, Reply), MeshJoinError> {
     let Exchange { head, send, mut recv } = link.accept().await?;
     if head != HEAD {
-        return Err(NotJoined::Malformed("the stream header is wrong"));
+        return Err(MeshJoinError::Malformed("the stream header is wrong"));
     }
     recv.allow(2 * MAX_ASK as u64);
-    let frame = recv.next_within(MAX_ASK).await?.ok_or(NotJoined::Malformed("it is empty"))?;
-    let secret = canonical::decode(&frame).map_err(|_| NotJoined::Malformed("it can't be read"))?;
+    let frame = recv.next_within(MAX_ASK).await?.ok_or(MeshJoinError::Malformed("it is empty"))?;
+    let secret = canonical::decode(&frame).map_err(|_| MeshJoinError::Malformed("it can't be read"))?;
     let reads = recv.next_within(MAX_ASK).await?.map_or(Ok(FormatLevel::FIRST), |frame| canonical::decode(&frame));
-    let reads = reads.map_err(|_| NotJoined::Malformed("its level can't be read"))?;
+    let reads = reads.map_err(|_| MeshJoinError::Malformed("its level can't be read"))?;
     Ok((secret, Reply { send, reads }))
 }
 
@@ -205,16 +210,16 @@ impl Reply {
     /// Checks that the newcomer reads the level that the mesh requires.
     ///
     /// # Errors
-    /// [`Refusal::TooOld`].
-    pub fn check_level(&self, required: FormatLevel) -> Result<(), Refusal> {
-        if self.reads < required { Err(Refusal::TooOld(required)) } else { Ok(()) }
+    /// [`JoinRefusal::TooOld`].
+    pub fn check_level(&self, required: FormatLevel) -> Result<(), JoinRefusal> {
+        if self.reads < required { Err(JoinRefusal::TooOld(required)) } else { Ok(()) }
     }
 
     /// Lets it in, tells it of others, and ends the exchange.
     ///
     /// # Errors
-    /// [`Broken`], also when the chain is longer than an answer may be.
-    pub async fn admit(mut self, admission: Admission, others: &Others) -> Result<(), Broken> {
+    /// [`StreamError`], also when the chain is longer than an answer may be.
+    pub async fn admit(mut self, admission: Admission, others: &FallbackSites) -> Result<(), StreamError> {
         self.send.send(Bytes::from(canonical::encode(&Answer::Admitted(admission)))).await?;
         self.send.send(Bytes::from(canonical::encode(others))).await?;
         self.send.finish().await
@@ -223,11 +228,11 @@ impl Reply {
     /// Says no, and ends the exchange.
     ///
     /// # Errors
-    /// [`Broken`].
-    pub async fn refuse(mut self, refusal: Refusal) -> Result<(), Broken> {
+    /// [`StreamError`].
+    pub async fn refuse(mut self, refusal: JoinRefusal) -> Result<(), StreamError> {
         // A node of the first level can't decode this reason.
-        let is_unknown = self.reads == FormatLevel::FIRST && matches!(refusal, Refusal::TooOld(_));
-        let refusal = if is_unknown { Refusal::NotNow } else { refusal };
+        let is_unknown = self.reads == FormatLevel::FIRST && matches!(refusal, JoinRefusal::TooOld(_));
+        let refusal = if is_unknown { JoinRefusal::NotNow } else { refusal };
         self.send.send(Bytes::from(canonical::encode(&Answer::Refused(refusal)))).await?;
         self.send.finish().await
     }
@@ -239,17 +244,17 @@ mod tests {
 
     use super::*;
     use crate::link::memory::Wire;
-    use crate::link::{Lane, Limits};
+    use crate::link::{Lane, LinkLimits};
     use crate::stage::{Hand, MeshOf, secret, soon};
 
     fn joined(
-        answer: impl FnOnce(Secret) -> Result<(Admission, Others), Refusal>,
-    ) -> impl Future<Output = Result<(Vec<Held>, Others), NotJoined>> {
+        answer: impl FnOnce(InvitationSecret) -> Result<(Admission, FallbackSites), JoinRefusal>,
+    ) -> impl Future<Output = Result<(Vec<StoredRecord>, FallbackSites), MeshJoinError>> {
         let wire = Wire::new(Hand::new().seam());
-        let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Join, Limits::default());
+        let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Join, LinkLimits::default());
         let root = MeshOf::root(9);
         let newcomer = async move {
-            let outcome = ask(&ours, Secret([5; 32]), root.key(), secret(2).key()).await;
+            let outcome = ask(&ours, InvitationSecret([5; 32]), root.key(), secret(2).key()).await;
             drop(ours);
             outcome
         };
@@ -264,23 +269,23 @@ mod tests {
         soon(Box::pin(async { tokio::join!(newcomer, host).0 }))
     }
 
-    const ADDRESS: Address = Address::Quic(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7420));
+    const ADDRESS: PeerAddress = PeerAddress::Quic(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7420));
 
-    fn ids(chain: &[Held]) -> Vec<RecordId> {
+    fn ids(chain: &[StoredRecord]) -> Vec<RecordId> {
         chain.iter().map(|held| held.record.id()).collect()
     }
 
-    fn sheets(chain: &[Held]) -> Vec<Sheet> {
-        chain.iter().map(Sheet::of).collect()
+    fn sheets(chain: &[StoredRecord]) -> Vec<EncodedRecord> {
+        chain.iter().map(EncodedRecord::of).collect()
     }
 
     #[tokio::test]
     async fn who_shows_the_secret_gets_its_grants() {
         let root = MeshOf::root(9);
         let chain = root.chain_under(1, 2);
-        let others = Others { grants: sheets(&root.chain(3)), sites: vec![(secret(3).key(), vec![ADDRESS])] };
+        let others = FallbackSites { grants: sheets(&root.chain(3)), sites: vec![(secret(3).key(), vec![ADDRESS])] };
         let (got, told) = joined(|shown| {
-            assert_eq!(shown, Secret([5; 32]));
+            assert_eq!(shown, InvitationSecret([5; 32]));
             Ok((Admission { root: root.key(), chain: sheets(&chain) }, others.clone()))
         })
         .await
@@ -292,14 +297,14 @@ mod tests {
     #[tokio::test]
     async fn who_tells_of_too_many_others_tells_of_none_and_lets_in_all_the_same() {
         let root = MeshOf::root(9);
-        let many = |sites| Others { grants: Vec::new(), sites };
+        let many = |sites| FallbackSites { grants: Vec::new(), sites };
         for others in [
             many(vec![(secret(3).key(), vec![ADDRESS]); MAX_OTHERS + 1]),
             many(vec![(secret(3).key(), vec![ADDRESS; MAX_ADDRESSES + 1])]),
         ] {
             let admission = Admission { root: root.key(), chain: sheets(&root.chain(2)) };
             let (chain, told) = joined(|_| Ok((admission, others))).await.unwrap();
-            assert_eq!((ids(&chain), told), (ids(&root.chain(2)), Others::default()));
+            assert_eq!((ids(&chain), told), (ids(&root.chain(2)), FallbackSites::default()));
         }
     }
 
@@ -307,10 +312,10 @@ mod tests {
     async fn a_newcomer_below_the_required_level_gets_a_refusal_it_can_decode() {
         let required = FormatLevel(3);
         for (stated, expected) in
-            [(None, Refusal::NotNow), (Some(2_u32), Refusal::TooOld(required)), (Some(3), Refusal::Waits)]
+            [(None, JoinRefusal::NotNow), (Some(2_u32), JoinRefusal::TooOld(required)), (Some(3), JoinRefusal::Waits)]
         {
             let wire = Wire::new(Hand::new().seam());
-            let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Join, Limits::default());
+            let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Join, LinkLimits::default());
             let newcomer = async {
                 let (mut send, mut recv) = ours.open(HEAD).await.unwrap();
                 recv.allow(MAX_ANSWER as u64);
@@ -323,7 +328,7 @@ mod tests {
             };
             let host = async {
                 let (_, reply) = hear(&theirs).await.unwrap();
-                let refusal = reply.check_level(required).err().unwrap_or(Refusal::Waits);
+                let refusal = reply.check_level(required).err().unwrap_or(JoinRefusal::Waits);
                 reply.refuse(refusal).await.unwrap();
             };
             let answer = soon(Box::pin(async { tokio::join!(newcomer, host).0 })).await;
@@ -333,8 +338,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_refusal_is_told_and_a_wrong_answer_is_not_believed() {
-        let refused = joined(|_| Err(Refusal::NotInvited)).await;
-        assert!(matches!(refused, Err(NotJoined::Refused(Refusal::NotInvited))));
+        let refused = joined(|_| Err(JoinRefusal::NotInvited)).await;
+        assert!(matches!(refused, Err(MeshJoinError::Refused(JoinRefusal::NotInvited))));
         let root = MeshOf::root(9);
         let foreign = MeshOf::root(8);
         for (root, chain) in [
@@ -343,12 +348,12 @@ mod tests {
             (root.key(), root.chain(3)),
             (root.key(), Vec::new()),
         ] {
-            let outcome = joined(|_| Ok((Admission { root, chain: sheets(&chain) }, Others::default()))).await;
-            assert!(matches!(outcome, Err(NotJoined::Malformed(_))), "{outcome:?}");
+            let outcome = joined(|_| Ok((Admission { root, chain: sheets(&chain) }, FallbackSites::default()))).await;
+            assert!(matches!(outcome, Err(MeshJoinError::Malformed(_))), "{outcome:?}");
         }
         let mut forged = sheets(&root.chain(2));
         *forged[0].record.last_mut().unwrap() ^= 1;
-        let outcome = joined(|_| Ok((Admission { root: root.key(), chain: forged }, Others::default()))).await;
-        assert!(matches!(outcome, Err(NotJoined::Malformed("a grant is not signed by its author"))));
+        let outcome = joined(|_| Ok((Admission { root: root.key(), chain: forged }, FallbackSites::default()))).await;
+        assert!(matches!(outcome, Err(MeshJoinError::Malformed("a grant is not signed by its author"))));
     }
 }

@@ -30,4 +30,4 @@ pub mod renew;
 mod stage;
 mod tasks;
 
-pub use pace::Pace;
+pub use pace::RateLimit;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// How many of something may come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct RateLimit {
     /// In a second, over time.
     pub per_second: u32,
     /// At once, after a rest.
@@ -14,7 +14,7 @@ pub struct Pace {
 /// What is left of a pace. Counted in millionths, so that a second is no step.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bucket {
-    pace: Pace,
+    pace: RateLimit,
     left: u64,
     at: Duration,
 }
@@ -23,11 +23,11 @@ const ONE: u64 = 1_000_000;
 
 impl Bucket {
     /// A full one, at this monotonic time.
-    pub(crate) fn new(pace: Pace, now: Duration) -> Self {
+    pub(crate) fn new(pace: RateLimit, now: Duration) -> Self {
         Self { pace, left: Self::most(pace), at: now }
     }
 
-    fn most(pace: Pace) -> u64 {
+    fn most(pace: RateLimit) -> u64 {
         u64::from(pace.burst.max(1)) * ONE
     }
 
@@ -71,7 +71,7 @@ mod tests {
         fn never_more_than_the_burst_and_the_rate(
             per_second in 1u32..1000, burst in 1u32..100, steps in proptest::collection::vec(0u64..50_000, 1..400)
         ) {
-            let mut bucket = Bucket::new(Pace { per_second, burst }, Duration::ZERO);
+            let mut bucket = Bucket::new(RateLimit { per_second, burst }, Duration::ZERO);
             let (mut now, mut taken) = (Duration::ZERO, 0u64);
             for step in steps {
                 now += Duration::from_micros(step);

@@ -7,59 +7,64 @@
 use bytes::Bytes;
 use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::record::{Held, RecordId};
+use protocol::record::{RecordId, StoredRecord};
 
-use crate::join::{Admission, MAX_ANSWER, NotJoined, believe};
-use crate::link::{Broken, Exchange, Link};
+use crate::join::{Admission, MAX_ANSWER, MeshJoinError, believe};
+use crate::link::{Exchange, Link, StreamError};
 
 /// The head of the exchange.
 pub const HEAD: &[u8] = b"renew/1";
 
 /// Why a site did not get a grant.
 #[derive(Debug, thiserror::Error)]
-pub enum NotRenewed {
+pub enum RenewalError {
     /// The link broke.
     #[error("the connection broke: {0}")]
-    Broken(#[from] Broken),
+    Broken(#[from] StreamError),
     /// That site gives none: it is no authority, or may not judge this one.
     #[error("the other site refuses to renew this site's grant")]
     Refused,
     /// What it said is no answer, or does not let this node in.
     #[error(transparent)]
-    Malformed(NotJoined),
+    Malformed(MeshJoinError),
 }
 
 /// Asks for a grant that follows the present one. `me` is this node's own key.
 ///
 /// # Errors
-/// [`NotRenewed`].
-pub async fn ask(link: &Link, root: NodeKey, me: NodeKey, present: RecordId) -> Result<Vec<Held>, NotRenewed> {
+/// [`RenewalError`].
+pub async fn ask(
+    link: &Link,
+    root: NodeKey,
+    me: NodeKey,
+    present: RecordId,
+) -> Result<Vec<StoredRecord>, RenewalError> {
     let (mut send, mut recv) = link.open(HEAD).await?;
     recv.allow(2 * MAX_ANSWER as u64);
     send.send(Bytes::copy_from_slice(&present.0)).await?;
     send.finish().await?;
-    let malformed = |what| NotRenewed::Malformed(NotJoined::Malformed(what));
+    let malformed = |what| RenewalError::Malformed(MeshJoinError::Malformed(what));
     let frame = recv.next_within(MAX_ANSWER).await?.ok_or(malformed("it is empty"))?;
     let answer: Option<Admission> = canonical::decode(&frame).map_err(|_| malformed("it can't be read"))?;
-    believe(answer.ok_or(NotRenewed::Refused)?, root, me).map_err(NotRenewed::Malformed)
+    believe(answer.ok_or(RenewalError::Refused)?, root, me).map_err(RenewalError::Malformed)
 }
 
 /// Which grant it is about.
 ///
 /// # Errors
-/// [`NotRenewed`].
-pub async fn hear(exchange: &mut Exchange) -> Result<RecordId, NotRenewed> {
+/// [`RenewalError`].
+pub async fn hear(exchange: &mut Exchange) -> Result<RecordId, RenewalError> {
     exchange.recv.allow(256);
     let frame = exchange.recv.next_within(32).await?.unwrap_or_default();
     let grant = <[u8; 32]>::try_from(&*frame);
-    grant.map(RecordId).map_err(|_| NotRenewed::Malformed(NotJoined::Malformed("it names no grant")))
+    grant.map(RecordId).map_err(|_| RenewalError::Malformed(MeshJoinError::Malformed("it names no grant")))
 }
 
 /// Answers who asked; `None`: it gets no grant here.
 ///
 /// # Errors
-/// [`Broken`].
-pub async fn answer(exchange: Exchange, admission: Option<Admission>) -> Result<(), Broken> {
+/// [`StreamError`].
+pub async fn answer(exchange: Exchange, admission: Option<Admission>) -> Result<(), StreamError> {
     let Exchange { mut send, .. } = exchange;
     send.send(canonical::encode(&admission).into()).await?;
     send.finish().await
@@ -67,16 +72,16 @@ pub async fn answer(exchange: Exchange, admission: Option<Admission>) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use protocol::broadcast::Sheet;
+    use protocol::broadcast::EncodedRecord;
 
     use super::*;
     use crate::link::memory::Wire;
-    use crate::link::{Lane, Limits};
+    use crate::link::{Lane, LinkLimits};
     use crate::stage::{Hand, MeshOf, secret, soon};
 
-    async fn renewed(admission: Option<Admission>) -> Result<Vec<Held>, NotRenewed> {
+    async fn renewed(admission: Option<Admission>) -> Result<Vec<StoredRecord>, RenewalError> {
         let wire = Wire::new(Hand::new().seam());
-        let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Control, Limits::default());
+        let (ours, theirs) = wire.link(secret(2).key(), secret(1).key(), Lane::Control, LinkLimits::default());
         let site = ask(&ours, MeshOf::root(9).key(), secret(2).key(), RecordId([4; 32]));
         let authority = async {
             let mut exchange = theirs.accept().await.unwrap();
@@ -90,14 +95,14 @@ mod tests {
     #[tokio::test]
     async fn a_site_believes_what_the_root_proves_and_nothing_else() {
         let root = MeshOf::root(9);
-        let sheets = |chain: &[Held]| chain.iter().map(Sheet::of).collect();
+        let sheets = |chain: &[StoredRecord]| chain.iter().map(EncodedRecord::of).collect();
         let chain = root.chain_under(1, 2);
         let got = renewed(Some(Admission { root: root.key(), chain: sheets(&chain) })).await.unwrap();
         assert_eq!(got.last().unwrap().record.id(), chain.last().unwrap().record.id());
-        assert!(matches!(renewed(None).await, Err(NotRenewed::Refused)));
+        assert!(matches!(renewed(None).await, Err(RenewalError::Refused)));
         for wrong in [root.chain(3), MeshOf::root(8).chain(2), Vec::new()] {
             let outcome = renewed(Some(Admission { root: root.key(), chain: sheets(&wrong) })).await;
-            assert!(matches!(outcome, Err(NotRenewed::Malformed(_))), "{outcome:?}");
+            assert!(matches!(outcome, Err(RenewalError::Malformed(_))), "{outcome:?}");
         }
     }
 }

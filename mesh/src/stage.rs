@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::record::{Draft, Held, HybridTime, Incarnation, Kind, MeshId, Position, RecordKey, ScopeId};
+use protocol::record::{
+    HybridTime, Incarnation, MeshId, Position, RecordDraft, RecordKey, RecordKind, ScopeId, StoredRecord,
+};
 use protocol::seam::{Clock, Entropy, Sleep};
-use protocol::trust::{Grant, Handshake, Trust};
+use protocol::trust::{Grant, Handshake, MeshTrust};
 use protocol::{Timestamp, canonical};
 use tokio::sync::watch;
 
-use crate::hello::{Door, Verdict};
-use crate::ports::Answer;
+use crate::hello::{Door, HelloVerdict};
+use crate::ports::PortFuture;
 
 /// What the wall clock of [`Hand`] says at its start.
 pub(crate) const NOW: Timestamp = Timestamp(1_795_000_000_000);
@@ -107,29 +109,29 @@ impl MeshOf {
     }
 
     /// A chain of one grant.
-    pub(crate) fn chain(&self, node: u8) -> Vec<Held> {
+    pub(crate) fn chain(&self, node: u8) -> Vec<StoredRecord> {
         vec![grant(node, 0).by_root(&self.0, Incarnation(u64::from(node)), NOW, Vec::new()).unwrap()]
     }
 
     /// A chain of two: an authority's, and under it the node's.
-    pub(crate) fn chain_under(&self, authority: u8, node: u8) -> Vec<Held> {
+    pub(crate) fn chain_under(&self, authority: u8, node: u8) -> Vec<StoredRecord> {
         self.two(authority, node, 0)
     }
 
     /// The same with so many labels that it is longer than a hello may be.
-    pub(crate) fn wide_chain(&self, authority: u8, node: u8) -> Vec<Held> {
+    pub(crate) fn wide_chain(&self, authority: u8, node: u8) -> Vec<StoredRecord> {
         self.two(authority, node, 60_000)
     }
 
-    fn two(&self, authority: u8, node: u8, padding: usize) -> Vec<Held> {
+    fn two(&self, authority: u8, node: u8, padding: usize) -> Vec<StoredRecord> {
         let life = Incarnation(u64::from(authority));
         let above = grant(authority, padding).by_root(&self.0, life, NOW, Vec::new()).unwrap();
         let own = grant(node, padding);
         let value = canonical::encode(&own);
-        let draft = Draft {
+        let draft = RecordDraft {
             scope: ScopeId::trust(&self.id()),
             time: HybridTime::at(NOW),
-            kind: Kind::GRANT,
+            kind: RecordKind::GRANT,
             key: RecordKey::hash(&own.node.0),
             value: Some(&value),
             position: Position { incarnation: life, seq: 1 },
@@ -138,7 +140,7 @@ impl MeshOf {
             prev: Vec::new(),
         };
         let record = draft.sign(&secret(authority)).unwrap();
-        vec![above, Held { record, value: Some(Arc::from(value)) }]
+        vec![above, StoredRecord { record, value: Some(Arc::from(value)) }]
     }
 }
 
@@ -155,7 +157,7 @@ fn grant(node: u8, padding: usize) -> Grant {
 pub(crate) struct Town {
     root: NodeKey,
     me: NodeKey,
-    pub(crate) mine: Vec<Held>,
+    pub(crate) mine: Vec<StoredRecord>,
     pub(crate) clock: Hand,
     /// Whom it does not let in, whatever is shown.
     pub(crate) closed_to: Option<NodeKey>,
@@ -177,17 +179,17 @@ impl Door for Town {
         MeshId::of(&self.root)
     }
 
-    fn chain(&self) -> Vec<Held> {
+    fn chain(&self) -> Vec<StoredRecord> {
         self.mine.clone()
     }
 
-    fn judge(&self, peer: NodeKey, chain: Vec<Held>) -> Answer<'_, Verdict> {
-        let trust = Trust::evaluate(self.root, &chain);
+    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
+        let trust = MeshTrust::evaluate(self.root, &chain);
         let verdict = match trust.handshake(&peer, self.clock.now(), false) {
-            _ if self.closed_to == Some(peer) => Verdict::Refused("revoked"),
-            Handshake::Full(grant) => Verdict::Full(grant),
-            Handshake::RenewOnly => Verdict::RenewOnly,
-            Handshake::Refused => Verdict::Refused("no grant that counts"),
+            _ if self.closed_to == Some(peer) => HelloVerdict::Refused("revoked"),
+            Handshake::Full(grant) => HelloVerdict::Full(grant),
+            Handshake::RenewOnly => HelloVerdict::RenewOnly,
+            Handshake::Refused => HelloVerdict::Refused("no grant that counts"),
         };
         Box::pin(async move { Ok(verdict) })
     }

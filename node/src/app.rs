@@ -27,33 +27,33 @@ use protocol::record::MeshId;
 use protocol::seam::{Access, Clock, DirEntry, Entropy, EntryKind, File, FileSystem};
 use tokio::sync::mpsc;
 
-use crate::auth::{AuthError, AuthRules, Authenticator, OpenAuth, Secret};
+use crate::auth::{AuthError, AuthRules, Authenticator, ClientSecret, OpenAuth};
 use crate::config::{self, Config};
 use crate::directory::{Directory, DirectoryError};
 use crate::fetch::{Fetch, OpenFetch};
-use crate::http::{self, AppState, Bound, Parts, Server};
-use crate::https::acme::{self, Acme};
+use crate::http::{self, AppState, BoundAddresses, HttpParts, Server};
+use crate::https::acme::{self, AcmeClient};
 use crate::mesh::accounts::Accounts;
 use crate::mesh::certificates::Certificates;
-use crate::mesh::records::Records;
+use crate::mesh::records::SiteRecords;
 use crate::mesh::services::Exchanges;
 use crate::mesh::{OpenSite, Site};
 use crate::policy::Gate;
-use crate::proxy::Through;
+use crate::proxy::OutboundProxy;
 use crate::registry::maintenance::{Upkeep, UpkeepParts};
 use crate::registry::migration::{Migration, OpenMigration};
-use crate::registry::mirror::{Mirror, OpenMirror, Own};
-use crate::registry::twins::Twins;
-use crate::registry::{OpenRegistry, Registry, Rules};
+use crate::registry::mirror::{LocalUpstreamSettings, Mirror, OpenMirror};
+use crate::registry::twins::TwinProjects;
+use crate::registry::{OpenRegistry, Registry, RegistryRules};
 use crate::telemetry;
-use crate::workers::Scope;
-use crate::world::{Corrected, NoSync, RealClock, RealDisk, RealEntropy, RealNetwork};
-use cli::Host;
-use cli::welcome::{self, Address, AdminPassword};
+use crate::workers::TaskScope;
+use crate::world::{CorrectedClock, NoSync, RealClock, RealDisk, RealEntropy, RealNetwork};
+use cli::CommandHost;
+use cli::welcome::{self, AdminPassword, WelcomeAddress};
 use storage::Health;
 use storage::audit::{Audit, AuditError, AuditLog, AuditParts};
 use storage::blobs::files::FileBlobs;
-use storage::identity::{self, IdentityError, Papers};
+use storage::identity::{self, IdentityError, IdentityFiles};
 use storage::layout::{LOCK, METADATA};
 use storage::meta::redb::{OpenRedb, RedbMeta, newest_good};
 use storage::meta::{MetaError, MetaStore};
@@ -61,7 +61,7 @@ use storage::note::Note;
 use storage::rebuild::Rebuild;
 use storage::room::{Room, RoomLimits};
 use storage::snapshots::Snapshots;
-use storage::store::{Engines, Leases, Spared, Store, StoreError};
+use storage::store::{Engines, Leases, SparedBlobs, Store, StoreError};
 use storage::uploads::{OpenUploads, UploadLimits, Uploads};
 
 use workers::{Drain, drain_audit, note_pulls};
@@ -148,7 +148,7 @@ pub enum ServeError {
     Listen(#[from] http::BindError),
     /// A file that `[http.acme]` names.
     #[error(transparent)]
-    Acme(#[from] acme::SettingsError),
+    Acme(#[from] acme::AcmeSettingsError),
     /// The runtime, or its signals.
     #[error("the process can't be set up: {0}")]
     Process(io::Error),
@@ -162,9 +162,9 @@ pub enum ServeError {
 
 /// What the commands need of the program, in this world.
 #[must_use]
-pub fn host(world: World) -> Host {
+pub fn host(world: World) -> CommandHost {
     let (for_serve, for_rebuild, for_join) = (world.clone(), world.clone(), world.clone());
-    Host {
+    CommandHost {
         clock: world.clock,
         file_system: world.fs,
         serve: Arc::new(move |config| serve(&config, &for_serve).map_err(|e| e.to_string())),
@@ -221,15 +221,16 @@ async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Re
         taken = take_up_invitation(config, world) => taken?,
         () = signals.next() => return Ok(()),
     }
-    let acme = config.http.acme.as_ref().map(|table| acme::Settings::read(table, &*world.fs)).transpose()?;
+    let acme = config.http.acme.as_ref().map(|table| acme::AcmeSettings::read(table, &*world.fs)).transpose()?;
     let certificates = Arc::new(ports::Awaited::default());
     let server = ports::take(config, &world.clock, &certificates).await?;
     let node = Node::open(config, world, untold).await?;
-    let open =
-        |settings| Acme::open(settings, papers(config, world), Arc::clone(&node.world.clock), node.workers.clone());
+    let open = |settings| {
+        AcmeClient::open(settings, papers(config, world), Arc::clone(&node.world.clock), node.workers.clone())
+    };
     let acme = acme.map(open).transpose()?;
     match &acme {
-        Some(acme) => certificates.are(Arc::<Acme>::clone(acme)),
+        Some(acme) => certificates.are(Arc::<AcmeClient>::clone(acme)),
         None => certificates.are(Arc::<Certificates>::clone(node.site.certificates())),
     }
     if let Some(source) = server.certificate() {
@@ -263,7 +264,7 @@ async fn live(config: &Config, world: &World, untold: &mut Option<String>) -> Re
     }
 }
 
-fn addresses(bound: &Bound) -> Vec<String> {
+fn addresses(bound: &BoundAddresses) -> Vec<String> {
     let scheme = if bound.tls { "https" } else { "http" };
     let telemetry = bound.telemetry.map(|address| format!("http://{address}"));
     std::iter::once(format!("{scheme}://{}", bound.main)).chain(telemetry).collect()
@@ -296,16 +297,16 @@ struct Node {
     site: Arc<Site>,
     fetch: Fetch,
     migration: Option<Arc<Migration>>,
-    twins: Arc<Twins>,
+    twins: Arc<TwinProjects>,
     secret: NodeSecret,
     /// The world it was opened in, with the time put right.
     world: World,
     /// Requests and what they start.
-    requests: Scope,
+    requests: TaskScope,
     /// What runs now and then.
-    workers: Scope,
+    workers: TaskScope,
     /// The writer of the metadata.
-    engines: Scope,
+    engines: TaskScope,
     password: AdminPassword,
     first_start: bool,
     _lock: Arc<dyn File>,
@@ -314,9 +315,9 @@ struct Node {
 impl Node {
     /// A password that is made is in `made` from then on, whatever fails after it.
     async fn open(config: &Config, world: &World, made: &mut Option<String>) -> Result<Self, ServeError> {
-        let requests = Scope::new();
-        let time = Arc::new(Corrected::new(Arc::clone(&world.clock)));
-        let world = &World { clock: Arc::<Corrected>::clone(&time), ..world.clone() };
+        let requests = TaskScope::new();
+        let time = Arc::new(CorrectedClock::new(Arc::clone(&world.clock)));
+        let world = &World { clock: Arc::<CorrectedClock>::clone(&time), ..world.clone() };
         let first_start = world.fs.file_len(&config.storage.data.join(METADATA)).ok().flatten().is_none();
         let data = &config.storage.data;
         home::make(&*world.fs, data)?;
@@ -330,7 +331,7 @@ impl Node {
         }
         let (authenticator, password) = open_auth(config, world, (&store, &directory), &requests).await?;
         *made = password.as_ref().map(|password| password.reveal().to_owned());
-        let records = Records::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&world.clock)).await?;
+        let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&world.clock)).await?;
         let site = Site::new(OpenSite {
             certificates: open_certificates(config, world, &store)?,
             store: Arc::clone(&store),
@@ -389,14 +390,14 @@ impl Node {
                 scope: requests.clone(),
             })
         });
-        let twins = Twins::new(
+        let twins = TwinProjects::new(
             Arc::clone(&store),
             Arc::clone(&directory),
             Arc::clone(&site),
             secret.clone(),
             Arc::clone(&world.clock),
         );
-        let rules = Rules { create: config.projects.create, page: config.limits.page as usize };
+        let rules = RegistryRules { create: config.projects.create, page: config.limits.page as usize };
         let registry = Registry::new(OpenRegistry {
             store: Arc::clone(&store),
             directory: Arc::clone(&directory),
@@ -412,10 +413,10 @@ impl Node {
             twins: Arc::clone(&twins),
         });
         registry.obey_configuration();
-        let workers = Scope::new();
+        let workers = TaskScope::new();
         let scopes = [requests.clone(), workers.clone(), engines.clone()];
         let metrics = numbers::watched(&upkeep, &fetch, registry.mirror(), scopes);
-        let app = AppState::new(Parts {
+        let app = AppState::new(HttpParts {
             registry: registry.clone(),
             gate: Gate::new(directory),
             authenticator: Arc::new(authenticator),
@@ -424,7 +425,7 @@ impl Node {
             metrics,
             clock: Arc::clone(&world.clock),
             entropy: Arc::clone(&world.entropy),
-            settings: http::Settings::new(&config.http, &config.limits),
+            settings: http::HttpSettings::new(&config.http, &config.limits),
         });
         registry.open_jobs(config, Arc::clone(app.metrics())).await?;
         let password = password.map_or(AdminPassword::Given, |made| AdminPassword::Made(made.reveal().into()));
@@ -465,8 +466,8 @@ impl Node {
 
     /// Writes the address where programs find it, and says it where people do.
     /// A full disk is no reason not to start: pulls still work, and deletes make room.
-    fn announce(&self, config: &Config, world: &World, bound: &Bound) {
-        let address = Address::of(config, bound.main, &host_name());
+    fn announce(&self, config: &Config, world: &World, bound: &BoundAddresses) {
+        let address = WelcomeAddress::of(config, bound.main, &host_name());
         self.store.make_room();
         let main = format!("{}://{}", if bound.tls { "https" } else { "http" }, bound.main);
         let mirror = bound.mirror.map(|mirror| format!("http://{mirror}"));
@@ -493,7 +494,7 @@ impl Node {
         let accounts = Arc::new(Accounts::new(site, directory, Arc::clone(&self.world.clock)));
         let following = Arc::clone(&accounts);
         self.until_stopped("log-ins of other sites", async move { following.follow().await });
-        let administration = Arc::new(http::forwarded::Forwarded(Arc::clone(&self.app)));
+        let administration = Arc::new(http::forwarded::ForwardedApi(Arc::clone(&self.app)));
         let home = Arc::new(self.registry.clone());
         let exchanges = Arc::new(Exchanges { accounts, administration, home });
         self.site.does(&exchanges);
@@ -509,7 +510,7 @@ impl Node {
         note_pulls(self.registry.clone()).await;
         self.registry.mirror().look_after(true).await;
         self.audit.end_counting();
-        drain_audit(Scope::new(), Arc::clone(&self.audit), Drain::IfAnyWaits).await;
+        drain_audit(TaskScope::new(), Arc::clone(&self.audit), Drain::IfAnyWaits).await;
         left += self.engines.stop(WORKERS_END).await;
         tracing::info!(left, "stopped");
         if left == 0 { Ok(()) } else { Err(ServeError::Aborted) }
@@ -517,9 +518,9 @@ impl Node {
 }
 
 /// Who this node is, where that is kept.
-fn papers(config: &Config, world: &World) -> Papers {
+fn papers(config: &Config, world: &World) -> IdentityFiles {
     let (fs, entropy) = (Arc::clone(&world.fs), Arc::clone(&world.entropy));
-    Papers { fs, data: config.storage.data.clone(), entropy }
+    IdentityFiles { fs, data: config.storage.data.clone(), entropy }
 }
 
 /// What clients are shown, when the mesh's own CA vouches for this site.
@@ -536,11 +537,11 @@ async fn open_auth(
     config: &Config,
     world: &World,
     (store, directory): (&Arc<Store>, &Arc<Directory>),
-    tasks: &Scope,
-) -> Result<(Authenticator, Option<Secret>), ServeError> {
+    tasks: &TaskScope,
+) -> Result<(Authenticator, Option<ClientSecret>), ServeError> {
     // A Kubernetes Secret made from a file ends with a line break.
     let set = std::env::var(PASSWORD_VARIABLE).ok().map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
-    let set = set.filter(|text| !text.is_empty()).map(Secret::new);
+    let set = set.filter(|text| !text.is_empty()).map(ClientSecret::new);
     let parts = OpenAuth {
         store: Arc::clone(store),
         directory: Arc::clone(directory),
@@ -561,13 +562,13 @@ async fn open_mirror(
     config: &Config,
     world: &World,
     (store, directory, fetch): (&Arc<Store>, &Arc<Directory>, &Fetch),
-    scope: &Scope,
+    scope: &TaskScope,
 ) -> Result<Mirror, ServeError> {
     let invalid = |error: String| ServeError::Process(io::Error::new(io::ErrorKind::InvalidInput, error));
     let through = config.proxy.through.as_ref().map(|text| {
         let origin = text.parse().map_err(|error| invalid(format!("proxy.through: {error}")))?;
         let except = config.proxy.direct.iter().flat_map(|list| list.split(',')).map(|one| one.trim().to_owned());
-        Ok::<_, ServeError>(Through { origin, login: None, except: except.collect() })
+        Ok::<_, ServeError>(OutboundProxy { origin, login: None, except: except.collect() })
     });
     let parts = OpenMirror {
         store: Arc::clone(store),
@@ -578,7 +579,7 @@ async fn open_mirror(
         fs: Arc::clone(&world.fs),
         network: Arc::new(RealNetwork),
         scope: scope.clone(),
-        own: Own { credentials: config.proxy.credentials.clone(), through: through.transpose()? },
+        own: LocalUpstreamSettings { credentials: config.proxy.credentials.clone(), through: through.transpose()? },
         most: Some(config.proxy.cache.0).filter(|most| *most > 0),
         note: Note::at(Arc::clone(&world.fs), &config.storage.data, "caches"),
     };

@@ -1,24 +1,24 @@
 //! Draws of the machines: from a seed that is given to them, so that nothing here asks for randomness.
 //!
-//! A machine owns its [`Draw`]. With a secret seed nobody outside can foresee what it draws: which peers it tries, and
-//! when, is not for others to choose.
+//! A machine owns its [`SeededRandom`]. With a secret seed nobody outside can foresee what it draws: which peers it
+//! tries, and when, is not for others to choose.
 
 use std::time::Duration;
 
 /// A sequence of numbers decided by a seed (BLAKE3 in counter mode).
 #[derive(Clone)]
-pub struct Draw {
+pub struct SeededRandom {
     seed: [u8; 32],
     drawn: u64,
 }
 
-impl std::fmt::Debug for Draw {
+impl std::fmt::Debug for SeededRandom {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Draw").finish_non_exhaustive()
+        f.debug_struct("SeededRandom").finish_non_exhaustive()
     }
 }
 
-impl Draw {
+impl SeededRandom {
     /// The sequence of a seed, which must be random and used for nothing else.
     #[must_use]
     pub const fn new(seed: [u8; 32]) -> Self {
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn a_seed_decides_and_another_decides_otherwise() {
         let draws = |seed| {
-            let mut draw = Draw::new([seed; 32]);
+            let mut draw = SeededRandom::new([seed; 32]);
             (0..50).map(|_| draw.below(1000)).collect::<Vec<_>>()
         };
         assert_eq!(draws(1), draws(1));
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn what_is_drawn_lies_within_its_bounds_and_reaches_them() {
-        let mut draw = Draw::new([7; 32]);
+        let mut draw = SeededRandom::new([7; 32]);
         let mut seen = [0; 5];
         (0..1000).for_each(|_| seen[draw.below(5)] += 1);
         assert!(seen.iter().all(|count| *count > 100), "{seen:?}");

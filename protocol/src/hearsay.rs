@@ -10,7 +10,7 @@ pub const QUORUM: usize = 3;
 
 /// What a site says the time is, by a clock of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Said {
+pub struct TimeClaim {
     /// The time, as of the moment at which all are compared.
     pub moment: Timestamp,
     /// Whether it is an authority, whose word can end a site anyway.
@@ -19,7 +19,7 @@ pub struct Said {
 
 /// The time that can be believed; `None` when too few answer.
 #[must_use]
-pub fn agreed(said: &[Said]) -> Option<Timestamp> {
+pub fn agreed(said: &[TimeClaim]) -> Option<Timestamp> {
     let by_authorities = said.iter().filter(|one| one.authority).map(|one| one.moment).min();
     let mut moments: Vec<Timestamp> = said.iter().map(|one| one.moment).collect();
     moments.sort_unstable();
@@ -40,8 +40,8 @@ mod tests {
 
     const NOW: u64 = 1_000_000;
 
-    fn said(moment: u64, authority: bool) -> Said {
-        Said { moment: Timestamp(moment), authority }
+    fn said(moment: u64, authority: bool) -> TimeClaim {
+        TimeClaim { moment: Timestamp(moment), authority }
     }
 
     #[test]
@@ -67,7 +67,7 @@ mod tests {
             liars in prop::collection::vec((any::<u64>(), any::<bool>()), 0..8),
         ) {
             let liars = &liars[..liars.len().min(honest.len() - 1)];
-            let all: Vec<Said> = honest.iter().chain(liars).map(|(moment, authority)| said(*moment, *authority)).collect();
+            let all: Vec<TimeClaim> = honest.iter().chain(liars).map(|(moment, authority)| said(*moment, *authority)).collect();
             if let Some(moment) = agreed(&all).filter(|_| all.len() >= QUORUM) {
                 prop_assert!(moment < Timestamp(NOW + 100));
             }
@@ -77,7 +77,7 @@ mod tests {
         #[test]
         fn one_honest_authority_holds_everybody_back(liars in prop::collection::vec((any::<u64>(), any::<bool>()), 0..8)) {
             let liars = liars.iter().map(|(moment, authority)| said(*moment, *authority));
-            let all: Vec<Said> = std::iter::once(said(NOW, true)).chain(liars).collect();
+            let all: Vec<TimeClaim> = std::iter::once(said(NOW, true)).chain(liars).collect();
             prop_assert!(agreed(&all).is_some_and(|moment| moment <= Timestamp(NOW)));
         }
     }

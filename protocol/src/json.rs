@@ -11,7 +11,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess
 
 /// Bounds on a JSON document.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct JsonLimits {
     /// Deepest nesting of objects and arrays.
     pub depth: usize,
     /// Most values, keys included, in the whole document.
@@ -23,7 +23,7 @@ pub struct Limits {
 /// Readers written in Go, which most clients are, take `Layers` for `layers` and let the later of the two win. So a
 /// name that equals a known one in all but case would be one document to us and another to them.
 #[derive(Clone, Copy, Debug)]
-pub struct Names {
+pub struct JsonMemberNames {
     /// The names, as they must be spelt.
     pub known: &'static [&'static str],
     /// Those among them whose values have members of these names in turn. Other values hold keys of their own (the
@@ -31,7 +31,7 @@ pub struct Names {
     pub inside: &'static [&'static str],
 }
 
-impl Names {
+impl JsonMemberNames {
     const NONE: Self = Self { known: &[], inside: &[] };
 
     fn misspell(self, key: &str) -> bool {
@@ -61,15 +61,15 @@ pub struct JsonError(String);
 ///
 /// # Errors
 /// [`JsonError`] with the reason and, from the parser, line and column.
-pub fn check(bytes: &[u8], limits: Limits) -> Result<(), JsonError> {
-    check_names(bytes, limits, Names::NONE)
+pub fn check(bytes: &[u8], limits: JsonLimits) -> Result<(), JsonError> {
+    check_names(bytes, limits, JsonMemberNames::NONE)
 }
 
 /// As [`check`], and that the members of `names` are spelt as they stand there.
 ///
 /// # Errors
 /// As [`check`].
-pub fn check_names(bytes: &[u8], limits: Limits, names: Names) -> Result<(), JsonError> {
+pub fn check_names(bytes: &[u8], limits: JsonLimits, names: JsonMemberNames) -> Result<(), JsonError> {
     let mut left = limits.values;
     let mut parser = serde_json::Deserializer::from_slice(bytes);
     Walk { depth: limits.depth, left: &mut left, names }
@@ -81,7 +81,7 @@ pub fn check_names(bytes: &[u8], limits: Limits, names: Names) -> Result<(), Jso
 struct Walk<'a> {
     depth: usize,
     left: &'a mut usize,
-    names: Names,
+    names: JsonMemberNames,
 }
 
 impl Walk<'_> {
@@ -167,7 +167,7 @@ impl<'de> Deserialize<'de> for Key {
 mod tests {
     use super::*;
 
-    const LIMITS: Limits = Limits { depth: 4, values: 20 };
+    const LIMITS: JsonLimits = JsonLimits { depth: 4, values: 20 };
 
     #[test]
     fn plain_documents_pass() {
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_known_name_in_another_case_is_refused_where_names_are_known() {
-        const NAMES: Names = Names { known: &["layers", "links", "config"], inside: &["layers"] };
+        const NAMES: JsonMemberNames = JsonMemberNames { known: &["layers", "links", "config"], inside: &["layers"] };
         for bad in [r#"{"Layers":1}"#, r#"{"layer\u017f":1}"#, r#"{"lin\u212as":1}"#, r#"{"layers":[{"CONFIG":1}]}"#] {
             assert!(check_names(bad.as_bytes(), LIMITS, NAMES).unwrap_err().to_string().contains("case"), "{bad}");
             assert!(check(bad.as_bytes(), LIMITS).is_ok(), "{bad}");

@@ -25,10 +25,10 @@ pub const MAX_BYTES: usize = 4 * 1024 * 1024;
 /// Most descriptors one manifest may hold.
 pub const MAX_DESCRIPTORS: usize = 20_000;
 
-const JSON_LIMITS: json::Limits = json::Limits { depth: 32, values: 400_000 };
+const JSON_LIMITS: json::JsonLimits = json::JsonLimits { depth: 32, values: 400_000 };
 
 /// What readers look for in a manifest and in its descriptors.
-const NAMES: json::Names = json::Names {
+const NAMES: json::JsonMemberNames = json::JsonMemberNames {
     known: &[
         "schemaVersion",
         "mediaType",
@@ -93,7 +93,7 @@ impl ManifestKind {
 
 /// Why a body is no manifest this registry stores.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ManifestError {
+pub enum ManifestParseError {
     /// Larger than [`MAX_BYTES`].
     #[error("a manifest may have at most {MAX_BYTES} bytes, this one has {found}")]
     TooLarge {
@@ -134,8 +134,8 @@ pub enum ManifestError {
     },
 }
 
-fn shape(error: impl ToString) -> ManifestError {
-    ManifestError::Shape(error.to_string())
+fn shape(error: impl ToString) -> ManifestParseError {
+    ManifestParseError::Shape(error.to_string())
 }
 
 /// What a body says it is, and which members it has; in the order of `lenient::MANIFEST`.
@@ -189,12 +189,12 @@ impl Manifest {
     /// Reads `body`, sent with `content_type`.
     ///
     /// # Errors
-    /// [`ManifestError`]: each variant says what is wrong with the body in words for its sender.
-    pub fn parse(body: &[u8], content_type: Option<&MediaType>) -> Result<Self, ManifestError> {
+    /// [`ManifestParseError`]: each variant says what is wrong with the body in words for its sender.
+    pub fn parse(body: &[u8], content_type: Option<&MediaType>) -> Result<Self, ManifestParseError> {
         if body.len() > MAX_BYTES {
-            return Err(ManifestError::TooLarge { found: body.len() });
+            return Err(ManifestParseError::TooLarge { found: body.len() });
         }
-        json::check_names(body, JSON_LIMITS, NAMES).map_err(ManifestError::Json)?;
+        json::check_names(body, JSON_LIMITS, NAMES).map_err(ManifestParseError::Json)?;
         let outline: Outline = serde_json::from_slice(body).map_err(shape)?;
         let kind = Self::kind_of(&outline, content_type)?;
         Self::check_shape(&outline, kind)?;
@@ -203,12 +203,12 @@ impl Manifest {
             Children::Absent | Children::Null => outline.layers.map_or(0, |layers| layers.len()),
         };
         if found > MAX_DESCRIPTORS {
-            return Err(ManifestError::TooManyDescriptors { found });
+            return Err(ManifestParseError::TooManyDescriptors { found });
         }
         Self::read(body, kind, outline.artifact_type)
     }
 
-    fn read(body: &[u8], kind: ManifestKind, artifact_type: Option<MediaType>) -> Result<Self, ManifestError> {
+    fn read(body: &[u8], kind: ManifestKind, artifact_type: Option<MediaType>) -> Result<Self, ManifestParseError> {
         let (index, image): (ImageIndex, ImageManifest);
         let (config, listed, subject, annotations) = if kind.is_index() {
             index = lenient::read(body).map_err(shape)?;
@@ -217,7 +217,7 @@ impl Manifest {
             image = lenient::read(body).map_err(shape)?;
             (Some(image.config()), image.layers(), image.subject(), image.annotations())
         };
-        let narrow = |named: &oci::Descriptor| Descriptor::narrow(named).map_err(ManifestError::Shape);
+        let narrow = |named: &oci::Descriptor| Descriptor::narrow(named).map_err(ManifestParseError::Shape);
         let listed: Vec<Descriptor> = listed.iter().map(narrow).collect::<Result<_, _>>()?;
         // BuildKit keeps its cache as an index of layers, and of a config of its own type.
         let is_child =
@@ -234,7 +234,7 @@ impl Manifest {
         })
     }
 
-    fn kind_of(outline: &Outline, content_type: Option<&MediaType>) -> Result<ManifestKind, ManifestError> {
+    fn kind_of(outline: &Outline, content_type: Option<&MediaType>) -> Result<ManifestKind, ManifestParseError> {
         let schema1 =
             |m: &MediaType| [media_type::DOCKER_SCHEMA1, media_type::DOCKER_SCHEMA1_SIGNED].contains(&m.as_str());
         if content_type.is_some_and(schema1)
@@ -242,42 +242,42 @@ impl Manifest {
             || outline.fs_layers.is_some()
             || outline.signatures.is_some()
         {
-            return Err(ManifestError::Schema1);
+            return Err(ManifestParseError::Schema1);
         }
         // `application/json` is what clients send that do not know better; the body then decides.
         let header = content_type.filter(|m| !matches!(m.as_str(), "application/json" | "application/octet-stream"));
         let named = match (header, &outline.media_type) {
             (Some(header), Some(body)) if header != body => {
-                return Err(ManifestError::TypeMismatch { header: header.clone(), body: body.clone() });
+                return Err(ManifestParseError::TypeMismatch { header: header.clone(), body: body.clone() });
             }
             (Some(one), _) => one,
             (None, Some(one)) => one,
-            (None, None) => return Err(ManifestError::NoType),
+            (None, None) => return Err(ManifestParseError::NoType),
         };
-        ManifestKind::from_media_type(named.as_str()).ok_or_else(|| ManifestError::UnknownType(named.clone()))
+        ManifestKind::from_media_type(named.as_str()).ok_or_else(|| ManifestParseError::UnknownType(named.clone()))
     }
 
-    fn check_shape(outline: &Outline, kind: ManifestKind) -> Result<(), ManifestError> {
+    fn check_shape(outline: &Outline, kind: ManifestKind) -> Result<(), ManifestParseError> {
         if outline.schema_version != Some(2) {
-            return Err(ManifestError::Shape("schemaVersion must be 2".into()));
+            return Err(ManifestParseError::Shape("schemaVersion must be 2".into()));
         }
         let is_of_image = outline.config.is_some() || outline.layers.is_some();
         if is_of_image && matches!(outline.manifests, Children::Listed(_)) {
-            return Err(ManifestError::Ambiguous);
+            return Err(ManifestParseError::Ambiguous);
         }
         // A config is what tells the two apart: only an image has one, and no index does. So lists that are not there, or are
         // null, can be empty ones without a second reading.
         if kind.is_index() {
             if is_of_image || matches!(outline.manifests, Children::Absent) {
-                return Err(ManifestError::Shape(
+                return Err(ManifestParseError::Shape(
                     "an index must have a manifests field, and neither config nor layers".into(),
                 ));
             }
         } else if outline.config.is_none() {
-            return Err(ManifestError::Shape("an image manifest must have a config field".into()));
+            return Err(ManifestParseError::Shape("an image manifest must have a config field".into()));
         }
         if matches!(kind, ManifestKind::DockerImage | ManifestKind::DockerList) && outline.media_type.is_none() {
-            return Err(ManifestError::Shape("a Docker schema 2 manifest must have a mediaType".into()));
+            return Err(ManifestParseError::Shape("a Docker schema 2 manifest must have a mediaType".into()));
         }
         Ok(())
     }
@@ -365,12 +365,12 @@ mod tests {
     fn a_body_with_two_readings_is_refused() {
         let both = image(r#","manifests":[]"#);
         for content_type in [media_type::OCI_MANIFEST, media_type::OCI_INDEX] {
-            assert_eq!(Manifest::parse(both.as_bytes(), Some(&oci(content_type))), Err(ManifestError::Ambiguous));
+            assert_eq!(Manifest::parse(both.as_bytes(), Some(&oci(content_type))), Err(ManifestParseError::Ambiguous));
         }
         let twice = image(r#","layers":[]"#);
         assert!(matches!(
             Manifest::parse(twice.as_bytes(), Some(&oci(media_type::OCI_MANIFEST))),
-            Err(ManifestError::Json(_))
+            Err(ManifestParseError::Json(_))
         ));
     }
 
@@ -405,10 +405,10 @@ mod tests {
         let oci_image = oci(media_type::OCI_MANIFEST);
         for extra in [r#","Layers":[]"#, r#","Manifests":[]"#, r#","manifest\u017f":[]"#, r#","FSLayers":[]"#] {
             let refused = Manifest::parse(image(extra).as_bytes(), Some(&oci_image));
-            assert!(matches!(refused, Err(ManifestError::Json(_))), "{extra}: {refused:?}");
+            assert!(matches!(refused, Err(ManifestParseError::Json(_))), "{extra}: {refused:?}");
         }
         let config = image("").replace(r#""size":0"#, &format!(r#""size":0,"Digest":"{DIGEST}""#));
-        assert!(matches!(Manifest::parse(config.as_bytes(), Some(&oci_image)), Err(ManifestError::Json(_))));
+        assert!(matches!(Manifest::parse(config.as_bytes(), Some(&oci_image)), Err(ManifestParseError::Json(_))));
         // Annotations have names of their own.
         let annotated = image(r#","annotations":{"Digest":"a","digest":"b"},"x-own":{"Size":1}"#);
         assert!(Manifest::parse(annotated.as_bytes(), Some(&oci_image)).is_ok());
@@ -419,20 +419,23 @@ mod tests {
         let says_index = image(&format!(r#","mediaType":"{}""#, media_type::OCI_INDEX));
         assert!(matches!(
             Manifest::parse(says_index.as_bytes(), Some(&oci(media_type::OCI_MANIFEST))),
-            Err(ManifestError::TypeMismatch { .. })
+            Err(ManifestParseError::TypeMismatch { .. })
         ));
-        assert_eq!(Manifest::parse(image("").as_bytes(), None), Err(ManifestError::NoType));
+        assert_eq!(Manifest::parse(image("").as_bytes(), None), Err(ManifestParseError::NoType));
         assert!(matches!(
             Manifest::parse(image("").as_bytes(), Some(&oci("application/vnd.cncf.helm.config.v1+json"))),
-            Err(ManifestError::UnknownType(_))
+            Err(ManifestParseError::UnknownType(_))
         ));
     }
 
     #[test]
     fn schema_1_is_refused_by_name() {
         let body = br#"{"schemaVersion":1,"name":"a","fsLayers":[]}"#;
-        assert_eq!(Manifest::parse(body, Some(&oci(media_type::DOCKER_SCHEMA1_SIGNED))), Err(ManifestError::Schema1));
-        assert_eq!(Manifest::parse(body, None), Err(ManifestError::Schema1));
+        assert_eq!(
+            Manifest::parse(body, Some(&oci(media_type::DOCKER_SCHEMA1_SIGNED))),
+            Err(ManifestParseError::Schema1)
+        );
+        assert_eq!(Manifest::parse(body, None), Err(ManifestParseError::Schema1));
     }
 
     #[test]

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use crate::identity::NodeKey;
-use crate::record::{Held, ScopeId};
+use crate::record::{ScopeId, StoredRecord};
 
 /// Where a site stands, by the labels and rights of its grant: an authority signed them, so a site can't choose its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct SitePlacement {
     /// Its region; sites without the label share the region with no name.
     pub region: Arc<str>,
     /// The uplink it shares with others of its LAN, if it has the label.
@@ -35,7 +35,7 @@ pub trait Roster {
     fn me(&self) -> NodeKey;
 
     /// Where a site stands; `None` for one that would be refused: no grant, lapsed, revoked.
-    fn place(&self, site: &NodeKey) -> Option<Place>;
+    fn place(&self, site: &NodeKey) -> Option<SitePlacement>;
 
     /// How many sites would be let in, this one among them.
     fn count(&self) -> usize;
@@ -57,7 +57,7 @@ pub trait Roster {
 
     /// Whether this site takes a record that it is given; `None`: that can't be said before the record is here by which the
     /// scope has its name.
-    fn takes(&self, held: &Held) -> Option<bool> {
+    fn takes(&self, held: &StoredRecord) -> Option<bool> {
         Some(self.may_hold(&self.me(), &held.record.scope()))
     }
 }

@@ -5,16 +5,16 @@ use serde::{Deserialize, Serialize};
 use crate::canonical;
 use crate::identity::{self, NodeKey, NodeSecret, Signature};
 
-/// A statement and the signature over it. Until [`Signed::is_by`] has said yes it is anyone's.
+/// A statement and the signature over it. Until [`SignedStatement::is_by`] has said yes it is anyone's.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Signed<T> {
+pub struct SignedStatement<T> {
     /// What is said.
     pub said: T,
     // In halves: serde knows arrays up to 32.
     signature: [[u8; 32]; 2],
 }
 
-impl<T: Serialize> Signed<T> {
+impl<T: Serialize> SignedStatement<T> {
     /// Signs. The context says what kind of statement it is, so that none passes for another.
     #[must_use]
     pub fn new(said: T, context: &'static str, secret: &NodeSecret) -> Self {
@@ -48,12 +48,12 @@ mod tests {
     #[test]
     fn a_statement_holds_for_its_words_its_context_and_its_author_only() {
         let [secret, other] = [1, 2].map(|n| NodeSecret::from_seed([n; 32]));
-        let signed = Signed::new(7_u64, "a", &secret);
+        let signed = SignedStatement::new(7_u64, "a", &secret);
         assert!(signed.is_by(&secret.key(), "a"));
         assert!(!signed.is_by(&secret.key(), "b"));
         assert!(!signed.is_by(&other.key(), "a"));
-        assert!(!Signed { said: 8, ..signed.clone() }.is_by(&secret.key(), "a"));
-        let read: Signed<u64> = canonical::decode(&canonical::encode(&signed)).unwrap();
+        assert!(!SignedStatement { said: 8, ..signed.clone() }.is_by(&secret.key(), "a"));
+        let read: SignedStatement<u64> = canonical::decode(&canonical::encode(&signed)).unwrap();
         assert_eq!(read, signed);
     }
 }

@@ -1,9 +1,9 @@
 //! Slices: any whole groups of a blob, with what proves each of them against the content root.
 //!
 //! A slice is what [`bao`](https://github.com/n0-computer/bao-tree) calls an encoding of a range at block size 2^6 chunks:
-//! of the tree's nodes that lead to a group of the range, in pre-order, and of each group its bytes. [`Steps`] says what
-//! comes when, for who sends; it looks at no byte. [`Slice`] takes it in for who receives, a group at a time, and lets
-//! none through that the root does not vouch for. Both are pure and bounded by the depth of the tree.
+//! of the tree's nodes that lead to a group of the range, in pre-order, and of each group its bytes. [`SliceSteps`]
+//! says what comes when, for who sends; it looks at no byte. [`SliceVerifier`] takes it in for who receives, a group at
+//! a time, and lets none through that the root does not vouch for. Both are pure and bounded by the depth of the tree.
 
 use std::ops::Range;
 
@@ -58,7 +58,7 @@ fn group_len(size: u64, group: u64) -> usize {
 
 /// What comes next in a slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum SliceStep {
     /// The node at this place of the outboard, [`NODE`] bytes.
     Node(u64),
     /// The group at this place of the blob.
@@ -67,13 +67,13 @@ pub enum Step {
 
 /// What makes up the slice of a range, in order.
 #[derive(Clone, Debug)]
-pub struct Steps {
+pub struct SliceSteps {
     size: u64,
     range: Range<u64>,
     stack: Vec<Span>,
 }
 
-impl Steps {
+impl SliceSteps {
     /// The slice of these bytes, widened to whole groups and cut at the end of the blob.
     #[must_use]
     pub fn new(size: u64, bytes: &Range<u64>) -> Self {
@@ -83,18 +83,18 @@ impl Steps {
     }
 }
 
-impl Iterator for Steps {
-    type Item = Step;
+impl Iterator for SliceSteps {
+    type Item = SliceStep;
 
-    fn next(&mut self) -> Option<Step> {
+    fn next(&mut self) -> Option<SliceStep> {
         let span = self.stack.pop()?;
         if span.groups == 1 {
-            return Some(Step::Group(span.start * GROUP as u64, group_len(self.size, span.start)));
+            return Some(SliceStep::Group(span.start * GROUP as u64, group_len(self.size, span.start)));
         }
         let (left, right) = span.halves();
         let range = &self.range;
         self.stack.extend([right, left].into_iter().filter(|half| half.overlaps(range)));
-        Some(Step::Node(span.node()))
+        Some(SliceStep::Node(span.node()))
     }
 }
 
@@ -119,7 +119,7 @@ pub enum BadPiece {
 
 /// A slice on its way in.
 #[derive(Clone, Debug)]
-pub struct Slice {
+pub struct SliceVerifier {
     size: u64,
     range: Range<u64>,
     /// What is to come, the next on top, with the value that proves it; `None`: it is the root's.
@@ -127,7 +127,7 @@ pub struct Slice {
     root: ContentRoot,
 }
 
-impl Slice {
+impl SliceVerifier {
     /// The slice of these bytes, widened to whole groups and cut at the end of a blob of `size` bytes under `root`;
     /// `None` when there can be no such blob: no bytes have another root than this.
     #[must_use]
@@ -235,10 +235,10 @@ mod tests {
     /// The pieces of a slice, each ending with its group.
     fn pieces(bytes: &[u8], outboard: &[u8], range: &Range<u64>) -> Vec<Vec<u8>> {
         let (mut pieces, mut piece) = (Vec::new(), Vec::new());
-        for step in Steps::new(bytes.len() as u64, range) {
+        for step in SliceSteps::new(bytes.len() as u64, range) {
             match step {
-                Step::Node(at) => piece.extend_from_slice(&outboard[at as usize..at as usize + NODE]),
-                Step::Group(at, len) => {
+                SliceStep::Node(at) => piece.extend_from_slice(&outboard[at as usize..at as usize + NODE]),
+                SliceStep::Group(at, len) => {
                     piece.extend_from_slice(&bytes[at as usize..at as usize + len]);
                     pieces.push(std::mem::take(&mut piece));
                 }
@@ -247,7 +247,7 @@ mod tests {
         pieces
     }
 
-    fn taken(slice: &mut Slice, pieces: &[Vec<u8>]) -> Result<Vec<u8>, BadPiece> {
+    fn taken(slice: &mut SliceVerifier, pieces: &[Vec<u8>]) -> Result<Vec<u8>, BadPiece> {
         let mut out = Vec::new();
         for piece in pieces {
             let (_, begin) = slice.take(piece)?;
@@ -279,16 +279,16 @@ mod tests {
 
     #[test]
     fn an_empty_blob_has_no_pieces_and_one_root() {
-        assert_eq!(Slice::new(root_of(b""), 0, &(0..G)).unwrap().due(), None);
-        assert!(Slice::new(root_of(b"x"), 0, &(0..G)).is_none());
-        assert_eq!(Steps::new(0, &(0..G)).count(), 0);
+        assert_eq!(SliceVerifier::new(root_of(b""), 0, &(0..G)).unwrap().due(), None);
+        assert!(SliceVerifier::new(root_of(b"x"), 0, &(0..G)).is_none());
+        assert_eq!(SliceSteps::new(0, &(0..G)).count(), 0);
     }
 
     #[test]
     fn what_lies_beyond_the_end_is_nothing() {
-        assert_eq!(Steps::new(10, &(G..2 * G)).count(), 0);
-        assert_eq!(Slice::new(root_of(b"x"), 1, &(G..2 * G)).unwrap().take(b"x"), Err(BadPiece::Surplus));
-        assert_eq!(Steps::new(u64::MAX, &(u64::MAX - 1..u64::MAX)).count(), 49, "the deepest tree there is");
+        assert_eq!(SliceSteps::new(10, &(G..2 * G)).count(), 0);
+        assert_eq!(SliceVerifier::new(root_of(b"x"), 1, &(G..2 * G)).unwrap().take(b"x"), Err(BadPiece::Surplus));
+        assert_eq!(SliceSteps::new(u64::MAX, &(u64::MAX - 1..u64::MAX)).count(), 49, "the deepest tree there is");
     }
 
     proptest! {
@@ -302,7 +302,7 @@ mod tests {
             prop_assert_eq!(outboard.len() as u64, outboard_len(len as u64));
             let range = from * G..(from + groups) * G;
             let mut pieces = pieces(&bytes, &outboard, &range);
-            let mut slice = Slice::new(root, len as u64, &range).unwrap();
+            let mut slice = SliceVerifier::new(root, len as u64, &range).unwrap();
             let end = len.min(range.end as usize);
             let expected = &bytes[end.min(range.start as usize)..end];
             prop_assert_eq!(taken(&mut slice.clone(), &pieces).unwrap(), expected);
@@ -316,7 +316,7 @@ mod tests {
 
         #[test]
         fn of_any_length_but_the_due_one_nothing_is_taken(len in 0usize..3 * GROUP, size in 1u64..4 * G) {
-            let mut slice = Slice::new(root_of(b"y"), size, &(0..size)).unwrap();
+            let mut slice = SliceVerifier::new(root_of(b"y"), size, &(0..size)).unwrap();
             prop_assert!(slice.take(&vec![0; len]).is_err());
         }
     }

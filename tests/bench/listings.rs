@@ -12,7 +12,7 @@ use node::storage::Health;
 use node::storage::identity;
 use node::storage::meta::Act;
 use node::storage::meta::redb::{Fill, OpenRedb, RedbMeta};
-use node::workers::Scope;
+use node::workers::TaskScope;
 use node::world::{RealDisk, RealEntropy};
 use protocol::Timestamp;
 use protocol::seam::{Entropy, FileSystem};
@@ -111,7 +111,7 @@ pub(crate) fn write(data: &std::path::Path, fill: Fill) -> io::Result<()> {
     std::fs::create_dir_all(data)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
-        let (fs, scope): (Arc<dyn FileSystem>, _) = (Arc::new(RealDisk), Scope::new());
+        let (fs, scope): (Arc<dyn FileSystem>, _) = (Arc::new(RealDisk), TaskScope::new());
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
         let author = identity::open(&*fs, data, &entropy, Timestamp(1), false).map_err(io::Error::other)?;
         let meta = RedbMeta::open(OpenRedb {

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use node::storage::Health;
 use node::storage::identity;
 use node::storage::meta::redb::{OpenRedb, RedbMeta};
-use node::storage::meta::{Act, MetaError, MetaStore, Project, PublishManifest, RecordAt};
-use node::workers::Scope;
+use node::storage::meta::{Act, MetaError, MetaStore, PublishManifest, RecordAt, StoredProject};
+use node::workers::TaskScope;
 use node::world::{RealDisk, RealEntropy};
 use protocol::seam::{Entropy, FileSystem};
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
@@ -114,7 +114,7 @@ pub(crate) fn child(mut args: impl Iterator<Item = String>) -> Option<ExitCode> 
 
 struct Engine {
     meta: RedbMeta,
-    scope: Scope,
+    scope: TaskScope,
     runtime: tokio::runtime::Runtime,
 }
 
@@ -142,7 +142,7 @@ impl Engine {
         std::fs::create_dir_all(dir)?;
         let path = dir.join("meta.redb");
         let author = identity::open(&*fs, dir, &entropy, Timestamp(1), path.exists()).map_err(failed)?;
-        let (health, scope) = (Health::new(), Scope::new());
+        let (health, scope) = (Health::new(), TaskScope::new());
         let options = OpenRedb { fs, path, cache: CACHE, sync: true, health, author, scope: scope.clone() };
         let meta = RedbMeta::open(options).map_err(failed)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -185,7 +185,7 @@ impl Engine {
         let begin = now();
         self.runtime.block_on(async {
             let name = protocol::ProjectName::library();
-            let project = Project { name, public: true, sparse: false, created: act().at };
+            let project = StoredProject { name, public: true, sparse: false, created: act().at };
             self.meta.create_project(project, act()).await.map_err(failed)?;
             let worker = async || -> io::Result<()> {
                 loop {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use node::app::{Ground, World};
 use node::config::{ByteSize, Config, Period};
-use node::workers::Scope;
+use node::workers::TaskScope;
 use protocol::seam::FileSystem;
 use simulations::disk::{CrashState, Fault, Injection, OpKind, Outcome};
 use simulations::{Rng, SimClock, SimDisk, SimEntropy};
@@ -56,13 +56,13 @@ fn config() -> Config {
 /// A process: the storage, and what stops its work.
 struct Process {
     ground: Ground,
-    scope: Scope,
+    scope: TaskScope,
     clock: SimClock,
 }
 
 impl Process {
     fn start(fs: Arc<dyn FileSystem>) -> Result<Self, String> {
-        let (scope, clock) = (Scope::new(), SimClock::new());
+        let (scope, clock) = (TaskScope::new(), SimClock::new());
         // As outside, no start draws what an earlier one drew: a root key made by the second is no node key of the first.
         let start = STARTS.with(|starts| starts.replace(starts.get() + 1));
         let entropy = Arc::new(SimEntropy::new(Rng::from_seed(SEED + start)));

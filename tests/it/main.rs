@@ -26,6 +26,7 @@ mod jobs;
 mod kill;
 mod mesh;
 mod mesh_accounts;
+mod names;
 mod net;
 mod operation;
 mod peers;

@@ -6,8 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::proxy::{AddressBlock, Credentials, Login, ManifestAnswer, RemoteName, Seams, Secret, Terms, Upstream};
-use node::workers::Scope;
+use node::proxy::{
+    AddressBlock, Login, ManifestAnswer, RemoteName, UpstreamClient, UpstreamCredentials, UpstreamSeams,
+    UpstreamSecret, UpstreamTerms,
+};
+use node::workers::TaskScope;
 use node::world::{RealClock, RealDisk, RealEntropy, RealNetwork};
 use protocol::{Digest, Reference, Tag};
 use tempfile::TempDir;
@@ -43,24 +46,25 @@ fn registry(home: &Path, logins: bool) -> (Daemon, String) {
     (daemon, base)
 }
 
-fn upstream(base: &str, login: Option<(&str, &str)>) -> Upstream {
-    let mut terms = Terms::new(base.parse().unwrap());
+fn upstream(base: &str, login: Option<(&str, &str)>) -> UpstreamClient {
+    let mut terms = UpstreamTerms::new(base.parse().unwrap());
     terms.open = AddressBlock::PRIVATE.to_vec();
     if let Some((name, secret)) = login {
-        terms.credentials = Credentials::Fixed(Login::Password { name: name.into(), secret: Secret::new(secret) });
+        terms.credentials =
+            UpstreamCredentials::Fixed(Login::Password { name: name.into(), secret: UpstreamSecret::new(secret) });
     }
-    let seams = Seams {
+    let seams = UpstreamSeams {
         clock: Arc::new(RealClock::new()),
         entropy: Arc::new(RealEntropy),
         fs: Arc::new(RealDisk),
         network: Arc::new(RealNetwork),
-        scope: Scope::new(),
+        scope: TaskScope::new(),
     };
-    Upstream::new(terms, seams).unwrap()
+    UpstreamClient::new(terms, seams).unwrap()
 }
 
 /// Pulls an image by its tag, a layer of it in two parts, and looks at the lists.
-async fn everything_comes(upstream: &Upstream, name: &str, image: &PushedImage) {
+async fn everything_comes(upstream: &UpstreamClient, name: &str, image: &PushedImage) {
     let name: RemoteName = name.parse().unwrap();
     let latest: Reference = "3".parse().unwrap();
     let digest: Digest = image.digest.parse().unwrap();

@@ -17,7 +17,7 @@ use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer, SignatureVerification
 
 use der::Reader;
 pub(crate) use tls::proven;
-pub use tls::{Expect, Tls};
+pub use tls::{ExpectedPeer, PeerTls};
 
 /// Most bytes of a certificate that is read.
 pub const MAX_CERTIFICATE: usize = 4096;

@@ -77,8 +77,8 @@ fn a_certificate_proves_the_key_of_its_node() {
     let made = Certificate::new(&node(), &Fixed(3));
     assert_eq!(node_key(&made.der), Ok(node().key()));
     assert!(made.der.len() < 512, "{} bytes", made.der.len());
-    let config = Tls::new(&made).unwrap();
-    config.client(Expect::Anyone, b"a").unwrap();
+    let config = PeerTls::new(&made).unwrap();
+    config.client(ExpectedPeer::Anyone, b"a").unwrap();
     config.server(&[b"a"]).unwrap();
 }
 
@@ -140,7 +140,7 @@ fn handshake_with(
     change: impl Fn(&mut rustls::ServerConfig),
     client: ClientConfig,
 ) -> (Result<(), Error>, [Option<NodeKey>; 2]) {
-    let mut server = Tls::new(&Certificate::new(&node(), &Fixed(3))).unwrap().server(&[b"a"]).unwrap();
+    let mut server = PeerTls::new(&Certificate::new(&node(), &Fixed(3))).unwrap().server(&[b"a"]).unwrap();
     change(&mut server);
     let mut server = ServerConnection::new(Arc::new(server)).unwrap();
     let mut client = ClientConnection::new(Arc::new(client), ServerName::try_from("portolan").unwrap()).unwrap();
@@ -162,9 +162,9 @@ fn handshake_with(
     (outcome, [proven(client.peer_certificates()), proven(server.peer_certificates())])
 }
 
-fn dialler(expect: Expect) -> (Certificate, ClientConfig) {
+fn dialler(expect: ExpectedPeer) -> (Certificate, ClientConfig) {
     let own = Certificate::new(&NodeSecret::from_seed([8; 32]), &Fixed(4));
-    let config = Tls::new(&own).unwrap().client(expect, b"a").unwrap();
+    let config = PeerTls::new(&own).unwrap().client(expect, b"a").unwrap();
     (own, config)
 }
 
@@ -184,19 +184,19 @@ impl ResolvesClientCert for Nothing {
 #[test]
 fn a_handshake_proves_both_keys() {
     let other = NodeSecret::from_seed([8; 32]).key();
-    for expect in [Expect::Anyone, Expect::Node(node().key())] {
+    for expect in [ExpectedPeer::Anyone, ExpectedPeer::Node(node().key())] {
         assert_eq!(handshake(dialler(expect).1), (Ok(()), [Some(node().key()), Some(other)]));
     }
-    assert!(handshake(dialler(Expect::Node(other)).1).0.is_err(), "another key was meant");
+    assert!(handshake(dialler(ExpectedPeer::Node(other)).1).0.is_err(), "another key was meant");
 }
 
 #[test]
 fn who_shows_no_certificate_or_one_whose_key_it_has_not_is_refused() {
-    let (_, mut config) = dialler(Expect::Anyone);
+    let (_, mut config) = dialler(ExpectedPeer::Anyone);
     config.client_auth_cert_resolver = Arc::new(Nothing);
     assert_eq!(handshake(config).0, Err(Error::NoCertificatesPresented));
     // A certificate that was seen in somebody's handshake, and a key of one's own.
-    let (own, mut config) = dialler(Expect::Anyone);
+    let (own, mut config) = dialler(ExpectedPeer::Anyone);
     let seen = Certificate::new(&NodeSecret::from_seed([9; 32]), &Fixed(5));
     let key = ring::sign::any_eddsa_type(&own.key).unwrap();
     let shown = SingleCertAndKey::from(CertifiedKey::new(vec![seen.der], key));
@@ -215,9 +215,9 @@ fn an_older_tls_is_refused() {
 
 /// Whether a second connection brings early data that the site takes, from a peer that would like to.
 fn early(change: impl Fn(&mut rustls::ServerConfig)) -> bool {
-    let mut server = Tls::new(&Certificate::new(&node(), &Fixed(3))).unwrap().server(&[b"a"]).unwrap();
+    let mut server = PeerTls::new(&Certificate::new(&node(), &Fixed(3))).unwrap().server(&[b"a"]).unwrap();
     change(&mut server);
-    let (_, mut eager) = dialler(Expect::Anyone);
+    let (_, mut eager) = dialler(ExpectedPeer::Anyone);
     eager.resumption = rustls::client::Resumption::in_memory_sessions(8);
     eager.enable_early_data = true;
     let (server, eager) = (Arc::new(server), Arc::new(eager));
@@ -257,7 +257,7 @@ fn nothing_is_taken_before_the_handshake_that_could_be_said_again() {
 #[test]
 fn who_speaks_another_protocol_gets_no_connection() {
     let own = Certificate::new(&NodeSecret::from_seed([8; 32]), &Fixed(4));
-    let other = Tls::new(&own).unwrap().client(Expect::Anyone, b"libp2p").unwrap();
+    let other = PeerTls::new(&own).unwrap().client(ExpectedPeer::Anyone, b"libp2p").unwrap();
     assert_eq!(handshake(other.clone()).0, Err(Error::NoApplicationProtocol));
     let (outcome, keys) = handshake_with(|server| server.alpn_protocols.clear(), other);
     assert_eq!((outcome, keys[0]), (Ok(()), Some(node().key())), "whoever has a certificate would be let through");

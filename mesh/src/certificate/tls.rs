@@ -20,7 +20,7 @@ use super::{Certificate, NotProven, node_key, tls_key};
 
 /// Whom a dialler wants to meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expect {
+pub enum ExpectedPeer {
     /// This node and no other.
     Node(NodeKey),
     /// Whoever answers: only for a newcomer, who then looks at the key.
@@ -29,12 +29,12 @@ pub enum Expect {
 
 /// What a node shows in every handshake.
 #[derive(Debug)]
-pub struct Tls {
+pub struct PeerTls {
     provider: Arc<CryptoProvider>,
     shown: Arc<SingleCertAndKey>,
 }
 
-impl Tls {
+impl PeerTls {
     /// With this certificate.
     ///
     /// # Errors
@@ -50,7 +50,7 @@ impl Tls {
     ///
     /// # Errors
     /// rustls's, when it has no such version.
-    pub fn client(&self, expect: Expect, alpn: &[u8]) -> Result<ClientConfig, Error> {
+    pub fn client(&self, expect: ExpectedPeer, alpn: &[u8]) -> Result<ClientConfig, Error> {
         let verifier = Arc::new(Verifier::new(&self.provider, expect));
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&version::TLS13])?
@@ -69,7 +69,7 @@ impl Tls {
     /// # Errors
     /// rustls's, when it has no such version.
     pub fn server(&self, alpns: &[&[u8]]) -> Result<ServerConfig, Error> {
-        let verifier = Arc::new(Verifier::new(&self.provider, Expect::Anyone));
+        let verifier = Arc::new(Verifier::new(&self.provider, ExpectedPeer::Anyone));
         let mut config = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&version::TLS13])?
             .with_client_cert_verifier(verifier)
@@ -92,12 +92,12 @@ pub(crate) fn proven(chain: Option<&[CertificateDer<'_>]>) -> Option<NodeKey> {
 
 #[derive(Debug)]
 struct Verifier {
-    expect: Expect,
+    expect: ExpectedPeer,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
-    fn new(provider: &CryptoProvider, expect: Expect) -> Self {
+    fn new(provider: &CryptoProvider, expect: ExpectedPeer) -> Self {
         Self { expect, algorithms: provider.signature_verification_algorithms }
     }
 
@@ -115,8 +115,8 @@ impl Verifier {
             })
         })?;
         match self.expect {
-            Expect::Node(expected) if expected != key => Err(CertificateError::NotValidForName.into()),
-            Expect::Node(_) | Expect::Anyone => Ok(()),
+            ExpectedPeer::Node(expected) if expected != key => Err(CertificateError::NotValidForName.into()),
+            ExpectedPeer::Node(_) | ExpectedPeer::Anyone => Ok(()),
         }
     }
 

@@ -13,8 +13,8 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 use super::dial::NAME;
 use super::tests::Site;
 use super::*;
-use crate::hello::Received;
-use crate::link::{End, Path};
+use crate::hello::PeerReception;
+use crate::link::{LinkEnd, LinkTransport};
 use crate::stage::{Fixed, secret, settled, soon, until};
 
 const EVIL: u8 = 3;
@@ -23,12 +23,12 @@ fn site(node: u8, guards: Guards) -> Site {
     Site::with(node, |config| config.listen_tcp = Some(SocketAddr::from(([127, 0, 0, 1], 0))), guards)
 }
 
-fn tcp(site: &Site) -> Address {
-    Address::Tcp(site.endpoint.local_tcp_addr().unwrap())
+fn tcp(site: &Site) -> PeerAddress {
+    PeerAddress::Tcp(site.endpoint.local_tcp_addr().unwrap())
 }
 
 /// Dials and lets time pass until TCP has its turn.
-async fn dial(from: &Site, to: NodeKey, addresses: &[Address], lane: Lane) -> Result<Met, NotMet> {
+async fn dial(from: &Site, to: NodeKey, addresses: &[PeerAddress], lane: Lane) -> Result<AdmittedPeer, HelloError> {
     let passing = async {
         until(|| from.endpoint.inner.dials.available_permits() < MAX_DIALS).await;
         settled().await;
@@ -48,7 +48,10 @@ async fn two_sites_meet_over_tcp_and_either_begins() {
         let addresses = [tcp(&two)];
         let (ours, theirs) = tokio::join!(dial(&one, two.key, &addresses, lane), two.accept());
         let ours = ours.unwrap();
-        assert_eq!((ours.link.path(), theirs.link.path(), ours.received), (Path::Tcp, Path::Tcp, Some(Received::Full)));
+        assert_eq!(
+            (ours.link.path(), theirs.link.path(), ours.received),
+            (LinkTransport::Tcp, LinkTransport::Tcp, Some(PeerReception::Full))
+        );
         for (asks, answers) in [(&ours.link, &theirs.link), (&theirs.link, &ours.link)] {
             // Several at once, in each direction.
             for _ in 0..3 {
@@ -68,11 +71,11 @@ async fn two_sites_meet_over_tcp_and_either_begins() {
         }
         // Either side's word arrives.
         if lane == Lane::Control {
-            ours.link.close(Code::DROPPED);
-            assert_eq!(soon(theirs.link.closed()).await, End::Theirs(Code::DROPPED));
+            ours.link.close(CloseCode::DROPPED);
+            assert_eq!(soon(theirs.link.closed()).await, LinkEnd::Theirs(CloseCode::DROPPED));
         } else {
-            theirs.link.close(Code::TOO_MANY);
-            assert_eq!(soon(ours.link.closed()).await, End::Theirs(Code::TOO_MANY));
+            theirs.link.close(CloseCode::TOO_MANY);
+            assert_eq!(soon(ours.link.closed()).await, LinkEnd::Theirs(CloseCode::TOO_MANY));
         }
         until(|| one.endpoint.links() + two.dialled_by_others() == 0).await;
     }
@@ -82,9 +85,9 @@ async fn two_sites_meet_over_tcp_and_either_begins() {
 async fn tcp_is_taken_where_udp_does_not_pass_and_not_where_it_does() {
     let (one, two) = (site(2, Guards::default()), site(3, Guards::default()));
     let hole = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let addresses = [Address::Quic(hole.local_addr().unwrap()), tcp(&two)];
+    let addresses = [PeerAddress::Quic(hole.local_addr().unwrap()), tcp(&two)];
     let (ours, _theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Control), two.accept());
-    assert_eq!(ours.unwrap().link.path(), Path::Tcp);
+    assert_eq!(ours.unwrap().link.path(), LinkTransport::Tcp);
     // Time stands still: UDP has all of it for itself.
     let addresses = [tcp(&two), two.quic()];
     let turn = async {
@@ -96,21 +99,21 @@ async fn tcp_is_taken_where_udp_does_not_pass_and_not_where_it_does() {
         met = soon(one.endpoint.dial(two.key, &addresses, Lane::Blob)) => met.unwrap(),
         () = turn => unreachable!(),
     };
-    assert_eq!(met.link.path(), Path::Quic);
+    assert_eq!(met.link.path(), LinkTransport::Quic);
 }
 
 #[tokio::test]
 async fn whoever_is_not_the_peer_that_was_meant_hears_nothing_over_tcp_either() {
     let (one, two) = (site(2, Guards::default()), site(3, Guards::default()));
     let met = dial(&one, secret(9).key(), &[tcp(&two)], Lane::Control).await;
-    assert_eq!(met.map(drop), Err(NotMet::NotProven));
+    assert_eq!(met.map(drop), Err(HelloError::NotProven));
     until(|| two.strangers() == 0).await;
 }
 
 /// A listener of the node's own, which hands over what is for a peer.
-async fn other_listener(site: &Site, connections: usize) -> (Address, impl Future<Output = ()>) {
+async fn other_listener(site: &Site, connections: usize) -> (PeerAddress, impl Future<Output = ()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = Address::Tcp(listener.local_addr().unwrap());
+    let address = PeerAddress::Tcp(listener.local_addr().unwrap());
     let handing_over = async move {
         for _ in 0..connections {
             let (stream, _) = listener.accept().await.unwrap();
@@ -132,7 +135,7 @@ async fn who_came_to_another_listener_is_a_peer_like_any_other() {
     let meeting = async {
         let addresses = [address];
         let (ours, theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Control), two.accept());
-        assert_eq!((ours.unwrap().link.path(), theirs.link.peer()), (Path::Tcp, one.key));
+        assert_eq!((ours.unwrap().link.path(), theirs.link.peer()), (LinkTransport::Tcp, one.key));
         // And it has no more rights for that.
         let other = Site::with(4, |_| {}, Guards::default());
         two.endpoint.inner.places.lock().strangers = Caps::default().strangers;
@@ -151,8 +154,8 @@ async fn shutting_says_so_over_tcp_and_ends_all_tasks() {
     let addresses = [tcp(&two)];
     let (ours, theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Control), two.accept());
     soon(two.endpoint.shut()).await;
-    assert_eq!(theirs.link.end(), Some(End::Ours(Code::DONE)));
-    assert_eq!(soon(ours.unwrap().link.closed()).await, End::Theirs(Code::DONE));
+    assert_eq!(theirs.link.end(), Some(LinkEnd::Ours(CloseCode::DONE)));
+    assert_eq!(soon(ours.unwrap().link.closed()).await, LinkEnd::Theirs(CloseCode::DONE));
     assert_eq!(two.endpoint.inner.setting.tasks.count() + two.endpoint.inner.tasks.count(), 0);
 }
 
@@ -182,7 +185,7 @@ async fn a_peer_that_gives_no_sign_of_life_is_lost() {
     let (ours, theirs) = tokio::join!(dial(&one, two.key, &addresses, Lane::Control), two.accept());
     let (ours, link) = (ours.unwrap(), frozen(&two).await);
     // Whoever is there has time to answer at each step; whoever is not is lost after some.
-    let Limits { keep_alive, .. } = Limits::default();
+    let LinkLimits { keep_alive, .. } = LinkLimits::default();
     soon(async {
         while link.end().is_none() {
             two.clock.advance(keep_alive);
@@ -194,13 +197,13 @@ async fn a_peer_that_gives_no_sign_of_life_is_lost() {
         }
     })
     .await;
-    assert_eq!((link.end(), theirs.link.end()), (Some(End::Lost), None));
+    assert_eq!((link.end(), theirs.link.end()), (Some(LinkEnd::Lost), None));
 }
 
 /// A peer with a proven key that speaks h2 itself.
 async fn evil(site: &Site) -> io::Result<SendRequest<Bytes>> {
-    let tls = Tls::new(&Certificate::new(&secret(EVIL), &Fixed(EVIL))).unwrap();
-    let tls = TlsConnector::from(Arc::new(tls.client(Expect::Anyone, Lane::Control.alpn()).unwrap()));
+    let tls = PeerTls::new(&Certificate::new(&secret(EVIL), &Fixed(EVIL))).unwrap();
+    let tls = TlsConnector::from(Arc::new(tls.client(ExpectedPeer::Anyone, Lane::Control.alpn()).unwrap()));
     let stream = TcpStream::connect(site.endpoint.local_tcp_addr().unwrap()).await?;
     let tls = soon(tls.connect(ServerName::try_from(NAME).unwrap(), stream)).await?;
     let (requests, connection) = h2::client::handshake(tls).await.map_err(io::Error::other)?;
@@ -250,7 +253,7 @@ async fn ask(site: &Site, path: &str, words: &'static [u8]) -> Vec<Asked> {
 }
 
 /// With which word a stranger is refused.
-async fn refused(path: &str, words: &'static [u8]) -> Option<Code> {
+async fn refused(path: &str, words: &'static [u8]) -> Option<CloseCode> {
     let site = site(2, Guards::default());
     let mut asked = ask(&site, path, words).await;
     let (_answer, mut calls) = asked.swap_remove(0);
@@ -264,14 +267,14 @@ async fn refused(path: &str, words: &'static [u8]) -> Option<Code> {
         () = passing => None?,
     };
     until(|| site.strangers() == 0).await;
-    u32::from(reason).checked_sub(crate::link::tcp::CODES).map(Code)
+    u32::from(reason).checked_sub(crate::link::tcp::CODES).map(CloseCode)
 }
 
 #[tokio::test]
 async fn a_stranger_over_tcp_that_says_no_hello_is_refused() {
-    assert_eq!(refused("/exchange", b"\x01\x00\x00\x04what").await, Some(Code::MALFORMED));
-    assert_eq!(refused("/exchange", b"\x01").await, Some(Code::TOO_SLOW), "one that begins, and falls silent");
-    assert_eq!(refused("/calls", b"").await, Some(Code::TOO_SLOW), "one that only waits to be called");
+    assert_eq!(refused("/exchange", b"\x01\x00\x00\x04what").await, Some(CloseCode::MALFORMED));
+    assert_eq!(refused("/exchange", b"\x01").await, Some(CloseCode::TOO_SLOW), "one that begins, and falls silent");
+    assert_eq!(refused("/calls", b"").await, Some(CloseCode::TOO_SLOW), "one that only waits to be called");
 }
 
 /// How many exchanges of a stranger are kept, of twenty that begin and fall silent.
@@ -303,7 +306,7 @@ async fn of_a_stranger_over_tcp_one_exchange_is_kept() {
 async fn a_port_that_takes_connections_and_says_nothing_is_not_waited_for() {
     let one = site(2, Guards::default());
     let blind = Blind::bind("127.0.0.1:0").unwrap();
-    let addresses = [Address::Tcp(blind.local_addr().unwrap())];
+    let addresses = [PeerAddress::Tcp(blind.local_addr().unwrap())];
     let passing = async {
         until(|| one.endpoint.inner.dials.available_permits() < MAX_DIALS).await;
         loop {
@@ -313,7 +316,7 @@ async fn a_port_that_takes_connections_and_says_nothing_is_not_waited_for() {
     };
     tokio::select! {
         met = soon(one.endpoint.dial(secret(3).key(), &addresses, Lane::Control)) => {
-            assert_eq!(met.map(drop), Err(NotMet::NotReached));
+            assert_eq!(met.map(drop), Err(HelloError::NotReached));
         }
         () = passing => {}
     }

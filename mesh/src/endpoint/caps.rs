@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::guard::{Guard, Guards};
-use crate::pace::{Bucket, Pace};
+use crate::pace::{Bucket, RateLimit};
 
 /// How many of everything an endpoint takes. Dials of this site count for [`Caps::links_per_peer`] alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Caps {
     /// Connections not let in yet from one address.
     pub strangers_per_address: usize,
     /// New connections from one address.
-    pub pace: Pace,
+    pub pace: RateLimit,
     /// Addresses whose pace is remembered.
     pub addresses: usize,
 }
@@ -43,7 +43,7 @@ impl Default for Caps {
             strangers: 256,
             reserved: 64,
             strangers_per_address: 8,
-            pace: Pace { per_second: 8, burst: 64 },
+            pace: RateLimit { per_second: 8, burst: 64 },
             addresses: 4096,
         }
     }
@@ -220,7 +220,7 @@ mod tests {
         strangers: 16,
         reserved: 4,
         strangers_per_address: 4,
-        pace: Pace { per_second: 1, burst: 20 },
+        pace: RateLimit { per_second: 1, burst: 20 },
         addresses: 40,
     };
 

@@ -19,9 +19,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 
 use super::{Inner, socket};
-use crate::certificate::Expect;
-use crate::hello::NotMet;
-use crate::link::{Code, Lane, Link, Setting, quic, tcp};
+use crate::certificate::ExpectedPeer;
+use crate::hello::HelloError;
+use crate::link::{CloseCode, Lane, Link, LinkContext, quic, tcp};
 
 /// Most addresses of a peer that are tried.
 pub const MAX_TRIED: usize = 8;
@@ -37,14 +37,14 @@ pub(super) const NAME: &str = "portolan";
 
 /// Where a peer may be found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Address {
+pub enum PeerAddress {
     /// By QUIC, at this UDP port.
     Quic(SocketAddr),
     /// By HTTP/2 over TLS, at this TCP port.
     Tcp(SocketAddr),
 }
 
-impl fmt::Display for Address {
+impl fmt::Display for PeerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Quic(address) => write!(f, "quic:{address}"),
@@ -56,18 +56,18 @@ impl fmt::Display for Address {
 /// Text that is no address of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a peer address must be quic:IP:PORT or tcp:IP:PORT")]
-pub struct NoAddress;
+pub struct PeerAddressError;
 
-impl FromStr for Address {
-    type Err = NoAddress;
+impl FromStr for PeerAddress {
+    type Err = PeerAddressError;
 
-    fn from_str(text: &str) -> Result<Self, NoAddress> {
-        let (by, address) = text.split_once(':').ok_or(NoAddress)?;
-        let address = address.parse().map_err(|_| NoAddress)?;
+    fn from_str(text: &str) -> Result<Self, PeerAddressError> {
+        let (by, address) = text.split_once(':').ok_or(PeerAddressError)?;
+        let address = address.parse().map_err(|_| PeerAddressError)?;
         match by {
             "quic" => Ok(Self::Quic(address)),
             "tcp" => Ok(Self::Tcp(address)),
-            _ => Err(NoAddress),
+            _ => Err(PeerAddressError),
         }
     }
 }
@@ -76,36 +76,37 @@ impl Inner {
     /// A link whose key is proven, and nothing else.
     pub(super) async fn reach(
         &self,
-        whom: Expect,
-        addresses: &[Address],
+        whom: ExpectedPeer,
+        addresses: &[PeerAddress],
         lane: Lane,
         late: &mut Sleep,
-    ) -> Result<Link, NotMet> {
+    ) -> Result<Link, HelloError> {
         let inner = self;
-        let Setting { limits, guards, clock, .. } = &inner.setting;
-        let by_quic = quic::client(&inner.tls, whom, lane, limits, *guards).map_err(|_| NotMet::NotProven)?;
-        let by_tcp = inner.tls.client(whom, lane.alpn()).map_err(|_| NotMet::NotProven)?;
+        let LinkContext { limits, guards, clock, .. } = &inner.setting;
+        let by_quic = quic::client(&inner.tls, whom, lane, limits, *guards).map_err(|_| HelloError::NotProven)?;
+        let by_tcp = inner.tls.client(whom, lane.alpn()).map_err(|_| HelloError::NotProven)?;
         let by_tcp = TlsConnector::from(Arc::new(by_tcp));
         let tries = addresses.iter().take(MAX_TRIED).zip(0_u32..).map(|(address, number)| {
             let reached: Try<'_> = match *address {
-                Address::Quic(address) => {
+                PeerAddress::Quic(address) => {
                     let (turn, config) = (clock.sleep(STAGGER * number), by_quic.clone());
                     Box::pin(async move {
                         turn.await;
-                        let dialled = inner.quic.connect_with(config, address, NAME).map_err(|_| NotMet::NotReached)?;
+                        let dialled =
+                            inner.quic.connect_with(config, address, NAME).map_err(|_| HelloError::NotReached)?;
                         let connection = dialled.await.map_err(|error| not_reached(&error))?;
-                        quic::link(connection, true, &inner.setting).ok_or(NotMet::NotProven)
+                        quic::link(connection, true, &inner.setting).ok_or(HelloError::NotProven)
                     })
                 }
-                Address::Tcp(address) => {
+                PeerAddress::Tcp(address) => {
                     let (turn, tls) = (clock.sleep(TCP_AFTER + STAGGER * number), by_tcp.clone());
                     Box::pin(async move {
                         turn.await;
-                        let stream = TcpStream::connect(address).await.map_err(|_| NotMet::NotReached)?;
-                        socket::tune(&stream).map_err(|_| NotMet::NotReached)?;
-                        let name = ServerName::try_from(NAME).map_err(|_| NotMet::NotReached)?;
+                        let stream = TcpStream::connect(address).await.map_err(|_| HelloError::NotReached)?;
+                        socket::tune(&stream).map_err(|_| HelloError::NotReached)?;
+                        let name = ServerName::try_from(NAME).map_err(|_| HelloError::NotReached)?;
                         let tls = tls.connect(name, stream).await.map_err(|error| not_proven(&error))?;
-                        tcp::dialled(TlsStream::Client(tls), &inner.setting).await.ok_or(NotMet::NotProven)
+                        tcp::dialled(TlsStream::Client(tls), &inner.setting).await.ok_or(HelloError::NotProven)
                     })
                 }
             };
@@ -113,16 +114,16 @@ impl Inner {
         });
         tokio::select! {
             reached = first(tries.collect()) => reached,
-            () = late => Err(NotMet::NotReached),
+            () = late => Err(HelloError::NotReached),
         }
     }
 }
 
-type Try<'a> = Pin<Box<dyn Future<Output = Result<Link, NotMet>> + Send + 'a>>;
+type Try<'a> = Pin<Box<dyn Future<Output = Result<Link, HelloError>> + Send + 'a>>;
 
 /// The first that succeeds; what the last said when none does.
-async fn first(mut tries: Vec<Try<'_>>) -> Result<Link, NotMet> {
-    let mut last = NotMet::NotReached;
+async fn first(mut tries: Vec<Try<'_>>) -> Result<Link, HelloError> {
+    let mut last = HelloError::NotReached;
     poll_fn(move |cx| {
         let mut won = None;
         tries.retain_mut(|one| match (&won, one.as_mut().poll(cx)) {
@@ -133,7 +134,7 @@ async fn first(mut tries: Vec<Try<'_>>) -> Result<Link, NotMet> {
             (Some(_), Poll::Ready(Ok(_))) => false,
             (_, Poll::Ready(Err(why))) => {
                 // That somebody answered and was not who we meant says more than silence elsewhere.
-                last = if last == NotMet::NotProven { last } else { why };
+                last = if last == HelloError::NotProven { last } else { why };
                 false
             }
             (_, Poll::Pending) => true,
@@ -147,26 +148,26 @@ async fn first(mut tries: Vec<Try<'_>>) -> Result<Link, NotMet> {
     .await
 }
 
-fn not_reached(error: &ConnectionError) -> NotMet {
+fn not_reached(error: &ConnectionError) -> HelloError {
     // 0x100 to 0x1ff are alerts of TLS (RFC 9001, 4.8).
-    let alert = |code: u64| if (0x100..0x200).contains(&code) { NotMet::NotProven } else { NotMet::NotReached };
+    let alert = |code: u64| if (0x100..0x200).contains(&code) { HelloError::NotProven } else { HelloError::NotReached };
     match error {
         ConnectionError::TransportError(error) => alert(error.code.into()),
         ConnectionError::ConnectionClosed(close) => alert(close.error_code.into()),
         ConnectionError::ApplicationClosed(close) => u32::try_from(close.error_code.into_inner())
-            .map_or(NotMet::NotReached, |code| NotMet::RefusedByPeer(Code(code))),
+            .map_or(HelloError::NotReached, |code| HelloError::RefusedByPeer(CloseCode(code))),
         ConnectionError::VersionMismatch
         | ConnectionError::Reset
         | ConnectionError::TimedOut
         | ConnectionError::LocallyClosed
-        | ConnectionError::CidsExhausted => NotMet::NotReached,
+        | ConnectionError::CidsExhausted => HelloError::NotReached,
     }
 }
 
 /// rustls says what it found wrong as the cause of an I/O error.
-fn not_proven(error: &io::Error) -> NotMet {
+fn not_proven(error: &io::Error) -> HelloError {
     match error.kind() == io::ErrorKind::InvalidData {
-        true => NotMet::NotProven,
-        false => NotMet::NotReached,
+        true => HelloError::NotProven,
+        false => HelloError::NotReached,
     }
 }

@@ -10,7 +10,7 @@ use super::dial::NAME;
 use super::tests::Site;
 use super::*;
 use crate::hello;
-use crate::link::{Broken, STALL_TIME};
+use crate::link::{STALL_TIME, StreamError};
 use crate::stage::{Fixed, Hand, MeshOf, Town, secret, settled, soon, until};
 
 const EVIL: u8 = 3;
@@ -23,8 +23,8 @@ struct Evil {
 
 impl Evil {
     fn new(lane: Lane) -> Self {
-        let tls = Tls::new(&Certificate::new(&secret(EVIL), &Fixed(EVIL))).unwrap();
-        let tls = tls.client(Expect::Anyone, lane.alpn()).unwrap();
+        let tls = PeerTls::new(&Certificate::new(&secret(EVIL), &Fixed(EVIL))).unwrap();
+        let tls = tls.client(ExpectedPeer::Anyone, lane.alpn()).unwrap();
         let mut config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
         let mut transport = TransportConfig::default();
         transport
@@ -63,8 +63,8 @@ fn hello(to: &Site) -> Vec<u8> {
 
 fn said_to(to: NodeKey) -> Vec<u8> {
     let door = Arc::new(Town::new(&MeshOf::root(1), EVIL, &Hand::new()));
-    let (limits, guards) = (Limits::default(), Guards::default());
-    hello::spoken(&Host { me: secret(EVIL).key(), versions: Versions::OURS, limits, door, guards }, to)
+    let (limits, guards) = (LinkLimits::default(), Guards::default());
+    hello::spoken(&HelloContext { me: secret(EVIL).key(), versions: Versions::OURS, limits, door, guards }, to)
 }
 
 /// Opens a stream and says this.
@@ -76,7 +76,7 @@ async fn say(connection: &Connection, bytes: &[u8]) -> (SendStream, RecvStream) 
 
 /// Connects, says these bytes on the first stream, ends it, and tells with which code it was refused; `None` when it was
 /// let in.
-async fn first_words(site: &Site, words: &[u8]) -> Option<Code> {
+async fn first_words(site: &Site, words: &[u8]) -> Option<CloseCode> {
     let evil = Evil::new(Lane::Control);
     let connection = evil.connect(site).await.unwrap();
     let (mut send, _recv) = say(&connection, words).await;
@@ -84,7 +84,7 @@ async fn first_words(site: &Site, words: &[u8]) -> Option<Code> {
     tokio::select! {
         error = soon(connection.closed()) => {
             let ConnectionError::ApplicationClosed(close) = error else { panic!("{error:?}") };
-            Some(Code(close.error_code.into_inner() as u32))
+            Some(CloseCode(close.error_code.into_inner() as u32))
         }
         arrival = site.endpoint.accept() => {
             assert!(arrival.is_some());
@@ -114,7 +114,7 @@ async fn bytes_that_are_no_hello_close_the_connection() {
         ("silence", head.clone()),
     ];
     for (what, words) in refused {
-        assert_eq!(first_words(&site, &words).await, Some(Code::MALFORMED), "{what}");
+        assert_eq!(first_words(&site, &words).await, Some(CloseCode::MALFORMED), "{what}");
     }
     until(|| site.strangers() == 0).await;
 }
@@ -129,7 +129,7 @@ async fn frames_of_an_unknown_format_and_frames_cut_short_pass_where_nothing_loo
     let hello = self::hello(&site);
     let words = [&head[..], &frame(&hello), &[1, 0, 0, 1]].concat();
     assert_eq!(first_words(&site, &words).await, None);
-    assert_eq!(first_words(&Site::new(2), &words).await, Some(Code::MALFORMED));
+    assert_eq!(first_words(&Site::new(2), &words).await, Some(CloseCode::MALFORMED));
 }
 
 /// How many strangers are left of one that connects and says nothing, when the time for a hello is over.
@@ -145,7 +145,7 @@ async fn stalled(guards: Guards) -> usize {
     settled().await;
     if guards.has(Guard::HelloTime) {
         assert!(matches!(soon(connection.closed()).await,
-            ConnectionError::ApplicationClosed(close) if close.error_code == Code::TOO_SLOW.0.into()));
+            ConnectionError::ApplicationClosed(close) if close.error_code == CloseCode::TOO_SLOW.0.into()));
     }
     site.strangers()
 }
@@ -192,7 +192,7 @@ async fn opened(guards: Guards) -> usize {
 #[tokio::test]
 async fn a_stranger_has_one_stream() {
     assert_eq!(opened(Guards::default()).await, 1);
-    assert_eq!(opened(Guards::without(&[Guard::Quiet])).await, Limits::default().streams as usize);
+    assert_eq!(opened(Guards::without(&[Guard::Quiet])).await, LinkLimits::default().streams as usize);
 }
 
 /// How many bytes a stranger gets rid of that are not read.
@@ -215,7 +215,7 @@ async fn pushed(guards: Guards) -> usize {
 #[tokio::test]
 async fn a_stranger_sends_little_ahead() {
     let sent = pushed(Guards::default()).await;
-    assert!(sent <= Limits::STRANGER_WINDOW as usize, "{sent}");
+    assert!(sent <= LinkLimits::STRANGER_WINDOW as usize, "{sent}");
     assert!(pushed(Guards::without(&[Guard::Quiet])).await > 2 << 20);
 }
 
@@ -258,7 +258,7 @@ async fn gone(site: &Site) -> Link {
 }
 
 /// How many MiB the site keeps for a peer that takes nothing, and what comes of it in the end.
-async fn untaken(guards: Guards) -> (usize, Option<Broken>) {
+async fn untaken(guards: Guards) -> (usize, Option<StreamError>) {
     let site = Site::with(2, |config| config.limits.window = 1 << 20, guards);
     let link = gone(&site).await;
     let mut exchange = soon(link.accept()).await.unwrap();
@@ -288,7 +288,7 @@ async fn untaken(guards: Guards) -> (usize, Option<Broken>) {
 async fn a_peer_that_takes_nothing_costs_a_window_and_is_given_up() {
     let (sent, how) = untaken(Guards::default()).await;
     assert!(sent <= 1, "{sent} MiB");
-    assert_eq!(how, Some(Broken::Stalled));
+    assert_eq!(how, Some(StreamError::Stalled));
     assert_eq!(untaken(Guards::without(&[Guard::Stall])).await, (64, None), "all of it is kept");
 }
 
@@ -352,7 +352,7 @@ async fn a_peer_has_few_links_and_the_newest_stay() {
 
 #[tokio::test]
 async fn a_peer_that_vanishes_is_noticed() {
-    let quick = |config: &mut Config| {
+    let quick = |config: &mut EndpointConfig| {
         config.limits.keep_alive = Duration::from_millis(300);
         config.limits.idle = Duration::from_secs(3);
     };
@@ -361,6 +361,6 @@ async fn a_peer_that_vanishes_is_noticed() {
     let other = Site::with(4, quick, Guards::default());
     let (stays, _theirs) = tokio::join!(other.dial(&site, Lane::Control), site.accept());
     let link = gone(&site).await;
-    assert_eq!(soon(link.closed()).await, crate::link::End::Lost);
+    assert_eq!(soon(link.closed()).await, crate::link::LinkEnd::Lost);
     assert_eq!(stays.unwrap().link.end(), None);
 }

@@ -31,14 +31,14 @@ use quinn::{Incoming, TokioRuntime, VarInt};
 use rustls::ServerConfig;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::certificate::{Certificate, Expect, Tls};
+use crate::certificate::{Certificate, ExpectedPeer, PeerTls};
 use crate::guard::{Guard, Guards};
-use crate::hello::{Door, HELLO_TIME, Host, Met, NotMet, Versions};
-use crate::link::{Code, Lane, Limits, Link, Loose, Setting, quic};
+use crate::hello::{AdmittedPeer, Door, HELLO_TIME, HelloContext, HelloError, Versions};
+use crate::link::{CloseCode, Lane, Link, LinkContext, LinkLimits, WeakLink, quic};
 use crate::tasks::Tasks;
 pub use caps::Caps;
 use caps::{Pass, Place, Places};
-pub use dial::{Address, MAX_TRIED, NoAddress, STAGGER, TCP_AFTER};
+pub use dial::{MAX_TRIED, PeerAddress, PeerAddressError, STAGGER, TCP_AFTER};
 pub use listener::Begun;
 pub use routes::LOOK_EVERY;
 
@@ -59,7 +59,7 @@ pub const FAREWELL_TIME: Duration = Duration::from_secs(3);
 
 /// What an endpoint is to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Config {
+pub struct EndpointConfig {
     /// Where it listens: address and UDP port.
     pub listen: SocketAddr,
     /// Where it listens for those whose UDP does not pass: address and TCP port.
@@ -67,16 +67,16 @@ pub struct Config {
     /// Whether newcomers may come: whether the site can take somebody in.
     pub newcomers: bool,
     /// Bounds of each link.
-    pub limits: Limits,
+    pub limits: LinkLimits,
     /// Bounds of all together.
     pub caps: Caps,
 }
 
-impl Config {
+impl EndpointConfig {
     /// With the defaults of all bounds.
     #[must_use]
     pub fn new(listen: SocketAddr) -> Self {
-        Self { listen, listen_tcp: None, newcomers: false, limits: Limits::default(), caps: Caps::default() }
+        Self { listen, listen_tcp: None, newcomers: false, limits: LinkLimits::default(), caps: Caps::default() }
     }
 }
 
@@ -84,20 +84,20 @@ impl Config {
 #[derive(Debug)]
 pub enum Arrival {
     /// A peer that was let in, on [`Lane::Control`] or [`Lane::Blob`].
-    Peer(Met),
+    Peer(AdmittedPeer),
     /// Somebody with an invitation, or without. Nothing is known but its key; it has one exchange, and [`JOIN_TIME`].
     Newcomer(Link),
 }
 
 /// Why there is no endpoint.
 #[derive(Debug, thiserror::Error)]
-pub enum NotOpened {
+pub enum EndpointError {
     /// The port can't be had.
     #[error("can't listen on {0}: {1}")]
     Socket(SocketAddr, #[source] io::Error),
     /// TLS can't be set up with this key.
     #[error(transparent)]
-    Tls(#[from] quic::NoTls),
+    Tls(#[from] quic::QuicTlsError),
     /// The certificate can't be made.
     #[error("the certificate can't be used: {0}")]
     Certificate(String),
@@ -111,18 +111,18 @@ pub struct Endpoint {
 
 struct Inner {
     quic: quinn::Endpoint,
-    tls: Tls,
+    tls: PeerTls,
     /// How links by TCP are taken, whichever listener they came to, and whether newcomers are.
     by_tcp: Mutex<(Arc<ServerConfig>, bool)>,
-    config: Config,
-    host: Host,
-    setting: Setting,
+    config: EndpointConfig,
+    host: HelloContext,
+    setting: LinkContext,
     /// Those that outlive no shutting; the links' own get a moment to say farewell.
     tasks: Tasks,
     tcp: Option<SocketAddr>,
     dials: Semaphore,
     places: Places,
-    peers: Mutex<BTreeMap<(NodeKey, Lane), Vec<Loose>>>,
+    peers: Mutex<BTreeMap<(NodeKey, Lane), Vec<WeakLink>>>,
     refused: Mutex<Refused>,
     arrivals: mpsc::Sender<Arrival>,
 }
@@ -142,36 +142,36 @@ impl Endpoint {
     /// Opens the socket and begins to accept.
     ///
     /// # Errors
-    /// [`NotOpened`].
+    /// [`EndpointError`].
     pub fn open(
-        config: Config,
+        config: EndpointConfig,
         secret: &NodeSecret,
         door: Arc<dyn Door>,
         clock: Arc<dyn Clock>,
         entropy: &dyn Entropy,
-    ) -> Result<Self, NotOpened> {
+    ) -> Result<Self, EndpointError> {
         Self::open_with(config, secret, door, clock, entropy, Guards::default())
     }
 
     fn open_with(
-        config: Config,
+        config: EndpointConfig,
         secret: &NodeSecret,
         door: Arc<dyn Door>,
         clock: Arc<dyn Clock>,
         entropy: &dyn Entropy,
         guards: Guards,
-    ) -> Result<Self, NotOpened> {
+    ) -> Result<Self, EndpointError> {
         let certificate = Certificate::new(secret, entropy);
-        let tls = Tls::new(&certificate).map_err(|error| NotOpened::Certificate(error.to_string()))?;
+        let tls = PeerTls::new(&certificate).map_err(|error| EndpointError::Certificate(error.to_string()))?;
         let (server, by_tcp) = received(&tls, config.newcomers, &config.limits, guards)?;
         let mut seed = [0; 32];
         entropy.fill(&mut seed);
-        let failed = |error| NotOpened::Socket(config.listen, error);
+        let failed = |error| EndpointError::Socket(config.listen, error);
         let socket = socket::udp(config.listen).map_err(failed)?;
         let runtime = Arc::new(TokioRuntime);
         let quic = quinn::Endpoint::new(quic::socket(seed)?, Some(server), socket, runtime).map_err(failed)?;
         let listener = match config.listen_tcp {
-            Some(address) => Some(socket::tcp(address).map_err(|error| NotOpened::Socket(address, error))?),
+            Some(address) => Some(socket::tcp(address).map_err(|error| EndpointError::Socket(address, error))?),
             None => None,
         };
         let (arrivals, arrived) = mpsc::channel(MAX_ARRIVED);
@@ -181,8 +181,8 @@ impl Endpoint {
             tls,
             by_tcp: Mutex::new((by_tcp, config.newcomers)),
             config,
-            host: Host { me: secret.key(), versions: Versions::OURS, limits, door, guards },
-            setting: Setting { limits, guards, clock, tasks },
+            host: HelloContext { me: secret.key(), versions: Versions::OURS, limits, door, guards },
+            setting: LinkContext { limits, guards, clock, tasks },
             tasks: Tasks::default(),
             tcp: listener.as_ref().and_then(|listener| listener.local_addr().ok()),
             dials: Semaphore::new(MAX_DIALS),
@@ -219,11 +219,11 @@ impl Endpoint {
     /// [`TCP_AFTER`]; the first at which that very node answers counts. Takes [`HELLO_TIME`] at most, besides the wait for a place among [`MAX_DIALS`].
     ///
     /// # Errors
-    /// [`NotMet`].
-    pub async fn dial(&self, peer: NodeKey, addresses: &[Address], lane: Lane) -> Result<Met, NotMet> {
-        let _dial = self.inner.dials.acquire().await.map_err(|_| NotMet::Busy)?;
+    /// [`HelloError`].
+    pub async fn dial(&self, peer: NodeKey, addresses: &[PeerAddress], lane: Lane) -> Result<AdmittedPeer, HelloError> {
+        let _dial = self.inner.dials.acquire().await.map_err(|_| HelloError::Busy)?;
         let mut late = self.inner.setting.clock.sleep(HELLO_TIME);
-        let link = self.inner.reach(Expect::Node(peer), addresses, lane, &mut late).await?;
+        let link = self.inner.reach(ExpectedPeer::Node(peer), addresses, lane, &mut late).await?;
         let met = self.inner.host.greet(link, late).await?;
         self.inner.keep(&met.link, None);
         Ok(met)
@@ -232,9 +232,9 @@ impl Endpoint {
     /// Goes to a site with an invitation. There is no hello: what is said is the invitation's.
     ///
     /// # Errors
-    /// [`NotMet::NotReached`], [`NotMet::NotProven`], [`NotMet::Busy`], [`NotMet::RefusedByPeer`].
-    pub async fn dial_to_join(&self, whom: Expect, addresses: &[Address]) -> Result<Link, NotMet> {
-        let _dial = self.inner.dials.acquire().await.map_err(|_| NotMet::Busy)?;
+    /// [`HelloError::NotReached`], [`HelloError::NotProven`], [`HelloError::Busy`], [`HelloError::RefusedByPeer`].
+    pub async fn dial_to_join(&self, whom: ExpectedPeer, addresses: &[PeerAddress]) -> Result<Link, HelloError> {
+        let _dial = self.inner.dials.acquire().await.map_err(|_| HelloError::Busy)?;
         let mut late = self.inner.setting.clock.sleep(HELLO_TIME);
         let link = self.inner.reach(whom, addresses, Lane::Join, &mut late).await?;
         self.inner.keep(&link, None);
@@ -249,8 +249,8 @@ impl Endpoint {
     /// Whether newcomers may come from now on: the site's rights may have changed. Those that are there stay.
     ///
     /// # Errors
-    /// [`NotOpened`]; then all is as before.
-    pub fn take_newcomers(&self, newcomers: bool) -> Result<(), NotOpened> {
+    /// [`EndpointError`]; then all is as before.
+    pub fn take_newcomers(&self, newcomers: bool) -> Result<(), EndpointError> {
         let Inner { quic, tls, by_tcp, setting, .. } = &*self.inner;
         let mut present = by_tcp.lock().unwrap_or_else(PoisonError::into_inner);
         if present.1 != newcomers {
@@ -271,7 +271,7 @@ impl Endpoint {
     pub fn drop_peer(&self, peer: &NodeKey) {
         for lane in Lane::ALL {
             for link in self.inner.peers().remove(&(*peer, lane)).into_iter().flatten() {
-                link.close(Code::DROPPED);
+                link.close(CloseCode::DROPPED);
             }
         }
     }
@@ -297,14 +297,14 @@ impl Endpoint {
 
 /// How those are received that dial this site, by QUIC and by TCP.
 fn received(
-    tls: &Tls,
+    tls: &PeerTls,
     newcomers: bool,
-    limits: &Limits,
+    limits: &LinkLimits,
     guards: Guards,
-) -> Result<(quinn::ServerConfig, Arc<ServerConfig>), NotOpened> {
+) -> Result<(quinn::ServerConfig, Arc<ServerConfig>), EndpointError> {
     let lanes = if newcomers { &Lane::ALL[..] } else { &[Lane::Control, Lane::Blob] };
     let alpns: Vec<&[u8]> = lanes.iter().map(|lane| lane.alpn()).collect();
-    let by_tcp = tls.server(&alpns).map_err(|error| NotOpened::Certificate(error.to_string()))?;
+    let by_tcp = tls.server(&alpns).map_err(|error| EndpointError::Certificate(error.to_string()))?;
     Ok((quic::server(tls, lanes, limits, guards)?, Arc::new(by_tcp)))
 }
 
@@ -316,7 +316,7 @@ impl Drop for Endpoint {
 }
 
 impl Inner {
-    fn peers(&self) -> std::sync::MutexGuard<'_, BTreeMap<(NodeKey, Lane), Vec<Loose>>> {
+    fn peers(&self) -> std::sync::MutexGuard<'_, BTreeMap<(NodeKey, Lane), Vec<WeakLink>>> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -360,13 +360,13 @@ impl Inner {
         let peer = link.peer();
         match self.host.receive(link, late).await {
             Ok(met) => {
-                let Some(place) = place.admit() else { return met.link.close(Code::TOO_MANY) };
+                let Some(place) = place.admit() else { return met.link.close(CloseCode::TOO_MANY) };
                 self.keep(&met.link, Some(place));
                 // Whoever is to take it may be behind; a peer of a site that does not keep up is told so.
                 if let Err(mpsc::error::TrySendError::Full(Arrival::Peer(met))) =
                     self.arrivals.try_send(Arrival::Peer(met))
                 {
-                    met.link.close(Code::TOO_MANY);
+                    met.link.close(CloseCode::TOO_MANY);
                 }
             }
             Err(why) => self.tell_of(remote, peer, &why),
@@ -374,7 +374,7 @@ impl Inner {
     }
 
     /// Names who was not let in. Of a flood one each minute, so that it does not fill the log.
-    fn tell_of(&self, remote: SocketAddr, peer: NodeKey, why: &NotMet) {
+    fn tell_of(&self, remote: SocketAddr, peer: NodeKey, why: &HelloError) {
         tracing::debug!(%remote, ?peer, %why, "a peer was not let in");
         if !why.is_wrong() {
             return;
@@ -396,7 +396,7 @@ impl Inner {
         self.setting.tasks.spawn("time of a newcomer", async move {
             tokio::select! {
                 _ = ended => {}
-                () = late => loose.close(Code::TOO_SLOW),
+                () = late => loose.close(CloseCode::TOO_SLOW),
             }
             drop(place);
         });
@@ -404,7 +404,7 @@ impl Inner {
         if let Err(mpsc::error::TrySendError::Full(Arrival::Newcomer(link))) =
             self.arrivals.try_send(Arrival::Newcomer(link))
         {
-            link.close(Code::TOO_MANY);
+            link.close(CloseCode::TOO_MANY);
         }
     }
 
@@ -413,10 +413,10 @@ impl Inner {
         let of = (link.peer(), link.lane());
         let mut peers = self.peers();
         let links = peers.entry(of).or_default();
-        links.retain(Loose::is_open);
+        links.retain(WeakLink::is_open);
         links.push(link.loose());
         if links.len() > self.config.caps.links_per_peer.max(1) && self.host.guards.has(Guard::Peer) {
-            links.remove(0).close(Code::TOO_MANY);
+            links.remove(0).close(CloseCode::TOO_MANY);
         }
         drop(peers);
         let (ended, inner) = (link.closed(), Arc::downgrade(self));
@@ -426,7 +426,7 @@ impl Inner {
             if let Some(inner) = inner.upgrade() {
                 let mut peers = inner.peers();
                 if peers.get_mut(&of).is_some_and(|links| {
-                    links.retain(Loose::is_open);
+                    links.retain(WeakLink::is_open);
                     links.is_empty()
                 }) {
                     peers.remove(&of);
@@ -438,10 +438,10 @@ impl Inner {
     /// Closes all there is; the tasks of links end by that.
     fn close(&self) {
         for link in std::mem::take(&mut *self.peers()).into_values().flatten() {
-            link.close(Code::DONE);
+            link.close(CloseCode::DONE);
         }
         self.dials.close();
-        self.quic.close(VarInt::from_u32(Code::DONE.0), b"");
+        self.quic.close(VarInt::from_u32(CloseCode::DONE.0), b"");
         self.tasks.end();
         self.setting.tasks.close();
     }

@@ -90,10 +90,10 @@ async fn two_that_dial_each_other_at_once_pass_the_filters_before_both() {
         met = one.dial(&two, Lane::Control) => met,
         () = giving_up => unreachable!(),
     };
-    assert_eq!(met.map(drop), Err(NotMet::NotReached));
+    assert_eq!(met.map(drop), Err(HelloError::NotReached));
     let (ours, theirs) = tokio::join!(one.dial(&two, Lane::Control), two.dial(&one, Lane::Control));
     assert!(ours.is_ok() || theirs.is_ok(), "{ours:?} {theirs:?}");
     // The way is open for whatever both have to say.
     let blobs = soon(two.endpoint.dial(one.key, &[one.quic()], Lane::Blob)).await.unwrap();
-    assert_eq!(blobs.link.path(), crate::link::Path::Quic);
+    assert_eq!(blobs.link.path(), crate::link::LinkTransport::Quic);
 }

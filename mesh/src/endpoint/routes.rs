@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Inner, socket};
-use crate::link::Code;
+use crate::link::CloseCode;
 
 /// How often it is looked at.
 pub const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ impl Inner {
             let peers = links.iter().filter_map(|link| Some(link.remote()?.ip())).collect();
             let changed = routes.changed(&peers, socket::way_to);
             for link in links.iter().filter(|link| link.remote().is_some_and(|at| changed.contains(&at.ip()))) {
-                link.close(Code::DONE);
+                link.close(CloseCode::DONE);
             }
         }
     }

@@ -5,8 +5,8 @@ use std::net::UdpSocket;
 use bytes::Bytes;
 
 use super::*;
-use crate::hello::Received;
-use crate::link::End;
+use crate::hello::PeerReception;
+use crate::link::LinkEnd;
 use crate::stage::{Fixed, Hand, MeshOf, Town, secret, soon, until};
 
 /// A site with a door to the network.
@@ -21,9 +21,9 @@ impl Site {
         Self::with(node, |_| {}, Guards::default())
     }
 
-    pub(crate) fn with(node: u8, change: impl FnOnce(&mut Config), guards: Guards) -> Self {
+    pub(crate) fn with(node: u8, change: impl FnOnce(&mut EndpointConfig), guards: Guards) -> Self {
         let clock = Hand::new();
-        let mut config = Config::new(SocketAddr::from(([127, 0, 0, 1], 0)));
+        let mut config = EndpointConfig::new(SocketAddr::from(([127, 0, 0, 1], 0)));
         change(&mut config);
         let door = Arc::new(Town::new(&MeshOf::root(1), node, &clock));
         let endpoint = Endpoint::open_with(config, &secret(node), door, clock.seam(), &Fixed(node), guards).unwrap();
@@ -34,15 +34,15 @@ impl Site {
         self.endpoint.local_addr().unwrap()
     }
 
-    pub(crate) fn quic(&self) -> Address {
-        Address::Quic(self.address())
+    pub(crate) fn quic(&self) -> PeerAddress {
+        PeerAddress::Quic(self.address())
     }
 
-    pub(crate) async fn dial(&self, other: &Self, lane: Lane) -> Result<Met, NotMet> {
+    pub(crate) async fn dial(&self, other: &Self, lane: Lane) -> Result<AdmittedPeer, HelloError> {
         soon(self.endpoint.dial(other.key, &[other.quic()], lane)).await
     }
 
-    pub(crate) async fn accept(&self) -> Met {
+    pub(crate) async fn accept(&self) -> AdmittedPeer {
         match soon(self.endpoint.accept()).await {
             Some(Arrival::Peer(met)) => met,
             other => panic!("{other:?}"),
@@ -65,7 +65,7 @@ async fn two_sites_meet_on_each_lane_and_speak() {
         let (ours, theirs) = tokio::join!(one.dial(&two, lane), two.accept());
         let ours = ours.unwrap();
         assert_eq!((ours.link.peer(), theirs.link.peer()), (two.key, one.key));
-        assert_eq!((ours.link.lane(), theirs.link.lane(), ours.received), (lane, lane, Some(Received::Full)));
+        assert_eq!((ours.link.lane(), theirs.link.lane(), ours.received), (lane, lane, Some(PeerReception::Full)));
         assert!(ours.grant.is_some() && theirs.grant.is_some());
         for (asks, answers) in [(&ours.link, &theirs.link), (&theirs.link, &ours.link)] {
             let (mut send, mut recv) = soon(asks.open(b"question")).await.unwrap();
@@ -83,7 +83,7 @@ async fn two_sites_meet_on_each_lane_and_speak() {
         }
         assert_eq!((one.endpoint.links(), two.endpoint.links()), (1, 1));
         drop(ours);
-        assert_eq!(soon(theirs.link.closed()).await, End::Theirs(Code::DONE));
+        assert_eq!(soon(theirs.link.closed()).await, LinkEnd::Theirs(CloseCode::DONE));
         until(|| two.endpoint.links() + one.endpoint.links() + two.dialled_by_others() == 0).await;
     }
 }
@@ -93,7 +93,7 @@ async fn whoever_is_not_the_peer_that_was_meant_hears_nothing() {
     let (one, two) = (Site::new(2), Site::new(3));
     let wrong = secret(4).key();
     let met = soon(one.endpoint.dial(wrong, &[two.quic()], Lane::Control)).await;
-    assert_eq!(met.map(drop), Err(NotMet::NotProven));
+    assert_eq!(met.map(drop), Err(HelloError::NotProven));
     until(|| two.strangers() == 0).await;
     // Of several addresses the one where it answers counts.
     let other = Site::new(4);
@@ -109,29 +109,29 @@ async fn whoever_is_not_the_peer_that_was_meant_hears_nothing() {
         () = turn => unreachable!(),
     };
     assert_eq!(met.link.remote(), Some(other.address()));
-    assert_eq!(soon(one.endpoint.dial(two.key, &[], Lane::Control)).await.map(drop), Err(NotMet::NotReached));
+    assert_eq!(soon(one.endpoint.dial(two.key, &[], Lane::Control)).await.map(drop), Err(HelloError::NotReached));
 }
 
 #[tokio::test]
 async fn a_site_does_not_speak_with_itself() {
     let one = Site::new(2);
     let met = soon(one.endpoint.dial(one.key, &[one.quic()], Lane::Control)).await;
-    assert_eq!(met.map(drop), Err(NotMet::RefusedByPeer(Code::MISBOUND)));
+    assert_eq!(met.map(drop), Err(HelloError::RefusedByPeer(CloseCode::MISBOUND)));
 }
 
 #[tokio::test]
 async fn a_newcomer_has_one_exchange_and_little_time_where_newcomers_may_come() {
     let (one, closed) = (Site::new(2), Site::new(3));
     let open = Site::with(4, |config| config.newcomers = true, Guards::default());
-    let refused = soon(one.endpoint.dial_to_join(Expect::Anyone, &[closed.quic()])).await;
-    assert_eq!(refused.map(drop), Err(NotMet::NotProven), "it has no such lane");
+    let refused = soon(one.endpoint.dial_to_join(ExpectedPeer::Anyone, &[closed.quic()])).await;
+    assert_eq!(refused.map(drop), Err(HelloError::NotProven), "it has no such lane");
     // It has become an authority, and is none any more.
     closed.endpoint.take_newcomers(true).unwrap();
-    drop(soon(one.endpoint.dial_to_join(Expect::Anyone, &[closed.quic()])).await.unwrap());
+    drop(soon(one.endpoint.dial_to_join(ExpectedPeer::Anyone, &[closed.quic()])).await.unwrap());
     closed.endpoint.take_newcomers(false).unwrap();
-    let refused = soon(one.endpoint.dial_to_join(Expect::Anyone, &[closed.quic()])).await;
-    assert_eq!(refused.map(drop), Err(NotMet::NotProven));
-    let link = soon(one.endpoint.dial_to_join(Expect::Anyone, &[open.quic()])).await.unwrap();
+    let refused = soon(one.endpoint.dial_to_join(ExpectedPeer::Anyone, &[closed.quic()])).await;
+    assert_eq!(refused.map(drop), Err(HelloError::NotProven));
+    let link = soon(one.endpoint.dial_to_join(ExpectedPeer::Anyone, &[open.quic()])).await.unwrap();
     assert_eq!(link.peer(), open.key);
     let Some(Arrival::Newcomer(newcomer)) = soon(open.endpoint.accept()).await else { panic!("a newcomer") };
     assert_eq!(newcomer.peer(), one.key);
@@ -139,7 +139,7 @@ async fn a_newcomer_has_one_exchange_and_little_time_where_newcomers_may_come() 
     assert_eq!(soon(newcomer.accept()).await.unwrap().head, "invitation");
     drop(send);
     open.clock.advance(JOIN_TIME);
-    assert_eq!(soon(link.closed()).await, End::Theirs(Code::TOO_SLOW));
+    assert_eq!(soon(link.closed()).await, LinkEnd::Theirs(CloseCode::TOO_SLOW));
     until(|| open.strangers() == 0).await;
 }
 
@@ -149,11 +149,11 @@ async fn shutting_ends_links_and_tasks_and_gives_the_port_back() {
     let (ours, theirs) = tokio::join!(one.dial(&two, Lane::Control), two.accept());
     let (ours, address) = (ours.unwrap(), two.address());
     soon(two.endpoint.shut()).await;
-    assert_eq!(theirs.link.end(), Some(End::Ours(Code::DONE)));
-    assert_eq!(soon(ours.link.closed()).await, End::Theirs(Code::DONE));
+    assert_eq!(theirs.link.end(), Some(LinkEnd::Ours(CloseCode::DONE)));
+    assert_eq!(soon(ours.link.closed()).await, LinkEnd::Theirs(CloseCode::DONE));
     assert_eq!(two.endpoint.inner.setting.tasks.count() + two.endpoint.inner.tasks.count(), 0);
     assert!(soon(two.endpoint.accept()).await.is_none());
-    assert_eq!(soon(two.endpoint.dial(one.key, &[one.quic()], Lane::Blob)).await.map(drop), Err(NotMet::Busy));
+    assert_eq!(soon(two.endpoint.dial(one.key, &[one.quic()], Lane::Blob)).await.map(drop), Err(HelloError::Busy));
     drop((theirs, two));
     until(|| UdpSocket::bind(address).is_ok()).await;
 }
@@ -163,5 +163,5 @@ async fn a_peer_whose_rights_ended_is_dropped() {
     let (one, two) = (Site::new(2), Site::new(3));
     let (ours, _theirs) = tokio::join!(one.dial(&two, Lane::Control), two.accept());
     two.endpoint.drop_peer(&one.key);
-    assert_eq!(soon(ours.unwrap().link.closed()).await, End::Theirs(Code::DROPPED));
+    assert_eq!(soon(ours.unwrap().link.closed()).await, LinkEnd::Theirs(CloseCode::DROPPED));
 }

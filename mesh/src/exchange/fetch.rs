@@ -4,21 +4,21 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use protocol::record::ScopeId;
-use protocol::slice::{BadPiece, Slice};
+use protocol::slice::{BadPiece, SliceVerifier};
 use protocol::tree::{GROUP, NODE};
 use protocol::{ContentRoot, Digest, canonical};
 
 use super::PIECE_TIME;
 use super::message::{HAVE, MAX_ASKED, MAX_RANGE, MAX_VERDICT, Question, VERSION, Verdict, WANT, Want, head};
 use crate::guard::Guard;
-use crate::link::{Broken, Link, Recv};
+use crate::link::{Link, Recv, StreamError};
 
 /// How long a peer may take until it answers.
 pub const ANSWER_TIME: Duration = Duration::from_secs(30);
 
 /// What is wanted of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Request {
+pub struct PeerBlobRequest {
     /// The scope it is wanted for.
     pub scope: ScopeId,
     /// The blob.
@@ -35,10 +35,10 @@ pub struct Request {
 
 /// Why nothing (more) came of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum PeerBlobError {
     /// The link or the stream ended.
     #[error(transparent)]
-    Broken(#[from] Broken),
+    Broken(#[from] StreamError),
     /// It took too long.
     #[error("the peer is too slow")]
     Slow,
@@ -64,12 +64,12 @@ pub enum Fault {
     Unaskable,
 }
 
-impl Fault {
+impl PeerBlobError {
     /// Whether the peer said what is not so, and not just too little of what is.
     #[must_use]
     pub const fn is_lie(&self) -> bool {
         match self {
-            Self::Malformed(_) | Self::Size { .. } | Self::Piece(_) | Self::Broken(Broken::Frame(_)) => true,
+            Self::Malformed(_) | Self::Size { .. } | Self::Piece(_) | Self::Broken(StreamError::Frame(_)) => true,
             Self::Broken(_) | Self::Slow | Self::Truncated | Self::Unaskable => false,
         }
     }
@@ -77,9 +77,9 @@ impl Fault {
 
 /// What a peer answers.
 #[derive(Debug)]
-pub enum Answered {
+pub enum PeerBlobAnswer {
     /// It has the blob, and gives it.
-    Here(Box<Incoming>),
+    Here(Box<PeerBlobStream>),
     /// It has none of it for us.
     NotHere,
     /// It has it under another root than the one asked for.
@@ -97,23 +97,23 @@ pub struct Piece {
 
 /// A part of a blob on its way in. Dropped, the peer sends no more.
 #[derive(Debug)]
-pub struct Incoming {
+pub struct PeerBlobStream {
     link: Link,
     recv: Recv,
     size: u64,
     root: ContentRoot,
-    slice: Slice,
+    slice: SliceVerifier,
 }
 
 /// Asks for a part of a blob.
 ///
 /// # Errors
-/// [`Fault`].
-pub async fn ask(link: &Link, request: &Request) -> Result<Answered, Fault> {
-    let Request { scope, digest, size, root, offset, length } = *request;
+/// [`PeerBlobError`].
+pub async fn ask(link: &Link, request: &PeerBlobRequest) -> Result<PeerBlobAnswer, PeerBlobError> {
+    let PeerBlobRequest { scope, digest, size, root, offset, length } = *request;
     let want = Want { version: VERSION, scope, digest, root, offset, length };
     if !want.is_sound() {
-        return Err(Fault::Unaskable);
+        return Err(PeerBlobError::Unaskable);
     }
     let (recv, first) = within(link, ANSWER_TIME, async {
         let (send, mut recv) = link.open(&head(WANT, &want)).await?;
@@ -125,30 +125,31 @@ pub async fn ask(link: &Link, request: &Request) -> Result<Answered, Fault> {
         Ok((recv, first))
     })
     .await?;
-    let verdict = canonical::decode::<Verdict>(&first.ok_or(Fault::Truncated)?);
-    let (said, root_said) = match verdict.map_err(|_| Fault::Malformed("the response header can't be decoded"))? {
-        Verdict::NotHere => return Ok(Answered::NotHere),
-        Verdict::OtherRoot if root.is_some() => return Ok(Answered::OtherRoot),
-        Verdict::OtherRoot => {
-            return Err(Fault::Malformed("a root mismatch was reported, but the request named no root"));
-        }
-        Verdict::Here { size, root } => (size, root),
-    };
+    let verdict = canonical::decode::<Verdict>(&first.ok_or(PeerBlobError::Truncated)?);
+    let (said, root_said) =
+        match verdict.map_err(|_| PeerBlobError::Malformed("the response header can't be decoded"))? {
+            Verdict::NotHere => return Ok(PeerBlobAnswer::NotHere),
+            Verdict::OtherRoot if root.is_some() => return Ok(PeerBlobAnswer::OtherRoot),
+            Verdict::OtherRoot => {
+                return Err(PeerBlobError::Malformed("a root mismatch was reported, but the request named no root"));
+            }
+            Verdict::Here { size, root } => (size, root),
+        };
     if link.guards().has(Guard::Claim) {
         match (size, root) {
-            (Some(expected), _) if expected != said => return Err(Fault::Size { expected, said }),
+            (Some(expected), _) if expected != said => return Err(PeerBlobError::Size { expected, said }),
             (_, Some(wanted)) if wanted != root_said => {
-                return Err(Fault::Malformed("the content root is not the requested one"));
+                return Err(PeerBlobError::Malformed("the content root is not the requested one"));
             }
             _ => {}
         }
     }
-    let slice = Slice::new(root_said, said, &(offset..offset + length));
-    let slice = slice.ok_or(Fault::Malformed("no blob has this size and this root"))?;
-    Ok(Answered::Here(Box::new(Incoming { link: link.clone(), recv, size: said, root: root_said, slice })))
+    let slice = SliceVerifier::new(root_said, said, &(offset..offset + length));
+    let slice = slice.ok_or(PeerBlobError::Malformed("no blob has this size and this root"))?;
+    Ok(PeerBlobAnswer::Here(Box::new(PeerBlobStream { link: link.clone(), recv, size: said, root: root_said, slice })))
 }
 
-impl Incoming {
+impl PeerBlobStream {
     /// The length of the whole blob, as the peer says; it is what was asked for, if anything was.
     #[must_use]
     pub const fn size(&self) -> u64 {
@@ -164,15 +165,15 @@ impl Incoming {
     /// The next piece, verified; `None` when all are there. After an error no more is to be asked.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub async fn next(&mut self) -> Result<Option<Piece>, Fault> {
+    /// [`PeerBlobError`].
+    pub async fn next(&mut self) -> Result<Option<Piece>, PeerBlobError> {
         let Self { link, recv, slice, .. } = self;
         let due = slice.due();
         let most = due.map_or(1, |(nodes, group)| nodes + group);
         let came = within(link, PIECE_TIME, async { Ok(recv.next_within(most).await?) }).await?;
         match (came, due) {
             (None, None) => Ok(None),
-            (None, Some(_)) => Err(Fault::Truncated),
+            (None, Some(_)) => Err(PeerBlobError::Truncated),
             (Some(_), None) => Err(BadPiece::Surplus.into()),
             (Some(mut bytes), Some((nodes, _))) => {
                 let (at, begin) = match slice.take(&bytes) {
@@ -189,10 +190,10 @@ impl Incoming {
 /// Which of these blobs a peer has whole for a scope, in their order.
 ///
 /// # Errors
-/// [`Fault`].
-pub async fn have(link: &Link, scope: &ScopeId, digests: &[Digest]) -> Result<Vec<bool>, Fault> {
+/// [`PeerBlobError`].
+pub async fn have(link: &Link, scope: &ScopeId, digests: &[Digest]) -> Result<Vec<bool>, PeerBlobError> {
     if digests.is_empty() || digests.len() > MAX_ASKED {
-        return Err(Fault::Unaskable);
+        return Err(PeerBlobError::Unaskable);
     }
     let len = digests.len().div_ceil(8);
     let answer = within(link, ANSWER_TIME, async {
@@ -200,21 +201,26 @@ pub async fn have(link: &Link, scope: &ScopeId, digests: &[Digest]) -> Result<Ve
         send.send(canonical::encode(&digests.to_vec()).into()).await?;
         send.finish().await?;
         recv.allow(len as u64 + 64);
-        recv.next_within(len + 8).await?.ok_or(Fault::Truncated)
+        recv.next_within(len + 8).await?.ok_or(PeerBlobError::Truncated)
     })
     .await?;
-    let here: Vec<u8> = canonical::decode(&answer).map_err(|_| Fault::Malformed("the response can't be decoded"))?;
+    let here: Vec<u8> =
+        canonical::decode(&answer).map_err(|_| PeerBlobError::Malformed("the response can't be decoded"))?;
     if here.len() != len {
-        return Err(Fault::Malformed("the response is about other digests"));
+        return Err(PeerBlobError::Malformed("the response is about other digests"));
     }
     Ok((0..digests.len()).map(|at| here.get(at / 8).is_some_and(|byte| byte >> (at % 8) & 1 == 1)).collect())
 }
 
-async fn within<T>(link: &Link, time: Duration, what: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+async fn within<T>(
+    link: &Link,
+    time: Duration,
+    what: impl Future<Output = Result<T, PeerBlobError>>,
+) -> Result<T, PeerBlobError> {
     let late = link.clock().sleep(time);
     tokio::select! {
         biased;
         done = what => done,
-        () = late, if link.guards().has(Guard::PieceTime) => Err(Fault::Slow),
+        () = late, if link.guards().has(Guard::PieceTime) => Err(PeerBlobError::Slow),
     }
 }

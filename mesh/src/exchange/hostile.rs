@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
-use protocol::slice::{BadPiece, Step, Steps};
+use protocol::slice::{BadPiece, SliceStep, SliceSteps};
 use protocol::tree::{GROUP, NODE, TreeHasher};
 use protocol::{ContentRoot, Digest, canonical};
 use tokio::sync::watch;
@@ -17,8 +17,8 @@ use super::*;
 use crate::endpoint::tests::Site;
 use crate::guard::{Guard, Guards};
 use crate::link::memory::Wire;
-use crate::link::{Broken, Code, End, Lane, Limits, Link};
-use crate::ports::{Answer, BlobRights, BlobSource, Held};
+use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkLimits, StreamError};
+use crate::ports::{BlobInfo, BlobRights, BlobSource, PortFuture};
 use crate::stage::{Hand, secret, settled, soon, until};
 
 const G: usize = GROUP;
@@ -69,30 +69,30 @@ impl Shelf {
 }
 
 impl BlobSource for Shelf {
-    fn held<'a>(&'a self, digest: &'a Digest) -> Answer<'a, Option<Held>> {
+    fn held<'a>(&'a self, digest: &'a Digest) -> PortFuture<'a, Option<BlobInfo>> {
         self.asked.lock().unwrap().push("held");
-        let held = self.blobs.get(digest).map(|(bytes, root, _)| Held { size: bytes.len() as u64, root: *root });
+        let held = self.blobs.get(digest).map(|(bytes, root, _)| BlobInfo { size: bytes.len() as u64, root: *root });
         Box::pin(async move { Ok(held) })
     }
 
-    fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> Answer<'a, Bytes> {
+    fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {
         Box::pin(async move { Ok(self.part(&self.blobs[digest].0, offset, limit).await) })
     }
 
-    fn read_tree<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> Answer<'a, Bytes> {
+    fn read_tree<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {
         Box::pin(async move { Ok(self.part(&self.blobs[digest].2, offset, limit).await) })
     }
 }
 
 impl BlobRights for Shelf {
-    fn may_give<'a>(&'a self, peer: &'a NodeKey, scope: &'a ScopeId, _: &'a Digest) -> Answer<'a, bool> {
+    fn may_give<'a>(&'a self, peer: &'a NodeKey, scope: &'a ScopeId, _: &'a Digest) -> PortFuture<'a, bool> {
         self.asked.lock().unwrap().push("right");
         Box::pin(async move { Ok(*peer == secret(ASKS).key() && *scope == SCOPE) })
     }
 }
 
 fn links(clock: &Hand, guards: [Guards; 2]) -> (Link, Link) {
-    let limits = Limits { streams: 200, ..Limits::default() };
+    let limits = LinkLimits { streams: 200, ..LinkLimits::default() };
     let wire = Wire::new(clock.seam());
     let (near, far) = wire.strangers(secret(ASKS).key(), secret(GIVES).key(), Lane::Blob, limits, guards);
     near.admit(&limits);
@@ -100,12 +100,12 @@ fn links(clock: &Hand, guards: [Guards; 2]) -> (Link, Link) {
     (near, far)
 }
 
-fn wanted(bytes: &[u8]) -> Request {
+fn wanted(bytes: &[u8]) -> PeerBlobRequest {
     let (digest, root) = (Digest::sha256(bytes), Some(tree(bytes).0));
-    Request { scope: SCOPE, digest, size: Some(bytes.len() as u64), root, offset: 0, length: MAX_RANGE }
+    PeerBlobRequest { scope: SCOPE, digest, size: Some(bytes.len() as u64), root, offset: 0, length: MAX_RANGE }
 }
 
-async fn all(mut incoming: Incoming) -> Result<Vec<u8>, Fault> {
+async fn all(mut incoming: PeerBlobStream) -> Result<Vec<u8>, PeerBlobError> {
     let mut got = Vec::new();
     while let Some(piece) = soon(incoming.next()).await? {
         got.extend_from_slice(&piece.bytes);
@@ -113,16 +113,16 @@ async fn all(mut incoming: Incoming) -> Result<Vec<u8>, Fault> {
     Ok(got)
 }
 
-async fn fetched(link: &Link, request: &Request) -> Result<Option<Vec<u8>>, Fault> {
+async fn fetched(link: &Link, request: &PeerBlobRequest) -> Result<Option<Vec<u8>>, PeerBlobError> {
     match soon(ask(link, request)).await? {
-        Answered::Here(incoming) => all(*incoming).await.map(Some),
-        Answered::NotHere | Answered::OtherRoot => Ok(None),
+        PeerBlobAnswer::Here(incoming) => all(*incoming).await.map(Some),
+        PeerBlobAnswer::NotHere | PeerBlobAnswer::OtherRoot => Ok(None),
     }
 }
 
 /// Runs what asks while the other end serves.
 fn while_served<T>(far: Link, shelf: &Arc<Shelf>, asking: impl Future<Output = T>) -> impl Future<Output = T> {
-    let giver = Arc::new(Giver::new(Arc::clone(shelf) as Arc<_>, Arc::clone(shelf) as Arc<_>));
+    let giver = Arc::new(BlobServer::new(Arc::clone(shelf) as Arc<_>, Arc::clone(shelf) as Arc<_>));
     Box::pin(async move {
         tokio::select! {
             end = serve(far, giver) => panic!("the link ended: {end:?}"),
@@ -138,13 +138,13 @@ async fn every_range_comes(near: &Link, blobs: &[Bytes]) {
             [(0, MAX_RANGE), (0, 1), (1, G as u64), (2, 3 * G as u64), (groups, 5), (groups / 2, 70_000)]
         {
             let offset = from * G as u64;
-            let request = Request { offset, length, ..wanted(bytes) };
+            let request = PeerBlobRequest { offset, length, ..wanted(bytes) };
             let end = (offset + length).next_multiple_of(G as u64).min(bytes.len() as u64) as usize;
             let expected = &bytes[end.min(offset as usize)..end];
             assert_eq!(fetched(near, &request).await.unwrap().unwrap(), expected, "{} {from} {length}", bytes.len());
         }
-        let unknown = Request { size: None, root: None, ..wanted(bytes) };
-        let Answered::Here(incoming) = soon(ask(near, &unknown)).await.unwrap() else { panic!("it is there") };
+        let unknown = PeerBlobRequest { size: None, root: None, ..wanted(bytes) };
+        let PeerBlobAnswer::Here(incoming) = soon(ask(near, &unknown)).await.unwrap() else { panic!("it is there") };
         assert_eq!((incoming.size(), incoming.root()), (bytes.len() as u64, tree(bytes).0));
         assert_eq!(all(*incoming).await.unwrap(), *bytes);
     }
@@ -182,7 +182,7 @@ async fn a_batch_is_answered_digest_by_digest() {
         for (digest, here) in asked.iter().zip(here) {
             assert_eq!(here, shelf.blobs.contains_key(digest));
         }
-        assert_eq!(have(&near, &SCOPE, &[]).await, Err(Fault::Unaskable));
+        assert_eq!(have(&near, &SCOPE, &[]).await, Err(PeerBlobError::Unaskable));
         assert_eq!(have(&near, &OTHER, &asked[..1]).await, Ok(vec![false]), "it is there, for another scope");
     })
     .await;
@@ -191,7 +191,8 @@ async fn a_batch_is_answered_digest_by_digest() {
 #[tokio::test]
 async fn without_the_right_what_is_here_looks_like_what_is_not() {
     let bytes = content(3 * G);
-    let probes = [Request { scope: OTHER, ..wanted(&bytes) }, Request { scope: OTHER, ..wanted(b"absent") }];
+    let probes =
+        [PeerBlobRequest { scope: OTHER, ..wanted(&bytes) }, PeerBlobRequest { scope: OTHER, ..wanted(b"absent") }];
     let mut work = Vec::new();
     for probe in &probes {
         let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
@@ -204,11 +205,11 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
     // A root that is not the blob's is no way to find out either.
     let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
     let shelf = Shelf::of(std::slice::from_ref(&bytes));
-    let other_root = Request { root: Some(tree(b"x").0), ..probes[0].clone() };
+    let other_root = PeerBlobRequest { root: Some(tree(b"x").0), ..probes[0].clone() };
     while_served(far, &shelf, async {
-        assert!(matches!(ask(&near, &other_root).await, Ok(Answered::NotHere)));
-        let allowed = Request { scope: SCOPE, ..other_root };
-        assert!(matches!(ask(&near, &allowed).await, Ok(Answered::OtherRoot)));
+        assert!(matches!(ask(&near, &other_root).await, Ok(PeerBlobAnswer::NotHere)));
+        let allowed = PeerBlobRequest { scope: SCOPE, ..other_root };
+        assert!(matches!(ask(&near, &allowed).await, Ok(PeerBlobAnswer::OtherRoot)));
     })
     .await;
     let (near, far) = links(&Hand::new(), [Guards::default(), Guards::without(&[Guard::Right])]);
@@ -217,10 +218,10 @@ async fn without_the_right_what_is_here_looks_like_what_is_not() {
 }
 
 /// How the link ends for a peer that opens an exchange so; `None`: it was answered.
-async fn opened_with(head: Vec<u8>, guards: Guards) -> Option<End> {
+async fn opened_with(head: Vec<u8>, guards: Guards) -> Option<LinkEnd> {
     let (near, far) = links(&Hand::new(), [Guards::default(), guards]);
     let shelf = Shelf::of(&[content(3 * G)]);
-    let giver = Arc::new(Giver::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
+    let giver = Arc::new(BlobServer::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
     tokio::select! {
         _ = serve(far, giver) => near.end(),
         answered = soon(async {
@@ -237,7 +238,7 @@ async fn opened_with(head: Vec<u8>, guards: Guards) -> Option<End> {
 async fn a_request_beyond_its_bounds_ends_the_link() {
     let digest = Digest::sha256(&content(3 * G));
     let want = |offset, length| Want { version: VERSION, scope: SCOPE, digest, root: None, offset, length };
-    let refused = Some(End::Theirs(Code::MALFORMED));
+    let refused = Some(LinkEnd::Theirs(CloseCode::MALFORMED));
     for bad in [want(1, 5), want(0, MAX_RANGE + 1), want(0, 0), want(u64::MAX - G as u64 + 1, MAX_RANGE)] {
         assert_eq!(opened_with(head(WANT, &bad), Guards::default()).await, refused, "{bad:?}");
         assert_eq!(opened_with(head(WANT, &bad), Guards::without(&[Guard::Range])).await, None, "{bad:?}");
@@ -247,7 +248,7 @@ async fn a_request_beyond_its_bounds_ends_the_link() {
     assert_eq!(opened_with([head(WANT, &want(0, 1)), vec![0]].concat(), Guards::default()).await, refused);
     let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
     let shelf = Shelf::of(&[]);
-    let giver = Arc::new(Giver::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
+    let giver = Arc::new(BlobServer::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
     let asking = async {
         let (mut send, _recv) = near.open(&head(HAVE, &Question { version: VERSION, scope: SCOPE })).await.unwrap();
         send.send(canonical::encode(&vec![digest; MAX_ASKED + 1]).into()).await.unwrap();
@@ -268,7 +269,7 @@ async fn read_at_once(guards: Guards) -> usize {
     while_served(far, &shelf, async {
         let mut open = Vec::new();
         for bytes in &many {
-            let Request { scope, digest, root, offset, length, .. } = wanted(bytes);
+            let PeerBlobRequest { scope, digest, root, offset, length, .. } = wanted(bytes);
             let want = Want { version: VERSION, scope, digest, root, offset, length };
             open.push(near.open(&head(WANT, &want)).await.unwrap());
         }
@@ -314,7 +315,7 @@ async fn readers_of_the_same_piece_share_one_read() {
     while_served(far, &shelf, async {
         let mut readers = Vec::new();
         for _ in 0..8 {
-            let Answered::Here(one) = ask(&near, &wanted(&bytes)).await.unwrap() else { panic!("it is there") };
+            let PeerBlobAnswer::Here(one) = ask(&near, &wanted(&bytes)).await.unwrap() else { panic!("it is there") };
             readers.push(one);
         }
         settled().await;
@@ -344,7 +345,7 @@ enum Evil {
 }
 
 /// What becomes of a blob of five groups from such a sender; `None`: it is waited for, for ever.
-async fn from_evil(evil: Evil, guards: Guards) -> Option<Result<Vec<u8>, Fault>> {
+async fn from_evil(evil: Evil, guards: Guards) -> Option<Result<Vec<u8>, PeerBlobError>> {
     let clock = Hand::new();
     let (near, far) = links(&clock, [guards, Guards::default()]);
     let bytes = content(5 * G);
@@ -374,13 +375,13 @@ async fn from_evil(evil: Evil, guards: Guards) -> Option<Result<Vec<u8>, Fault>>
         }
         send.send(canonical::encode(&Verdict::Here { size, root: said_root }).into()).await.unwrap();
         let mut piece = Vec::new();
-        for step in Steps::new(bytes.len() as u64, &(want.offset..want.offset + want.length)) {
+        for step in SliceSteps::new(bytes.len() as u64, &(want.offset..want.offset + want.length)) {
             let (at, len) = match step {
-                Step::Node(at) => {
+                SliceStep::Node(at) => {
                     piece.extend_from_slice(&outboard[at as usize..at as usize + NODE]);
                     continue;
                 }
-                Step::Group(at, len) => (at as usize, len),
+                SliceStep::Group(at, len) => (at as usize, len),
             };
             piece.extend_from_slice(&bytes[at..at + len]);
             let mut piece = std::mem::take(&mut piece);
@@ -428,16 +429,16 @@ async fn what_a_sender_makes_up_is_not_taken() {
     assert_eq!(from_evil(Evil::Honest, Guards::default()).await, Some(Ok(bytes.to_vec())));
     let due = G + NODE;
     for (evil, fault, lie) in [
-        (Evil::WrongByte, Fault::Piece(BadPiece::Bytes(2 * G as u64)), true),
-        (Evil::WrongNode, Fault::Piece(BadPiece::Bytes(2 * G as u64)), true),
-        (Evil::WrongRoot, Fault::Malformed("the content root is not the requested one"), true),
-        (Evil::WrongSize, Fault::Size { expected: 5 * G as u64, said: 5 * G as u64 + 1 }, true),
-        (Evil::ShortPiece, Fault::Piece(BadPiece::Length { expected: due, found: due - 1 }), true),
-        (Evil::Truncated, Fault::Truncated, false),
-        (Evil::Endless, Fault::Broken(Broken::Frame(crate::link::BadFrame::TooLong(1000))), true),
-        (Evil::Reset, Fault::Broken(Broken::Reset), false),
-        (Evil::Silent, Fault::Slow, false),
-        (Evil::NoVerdict, Fault::Malformed("the response header can't be decoded"), true),
+        (Evil::WrongByte, PeerBlobError::Piece(BadPiece::Bytes(2 * G as u64)), true),
+        (Evil::WrongNode, PeerBlobError::Piece(BadPiece::Bytes(2 * G as u64)), true),
+        (Evil::WrongRoot, PeerBlobError::Malformed("the content root is not the requested one"), true),
+        (Evil::WrongSize, PeerBlobError::Size { expected: 5 * G as u64, said: 5 * G as u64 + 1 }, true),
+        (Evil::ShortPiece, PeerBlobError::Piece(BadPiece::Length { expected: due, found: due - 1 }), true),
+        (Evil::Truncated, PeerBlobError::Truncated, false),
+        (Evil::Endless, PeerBlobError::Broken(StreamError::Frame(crate::link::BadFrame::TooLong(1000))), true),
+        (Evil::Reset, PeerBlobError::Broken(StreamError::Reset), false),
+        (Evil::Silent, PeerBlobError::Slow, false),
+        (Evil::NoVerdict, PeerBlobError::Malformed("the response header can't be decoded"), true),
     ] {
         assert_eq!(from_evil(evil, Guards::default()).await, Some(Err(fault)), "{evil:?}");
         assert_eq!(fault.is_lie(), lie, "{evil:?}");
@@ -449,12 +450,12 @@ async fn each_guard_is_what_stops_them() {
     let without = Guards::without;
     let got = from_evil(Evil::WrongByte, without(&[Guard::Piece])).await.unwrap();
     assert_ne!(got.unwrap(), content(5 * G), "a wrong byte is handed on");
-    let pieces = |got: Option<Result<Vec<u8>, Fault>>| matches!(got, Some(Err(Fault::Piece(_))));
+    let pieces = |got: Option<Result<Vec<u8>, PeerBlobError>>| matches!(got, Some(Err(PeerBlobError::Piece(_))));
     assert!(pieces(from_evil(Evil::WrongRoot, without(&[Guard::Claim])).await), "the second line holds");
     assert!(pieces(from_evil(Evil::WrongSize, without(&[Guard::Claim])).await), "the second line holds");
     assert_eq!(from_evil(Evil::Silent, without(&[Guard::PieceTime])).await, None, "it is waited for, for ever");
     let surplus = from_evil(Evil::Endless, without(&[Guard::Length])).await;
-    assert_eq!(surplus, Some(Err(Fault::Piece(BadPiece::Surplus))), "the second line holds");
+    assert_eq!(surplus, Some(Err(PeerBlobError::Piece(BadPiece::Surplus))), "the second line holds");
 }
 
 /// Whether a request still holds its place after a time in which its peer took nothing.
@@ -464,7 +465,9 @@ async fn held_up(guards: Guards) -> bool {
     let bytes = content(40 * G);
     let shelf = Shelf::of(std::slice::from_ref(&bytes));
     while_served(far, &shelf, async {
-        let Answered::Here(mut incoming) = ask(&near, &wanted(&bytes)).await.unwrap() else { panic!("it is there") };
+        let PeerBlobAnswer::Here(mut incoming) = ask(&near, &wanted(&bytes)).await.unwrap() else {
+            panic!("it is there")
+        };
         settled().await;
         clock.advance(PIECE_TIME);
         settled().await;
@@ -490,8 +493,8 @@ async fn a_peer_that_takes_nothing_is_given_up() {
 async fn serving_ends_with_the_link() {
     let (near, far) = links(&Hand::new(), [Guards::default(); 2]);
     let shelf = Shelf::of(&[content(G)]);
-    let giver = Arc::new(Giver::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
-    near.close(Code::DONE);
-    assert_eq!(soon(serve(far, giver)).await, End::Theirs(Code::DONE));
+    let giver = Arc::new(BlobServer::new(Arc::clone(&shelf) as Arc<_>, Arc::clone(&shelf) as Arc<_>));
+    near.close(CloseCode::DONE);
+    assert_eq!(soon(serve(far, giver)).await, LinkEnd::Theirs(CloseCode::DONE));
     until(|| Arc::strong_count(&shelf) == 1).await;
 }

@@ -12,6 +12,6 @@ mod hostile;
 mod message;
 mod serve;
 
-pub use fetch::{ANSWER_TIME, Answered, Fault, Incoming, Piece, Request, ask, have};
+pub use fetch::{ANSWER_TIME, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream, Piece, ask, have};
 pub use message::{MAX_ASKED, MAX_RANGE, VERSION};
-pub use serve::{AT_ONCE, Giver, PIECE_TIME, QUESTIONS, Serving, is_about_blobs, serve};
+pub use serve::{AT_ONCE, BlobServer, LinkBlobServer, PIECE_TIME, QUESTIONS, is_about_blobs, serve};

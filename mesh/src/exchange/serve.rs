@@ -1,6 +1,6 @@
 //! Giving blobs: what is done with the exchanges a peer begins on the lane for blobs.
 //!
-//! [`Giver`] owns what readers of the same piece share while they read it: nothing of it outlives them.
+//! [`BlobServer`] owns what readers of the same piece share while they read it: nothing of it outlives them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,23 +9,23 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use protocol::record::ScopeId;
-use protocol::slice::{Step, Steps};
+use protocol::slice::{SliceStep, SliceSteps};
 use protocol::tree::{NODE, outboard_len};
 use protocol::{Digest, canonical};
 use tokio::sync::{OnceCell, Semaphore};
 
 use super::message::{HAVE, MAX_ASKED, MAX_LIST, Question, VERSION, Verdict, WANT, Want, said};
 use crate::guard::Guard;
-use crate::link::{Broken, Code, End, Exchange, Link, Send};
-use crate::pace::{Bucket, Pace};
-use crate::ports::{BlobRights, BlobSource, Held};
+use crate::link::{CloseCode, Exchange, Link, LinkEnd, Send, StreamError};
+use crate::pace::{Bucket, RateLimit};
+use crate::ports::{BlobInfo, BlobRights, BlobSource};
 use crate::tasks::Tasks;
 
 /// Exchanges of one link that are answered at once; those above wait.
 pub const AT_ONCE: usize = 16;
 
 /// Questions of one link that are answered.
-pub const QUESTIONS: Pace = Pace { per_second: 20, burst: 40 };
+pub const QUESTIONS: RateLimit = RateLimit { per_second: 20, burst: 40 };
 
 /// How long one piece may take.
 pub const PIECE_TIME: Duration = Duration::from_secs(60);
@@ -47,13 +47,13 @@ type Shared = Arc<OnceCell<Bytes>>;
 
 /// What this site gives to its peers. One for all links.
 #[derive(Debug)]
-pub struct Giver {
+pub struct BlobServer {
     source: Arc<dyn BlobSource>,
     rights: Arc<dyn BlobRights>,
     reads: Mutex<BTreeMap<Place, Weak<OnceCell<Bytes>>>>,
 }
 
-impl Giver {
+impl BlobServer {
     /// Gives what `source` has to whom `rights` allows.
     #[must_use]
     pub fn new(source: Arc<dyn BlobSource>, rights: Arc<dyn BlobRights>) -> Self {
@@ -61,7 +61,7 @@ impl Giver {
     }
 
     /// What a peer may know of a blob. The work is the same whatever comes out, so that its time tells nothing.
-    async fn known(&self, link: &Link, scope: &ScopeId, digest: &Digest) -> io::Result<Option<Held>> {
+    async fn known(&self, link: &Link, scope: &ScopeId, digest: &Digest) -> io::Result<Option<BlobInfo>> {
         let peer = link.peer();
         let may = self.rights.may_give(&peer, scope, digest).await;
         let held = self.source.held(digest).await?;
@@ -83,7 +83,7 @@ impl Giver {
 
 /// The part of a blob, or of its tree, that one reader is at.
 struct Window<'a> {
-    giver: &'a Giver,
+    giver: &'a BlobServer,
     digest: Digest,
     part: Part,
     /// Its length in bytes.
@@ -92,7 +92,7 @@ struct Window<'a> {
 }
 
 impl<'a> Window<'a> {
-    const fn new(giver: &'a Giver, digest: Digest, part: Part, len: u64) -> Self {
+    const fn new(giver: &'a BlobServer, digest: Digest, part: Part, len: u64) -> Self {
         Self { giver, digest, part, len, at: None }
     }
 
@@ -146,11 +146,11 @@ enum Stopped {
     Gone,
 }
 
-impl From<Broken> for Stopped {
-    fn from(broken: Broken) -> Self {
+impl From<StreamError> for Stopped {
+    fn from(broken: StreamError) -> Self {
         match broken {
-            Broken::Frame(_) => Self::Malformed,
-            Broken::Ended(_) | Broken::Reset | Broken::Stalled | Broken::Unsendable => Self::Gone,
+            StreamError::Frame(_) => Self::Malformed,
+            StreamError::Ended(_) | StreamError::Reset | StreamError::Stalled | StreamError::Unsendable => Self::Gone,
         }
     }
 }
@@ -180,7 +180,7 @@ pub fn is_about_blobs(head: &[u8]) -> bool {
 
 /// What is answered on one link. Dropped, it ends what is under way.
 #[derive(Debug)]
-pub struct Serving {
+pub struct LinkBlobServer {
     answers: Arc<Answers>,
     tasks: Ending,
 }
@@ -189,15 +189,15 @@ pub struct Serving {
 #[derive(Debug)]
 struct Answers {
     link: Link,
-    giver: Arc<Giver>,
+    giver: Arc<BlobServer>,
     slots: Semaphore,
     questions: Mutex<Bucket>,
 }
 
-impl Serving {
+impl LinkBlobServer {
     /// Answers of `giver` on `link`.
     #[must_use]
-    pub fn new(link: Link, giver: Arc<Giver>) -> Self {
+    pub fn new(link: Link, giver: Arc<BlobServer>) -> Self {
         let slots = Semaphore::new(if link.guards().has(Guard::Exchanges) { AT_ONCE } else { 1 << 20 });
         let questions = Mutex::new(Bucket::new(QUESTIONS, link.clock().monotonic()));
         Self { answers: Arc::new(Answers { link, giver, slots, questions }), tasks: Ending(Tasks::default()) }
@@ -209,15 +209,15 @@ impl Serving {
         self.tasks.0.spawn("exchange about a blob", async move {
             let Ok(_slot) = answers.slots.acquire().await else { return };
             if let Err(Stopped::Malformed) = answer(&answers, exchange).await {
-                answers.link.close(Code::MALFORMED);
+                answers.link.close(CloseCode::MALFORMED);
             }
         });
     }
 }
 
 /// Answers all that a peer asks on a link that is for blobs alone, until the link ends.
-pub async fn serve(link: Link, giver: Arc<Giver>) -> End {
-    let serving = Serving::new(link.clone(), giver);
+pub async fn serve(link: Link, giver: Arc<BlobServer>) -> LinkEnd {
+    let serving = LinkBlobServer::new(link.clone(), giver);
     while let Ok(exchange) = link.accept().await {
         serving.answer(exchange);
     }
@@ -245,7 +245,7 @@ async fn send(link: &Link, to: &mut Send, frame: Bytes) -> Result<(), Stopped> {
     }
 }
 
-async fn give(link: &Link, giver: &Giver, want: Want, exchange: Exchange) -> Result<(), Stopped> {
+async fn give(link: &Link, giver: &BlobServer, want: Want, exchange: Exchange) -> Result<(), Stopped> {
     // What else the peer says on this stream is not read; the stream stays open in both directions.
     let Exchange { send: mut to, recv: _recv, .. } = exchange;
     if !(want.is_sound() && want.version == VERSION) && link.guards().has(Guard::Range) {
@@ -254,18 +254,18 @@ async fn give(link: &Link, giver: &Giver, want: Want, exchange: Exchange) -> Res
     let held = giver.known(link, &want.scope, &want.digest).await?;
     let verdict = match held {
         None => Verdict::NotHere,
-        Some(Held { root, .. }) if want.root.is_some_and(|wanted| wanted != root) => Verdict::OtherRoot,
-        Some(Held { size, root }) => Verdict::Here { size, root },
+        Some(BlobInfo { root, .. }) if want.root.is_some_and(|wanted| wanted != root) => Verdict::OtherRoot,
+        Some(BlobInfo { size, root }) => Verdict::Here { size, root },
     };
     send(link, &mut to, canonical::encode(&verdict).into()).await?;
     if let Verdict::Here { size, .. } = verdict {
         let mut bytes = Window::new(giver, want.digest, Part::Bytes, size);
         let mut tree = Window::new(giver, want.digest, Part::Tree, outboard_len(size));
         let mut piece = BytesMut::new();
-        for step in Steps::new(size, &(want.offset..want.offset.saturating_add(want.length))) {
+        for step in SliceSteps::new(size, &(want.offset..want.offset.saturating_add(want.length))) {
             match step {
-                Step::Node(at) => piece.extend_from_slice(&tree.bytes(at, NODE).await?),
-                Step::Group(at, len) => {
+                SliceStep::Node(at) => piece.extend_from_slice(&tree.bytes(at, NODE).await?),
+                SliceStep::Group(at, len) => {
                     let group = bytes.bytes(at, len).await?;
                     let frame = if piece.is_empty() {
                         group
@@ -283,7 +283,7 @@ async fn give(link: &Link, giver: &Giver, want: Want, exchange: Exchange) -> Res
 
 async fn tell(
     link: &Link,
-    giver: &Giver,
+    giver: &BlobServer,
     questions: &Mutex<Bucket>,
     question: Question,
     exchange: Exchange,

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use protocol::identity::NodeKey;
-use protocol::record::{Held, Kind, KindValue as _, MeshId, Parcel, RecordId, ScopeId};
+use protocol::record::{KindValue as _, MeshId, RecordId, RecordKind, ScopeId, StoredRecord, UnverifiedRecord};
 use protocol::trust::{Grant, MAX_LEVEL};
 use serde::{Deserialize, Serialize};
 
@@ -38,22 +38,22 @@ pub enum BadChain {
 }
 
 impl Shown {
-    pub(super) fn of(held: &Held) -> Self {
+    pub(super) fn of(held: &StoredRecord) -> Self {
         let value = held.value.as_deref().unwrap_or_default().to_vec();
         Self { record: held.record.as_bytes().to_vec(), value }
     }
 
-    fn open(self, scope: &ScopeId) -> Option<(Held, Grant)> {
-        let record = Parcel::parse(self.record).ok()?.open().ok()?;
-        let is_grant = record.scope() == *scope && record.body()?.kind == Kind::GRANT;
+    fn open(self, scope: &ScopeId) -> Option<(StoredRecord, Grant)> {
+        let record = UnverifiedRecord::parse(self.record).ok()?.open().ok()?;
+        let is_grant = record.scope() == *scope && record.body()?.kind == RecordKind::GRANT;
         record.check_value(Some(&self.value)).ok()?;
         let grant = Grant::from_bytes(&self.value).ok()?;
-        is_grant.then(|| (Held { record, value: Some(Arc::from(self.value)) }, grant))
+        is_grant.then(|| (StoredRecord { record, value: Some(Arc::from(self.value)) }, grant))
     }
 }
 
 /// The grants of a chain that holds in itself and ends with a grant of `peer`.
-pub(super) fn checked(shown: Vec<Shown>, mesh: &MeshId, peer: &NodeKey) -> Result<Vec<Held>, BadChain> {
+pub(super) fn checked(shown: Vec<Shown>, mesh: &MeshId, peer: &NodeKey) -> Result<Vec<StoredRecord>, BadChain> {
     if !(1..=MAX_CHAIN).contains(&shown.len()) {
         return Err(BadChain::Length(shown.len()));
     }

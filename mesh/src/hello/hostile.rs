@@ -11,9 +11,9 @@ use crate::stage::{Hand, MeshOf, Town, secret, settled, soon};
 const SITE: u8 = 2;
 const PEER: u8 = 3;
 
-fn host(town: Town, versions: Versions, guards: Guards) -> Host {
+fn host(town: Town, versions: Versions, guards: Guards) -> HelloContext {
     let me = town.me();
-    Host { me, versions, limits: Limits::default(), door: Arc::new(town), guards }
+    HelloContext { me, versions, limits: LinkLimits::default(), door: Arc::new(town), guards }
 }
 
 /// A deadline that does not come.
@@ -21,7 +21,7 @@ fn late() -> Sleep {
     Box::pin(std::future::pending())
 }
 
-fn site(guards: Guards) -> Host {
+fn site(guards: Guards) -> HelloContext {
     host(Town::new(&MeshOf::root(1), SITE, &Hand::new()), Versions::OURS, guards)
 }
 
@@ -30,7 +30,7 @@ fn links(near: u8, far: u8, guards: [Guards; 2]) -> (Link, Link) {
         secret(near).key(),
         secret(far).key(),
         Lane::Control,
-        Limits::default(),
+        LinkLimits::default(),
         guards,
     )
 }
@@ -42,11 +42,11 @@ fn honest(mesh: &MeshOf) -> Introduction {
 }
 
 /// What becomes of a peer that opens the link with this.
-async fn opened_with(message: &Message, guards: Guards) -> Result<(), NotMet> {
+async fn opened_with(message: &Message, guards: Guards) -> Result<(), HelloError> {
     raw(vec![canonical::encode(message)], guards).await
 }
 
-async fn raw(frames: Vec<Vec<u8>>, guards: Guards) -> Result<(), NotMet> {
+async fn raw(frames: Vec<Vec<u8>>, guards: Guards) -> Result<(), HelloError> {
     let (near, far) = links(PEER, SITE, [Guards::default(), guards]);
     let saying = async {
         let (mut send, recv) = near.open(HEAD).await.unwrap();
@@ -64,13 +64,15 @@ async fn raw(frames: Vec<Vec<u8>>, guards: Guards) -> Result<(), NotMet> {
     let heard = soon(recv.next()).await;
     match &met {
         Ok(_) => assert!(heard.unwrap().is_some(), "a welcome"),
-        Err(why) => assert_eq!(heard, Err(Broken::Ended(End::Theirs(why.code()))), "a refusal is all that is said"),
+        Err(why) => {
+            assert_eq!(heard, Err(StreamError::Ended(LinkEnd::Theirs(why.code()))), "a refusal is all that is said")
+        }
     }
     met.map(drop)
 }
 
 /// That the guard is what refuses it.
-async fn refused(message: Message, guard: &'static [Guard], why: NotMet) {
+async fn refused(message: Message, guard: &'static [Guard], why: HelloError) {
     assert_eq!(opened_with(&message, Guards::default()).await, Err(why));
     assert_eq!(opened_with(&message, Guards::without(guard)).await, Ok(()), "{guard:?} left out");
 }
@@ -88,7 +90,7 @@ async fn sites_of_a_mesh_meet() {
         let (ours, theirs) = (host(town, Versions::OURS, Guards::default()), site(Guards::default()));
         let (ours, theirs) = tokio::join!(soon(ours.greet(near, late())), soon(theirs.receive(far, late())));
         let (ours, theirs) = (ours.unwrap(), theirs.unwrap());
-        assert_eq!((ours.received, ours.version, theirs.version), (Some(Received::Full), 1, 1));
+        assert_eq!((ours.received, ours.version, theirs.version), (Some(PeerReception::Full), 1, 1));
         assert_eq!((theirs.grant, theirs.received), (Some(grant), None));
         assert_eq!(theirs.chain.len(), if under.is_some() { 2 } else { 1 });
         // Now each may begin exchanges.
@@ -103,29 +105,29 @@ async fn sites_of_a_mesh_meet() {
 async fn a_peer_without_a_grant_is_refused() {
     let mesh = MeshOf::root(1);
     let none = Introduction { chain: Vec::new(), ..honest(&mesh) };
-    refused(Message::Hello(none), &[Guard::Grant], NotMet::Chain(BadChain::Length(0))).await;
+    refused(Message::Hello(none), &[Guard::Grant], HelloError::Chain(BadChain::Length(0))).await;
     // Signed by nobody above it.
     let self_made = Introduction { chain: vec![Shown::of(&MeshOf::root(PEER).chain(PEER)[0])], ..honest(&mesh) };
-    refused(Message::Hello(self_made), &[Guard::Grant], NotMet::Chain(BadChain::NoGrant)).await;
+    refused(Message::Hello(self_made), &[Guard::Grant], HelloError::Chain(BadChain::NoGrant)).await;
     // A chain torn out of a longer one.
     let torn = Introduction { chain: vec![Shown::of(&mesh.chain_under(9, PEER)[1])], ..honest(&mesh) };
-    refused(Message::Hello(torn), &[Guard::Grant], NotMet::Chain(BadChain::Issuer)).await;
+    refused(Message::Hello(torn), &[Guard::Grant], HelloError::Chain(BadChain::Issuer)).await;
     // With a change nobody signed.
     let mut forged = honest(&mesh);
     let last = forged.chain[0].value.len() - 1;
     forged.chain[0].value[last] ^= 1;
-    refused(Message::Hello(forged), &[Guard::Grant], NotMet::Chain(BadChain::NoGrant)).await;
+    refused(Message::Hello(forged), &[Guard::Grant], HelloError::Chain(BadChain::NoGrant)).await;
     // More than there can be.
     let mut long = honest(&mesh);
     long.chain = vec![long.chain[0].clone(); MAX_CHAIN + 1];
-    refused(Message::Hello(long), &[Guard::Grant], NotMet::Chain(BadChain::Length(MAX_CHAIN + 1))).await;
+    refused(Message::Hello(long), &[Guard::Grant], HelloError::Chain(BadChain::Length(MAX_CHAIN + 1))).await;
 }
 
 #[tokio::test]
 async fn a_peer_whose_grant_was_revoked_is_refused_though_its_chain_holds() {
     let mesh = MeshOf::root(1);
     for (guards, expected) in
-        [(Guards::default(), Err(NotMet::NotAdmitted("revoked"))), (Guards::without(&[Guard::Grant]), Ok(()))]
+        [(Guards::default(), Err(HelloError::NotAdmitted("revoked"))), (Guards::without(&[Guard::Grant]), Ok(()))]
     {
         let mut town = Town::new(&mesh, SITE, &Hand::new());
         town.closed_to = Some(secret(PEER).key());
@@ -142,10 +144,10 @@ async fn a_peer_whose_grant_was_revoked_is_refused_though_its_chain_holds() {
 async fn a_peer_of_another_mesh_is_refused() {
     let foreign = honest(&MeshOf::root(7));
     let message = Message::Hello(foreign);
-    assert_eq!(opened_with(&message, Guards::default()).await, Err(NotMet::Foreign));
+    assert_eq!(opened_with(&message, Guards::default()).await, Err(HelloError::Foreign));
     // Without the guard the chain holds in itself, and only the door is left.
     let without = opened_with(&message, Guards::without(&[Guard::Mesh])).await;
-    assert_eq!(without, Err(NotMet::NotAdmitted("no grant that counts")));
+    assert_eq!(without, Err(HelloError::NotAdmitted("no grant that counts")));
     assert_eq!(opened_with(&message, Guards::without(&[Guard::Mesh, Guard::Grant])).await, Ok(()));
 }
 
@@ -154,18 +156,18 @@ async fn a_hello_of_another_node_or_to_another_node_is_refused() {
     let mesh = MeshOf::root(1);
     // Somebody in the middle hands on what another site said to it, or shows another site's grant as its own.
     let handed_on = Introduction { to: secret(8).key(), ..honest(&mesh) };
-    refused(Message::Hello(handed_on), &[Guard::Identity], NotMet::Misbound).await;
+    refused(Message::Hello(handed_on), &[Guard::Identity], HelloError::Misbound).await;
     let chain = mesh.chain(8).iter().map(Shown::of).collect();
     let of_another = Introduction { from: secret(8).key(), chain, ..honest(&mesh) };
-    assert_eq!(opened_with(&Message::Hello(of_another.clone()), Guards::default()).await, Err(NotMet::Misbound));
+    assert_eq!(opened_with(&Message::Hello(of_another.clone()), Guards::default()).await, Err(HelloError::Misbound));
     // Without the guard the door is asked about the node that TLS has proven, and knows no grant of it.
     let without = opened_with(&Message::Hello(of_another.clone()), Guards::without(&[Guard::Identity])).await;
-    assert_eq!(without, Err(NotMet::NotAdmitted("no grant that counts")));
+    assert_eq!(without, Err(HelloError::NotAdmitted("no grant that counts")));
     let without = Guards::without(&[Guard::Identity, Guard::Grant]);
     assert_eq!(opened_with(&Message::Hello(of_another.clone()), without).await, Ok(()));
     // With its own name, under another's grant.
     let borrowed = Introduction { from: secret(PEER).key(), ..of_another };
-    let why = NotMet::Chain(BadChain::OthersGrant);
+    let why = HelloError::Chain(BadChain::OthersGrant);
     refused(Message::Hello(borrowed), &[Guard::Grant], why).await;
 }
 
@@ -176,13 +178,13 @@ async fn versions_are_the_greatest_in_common_or_there_is_no_link() {
     assert_eq!(v(1, 1).common(v(2, 5)), None);
     let mesh = MeshOf::root(1);
     let newer = Introduction { versions: v(2, 3), ..honest(&mesh) };
-    refused(Message::Hello(newer), &[Guard::Version], NotMet::Version).await;
+    refused(Message::Hello(newer), &[Guard::Version], HelloError::Version).await;
     let upside_down = Introduction { versions: v(5, 0), ..honest(&mesh) };
-    refused(Message::Hello(upside_down), &[Guard::Version], NotMet::Version).await;
+    refused(Message::Hello(upside_down), &[Guard::Version], HelloError::Version).await;
 }
 
 /// What a dialler that speaks 1 to 3 makes of this answer by an honest chain.
-async fn answered(version: u16, versions: Versions, guards: Guards) -> Result<u16, NotMet> {
+async fn answered(version: u16, versions: Versions, guards: Guards) -> Result<u16, HelloError> {
     let mesh = MeshOf::root(1);
     // Here the site dials, and the peer answers.
     let (near, far) = links(SITE, PEER, [guards, Guards::default()]);
@@ -192,7 +194,7 @@ async fn answered(version: u16, versions: Versions, guards: Guards) -> Result<u1
         let mut exchange = far.accept().await.unwrap();
         while exchange.recv.next().await.unwrap().is_some() {}
         let by = Introduction { versions, ..honest(&mesh) };
-        say(exchange.send, &Message::Welcome { by, version, received: Received::Full }).await.unwrap();
+        say(exchange.send, &Message::Welcome { by, version, received: PeerReception::Full }).await.unwrap();
     };
     let (met, ()) = tokio::join!(soon(dialler.greet(near, late)), soon(answering));
     met.map(|met| met.version)
@@ -202,8 +204,8 @@ async fn answered(version: u16, versions: Versions, guards: Guards) -> Result<u1
 async fn a_dialler_is_not_talked_into_an_older_version() {
     let all = Versions { oldest: 1, newest: 3 };
     assert_eq!(answered(3, all, Guards::default()).await, Ok(3));
-    assert_eq!(answered(1, all, Guards::default()).await, Err(NotMet::Version));
-    assert_eq!(answered(4, Versions { oldest: 1, newest: 4 }, Guards::default()).await, Err(NotMet::Version));
+    assert_eq!(answered(1, all, Guards::default()).await, Err(HelloError::Version));
+    assert_eq!(answered(4, Versions { oldest: 1, newest: 4 }, Guards::default()).await, Err(HelloError::Version));
     assert_eq!(answered(1, all, Guards::without(&[Guard::Version])).await, Ok(1));
 }
 
@@ -214,9 +216,9 @@ async fn a_hello_that_is_too_long_is_refused_before_it_has_come() {
     let message = Message::Hello(Introduction { chain, ..honest(&mesh) });
     let len = canonical::encode(&message).len();
     assert!(len > MAX_HELLO);
-    let too_long = NotMet::Broken(Broken::Frame(BadFrame::TooLong(len)));
+    let too_long = HelloError::Broken(StreamError::Frame(BadFrame::TooLong(len)));
     refused(message.clone(), &[Guard::Length, Guard::Budget], too_long).await;
-    let budget = NotMet::Broken(Broken::Frame(BadFrame::Endless));
+    let budget = HelloError::Broken(StreamError::Frame(BadFrame::Endless));
     refused(message, &[Guard::Budget, Guard::Length], too_long).await;
     let mesh_again = mesh.wide_chain(9, PEER).iter().map(Shown::of).collect();
     let again = Message::Hello(Introduction { chain: mesh_again, ..honest(&mesh) });
@@ -227,7 +229,7 @@ async fn a_hello_that_is_too_long_is_refused_before_it_has_come() {
 async fn what_is_no_hello_is_refused() {
     let mesh = MeshOf::root(1);
     let hello = canonical::encode(&Message::Hello(honest(&mesh)));
-    let malformed = |what| Err(NotMet::Malformed(what));
+    let malformed = |what| Err(HelloError::Malformed(what));
     let no_encoding = || malformed("the hello can't be decoded");
     let mut unknown = hello.clone();
     unknown[0] = 7;
@@ -235,7 +237,7 @@ async fn what_is_no_hello_is_refused() {
     assert_eq!(raw(vec![hello[..hello.len() - 1].to_vec()], Guards::default()).await, no_encoding());
     assert_eq!(raw(vec![[&hello[..], &[0]].concat()], Guards::default()).await, no_encoding());
     assert_eq!(raw(vec![], Guards::default()).await, malformed("the peer sent nothing"));
-    let welcome = Message::Welcome { by: honest(&mesh), version: 1, received: Received::Full };
+    let welcome = Message::Welcome { by: honest(&mesh), version: 1, received: PeerReception::Full };
     assert_eq!(opened_with(&welcome, Guards::default()).await, malformed("expected a hello, received a welcome"));
     // More frames than one.
     let flood = vec![hello.clone(), vec![0]];
@@ -243,7 +245,7 @@ async fn what_is_no_hello_is_refused() {
     assert_eq!(raw(flood, Guards::without(&[Guard::Quiet])).await, Ok(()));
     let flood = [vec![hello], vec![vec![0; 16 * 1024]; 50]].concat();
     let why = raw(flood, Guards::default()).await.unwrap_err();
-    assert_eq!(why.code(), Code::MALFORMED, "{why:?}");
+    assert_eq!(why.code(), CloseCode::MALFORMED, "{why:?}");
 }
 
 #[tokio::test]
@@ -253,7 +255,7 @@ async fn another_exchange_does_not_come_before_the_hello() {
     let host = site(Guards::default());
     let late = late();
     let met = soon(host.receive(far, late)).await.map(drop);
-    assert_eq!(met, Err(NotMet::Malformed("another exchange before the hello")));
+    assert_eq!(met, Err(HelloError::Malformed("another exchange before the hello")));
 }
 
 /// How many exchanges of a stranger are taken in.
@@ -279,7 +281,7 @@ async fn of_a_stranger_one_stream_is_read() {
 }
 
 /// What becomes of a peer that begins its hello and falls silent.
-async fn silent(guards: Guards) -> Option<Result<(), NotMet>> {
+async fn silent(guards: Guards) -> Option<Result<(), HelloError>> {
     let (near, far) = links(PEER, SITE, [Guards::default(), guards]);
     let (mut send, _recv) = soon(near.open(HEAD)).await.unwrap();
     send.send(Bytes::from_static(&[0])).await.unwrap();
@@ -299,7 +301,7 @@ async fn silent(guards: Guards) -> Option<Result<(), NotMet>> {
 
 #[tokio::test]
 async fn a_hello_that_does_not_come_is_not_waited_for() {
-    assert_eq!(silent(Guards::default()).await, Some(Err(NotMet::TooSlow)));
+    assert_eq!(silent(Guards::default()).await, Some(Err(HelloError::TooSlow)));
     assert_eq!(silent(Guards::without(&[Guard::HelloTime])).await, None);
 }
 
@@ -307,17 +309,17 @@ async fn a_hello_that_does_not_come_is_not_waited_for() {
 async fn a_lapsed_site_is_received_to_renew_and_gets_little() {
     let (mesh, clock) = (MeshOf::root(1), Hand::new());
     clock.advance(Duration::from_secs(200 * 24 * 60 * 60));
-    let only_renews = Err(NotMet::NotAdmitted("the peer may only renew its grant"));
+    let only_renews = Err(HelloError::NotAdmitted("the peer may only renew its grant"));
     let cases = [
-        (Lane::Control, Guards::default(), Ok(None), Ok(Some(Received::RenewOnly))),
-        (Lane::Blob, Guards::default(), only_renews, Err(NotMet::RefusedByPeer(Code::NOT_ADMITTED))),
-        (Lane::Control, Guards::without(&[Guard::Lapse]), Ok(Some(RecordId::NONE)), Ok(Some(Received::Full))),
-        (Lane::Blob, Guards::without(&[Guard::Lapse]), Ok(Some(RecordId::NONE)), Ok(Some(Received::Full))),
+        (Lane::Control, Guards::default(), Ok(None), Ok(Some(PeerReception::RenewOnly))),
+        (Lane::Blob, Guards::default(), only_renews, Err(HelloError::RefusedByPeer(CloseCode::NOT_ADMITTED))),
+        (Lane::Control, Guards::without(&[Guard::Lapse]), Ok(Some(RecordId::NONE)), Ok(Some(PeerReception::Full))),
+        (Lane::Blob, Guards::without(&[Guard::Lapse]), Ok(Some(RecordId::NONE)), Ok(Some(PeerReception::Full))),
     ];
     for (lane, guards, as_what, told) in cases {
         let wire = Wire::new(clock.seam());
         let keys = (secret(PEER).key(), secret(SITE).key());
-        let (near, far) = wire.strangers(keys.0, keys.1, lane, Limits::default(), [Guards::default(), guards]);
+        let (near, far) = wire.strangers(keys.0, keys.1, lane, LinkLimits::default(), [Guards::default(), guards]);
         let ours = host(Town::new(&mesh, PEER, &clock), Versions::OURS, Guards::without(&[Guard::Lapse]));
         let theirs = host(Town::new(&mesh, SITE, &clock), Versions::OURS, guards);
         let (ours, met) = tokio::join!(soon(ours.greet(near, late())), soon(theirs.receive(far, late())));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use protocol::seam::Clock;
 use tokio::sync::{mpsc, watch};
 
-use super::{End, Exchange, HEAD_TIME, Lane, Limits, MAX_HEAD, Recv, Send, memory, quic, stream, tcp};
+use super::{Exchange, HEAD_TIME, Lane, LinkEnd, LinkLimits, MAX_HEAD, Recv, Send, memory, quic, stream, tcp};
 use crate::guard::{Guard, Guards};
 use crate::pace::Bucket;
 use crate::tasks::Tasks;
@@ -17,53 +17,53 @@ use crate::tasks::Tasks;
 #[derive(Clone)]
 pub(super) struct Terms {
     pub(super) lane: Lane,
-    pub(super) limits: Limits,
+    pub(super) limits: LinkLimits,
     pub(super) guards: Guards,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) tasks: Tasks,
-    end: watch::Sender<Option<End>>,
+    end: watch::Sender<Option<LinkEnd>>,
     admitted: watch::Sender<bool>,
     frames: Arc<Mutex<Bucket>>,
 }
 
 /// What a link is made with, besides the connection.
 #[derive(Clone)]
-pub(crate) struct Setting {
-    pub(crate) limits: Limits,
+pub(crate) struct LinkContext {
+    pub(crate) limits: LinkLimits,
     pub(crate) guards: Guards,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) tasks: Tasks,
 }
 
 impl Terms {
-    pub(super) fn new(lane: Lane, setting: &Setting) -> Self {
-        let Setting { limits, guards, clock, tasks } = setting.clone();
+    pub(super) fn new(lane: Lane, setting: &LinkContext) -> Self {
+        let LinkContext { limits, guards, clock, tasks } = setting.clone();
         let frames = Arc::new(Mutex::new(Bucket::new(limits.frame_pace, clock.monotonic())));
         let (end, admitted) = (watch::Sender::new(None), watch::Sender::new(false));
         Self { lane, limits, guards, clock, tasks, end, admitted, frames }
     }
 
     /// Notes how the link ended; the first word counts. Whether this was it.
-    pub(super) fn note(&self, end: End) -> bool {
+    pub(super) fn note(&self, end: LinkEnd) -> bool {
         note(&self.end, end)
     }
 
     /// The word that ends the link.
-    pub(super) fn word(&self) -> watch::Sender<Option<End>> {
+    pub(super) fn word(&self) -> watch::Sender<Option<LinkEnd>> {
         self.end.clone()
     }
 
-    pub(super) fn end(&self) -> Option<End> {
+    pub(super) fn end(&self) -> Option<LinkEnd> {
         *self.end.borrow()
     }
 
     /// Ready once the link has ended.
-    pub(super) fn ended(&self) -> impl Future<Output = End> + std::marker::Send + use<> {
+    pub(super) fn ended(&self) -> impl Future<Output = LinkEnd> + std::marker::Send + use<> {
         let mut end = self.end.subscribe();
         async move {
             match end.wait_for(Option::is_some).await {
-                Ok(end) => (*end).unwrap_or(End::Lost),
-                Err(_) => End::Lost,
+                Ok(end) => (*end).unwrap_or(LinkEnd::Lost),
+                Err(_) => LinkEnd::Lost,
             }
         }
     }
@@ -90,7 +90,7 @@ impl Terms {
     /// dialled.
     pub(super) async fn drive(self, dialled: bool, mut source: Source, arrived: mpsc::Sender<Exchange>) {
         let mut admitted = self.admitted.subscribe();
-        let mut before = if dialled { 0 } else { Limits::STRANGER_STREAMS };
+        let mut before = if dialled { 0 } else { LinkLimits::STRANGER_STREAMS };
         let mut pace = Bucket::new(self.limits.stream_pace, self.clock.monotonic());
         let taking = async {
             loop {
@@ -135,7 +135,7 @@ impl Terms {
 }
 
 /// Notes how a link ended; the first word counts. Whether this was it.
-pub(super) fn note(to: &watch::Sender<Option<End>>, end: End) -> bool {
+pub(super) fn note(to: &watch::Sender<Option<LinkEnd>>, end: LinkEnd) -> bool {
     to.send_if_modified(|noted| {
         let first = noted.is_none();
         noted.get_or_insert(end);

@@ -6,9 +6,9 @@ use super::frame::BadFrame;
 
 /// Why a link or a stream was ended, as a number that travels. It is all a peer is told that is not let in.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Code(pub u32);
+pub struct CloseCode(pub u32);
 
-impl Code {
+impl CloseCode {
     /// Nothing more is to be said.
     pub const DONE: Self = Self(0);
     /// The other end broke the protocol.
@@ -31,7 +31,7 @@ impl Code {
     pub const STOPS: Self = Self(9);
 }
 
-impl fmt::Debug for Code {
+impl fmt::Debug for CloseCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::DONE => f.write_str("done"),
@@ -51,21 +51,21 @@ impl fmt::Debug for Code {
 
 /// How a link ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum LinkEnd {
     /// This side closed it.
-    Ours(Code),
+    Ours(CloseCode),
     /// The peer closed it.
-    Theirs(Code),
+    Theirs(CloseCode),
     /// Nothing came for too long, or the connection broke.
     Lost,
 }
 
 /// Why nothing more comes from, or goes to, a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Broken {
+pub enum StreamError {
     /// The link ended.
     #[error("the link ended: {0:?}")]
-    Ended(End),
+    Ended(LinkEnd),
     /// The peer gave this stream up.
     #[error("the peer reset the stream")]
     Reset,
@@ -80,14 +80,14 @@ pub enum Broken {
     Unsendable,
 }
 
-impl Broken {
+impl StreamError {
     /// What the peer is told when the link is closed for this.
     #[must_use]
-    pub const fn code(&self) -> Code {
+    pub const fn code(&self) -> CloseCode {
         match self {
-            Self::Frame(_) => Code::MALFORMED,
-            Self::Stalled => Code::TOO_SLOW,
-            Self::Ended(_) | Self::Reset | Self::Unsendable => Code::DONE,
+            Self::Frame(_) => CloseCode::MALFORMED,
+            Self::Stalled => CloseCode::TOO_SLOW,
+            Self::Ended(_) | Self::Reset | Self::Unsendable => CloseCode::DONE,
         }
     }
 }

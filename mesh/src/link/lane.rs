@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::pace::Pace;
+use crate::pace::RateLimit;
 
 /// What a link is for. Each has a connection of its own, so that bulk never stands in the way of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,7 +47,7 @@ impl Lane {
 
 /// What carries a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Path {
+pub enum LinkTransport {
     /// QUIC over UDP.
     Quic,
     /// HTTP/2 over TLS over TCP.
@@ -58,39 +58,39 @@ pub enum Path {
 
 /// Bounds of one link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct LinkLimits {
     /// Streams the peer may have open at once.
     pub streams: u32,
     /// Bytes under way to this side on one stream. Known to the peer from the start, and of no use to it before it is let
-    /// in: all streams together have [`Limits::STRANGER_WINDOW`] until then.
+    /// in: all streams together have [`LinkLimits::STRANGER_WINDOW`] until then.
     pub stream_window: u32,
     /// Bytes under way on all streams, to this side and from it.
     pub window: u32,
     /// Streams of the peer that are taken; those above wait.
-    pub stream_pace: Pace,
+    pub stream_pace: RateLimit,
     /// Frames of the peer that are read, on all streams together; those above wait.
-    pub frame_pace: Pace,
+    pub frame_pace: RateLimit,
     /// Silence after which a sign of life is asked for.
     pub keep_alive: Duration,
     /// Silence after which the link is lost.
     pub idle: Duration,
 }
 
-impl Default for Limits {
+impl Default for LinkLimits {
     fn default() -> Self {
         Self {
             streams: 64,
             stream_window: 4 << 20,
             window: 16 << 20,
-            stream_pace: Pace { per_second: 1_000, burst: 1_000 },
-            frame_pace: Pace { per_second: 10_000, burst: 10_000 },
+            stream_pace: RateLimit { per_second: 1_000, burst: 1_000 },
+            frame_pace: RateLimit { per_second: 10_000, burst: 10_000 },
             keep_alive: Duration::from_secs(5),
             idle: Duration::from_secs(20),
         }
     }
 }
 
-impl Limits {
+impl LinkLimits {
     /// Streams a peer that dialled may have open before it is let in; one that was dialled may have none.
     pub const STRANGER_STREAMS: u32 = 1;
 

@@ -14,7 +14,9 @@ use protocol::seam::Clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 use super::driver::note;
-use super::{Broken, Code, End, Facts, Lane, Limits, Link, Path, Setting, Source, Terms, stream};
+use super::{
+    CloseCode, Facts, Lane, Link, LinkContext, LinkEnd, LinkLimits, LinkTransport, Source, StreamError, Terms, stream,
+};
 use crate::guard::{Guard, Guards};
 use crate::tasks::Tasks;
 
@@ -54,7 +56,7 @@ impl Wire {
     /// The two ends of a link whose peers let each other in: that of `dialler`, whose peer is `other`, and that of
     /// `other`.
     #[must_use]
-    pub fn link(&self, dialler: NodeKey, other: NodeKey, lane: Lane, limits: Limits) -> (Link, Link) {
+    pub fn link(&self, dialler: NodeKey, other: NodeKey, lane: Lane, limits: LinkLimits) -> (Link, Link) {
         let (near, far) = self.strangers(dialler, other, lane, limits, [Guards::default(); 2]);
         near.admit(&limits);
         far.admit(&limits);
@@ -67,16 +69,16 @@ impl Wire {
         dialler: NodeKey,
         other: NodeKey,
         lane: Lane,
-        limits: Limits,
+        limits: LinkLimits,
         guards: [Guards; 2],
     ) -> (Link, Link) {
         let depth = limits.streams.max(1) as usize;
         let ((to_other, at_other), (to_dialler, at_dialler)) = (mpsc::channel(depth), mpsc::channel(depth));
         let terms = guards.map(|guards| {
             let clock = Arc::clone(&self.clock);
-            Terms::new(lane, &Setting { limits, guards, clock, tasks: Tasks::default() })
+            Terms::new(lane, &LinkContext { limits, guards, clock, tasks: Tasks::default() })
         });
-        let slots = [0, Limits::STRANGER_STREAMS].map(|streams| Arc::new(Semaphore::new(streams as usize)));
+        let slots = [0, LinkLimits::STRANGER_STREAMS].map(|streams| Arc::new(Semaphore::new(streams as usize)));
         let [near, far] = terms;
         let [near_slots, far_slots] = slots;
         let carrier = |own: &Arc<Semaphore>, theirs: &Arc<Semaphore>, to, terms: &Terms| {
@@ -91,7 +93,7 @@ impl Wire {
         };
         let near_carrier = carrier(&near_slots, &far_slots, to_other, &far);
         let far_carrier = carrier(&far_slots, &near_slots, to_dialler, &near);
-        let facts = |peer, dialled| Facts { peer, remote: Some(seen_at(&peer)), path: Path::Memory, dialled };
+        let facts = |peer, dialled| Facts { peer, remote: Some(seen_at(&peer)), path: LinkTransport::Memory, dialled };
         (
             Link::new(facts(other, true), near, near_carrier, Source::Memory(at_dialler)),
             Link::new(facts(dialler, false), far, far_carrier, Source::Memory(at_other)),
@@ -121,7 +123,7 @@ pub(super) fn streams(Raw(to, from): Raw) -> (stream::ToPeer, stream::FromPeer) 
 pub(super) struct Carrier {
     wire: Wire,
     to: mpsc::Sender<Raw>,
-    far: watch::Sender<Option<End>>,
+    far: watch::Sender<Option<LinkEnd>>,
     bounded: bool,
     /// Streams this side allows.
     own: Arc<Semaphore>,
@@ -130,8 +132,8 @@ pub(super) struct Carrier {
 }
 
 impl Carrier {
-    pub(super) async fn open(&self) -> Result<(stream::ToPeer, stream::FromPeer), Broken> {
-        let lost = Broken::Ended(End::Lost);
+    pub(super) async fn open(&self) -> Result<(stream::ToPeer, stream::FromPeer), StreamError> {
+        let lost = StreamError::Ended(LinkEnd::Lost);
         self.wire.passes().await;
         let place = match self.bounded {
             true => Some(Arc::new(Arc::clone(&self.theirs).acquire_owned().await.map_err(|_| lost)?)),
@@ -148,17 +150,17 @@ impl Carrier {
         (ToPeer { wire: wire.clone(), to, _place: at_sender }, FromPeer { wire, from, late: None, _place: at_receiver })
     }
 
-    pub(super) fn admit(&self, limits: &Limits) {
+    pub(super) fn admit(&self, limits: &LinkLimits) {
         self.own.add_permits((limits.streams as usize).saturating_sub(self.own.available_permits()));
     }
 
     #[cfg(test)]
     pub(super) fn lose(&self) {
-        note(&self.far, End::Lost);
+        note(&self.far, LinkEnd::Lost);
     }
 
-    pub(super) fn close(&self, code: Code) {
-        note(&self.far, End::Theirs(code));
+    pub(super) fn close(&self, code: CloseCode) {
+        note(&self.far, LinkEnd::Theirs(code));
     }
 }
 
@@ -174,16 +176,16 @@ pub(super) struct ToPeer {
 }
 
 impl ToPeer {
-    async fn put(&self, piece: Piece) -> Result<(), Broken> {
+    async fn put(&self, piece: Piece) -> Result<(), StreamError> {
         let due = self.wire.clock.monotonic() + Duration::from_micros(self.wire.delay.load(Ordering::Relaxed));
-        self.to.send((due, piece)).await.map_err(|_| Broken::Reset)
+        self.to.send((due, piece)).await.map_err(|_| StreamError::Reset)
     }
 
-    pub(super) async fn send(&mut self, bytes: Bytes) -> Result<(), Broken> {
+    pub(super) async fn send(&mut self, bytes: Bytes) -> Result<(), StreamError> {
         self.put(Piece::Data(bytes)).await
     }
 
-    pub(super) async fn finish(&mut self) -> Result<(), Broken> {
+    pub(super) async fn finish(&mut self) -> Result<(), StreamError> {
         self.put(Piece::Finished).await
     }
 }
@@ -197,9 +199,9 @@ pub(super) struct FromPeer {
 }
 
 impl FromPeer {
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Broken> {
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         if self.late.is_none() {
-            self.late = Some(self.from.recv().await.ok_or(Broken::Reset)?);
+            self.late = Some(self.from.recv().await.ok_or(StreamError::Reset)?);
         }
         if let Some((due, _)) = &self.late {
             let left = due.saturating_sub(self.wire.clock.monotonic());
@@ -214,7 +216,7 @@ impl FromPeer {
                 self.late = Some((due, Piece::Finished));
                 Ok(None)
             }
-            None => Err(Broken::Reset),
+            None => Err(StreamError::Reset),
         }
     }
 }

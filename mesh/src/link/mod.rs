@@ -26,11 +26,11 @@ use protocol::identity::NodeKey;
 use protocol::seam::Clock;
 use tokio::sync::{Mutex, mpsc};
 
-pub(crate) use driver::Setting;
+pub(crate) use driver::LinkContext;
 use driver::{Source, Terms};
-pub use end::{Broken, Code, End};
+pub use end::{CloseCode, LinkEnd, StreamError};
 pub use frame::BadFrame;
-pub use lane::{Lane, Limits, Path};
+pub use lane::{Lane, LinkLimits, LinkTransport};
 pub use stream::{Recv, STALL_TIME, Send};
 
 use crate::guard::Guards;
@@ -58,7 +58,7 @@ pub struct Link(Arc<Shared>);
 
 /// A link that somebody else keeps.
 #[derive(Clone)]
-pub(crate) struct Loose(Weak<Shared>);
+pub(crate) struct WeakLink(Weak<Shared>);
 
 struct Shared {
     facts: Facts,
@@ -72,7 +72,7 @@ struct Shared {
 struct Facts {
     peer: NodeKey,
     remote: Option<SocketAddr>,
-    path: Path,
+    path: LinkTransport,
     dialled: bool,
 }
 
@@ -104,7 +104,7 @@ impl Link {
 
     /// What carries it.
     #[must_use]
-    pub fn path(&self) -> Path {
+    pub fn path(&self) -> LinkTransport {
         self.0.facts.path
     }
 
@@ -123,10 +123,10 @@ impl Link {
     /// Begins an exchange. Waits while the peer allows no more of them; give up by dropping the future.
     ///
     /// # Errors
-    /// [`Broken`].
-    pub async fn open(&self, head: &[u8]) -> Result<(Send, Recv), Broken> {
+    /// [`StreamError`].
+    pub async fn open(&self, head: &[u8]) -> Result<(Send, Recv), StreamError> {
         if head.len() > MAX_HEAD {
-            return Err(Broken::Unsendable);
+            return Err(StreamError::Unsendable);
         }
         let terms = &self.0.terms;
         let opened = async {
@@ -138,7 +138,7 @@ impl Link {
         };
         let (send, recv) = tokio::select! {
             biased;
-            end = terms.ended() => return Err(Broken::Ended(end)),
+            end = terms.ended() => return Err(StreamError::Ended(end)),
             opened = opened => opened?,
         };
         let (mut send, recv) = (Send::new(send, terms.clone()), Recv::new(recv, terms.clone()));
@@ -149,8 +149,8 @@ impl Link {
     /// The next exchange the peer began. One task at a time waits here.
     ///
     /// # Errors
-    /// [`Broken::Ended`].
-    pub async fn accept(&self) -> Result<Exchange, Broken> {
+    /// [`StreamError::Ended`].
+    pub async fn accept(&self) -> Result<Exchange, StreamError> {
         let ended = self.0.terms.ended();
         let next = async {
             let mut arrived = self.0.arrived.lock().await;
@@ -162,13 +162,13 @@ impl Link {
         };
         tokio::select! {
             biased;
-            end = ended => Err(Broken::Ended(end)),
+            end = ended => Err(StreamError::Ended(end)),
             one = next => Ok(one),
         }
     }
 
     /// The peer was let in: it gets what these limits allow, and no more than the link was made for.
-    pub(crate) fn admit(&self, limits: &Limits) {
+    pub(crate) fn admit(&self, limits: &LinkLimits) {
         if self.0.terms.admit() {
             match &self.0.carrier {
                 Carrier::Quic(carrier) => carrier.admit(limits),
@@ -179,14 +179,14 @@ impl Link {
     }
 
     /// Ends it at once: streams of both sides break, nothing that came is read any more.
-    pub fn close(&self, code: Code) {
+    pub fn close(&self, code: CloseCode) {
         self.0.close(code);
     }
 
     /// The connection breaks, without a word to either side.
     #[cfg(test)]
     pub(crate) fn lose(&self) {
-        self.0.terms.note(End::Lost);
+        self.0.terms.note(LinkEnd::Lost);
         if let Carrier::Memory(carrier) = &self.0.carrier {
             carrier.lose();
         }
@@ -194,12 +194,12 @@ impl Link {
 
     /// How it ended, if it has.
     #[must_use]
-    pub fn end(&self) -> Option<End> {
+    pub fn end(&self) -> Option<LinkEnd> {
         self.0.terms.end()
     }
 
     /// Ready once it has ended. Does not keep the link.
-    pub fn closed(&self) -> impl Future<Output = End> + std::marker::Send + use<> {
+    pub fn closed(&self) -> impl Future<Output = LinkEnd> + std::marker::Send + use<> {
         self.0.terms.ended()
     }
 
@@ -226,8 +226,8 @@ impl Link {
     }
 
     /// A hold on it that does not keep it.
-    pub(crate) fn loose(&self) -> Loose {
-        Loose(Arc::downgrade(&self.0))
+    pub(crate) fn loose(&self) -> WeakLink {
+        WeakLink(Arc::downgrade(&self.0))
     }
 }
 
@@ -240,14 +240,14 @@ pub(crate) fn plain(address: SocketAddr) -> SocketAddr {
     }
 }
 
-impl Loose {
+impl WeakLink {
     /// From where the peer speaks, while the link is open.
     pub(crate) fn remote(&self) -> Option<SocketAddr> {
         self.0.upgrade().filter(|shared| shared.terms.end().is_none())?.facts.remote
     }
 
     /// Closes the link if it is still there.
-    pub(crate) fn close(&self, code: Code) {
+    pub(crate) fn close(&self, code: CloseCode) {
         if let Some(shared) = self.0.upgrade() {
             shared.close(code);
         }
@@ -260,8 +260,8 @@ impl Loose {
 }
 
 impl Shared {
-    fn close(&self, code: Code) {
-        if self.terms.note(End::Ours(code)) {
+    fn close(&self, code: CloseCode) {
+        if self.terms.note(LinkEnd::Ours(code)) {
             match &self.carrier {
                 Carrier::Quic(carrier) => carrier.close(code),
                 Carrier::Tcp(carrier) => carrier.close(code),
@@ -273,7 +273,7 @@ impl Shared {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        self.close(Code::DONE);
+        self.close(CloseCode::DONE);
     }
 }
 

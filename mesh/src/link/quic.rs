@@ -11,8 +11,10 @@ use quinn::{
 use rustls_pki_types::CertificateDer;
 
 use super::stream::{FromPeer, ToPeer};
-use super::{Broken, Code, End, Facts, Lane, Limits, Link, Path, Setting, Source, Terms, plain};
-use crate::certificate::{Expect, Tls, proven};
+use super::{
+    CloseCode, Facts, Lane, Link, LinkContext, LinkEnd, LinkLimits, LinkTransport, Source, StreamError, Terms, plain,
+};
+use crate::certificate::{ExpectedPeer, PeerTls, proven};
 use crate::guard::{Guard, Guards};
 
 /// Most bytes of a datagram that are tried. Above this, segmentation offload has no room for several of them.
@@ -30,17 +32,17 @@ pub const RETRY_TIME: Duration = Duration::from_secs(10);
 pub(super) struct Carrier(Connection);
 
 impl Carrier {
-    pub(super) async fn open(&self) -> Result<(ToPeer, FromPeer), Broken> {
-        let (send, recv) = self.0.open_bi().await.map_err(|error| Broken::Ended(end_of(&error)))?;
+    pub(super) async fn open(&self) -> Result<(ToPeer, FromPeer), StreamError> {
+        let (send, recv) = self.0.open_bi().await.map_err(|error| StreamError::Ended(end_of(&error)))?;
         Ok((ToPeer::Quic(send), FromPeer::Quic(recv)))
     }
 
-    pub(super) fn admit(&self, limits: &Limits) {
+    pub(super) fn admit(&self, limits: &LinkLimits) {
         self.0.set_receive_window(limits.window.into());
         self.0.set_max_concurrent_bi_streams(limits.streams.into());
     }
 
-    pub(super) fn close(&self, code: Code) {
+    pub(super) fn close(&self, code: CloseCode) {
         self.0.close(VarInt::from_u32(code.0), b"");
     }
 }
@@ -52,28 +54,28 @@ pub(super) async fn next(connection: &Connection) -> Option<(ToPeer, FromPeer)> 
 }
 
 /// How a connection ended, as a link says it.
-pub(crate) fn end_of(error: &ConnectionError) -> End {
+pub(crate) fn end_of(error: &ConnectionError) -> LinkEnd {
     match error {
         ConnectionError::ApplicationClosed(close) => {
-            u32::try_from(close.error_code.into_inner()).map_or(End::Lost, |code| End::Theirs(Code(code)))
+            u32::try_from(close.error_code.into_inner()).map_or(LinkEnd::Lost, |code| LinkEnd::Theirs(CloseCode(code)))
         }
-        ConnectionError::LocallyClosed => End::Ours(Code::DONE),
+        ConnectionError::LocallyClosed => LinkEnd::Ours(CloseCode::DONE),
         ConnectionError::VersionMismatch
         | ConnectionError::TransportError(_)
         | ConnectionError::ConnectionClosed(_)
         | ConnectionError::Reset
         | ConnectionError::TimedOut
-        | ConnectionError::CidsExhausted => End::Lost,
+        | ConnectionError::CidsExhausted => LinkEnd::Lost,
     }
 }
 
 /// A link over a connection whose handshake is done; `None` when it proves no key, or is for nothing we know.
-pub(crate) fn link(connection: Connection, dialled: bool, setting: &Setting) -> Option<Link> {
+pub(crate) fn link(connection: Connection, dialled: bool, setting: &LinkContext) -> Option<Link> {
     let said = connection.handshake_data()?.downcast::<HandshakeData>().ok()?;
     let lane = Lane::of(&said.protocol?)?;
     let identity = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
     let peer = proven(Some(&identity))?;
-    let facts = Facts { peer, remote: Some(plain(connection.remote_address())), path: Path::Quic, dialled };
+    let facts = Facts { peer, remote: Some(plain(connection.remote_address())), path: LinkTransport::Quic, dialled };
     let terms = Terms::new(lane, setting);
     let (ending, watched) = (terms.clone(), connection.clone());
     terms.tasks.spawn("end of a link", async move {
@@ -85,10 +87,10 @@ pub(crate) fn link(connection: Connection, dialled: bool, setting: &Setting) -> 
 }
 
 /// What holds for connections from the first datagram on, before anybody is let in.
-fn transport(limits: &Limits, guards: Guards, dialled: bool) -> TransportConfig {
+fn transport(limits: &LinkLimits, guards: Guards, dialled: bool) -> TransportConfig {
     let (streams, window) = match guards.has(Guard::Quiet) {
-        true if dialled => (0, Limits::STRANGER_WINDOW),
-        true => (Limits::STRANGER_STREAMS, Limits::STRANGER_WINDOW),
+        true if dialled => (0, LinkLimits::STRANGER_WINDOW),
+        true => (LinkLimits::STRANGER_STREAMS, LinkLimits::STRANGER_WINDOW),
         false => (limits.streams, limits.window),
     };
     let mut transport = TransportConfig::default();
@@ -114,20 +116,20 @@ fn transport(limits: &Limits, guards: Guards, dialled: bool) -> TransportConfig 
 /// Why there is no configuration.
 #[derive(Debug, thiserror::Error)]
 #[error("TLS can't be set up: {0}")]
-pub struct NoTls(String);
+pub struct QuicTlsError(String);
 
-fn no_tls(error: impl ToString) -> NoTls {
-    NoTls(error.to_string())
+fn no_tls(error: impl ToString) -> QuicTlsError {
+    QuicTlsError(error.to_string())
 }
 
 /// For those who dial.
 pub(crate) fn client(
-    tls: &Tls,
-    expect: Expect,
+    tls: &PeerTls,
+    expect: ExpectedPeer,
     lane: Lane,
-    limits: &Limits,
+    limits: &LinkLimits,
     guards: Guards,
-) -> Result<ClientConfig, NoTls> {
+) -> Result<ClientConfig, QuicTlsError> {
     let tls = tls.client(expect, lane.alpn()).map_err(no_tls)?;
     let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).map_err(no_tls)?));
     config.transport_config(Arc::new(transport(limits, guards, true)));
@@ -135,7 +137,12 @@ pub(crate) fn client(
 }
 
 /// For those who are dialled.
-pub(crate) fn server(tls: &Tls, lanes: &[Lane], limits: &Limits, guards: Guards) -> Result<ServerConfig, NoTls> {
+pub(crate) fn server(
+    tls: &PeerTls,
+    lanes: &[Lane],
+    limits: &LinkLimits,
+    guards: Guards,
+) -> Result<ServerConfig, QuicTlsError> {
     let alpns: Vec<&[u8]> = lanes.iter().map(|lane| lane.alpn()).collect();
     let tls = tls.server(&alpns).map_err(no_tls)?;
     let mut config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls).map_err(no_tls)?));
@@ -151,7 +158,7 @@ pub(crate) fn server(tls: &Tls, lanes: &[Lane], limits: &Limits, guards: Guards)
 }
 
 /// For the socket. The seed is for what quinn draws at random and shows to peers.
-pub(crate) fn socket(seed: [u8; 32]) -> Result<EndpointConfig, NoTls> {
+pub(crate) fn socket(seed: [u8; 32]) -> Result<EndpointConfig, QuicTlsError> {
     let mut config = EndpointConfig::default();
     config.rng_seed(Some(seed)).max_udp_payload_size(MAX_DATAGRAM).map_err(no_tls)?;
     Ok(config)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::driver::Terms;
 use super::frame::{self, Frames};
-use super::{BadFrame, Broken, Code, memory, tcp};
+use super::{BadFrame, CloseCode, StreamError, memory, tcp};
 use crate::guard::Guard;
 
 /// How long a peer may take nothing at all while something is to be sent to it on a stream; then the stream is given up.
@@ -52,12 +52,12 @@ impl Send {
     /// the stream.
     ///
     /// # Errors
-    /// [`Broken`].
-    pub async fn send(&mut self, frame: Bytes) -> Result<(), Broken> {
+    /// [`StreamError`].
+    pub async fn send(&mut self, frame: Bytes) -> Result<(), StreamError> {
         let most = self.terms.lane.max_frame();
-        let header = frame::header(frame.len()).filter(|_| frame.len() <= most).ok_or(Broken::Unsendable)?;
+        let header = frame::header(frame.len()).filter(|_| frame.len() <= most).ok_or(StreamError::Unsendable)?;
         if std::mem::replace(&mut self.mute, true) {
-            return Err(Broken::Unsendable);
+            return Err(StreamError::Unsendable);
         }
         let mut rest = frame;
         // Header and beginning go together: a piece of four bytes would cost a carrier more than this copy.
@@ -71,36 +71,36 @@ impl Send {
         Ok(())
     }
 
-    async fn put(&mut self, piece: Bytes) -> Result<(), Broken> {
+    async fn put(&mut self, piece: Bytes) -> Result<(), StreamError> {
         let Self { to, terms, .. } = self;
         let stalled = terms.clock.sleep(STALL_TIME);
         tokio::select! {
             biased;
-            end = terms.ended() => Err(Broken::Ended(end)),
+            end = terms.ended() => Err(StreamError::Ended(end)),
             sent = to.send(piece) => sent,
-            () = stalled, if terms.guards.has(Guard::Stall) => Err(Broken::Stalled),
+            () = stalled, if terms.guards.has(Guard::Stall) => Err(StreamError::Stalled),
         }
     }
 
     /// Says that this was all. It need not have arrived when this returns.
     ///
     /// # Errors
-    /// [`Broken`].
-    pub async fn finish(mut self) -> Result<(), Broken> {
+    /// [`StreamError`].
+    pub async fn finish(mut self) -> Result<(), StreamError> {
         if self.mute {
-            return Err(Broken::Unsendable);
+            return Err(StreamError::Unsendable);
         }
         self.finished = true;
         let Self { to, terms, .. } = &mut self;
         let stalled = terms.clock.sleep(STALL_TIME);
         match to {
-            ToPeer::Quic(to) => to.finish().map_err(|_| Broken::Reset),
+            ToPeer::Quic(to) => to.finish().map_err(|_| StreamError::Reset),
             ToPeer::Tcp(to) => to.finish(),
             ToPeer::Memory(to) => tokio::select! {
                 biased;
-                end = terms.ended() => Err(Broken::Ended(end)),
+                end = terms.ended() => Err(StreamError::Ended(end)),
                 sent = to.finish() => sent,
-                () = stalled, if terms.guards.has(Guard::Stall) => Err(Broken::Stalled),
+                () = stalled, if terms.guards.has(Guard::Stall) => Err(StreamError::Stalled),
             },
         }
     }
@@ -111,7 +111,7 @@ impl Drop for Send {
         if !self.finished {
             match &mut self.to {
                 // quinn would end the stream as if all had been said.
-                ToPeer::Quic(to) => drop(to.reset(Code::DONE.0.into())),
+                ToPeer::Quic(to) => drop(to.reset(CloseCode::DONE.0.into())),
                 ToPeer::Tcp(to) => to.reset(),
                 ToPeer::Memory(_) => {}
             }
@@ -120,9 +120,9 @@ impl Drop for Send {
 }
 
 impl ToPeer {
-    async fn send(&mut self, bytes: Bytes) -> Result<(), Broken> {
+    async fn send(&mut self, bytes: Bytes) -> Result<(), StreamError> {
         match self {
-            Self::Quic(to) => to.write_chunk(bytes).await.map_err(|_| Broken::Reset),
+            Self::Quic(to) => to.write_chunk(bytes).await.map_err(|_| StreamError::Reset),
             Self::Tcp(to) => to.send(bytes).await,
             Self::Memory(to) => to.send(bytes).await,
         }
@@ -138,7 +138,7 @@ pub struct Recv {
     early: Option<Bytes>,
     /// Bytes that may still come.
     budget: Option<u64>,
-    bad: Option<Broken>,
+    bad: Option<StreamError>,
 }
 
 impl Recv {
@@ -156,16 +156,16 @@ impl Recv {
     /// bounds the wait.
     ///
     /// # Errors
-    /// [`Broken`]; then again the same.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Broken> {
+    /// [`StreamError`]; then again the same.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         self.next_within(self.terms.lane.max_frame()).await
     }
 
     /// As [`Recv::next`], for a frame of at most so many bytes.
     ///
     /// # Errors
-    /// [`Broken`].
-    pub async fn next_within(&mut self, most: usize) -> Result<Option<Bytes>, Broken> {
+    /// [`StreamError`].
+    pub async fn next_within(&mut self, most: usize) -> Result<Option<Bytes>, StreamError> {
         if let Some(bad) = self.bad {
             return Err(bad);
         }
@@ -174,10 +174,10 @@ impl Recv {
         answer
     }
 
-    async fn read(&mut self, most: usize) -> Result<Option<Bytes>, Broken> {
+    async fn read(&mut self, most: usize) -> Result<Option<Bytes>, StreamError> {
         loop {
             if let Some(end) = self.terms.end() {
-                return Err(Broken::Ended(end));
+                return Err(StreamError::Ended(end));
             }
             if self.early.is_none() {
                 self.early = self.frames.next(most)?;
@@ -192,7 +192,7 @@ impl Recv {
             }
             let piece = tokio::select! {
                 biased;
-                end = self.terms.ended() => return Err(Broken::Ended(end)),
+                end = self.terms.ended() => return Err(StreamError::Ended(end)),
                 piece = self.from.next() => piece?,
             };
             let Some(piece) = piece else {
@@ -210,11 +210,11 @@ impl Recv {
 }
 
 impl FromPeer {
-    async fn next(&mut self) -> Result<Option<Bytes>, Broken> {
+    async fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         match self {
             Self::Quic(from) => match from.read_chunk(CHUNK, true).await {
                 Ok(piece) => Ok(piece.map(|piece| piece.bytes)),
-                Err(_) => Err(Broken::Reset),
+                Err(_) => Err(StreamError::Reset),
             },
             Self::Tcp(from) => from.next().await,
             Self::Memory(from) => from.next().await,

@@ -23,11 +23,14 @@ use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio_rustls::TlsStream;
 
-use super::{Broken, Code, End, Facts, Lane, Limits, Link, Path, Setting, Source, Terms, plain, stream};
+use super::{
+    CloseCode, Facts, Lane, Link, LinkContext, LinkEnd, LinkLimits, LinkTransport, Source, StreamError, Terms, plain,
+    stream,
+};
 use crate::certificate::proven;
 use crate::guard::Guard;
 
-/// Added to a [`Code`], so that it is none of HTTP/2's own.
+/// Added to a [`CloseCode`], so that it is none of HTTP/2's own.
 pub const CODES: u32 = 0x706f_0000;
 
 /// How long a closed connection stays to say so.
@@ -51,7 +54,7 @@ pub(super) struct Carrier {
     /// Streams this side allows.
     slots: Arc<Semaphore>,
     window: watch::Sender<u32>,
-    farewell: watch::Sender<Option<Code>>,
+    farewell: watch::Sender<Option<CloseCode>>,
 }
 
 enum Role {
@@ -81,26 +84,28 @@ enum From {
 }
 
 impl Carrier {
-    pub(super) async fn open(&self) -> Result<(stream::ToPeer, stream::FromPeer), Broken> {
+    pub(super) async fn open(&self) -> Result<(stream::ToPeer, stream::FromPeer), StreamError> {
         let (to, from) = match &self.role {
-            Role::Dialler(requests) => request(requests, EXCHANGE, None).await.ok_or(Broken::Ended(End::Lost))?,
+            Role::Dialler(requests) => {
+                request(requests, EXCHANGE, None).await.ok_or(StreamError::Ended(LinkEnd::Lost))?
+            }
             Role::Dialled { asks, asking } => {
-                let lost = Broken::Ended(End::Lost);
+                let lost = StreamError::Ended(LinkEnd::Lost);
                 let asking = Arc::clone(asking).acquire_owned().await.map_err(|_| lost)?;
                 let (to, answer) = oneshot::channel();
                 asks.send(Ask { to, _asking: asking }).await.map_err(|_| lost)?;
-                answer.await.map_err(|_| Broken::Reset)?
+                answer.await.map_err(|_| StreamError::Reset)?
             }
         };
         Ok((stream::ToPeer::Tcp(to), stream::FromPeer::Tcp(from)))
     }
 
-    pub(super) fn admit(&self, limits: &Limits) {
+    pub(super) fn admit(&self, limits: &LinkLimits) {
         self.slots.add_permits((limits.streams as usize).saturating_sub(self.slots.available_permits()));
         self.window.send_replace(limits.window);
     }
 
-    pub(super) fn close(&self, code: Code) {
+    pub(super) fn close(&self, code: CloseCode) {
         self.farewell.send_replace(Some(code));
     }
 }
@@ -115,24 +120,24 @@ async fn request(requests: &SendRequest<Bytes>, path: &str, place: Option<Place>
 }
 
 impl ToPeer {
-    pub(super) async fn send(&mut self, mut bytes: Bytes) -> Result<(), Broken> {
+    pub(super) async fn send(&mut self, mut bytes: Bytes) -> Result<(), StreamError> {
         while !bytes.is_empty() {
             self.to.reserve_capacity(bytes.len());
             let mut room = self.to.capacity();
             while room == 0 {
                 room = match poll_fn(|cx| self.to.poll_capacity(cx)).await {
                     Some(Ok(room)) => room,
-                    Some(Err(_)) | None => return Err(Broken::Reset),
+                    Some(Err(_)) | None => return Err(StreamError::Reset),
                 };
             }
             let piece = bytes.split_to(room.min(bytes.len()));
-            self.to.send_data(piece, false).map_err(|_| Broken::Reset)?;
+            self.to.send_data(piece, false).map_err(|_| StreamError::Reset)?;
         }
         Ok(())
     }
 
-    pub(super) fn finish(&mut self) -> Result<(), Broken> {
-        self.to.send_data(Bytes::new(), true).map_err(|_| Broken::Reset)
+    pub(super) fn finish(&mut self) -> Result<(), StreamError> {
+        self.to.send_data(Bytes::new(), true).map_err(|_| StreamError::Reset)
     }
 
     pub(super) fn reset(&mut self) {
@@ -141,18 +146,18 @@ impl ToPeer {
 }
 
 impl FromPeer {
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Broken> {
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         if let From::Awaited(answer) = &mut self.from {
-            let answer = answer.await.map_err(|_| Broken::Reset)?;
+            let answer = answer.await.map_err(|_| StreamError::Reset)?;
             self.from = From::Body(answer.into_body());
         }
-        let From::Body(body) = &mut self.from else { return Err(Broken::Reset) };
+        let From::Body(body) = &mut self.from else { return Err(StreamError::Reset) };
         match body.data().await {
             Some(Ok(piece)) => {
                 let _ = body.flow_control().release_capacity(piece.len());
                 Ok(Some(piece))
             }
-            Some(Err(_)) => Err(Broken::Reset),
+            Some(Err(_)) => Err(StreamError::Reset),
             None => Ok(None),
         }
     }
@@ -188,9 +193,9 @@ impl Streams {
 }
 
 /// How the peer ended the link, by what it says when it resets `/calls`.
-fn end_of(reason: Option<Reason>) -> End {
+fn end_of(reason: Option<Reason>) -> LinkEnd {
     let code = reason.and_then(|reason| u32::from(reason).checked_sub(CODES));
-    code.filter(|code| *code < 1 << 16).map_or(End::Lost, |code| End::Theirs(Code(code)))
+    code.filter(|code| *code < 1 << 16).map_or(LinkEnd::Lost, |code| LinkEnd::Theirs(CloseCode(code)))
 }
 
 /// What TLS has proven.
@@ -208,17 +213,17 @@ impl Proven {
     }
 
     fn facts(&self, dialled: bool) -> Facts {
-        Facts { peer: self.peer, remote: Some(self.remote), path: Path::Tcp, dialled }
+        Facts { peer: self.peer, remote: Some(self.remote), path: LinkTransport::Tcp, dialled }
     }
 }
 
 /// Bytes under way to this side before the peer is let in.
-fn first_window(setting: &Setting) -> u32 {
-    if setting.guards.has(Guard::Quiet) { Limits::STRANGER_WINDOW } else { setting.limits.window }
+fn first_window(setting: &LinkContext) -> u32 {
+    if setting.guards.has(Guard::Quiet) { LinkLimits::STRANGER_WINDOW } else { setting.limits.window }
 }
 
 /// A link for the one that dialled.
-pub(crate) async fn dialled(tls: TlsStream<TcpStream>, setting: &Setting) -> Option<Link> {
+pub(crate) async fn dialled(tls: TlsStream<TcpStream>, setting: &LinkContext) -> Option<Link> {
     let proven = Proven::of(&tls)?;
     let limits = setting.limits;
     let (requests, connection) = h2::client::Builder::new()
@@ -242,7 +247,7 @@ pub(crate) async fn dialled(tls: TlsStream<TcpStream>, setting: &Setting) -> Opt
 }
 
 /// A link for the one that was dialled.
-pub(crate) async fn accepted(tls: TlsStream<TcpStream>, setting: &Setting) -> Option<Link> {
+pub(crate) async fn accepted(tls: TlsStream<TcpStream>, setting: &LinkContext) -> Option<Link> {
     let proven = Proven::of(&tls)?;
     let limits = setting.limits;
     // Requests, calls that are answered, and the one that stays open.
@@ -259,7 +264,7 @@ pub(crate) async fn accepted(tls: TlsStream<TcpStream>, setting: &Setting) -> Op
     let terms = Terms::new(proven.lane, setting);
     let (window, windows) = watch::channel(first_window(setting));
     let (farewell, said) = watch::channel(None);
-    let slots = Arc::new(Semaphore::new(Limits::STRANGER_STREAMS as usize));
+    let slots = Arc::new(Semaphore::new(LinkLimits::STRANGER_STREAMS as usize));
     let (came, queue) = mpsc::channel(most as usize);
     let (asks, asked) = mpsc::channel(1);
     let serving = Serving { terms: terms.clone(), came, asked, waiting: VecDeque::new(), calls: None, early: 0 };
@@ -272,10 +277,10 @@ pub(crate) async fn accepted(tls: TlsStream<TcpStream>, setting: &Setting) -> Op
 }
 
 /// Ready when the link is closed on this side.
-async fn said(farewell: &mut watch::Receiver<Option<Code>>) -> Code {
+async fn said(farewell: &mut watch::Receiver<Option<CloseCode>>) -> CloseCode {
     match farewell.wait_for(Option::is_some).await {
-        Ok(code) => (*code).unwrap_or(Code::DONE),
-        Err(_) => Code::DONE,
+        Ok(code) => (*code).unwrap_or(CloseCode::DONE),
+        Err(_) => CloseCode::DONE,
     }
 }
 
@@ -301,7 +306,7 @@ async fn at_once<T>(future: impl Future<Output = T>) -> Option<T> {
     .await
 }
 
-fn reason(code: Code) -> Reason {
+fn reason(code: CloseCode) -> Reason {
     Reason::from(CODES.saturating_add(code.0))
 }
 
@@ -311,7 +316,7 @@ async fn drive(
     mut calls: SendStream<Bytes>,
     terms: Terms,
     mut windows: watch::Receiver<u32>,
-    mut farewell: watch::Receiver<Option<Code>>,
+    mut farewell: watch::Receiver<Option<CloseCode>>,
 ) {
     let mut silent = Box::pin(silence(connection.ping_pong(), terms.clone()));
     loop {
@@ -331,7 +336,7 @@ async fn drive(
                 break;
             }
             () = &mut silent => {
-                terms.note(End::Lost);
+                terms.note(LinkEnd::Lost);
                 return;
             }
         }
@@ -359,7 +364,7 @@ impl Serving {
         mut self,
         mut connection: h2::server::Connection<TlsStream<TcpStream>, Bytes>,
         mut windows: watch::Receiver<u32>,
-        mut farewell: watch::Receiver<Option<Code>>,
+        mut farewell: watch::Receiver<Option<CloseCode>>,
     ) {
         let mut silent = Box::pin(silence(connection.ping_pong(), self.terms.clone()));
         let end = loop {
@@ -367,7 +372,7 @@ impl Serving {
                 request = connection.accept() => match request {
                     Some(Ok((request, respond))) => self.take(request, respond),
                     Some(Err(_)) | None => {
-                        break at_once(Self::hung_up(&mut self.calls)).await.unwrap_or(End::Lost);
+                        break at_once(Self::hung_up(&mut self.calls)).await.unwrap_or(LinkEnd::Lost);
                     }
                 },
                 Some(ask) = self.asked.recv(), if self.calls.is_some() => self.call(ask),
@@ -378,16 +383,16 @@ impl Serving {
                         Some((send, _)) => send.send_reset(reason(code)),
                         None => connection.abrupt_shutdown(reason(code)),
                     }
-                    break End::Ours(code);
+                    break LinkEnd::Ours(code);
                 }
-                () = &mut silent => break End::Lost,
+                () = &mut silent => break LinkEnd::Lost,
             }
         };
         self.terms.note(end);
         tokio::select! {
             () = async { while connection.accept().await.is_some() {} } => {}
-            () = self.terms.clock.sleep(LINGER), if matches!(end, End::Ours(_)) => {}
-            () = std::future::ready(()), if !matches!(end, End::Ours(_)) => {}
+            () = self.terms.clock.sleep(LINGER), if matches!(end, LinkEnd::Ours(_)) => {}
+            () = std::future::ready(()), if !matches!(end, LinkEnd::Ours(_)) => {}
         }
     }
 
@@ -410,7 +415,7 @@ impl Serving {
     fn may_come(&mut self) -> bool {
         let stranger = !self.terms.is_admitted() && self.terms.guards.has(Guard::Quiet);
         self.early += u32::from(stranger);
-        !stranger || self.early <= Limits::STRANGER_STREAMS
+        !stranger || self.early <= LinkLimits::STRANGER_STREAMS
     }
 
     fn call(&mut self, ask: Ask) {
@@ -430,13 +435,13 @@ impl Serving {
     }
 
     /// How the dialler ended the link; what else it says there is passed over, at the pace of its window.
-    async fn hung_up(calls: &mut Option<(SendStream<Bytes>, RecvStream)>) -> End {
+    async fn hung_up(calls: &mut Option<(SendStream<Bytes>, RecvStream)>) -> LinkEnd {
         let Some((_, from)) = calls else { return std::future::pending().await };
         loop {
             match from.data().await {
                 Some(Ok(piece)) => drop(from.flow_control().release_capacity(piece.len())),
                 Some(Err(error)) => return end_of(error.reason().filter(|_| error.is_remote())),
-                None => return End::Lost,
+                None => return LinkEnd::Lost,
             }
         }
     }

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::memory::Wire;
 use super::*;
 use crate::guard::{Guard, Guards};
-use crate::pace::Pace;
+use crate::pace::RateLimit;
 use crate::stage::{Hand, secret, settled, soon};
 
-fn pair(clock: &Hand, limits: Limits, guards: Guards) -> (Link, Link) {
+fn pair(clock: &Hand, limits: LinkLimits, guards: Guards) -> (Link, Link) {
     let wire = Wire::new(clock.seam());
     let (near, far) =
         wire.strangers(secret(1).key(), secret(2).key(), Lane::Control, limits, [Guards::default(), guards]);
@@ -22,7 +22,7 @@ fn pair(clock: &Hand, limits: Limits, guards: Guards) -> (Link, Link) {
 #[tokio::test]
 async fn an_exchange_goes_both_ways_and_ends() {
     let clock = Hand::new();
-    let (near, far) = pair(&clock, Limits::default(), Guards::default());
+    let (near, far) = pair(&clock, LinkLimits::default(), Guards::default());
     let (mut send, mut recv) = soon(near.open(b"question")).await.unwrap();
     send.send(Bytes::from(vec![7; 200_000])).await.unwrap();
     send.finish().await.unwrap();
@@ -33,10 +33,10 @@ async fn an_exchange_goes_both_ways_and_ends() {
     exchange.send.send(Bytes::from_static(b"answer")).await.unwrap();
     assert_eq!(soon(recv.next()).await.unwrap().unwrap(), "answer");
     drop(exchange.send);
-    assert_eq!(soon(recv.next()).await, Err(Broken::Reset), "dropped is not finished");
-    far.close(Code::DROPPED);
-    assert_eq!(soon(near.closed()).await, End::Theirs(Code::DROPPED));
-    assert_eq!(near.open(b"more").await.map(drop), Err(Broken::Ended(End::Theirs(Code::DROPPED))));
+    assert_eq!(soon(recv.next()).await, Err(StreamError::Reset), "dropped is not finished");
+    far.close(CloseCode::DROPPED);
+    assert_eq!(soon(near.closed()).await, LinkEnd::Theirs(CloseCode::DROPPED));
+    assert_eq!(near.open(b"more").await.map(drop), Err(StreamError::Ended(LinkEnd::Theirs(CloseCode::DROPPED))));
     assert_eq!((near.peer(), far.peer()), (secret(2).key(), secret(1).key()));
 }
 
@@ -44,7 +44,7 @@ async fn an_exchange_goes_both_ways_and_ends() {
 async fn a_wire_holds_back_and_delays_and_loses_nothing() {
     let clock = Hand::new();
     let wire = Wire::new(clock.seam());
-    let (near, far) = wire.link(secret(1).key(), secret(2).key(), Lane::Control, Limits::default());
+    let (near, far) = wire.link(secret(1).key(), secret(2).key(), Lane::Control, LinkLimits::default());
     wire.delay(Duration::from_millis(50));
     let (mut send, _recv) = soon(near.open(b"head")).await.unwrap();
     settled().await;
@@ -65,7 +65,7 @@ async fn a_wire_holds_back_and_delays_and_loses_nothing() {
 /// How many of the frames a peer sends at once are read while the clock stands still.
 async fn read_of_a_flood(guards: Guards) -> usize {
     let clock = Hand::new();
-    let limits = Limits { frame_pace: Pace { per_second: 100, burst: 20 }, ..Limits::default() };
+    let limits = LinkLimits { frame_pace: RateLimit { per_second: 100, burst: 20 }, ..LinkLimits::default() };
     let (near, far) = pair(&clock, limits, guards);
     let (mut send, _recv) = soon(near.open(b"flood")).await.unwrap();
     let mut exchange = soon(far.accept()).await.unwrap();
@@ -100,7 +100,7 @@ async fn a_flood_of_frames_is_read_at_a_pace() {
 /// How many streams a peer gets taken in that opens and drops them, while the clock stands still.
 async fn taken_of_many(guards: Guards) -> usize {
     let clock = Hand::new();
-    let limits = Limits { stream_pace: Pace { per_second: 10, burst: 30 }, ..Limits::default() };
+    let limits = LinkLimits { stream_pace: RateLimit { per_second: 10, burst: 30 }, ..LinkLimits::default() };
     let (near, far) = pair(&clock, limits, guards);
     let mut taken = 0;
     let taking = async {
@@ -133,7 +133,7 @@ async fn streams_opened_over_and_over_are_taken_at_a_pace() {
 
 /// How many streams a peer can hold open.
 async fn held_open(guards: Guards) -> usize {
-    let limits = Limits { streams: 8, ..Limits::default() };
+    let limits = LinkLimits { streams: 8, ..LinkLimits::default() };
     let (near, far) = pair(&Hand::new(), limits, guards);
     let (mut open, mut taken) = (Vec::new(), Vec::new());
     let opening = async {
@@ -162,8 +162,8 @@ async fn no_more_streams_are_open_than_allowed() {
 }
 
 /// How often a peer that never stops can send 100 kB to a reader that wants 1 MB in all.
-async fn endless(guards: Guards) -> (usize, Result<(), Broken>) {
-    let (near, far) = pair(&Hand::new(), Limits::default(), guards);
+async fn endless(guards: Guards) -> (usize, Result<(), StreamError>) {
+    let (near, far) = pair(&Hand::new(), LinkLimits::default(), guards);
     let (mut send, _recv) = soon(near.open(b"endless")).await.unwrap();
     let mut exchange = soon(far.accept()).await.unwrap();
     exchange.recv.allow(1_000_000);
@@ -193,9 +193,9 @@ async fn a_stream_without_end_is_read_up_to_what_was_allowed() {
 }
 
 /// What becomes of a sender whose peer reads nothing, once time has passed: how many frames it got rid of, and how.
-async fn unread(guards: Guards) -> (usize, Option<Broken>) {
+async fn unread(guards: Guards) -> (usize, Option<StreamError>) {
     let clock = Hand::new();
-    let (near, far) = pair(&clock, Limits::default(), guards);
+    let (near, far) = pair(&clock, LinkLimits::default(), guards);
     // The far side is the one guarded here: it answers, and the near one does not read.
     let (_send, _recv) = soon(near.open(b"give me everything")).await.unwrap();
     let mut exchange = soon(far.accept()).await.unwrap();
@@ -224,15 +224,15 @@ async fn unread(guards: Guards) -> (usize, Option<Broken>) {
 async fn a_peer_that_reads_nothing_holds_little_and_not_for_ever() {
     let (sent, how) = unread(Guards::default()).await;
     assert!(sent <= 16, "{sent} frames of 16 KiB");
-    assert_eq!(how, Some(Broken::Stalled));
+    assert_eq!(how, Some(StreamError::Stalled));
     assert_eq!(unread(Guards::without(&[Guard::Stall])).await.1, None, "it waits for ever");
 }
 
 #[tokio::test]
 async fn a_head_that_is_too_long_or_never_comes_reaches_nobody() {
     let clock = Hand::new();
-    let (near, far) = pair(&clock, Limits { streams: 1, ..Limits::default() }, Guards::default());
-    assert_eq!(near.open(&[0; MAX_HEAD + 1]).await.map(drop), Err(Broken::Unsendable));
+    let (near, far) = pair(&clock, LinkLimits { streams: 1, ..LinkLimits::default() }, Guards::default());
+    assert_eq!(near.open(&[0; MAX_HEAD + 1]).await.map(drop), Err(StreamError::Unsendable));
     let Carrier::Memory(carrier) = &near.0.carrier else { panic!("memory") };
     let silent = soon(carrier.open()).await.unwrap();
     settled().await;

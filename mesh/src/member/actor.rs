@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::broadcast::{self, Broadcast, Came};
-use protocol::draw::Draw;
+use protocol::broadcast::{self, Broadcast, RecordArrival};
+use protocol::draw::SeededRandom;
 use protocol::holdings::Holdings;
 use protocol::identity::NodeKey;
-use protocol::overlay::{Overlay, Remembered, Slots};
-use protocol::presence::{self, Life, Presence};
+use protocol::overlay::{Overlay, RememberedPeer, Slots};
+use protocol::presence::{self, Presence, ProcessLife};
 use protocol::reconcile::Meetings;
 use protocol::record::{MeshId, RecordId};
 use protocol::roster::Roster;
@@ -30,13 +30,13 @@ use super::reach::Way;
 use super::shelf::Shelf;
 use super::swaps::Swaps;
 use super::unkept::Unkept;
-use super::{Command, Event, Network, Parts, Picture, SiteSeen};
-use crate::beacon::Near;
-use crate::endpoint::{Address, Arrival};
+use super::{Command, Event, MemberParts, MeshSnapshot, Network, SitePresence};
+use crate::beacon::NearbySite;
+use crate::endpoint::{Arrival, PeerAddress};
 use crate::guard::Guards;
-use crate::hello::{Met, NotMet, Received};
-use crate::link::{Code, End, Lane, Link, Path};
-use crate::ports::{Memory, Stored, Terms};
+use crate::hello::{AdmittedPeer, HelloError, PeerReception};
+use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkTransport};
+use crate::ports::{PeerTerms, RecordInfo, SavedPeers};
 use crate::tasks::Tasks;
 
 /// How often the machines are asked whether anything is due.
@@ -96,7 +96,7 @@ pub(super) struct Actor {
     /// Who gave much of which nobody was told, and when the last of it was kept.
     pub(super) untold: Option<(NodeKey, Duration)>,
     pub(super) next_meet: Duration,
-    pub(super) draw: Draw,
+    pub(super) draw: SeededRandom,
     pub(super) conns: BTreeMap<NodeKey, Conn>,
     /// Handed to the keeper and not yet answered for.
     pub(super) arriving: BTreeSet<RecordId>,
@@ -107,7 +107,7 @@ pub(super) struct Actor {
     agreeing: Option<(Duration, BTreeSet<RecordId>)>,
     /// Whether what comes can be kept.
     pub(super) unkept: Unkept,
-    pub(super) passive: Vec<Remembered>,
+    pub(super) passive: Vec<RememberedPeer>,
     /// Where peers see this site.
     pub(super) mirror: Mirror,
     /// Peers that may be two machines.
@@ -137,12 +137,12 @@ pub(super) struct Actor {
 impl Actor {
     /// Reads the store and makes the machines.
     pub(super) async fn open(
-        parts: Parts,
+        parts: MemberParts,
         guards: Guards,
         tasks: Tasks,
         events: mpsc::Sender<Event>,
     ) -> io::Result<Self> {
-        let Parts { secret, mesh, network, store, services, giver, seeds, beacon: _, clock, entropy } = parts;
+        let MemberParts { secret, mesh, network, store, services, giver, seeds, beacon: _, clock, entropy } = parts;
         let seeds_of_machines = || {
             let mut seed = [0; 32];
             entropy.fill(&mut seed);
@@ -165,12 +165,12 @@ impl Actor {
         let now = clock.monotonic();
         let metered = roster.place(&secret.key()).is_some_and(|place| place.is_metered);
         let (slots, plan) = if metered {
-            (Slots::metered(), broadcast::Plan::metered())
+            (Slots::metered(), broadcast::BroadcastPlan::metered())
         } else {
-            (Slots::usual(), broadcast::Plan::usual())
+            (Slots::usual(), broadcast::BroadcastPlan::usual())
         };
-        let mut draw = Draw::new(seeds_of_machines());
-        let life = Life { start: clock.now(), number: draw.bits() };
+        let mut draw = SeededRandom::new(seeds_of_machines());
+        let life = ProcessLife { start: clock.now(), number: draw.bits() };
         let mut overlay = Overlay::new(slots, seeds_of_machines());
         overlay.recall(memory.passive.clone());
         let mut book = Book::new(memory.addresses);
@@ -192,7 +192,7 @@ impl Actor {
             roster,
             overlay,
             cast: Broadcast::new(plan, seeds_of_machines()),
-            presence: Presence::new(secret.clone(), presence::Plan::default(), seeds_of_machines()),
+            presence: Presence::new(secret.clone(), presence::PresencePlan::default(), seeds_of_machines()),
             holdings: Holdings::new(secret, life, seeds_of_machines()),
             shelf,
             waiting: Waiting::default(),
@@ -318,7 +318,7 @@ impl Actor {
         let changed = self.book.take_changes().is_some() | std::mem::take(&mut self.remember);
         self.next_remember = now + if changed { REMEMBER_EVERY } else { REMEMBER_SOON };
         if changed {
-            let memory = Memory { passive: self.passive.clone(), addresses: self.book.all() };
+            let memory = SavedPeers { passive: self.passive.clone(), addresses: self.book.all() };
             let store = Arc::clone(&self.carrier.store);
             self.carrier.tasks.spawn("memory of the mesh", async move {
                 if let Err(error) = store.remember(memory).await {
@@ -328,7 +328,7 @@ impl Actor {
         }
     }
 
-    pub(super) fn remember_peers(&mut self, passive: Vec<Remembered>) {
+    pub(super) fn remember_peers(&mut self, passive: Vec<RememberedPeer>) {
         (self.passive, self.remember) = (passive, true);
     }
 
@@ -377,7 +377,7 @@ impl Actor {
             Event::Found(peer, serial, addresses) => self.found(peer, serial, addresses, now),
             Event::Seen(by, at) if self.conns.contains_key(&by) => self.mirror.heard(by, at),
             Event::Seen(..) => {}
-            Event::Near(Near { site, at }) => {
+            Event::Near(NearbySite { site, at }) => {
                 if site != self.me && self.roster.place(&site).is_some() {
                     self.book.near(site, at, now);
                 }
@@ -407,14 +407,14 @@ impl Actor {
             Command::Hold(scope, image, holding) => drop(self.holdings.hold(scope, image, holding)),
             Command::Has(record, reply) => drop(reply.send(self.shelf.has(&record))),
             Command::Farewell(reply) => {
-                self.conns.values().for_each(|conn| conn.link.close(Code::STOPS));
+                self.conns.values().for_each(|conn| conn.link.close(CloseCode::STOPS));
                 // Who asked may wait no more.
                 let _ = reply.send(());
             }
         }
     }
 
-    fn some_there(&mut self, most: usize, now: Duration) -> Vec<(NodeKey, Vec<Address>)> {
+    fn some_there(&mut self, most: usize, now: Duration) -> Vec<(NodeKey, Vec<PeerAddress>)> {
         let roster = Arc::clone(&self.roster);
         let is_there = |site: &NodeKey| self.conns.contains_key(site) || self.presence.is_fresh(site, now);
         let all = (0..roster.count()).filter_map(|number| roster.nth(number));
@@ -429,13 +429,13 @@ impl Actor {
         located.filter(|(_, at)| !at.is_empty()).collect()
     }
 
-    fn picture(&mut self, now: Duration) -> Picture {
+    fn picture(&mut self, now: Duration) -> MeshSnapshot {
         let keys: BTreeSet<NodeKey> = (0..self.roster.count()).filter_map(|number| self.roster.nth(number)).collect();
         let neighbours: BTreeSet<NodeKey> = self.overlay.neighbours().map(|(peer, _)| *peer).collect();
         let alone = self.conns.is_empty().then(|| now.saturating_sub(self.linked));
         let is_alone = alone.is_some_and(|time| time >= ALONE);
         let is_there = |key: &NodeKey| !is_alone && self.presence.is_fresh(key, now) && !self.presence.is_lost(key);
-        let site = |key: NodeKey| SiteSeen {
+        let site = |key: NodeKey| SitePresence {
             seen: self.presence.seen(&key, now),
             status: self.presence.status(&key).cloned(),
             fresh: key == self.me || is_there(&key),
@@ -444,7 +444,7 @@ impl Actor {
             blamed: self.blamed.get(&key).copied(),
             key,
         };
-        Picture {
+        MeshSnapshot {
             sites: keys.into_iter().map(site).collect(),
             records: self.shelf.len() as u64,
             fingerprint: self.shelf.fingerprint(),
@@ -462,9 +462,9 @@ impl Actor {
     }
 
     /// Where to try: what worked, then what the site says of itself.
-    pub(super) fn addresses(&mut self, peer: &NodeKey) -> Vec<Address> {
+    pub(super) fn addresses(&mut self, peer: &NodeKey) -> Vec<PeerAddress> {
         if let Some(status) = self.presence.status(peer) {
-            let said: Vec<Address> = status.fields.addresses.iter().filter_map(|text| text.parse().ok()).collect();
+            let said: Vec<PeerAddress> = status.fields.addresses.iter().filter_map(|text| text.parse().ok()).collect();
             let now = self.now();
             self.book.told(*peer, &said, now);
         }
@@ -494,7 +494,7 @@ impl Actor {
         });
     }
 
-    fn found(&mut self, peer: NodeKey, serial: u64, addresses: Vec<Address>, now: Duration) {
+    fn found(&mut self, peer: NodeKey, serial: u64, addresses: Vec<PeerAddress>, now: Duration) {
         if self.dialling.get(&peer) != Some(&serial) {
             return;
         }
@@ -517,7 +517,7 @@ impl Actor {
         });
     }
 
-    fn dialled(&mut self, peer: NodeKey, serial: u64, outcome: Result<Met, NotMet>, now: Duration) {
+    fn dialled(&mut self, peer: NodeKey, serial: u64, outcome: Result<AdmittedPeer, HelloError>, now: Duration) {
         let is_wanted = self.dialling.get(&peer) == Some(&serial);
         if is_wanted {
             self.dialling.remove(&peer);
@@ -527,14 +527,14 @@ impl Actor {
             Ok(met) if is_wanted || self.conns.contains_key(&peer) => {
                 if let Some(remote) = met.link.remote() {
                     let address = match met.link.path() {
-                        Path::Quic | Path::Memory => Address::Quic(remote),
-                        Path::Tcp => Address::Tcp(remote),
+                        LinkTransport::Quic | LinkTransport::Memory => PeerAddress::Quic(remote),
+                        LinkTransport::Tcp => PeerAddress::Tcp(remote),
                     };
                     self.book.worked(peer, address, now);
                 }
                 self.met(met, true, now);
             }
-            Ok(met) => met.link.close(Code::DONE),
+            Ok(met) => met.link.close(CloseCode::DONE),
             Err(why) => {
                 tracing::debug!(?peer, %why, "a peer was not reached");
                 self.hear_refusal(peer, &why);
@@ -546,27 +546,27 @@ impl Actor {
         }
     }
 
-    fn arrived(&mut self, met: Met, now: Duration) {
+    fn arrived(&mut self, met: AdmittedPeer, now: Duration) {
         if met.link.lane() == Lane::Blob {
-            let terms = if met.grant.is_some() { Terms::Full } else { Terms::RenewOnly };
+            let terms = if met.grant.is_some() { PeerTerms::Full } else { PeerTerms::RenewOnly };
             return self.carrier.serve_only(met.link, terms);
         }
-        if let (Path::Quic | Path::Memory, Some(remote)) = (met.link.path(), met.link.remote()) {
+        if let (LinkTransport::Quic | LinkTransport::Memory, Some(remote)) = (met.link.path(), met.link.remote()) {
             // Who dials does so from the port it listens on, unless something on the way changes it.
-            self.book.told(met.link.peer(), &[Address::Quic(remote)], now);
+            self.book.told(met.link.peer(), &[PeerAddress::Quic(remote)], now);
         }
         self.met(met, false, now);
     }
 
     /// A control link to a peer, dialled by this side or not.
-    pub(super) fn met(&mut self, met: Met, dialled: bool, now: Duration) {
-        let Met { link, grant, received, .. } = met;
+    pub(super) fn met(&mut self, met: AdmittedPeer, dialled: bool, now: Duration) {
+        let AdmittedPeer { link, grant, received, .. } = met;
         let peer = link.peer();
-        if received == Some(Received::RenewOnly) {
+        if received == Some(PeerReception::RenewOnly) {
             return self.lapsed(link);
         }
         if grant.is_none() {
-            return self.carrier.serve_only(link, Terms::RenewOnly);
+            return self.carrier.serve_only(link, PeerTerms::RenewOnly);
         }
         if let Some(known) = self.conns.get(&peer) {
             // Of two, both sides keep the one that the lower key began; of two begun by the same, the newer.
@@ -574,7 +574,7 @@ impl Actor {
             let rank = |dialled: bool| dialled == lower_is_me;
             let is_young = now.saturating_sub(known.since) < BOTH_DIAL;
             if is_young && known.link.end().is_none() && rank(known.link.is_dialled()) && !rank(dialled) {
-                return link.close(Code::DONE);
+                return link.close(CloseCode::DONE);
             }
             let (id, is_alive) = (known.id, known.link.end().is_none());
             if let (Some(old), Some(new)) = (known.link.remote(), link.remote())
@@ -606,7 +606,7 @@ impl Actor {
     fn leave(&mut self, peer: NodeKey, id: ConnId) {
         if self.is_current(id, &peer) {
             if let Some(conn) = self.conns.remove(&peer) {
-                conn.link.close(Code::DONE);
+                conn.link.close(CloseCode::DONE);
             }
             self.mirror.forget(&peer);
             self.meetings_end(&peer);
@@ -622,10 +622,10 @@ impl Actor {
         let effects = self.overlay.closed(peer, now, &*Arc::clone(&self.roster));
         self.on_overlay(effects, now);
         match end {
-            Some(End::Theirs(Code::STOPS)) => self.presence.lost(&peer, now),
-            Some(End::Theirs(code)) => self.hear_refusal(peer, &NotMet::RefusedByPeer(code)),
-            Some(End::Lost) => self.sound(peer),
-            Some(End::Ours(_)) | None => {}
+            Some(LinkEnd::Theirs(CloseCode::STOPS)) => self.presence.lost(&peer, now),
+            Some(LinkEnd::Theirs(code)) => self.hear_refusal(peer, &HelloError::RefusedByPeer(code)),
+            Some(LinkEnd::Lost) => self.sound(peer),
+            Some(LinkEnd::Ours(_)) | None => {}
         }
     }
 
@@ -636,13 +636,13 @@ impl Actor {
         self.carrier.tasks.spawn("dial of a peer whose link broke", async move {
             let outcome = tokio::select! {
                 outcome = guide.reach(&*network, peer, way, Lane::Control) => outcome,
-                () = guide.clock.sleep(SOUND) => Err(NotMet::NotReached),
+                () = guide.clock.sleep(SOUND) => Err(HelloError::NotReached),
             };
             drop(events.send(Event::Sounded(peer, outcome)).await);
         });
     }
 
-    fn sounded(&mut self, peer: NodeKey, outcome: Result<Met, NotMet>, now: Duration) {
+    fn sounded(&mut self, peer: NodeKey, outcome: Result<AdmittedPeer, HelloError>, now: Duration) {
         match outcome {
             Ok(met) => self.met(met, true, now),
             Err(_) if self.conns.contains_key(&peer) => {}
@@ -655,8 +655,8 @@ impl Actor {
     }
 
     /// A peer ends its links with this site, or lets it in no more. Why is not said; mostly this site was taken out.
-    fn hear_refusal(&mut self, peer: NodeKey, why: &NotMet) {
-        let is_refused = matches!(why, NotMet::RefusedByPeer(Code::DROPPED | Code::NOT_ADMITTED));
+    fn hear_refusal(&mut self, peer: NodeKey, why: &HelloError) {
+        let is_refused = matches!(why, HelloError::RefusedByPeer(CloseCode::DROPPED | CloseCode::NOT_ADMITTED));
         if is_refused && self.roster.place(&peer).is_some() && self.refused_by.insert(peer) {
             tracing::error!(
                 ?peer,
@@ -666,7 +666,7 @@ impl Actor {
     }
 
     /// The overlay wants no connection to that peer.
-    pub(super) fn close(&mut self, peer: &NodeKey, code: Code) {
+    pub(super) fn close(&mut self, peer: &NodeKey, code: CloseCode) {
         self.dialling.remove(peer);
         if let Some(conn) = self.conns.remove(peer) {
             conn.link.close(code);
@@ -684,7 +684,7 @@ impl Actor {
         let blamed = self.blamed.entry(peer).or_insert((0, why));
         *blamed = (blamed.0.saturating_add(1), why);
         if let Some(conn) = self.conns.get(&peer) {
-            conn.link.close(Code::MALFORMED);
+            conn.link.close(CloseCode::MALFORMED);
         }
     }
 
@@ -730,7 +730,7 @@ impl Actor {
         // Before the overlay hears of it: that would close the same links without telling the peers why.
         for peer in ended {
             self.network.drop_peer(&peer);
-            self.close(&peer, Code::DROPPED);
+            self.close(&peer, CloseCode::DROPPED);
         }
         self.cast.roster_changed(&self.shelf, &*roster);
         let effects = self.overlay.roster_changed(now, &*roster);
@@ -750,14 +750,14 @@ impl Actor {
         });
     }
 
-    fn written(&mut self, some: &[Stored], place: u64, now: Duration) {
+    fn written(&mut self, some: &[RecordInfo], place: u64, now: Duration) {
         self.reading = false;
         let goes_on = place != self.place;
         self.place = place;
         // The keeper reports the records that it stores, with their sender.
-        let own: Vec<Stored> =
+        let own: Vec<RecordInfo> =
             some.iter().filter(|stored| !self.arriving.contains(&stored.notice.id)).copied().collect();
-        self.on_shelf(&own, Came::Here, now);
+        self.on_shelf(&own, RecordArrival::Here, now);
         if goes_on || std::mem::take(&mut self.read_again) {
             self.read(place);
         }
@@ -791,18 +791,18 @@ impl Actor {
     }
 
     /// These are durable here: on the shelf, and on to the neighbours.
-    fn on_shelf(&mut self, stored: &[Stored], came: Came, now: Duration) {
-        let fresh: Vec<&Stored> = stored.iter().filter(|stored| self.shelf.insert(stored)).collect();
-        if let Came::Bulk(peer) | Came::Reconciled(peer) = came
+    fn on_shelf(&mut self, stored: &[RecordInfo], came: RecordArrival, now: Duration) {
+        let fresh: Vec<&RecordInfo> = stored.iter().filter(|stored| self.shelf.insert(stored)).collect();
+        if let RecordArrival::Bulk(peer) | RecordArrival::Reconciled(peer) = came
             && !fresh.is_empty()
         {
             self.turns.received(peer, fresh.len(), now);
-            if came == Came::Bulk(peer) {
+            if came == RecordArrival::Bulk(peer) {
                 self.untold = Some((peer, now));
             }
         }
         // The machine waits for word on each it handed out, also on one that came twice.
-        let told = if matches!(came, Came::Pushed(_)) { stored.iter().collect() } else { fresh };
+        let told = if matches!(came, RecordArrival::Pushed(_)) { stored.iter().collect() } else { fresh };
         if told.is_empty() {
             return;
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use protocol::identity::NodeKey;
 
-use crate::endpoint::{Address, MAX_TRIED};
+use crate::endpoint::{MAX_TRIED, PeerAddress};
 
 /// Most peers whose addresses are kept.
 const MAX_PEERS: usize = 4096;
@@ -18,9 +18,9 @@ const MAX_EACH: usize = MAX_TRIED;
 #[derive(Clone, Debug, Default)]
 struct Entry {
     /// The best first.
-    addresses: Vec<Address>,
+    addresses: Vec<PeerAddress>,
     /// Where it says it is on this LAN.
-    near: Option<Address>,
+    near: Option<PeerAddress>,
     used: Duration,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Book {
 
 impl Book {
     /// With what was kept.
-    pub(super) fn new(kept: Vec<(NodeKey, Vec<Address>)>) -> Self {
+    pub(super) fn new(kept: Vec<(NodeKey, Vec<PeerAddress>)>) -> Self {
         let mut book = Self::default();
         for (peer, addresses) in kept {
             book.told(peer, &addresses, Duration::ZERO);
@@ -43,7 +43,7 @@ impl Book {
     }
 
     /// The peer was met at this address.
-    pub(super) fn worked(&mut self, peer: NodeKey, address: Address, now: Duration) {
+    pub(super) fn worked(&mut self, peer: NodeKey, address: PeerAddress, now: Duration) {
         let entry = self.entry(peer, now);
         // Tried first, and another was faster.
         entry.near = entry.near.filter(|near| *near == address);
@@ -56,12 +56,12 @@ impl Book {
     }
 
     /// The peer is said to be at these addresses: they are tried after those that are known.
-    pub(super) fn told(&mut self, peer: NodeKey, addresses: &[Address], now: Duration) {
+    pub(super) fn told(&mut self, peer: NodeKey, addresses: &[PeerAddress], now: Duration) {
         if addresses.is_empty() {
             return;
         }
         let entry = self.entry(peer, now);
-        let new: Vec<Address> = addresses.iter().filter(|at| !entry.addresses.contains(at)).copied().collect();
+        let new: Vec<PeerAddress> = addresses.iter().filter(|at| !entry.addresses.contains(at)).copied().collect();
         // The last of many make room, never what worked.
         entry.addresses.truncate(MAX_EACH.saturating_sub(new.len()).max(1));
         let has_new = !new.is_empty();
@@ -71,7 +71,7 @@ impl Book {
     }
 
     /// The peer says that it is on this LAN: there it is tried first, until it is met elsewhere.
-    pub(super) fn near(&mut self, peer: NodeKey, address: Address, now: Duration) {
+    pub(super) fn near(&mut self, peer: NodeKey, address: PeerAddress, now: Duration) {
         self.entry(peer, now).near = Some(address);
     }
 
@@ -86,19 +86,19 @@ impl Book {
     }
 
     /// Where to try, the best first.
-    pub(super) fn of(&self, peer: &NodeKey) -> Vec<Address> {
+    pub(super) fn of(&self, peer: &NodeKey) -> Vec<PeerAddress> {
         let Some(entry) = self.entries.get(peer) else { return Vec::new() };
         let others = entry.addresses.iter().copied().filter(|address| Some(*address) != entry.near);
         entry.near.into_iter().chain(others).take(MAX_EACH).collect()
     }
 
     /// All of it, when it changed since it was asked for last.
-    pub(super) fn take_changes(&mut self) -> Option<Vec<(NodeKey, Vec<Address>)>> {
+    pub(super) fn take_changes(&mut self) -> Option<Vec<(NodeKey, Vec<PeerAddress>)>> {
         std::mem::take(&mut self.changed).then(|| self.all())
     }
 
     /// All of it.
-    pub(super) fn all(&self) -> Vec<(NodeKey, Vec<Address>)> {
+    pub(super) fn all(&self) -> Vec<(NodeKey, Vec<PeerAddress>)> {
         self.entries.iter().map(|(peer, entry)| (*peer, entry.addresses.clone())).collect()
     }
 }
@@ -107,8 +107,8 @@ impl Book {
 mod tests {
     use super::*;
 
-    fn at(port: u16) -> Address {
-        Address::Quic(([10, 0, 0, 1], port).into())
+    fn at(port: u16) -> PeerAddress {
+        PeerAddress::Quic(([10, 0, 0, 1], port).into())
     }
 
     #[test]
@@ -152,10 +152,10 @@ mod tests {
     #[test]
     fn addresses_are_read_as_they_are_written() {
         for text in ["quic:10.0.0.1:7420", "tcp:[::1]:443"] {
-            assert_eq!(text.parse::<Address>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<PeerAddress>().unwrap().to_string(), text);
         }
         for text in ["", "10.0.0.1:7420", "udp:10.0.0.1:1", "quic:name:7420", "quic:10.0.0.1"] {
-            assert!(text.parse::<Address>().is_err(), "{text}");
+            assert!(text.parse::<PeerAddress>().is_err(), "{text}");
         }
     }
 }

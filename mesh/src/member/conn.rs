@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::broadcast::{Came, MAX_REPORTED, Sheet};
+use protocol::broadcast::{EncodedRecord, MAX_REPORTED, RecordArrival};
 use protocol::reconcile::Item;
-use protocol::record::{Parcel, ScopeId};
+use protocol::record::{ScopeId, UnverifiedRecord};
 use protocol::seam::Clock;
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -17,10 +17,10 @@ use super::keeper::Job;
 use super::reach::{ASK_TIME, Introductions, QUIC_AFTER, Question};
 use super::wire::{self, Part};
 use super::{Event, Stream, Which};
-use crate::exchange::{Giver, Serving, is_about_blobs};
+use crate::exchange::{BlobServer, LinkBlobServer, is_about_blobs};
 use crate::guard::{Guard, Guards};
-use crate::link::{Code, Exchange, Link, Path, Recv, Send};
-use crate::ports::{RecordStore, Services, Terms};
+use crate::link::{CloseCode, Exchange, Link, LinkTransport, Recv, Send};
+use crate::ports::{PeerTerms, RecordStore, Services};
 use crate::tasks::Tasks;
 
 /// Most frames that wait for a stream.
@@ -72,7 +72,7 @@ pub(super) enum Out {
 pub(super) struct Carrier {
     pub(super) store: Arc<dyn RecordStore>,
     pub(super) services: Arc<dyn Services>,
-    pub(super) giver: Arc<Giver>,
+    pub(super) giver: Arc<BlobServer>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) guards: Guards,
     pub(super) tasks: Tasks,
@@ -101,13 +101,13 @@ impl Carrier {
     }
 
     /// Takes a link that is for the node's services alone: one for blobs, or one to renew over.
-    pub(super) fn serve_only(&self, link: Link, terms: Terms) {
+    pub(super) fn serve_only(&self, link: Link, terms: PeerTerms) {
         let carrier = self.clone();
         self.tasks.spawn("services to a peer", async move {
             let served = Arc::new(Semaphore::new(MAX_SERVED.max(link_streams(&link))));
-            let blobs = Serving::new(link.clone(), Arc::clone(&carrier.giver));
+            let blobs = LinkBlobServer::new(link.clone(), Arc::clone(&carrier.giver));
             while let Ok(exchange) = link.accept().await {
-                if terms == Terms::Full && is_about_blobs(&exchange.head) {
+                if terms == PeerTerms::Full && is_about_blobs(&exchange.head) {
                     blobs.answer(exchange);
                 } else {
                     carrier.serve(&link, terms, exchange, &served).await;
@@ -116,7 +116,7 @@ impl Carrier {
         });
     }
 
-    async fn serve(&self, link: &Link, terms: Terms, exchange: Exchange, served: &Arc<Semaphore>) {
+    async fn serve(&self, link: &Link, terms: PeerTerms, exchange: Exchange, served: &Arc<Semaphore>) {
         // Those above wait, and with them whatever else the peer begins.
         let place = tokio::select! {
             place = Arc::clone(served).acquire_owned() => place,
@@ -139,7 +139,7 @@ impl Carrier {
     async fn accept(self, id: ConnId, link: Link, pause: watch::Receiver<Duration>) {
         let peer = link.peer();
         let served = Arc::new(Semaphore::new(MAX_SERVED));
-        let blobs = Serving::new(link.clone(), Arc::clone(&self.giver));
+        let blobs = LinkBlobServer::new(link.clone(), Arc::clone(&self.giver));
         let (mut said, mut meetings) = ([false; 3], 0);
         while let Ok(exchange) = link.accept().await {
             let head = exchange.head.clone();
@@ -148,7 +148,7 @@ impl Carrier {
                 let place = &mut said[stream as usize];
                 if std::mem::replace(place, true) {
                     // One of each is enough for anybody.
-                    link.close(Code::TOO_MANY);
+                    link.close(CloseCode::TOO_MANY);
                     break;
                 }
                 let pause = (stream == Stream::Cast).then(|| pause.clone());
@@ -168,7 +168,7 @@ impl Carrier {
                     _ = link.closed() => break,
                 };
                 let carrier = self.clone();
-                let seen = link.remote().filter(|_| link.path() != Path::Tcp);
+                let seen = link.remote().filter(|_| link.path() != LinkTransport::Tcp);
                 self.tasks.spawn("question about the way", async move {
                     tokio::select! {
                         () = carrier.answer(question, peer, seen, exchange) => {}
@@ -180,7 +180,7 @@ impl Carrier {
                 // Who can't be dialled asks over the link it dialled, and is asked over it.
                 blobs.answer(exchange);
             } else {
-                self.serve(&link, Terms::Full, exchange, &served).await;
+                self.serve(&link, PeerTerms::Full, exchange, &served).await;
             }
         }
         drop(self.events.send(Event::Closed(id, peer)).await);
@@ -249,7 +249,11 @@ impl Carrier {
                             return;
                         };
                         count += parcels.len();
-                        let came = if count > MAX_REPORTED { Came::Bulk(peer) } else { Came::Reconciled(peer) };
+                        let came = if count > MAX_REPORTED {
+                            RecordArrival::Bulk(peer)
+                        } else {
+                            RecordArrival::Reconciled(peer)
+                        };
                         // First, or the store's own word of them may be taken for something written here.
                         let ids = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
                         if self.events.send(Event::MeetRecords(which, ids)).await.is_err()
@@ -310,13 +314,13 @@ impl Carrier {
         self.tasks.spawn("records put together", async move {
             let Ok(sheets) = carrier.store.sheets(records).await else { return };
             let roster = carrier.store.roster();
-            let may = |sheet: &Sheet| {
+            let may = |sheet: &EncodedRecord| {
                 !carrier.guards.has(Guard::Rights)
                     || scope_of(sheet).is_some_and(|scope| roster.may_hold(&peer, &scope))
             };
-            let sheets: Vec<Sheet> = sheets.into_iter().filter(may).collect();
+            let sheets: Vec<EncodedRecord> = sheets.into_iter().filter(may).collect();
             for sheets in grouped(sheets) {
-                let bytes = protocol::broadcast::Message::Push { urgent, sheets }.encode();
+                let bytes = protocol::broadcast::BroadcastMessage::Push { urgent, sheets }.encode();
                 if queue.send(bytes.into()).await.is_err() {
                     return;
                 }
@@ -329,13 +333,13 @@ fn link_streams(link: &Link) -> usize {
     if link.lane() == crate::link::Lane::Blob { 64 } else { 1 }
 }
 
-fn scope_of(sheet: &Sheet) -> Option<ScopeId> {
-    Parcel::parse(sheet.record.clone()).ok().map(|parcel| parcel.scope())
+fn scope_of(sheet: &EncodedRecord) -> Option<ScopeId> {
+    UnverifiedRecord::parse(sheet.record.clone()).ok().map(|parcel| parcel.scope())
 }
 
 /// In messages that fit.
-fn grouped(sheets: Vec<Sheet>) -> Vec<Vec<Sheet>> {
-    let (mut groups, mut size) = (Vec::<Vec<Sheet>>::new(), 0);
+fn grouped(sheets: Vec<EncodedRecord>) -> Vec<Vec<EncodedRecord>> {
+    let (mut groups, mut size) = (Vec::<Vec<EncodedRecord>>::new(), 0);
     for sheet in sheets {
         let bytes = sheet.record.len() + sheet.value.as_ref().map_or(0, Vec::len) + 16;
         match groups.last_mut() {
@@ -352,9 +356,9 @@ fn grouped(sheets: Vec<Sheet>) -> Vec<Vec<Sheet>> {
     groups
 }
 
-fn parcels(bytes: &[u8]) -> Option<Vec<(Parcel, Option<Vec<u8>>)>> {
+fn parcels(bytes: &[u8]) -> Option<Vec<(UnverifiedRecord, Option<Vec<u8>>)>> {
     let sheets = wire::read_records(bytes)?;
-    sheets.into_iter().map(|sheet| Some((Parcel::parse(sheet.record).ok()?, sheet.value))).collect()
+    sheets.into_iter().map(|sheet| Some((UnverifiedRecord::parse(sheet.record).ok()?, sheet.value))).collect()
 }
 
 /// Writes what is queued, on a stream that is opened with the first of it.

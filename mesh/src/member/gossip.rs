@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::broadcast::Came;
+use protocol::broadcast::RecordArrival;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, broadcast, holdings, overlay, presence};
@@ -13,7 +13,7 @@ use super::actor::Actor;
 use super::keeper::Job;
 use super::wire::{self, Topic};
 use super::{Event, Stream};
-use crate::link::Code;
+use crate::link::CloseCode;
 
 /// Most sites that are lost and asked for a blob all the same, after all others.
 const MAX_LOST: usize = 4;
@@ -61,23 +61,23 @@ impl Actor {
         }
     }
 
-    pub(super) fn on_presence(&mut self, effects: Vec<presence::Effect>) {
+    pub(super) fn on_presence(&mut self, effects: Vec<presence::PresenceEffect>) {
         for effect in effects {
             match effect {
-                presence::Effect::Send(to, bytes) => self.talk(&to, Topic::Presence, &bytes),
-                presence::Effect::Failed(peer, _) => self.blame(peer, "an invalid presence message"),
+                presence::PresenceEffect::Send(to, bytes) => self.talk(&to, Topic::Presence, &bytes),
+                presence::PresenceEffect::Failed(peer, _) => self.blame(peer, "an invalid presence message"),
             }
         }
     }
 
-    pub(super) fn on_holdings(&mut self, effects: Vec<holdings::Effect>) {
+    pub(super) fn on_holdings(&mut self, effects: Vec<holdings::HoldingsEffect>) {
         for effect in effects {
             match effect {
-                holdings::Effect::Send(to, bytes) => self.talk(&to, Topic::Holdings, &bytes),
-                holdings::Effect::Failed(peer, _) => self.blame(peer, "an invalid holdings message"),
-                holdings::Effect::Asked { peer, id, scope, digests } => self.asked(peer, id, scope, digests),
+                holdings::HoldingsEffect::Send(to, bytes) => self.talk(&to, Topic::Holdings, &bytes),
+                holdings::HoldingsEffect::Failed(peer, _) => self.blame(peer, "an invalid holdings message"),
+                holdings::HoldingsEffect::Asked { peer, id, scope, digests } => self.asked(peer, id, scope, digests),
                 // The transfer asks over its own streams; the machine notes what came of it.
-                holdings::Effect::Answered { .. } | holdings::Effect::Unanswered { .. } => {}
+                holdings::HoldingsEffect::Answered { .. } | holdings::HoldingsEffect::Unanswered { .. } => {}
             }
         }
     }
@@ -97,16 +97,16 @@ impl Actor {
         self.queue(peer, |conn| &conn.talk, wire::talk(topic, bytes));
     }
 
-    pub(super) fn on_overlay(&mut self, effects: Vec<overlay::Effect>, now: Duration) {
+    pub(super) fn on_overlay(&mut self, effects: Vec<overlay::OverlayEffect>, now: Duration) {
         let roster = Arc::clone(&self.roster);
         for effect in effects {
             match effect {
-                overlay::Effect::Dial(peer) => self.dial(peer),
-                overlay::Effect::Close(peer) => self.close(&peer, Code::DONE),
-                overlay::Effect::Send(to, bytes) => self.talk(&to, Topic::Overlay, &bytes),
-                overlay::Effect::Remember(passive) => self.remember_peers(passive),
-                overlay::Effect::Failed(peer, _) => self.blame(peer, "an invalid overlay message"),
-                overlay::Effect::Up(peer) => {
+                overlay::OverlayEffect::Dial(peer) => self.dial(peer),
+                overlay::OverlayEffect::Close(peer) => self.close(&peer, CloseCode::DONE),
+                overlay::OverlayEffect::Send(to, bytes) => self.talk(&to, Topic::Overlay, &bytes),
+                overlay::OverlayEffect::Remember(passive) => self.remember_peers(passive),
+                overlay::OverlayEffect::Failed(peer, _) => self.blame(peer, "an invalid overlay message"),
+                overlay::OverlayEffect::Up(peer) => {
                     self.cast.up(peer, now, &*roster);
                     self.presence.up(peer, now, &*roster);
                     self.holdings.up(peer, now, &*roster);
@@ -115,7 +115,7 @@ impl Actor {
                         self.meet(peer, now);
                     }
                 }
-                overlay::Effect::Down(peer) => {
+                overlay::OverlayEffect::Down(peer) => {
                     self.cast.down(&peer);
                     self.presence.down(&peer);
                     self.holdings.down(&peer);
@@ -125,10 +125,10 @@ impl Actor {
         }
     }
 
-    pub(super) fn on_cast(&mut self, effects: Vec<broadcast::Effect>, now: Duration) {
+    pub(super) fn on_cast(&mut self, effects: Vec<broadcast::BroadcastEffect>, now: Duration) {
         for effect in effects {
             match effect {
-                broadcast::Effect::Push { to, records, urgent } => {
+                broadcast::BroadcastEffect::Push { to, records, urgent } => {
                     if let Some(conn) = self.conns.get(&to) {
                         self.carrier.push(conn, records, urgent);
                         if !urgent && conn.cast.capacity() < conn.cast.max_capacity() / 2 {
@@ -137,29 +137,34 @@ impl Actor {
                         }
                     }
                 }
-                broadcast::Effect::Send { to, bytes } => {
+                broadcast::BroadcastEffect::Send { to, bytes } => {
                     if !self.queue(&to, |conn| &conn.cast, bytes.into()) {
                         // It takes nothing: what it misses it gets by reconciliation.
                         self.cast.hold(&to, now + Duration::from_secs(1));
                     }
                 }
-                broadcast::Effect::Deliver { from, parcels } => self.deliver(from, parcels, now),
-                broadcast::Effect::Pause { peer, until } => {
+                broadcast::BroadcastEffect::Deliver { from, parcels } => self.deliver(from, parcels, now),
+                broadcast::BroadcastEffect::Pause { peer, until } => {
                     if let Some(conn) = self.conns.get(&peer) {
                         conn.pause.send_modify(|paused| *paused = until.max(*paused));
                     }
                 }
-                broadcast::Effect::Meet(peer) => self.meet(peer, now),
-                broadcast::Effect::Failed(peer, _) => {
+                broadcast::BroadcastEffect::Meet(peer) => self.meet(peer, now),
+                broadcast::BroadcastEffect::Failed(peer, _) => {
                     self.blame(peer, "an invalid broadcast message");
                 }
             }
         }
     }
 
-    fn deliver(&mut self, from: NodeKey, parcels: Vec<(protocol::record::Parcel, Option<Vec<u8>>)>, now: Duration) {
+    fn deliver(
+        &mut self,
+        from: NodeKey,
+        parcels: Vec<(protocol::record::UnverifiedRecord, Option<Vec<u8>>)>,
+        now: Duration,
+    ) {
         let ids: Vec<_> = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
-        let job = Job { from, came: Came::Pushed(from), parcels };
+        let job = Job { from, came: RecordArrival::Pushed(from), parcels };
         match self.carrier.keeper.try_send(job) {
             Ok(()) => self.arriving.extend(ids),
             Err(_) => {

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::broadcast::Sheet;
+use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::stories::{Scene, alone, give, key, open};
 use super::wire;
-use crate::endpoint::Address;
+use crate::endpoint::PeerAddress;
 use crate::guard::{Guard, Guards};
 use crate::link::Link;
 use crate::link::memory::seen_at;
@@ -37,12 +37,12 @@ async fn where_a_site_is_seen_the_others_learn() {
     scene.pass(Duration::from_secs(120)).await;
     let picture = scene.members[1].as_ref().unwrap().picture().await.unwrap();
     let status = picture.sites.into_iter().find(|site| site.key == key(0)).unwrap().status.unwrap();
-    let seen = Address::Quic(seen_at(&key(0))).to_string();
+    let seen = PeerAddress::Quic(seen_at(&key(0))).to_string();
     assert!(status.fields.addresses.contains(&seen), "{:?}", status.fields.addresses);
 }
 
 /// Asks something about the way, and waits for the end of the answer.
-async fn ask(link: &Link, head: &[u8], question: Vec<u8>) -> Vec<Address> {
+async fn ask(link: &Link, head: &[u8], question: Vec<u8>) -> Vec<PeerAddress> {
     let (mut send, mut recv) = soon(link.open(head)).await.unwrap();
     send.send(Bytes::from(question)).await.unwrap();
     send.finish().await.unwrap();
@@ -69,7 +69,7 @@ async fn who_is_not_there_is_not_introduced_and_who_is_not_without_end() {
             assert!(ask(&one, wire::INTRODUCE, key(1).0.to_vec()).await.is_empty(), "that is itself");
             for _ in 0..50 {
                 let at = ask(&one, wire::INTRODUCE, key(2).0.to_vec()).await;
-                assert!(at.is_empty() || at[0] == Address::Quic(seen_at(&key(2))));
+                assert!(at.is_empty() || at[0] == PeerAddress::Quic(seen_at(&key(2))));
                 answered += usize::from(!at.is_empty());
             }
             settled().await;
@@ -86,7 +86,7 @@ async fn who_is_not_there_is_not_introduced_and_who_is_not_without_end() {
 
 #[tokio::test]
 async fn a_neighbour_has_a_site_dial_few_and_nobody_outside_the_mesh() {
-    let victim = Address::Quic(SocketAddr::from(([198, 51, 100, 1], 53)));
+    let victim = PeerAddress::Quic(SocketAddr::from(([198, 51, 100, 1], 53)));
     let call = |site: NodeKey| canonical::encode(&(site, vec![victim; 20]));
     for guard in [None, Some(&[Guard::Introductions][..])] {
         let scene = alone(guard).await;
@@ -111,10 +111,10 @@ async fn a_neighbour_has_a_site_dial_few_and_nobody_outside_the_mesh() {
 async fn what_is_said_again_changes_nothing() {
     let mut scene = alone(None).await;
     let held = scene.record(1, open(), b"value", Duration::ZERO);
-    give(&scene, vec![Sheet::of(&held)]).await;
+    give(&scene, vec![EncodedRecord::of(&held)]).await;
     let records = scene.stores[0].scopes();
     // Recorded, and sent a hundred times, by another as well.
-    give(&scene, vec![Sheet::of(&held); 100]).await;
+    give(&scene, vec![EncodedRecord::of(&held); 100]).await;
     assert_eq!((scene.stores[0].scopes(), records.len()), (records, 1));
     assert_eq!(scene.blamed(0, 1).await, None, "it happens to honest sites all the time");
 }
@@ -146,8 +146,8 @@ fn nothing_that_is_read_can_be_nested() {
         if let Some(wire::Part::Records(records)) = wire::Part::decode(&bytes) {
             assert!(wire::read_records(&records).is_none());
         }
-        assert!(canonical::decode::<(NodeKey, Vec<Address>)>(&bytes).is_err());
-        assert!(protocol::broadcast::Message::decode(&bytes[..protocol::broadcast::MAX_MESSAGE]).is_err());
+        assert!(canonical::decode::<(NodeKey, Vec<PeerAddress>)>(&bytes).is_err());
+        assert!(protocol::broadcast::BroadcastMessage::decode(&bytes[..protocol::broadcast::MAX_MESSAGE]).is_err());
     }
 }
 

@@ -6,17 +6,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::broadcast::Came;
+use protocol::broadcast::RecordArrival;
 use protocol::identity::NodeKey;
 use protocol::reconcile::Item;
-use protocol::record::{self, Held, Parcel, Record, RecordId, ScopeId, Timeliness};
+use protocol::record::{self, Record, RecordId, ScopeId, StoredRecord, Timeliness, UnverifiedRecord};
 use protocol::roster::Roster;
 use protocol::seam::Clock;
 use tokio::sync::mpsc;
 
 use super::meeting::Waiting;
 use crate::guard::{Guard, Guards};
-use crate::ports::{RecordStore, Stored};
+use crate::ports::{RecordInfo, RecordStore};
 
 /// Most batches that wait to be kept.
 pub(super) const QUEUE: usize = 64;
@@ -36,18 +36,18 @@ pub(super) struct Job {
     /// Who sent them.
     pub(super) from: NodeKey,
     /// How.
-    pub(super) came: Came,
+    pub(super) came: RecordArrival,
     /// With the values that came along.
-    pub(super) parcels: Vec<(Parcel, Option<Vec<u8>>)>,
+    pub(super) parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>,
 }
 
 /// What became of them.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) from: NodeKey,
-    pub(super) came: Came,
+    pub(super) came: RecordArrival,
     /// Durable here from now on, or from before.
-    pub(super) kept: Vec<Stored>,
+    pub(super) kept: Vec<RecordInfo>,
     /// Not kept, for now or for ever.
     pub(super) refused: Vec<RecordId>,
     /// The sender did wrong.
@@ -59,7 +59,7 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    const fn new(from: NodeKey, came: Came) -> Self {
+    const fn new(from: NodeKey, came: RecordArrival) -> Self {
         Self { from, came, kept: Vec::new(), refused: Vec::new(), wrong: None, waiting: None, failed: false }
     }
 }
@@ -70,9 +70,9 @@ struct Taking {
     /// One for each job that was begun.
     outcomes: Vec<Outcome>,
     /// What is to be kept, and for which outcome.
-    good: Vec<(usize, Held)>,
+    good: Vec<(usize, StoredRecord)>,
     /// What this site may not hold, or can't tell, as far as was known when it was checked.
-    doubtful: Vec<(usize, Held, Timeliness)>,
+    doubtful: Vec<(usize, StoredRecord, Timeliness)>,
 }
 
 impl Taking {
@@ -92,7 +92,7 @@ impl Taking {
                         if taken.strangers.contains(&id) {
                             outcomes[*number].refused.push(id);
                         } else {
-                            outcomes[*number].kept.push(Stored::of(held));
+                            outcomes[*number].kept.push(RecordInfo::of(held));
                         }
                     }
                 }
@@ -129,7 +129,7 @@ pub(super) struct Keeper {
 #[derive(Debug)]
 pub(super) struct Early {
     from: NodeKey,
-    record: Held,
+    record: StoredRecord,
 }
 
 impl Keeper {
@@ -197,8 +197,8 @@ impl Keeper {
             taking.outcomes.push(Outcome::new(from, came));
             let mut parcels = parcels.into_iter().peekable();
             while parcels.peek().is_some() {
-                let (some, values): (Vec<Parcel>, Vec<_>) = parcels.by_ref().take(CHECKED).unzip();
-                let ids: Vec<RecordId> = some.iter().map(Parcel::id).collect();
+                let (some, values): (Vec<UnverifiedRecord>, Vec<_>) = parcels.by_ref().take(CHECKED).unzip();
+                let ids: Vec<RecordId> = some.iter().map(UnverifiedRecord::id).collect();
                 for ((record, value), id) in self.open(some).into_iter().zip(values).zip(ids) {
                     match record {
                         Ok(record) => self.sort(record, value, &mut taking),
@@ -212,11 +212,13 @@ impl Keeper {
         taking
     }
 
-    fn open(&self, parcels: Vec<Parcel>) -> Vec<Result<Record, record::Malformed>> {
+    fn open(&self, parcels: Vec<UnverifiedRecord>) -> Vec<Result<Record, record::MalformedRecord>> {
         if self.guards.has(Guard::Signature) {
             return record::open_all(parcels);
         }
-        let read = |parcel: &Parcel| Record::stored(parcel.as_bytes().to_vec()).ok_or(record::Malformed::Encoding);
+        let read = |parcel: &UnverifiedRecord| {
+            Record::stored(parcel.as_bytes().to_vec()).ok_or(record::MalformedRecord::Encoding)
+        };
         parcels.iter().map(read).collect()
     }
 
@@ -227,7 +229,7 @@ impl Keeper {
             Err(wrong) => taking.refuse(id, Some(wrong)),
             Ok(Timeliness::TooFarAhead) => taking.refuse(id, None),
             Ok(timeliness) => {
-                let held = Held { record, value: value.map(Arc::from) };
+                let held = StoredRecord { record, value: value.map(Arc::from) };
                 if self.guards.has(Guard::Rights) && taking.roster.takes(&held) != Some(true) {
                     taking.doubtful.push((number, held, timeliness));
                 } else {
@@ -237,7 +239,7 @@ impl Keeper {
         }
     }
 
-    fn admit(&mut self, number: usize, held: Held, timeliness: Timeliness, taking: &mut Taking) {
+    fn admit(&mut self, number: usize, held: StoredRecord, timeliness: Timeliness, taking: &mut Taking) {
         if timeliness == Timeliness::Due {
             return taking.good.push((number, held));
         }
@@ -279,7 +281,7 @@ impl Keeper {
         Ok(Timeliness::of(record.time(), self.clock.now()))
     }
 
-    fn put_off(&mut self, from: NodeKey, held: Held) {
+    fn put_off(&mut self, from: NodeKey, held: StoredRecord) {
         if self.waiting.len() < MAX_WAITING {
             self.waiting.insert((held.record.time(), held.record.id()), Early { from, record: held });
         }
@@ -296,7 +298,7 @@ impl Keeper {
     /// Keeps those whose time has come.
     async fn due(&mut self) -> Vec<Outcome> {
         let now = self.clock.now();
-        let mut by_sender: BTreeMap<NodeKey, Vec<Held>> = BTreeMap::new();
+        let mut by_sender: BTreeMap<NodeKey, Vec<StoredRecord>> = BTreeMap::new();
         while let Some(entry) = self.waiting.first_entry() {
             if Timeliness::of(entry.key().0, now) != Timeliness::Due {
                 break;
@@ -309,7 +311,7 @@ impl Keeper {
         }
         let mut taking = Taking::new(self.store.roster());
         for (number, (from, records)) in by_sender.into_iter().enumerate() {
-            taking.outcomes.push(Outcome { waiting: Some(self.named()), ..Outcome::new(from, Came::Here) });
+            taking.outcomes.push(Outcome { waiting: Some(self.named()), ..Outcome::new(from, RecordArrival::Here) });
             taking.good.extend(records.into_iter().map(|held| (number, held)));
         }
         taking.keep(&*self.store).await;

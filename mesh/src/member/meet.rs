@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::draw::Draw;
+use protocol::draw::SeededRandom;
 use protocol::identity::NodeKey;
-use protocol::reconcile::Began;
+use protocol::reconcile::ExchangeInitiator;
 use protocol::record::ScopeId;
 use tokio::sync::mpsc;
 
@@ -39,12 +39,12 @@ pub(super) struct On {
 }
 
 /// When the first meeting of a site's life is due.
-pub(super) fn first(draw: &mut Draw) -> Duration {
+pub(super) fn first(draw: &mut SeededRandom) -> Duration {
     draw.up_to(MEET)
 }
 
-const fn side(began: bool) -> Began {
-    if began { Began::Here } else { Began::There }
+const fn side(began: bool) -> ExchangeInitiator {
+    if began { ExchangeInitiator::Here } else { ExchangeInitiator::There }
 }
 
 impl Actor {
@@ -123,7 +123,7 @@ impl Actor {
             drop(out.try_send(Out::Part(Part::Busy)));
             return;
         }
-        if !self.turns.is_on(peer, Began::Here) {
+        if !self.turns.is_on(peer, ExchangeInitiator::Here) {
             self.meetings.remove(&(peer, true));
         }
         let may = self.may_both(peer);

@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::reconcile::overview::{self, Roots, Step};
+use protocol::reconcile::overview::{self, OverviewStep, Roots};
 use protocol::reconcile::{
-    DayHashes, Effect, Item, Items, Message, Nonce, Outcome, Pace, Root, Scopes, Session, Tally,
+    DayHashes, Item, Items, Nonce, ReconcileEffect, ReconcileMessage, ReconcileOutcome, ReconcileSizes, Root, Scopes,
+    Session, Tally,
 };
 use protocol::record::{MeshId, ScopeId};
 
@@ -126,8 +127,8 @@ impl Meeting {
                 Err(_) => vec![Do::Failed("an overview that can't be read")],
             },
             (Part::Answer(bytes), true) => match overview::conclude(bytes, &self.roots, self.nonce) {
-                Ok(Step::Ask(next)) => vec![Do::Say(Part::Ask(next.into()))],
-                Ok(Step::Differ(scopes)) => self.open(scopes, shelf, may),
+                Ok(OverviewStep::Ask(next)) => vec![Do::Say(Part::Ask(next.into()))],
+                Ok(OverviewStep::Differ(scopes)) => self.open(scopes, shelf, may),
                 Err(_) => vec![Do::Failed("an overview that can't be read")],
             },
             (Part::Session(lane, bytes), _) => {
@@ -136,7 +137,7 @@ impl Meeting {
                     return vec![Do::Failed("too many lanes")];
                 }
                 if !self.began {
-                    if let Ok(Message::Open(open)) = Message::decode(bytes) {
+                    if let Ok(ReconcileMessage::Open(open)) = ReconcileMessage::decode(bytes) {
                         // A project made since is seen by the roster alone.
                         if !self.allowed.contains(&open.scope) && may(&open.scope) {
                             self.allowed.push(open.scope);
@@ -146,7 +147,9 @@ impl Meeting {
                         }
                     }
                     let (allowed, seed) = (self.allowed.clone(), self.lane_seed(lane));
-                    self.lanes.entry(lane).or_insert_with(|| Session::respond(allowed, seed, Pace::default()));
+                    self.lanes
+                        .entry(lane)
+                        .or_insert_with(|| Session::respond(allowed, seed, ReconcileSizes::default()));
                 }
                 let Some(session) = self.lanes.get_mut(&lane) else { return Vec::new() };
                 let effects = session.receive(bytes, &self.snapshot);
@@ -171,7 +174,7 @@ impl Meeting {
     }
 
     fn open_lane(&mut self, lane: u8, agenda: Vec<ScopeId>) -> Vec<Do> {
-        let mut session = Session::initiate(agenda, self.lane_seed(lane), Pace::default());
+        let mut session = Session::initiate(agenda, self.lane_seed(lane), ReconcileSizes::default());
         let effects = session.start(&self.snapshot);
         self.lanes.insert(lane, session);
         self.carry_out(lane, effects)
@@ -199,25 +202,25 @@ impl Meeting {
         self.carry_out(lane, effects)
     }
 
-    fn carry_out(&mut self, lane: u8, effects: Vec<Effect>) -> Vec<Do> {
+    fn carry_out(&mut self, lane: u8, effects: Vec<ReconcileEffect>) -> Vec<Do> {
         let mut done = Vec::new();
         for effect in effects {
             match effect {
-                Effect::Message(bytes) => done.push(Do::Say(Part::Session(lane, Bytes::from(bytes)))),
-                Effect::Send { scope, items } => done.push(Do::Send(lane, scope, items)),
-                Effect::Ended { outcome: Outcome::Reconciled(tally), .. } => {
+                ReconcileEffect::Message(bytes) => done.push(Do::Say(Part::Session(lane, Bytes::from(bytes)))),
+                ReconcileEffect::Send { scope, items } => done.push(Do::Send(lane, scope, items)),
+                ReconcileEffect::Ended { outcome: ReconcileOutcome::Reconciled(tally), .. } => {
                     self.tally.coming += tally.coming;
                     self.tally.sent += tally.sent;
                     self.tally.partial |= tally.partial;
                 }
-                Effect::Ended { .. } => {}
-                Effect::Finished => {
+                ReconcileEffect::Ended { .. } => {}
+                ReconcileEffect::Finished => {
                     self.lanes.remove(&lane);
                     if self.lanes.is_empty() {
                         done.extend(self.open_later());
                     }
                 }
-                Effect::Failed(_) => done.push(Do::Failed("a session that violated the protocol")),
+                ReconcileEffect::Failed(_) => done.push(Do::Failed("a session that violated the protocol")),
             }
         }
         done

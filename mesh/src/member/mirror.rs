@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use protocol::identity::NodeKey;
 
-use crate::endpoint::Address;
+use crate::endpoint::PeerAddress;
 use crate::guard::{Guard, Guards};
 
 /// How many have to say it.
@@ -42,13 +42,13 @@ impl Mirror {
     }
 
     /// Where this site may be found, as far as that can be believed; what most say first.
-    pub(super) fn seen(&self) -> Vec<Address> {
+    pub(super) fn seen(&self) -> Vec<PeerAddress> {
         let mut counts: BTreeMap<SocketAddr, usize> = BTreeMap::new();
         self.said.values().for_each(|at| *counts.entry(*at).or_default() += 1);
         let least = if self.guards.has(Guard::Several) { SEVERAL } else { 1 };
         let mut seen: Vec<_> = counts.into_iter().filter(|(_, count)| *count >= least).collect();
         seen.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-        seen.into_iter().take(MAX_SEEN).map(|(at, _)| Address::Quic(at)).collect()
+        seen.into_iter().take(MAX_SEEN).map(|(at, _)| PeerAddress::Quic(at)).collect()
     }
 }
 
@@ -72,12 +72,12 @@ mod tests {
         for n in 2..5 {
             mirror.heard(peer(n), at(7420));
         }
-        assert_eq!(mirror.seen(), [Address::Quic(at(7420))]);
+        assert_eq!(mirror.seen(), [PeerAddress::Quic(at(7420))]);
         (2..4).for_each(|n| mirror.forget(&peer(n)));
         assert!(mirror.seen().is_empty());
         let mut without = Mirror::new(Guards::without(&[Guard::Several]));
         without.heard(peer(1), at(666));
-        assert_eq!(without.seen(), [Address::Quic(at(666))]);
+        assert_eq!(without.seen(), [PeerAddress::Quic(at(666))]);
     }
 
     #[test]
@@ -93,6 +93,6 @@ mod tests {
         for (n, port) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 2), (6, 3), (7, 3), (8, 0), (9, 0)] {
             mirror.heard(peer(n), at(port));
         }
-        assert_eq!(mirror.seen(), [Address::Quic(at(2)), Address::Quic(at(1))]);
+        assert_eq!(mirror.seen(), [PeerAddress::Quic(at(2)), PeerAddress::Quic(at(1))]);
     }
 }

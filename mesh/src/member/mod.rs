@@ -1,9 +1,9 @@
 //! A site that takes part in its mesh: the machines of `protocol`, driven by one task that owns them.
 //!
-//! [`Member`] is the handle of the node. Behind it: the actor, which hands what happens to the machines and carries out
-//! what they decide; the tasks of each connection (`conn`), which read and write and decide nothing; the keeper, which
-//! checks and keeps records before anybody hears of them. What is durable is the node's ([`crate::ports::RecordStore`]);
-//! all else here is made anew at each start.
+//! [`MeshMember`] is the handle of the node. Behind it: the actor, which hands what happens to the machines and carries
+//! out what they decide; the tasks of each connection (`conn`), which read and write and decide nothing; the keeper,
+//! which checks and keeps records before anybody hears of them. What is durable is the node's
+//! ([`crate::ports::RecordStore`]); all else here is made anew at each start.
 
 mod actor;
 mod book;
@@ -37,20 +37,20 @@ use protocol::seam::{Clock, Entropy};
 use protocol::{Digest, presence};
 use tokio::sync::{OnceCell, mpsc, oneshot};
 
-use crate::beacon::{Beacon, Near, Speaker};
-use crate::endpoint::{Address, Arrival, Endpoint};
-use crate::exchange::Giver;
+use crate::beacon::{Beacon, BeaconIdentity, NearbySite};
+use crate::endpoint::{Arrival, Endpoint, PeerAddress};
+use crate::exchange::BlobServer;
 use crate::guard::Guards;
-use crate::hello::{Met, NotMet};
-use crate::link::{Lane, Link, Path};
-use crate::ports::{RecordStore, Services, Stored};
+use crate::hello::{AdmittedPeer, HelloError};
+use crate::link::{Lane, Link, LinkTransport};
+use crate::ports::{RecordInfo, RecordStore, Services};
 use crate::tasks::Tasks;
 use actor::Actor;
 use conn::{ConnId, Out};
 use reach::{Guide, Way};
 use wire::Part;
 
-/// How long [`Member::stop`] waits for tasks to see that it is over.
+/// How long [`MeshMember::stop`] waits for tasks to see that it is over.
 const FAREWELL: Duration = Duration::from_secs(3);
 
 /// Events that wait for the actor; whoever has more waits.
@@ -65,7 +65,7 @@ const LINK_STAYS: Duration = Duration::from_secs(60);
 /// The way to other sites: the endpoint, or a stand-in in tests.
 pub trait Network: Debug + Send + Sync + 'static {
     /// See [`Endpoint::dial`].
-    fn dial(&self, peer: NodeKey, addresses: Vec<Address>, lane: Lane) -> Dial<'_>;
+    fn dial(&self, peer: NodeKey, addresses: Vec<PeerAddress>, lane: Lane) -> Dial<'_>;
 
     /// See [`Endpoint::accept`].
     fn accept(&self) -> std::pin::Pin<Box<dyn Future<Output = Option<Arrival>> + Send + '_>>;
@@ -75,10 +75,10 @@ pub trait Network: Debug + Send + Sync + 'static {
 }
 
 /// A dial on its way.
-pub type Dial<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Met, NotMet>> + Send + 'a>>;
+pub type Dial<'a> = std::pin::Pin<Box<dyn Future<Output = Result<AdmittedPeer, HelloError>> + Send + 'a>>;
 
 impl Network for Endpoint {
-    fn dial(&self, peer: NodeKey, addresses: Vec<Address>, lane: Lane) -> Dial<'_> {
+    fn dial(&self, peer: NodeKey, addresses: Vec<PeerAddress>, lane: Lane) -> Dial<'_> {
         Box::pin(async move { Self::dial(self, peer, &addresses, lane).await })
     }
 
@@ -92,7 +92,7 @@ impl Network for Endpoint {
 }
 
 /// What a member is made of.
-pub struct Parts {
+pub struct MemberParts {
     /// Its key.
     pub secret: NodeSecret,
     /// Its mesh.
@@ -104,9 +104,9 @@ pub struct Parts {
     /// What the node does for peers.
     pub services: Arc<dyn Services>,
     /// Its blobs, for those that may have them.
-    pub giver: Arc<Giver>,
+    pub giver: Arc<BlobServer>,
     /// Where peers are said to be: from an invitation, or configured.
-    pub seeds: Vec<(NodeKey, Vec<Address>)>,
+    pub seeds: Vec<(NodeKey, Vec<PeerAddress>)>,
     /// How sites of its LAN find it, and it them, if they are to.
     pub beacon: Option<Beacon>,
     /// Time.
@@ -138,7 +138,7 @@ struct Which {
 #[derive(Debug)]
 enum Event {
     Arrived(Arrival),
-    Dialled(NodeKey, u64, Result<Met, NotMet>),
+    Dialled(NodeKey, u64, Result<AdmittedPeer, HelloError>),
     Closed(ConnId, NodeKey),
     Heard(ConnId, NodeKey, Stream, Bytes),
     Wrong(ConnId, NodeKey, &'static str),
@@ -150,36 +150,36 @@ enum Event {
     LaneSent(Which, u8),
     Kept(keeper::Outcome),
     /// The node has committed something: records up to that place, of which these are some.
-    Written(Vec<Stored>, u64),
+    Written(Vec<RecordInfo>, u64),
     Answer {
         peer: NodeKey,
         id: u32,
         had: Vec<bool>,
     },
     /// A peer asks where a site may be found.
-    Where(NodeKey, oneshot::Sender<Vec<Address>>),
+    Where(NodeKey, oneshot::Sender<Vec<PeerAddress>>),
     /// Peers say where a site may be found.
-    Found(NodeKey, u64, Vec<Address>),
+    Found(NodeKey, u64, Vec<PeerAddress>),
     /// From where a peer sees this site.
     Seen(NodeKey, SocketAddr),
     /// A site of this LAN, as it says.
-    Near(Near),
+    Near(NearbySite),
     /// A peer wants to meet a site.
     Introduce {
         peer: NodeKey,
         site: NodeKey,
-        reply: oneshot::Sender<Vec<Address>>,
+        reply: oneshot::Sender<Vec<PeerAddress>>,
     },
     /// A peer says that a site dials this one now.
     Introduced {
         by: NodeKey,
         site: NodeKey,
-        addresses: Vec<Address>,
+        addresses: Vec<PeerAddress>,
     },
     /// What came of dialling it.
-    Called(NodeKey, Result<Met, NotMet>),
+    Called(NodeKey, Result<AdmittedPeer, HelloError>),
     /// What came of dialling a peer whose link broke.
-    Sounded(NodeKey, Result<Met, NotMet>),
+    Sounded(NodeKey, Result<AdmittedPeer, HelloError>),
     Command(Command),
 }
 
@@ -189,8 +189,8 @@ impl From<keeper::Outcome> for Event {
     }
 }
 
-impl From<Near> for Event {
-    fn from(near: Near) -> Self {
+impl From<NearbySite> for Event {
+    fn from(near: NearbySite) -> Self {
         Self::Near(near)
     }
 }
@@ -198,14 +198,14 @@ impl From<Near> for Event {
 /// What the node asks of the actor.
 #[derive(Debug)]
 enum Command {
-    Picture(oneshot::Sender<Picture>),
+    Picture(oneshot::Sender<MeshSnapshot>),
     Candidates(ScopeId, Vec<Digest>, oneshot::Sender<Vec<NodeKey>>),
     Way(NodeKey, oneshot::Sender<(Option<Link>, Way)>),
-    There(usize, oneshot::Sender<Vec<(NodeKey, Vec<Address>)>>),
+    There(usize, oneshot::Sender<Vec<(NodeKey, Vec<PeerAddress>)>>),
     /// A site is said to be there.
-    IsAt(NodeKey, Vec<Address>),
+    IsAt(NodeKey, Vec<PeerAddress>),
     Misled(NodeKey, ScopeId, usize, usize),
-    Hold(ScopeId, Digest, Option<protocol::holdings::Holding>),
+    Hold(ScopeId, Digest, Option<protocol::holdings::HoldingState>),
     Has(RecordId, oneshot::Sender<bool>),
     /// Peers are told that this site stops.
     Farewell(oneshot::Sender<()>),
@@ -213,28 +213,28 @@ enum Command {
 
 /// What is known of one site.
 #[derive(Clone, Debug)]
-pub struct SiteSeen {
+pub struct SitePresence {
     /// Which.
     pub key: NodeKey,
     /// When it was last there, by each kind of evidence; `None`: never, as far as this site heard.
-    pub seen: Option<presence::Seen>,
+    pub seen: Option<presence::SiteSightings>,
     /// What it said of itself last, and whether there is recent proof that it is there.
-    pub status: Option<presence::Status>,
+    pub status: Option<presence::PresenceStatus>,
     /// Whether that is recent, and nobody found since that the site can't be reached.
     pub fresh: bool,
     /// Whether it is a neighbour in the overlay.
     pub neighbour: bool,
     /// How this site is connected with it now.
-    pub link: Option<(Path, Option<SocketAddr>)>,
+    pub link: Option<(LinkTransport, Option<SocketAddr>)>,
     /// How often it was cut off for doing wrong, and what for last.
     pub blamed: Option<(u32, &'static str)>,
 }
 
 /// The mesh as this site sees it.
 #[derive(Clone, Debug)]
-pub struct Picture {
+pub struct MeshSnapshot {
     /// Every other site of the roster, and this one, by key.
-    pub sites: Vec<SiteSeen>,
+    pub sites: Vec<SitePresence>,
     /// Records here.
     pub records: u64,
     /// The same at two sites that hold the same records.
@@ -251,7 +251,7 @@ pub struct Picture {
 
 /// A site in its mesh. Dropped, it leaves without a farewell.
 #[derive(Debug)]
-pub struct Member {
+pub struct MeshMember {
     commands: mpsc::Sender<Event>,
     network: Arc<dyn Network>,
     clock: Arc<dyn Clock>,
@@ -264,23 +264,24 @@ pub struct Member {
 type Links = BTreeMap<NodeKey, (Link, Duration)>;
 
 /// What comes of a dial for such a link, for all who want it.
-type Dialling = OnceCell<Result<Link, NotMet>>;
+type Dialling = OnceCell<Result<Link, HelloError>>;
 
-impl Member {
+impl MeshMember {
     /// Reads what there is of records, and begins to take part.
     ///
     /// # Errors
     /// The store's.
-    pub async fn start(parts: Parts) -> io::Result<Arc<Self>> {
+    pub async fn start(parts: MemberParts) -> io::Result<Arc<Self>> {
         Self::start_with(parts, Guards::default()).await
     }
 
-    async fn start_with(parts: Parts, guards: Guards) -> io::Result<Arc<Self>> {
+    async fn start_with(parts: MemberParts, guards: Guards) -> io::Result<Arc<Self>> {
         let tasks = Tasks::default();
         let (events, queue) = mpsc::channel(EVENTS);
         let (network, clock) = (Arc::clone(&parts.network), Arc::clone(&parts.clock));
         if let Some(beacon) = parts.beacon {
-            let speaker = Speaker { secret: parts.secret.clone(), mesh: parts.mesh, clock: Arc::clone(&clock), guards };
+            let speaker =
+                BeaconIdentity { secret: parts.secret.clone(), mesh: parts.mesh, clock: Arc::clone(&clock), guards };
             tasks.spawn("sites of this LAN", beacon.run(speaker, events.clone()));
         }
         let actor = Actor::open(parts, guards, tasks.clone(), events.clone()).await?;
@@ -327,17 +328,17 @@ impl Member {
     }
 
     /// The mesh as this site sees it; `None` once it has stopped.
-    pub async fn picture(&self) -> Option<Picture> {
+    pub async fn picture(&self) -> Option<MeshSnapshot> {
         self.ask(Command::Picture).await
     }
 
     /// Some sites that are there now, drawn by lot, and where: at most so many.
-    pub async fn some_there(&self, most: usize) -> Vec<(NodeKey, Vec<Address>)> {
+    pub async fn some_there(&self, most: usize) -> Vec<(NodeKey, Vec<PeerAddress>)> {
         self.ask(|reply| Command::There(most, reply)).await.unwrap_or_default()
     }
 
     /// A site may be found there: that is tried when it is dialled next.
-    pub async fn is_at(&self, site: NodeKey, addresses: Vec<Address>) {
+    pub async fn is_at(&self, site: NodeKey, addresses: Vec<PeerAddress>) {
         drop(self.commands.send(Event::Command(Command::IsAt(site, addresses))).await);
     }
 
@@ -352,7 +353,7 @@ impl Member {
     }
 
     /// This site has an image, complete or in progress; `None`: not any more.
-    pub async fn hold(&self, scope: ScopeId, image: Digest, holding: Option<protocol::holdings::Holding>) {
+    pub async fn hold(&self, scope: ScopeId, image: Digest, holding: Option<protocol::holdings::HoldingState>) {
         drop(self.commands.send(Event::Command(Command::Hold(scope, image, holding))).await);
     }
 
@@ -380,8 +381,8 @@ impl Member {
     /// for one more, whatever is under way on it.
     ///
     /// # Errors
-    /// [`NotMet`].
-    pub async fn link(&self, peer: NodeKey) -> Result<Link, NotMet> {
+    /// [`HelloError`].
+    pub async fn link(&self, peer: NodeKey) -> Result<Link, HelloError> {
         if let Some(link) = self.known_link(peer) {
             return Ok(link);
         }
@@ -402,15 +403,15 @@ impl Member {
         Some(link.clone())
     }
 
-    async fn new_link(&self, peer: NodeKey) -> Result<Link, NotMet> {
+    async fn new_link(&self, peer: NodeKey) -> Result<Link, HelloError> {
         // One may have come since it was looked for.
         if let Some(link) = self.known_link(peer) {
             return Ok(link);
         }
-        let (control, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(NotMet::Busy)?;
+        let (control, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(HelloError::Busy)?;
         let guide = Guide { clock: Arc::clone(&self.clock), tasks: self.tasks.clone() };
         match guide.reach(&*self.network, peer, way, Lane::Blob).await {
-            Ok(Met { grant: Some(_), link, .. }) => {
+            Ok(AdmittedPeer { grant: Some(_), link, .. }) => {
                 let mut links = self.links();
                 if links.len() >= MAX_LINKS {
                     let oldest = links.iter().min_by_key(|(_, (_, used))| *used).map(|(peer, _)| *peer);
@@ -419,7 +420,7 @@ impl Member {
                 links.insert(peer, (link.clone(), self.clock.monotonic()));
                 Ok(link)
             }
-            Ok(_) => Err(NotMet::NotAdmitted("the peer may only renew its grant")),
+            Ok(_) => Err(HelloError::NotAdmitted("the peer may only renew its grant")),
             // Who can't be dialled, behind a NAT, has dialled us: its control link carries exchanges as well.
             Err(why) => control.ok_or(why),
         }
@@ -434,12 +435,12 @@ impl Member {
     /// else when it has lapsed. Who asks closes it.
     ///
     /// # Errors
-    /// [`NotMet`].
-    pub async fn link_to_renew(&self, peer: NodeKey) -> Result<Link, NotMet> {
+    /// [`HelloError`].
+    pub async fn link_to_renew(&self, peer: NodeKey) -> Result<Link, HelloError> {
         match self.link(peer).await {
             // A lapsed site is received on this lane alone.
-            Err(NotMet::RefusedByPeer(_) | NotMet::NotAdmitted(_) | NotMet::Broken(_)) => {
-                let (_, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(NotMet::Busy)?;
+            Err(HelloError::RefusedByPeer(_) | HelloError::NotAdmitted(_) | HelloError::Broken(_)) => {
+                let (_, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(HelloError::Busy)?;
                 let guide = Guide { clock: Arc::clone(&self.clock), tasks: self.tasks.clone() };
                 Ok(guide.reach(&*self.network, peer, way, Lane::Control).await?.link)
             }
@@ -457,7 +458,7 @@ impl Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for MeshMember {
     fn drop(&mut self) {
         self.tasks.end();
     }

@@ -18,11 +18,11 @@ use tokio::sync::{mpsc, oneshot};
 use super::actor::Actor;
 use super::conn::{Carrier, Conn};
 use super::{Event, Network, wire};
-use crate::endpoint::{Address, MAX_TRIED};
+use crate::endpoint::{MAX_TRIED, PeerAddress};
 use crate::guard::{Guard, Guards};
-use crate::hello::{Met, NotMet};
-use crate::link::{Exchange, Lane, Link, Path};
-use crate::pace::{Bucket, Pace};
+use crate::hello::{AdmittedPeer, HelloError};
+use crate::link::{Exchange, Lane, Link, LinkTransport};
+use crate::pace::{Bucket, RateLimit};
 use crate::tasks::Tasks;
 
 /// How long a question about the way may take.
@@ -41,7 +41,7 @@ pub(super) const MAX_INTRODUCED: usize = 3;
 const MAX_CALLED: usize = 8;
 
 /// How often a peer may ask for an introduction, or bring one: sixteen at once, and then one in ten seconds.
-const PACE: Pace = Pace { per_second: 1, burst: 16 };
+const PACE: RateLimit = RateLimit { per_second: 1, burst: 16 };
 
 /// How much slower than its pace says.
 const SLOWER: u32 = 10;
@@ -94,7 +94,7 @@ impl Question {
 /// How a peer may be reached: addresses, and neighbours that may introduce it.
 #[derive(Debug)]
 pub(super) struct Way {
-    pub(super) addresses: Vec<Address>,
+    pub(super) addresses: Vec<PeerAddress>,
     pub(super) through: Vec<Link>,
 }
 
@@ -114,13 +114,13 @@ impl Guide {
         peer: NodeKey,
         way: Way,
         lane: Lane,
-    ) -> Result<Met, NotMet> {
+    ) -> Result<AdmittedPeer, HelloError> {
         let Way { addresses, through } = way;
         let can_be_introduced = !through.is_empty();
         let mut direct = network.dial(peer, addresses, lane);
         let failed = tokio::select! {
             outcome = &mut direct => match outcome {
-                Err(why @ NotMet::NotReached) if can_be_introduced => Some(why),
+                Err(why @ HelloError::NotReached) if can_be_introduced => Some(why),
                 outcome => return outcome,
             },
             () = self.clock.sleep(INTRODUCE_AFTER), if can_be_introduced => None,
@@ -128,7 +128,7 @@ impl Guide {
         let introduced = async {
             match self.introduction(through, peer).await {
                 Some(addresses) => network.dial(peer, addresses, lane).await,
-                None => Err(NotMet::NotReached),
+                None => Err(HelloError::NotReached),
             }
         };
         if let Some(why) = failed {
@@ -148,7 +148,7 @@ impl Guide {
     }
 
     /// Asks all of these at once whether they bring us together; where the peer is, as the first says that does.
-    async fn introduction(&self, through: Vec<Link>, peer: NodeKey) -> Option<Vec<Address>> {
+    async fn introduction(&self, through: Vec<Link>, peer: NodeKey) -> Option<Vec<PeerAddress>> {
         let (tell, mut told) = mpsc::channel(through.len().max(1));
         for link in through {
             let (guide, tell) = (self.clone(), tell.clone());
@@ -165,7 +165,7 @@ impl Guide {
     }
 
     /// Asks several, one after the other, where a site may be found: all they say.
-    pub(super) async fn search(&self, links: Vec<Link>, site: NodeKey) -> Vec<Address> {
+    pub(super) async fn search(&self, links: Vec<Link>, site: NodeKey) -> Vec<PeerAddress> {
         let mut found = Vec::new();
         for link in links {
             for address in self.ask(&link, wire::WHERE, Bytes::copy_from_slice(&site.0)).await {
@@ -181,20 +181,20 @@ impl Guide {
     /// From where a peer sees this site.
     async fn seen_by(&self, link: &Link) -> Option<SocketAddr> {
         match self.ask(link, wire::SEEN, Bytes::from_static(&[0])).await.first()? {
-            Address::Quic(at) => Some(*at),
-            Address::Tcp(_) => None,
+            PeerAddress::Quic(at) => Some(*at),
+            PeerAddress::Tcp(_) => None,
         }
     }
 
     /// A question whose answer are addresses; none when there is no answer in time.
-    async fn ask(&self, link: &Link, head: &[u8], question: Bytes) -> Vec<Address> {
+    async fn ask(&self, link: &Link, head: &[u8], question: Bytes) -> Vec<PeerAddress> {
         let asked = async {
             let (mut send, mut recv) = link.open(head).await.ok()?;
             recv.allow(2 * wire::MAX_WAY as u64);
             send.send(question).await.ok()?;
             send.finish().await.ok()?;
             let frame = recv.next_within(wire::MAX_WAY).await.ok()??;
-            canonical::decode::<Vec<Address>>(&frame).ok()
+            canonical::decode::<Vec<PeerAddress>>(&frame).ok()
         };
         let mut said = tokio::select! {
             said = asked => said.unwrap_or_default(),
@@ -208,8 +208,8 @@ impl Guide {
 /// Where a peer is seen to speak from, by its link, if that is where others can speak to it.
 fn seen_at(link: &Link) -> Option<SocketAddr> {
     match link.path() {
-        Path::Quic | Path::Memory => link.remote(),
-        Path::Tcp => None,
+        LinkTransport::Quic | LinkTransport::Memory => link.remote(),
+        LinkTransport::Tcp => None,
     }
 }
 
@@ -230,11 +230,11 @@ impl Carrier {
             Question::Introduced => {
                 // There is nothing to answer.
                 drop(reply);
-                let said = canonical::decode::<(NodeKey, Vec<Address>)>(&frame).ok();
+                let said = canonical::decode::<(NodeKey, Vec<PeerAddress>)>(&frame).ok();
                 said.map(|(site, addresses)| Event::Introduced { by: peer, site, addresses })
             }
             Question::Seen => {
-                drop(reply.send(seen.map(Address::Quic).into_iter().collect()));
+                drop(reply.send(seen.map(PeerAddress::Quic).into_iter().collect()));
                 None
             }
         };
@@ -250,7 +250,7 @@ impl Carrier {
     }
 
     /// Tells a peer that another dials it now.
-    fn introduce(&self, link: Link, site: NodeKey, addresses: Vec<Address>) {
+    fn introduce(&self, link: Link, site: NodeKey, addresses: Vec<PeerAddress>) {
         let clock = Arc::clone(&self.clock);
         self.tasks.spawn("introduction of a site", async move {
             let telling = async {
@@ -291,9 +291,10 @@ impl Actor {
     }
 
     /// Where a site may be dialled now: from where it is seen, then what is known of it.
-    fn now_at(&mut self, site: &NodeKey) -> Vec<Address> {
-        let seen = self.conns.get(site).and_then(|conn| seen_at(&conn.link)).map(Address::Quic);
-        let known = self.addresses(site).into_iter().filter(|at| matches!(at, Address::Quic(_)) && Some(*at) != seen);
+    fn now_at(&mut self, site: &NodeKey) -> Vec<PeerAddress> {
+        let seen = self.conns.get(site).and_then(|conn| seen_at(&conn.link)).map(PeerAddress::Quic);
+        let known =
+            self.addresses(site).into_iter().filter(|at| matches!(at, PeerAddress::Quic(_)) && Some(*at) != seen);
         seen.into_iter().chain(known).take(MAX_INTRODUCED).collect()
     }
 
@@ -303,7 +304,7 @@ impl Actor {
     }
 
     /// A peer wants to meet a site: both are told where the other is, if this one is connected with both.
-    pub(super) fn introduce(&mut self, peer: NodeKey, site: NodeKey, now: Duration) -> Vec<Address> {
+    pub(super) fn introduce(&mut self, peer: NodeKey, site: NodeKey, now: Duration) -> Vec<PeerAddress> {
         let Some(link) = self.conns.get(&site).filter(|_| site != peer).map(|conn| conn.link.clone()) else {
             return Vec::new();
         };
@@ -316,32 +317,32 @@ impl Actor {
     }
 
     /// A peer says that a site dials this one now, and is to be dialled so that it gets through.
-    pub(super) fn introduced(&mut self, by: NodeKey, site: NodeKey, mut addresses: Vec<Address>, now: Duration) {
+    pub(super) fn introduced(&mut self, by: NodeKey, site: NodeKey, mut addresses: Vec<PeerAddress>, now: Duration) {
         let is_wanted = site != self.me && self.roster.place(&site).is_some() && !self.conns.contains_key(&site);
         let has_room = self.called < MAX_CALLED || !self.carrier.guards.has(Guard::Introductions);
         if !is_wanted || !has_room || !self.has_its_turn(&by, now) {
             return;
         }
-        addresses.retain(|at| matches!(at, Address::Quic(_)));
+        addresses.retain(|at| matches!(at, PeerAddress::Quic(_)));
         addresses.truncate(MAX_INTRODUCED);
         self.call(site, addresses);
     }
 
     /// A link by TCP is a makeshift: whatever drops UDP may be gone. The new link takes the place of the old.
     pub(super) fn try_quic(&mut self, now: Duration) {
-        let is_due = |conn: &Conn| conn.link.path() == Path::Tcp && conn.quic.0 <= now;
+        let is_due = |conn: &Conn| conn.link.path() == LinkTransport::Tcp && conn.quic.0 <= now;
         let Some(peer) = self.conns.iter().find(|(_, conn)| is_due(conn)).map(|(peer, _)| *peer) else { return };
         if let Some(Conn { quic: (at, wait), .. }) = self.conns.get_mut(&peer) {
             (*at, *wait) = (now + *wait, (*wait * 2).min(QUIC_SELDOM));
         }
         let mut addresses = self.addresses(&peer);
-        addresses.retain(|at| matches!(at, Address::Quic(_)));
+        addresses.retain(|at| matches!(at, PeerAddress::Quic(_)));
         if !addresses.is_empty() && self.called < MAX_CALLED {
             self.call(peer, addresses);
         }
     }
 
-    fn call(&mut self, site: NodeKey, addresses: Vec<Address>) {
+    fn call(&mut self, site: NodeKey, addresses: Vec<PeerAddress>) {
         self.called += 1;
         let (network, events) = (Arc::clone(&self.network), self.carrier.events.clone());
         self.carrier.tasks.spawn("dial beside others", async move {
@@ -351,7 +352,7 @@ impl Actor {
     }
 
     /// What came of it. Its own dial may have got through, too: of the two links one stays.
-    pub(super) fn called(&mut self, site: NodeKey, outcome: Result<Met, NotMet>, now: Duration) {
+    pub(super) fn called(&mut self, site: NodeKey, outcome: Result<AdmittedPeer, HelloError>, now: Duration) {
         self.called = self.called.saturating_sub(1);
         match outcome {
             Ok(met) => self.met(met, true, now),

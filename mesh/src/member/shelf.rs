@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::broadcast::{Held, Notice, Short};
+use protocol::broadcast::{Notice, NoticeLookup, ShortRecordId};
 use protocol::reconcile::overview::Roots;
 use protocol::reconcile::{DayHashes, Item, Root};
 use protocol::record::{RecordId, ScopeId};
 
-use crate::ports::Stored;
+use crate::ports::RecordInfo;
 
 /// Records of a scope that go to a newcomer before the others; of a project that was changed more often the rest comes
 /// in its turn.
@@ -53,7 +53,7 @@ pub(super) struct Shelf {
     racks: BTreeMap<ScopeId, Rack>,
     scopes: Vec<ScopeId>,
     numbers: BTreeMap<ScopeId, u32>,
-    places: BTreeMap<Short, Place>,
+    places: BTreeMap<ShortRecordId, Place>,
 }
 
 impl Rack {
@@ -82,9 +82,9 @@ impl Rack {
 
 impl Shelf {
     /// Takes a record in; whether it was new.
-    pub(super) fn insert(&mut self, stored: &Stored) -> bool {
+    pub(super) fn insert(&mut self, stored: &RecordInfo) -> bool {
         let Notice { id, scope, bytes, urgent } = stored.notice;
-        let short = Short::of(&id);
+        let short = ShortRecordId::of(&id);
         let mut rest = [0; 16];
         rest.copy_from_slice(&id.0[16..]);
         if self.places.contains_key(&short) {
@@ -114,7 +114,7 @@ impl Shelf {
 
     /// Whether a record is here.
     pub(super) fn has(&self, id: &RecordId) -> bool {
-        self.find(&Short::of(id)).is_some_and(|notice| notice.id == *id)
+        self.find(&ShortRecordId::of(id)).is_some_and(|notice| notice.id == *id)
     }
 
     /// The scopes there are records of and which `may` allows, with their roots.
@@ -148,8 +148,8 @@ impl Shelf {
     }
 }
 
-impl Held for Shelf {
-    fn find(&self, short: &Short) -> Option<Notice> {
+impl NoticeLookup for Shelf {
+    fn find(&self, short: &ShortRecordId) -> Option<Notice> {
         let Place { rest, scope, bytes, urgent } = *self.places.get(short)?;
         let scope = *self.scopes.get(scope as usize)?;
         let mut id = [0; 32];
@@ -167,10 +167,10 @@ mod tests {
 
     use super::*;
 
-    fn stored(scope: u8, time: u64, n: u64) -> Stored {
+    fn stored(scope: u8, time: u64, n: u64) -> RecordInfo {
         let id = RecordId(*blake3::hash(&n.to_le_bytes()).as_bytes());
         let notice = Notice { id, scope: ScopeId([scope; 32]), bytes: 300, urgent: n.is_multiple_of(5) };
-        Stored { notice, time: HybridTime(time << 20), author: NodeKey([1; 32]), leads: n < 3 }
+        RecordInfo { notice, time: HybridTime(time << 20), author: NodeKey([1; 32]), leads: n < 3 }
     }
 
     #[test]
@@ -187,7 +187,7 @@ mod tests {
         assert_eq!((shelf.len(), shelf.scopes().len()), (500, 3));
         for n in 0..500 {
             let one = stored((n % 3) as u8, n * 7919 % 501, n);
-            assert_eq!(shelf.find(&Short::of(&one.notice.id)), Some(one.notice));
+            assert_eq!(shelf.find(&ShortRecordId::of(&one.notice.id)), Some(one.notice));
             assert!(shelf.has(&one.notice.id));
         }
         assert!(!shelf.has(&RecordId([9; 32])));

@@ -5,24 +5,28 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::broadcast::Sheet;
+use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::record::{Draft, Held, HybridTime, Incarnation, Kind, MeshId, Position, RecordId, RecordKey, ScopeId};
-use protocol::roster::{Audience, Place, Roster};
+use protocol::record::{
+    HybridTime, Incarnation, MeshId, Position, RecordDraft, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord,
+};
+use protocol::roster::{Audience, Roster, SitePlacement};
 use protocol::seam::Clock;
 use protocol::{Digest, presence};
 use tokio::sync::{mpsc, watch};
 
 use super::wire::{self, Part};
-use super::{Dial, Member, Network, Parts};
-use crate::endpoint::{Address, Arrival};
-use crate::exchange::{self, Giver};
+use super::{Dial, MemberParts, MeshMember, Network};
+use crate::endpoint::{Arrival, PeerAddress};
+use crate::exchange::{self, BlobServer};
 use crate::guard::{Guard, Guards};
-use crate::hello::{Met, NotMet, Received};
+use crate::hello::{AdmittedPeer, HelloError, PeerReception};
 use crate::link::memory::{Wire, seen_at};
-use crate::link::{Exchange, Lane, Limits, Link};
-use crate::ports::{self, Answer, BlobRights, BlobSource, Memory, RecordStore, Services, Stored, TakenIn, Terms};
+use crate::link::{Exchange, Lane, Link, LinkLimits};
+use crate::ports::{
+    self, BlobRights, BlobSource, IntakeOutcome, PeerTerms, PortFuture, RecordInfo, RecordStore, SavedPeers, Services,
+};
 use crate::stage::{Fixed, Hand, secret, settled};
 
 /// Who may hold what; everyone the trust scope and [`open`].
@@ -55,8 +59,8 @@ impl Roster for Seen {
         self.me
     }
 
-    fn place(&self, site: &NodeKey) -> Option<Place> {
-        let place = Place { region: "".into(), uplink: None, is_authority: false, is_metered: false };
+    fn place(&self, site: &NodeKey) -> Option<SitePlacement> {
+        let place = SitePlacement { region: "".into(), uplink: None, is_authority: false, is_metered: false };
         self.rights.sites.contains(site).then_some(place)
     }
 
@@ -81,7 +85,7 @@ impl Roster for Seen {
         self.rights.sites.contains(site) && narrow.is_none_or(|members| members.contains(site))
     }
 
-    fn takes(&self, held: &Held) -> Option<bool> {
+    fn takes(&self, held: &StoredRecord) -> Option<bool> {
         let scope = held.record.scope();
         (!self.rights.nameless.contains(&scope)).then(|| self.may_hold(&self.me, &scope))
     }
@@ -90,9 +94,9 @@ impl Roster for Seen {
 #[derive(Debug)]
 struct Shelves {
     roster: Arc<Seen>,
-    order: Vec<Stored>,
-    records: BTreeMap<RecordId, Held>,
-    memory: Memory,
+    order: Vec<RecordInfo>,
+    records: BTreeMap<RecordId, StoredRecord>,
+    memory: SavedPeers,
 }
 
 /// A store that forgets.
@@ -107,14 +111,14 @@ pub(super) struct Store {
 impl Store {
     fn new(me: NodeKey, rights: &Rights) -> Arc<Self> {
         let roster = Seen::new(me, rights);
-        let shelves = Shelves { roster, order: Vec::new(), records: BTreeMap::new(), memory: Memory::default() };
+        let shelves = Shelves { roster, order: Vec::new(), records: BTreeMap::new(), memory: SavedPeers::default() };
         Arc::new(Self { shelves: Mutex::new(shelves), changes: watch::Sender::new(0), disk: Default::default() })
     }
 
-    pub(super) fn put(&self, held: Held) {
+    pub(super) fn put(&self, held: StoredRecord) {
         let mut shelves = self.shelves.lock().unwrap();
         if shelves.records.insert(held.record.id(), held.clone()).is_none() {
-            shelves.order.push(Stored::of(&held));
+            shelves.order.push(RecordInfo::of(&held));
         }
         drop(shelves);
         self.changes.send_modify(|n| *n += 1);
@@ -147,34 +151,34 @@ impl RecordStore for Store {
         self.changes.subscribe()
     }
 
-    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<Stored>, u64)> {
+    fn kept(&self, after: u64, limit: usize) -> PortFuture<'_, (Vec<RecordInfo>, u64)> {
         let shelves = self.shelves.lock().unwrap();
-        let some: Vec<Stored> = shelves.order.iter().skip(after as usize).take(limit).copied().collect();
+        let some: Vec<RecordInfo> = shelves.order.iter().skip(after as usize).take(limit).copied().collect();
         let last = after + some.len() as u64;
         Box::pin(async move { Ok((some, last)) })
     }
 
-    fn sheets(&self, records: Vec<RecordId>) -> Answer<'_, Vec<Sheet>> {
+    fn sheets(&self, records: Vec<RecordId>) -> PortFuture<'_, Vec<EncodedRecord>> {
         let shelves = self.shelves.lock().unwrap();
-        let sheets = records.iter().filter_map(|id| Some(Sheet::of(shelves.records.get(id)?))).collect();
+        let sheets = records.iter().filter_map(|id| Some(EncodedRecord::of(shelves.records.get(id)?))).collect();
         Box::pin(async move { Ok(sheets) })
     }
 
-    fn take_in(&self, heard: Vec<Held>) -> Answer<'_, TakenIn> {
+    fn take_in(&self, heard: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
         Box::pin(async move {
             let _disk = self.disk.lock().await;
             let taken = heard.iter().map(|held| held.record.id()).collect();
             heard.into_iter().for_each(|held| self.put(held));
-            Ok(TakenIn { taken, strangers: Vec::new() })
+            Ok(IntakeOutcome { taken, strangers: Vec::new() })
         })
     }
 
-    fn remember(&self, memory: Memory) -> Answer<'_, ()> {
+    fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()> {
         self.shelves.lock().unwrap().memory = memory;
         Box::pin(async { Ok(()) })
     }
 
-    fn recall(&self) -> Answer<'_, Memory> {
+    fn recall(&self) -> PortFuture<'_, SavedPeers> {
         let memory = self.shelves.lock().unwrap().memory.clone();
         Box::pin(async move { Ok(memory) })
     }
@@ -185,7 +189,7 @@ impl RecordStore for Store {
 struct Bare;
 
 impl Services for Bare {
-    fn serve(&self, _: NodeKey, _: Terms, exchange: Exchange) -> Answer<'_, ()> {
+    fn serve(&self, _: NodeKey, _: PeerTerms, exchange: Exchange) -> PortFuture<'_, ()> {
         // It says back what it hears.
         Box::pin(async move {
             let Exchange { mut send, mut recv, .. } = exchange;
@@ -196,23 +200,23 @@ impl Services for Bare {
         })
     }
 
-    fn welcome(&self, _: Link) -> Answer<'_, ()> {
+    fn welcome(&self, _: Link) -> PortFuture<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 
-    fn lapsed(&self, _: Link) -> Answer<'_, ()> {
+    fn lapsed(&self, _: Link) -> PortFuture<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 
-    fn fields(&self) -> presence::Fields {
-        presence::Fields {
+    fn fields(&self) -> presence::PresenceFields {
+        presence::PresenceFields {
             version: "1.0.0".into(),
             addresses: vec!["quic:127.0.0.1:7420".into()],
-            ..presence::Fields::default()
+            ..presence::PresenceFields::default()
         }
     }
 
-    fn has<'a>(&'a self, _: &'a ScopeId, digests: &'a [Digest]) -> Answer<'a, Vec<bool>> {
+    fn has<'a>(&'a self, _: &'a ScopeId, digests: &'a [Digest]) -> PortFuture<'a, Vec<bool>> {
         Box::pin(async move { Ok(vec![false; digests.len()]) })
     }
 }
@@ -221,22 +225,22 @@ impl Services for Bare {
 const BLOB: &[u8] = b"a blob of one group";
 
 impl BlobSource for Bare {
-    fn held<'a>(&'a self, digest: &'a Digest) -> Answer<'a, Option<ports::Held>> {
-        let held = ports::Held { size: BLOB.len() as u64, root: protocol::tree::root_of(BLOB) };
+    fn held<'a>(&'a self, digest: &'a Digest) -> PortFuture<'a, Option<ports::BlobInfo>> {
+        let held = ports::BlobInfo { size: BLOB.len() as u64, root: protocol::tree::root_of(BLOB) };
         Box::pin(async move { Ok((*digest == Digest::sha256(BLOB)).then_some(held)) })
     }
 
-    fn read<'a>(&'a self, _: &'a Digest, offset: u64, _: usize) -> Answer<'a, Bytes> {
+    fn read<'a>(&'a self, _: &'a Digest, offset: u64, _: usize) -> PortFuture<'a, Bytes> {
         Box::pin(async move { Ok(Bytes::from_static(&BLOB[offset as usize..])) })
     }
 
-    fn read_tree<'a>(&'a self, _: &'a Digest, _: u64, _: usize) -> Answer<'a, Bytes> {
+    fn read_tree<'a>(&'a self, _: &'a Digest, _: u64, _: usize) -> PortFuture<'a, Bytes> {
         Box::pin(async { Ok(Bytes::new()) })
     }
 }
 
 impl BlobRights for Bare {
-    fn may_give<'a>(&'a self, _: &'a NodeKey, _: &'a ScopeId, _: &'a Digest) -> Answer<'a, bool> {
+    fn may_give<'a>(&'a self, _: &'a NodeKey, _: &'a ScopeId, _: &'a Digest) -> PortFuture<'a, bool> {
         Box::pin(async { Ok(true) })
     }
 }
@@ -255,11 +259,11 @@ struct Wires {
 }
 
 /// A dial: who, whom, when, where.
-pub(super) type Dialled = (NodeKey, NodeKey, Duration, Vec<Address>);
+pub(super) type Dialled = (NodeKey, NodeKey, Duration, Vec<PeerAddress>);
 
-fn met(link: Link, received: Option<Received>) -> Met {
-    link.admit(&Limits::default());
-    Met { link, grant: Some(RecordId([1; 32])), received, version: 1, chain: Vec::new() }
+fn met(link: Link, received: Option<PeerReception>) -> AdmittedPeer {
+    link.admit(&LinkLimits::default());
+    AdmittedPeer { link, grant: Some(RecordId([1; 32])), received, version: 1, chain: Vec::new() }
 }
 
 fn pair(a: NodeKey, b: NodeKey) -> (NodeKey, NodeKey) {
@@ -267,22 +271,22 @@ fn pair(a: NodeKey, b: NodeKey) -> (NodeKey, NodeKey) {
 }
 
 impl Wires {
-    fn join(&self, dialler: NodeKey, other: NodeKey, lane: Lane) -> Result<Link, NotMet> {
+    fn join(&self, dialler: NodeKey, other: NodeKey, lane: Lane) -> Result<Link, HelloError> {
         if self.cut.lock().unwrap().contains(&pair(dialler, other)) {
-            return Err(NotMet::NotReached);
+            return Err(HelloError::NotReached);
         }
-        let door = self.doors.lock().unwrap().get(&other).cloned().ok_or(NotMet::NotReached)?;
+        let door = self.doors.lock().unwrap().get(&other).cloned().ok_or(HelloError::NotReached)?;
         let wire = Wire::new(Arc::clone(&self.clock));
-        let (ours, theirs) = wire.link(dialler, other, lane, Limits::default());
+        let (ours, theirs) = wire.link(dialler, other, lane, LinkLimits::default());
         self.links.lock().unwrap().push((dialler, other, ours.clone()));
-        door.try_send(Arrival::Peer(met(theirs, None))).map_err(|_| NotMet::Busy)?;
+        door.try_send(Arrival::Peer(met(theirs, None))).map_err(|_| HelloError::Busy)?;
         Ok(ours)
     }
 
     /// Notes a dial; whether it gets through to the other's door.
-    fn passes(&self, from: NodeKey, to: NodeKey, addresses: Vec<Address>) -> bool {
+    fn passes(&self, from: NodeKey, to: NodeKey, addresses: Vec<PeerAddress>) -> bool {
         let (now, mut dials) = (self.clock.monotonic(), self.dials.lock().unwrap());
-        let aims = |at: &[Address], whom: &NodeKey| at.contains(&Address::Quic(seen_at(whom)));
+        let aims = |at: &[PeerAddress], whom: &NodeKey| at.contains(&PeerAddress::Quic(seen_at(whom)));
         let is_dialled = dials.iter().any(|(other, whom, then, at)| {
             (*other, *whom) == (to, from) && now.saturating_sub(*then) < Duration::from_secs(2) && aims(at, &from)
         });
@@ -296,7 +300,7 @@ impl Wires {
         self.links.lock().unwrap().retain(|(one, other, link)| {
             let hit = pair(*one, *other) == pair(a, b);
             if hit {
-                link.close(crate::link::Code::DONE);
+                link.close(crate::link::CloseCode::DONE);
             }
             !hit
         });
@@ -323,12 +327,12 @@ struct Gate {
 }
 
 impl Network for Gate {
-    fn dial(&self, peer: NodeKey, addresses: Vec<Address>, lane: Lane) -> Dial<'_> {
+    fn dial(&self, peer: NodeKey, addresses: Vec<PeerAddress>, lane: Lane) -> Dial<'_> {
         Box::pin(async move {
             if !self.wires.passes(self.me, peer, addresses) {
-                return Err(NotMet::NotReached);
+                return Err(HelloError::NotReached);
             }
-            Ok(met(self.wires.join(self.me, peer, lane)?, Some(Received::Full)))
+            Ok(met(self.wires.join(self.me, peer, lane)?, Some(PeerReception::Full)))
         })
     }
 
@@ -346,7 +350,7 @@ pub(super) struct Scene {
     rights: Rights,
     pub(super) mesh: MeshId,
     pub(super) stores: Vec<Arc<Store>>,
-    pub(super) members: Vec<Option<Arc<Member>>>,
+    pub(super) members: Vec<Option<Arc<MeshMember>>>,
     written: u64,
 }
 
@@ -404,20 +408,20 @@ impl Scene {
         let (door, arrivals) = mpsc::channel(64);
         self.wires.doors.lock().unwrap().insert(key(n), door);
         let gate = Gate { me: key(n), wires: Arc::clone(&self.wires), arrivals: tokio::sync::Mutex::new(arrivals) };
-        let at = Address::Quic(([127, 0, 0, 1], 7420).into());
-        let parts = Parts {
+        let at = PeerAddress::Quic(([127, 0, 0, 1], 7420).into());
+        let parts = MemberParts {
             secret: site(n),
             mesh: self.mesh,
             network: Arc::new(gate),
             store: Arc::<Store>::clone(&self.stores[n]),
             services: Arc::new(Bare),
-            giver: Arc::new(Giver::new(Arc::new(Bare), Arc::new(Bare))),
+            giver: Arc::new(BlobServer::new(Arc::new(Bare), Arc::new(Bare))),
             seeds: (0..self.stores.len()).map(|other| (key(other), vec![at])).collect(),
             beacon: None,
             clock: self.clock.seam(),
             entropy: Arc::new(Fixed(n as u8 + 40)),
         };
-        self.members[n] = Some(Member::start_with(parts, guards).await.unwrap());
+        self.members[n] = Some(MeshMember::start_with(parts, guards).await.unwrap());
     }
 
     pub(super) async fn stop(&mut self, n: usize) {
@@ -425,12 +429,12 @@ impl Scene {
         self.members[n].take().unwrap().stop().await;
     }
 
-    pub(super) fn record(&mut self, n: usize, scope: ScopeId, value: &[u8], ahead: Duration) -> Held {
+    pub(super) fn record(&mut self, n: usize, scope: ScopeId, value: &[u8], ahead: Duration) -> StoredRecord {
         self.written += 1;
-        let draft = Draft {
+        let draft = RecordDraft {
             scope,
             time: HybridTime::at(self.clock.seam().now().plus(ahead)),
-            kind: Kind::TAG,
+            kind: RecordKind::TAG,
             key: RecordKey::hash(blake3::hash(&self.written.to_le_bytes()).as_bytes()),
             value: Some(value),
             position: Position { incarnation: Incarnation(n as u64 + 1), seq: self.written },
@@ -438,7 +442,7 @@ impl Scene {
             actor: "ann",
             prev: Vec::new(),
         };
-        Held { record: draft.sign(&site(n)).unwrap(), value: Some(Arc::from(value)) }
+        StoredRecord { record: draft.sign(&site(n)).unwrap(), value: Some(Arc::from(value)) }
     }
 
     /// A site says something.
@@ -487,7 +491,7 @@ impl Scene {
     /// A peer in other hands, with a key of the roster that nobody runs, on a link to a site.
     pub(super) fn stranger(&self, n: usize, to: usize) -> Link {
         let link = self.wires.join(key(n), key(to), Lane::Control).unwrap();
-        link.admit(&Limits::default());
+        link.admit(&LinkLimits::default());
         link
     }
 
@@ -523,7 +527,7 @@ async fn what_one_site_says_all_hear_soon() {
     scene.pass(Duration::from_secs(90)).await;
     let picture = scene.members[3].as_ref().unwrap().picture().await.unwrap();
     assert!(picture.agreed.is_some_and(|ago| ago < Duration::from_secs(120)), "{:?}", picture.agreed);
-    let known = |site: &super::SiteSeen| site.fresh && (site.key == key(3) || site.status.is_some());
+    let known = |site: &super::SitePresence| site.fresh && (site.key == key(3) || site.status.is_some());
     assert!(picture.sites.iter().all(known), "{:#?}", picture.sites);
 }
 
@@ -653,7 +657,7 @@ async fn who_was_taken_out_hears_that_others_let_it_in_no_more() {
 }
 
 /// Gives sheets to site 0 from site 1, which is in other hands.
-pub(super) async fn give(scene: &Scene, sheets: Vec<Sheet>) -> Link {
+pub(super) async fn give(scene: &Scene, sheets: Vec<EncodedRecord>) -> Link {
     let link = scene.stranger(1, 0);
     let (mut send, _recv) = link.open(wire::MEET).await.unwrap();
     send.send(Part::Records(canonical::encode(&sheets).into()).encode()).await.unwrap();
@@ -678,7 +682,7 @@ async fn a_forged_record_is_not_kept_and_its_sender_is_named() {
     for guard in [None, Some(&[Guard::Signature][..])] {
         let mut scene = alone(guard).await;
         let held = scene.record(2, open(), b"value", Duration::ZERO);
-        let mut sheet = Sheet::of(&held);
+        let mut sheet = EncodedRecord::of(&held);
         *sheet.record.last_mut().unwrap() ^= 1;
         let link = give(&scene, vec![sheet]).await;
         let kept = !scene.stores[0].ids().is_empty();
@@ -695,7 +699,7 @@ async fn a_record_with_anothers_value_is_not_kept() {
     for guard in [None, Some(&[Guard::Value][..])] {
         let mut scene = alone(guard).await;
         let held = scene.record(1, open(), b"value", Duration::ZERO);
-        let sheet = Sheet { value: Some(b"valve".to_vec()), ..Sheet::of(&held) };
+        let sheet = EncodedRecord { value: Some(b"valve".to_vec()), ..EncodedRecord::of(&held) };
         give(&scene, vec![sheet]).await;
         assert_eq!(scene.stores[0].ids().is_empty(), guard.is_none());
         let wrong = guard.is_none().then_some("a record whose value does not match its hash");
@@ -709,7 +713,7 @@ async fn a_record_of_the_future_waits_and_one_of_far_ahead_is_not_taken() {
         let mut scene = alone(guard).await;
         let soon = scene.record(1, open(), b"soon", Duration::from_secs(600));
         let far = scene.record(1, open(), b"far", Duration::from_secs(25 * 60 * 60));
-        give(&scene, vec![Sheet::of(&soon), Sheet::of(&far)]).await;
+        give(&scene, vec![EncodedRecord::of(&soon), EncodedRecord::of(&far)]).await;
         assert_eq!(scene.stores[0].ids().len(), if guard.is_none() { 0 } else { 2 });
         assert_eq!(scene.blamed(0, 1).await, None, "clocks differ; that is no wrong");
         if guard.is_none() {
@@ -726,7 +730,7 @@ async fn a_scope_that_a_site_may_not_hold_is_not_taken_from_anyone() {
         scene.rights.narrow.insert(ScopeId([50; 32]), [key(1)].into());
         scene.stores[0].rights_are(&scene.rights);
         let held = scene.record(1, ScopeId([50; 32]), b"value", Duration::ZERO);
-        give(&scene, vec![Sheet::of(&held)]).await;
+        give(&scene, vec![EncodedRecord::of(&held)]).await;
         assert_eq!(scene.stores[0].ids().is_empty(), guard.is_none());
         let wrong = guard.is_none().then_some("a record of a scope this site may not hold");
         assert_eq!(scene.blamed(0, 1).await, wrong);
@@ -741,25 +745,25 @@ async fn what_has_no_name_here_yet_is_left_for_later_and_nobody_is_blamed() {
         scene.rights.nameless.insert(scope);
         scene.stores[0].rights_are(&scene.rights);
         let held = scene.record(1, scope, b"value", Duration::ZERO);
-        give(&scene, vec![Sheet::of(&held)]).await;
+        give(&scene, vec![EncodedRecord::of(&held)]).await;
         assert_eq!(scene.stores[0].ids().is_empty(), guard.is_none());
         assert_eq!(scene.blamed(0, 1).await, None);
         scene.rights.nameless.clear();
         scene.stores[0].rights_are(&scene.rights);
-        give(&scene, vec![Sheet::of(&held)]).await;
+        give(&scene, vec![EncodedRecord::of(&held)]).await;
         assert!(!scene.stores[0].ids().is_empty());
     }
 }
 
 /// What a peer is told that reconciles, asking for everything and for a scope it may not hold.
 async fn told(scene: &Scene, scope: ScopeId) -> Vec<(std::mem::Discriminant<Part>, usize)> {
-    use protocol::reconcile::{Message, Nonce, Open, overview};
+    use protocol::reconcile::{Nonce, Open, ReconcileMessage, overview};
     let link = scene.stranger(2, 0);
     let (mut send, mut recv) = link.open(wire::MEET).await.unwrap();
     let ask = overview::ask(&overview::Roots::new(), Nonce([3; 16]));
     send.send(Part::Ask(ask.into()).encode()).await.unwrap();
     let root = protocol::reconcile::DayHashes::default().root(&Vec::new());
-    let open = Message::Open(Open { scope, root, nonce: Nonce([4; 16]), count: 0, waiting: false });
+    let open = ReconcileMessage::Open(Open { scope, root, nonce: Nonce([4; 16]), count: 0, waiting: false });
     send.send(Part::Session(0, open.encode().into()).encode()).await.unwrap();
     send.finish().await.unwrap();
     scene.pass(Duration::from_secs(2)).await;
@@ -832,7 +836,7 @@ async fn who_wants_a_link_while_it_is_dialled_gets_the_same() {
 async fn a_blob_comes_over_a_link_for_blobs_and_over_the_one_there_is() {
     let scene = Scene::new(2, 0).await;
     scene.within(Duration::from_secs(30), |scene| scene.wires.links.lock().unwrap().len() > 1).await;
-    let wanted = exchange::Request {
+    let wanted = exchange::PeerBlobRequest {
         scope: open(),
         digest: Digest::sha256(BLOB),
         size: None,
@@ -849,7 +853,7 @@ async fn a_blob_comes_over_a_link_for_blobs_and_over_the_one_there_is() {
         }
         let link = member.link(key(1)).await.unwrap();
         assert_eq!(link.lane(), if can_dial { Lane::Blob } else { Lane::Control });
-        let exchange::Answered::Here(mut incoming) = exchange::ask(&link, &wanted).await.unwrap() else {
+        let exchange::PeerBlobAnswer::Here(mut incoming) = exchange::ask(&link, &wanted).await.unwrap() else {
             panic!("it is there");
         };
         assert_eq!(incoming.next().await.unwrap().unwrap().bytes, BLOB);

@@ -5,7 +5,7 @@
 //! ([`MEET`]), on which both speak. All other heads are the node's ([`crate::ports::Services`]).
 
 use bytes::{BufMut, Bytes, BytesMut};
-use protocol::broadcast::Sheet;
+use protocol::broadcast::EncodedRecord;
 use protocol::{broadcast, canonical, holdings, overlay, presence, reconcile};
 
 /// The head of the stream for the overlay, presence and holdings.
@@ -140,7 +140,7 @@ impl Part {
 }
 
 /// Sheets in frames of about [`BATCH`] bytes each, in their order.
-pub(super) fn records(sheets: Vec<Sheet>) -> Vec<Part> {
+pub(super) fn records(sheets: Vec<EncodedRecord>) -> Vec<Part> {
     let mut parts = Vec::new();
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for sheet in sheets {
@@ -159,8 +159,8 @@ pub(super) fn records(sheets: Vec<Sheet>) -> Vec<Part> {
 }
 
 /// Reads the records of a part.
-pub(super) fn read_records(bytes: &[u8]) -> Option<Vec<Sheet>> {
-    let sheets: Vec<Sheet> = canonical::decode(bytes).ok()?;
+pub(super) fn read_records(bytes: &[u8]) -> Option<Vec<EncodedRecord>> {
+    let sheets: Vec<EncodedRecord> = canonical::decode(bytes).ok()?;
     (!sheets.is_empty()).then_some(sheets)
 }
 
@@ -196,8 +196,8 @@ mod tests {
 
         #[test]
         fn all_records_travel_in_their_order_in_frames_that_fit(sizes in proptest::collection::vec(0usize..70_000, 0..20)) {
-            let sheet = |size: usize| Sheet { record: vec![1; 300], value: (size > 0).then(|| vec![2; size]) };
-            let sheets: Vec<Sheet> = sizes.into_iter().map(sheet).collect();
+            let sheet = |size: usize| EncodedRecord { record: vec![1; 300], value: (size > 0).then(|| vec![2; size]) };
+            let sheets: Vec<EncodedRecord> = sizes.into_iter().map(sheet).collect();
             let mut read = Vec::new();
             for part in records(sheets.clone()) {
                 let frame = part.encode();

@@ -17,7 +17,7 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::nearby::Place;
 use super::words::{bytes, count, moment};
-use ground::config::origin::Origin;
+use ground::config::origin::ConfigOrigin;
 use storage::backup::{self, BackupError, BackupReport, BackupSource};
 use storage::layout::OF_THE_DISK;
 
@@ -150,7 +150,7 @@ impl Restore {
 /// The directory to restore into. The default would be a folder that no service reads.
 fn target(session: &Session<'_>) -> Result<PathBuf, Failure> {
     let loaded = session.configuration(Vec::new())?;
-    if matches!(loaded.origins.get("storage.data"), None | Some(Origin::Default)) {
+    if matches!(loaded.origins.get("storage.data"), None | Some(ConfigOrigin::Default)) {
         let refused = Failure::new(Code::Usage, "a restore needs the directory to restore into");
         return Err(refused.next("the same command with --data DIR; the service uses /var/lib/portolan"));
     }

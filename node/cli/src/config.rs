@@ -8,7 +8,7 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::words::table;
 use ground::config::keys;
-use ground::config::load::Loaded;
+use ground::config::load::LoadedConfig;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Configuration {
@@ -53,7 +53,7 @@ fn show(session: &mut Session<'_>, origin: bool) -> Result<(), Failure> {
     session.terminal.hand_out(&text, &data)
 }
 
-fn origins(loaded: &Loaded) -> Result<String, Failure> {
+fn origins(loaded: &LoadedConfig) -> Result<String, Failure> {
     let values = toml::Value::try_from(&loaded.config).map_err(unwritable)?;
     let value = |path: &str| path.split('.').try_fold(&values, |value, name| value.get(name)).map(ToString::to_string);
     let rows: Vec<_> = loaded

@@ -21,7 +21,7 @@ use super::failure::{Code, Failure, chain};
 use super::login::{ADMIN, Login, Logins};
 use super::nearby::{keeps_data, waiting};
 use ground::config::text;
-use ground::world::outbound::{Bounds, Destination, HttpClient, OutboundError, OutboundHttp, Trust};
+use ground::world::outbound::{Destination, HttpClient, OutboundError, OutboundHttp, OutboundLimits, TrustedRoots};
 
 /// The socket in the data directory through which the machine's operator talks to the node.
 pub const SOCKET: &str = "portolan.sock";
@@ -64,7 +64,7 @@ impl Connection {
     /// # Errors
     /// [`Failure`], when there is no runtime to be had.
     pub(super) fn local(data: &Path) -> Result<Self, Failure> {
-        let http = Box::new(HttpClient::new(Trust::System));
+        let http = Box::new(HttpClient::new(TrustedRoots::System));
         Self::with(http, Destination::Socket(data.join(SOCKET)), None)
     }
 
@@ -111,8 +111,8 @@ impl Connection {
     /// [`Failure`]: the URL is none, or the certificates can't be read.
     pub(super) fn anonymous(url: &str, ca: Option<&Path>) -> Result<Self, Failure> {
         let trust = match ca {
-            Some(path) => Trust::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
-            None => Trust::System,
+            Some(path) => TrustedRoots::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
+            None => TrustedRoots::System,
         };
         Self::with(Box::new(HttpClient::new(trust)), destination(url)?, None)
     }
@@ -127,8 +127,8 @@ impl Connection {
             guard(&to)?;
         }
         let trust = match global.ca.as_ref().or(login.ca.as_ref()) {
-            Some(path) => Trust::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
-            None => Trust::System,
+            Some(path) => TrustedRoots::Only(std::fs::read(path).map_err(|error| unreadable(path, &error))?),
+            None => TrustedRoots::System,
         };
         let authorization = basic(&login.user, login.password.reveal())?;
         Self::with(Box::new(HttpClient::new(trust)), to, Some(authorization))
@@ -303,7 +303,7 @@ impl Connection {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request = request.body(body).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
-        let bounds = Bounds { connect: CONNECT, total: within, body: MAX_ANSWER };
+        let bounds = OutboundLimits { connect: CONNECT, total: within, body: MAX_ANSWER };
         self.http.request(&self.to, request, bounds).await.map_err(|error| self.no_answer(&error))
     }
 
@@ -432,7 +432,7 @@ pub(super) fn url_of(named: &str, global: &Global) -> Result<String, Failure> {
     let asked = Connection::anonymous(&secure, global.ca.as_deref())?;
     let request =
         Request::get("/v2/").body(Bytes::new()).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
-    let bounds = Bounds { connect: CONNECT, total: SHORT, body: MAX_ANSWER };
+    let bounds = OutboundLimits { connect: CONNECT, total: SHORT, body: MAX_ANSWER };
     let Err(error) = asked.run(asked.http.request(&to, request, bounds)) else { return Ok(secure) };
     let here = matches!(&to, Destination::Tls { host, .. } if is_this_machine(host));
     match asked.other_scheme(&error) {

@@ -14,7 +14,7 @@ pub(crate) struct Canned {
 }
 
 impl OutboundHttp for Canned {
-    fn request<'a>(&'a self, _: &'a Destination, request: Request<Bytes>, _: Bounds) -> Answered<'a> {
+    fn request<'a>(&'a self, _: &'a Destination, request: Request<Bytes>, _: OutboundLimits) -> Answered<'a> {
         let body = String::from_utf8_lossy(request.body()).into_owned();
         let line = format!("{} {} {body}", request.method(), request.uri());
         self.asked.lock().unwrap().push(line.trim_end().into());

@@ -1,8 +1,8 @@
 //! The command line: one file for each group of commands.
 //!
 //! A command gets a [`Session`] and answers with how it ended, or with a [`Failure`]. What a command needs of the
-//! running program (clock, disk, serving) comes in as a [`Host`]: this room starts nothing itself. All output goes
-//! through [`terminal`].
+//! running program (clock, disk, serving) comes in as a [`CommandHost`]: this room starts nothing itself. All output
+//! goes through [`terminal`].
 
 mod apply;
 mod audit;
@@ -61,9 +61,9 @@ pub use connection::SOCKET;
 use exit::Exit;
 use failure::{Code, Failure};
 use ground::config::Config;
-use ground::config::load::{Flag, Loaded};
-use ground::config::origin::Origin;
-use ground::config::read::{Wanted, read};
+use ground::config::load::{Flag, LoadedConfig};
+use ground::config::origin::ConfigOrigin;
+use ground::config::read::{ConfigRequest, read};
 pub use mirror::{ADDRESS, MIRROR_ADDRESS};
 use nearby::Place;
 pub use nearby::WAITING;
@@ -71,7 +71,7 @@ use terminal::{Format, Terminal};
 
 /// What the program gives to the commands. Made by `app`.
 #[derive(Clone)]
-pub struct Host {
+pub struct CommandHost {
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// The disk.
@@ -93,9 +93,9 @@ pub type Join = Arc<dyn Fn(Config, String, bool, &mut dyn FnMut(&str)) -> Result
 /// Something a command has the program do, with an error in one line.
 pub type Run<T> = Arc<dyn Fn(Config) -> Result<T, String> + Send + Sync>;
 
-impl std::fmt::Debug for Host {
+impl std::fmt::Debug for CommandHost {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Host").field("clock", &self.clock).finish_non_exhaustive()
+        f.debug_struct("CommandHost").field("clock", &self.clock).finish_non_exhaustive()
     }
 }
 
@@ -264,21 +264,21 @@ enum Command {
 /// A running command.
 #[derive(Debug)]
 pub struct Session<'a> {
-    host: &'a Host,
+    host: &'a CommandHost,
     global: &'a Global,
     terminal: Terminal,
 }
 
 impl Session<'_> {
     /// The configuration, with the flags every command takes and `more`.
-    fn configuration(&self, more: Vec<Flag>) -> Result<Loaded, Failure> {
+    fn configuration(&self, more: Vec<Flag>) -> Result<LoadedConfig, Failure> {
         read(self.wanted(more)).map_err(|errors| Failure::config(&errors))
     }
 
-    fn wanted(&self, more: Vec<Flag>) -> Wanted {
+    fn wanted(&self, more: Vec<Flag>) -> ConfigRequest {
         let data = self.global.data.as_ref();
         let data = data.map(|data| Flag { name: "--data", key: "storage.data", value: data.display().to_string() });
-        Wanted { file: self.global.config.clone(), flags: data.into_iter().chain(more).collect() }
+        ConfigRequest { file: self.global.config.clone(), flags: data.into_iter().chain(more).collect() }
     }
 
     /// The URL of the node to act on; `None`: it is the one of this machine.
@@ -298,8 +298,10 @@ impl Session<'_> {
         let loaded = self.configuration(Vec::new())?;
         let data = loaded.config.storage.data;
         match loaded.origins.get("storage.data") {
-            None | Some(Origin::Default) => nearby::find(&data),
-            Some(Origin::File(_) | Origin::DropIn(_) | Origin::Env(_) | Origin::Flag(_)) => Ok(Place::Here(data)),
+            None | Some(ConfigOrigin::Default) => nearby::find(&data),
+            Some(ConfigOrigin::File(_) | ConfigOrigin::DropIn(_) | ConfigOrigin::Env(_) | ConfigOrigin::Flag(_)) => {
+                Ok(Place::Here(data))
+            }
         }
     }
 
@@ -336,14 +338,14 @@ impl Session<'_> {
 
 /// Runs the program: what the command line says, and the process's exit code.
 #[must_use]
-pub fn main(host: &Host) -> ExitCode {
+pub fn main(host: &CommandHost) -> ExitCode {
     let cli = Cli::read(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let terminal = Terminal::standard(cli.global.output, cli.global.quiet);
     run(&cli, host, terminal).into()
 }
 
 /// Runs one command.
-pub fn run(cli: &Cli, host: &Host, terminal: Terminal) -> Exit {
+pub fn run(cli: &Cli, host: &CommandHost, terminal: Terminal) -> Exit {
     let mut session = Session { host, global: &cli.global, terminal };
     match dispatch(&cli.command, &mut session) {
         Ok(exit) => exit,

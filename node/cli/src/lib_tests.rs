@@ -25,8 +25,8 @@ impl Clock for Noon {
     }
 }
 
-fn host() -> Host {
-    Host {
+fn host() -> CommandHost {
+    CommandHost {
         clock: Arc::new(Noon),
         file_system: Arc::new(Names::default()),
         serve: Arc::new(|config| if config.http.listen == "127.0.0.1:1" { Err("taken".into()) } else { Ok(()) }),

@@ -7,7 +7,7 @@ use super::failure::{Code, Failure};
 use super::governed::Collection;
 use super::transport::raw;
 use services::policy::{Resource, Verb};
-use services::registry::governed::{Governed, RoleKind};
+use services::registry::governed::{GovernedResource, RoleKind};
 
 /// The number of a role by its name.
 ///

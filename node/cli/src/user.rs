@@ -344,7 +344,7 @@ mod tests {
     #[test]
     fn a_made_password_fulfils_the_rules() {
         let made = generated();
-        assert!(services::auth::check_rules(&services::auth::Secret::new(made.reveal())).is_ok());
+        assert!(services::auth::check_rules(&services::auth::ClientSecret::new(made.reveal())).is_ok());
         assert_ne!(made, generated());
     }
 

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
-use ground::config::{Config, Host};
+use ground::config::{Config, HostPattern};
 
 /// How the administrator's password came to be.
 #[derive(Clone, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl std::fmt::Debug for AdminPassword {
 
 /// Where clients find the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Address {
+pub struct WelcomeAddress {
     /// Its URL.
     pub url: String,
     /// What stands before the `/` of an image's name.
@@ -36,7 +36,7 @@ pub struct Address {
     pub insecure: bool,
 }
 
-impl Address {
+impl WelcomeAddress {
     /// What clients call a node that is bound to `bound`, on a machine named `host_name`.
     #[must_use]
     pub fn of(config: &Config, bound: SocketAddr, host_name: &str) -> Self {
@@ -49,8 +49,8 @@ impl Address {
         }
         // What the certificate is for comes before what the machine is called.
         let certified = config.http.hosts().unwrap_or_default().into_iter().find_map(|host| match host {
-            Host::Name(name) => Some(name),
-            Host::Address(..) => None,
+            HostPattern::Name(name) => Some(name),
+            HostPattern::Address(..) => None,
         });
         let ordered = || config.http.acme.as_ref()?.dns_names().ok()?.into_iter().next();
         if let Some(name) = certified.or_else(ordered) {
@@ -74,7 +74,7 @@ impl Address {
 
 /// What is said when a node starts on an empty data directory.
 #[must_use]
-pub fn first_start(address: &Address, data: &str, password: &AdminPassword) -> String {
+pub fn first_start(address: &WelcomeAddress, data: &str, password: &AdminPassword) -> String {
     let registry = &address.registry;
     let mut text = format!("Portolan is at {} and keeps its data in {data}.\n\n", address.url);
     text.push_str("  user      admin\n");
@@ -107,7 +107,7 @@ pub fn made_in_vain(password: &str) -> String {
 
 /// What is said at any later start.
 #[must_use]
-pub fn started(address: &Address, data: &str) -> String {
+pub fn started(address: &WelcomeAddress, data: &str) -> String {
     let mut text = format!("Portolan is at {} and keeps its data in {data}.\n", address.url);
     if address.insecure {
         text.push_str(&insecure(address));
@@ -116,7 +116,7 @@ pub fn started(address: &Address, data: &str) -> String {
     text
 }
 
-fn insecure(address: &Address) -> String {
+fn insecure(address: &WelcomeAddress) -> String {
     format!(
         "TLS is off: passwords travel in clear text, and Docker needs\n  \
          \"insecure-registries\": [\"{}\"]\nin its daemon.json. Set http.acme, http.names or http.tls, or use a reverse proxy with TLS.\n",
@@ -127,12 +127,12 @@ fn insecure(address: &Address) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ground::config::Tls;
+    use ground::config::TlsConfig;
 
-    fn address(listen: &str, change: impl FnOnce(&mut Config)) -> Address {
+    fn address(listen: &str, change: impl FnOnce(&mut Config)) -> WelcomeAddress {
         let mut config = Config::default();
         change(&mut config);
-        Address::of(&config, listen.parse().unwrap(), "pi")
+        WelcomeAddress::of(&config, listen.parse().unwrap(), "pi")
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(address("127.0.0.1:5000", |_| {}).url, "http://127.0.0.1:5000");
         let open = address("0.0.0.0:5000", |_| {});
         assert_eq!((open.registry.as_str(), open.insecure), ("pi:5000", true));
-        let tls = |config: &mut Config| config.http.tls = Some(Tls { cert: "c".into(), key: "k".into() });
+        let tls = |config: &mut Config| config.http.tls = Some(TlsConfig { cert: "c".into(), key: "k".into() });
         let secure = address("[::]:443", tls);
         assert_eq!((secure.url.as_str(), secure.insecure), ("https://pi:443", false));
         let named = |names: &str, port: &str| address(port, |config| config.http.names = Some(names.into())).url;

@@ -60,7 +60,7 @@ pub(super) fn is_there(fs: &dyn FileSystem, data: &Path) -> io::Result<bool> {
 }
 
 /// Opens what the node knew; `None`: it never joined, or all of it was brought. Its writer runs in `scope`.
-pub(super) fn open(config: &Config, world: &World, scope: &Scope) -> Result<Option<Arc<RedbMeta>>, ServeError> {
+pub(super) fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<Option<Arc<RedbMeta>>, ServeError> {
     let (fs, data) = (&*world.fs, &config.storage.data);
     let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
     if !is_there(fs, data).map_err(unusable)? {

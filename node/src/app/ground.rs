@@ -18,7 +18,7 @@ pub struct Ground {
     /// What is done now and then with it, by hand in tests.
     pub audit: AuditLog,
     /// Owner of the writer of the metadata: stopped last.
-    pub engines: Scope,
+    pub engines: TaskScope,
     /// The key this node signs with.
     pub secret: NodeSecret,
     /// Held while the data directory is in use.
@@ -40,11 +40,16 @@ impl Ground {
     ///
     /// # Errors
     /// [`ServeError`]; [`ServeError::NoMetadata`] when there is content and no metadata.
-    pub fn open(config: &Config, world: &World, scope: &Scope) -> Result<Self, ServeError> {
+    pub fn open(config: &Config, world: &World, scope: &TaskScope) -> Result<Self, ServeError> {
         Self::open_with(config, world, scope, Absent::MeansFresh)
     }
 
-    pub(super) fn open_with(config: &Config, world: &World, scope: &Scope, absent: Absent) -> Result<Self, ServeError> {
+    pub(super) fn open_with(
+        config: &Config,
+        world: &World,
+        scope: &TaskScope,
+        absent: Absent,
+    ) -> Result<Self, ServeError> {
         let World { fs, clock, entropy } = world;
         let data = &config.storage.data;
         let unusable = |error: io::Error| ServeError::Data(data.display().to_string(), error);
@@ -56,7 +61,7 @@ impl Ground {
         let author = identity::open_by(config.storage.key.as_deref(), &**fs, data, entropy, clock.now(), signed)?;
         let secret = author.secret().clone();
         let health = Health::new();
-        let engines = Scope::new();
+        let engines = TaskScope::new();
         // Before the metadata, which may be an older copy: events it tells from now on come after those in the log.
         let audit = AuditLog::open(Arc::clone(fs), data.join("audit"), health.clone())?;
         let options = OpenRedb {
@@ -99,7 +104,7 @@ impl Ground {
         };
         let store = Arc::new(Store::new(engines_of_store, leases(config), Arc::clone(clock)));
         if earlier::is_there(&**fs, data).map_err(unusable)? {
-            store.spare(Spared::All);
+            store.spare(SparedBlobs::All);
         }
         Ok(Self { store, room, snapshots, health, audit, engines, secret, _lock: lock })
     }

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use crate::fetch::Fetch;
-use crate::proxy::Standing;
+use crate::proxy::UpstreamStatistics;
 use crate::registry::maintenance::Upkeep;
 use crate::registry::mirror::Mirror;
 use crate::telemetry::{Gauges, Metrics, ProxyNumbers, UpstreamNumbers};
-use crate::workers::Scope;
+use crate::workers::TaskScope;
 
 /// The metrics of a node, which look at these rooms.
-pub(super) fn watched(upkeep: &Arc<Upkeep>, fetch: &Fetch, mirror: &Mirror, scopes: [Scope; 3]) -> Arc<Metrics> {
+pub(super) fn watched(upkeep: &Arc<Upkeep>, fetch: &Fetch, mirror: &Mirror, scopes: [TaskScope; 3]) -> Arc<Metrics> {
     let metrics = Arc::new(Metrics::new());
     let (upkeep, fetch, mirror) = (Arc::clone(upkeep), fetch.clone(), mirror.clone());
     metrics.watch(move || gauges(&upkeep, &fetch, &scopes));
@@ -21,8 +21,8 @@ pub(super) fn watched(upkeep: &Arc<Upkeep>, fetch: &Fetch, mirror: &Mirror, scop
 }
 
 /// The numbers as of now. The embedded engine answers reads at once; one that does not is left out.
-fn gauges(upkeep: &Upkeep, fetch: &Fetch, scopes: &[Scope]) -> Gauges {
-    let (fetches, task_panics) = (fetch.running() as u64, scopes.iter().map(Scope::panics).sum());
+fn gauges(upkeep: &Upkeep, fetch: &Fetch, scopes: &[TaskScope]) -> Gauges {
+    let (fetches, task_panics) = (fetch.running() as u64, scopes.iter().map(TaskScope::panics).sum());
     let others = Gauges { fetches, task_panics, ..Gauges::default() };
     let mut status = std::pin::pin!(upkeep.status());
     let Poll::Ready(Ok(status)) = status.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
@@ -58,7 +58,7 @@ fn proxy_numbers(mirror: &Mirror) -> ProxyNumbers {
     }
 }
 
-fn upstream_numbers(how: &Standing) -> UpstreamNumbers {
+fn upstream_numbers(how: &UpstreamStatistics) -> UpstreamNumbers {
     UpstreamNumbers {
         remaining: how.allowance.map(|allowance| allowance.remaining),
         connections: how.connections,

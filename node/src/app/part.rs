@@ -7,16 +7,16 @@ use std::net::SocketAddr;
 use std::sync::OnceLock;
 
 use mesh::beacon::Beacon;
-use mesh::endpoint::{Address, Endpoint, NotOpened};
-use mesh::exchange::Giver;
-use mesh::member::{Member, Parts as MemberParts};
+use mesh::endpoint::{Endpoint, EndpointError, PeerAddress};
+use mesh::exchange::BlobServer;
+use mesh::member::{MemberParts, MeshMember};
 use mesh::ports::RecordStore as _;
 use protocol::presence;
 
 use super::sites::MeshStart;
 use super::*;
-use crate::config::{Discover, USUAL_MESH_LISTEN};
-use crate::http::Peers;
+use crate::config::{DiscoveryMode, USUAL_MESH_LISTEN};
+use crate::http::PeerAcceptor;
 use crate::mesh::blobs::SiteBlobs;
 use crate::mesh::door::SiteDoor;
 use crate::mesh::services::SiteServices;
@@ -36,24 +36,24 @@ pub(super) struct Means {
     pub(super) upkeep: Arc<Upkeep>,
     pub(super) store: Arc<Store>,
     /// Where what it does for others runs.
-    pub(super) scope: Scope,
+    pub(super) scope: TaskScope,
 }
 
 /// A node that takes part, or tries to.
 pub(super) struct Part {
     taken: Arc<OnceLock<Taken>>,
-    tries: Scope,
+    tries: TaskScope,
 }
 
 struct Taken {
     endpoint: Arc<Endpoint>,
-    member: Arc<Member>,
+    member: Arc<MeshMember>,
 }
 
 impl Part {
     /// Takes part, if the configuration has an address for it: at once, or as soon as its port can be had.
     pub(super) async fn take(mut means: Means) -> Result<Self, MeshStart> {
-        let (taken, tries) = (Arc::new(OnceLock::new()), Scope::new());
+        let (taken, tries) = (Arc::new(OnceLock::new()), TaskScope::new());
         if means.config.mesh.listen.is_none() && is_to_take_part(&means.store).await? {
             tracing::info!(
                 listen = USUAL_MESH_LISTEN,
@@ -86,7 +86,7 @@ impl Part {
     }
 
     /// Takes connections over that came to the HTTPS listener and are of other sites.
-    pub(super) fn peers(&self) -> Peers {
+    pub(super) fn peers(&self) -> PeerAcceptor {
         let taken = Arc::clone(&self.taken);
         Arc::new(move |begun| {
             if let Some(taken) = taken.get() {
@@ -114,7 +114,7 @@ pub(super) async fn is_to_take_part(store: &Store) -> Result<bool, MeshStart> {
 }
 
 fn is_in_use(error: &MeshStart) -> bool {
-    matches!(error, MeshStart::Endpoint(NotOpened::Socket(_, cause)) if cause.kind() == io::ErrorKind::AddrInUse)
+    matches!(error, MeshStart::Endpoint(EndpointError::Socket(_, cause)) if cause.kind() == io::ErrorKind::AddrInUse)
 }
 
 async fn until_taken(means: Means, listen: SocketAddr, taken: &OnceLock<Taken>) {
@@ -138,10 +138,10 @@ impl Taken {
     /// Opens the endpoint and starts the member.
     async fn take(means: &Means, listen: SocketAddr) -> Result<Self, MeshStart> {
         let Means { config, world, site, secret, upkeep, store, scope } = means;
-        let at = mesh::endpoint::Config {
+        let at = mesh::endpoint::EndpointConfig {
             listen_tcp: Some(listen),
             newcomers: site.may_issue(),
-            ..mesh::endpoint::Config::new(listen)
+            ..mesh::endpoint::EndpointConfig::new(listen)
         };
         let door = Arc::new(SiteDoor {
             store: Arc::clone(store),
@@ -169,13 +169,13 @@ impl Taken {
         {
             tracing::warn!(%error, "the invitation's grants can't be stored now; other sites will send them again");
         }
-        let member = Member::start(MemberParts {
+        let member = MeshMember::start(MemberParts {
             secret: secret.clone(),
             mesh: MeshId::of(&store.meta().membership().root),
             network: Arc::<Endpoint>::clone(&endpoint),
             store: Arc::clone(site.records()) as Arc<dyn mesh::ports::RecordStore>,
             services: Arc::new(SiteServices { site: Arc::clone(site), condition }),
-            giver: Arc::new(Giver::new(Arc::clone(&blobs) as Arc<_>, blobs)),
+            giver: Arc::new(BlobServer::new(Arc::clone(&blobs) as Arc<_>, blobs)),
             seeds: seeds.sites,
             beacon: beacon(config, endpoint.local_addr().unwrap_or(listen)),
             clock: Arc::clone(&world.clock),
@@ -190,19 +190,19 @@ impl Taken {
 }
 
 /// Where others are told to find this node.
-pub(super) fn advertised(config: &Config) -> Vec<Address> {
+pub(super) fn advertised(config: &Config) -> Vec<PeerAddress> {
     let addresses = config.mesh.addresses().unwrap_or_default();
-    let own = addresses.into_iter().flat_map(|at| [Address::Quic(at), Address::Tcp(at)]);
-    let mut all: Vec<Address> = own.collect();
+    let own = addresses.into_iter().flat_map(|at| [PeerAddress::Quic(at), PeerAddress::Tcp(at)]);
+    let mut all: Vec<PeerAddress> = own.collect();
     if let Some(https) = config.mesh.https.as_ref().and_then(|text| text.parse().ok()) {
         // Second, since of many only the first are told: who needs it has no other way.
-        all.insert(all.len().min(1), Address::Tcp(https));
+        all.insert(all.len().min(1), PeerAddress::Tcp(https));
     }
     all
 }
 
 /// Newcomers are let knock as long as this site may let somebody in: it may become an authority, or be suspended.
-fn follow_rights(endpoint: Arc<Endpoint>, site: Arc<Site>, scope: &Scope) {
+fn follow_rights(endpoint: Arc<Endpoint>, site: Arc<Site>, scope: &TaskScope) {
     let (mut changes, stop) = (site.records().changes(), scope.clone());
     scope.spawn("door for newcomers", async move {
         loop {
@@ -220,17 +220,17 @@ fn follow_rights(endpoint: Arc<Endpoint>, site: Arc<Site>, scope: &Scope) {
 }
 
 fn beacon(config: &Config, endpoint: SocketAddr) -> Option<Beacon> {
-    match config.mesh.discovers().unwrap_or(Discover::Off) {
-        Discover::Off => None,
-        Discover::Anywhere => Some(Beacon::new(None, endpoint)),
-        Discover::On(lan) => Some(Beacon::new(Some(lan), endpoint)),
+    match config.mesh.discovers().unwrap_or(DiscoveryMode::Off) {
+        DiscoveryMode::Off => None,
+        DiscoveryMode::Anywhere => Some(Beacon::new(None, endpoint)),
+        DiscoveryMode::On(lan) => Some(Beacon::new(Some(lan), endpoint)),
     }
 }
 
 /// What this site tells of itself. The embedded engine answers reads at once; one that does not tells nothing.
-fn fields(upkeep: &Upkeep, addresses: &[String]) -> presence::Fields {
+fn fields(upkeep: &Upkeep, addresses: &[String]) -> presence::PresenceFields {
     use std::task::{Context, Poll, Waker};
-    let mut fields = presence::Fields { addresses: addresses.to_vec(), ..presence::Fields::default() };
+    let mut fields = presence::PresenceFields { addresses: addresses.to_vec(), ..presence::PresenceFields::default() };
     let mut status = std::pin::pin!(upkeep.status());
     let Poll::Ready(Ok(status)) = status.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
         return fields;
@@ -239,7 +239,7 @@ fn fields(upkeep: &Upkeep, addresses: &[String]) -> presence::Fields {
     fields.version = status.version;
     fields.disk_total = status.disk.total;
     fields.disk_used = status.disk.total.saturating_sub(status.disk.available);
-    fields.counts = presence::Counts {
+    fields.counts = presence::PresenceCounts {
         records: 0,
         repositories: status.counts.repositories,
         manifests: status.counts.manifests,

@@ -7,15 +7,15 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::*;
-use crate::https::{Source, Status};
+use crate::https::{CertificateSource, Status};
 
 /// The certificates of the mesh or of an ACME CA, which are known once the data directory is open. Nobody is answered before.
 #[derive(Debug, Default)]
-pub(super) struct Awaited(OnceLock<Arc<dyn Source>>);
+pub(super) struct Awaited(OnceLock<Arc<dyn CertificateSource>>);
 
 impl Awaited {
     /// Says which they are; the first word counts.
-    pub(super) fn are(&self, certificates: Arc<dyn Source>) {
+    pub(super) fn are(&self, certificates: Arc<dyn CertificateSource>) {
         let _ = self.0.set(certificates);
     }
 }
@@ -26,7 +26,7 @@ impl ResolvesServerCert for Awaited {
     }
 }
 
-impl Source for Awaited {
+impl CertificateSource for Awaited {
     fn status(&self) -> Status {
         self.0.get().map(|source| source.status()).unwrap_or_default()
     }

@@ -10,7 +10,7 @@ use super::*;
 pub fn rebuild_index(config: &Config, world: &World) -> Result<String, ServeError> {
     start_over(config, world)?;
     runtime()?.block_on(async {
-        let scope = Scope::new();
+        let scope = TaskScope::new();
         let ground = Ground::open_with(config, world, &scope, Absent::MadeAgain)?;
         let directory = Directory::open(Arc::clone(&ground.store), scope.clone()).await?;
         directory.make_library(&*world.entropy).await?;

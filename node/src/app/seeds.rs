@@ -3,20 +3,20 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use mesh::endpoint::Address;
-use mesh::join::Others;
-use protocol::broadcast::Sheet;
+use mesh::endpoint::PeerAddress;
+use mesh::join::FallbackSites;
+use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::NodeKey;
 
-use crate::mesh::invitation::Token;
+use crate::mesh::invitation::InvitationToken;
 
 /// What a line of a grant begins with; a site's begins with its key.
 const GRANT: &str = "grant";
 
 /// The inviter, then the others.
-pub(super) fn text(token: &Token, others: &Others) -> String {
-    let line = |(site, addresses): (&NodeKey, &Vec<Address>)| {
+pub(super) fn text(token: &InvitationToken, others: &FallbackSites) -> String {
+    let line = |(site, addresses): (&NodeKey, &Vec<PeerAddress>)| {
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         format!("{site} {}\n", addresses.join(" "))
     };
@@ -27,12 +27,12 @@ pub(super) fn text(token: &Token, others: &Others) -> String {
 }
 
 /// What [`text`] wrote; what can't be read is left out: the mesh is found by any of it.
-pub(super) fn read(text: &str) -> Others {
-    let mut others = Others::default();
+pub(super) fn read(text: &str) -> FallbackSites {
+    let mut others = FallbackSites::default();
     for (first, rest) in text.lines().filter_map(|line| line.split_once(' ')) {
         if first == GRANT {
             let bytes = BASE64.decode(rest).unwrap_or_default();
-            others.grants.extend(canonical::decode::<Sheet>(&bytes));
+            others.grants.extend(canonical::decode::<EncodedRecord>(&bytes));
         } else if let Ok(site) = first.parse() {
             others.sites.push((site, rest.split(' ').filter_map(|address| address.parse().ok()).collect()));
         }
@@ -42,7 +42,7 @@ pub(super) fn read(text: &str) -> Others {
 
 #[cfg(test)]
 mod tests {
-    use mesh::join::Secret;
+    use mesh::join::InvitationSecret;
     use protocol::Timestamp;
 
     use super::*;
@@ -50,18 +50,19 @@ mod tests {
     #[test]
     fn what_was_told_is_read_again_the_inviter_first() {
         let at = |port: u16| vec![format!("quic:10.0.0.1:{port}").parse().unwrap()];
-        let token = Token {
+        let token = InvitationToken {
             root: NodeKey([1; 32]),
             inviter: NodeKey([2; 32]),
             addresses: at(1),
-            secret: Secret([3; 32]),
+            secret: InvitationSecret([3; 32]),
             expires: Timestamp(5000),
         };
-        let grant = Sheet { record: vec![7; 40], value: Some(vec![8; 9]) };
-        let others = Others { grants: vec![grant], sites: vec![(NodeKey([4; 32]), at(4)), (token.inviter, at(9))] };
+        let grant = EncodedRecord { record: vec![7; 40], value: Some(vec![8; 9]) };
+        let others =
+            FallbackSites { grants: vec![grant], sites: vec![(NodeKey([4; 32]), at(4)), (token.inviter, at(9))] };
         let text = text(&token, &others);
         let sites = vec![(token.inviter, at(1)), (NodeKey([4; 32]), at(4))];
-        assert_eq!(read(&text), Others { sites, ..others });
+        assert_eq!(read(&text), FallbackSites { sites, ..others });
         assert_eq!(read(&format!("{text}grant !\nnobody\nno key\n")), read(&text));
     }
 }

@@ -2,20 +2,20 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use mesh::certificate::Expect;
-use mesh::endpoint::{Address, Endpoint, NotOpened};
-use mesh::hello::{Door, NotMet, Verdict};
-use mesh::join::{self, NotJoined, Others, Refusal};
-use mesh::link::Code;
-use mesh::ports::Answer;
+use mesh::certificate::ExpectedPeer;
+use mesh::endpoint::{Endpoint, EndpointError, PeerAddress};
+use mesh::hello::{Door, HelloError, HelloVerdict};
+use mesh::join::{self, FallbackSites, JoinRefusal, MeshJoinError};
+use mesh::link::CloseCode;
+use mesh::ports::PortFuture;
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::record::{Held, MeshId};
+use protocol::record::{MeshId, StoredRecord};
 
 use super::*;
 use crate::mesh::enrolment::fingerprint;
-use crate::mesh::invitation::{NoToken, Token};
+use crate::mesh::invitation::{InvitationToken, InvitationTokenError};
 use crate::mesh::site::leaving::has_left;
-use storage::meta::Membership;
+use storage::meta::MeshMembership;
 
 /// How soon a machine asks again that waits to be approved.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ const LAST_WORDS: Duration = Duration::from_millis(200);
 pub enum MeshStart {
     /// The invitation can't be read.
     #[error(transparent)]
-    Token(#[from] NoToken),
+    Token(#[from] InvitationTokenError),
     /// The data directory was used.
     #[error(
         "{0} already holds a node's data: bring the data along (--with-data), or join with an empty directory \
@@ -48,16 +48,16 @@ pub enum MeshStart {
     Identity(#[from] IdentityError),
     /// The endpoint can't be opened.
     #[error("the mesh endpoint: {0}")]
-    Endpoint(#[from] NotOpened),
+    Endpoint(#[from] EndpointError),
     /// The site that invited was not reached.
     #[error(
         "the inviting site was not reached: {0}. Check the UDP or TCP route to it, and that the invitation has \
          not expired"
     )]
-    NotMet(#[from] NotMet),
+    NotMet(#[from] HelloError),
     /// It did not take this node in.
     #[error(transparent)]
-    NotJoined(#[from] NotJoined),
+    NotJoined(#[from] MeshJoinError),
     /// The store.
     #[error("the records of this node can't be read: {0}")]
     Records(#[from] io::Error),
@@ -72,12 +72,12 @@ impl Door for Shut {
         self.0
     }
 
-    fn chain(&self) -> Vec<Held> {
+    fn chain(&self) -> Vec<StoredRecord> {
         Vec::new()
     }
 
-    fn judge(&self, _: NodeKey, _: Vec<Held>) -> Answer<'_, Verdict> {
-        Box::pin(async { Ok(Verdict::Refused("a joining node accepts no peers")) })
+    fn judge(&self, _: NodeKey, _: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
+        Box::pin(async { Ok(HelloVerdict::Refused("a joining node accepts no peers")) })
     }
 }
 
@@ -121,7 +121,7 @@ pub(super) async fn take_up(
     let data = &config.storage.data;
     home::make(&*world.fs, data)?;
     let _lock = ground::lock(&*world.fs, data)?;
-    let token: Token = token.parse().map_err(MeshStart::from)?;
+    let token: InvitationToken = token.parse().map_err(MeshStart::from)?;
     if knows_something(config, world)? {
         return Err(MeshStart::Used(data.display().to_string()).into());
     }
@@ -139,13 +139,13 @@ pub(super) async fn take_up_with_data(
     token: &str,
     tell: &mut dyn FnMut(&str),
 ) -> Result<String, ServeError> {
-    let token: Token = token.parse().map_err(MeshStart::from)?;
+    let token: InvitationToken = token.parse().map_err(MeshStart::from)?;
     let data = &config.storage.data;
     if earlier::is_there(&*world.fs, data).map_err(|error| ServeError::Data(data.display().to_string(), error))? {
         return Err(MeshStart::Migrating.into());
     }
     // Held until it is decided, so that no node starts meanwhile.
-    let scope = Scope::new();
+    let scope = TaskScope::new();
     let mut ground = Ground::open(config, world, &scope)?;
     let joined = async {
         if is_with_others(&ground).await? {
@@ -156,7 +156,7 @@ pub(super) async fn take_up_with_data(
         let mut another_key = false;
         let (membership, others) = match admitted(&ground.secret, &token, data, world, tell).await {
             // It comes back to a mesh that it left, where its key has ended for good.
-            Err(MeshStart::NotJoined(NotJoined::Refused(Refusal::Ended))) if config.storage.key.is_none() => {
+            Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Ended))) if config.storage.key.is_none() => {
                 another_key = true;
                 let another = identity::another_key(&*world.fs, data, &world.entropy)?;
                 admitted(&another, &token, data, world, tell).await?
@@ -179,7 +179,7 @@ pub(super) async fn take_up_with_data(
 
 /// An invitation in the configuration is taken up by a new node alone: who expects it of one that has data is told.
 pub(super) fn warn_of_another_mesh(config: &Config, root: NodeKey) {
-    let token = config.mesh.join.as_deref().and_then(|token| token.parse::<Token>().ok());
+    let token = config.mesh.join.as_deref().and_then(|token| token.parse::<InvitationToken>().ok());
     if token.is_some_and(|token| token.root != root) {
         tracing::warn!(
             "mesh.join is ignored because it is an invitation to another mesh: to move there with this node's \
@@ -200,29 +200,29 @@ async fn is_with_others(ground: &Ground) -> Result<bool, ServeError> {
 /// Asks to be let in, and believes the answer as far as the token's root proves it.
 async fn admitted(
     secret: &NodeSecret,
-    token: &Token,
+    token: &InvitationToken,
     data: &Path,
     world: &World,
     tell: &mut dyn FnMut(&str),
-) -> Result<(Membership, Others), MeshStart> {
+) -> Result<(MeshMembership, FallbackSites), MeshStart> {
     let (chain, others) = ask(secret, token, data, world, tell).await?;
-    let membership = Membership::by(token.root, chain);
-    Ok((membership.ok_or(MeshStart::NotJoined(NotJoined::Malformed("no grant")))?, others))
+    let membership = MeshMembership::by(token.root, chain);
+    Ok((membership.ok_or(MeshStart::NotJoined(MeshJoinError::Malformed("no grant")))?, others))
 }
 
 async fn ask(
     secret: &NodeSecret,
-    token: &Token,
+    token: &InvitationToken,
     data: &Path,
     world: &World,
     tell: &mut dyn FnMut(&str),
-) -> Result<(Vec<Held>, Others), MeshStart> {
+) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
     let any: IpAddr = if token.addresses.iter().all(|address| socket(address).is_ipv6()) {
         Ipv6Addr::UNSPECIFIED.into()
     } else {
         Ipv4Addr::UNSPECIFIED.into()
     };
-    let config = mesh::endpoint::Config::new(SocketAddr::new(any, 0));
+    let config = mesh::endpoint::EndpointConfig::new(SocketAddr::new(any, 0));
     let door = Arc::new(Shut(MeshId::of(&token.root)));
     let endpoint = Endpoint::open(config, secret, door, Arc::clone(&world.clock), &*world.entropy)?;
     let mut told = false;
@@ -257,8 +257,8 @@ async fn ask(
 /// Whether to ask again: a person has to approve this machine, or the site that is to do so is away for a while.
 const fn is_to_wait<T>(outcome: &Result<T, MeshStart>, waits: bool) -> bool {
     match outcome {
-        Err(MeshStart::NotJoined(NotJoined::Refused(Refusal::Waits))) => true,
-        Err(MeshStart::NotMet(_) | MeshStart::NotJoined(NotJoined::Broken(_))) => waits,
+        Err(MeshStart::NotJoined(MeshJoinError::Refused(JoinRefusal::Waits))) => true,
+        Err(MeshStart::NotMet(_) | MeshStart::NotJoined(MeshJoinError::Broken(_))) => waits,
         Ok(_) | Err(_) => false,
     }
 }
@@ -266,21 +266,21 @@ const fn is_to_wait<T>(outcome: &Result<T, MeshStart>, waits: bool) -> bool {
 async fn ask_once(
     endpoint: &Endpoint,
     me: NodeKey,
-    token: &Token,
+    token: &InvitationToken,
     world: &World,
-) -> Result<(Vec<Held>, Others), MeshStart> {
-    let link = endpoint.dial_to_join(Expect::Node(token.inviter), &token.addresses).await?;
+) -> Result<(Vec<StoredRecord>, FallbackSites), MeshStart> {
+    let link = endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), &token.addresses).await?;
     let late = world.clock.sleep(mesh::endpoint::JOIN_TIME);
     let outcome = tokio::select! {
         outcome = join::ask(&link, token.secret, token.root, me) => outcome,
-        () = late => Err(NotJoined::Malformed("the request timed out")),
+        () = late => Err(MeshJoinError::Malformed("the request timed out")),
     };
-    link.close(Code::DONE);
+    link.close(CloseCode::DONE);
     Ok(outcome?)
 }
 
-const fn socket(address: &Address) -> SocketAddr {
+const fn socket(address: &PeerAddress) -> SocketAddr {
     match address {
-        Address::Quic(address) | Address::Tcp(address) => *address,
+        PeerAddress::Quic(address) | PeerAddress::Tcp(address) => *address,
     }
 }

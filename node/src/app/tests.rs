@@ -23,7 +23,7 @@ fn config(dir: &Scratch) -> Config {
 }
 
 async fn opens(config: &Config) -> Result<(), ServeError> {
-    let scope = Scope::new();
+    let scope = TaskScope::new();
     let ground = Ground::open(config, &World::real(), &scope)?;
     scope.stop(WORKERS_END).await;
     ground.engines.stop(WORKERS_END).await;
@@ -32,7 +32,7 @@ async fn opens(config: &Config) -> Result<(), ServeError> {
 
 /// Moves all events to the audit log; the last one's position.
 async fn audited(config: &Config) -> u64 {
-    let scope = Scope::new();
+    let scope = TaskScope::new();
     let mut ground = Ground::open(config, &World::real(), &scope).unwrap();
     ground.audit.drain(ground.store.meta()).await.unwrap();
     scope.stop(WORKERS_END).await;
@@ -67,7 +67,7 @@ fn a_rebuild_replaces_the_metadata_only_by_a_whole_copy() {
     let file = |name: &str| config.storage.data.join(name);
     let snapshot = || {
         runtime().unwrap().block_on(async {
-            let scope = Scope::new();
+            let scope = TaskScope::new();
             let ground = Ground::open(&config, &World::real(), &scope).unwrap();
             let directory = Directory::open(Arc::clone(&ground.store), scope.clone()).await.unwrap();
             directory.make_library(&*World::real().entropy).await.unwrap();
@@ -104,7 +104,7 @@ fn a_rebuild_replaces_the_metadata_only_by_a_whole_copy() {
 
 #[tokio::test]
 async fn a_turn_that_panics_is_not_the_last() {
-    let (scope, turns) = (Scope::new(), AtomicU32::new(0));
+    let (scope, turns) = (TaskScope::new(), AtomicU32::new(0));
     let (tell, mut begun) = mpsc::unbounded_channel();
     let work = move || {
         let turn = turns.fetch_add(1, Ordering::Relaxed);

@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::directory::Directory;
 use crate::registry::Registry;
 use crate::registry::maintenance::Upkeep;
-use crate::workers::{Lost, Scope};
+use crate::workers::{LostTask, TaskScope};
 use crate::world::RealNetwork;
 use storage::audit::Audit;
 use storage::store::Store;
@@ -109,7 +109,7 @@ impl Node {
 
 /// Does `chore` after each pause of `period`, until `scope` stops. A panic ends one turn only.
 pub(super) fn repeat<F: Future<Output = ()> + Send + 'static>(
-    scope: &Scope,
+    scope: &TaskScope,
     clock: Arc<dyn Clock>,
     name: &'static str,
     period: Duration,
@@ -137,7 +137,7 @@ pub(super) enum Drain {
 }
 
 /// Moves what waits into the audit log, on a thread that may wait for the disk. Mostly nothing waits.
-pub(super) async fn drain_audit(scope: Scope, audit: Arc<Audit>, when: Drain) {
+pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain) {
     if when == Drain::IfAnyWaits && audit.is_idle().await {
         return;
     }
@@ -151,7 +151,7 @@ pub(super) async fn drain_audit(scope: Scope, audit: Arc<Audit>, when: Drain) {
         Ok(Ok(Err(error))) => tracing::error!(%error, "events stay queued: they could not be written to the audit log"),
         Ok(Err(_)) => tracing::warn!("events stay queued: writing the audit log took too long"),
         // Said where it happened.
-        Err(Lost(_)) => {}
+        Err(LostTask(_)) => {}
     }
 }
 
@@ -162,7 +162,7 @@ pub(super) async fn note_pulls(registry: Registry) {
     }
 }
 
-async fn housekeeping((scope, upkeep, store, directory): (Scope, Arc<Upkeep>, Arc<Store>, Arc<Directory>)) {
+async fn housekeeping((scope, upkeep, store, directory): (TaskScope, Arc<Upkeep>, Arc<Store>, Arc<Directory>)) {
     if let Err(error) = store.uploads().expire().await {
         tracing::warn!(%error, "expired upload sessions could not be removed");
     }

@@ -25,8 +25,8 @@ use super::blocks::{Block, Blocks};
 use super::error::Error;
 use super::following::Following;
 use super::traffic::Exchange;
-use crate::fetch::{FetchError, Follower};
-use crate::workers::{Lost, Scope};
+use crate::fetch::{DownloadReader, FetchError};
+use crate::workers::{LostTask, TaskScope};
 
 /// Largest block read from a file at once.
 pub const BLOCK: usize = 512 * 1024;
@@ -47,7 +47,7 @@ pub enum BodyError {
     Read(#[from] io::Error),
     /// The task that read it is gone.
     #[error(transparent)]
-    Lost(#[from] Lost),
+    Lost(#[from] LostTask),
     /// The rest of it did not come.
     #[error("a blob's download failed while it was being served: {0}")]
     Fetch(#[from] FetchError),
@@ -232,7 +232,7 @@ impl Body {
 
     /// Pieces of a file, and text between them.
     #[must_use]
-    pub fn file(file: Arc<dyn File>, pieces: Vec<Piece>, blocks: &Blocks, scope: &Scope) -> Self {
+    pub fn file(file: Arc<dyn File>, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
         let left = pieces.iter().map(Piece::len).sum();
         let body =
             FileBody { file, left, pieces: pieces.into(), blocks: blocks.clone(), scope: scope.clone(), reading: None };
@@ -241,7 +241,7 @@ impl Body {
 
     /// Pieces of a blob while it comes from elsewhere, and text between them.
     #[must_use]
-    pub fn following(follower: Follower, pieces: Vec<Piece>, blocks: &Blocks, scope: &Scope) -> Self {
+    pub fn following(follower: DownloadReader, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
         Self { kind: Kind::Following(Box::new(Following::new(follower, pieces, blocks, scope))), exchange: None }
     }
 
@@ -340,14 +340,14 @@ impl http_body::Body for Body {
     }
 }
 
-type Reading = Pin<Box<dyn Future<Output = Result<io::Result<Block>, Lost>> + Send>>;
+type Reading = Pin<Box<dyn Future<Output = Result<io::Result<Block>, LostTask>> + Send>>;
 
 struct FileBody {
     file: Arc<dyn File>,
     pieces: VecDeque<Piece>,
     left: u64,
     blocks: Blocks,
-    scope: Scope,
+    scope: TaskScope,
     /// A block on its way from the disk.
     reading: Option<Reading>,
 }
@@ -544,7 +544,7 @@ pub(crate) mod tests {
         let bytes = pattern(BLOCK * 3 + 17);
         for cold in [false, true] {
             let file = Arc::new(MemoryFile { bytes: bytes.clone(), cold });
-            let body = Body::file(file, whole(&bytes), &Blocks::default(), &Scope::new());
+            let body = Body::file(file, whole(&bytes), &Blocks::default(), &TaskScope::new());
             assert_eq!(body.len(), bytes.len() as u64);
             assert_eq!(body.collect().await.unwrap().to_bytes(), bytes, "cold {cold}");
         }
@@ -552,7 +552,7 @@ pub(crate) mod tests {
 
     #[tokio::test]
     async fn who_reads_slowly_keeps_nobody_from_the_disk() {
-        let (bytes, blocks, scope) = (pattern(BLOCK * 3), Blocks::default(), Scope::new());
+        let (bytes, blocks, scope) = (pattern(BLOCK * 3), Blocks::default(), TaskScope::new());
         let cold = || Arc::new(MemoryFile { bytes: bytes.clone(), cold: true });
         let mut slow = Vec::new();
         for _ in 0..16 {
@@ -578,7 +578,7 @@ pub(crate) mod tests {
                 Piece::Text(">".into()),
             ];
             let file = Arc::new(MemoryFile { bytes: bytes.clone(), cold });
-            let body = Body::file(file, pieces, &Blocks::default(), &Scope::new());
+            let body = Body::file(file, pieces, &Blocks::default(), &TaskScope::new());
             assert_eq!(body.len(), 14);
             let want = [b"<", &bytes[10..20], b"|", &bytes[500..501], b">"].concat();
             assert_eq!(body.collect().await.unwrap().to_bytes(), want, "cold {cold}");
@@ -590,7 +590,7 @@ pub(crate) mod tests {
         for cold in [false, true] {
             let file = Arc::new(MemoryFile { bytes: pattern(100), cold });
             let pieces = vec![Piece::Part(ByteRange { start: 0, end: 199 })];
-            let body = Body::file(file, pieces, &Blocks::default(), &Scope::new());
+            let body = Body::file(file, pieces, &Blocks::default(), &TaskScope::new());
             assert!(matches!(body.collect().await, Err(BodyError::Read(_))), "cold {cold}");
         }
     }

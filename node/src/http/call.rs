@@ -13,8 +13,8 @@ use super::error::Error;
 use super::forwarded::Through;
 use super::query::{Query, QueryError};
 use super::{AppState, Origin, Surface, credentials, intake};
-use crate::auth::{Action, AuthError, Authenticator, Credentials, Principal, Secret};
-use crate::policy::{CatalogPermit, Denied, Gate, Permit, Right};
+use crate::auth::{AuthError, Authenticator, ClientCredentials, ClientSecret, Principal, RepositoryAction};
+use crate::policy::{AccessDenial, CatalogPermit, Gate, Permit, RepositoryRight};
 use crate::registry::Registry;
 
 /// What is said of a wrong password where not everybody logs in: the same for all names, so that nobody learns who there is.
@@ -76,24 +76,26 @@ impl Call {
         };
         let outcome = match self.authenticate(&credentials).await {
             // A browser shows its cookie long after the session is over.
-            Err(AuthError::Invalid) if matches!(credentials, Credentials::Session(_)) => Ok(Principal::anonymous()),
+            Err(AuthError::Invalid) if matches!(credentials, ClientCredentials::Session(_)) => {
+                Ok(Principal::anonymous())
+            }
             outcome => outcome,
         };
         self.count(&outcome);
-        let has_password = matches!(credentials, Credentials::Basic { .. });
+        let has_password = matches!(credentials, ClientCredentials::Basic { .. });
         let refused = |error| {
             if has_password { self.not_let_in(error, help()) } else { Error::authentication(error, help()) }
         };
         let principal = outcome.map_err(refused)?;
         self.principal = principal.from(self.client.address);
-        self.shown = !matches!(credentials, Credentials::None | Credentials::Session(_));
+        self.shown = !matches!(credentials, ClientCredentials::None | ClientCredentials::Session(_));
         Ok(())
     }
 
     /// Finds out whose name and password a form holds. A wrong one is told of; what comes of a right one is the caller's
     /// to tell.
     pub(super) async fn check(&self, name: &str, password: &str) -> Result<Principal, AuthError> {
-        let credentials = Credentials::Basic { name: name.to_owned(), password: Secret::new(password) };
+        let credentials = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
         let outcome = self.authenticate(&credentials).await;
         self.count(&outcome);
         outcome.map(|principal| principal.from(self.client.address))
@@ -118,8 +120,8 @@ impl Call {
     }
 
     /// Checks credentials, and has the audit log tell of a password that is wrong or whose client does not wait for the answer.
-    async fn authenticate(&self, credentials: &Credentials) -> Result<Principal, AuthError> {
-        let name = if let Credentials::Basic { name, .. } = credentials { Some(name.as_str()) } else { None };
+    async fn authenticate(&self, credentials: &ClientCredentials) -> Result<Principal, AuthError> {
+        let name = if let ClientCredentials::Basic { name, .. } = credentials { Some(name.as_str()) } else { None };
         let mut failed = FailedLogin { call: self, name };
         let outcome = self.authenticator().authenticate(credentials, self.party()).await;
         failed.name.take_if(|_| !matches!(outcome, Err(AuthError::Invalid | AuthError::Slow(_) | AuthError::Busy)));
@@ -127,18 +129,18 @@ impl Call {
     }
 
     /// What the request brought. Two `Authorization` headers are two opinions, so none.
-    pub(super) fn credentials(&self) -> Result<Credentials, credentials::Malformed> {
+    pub(super) fn credentials(&self) -> Result<ClientCredentials, credentials::Malformed> {
         // No password is to be said there, so none is listened to.
         if let Surface::Mirror(_) = self.origin.surface {
-            return Ok(Credentials::None);
+            return Ok(ClientCredentials::None);
         }
         if let Some(vouched) = self.through().and_then(|through| through.credentials.clone()) {
             return Ok(vouched);
         }
         let mut headers = self.head.headers.get_all(AUTHORIZATION).iter();
         match (headers.next(), headers.next()) {
-            (None, _) if self.origin.surface == Surface::Socket => Ok(Credentials::LocalOperator),
-            (None, _) => Ok(self.session().map_or(Credentials::None, Credentials::Session)),
+            (None, _) if self.origin.surface == Surface::Socket => Ok(ClientCredentials::LocalOperator),
+            (None, _) => Ok(self.session().map_or(ClientCredentials::None, ClientCredentials::Session)),
             (Some(header), None) => credentials::parse(header.as_bytes()),
             (Some(_), Some(_)) => Err(credentials::Malformed),
         }
@@ -150,13 +152,13 @@ impl Call {
     }
 
     /// The session a browser's cookie names: for what browsers use, and not for registry clients.
-    fn session(&self) -> Option<Secret> {
+    fn session(&self) -> Option<ClientSecret> {
         if !["/api/", "/c/"].iter().any(|below| self.path().starts_with(below)) {
             return None;
         }
         let cookies = self.head.headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
         let pairs = cookies.flat_map(|text| text.split(';')).filter_map(|pair| pair.trim().split_once('='));
-        pairs.filter(|(name, id)| *name == SESSION_COOKIE && !id.is_empty()).map(|(_, id)| Secret::new(id)).next()
+        pairs.filter(|(name, id)| *name == SESSION_COOKIE && !id.is_empty()).map(|(_, id)| ClientSecret::new(id)).next()
     }
 
     pub(super) fn registry(&self) -> &Registry {
@@ -227,18 +229,18 @@ impl Call {
     }
 
     /// A permit for `R` in `name`, or what would help.
-    pub(super) fn permit<R: Right>(&self, name: &RepositoryName) -> Result<Permit<R>, Error> {
+    pub(super) fn permit<R: RepositoryRight>(&self, name: &RepositoryName) -> Result<Permit<R>, Error> {
         self.permit_or(name, || Challenge::repository(name, R::ACTION))
     }
 
     /// As [`Call::permit`], with a challenge of the caller's.
-    pub(super) fn permit_or<R: Right>(
+    pub(super) fn permit_or<R: RepositoryRight>(
         &self,
         name: &RepositoryName,
         help: impl FnOnce() -> Challenge,
     ) -> Result<Permit<R>, Error> {
         self.gate().permit::<R>(&self.principal, name).map_err(|denied| {
-            let is_token_of_account = denied == Denied::Challenge && !self.principal.is_anonymous();
+            let is_token_of_account = denied == AccessDenial::Challenge && !self.principal.is_anonymous();
             if is_token_of_account
                 && self.principal.scope_names(name)
                 && !self.gate().allows(&self.principal, R::ACTION, name)
@@ -253,7 +255,7 @@ impl Call {
     }
 
     /// As [`Call::permit`], for one question among several: no error, no challenge.
-    pub(super) fn may<R: Right>(&self, name: &RepositoryName) -> Option<Permit<R>> {
+    pub(super) fn may<R: RepositoryRight>(&self, name: &RepositoryName) -> Option<Permit<R>> {
         self.gate().permit::<R>(&self.principal, name).ok()
     }
 
@@ -261,27 +263,27 @@ impl Call {
         self.gate().permit_catalog(&self.principal).map_err(|denied| self.denied(denied, Challenge::catalog))
     }
 
-    pub(super) fn denied(&self, denied: Denied, help: impl FnOnce() -> Challenge) -> Error {
+    pub(super) fn denied(&self, denied: AccessDenial, help: impl FnOnce() -> Challenge) -> Error {
         match denied {
-            Denied::Challenge => {
+            AccessDenial::Challenge => {
                 if self.shown {
                     let why = "these credentials do not allow this: get a token for the scope in the challenge; if \
                                that does not help, this account lacks the permission";
                     return Error::unauthorized(help().insufficient(), why);
                 }
-                Error::unauthorized(help(), Denied::Challenge.to_string())
+                Error::unauthorized(help(), AccessDenial::Challenge.to_string())
             }
-            Denied::Forbidden => Error::denied(),
-            Denied::Absent => super::api::error::not_found("project"),
+            AccessDenial::Forbidden => Error::denied(),
+            AccessDenial::Absent => super::api::error::not_found("project"),
         }
     }
 
     /// What a method asks for, as far as a challenge is concerned.
-    pub(super) fn action(&self) -> Action {
+    pub(super) fn action(&self) -> RepositoryAction {
         match *self.method() {
-            Method::GET | Method::HEAD => Action::Pull,
-            Method::DELETE => Action::Delete,
-            _ => Action::Push,
+            Method::GET | Method::HEAD => RepositoryAction::Pull,
+            Method::DELETE => RepositoryAction::Delete,
+            _ => RepositoryAction::Push,
         }
     }
 }

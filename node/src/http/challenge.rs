@@ -6,7 +6,7 @@
 use http::HeaderValue;
 use protocol::RepositoryName;
 
-use crate::auth::Action;
+use crate::auth::RepositoryAction;
 use crate::auth::authenticator::SERVICE;
 
 /// The token shown is good and holds too little (RFC 6750).
@@ -25,23 +25,23 @@ pub struct Challenge {
 impl Challenge {
     /// For an action in a repository. A pusher gets the right to pull with it, as clients expect.
     #[must_use]
-    pub fn repository(name: &RepositoryName, action: Action) -> Self {
+    pub fn repository(name: &RepositoryName, action: RepositoryAction) -> Self {
         let actions = match action {
-            Action::Pull => "pull",
-            Action::Push => "pull,push",
-            Action::Delete => "delete",
+            RepositoryAction::Pull => "pull",
+            RepositoryAction::Push => "pull,push",
+            RepositoryAction::Delete => "delete",
         };
         let does = match action {
-            Action::Pull => "pull",
-            Action::Push => "push to",
-            Action::Delete => "delete in",
+            RepositoryAction::Pull => "pull",
+            RepositoryAction::Push => "push to",
+            RepositoryAction::Delete => "delete in",
         };
         let project = name.project();
         let mut denial = format!(
             "you may not {does} {name}: log in with an account that has access, or ask an administrator of \
              project {project}"
         );
-        if action == Action::Push {
+        if action == RepositoryAction::Push {
             // Whether the project exists is not told.
             denial += &format!("; to make a new project: portolan project create {project}");
         }
@@ -138,11 +138,11 @@ mod tests {
         let name: RepositoryName = "a/b".parse().unwrap();
         let text = |c: Challenge| c.header("https://r.example:5000").unwrap().to_str().unwrap().to_owned();
         assert_eq!(
-            text(Challenge::repository(&name, Action::Push)),
+            text(Challenge::repository(&name, RepositoryAction::Push)),
             r#"Bearer realm="https://r.example:5000/service/token",service="portolan",scope="repository:a/b:pull,push""#
         );
         assert_eq!(
-            text(Challenge::repository(&name, Action::Pull).insufficient()),
+            text(Challenge::repository(&name, RepositoryAction::Pull).insufficient()),
             r#"Bearer realm="https://r.example:5000/service/token",service="portolan",scope="repository:a/b:pull",error="insufficient_scope",error_description="you may not pull a/b: log in with an account that has access, or ask an administrator of project a""#
         );
         assert_eq!(
@@ -151,7 +151,7 @@ mod tests {
         );
         let other = "c/d".parse().unwrap();
         assert!(
-            text(Challenge::repository(&name, Action::Push).and_pull(&other))
+            text(Challenge::repository(&name, RepositoryAction::Push).and_pull(&other))
                 .contains("repository:a/b:pull,push repository:c/d:pull")
         );
         assert!(text(Challenge::catalog()).contains(r#"scope="registry:catalog:*""#));

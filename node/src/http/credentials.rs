@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 
-use crate::auth::{Credentials, Secret};
+use crate::auth::{ClientCredentials, ClientSecret};
 
 /// Longest header looked at, in bytes.
 pub const MAX: usize = 8 * 1024;
@@ -17,7 +17,7 @@ pub struct Malformed;
 ///
 /// # Errors
 /// [`Malformed`] for another scheme, broken base64, text that is not UTF-8, no colon, or too long a header.
-pub fn parse(header: &[u8]) -> Result<Credentials, Malformed> {
+pub fn parse(header: &[u8]) -> Result<ClientCredentials, Malformed> {
     if header.len() > MAX {
         return Err(Malformed);
     }
@@ -33,24 +33,24 @@ pub fn parse(header: &[u8]) -> Result<Credentials, Malformed> {
     }
 }
 
-fn basic(encoded: &str) -> Result<Credentials, Malformed> {
+fn basic(encoded: &str) -> Result<ClientCredentials, Malformed> {
     // Some clients leave the padding out.
     let bytes = STANDARD.decode(encoded).or_else(|_| STANDARD_NO_PAD.decode(encoded)).map_err(|_| Malformed)?;
     let text = String::from_utf8(bytes).map_err(|_| Malformed)?;
     let (name, password) = text.split_once(':').ok_or(Malformed)?;
     if name.is_empty() && password.is_empty() {
         // What clients with an empty configuration send: nobody.
-        return Ok(Credentials::None);
+        return Ok(ClientCredentials::None);
     }
     if text.contains('\0') {
         return Err(Malformed);
     }
-    Ok(Credentials::Basic { name: name.to_owned(), password: Secret::new(password) })
+    Ok(ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) })
 }
 
-fn bearer(token: &str) -> Result<Credentials, Malformed> {
+fn bearer(token: &str) -> Result<ClientCredentials, Malformed> {
     let good = !token.is_empty() && token.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._~+/=".contains(&b));
-    if good { Ok(Credentials::Bearer(Secret::new(token))) } else { Err(Malformed) }
+    if good { Ok(ClientCredentials::Bearer(ClientSecret::new(token))) } else { Err(Malformed) }
 }
 
 #[cfg(test)]
@@ -60,13 +60,13 @@ mod tests {
 
     #[test]
     fn both_schemes_in_any_case() {
-        let admin = Credentials::Basic { name: "admin".into(), password: Secret::new("a:b c") };
+        let admin = ClientCredentials::Basic { name: "admin".into(), password: ClientSecret::new("a:b c") };
         let encoded = STANDARD.encode("admin:a:b c");
         for header in [format!("Basic {encoded}"), format!("bAsIc   {}", encoded.trim_end_matches('='))] {
             assert_eq!(parse(header.as_bytes()), Ok(admin.clone()), "{header}");
         }
-        assert_eq!(parse(b"Bearer a.b-c_d~e+/="), Ok(Credentials::Bearer(Secret::new("a.b-c_d~e+/="))));
-        assert_eq!(parse(b"Basic Og=="), Ok(Credentials::None));
+        assert_eq!(parse(b"Bearer a.b-c_d~e+/="), Ok(ClientCredentials::Bearer(ClientSecret::new("a.b-c_d~e+/="))));
+        assert_eq!(parse(b"Basic Og=="), Ok(ClientCredentials::None));
     }
 
     #[test]
@@ -94,7 +94,7 @@ mod tests {
         #[test]
         fn name_and_password_read_back(name in "[^:\0]{1,20}", password in "[^\0]{1,20}") {
             let header = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
-            prop_assert_eq!(parse(header.as_bytes()), Ok(Credentials::Basic { name, password: Secret::new(password) }));
+            prop_assert_eq!(parse(header.as_bytes()), Ok(ClientCredentials::Basic { name, password: ClientSecret::new(password) }));
         }
     }
 }

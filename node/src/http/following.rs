@@ -10,10 +10,10 @@ use bytes::Bytes;
 
 use super::blocks::Blocks;
 use super::body::{BLOCK, BodyError, Piece, read_whole};
-use crate::fetch::Follower;
-use crate::workers::Scope;
+use crate::fetch::DownloadReader;
+use crate::workers::TaskScope;
 
-type Step = Pin<Box<dyn Future<Output = Result<(Follower, Bytes), BodyError>> + Send>>;
+type Step = Pin<Box<dyn Future<Output = Result<(DownloadReader, Bytes), BodyError>> + Send>>;
 
 /// What of a blob is wanted, and how far it was given.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,7 @@ struct Part {
 /// See the module.
 pub(super) struct Following {
     /// Between two steps.
-    follower: Option<Follower>,
+    follower: Option<DownloadReader>,
     step: Option<Step>,
     part: Part,
     /// What follows `part`.
@@ -36,7 +36,7 @@ pub(super) struct Following {
     left: u64,
     size: u64,
     blocks: Blocks,
-    scope: Scope,
+    scope: TaskScope,
 }
 
 impl std::fmt::Debug for Following {
@@ -46,7 +46,7 @@ impl std::fmt::Debug for Following {
 }
 
 impl Following {
-    pub(super) fn new(follower: Follower, pieces: Vec<Piece>, blocks: &Blocks, scope: &Scope) -> Self {
+    pub(super) fn new(follower: DownloadReader, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
         let (left, size) = (pieces.iter().map(Piece::len).sum(), follower.size());
         let (part, pieces) = (Part { at: 0, end: 0, is_last: false }, pieces.into_iter());
         Self {
@@ -95,11 +95,11 @@ impl Following {
 
 /// Waits until there is more, and reads some of it.
 async fn next(
-    mut follower: Follower,
+    mut follower: DownloadReader,
     part: Part,
     blocks: Blocks,
-    scope: Scope,
-) -> Result<(Follower, Bytes), BodyError> {
+    scope: TaskScope,
+) -> Result<(DownloadReader, Bytes), BodyError> {
     let Part { at, end, is_last } = part;
     // A part with the end in it is never whole before the digest is verified. Any other is given when it is.
     let to = follower.beyond(if is_last { at } else { follower.size() - 1 }).await?.min(end);

@@ -5,24 +5,24 @@ use std::sync::{Mutex, PoisonError};
 
 use protocol::identity::NodeKey;
 
-use crate::workers::places::{Bounds, Full, Party, Place, Places};
+use crate::workers::places::{Party, WorkLimits, WorkQueueFull, WorkSlot, WorkSlots};
 
 /// For one destination.
-const EACH_SITE: Bounds = Bounds { places: 16, places_each: 4, waiting: 512, waiting_each: 128 };
+const EACH_SITE: WorkLimits = WorkLimits { places: 16, places_each: 4, waiting: 512, waiting_each: 128 };
 
 /// For all destinations that are reached over an authority: fewer than a link has streams.
-const OVER_AUTHORITY: Bounds = Bounds { places: 48, places_each: 16, waiting: 512, waiting_each: 128 };
+const OVER_AUTHORITY: WorkLimits = WorkLimits { places: 48, places_each: 16, waiting: 512, waiting_each: 128 };
 
 /// Has at most one entry for each site that was let in, and one for "any authority".
 #[derive(Debug)]
 pub(super) struct ForwardLimits {
-    by_site: Mutex<HashMap<Option<NodeKey>, Places>>,
-    over_authority: Places,
+    by_site: Mutex<HashMap<Option<NodeKey>, WorkSlots>>,
+    over_authority: WorkSlots,
 }
 
 impl ForwardLimits {
     pub(super) fn new() -> Self {
-        Self { by_site: Mutex::default(), over_authority: Places::new(OVER_AUTHORITY) }
+        Self { by_site: Mutex::default(), over_authority: WorkSlots::new(OVER_AUTHORITY) }
     }
 
     /// Waits until `party` may send one more request to `site`, or to any authority.
@@ -31,10 +31,10 @@ impl ForwardLimits {
         party: Party,
         site: Option<NodeKey>,
         over_authority: bool,
-    ) -> Result<Vec<Place>, Full> {
+    ) -> Result<Vec<WorkSlot>, WorkQueueFull> {
         let places = {
             let mut by_site = self.by_site.lock().unwrap_or_else(PoisonError::into_inner);
-            by_site.entry(site).or_insert_with(|| Places::new(EACH_SITE)).clone()
+            by_site.entry(site).or_insert_with(|| WorkSlots::new(EACH_SITE)).clone()
         };
         let mut taken = vec![places.take(party).await?];
         if over_authority {

@@ -14,8 +14,10 @@ use super::body::Source;
 use super::error::Error;
 use super::traffic::Traffic;
 use super::{AppState, Origin, Surface, respond};
-use crate::auth::Credentials;
-use crate::mesh::forward::{Administration, Answered, Answering, Asked, Asker, Caller, MAX_ANSWER};
+use crate::auth::ClientCredentials;
+use crate::mesh::forward::{
+    Administration, Caller, ForwardFuture, ForwardedIdentity, ForwardedRequest, ForwardedResponse, MAX_ANSWER,
+};
 
 /// The request's id, the same at both sites.
 const X_REQUEST_ID: &str = "x-request-id";
@@ -35,7 +37,7 @@ pub struct Through {
     /// Which.
     pub caller: Caller,
     /// Whom it names, when its word counts. Else credentials are in the request, to be checked here.
-    pub credentials: Option<Credentials>,
+    pub credentials: Option<ClientCredentials>,
 }
 
 impl Through {
@@ -49,10 +51,10 @@ impl Through {
 
 /// The administration interface of this node, for other sites.
 #[derive(Debug)]
-pub struct Forwarded(pub Arc<AppState>);
+pub struct ForwardedApi(pub Arc<AppState>);
 
-impl Administration for Forwarded {
-    fn answer(&self, caller: Caller, asked: Asked) -> Answering<'_> {
+impl Administration for ForwardedApi {
+    fn answer(&self, caller: Caller, asked: ForwardedRequest) -> ForwardFuture<'_> {
         Box::pin(async move {
             let id = asked.request.clone();
             tracing::info!(request = id, site = caller.site, method = asked.method, "a site forwarded a request");
@@ -64,9 +66,9 @@ impl Administration for Forwarded {
     }
 }
 
-impl Forwarded {
-    fn request(&self, caller: Caller, asked: Asked) -> Result<(Arc<Origin>, Request<Source>), Error> {
-        let Asked { request, asker, method, target, headers, body } = asked;
+impl ForwardedApi {
+    fn request(&self, caller: Caller, asked: ForwardedRequest) -> Result<(Arc<Origin>, Request<Source>), Error> {
+        let ForwardedRequest { request, asker, method, target, headers, body } = asked;
         let malformed = |error: http::Error| Error::bad("BAD_REQUEST", error.to_string());
         if !target.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with('/')) {
             return Err(Error::no_route());
@@ -76,14 +78,14 @@ impl Forwarded {
             made = made.header(name, value);
         }
         let credentials = match asker {
-            Asker::Shown(shown) => {
+            ForwardedIdentity::Shown(shown) => {
                 let mut shown = HeaderValue::try_from(shown).map_err(|error| malformed(error.into()))?;
                 shown.set_sensitive(true);
                 made = made.header(AUTHORIZATION, shown);
                 None
             }
-            Asker::Said(said) if caller.administers => Some(Credentials::Vouched(said)),
-            Asker::Said(_) => {
+            ForwardedIdentity::Said(said) if caller.administers => Some(ClientCredentials::Vouched(said)),
+            ForwardedIdentity::Said(_) => {
                 let why =
                     "the forwarding site does not administer the mesh and can't vouch for a user: give a password";
                 return Err(Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", why));
@@ -103,23 +105,23 @@ impl Forwarded {
     }
 }
 
-async fn answered(response: super::Response) -> Answered {
+async fn answered(response: super::Response) -> ForwardedResponse {
     let (head, body) = response.into_parts();
     let text = |name: &str| Some((name.to_owned(), head.headers.get(name)?.to_str().ok()?.to_owned()));
     let headers = REPEATED.iter().filter_map(|name| text(name)).collect();
     match Limited::new(body, MAX_ANSWER).collect().await {
-        Ok(body) => Answered { status: head.status.as_u16(), headers, body: body.to_bytes() },
+        Ok(body) => ForwardedResponse { status: head.status.as_u16(), headers, body: body.to_bytes() },
         Err(error) => refusal(&Error::internal(error), ""),
     }
 }
 
-fn refusal(error: &Error, request: &str) -> Answered {
+fn refusal(error: &Error, request: &str) -> ForwardedResponse {
     let kind = (http::header::CONTENT_TYPE.to_string(), "application/json".to_owned());
-    Answered { status: error.status().as_u16(), headers: vec![kind], body: error.body(request).into() }
+    ForwardedResponse { status: error.status().as_u16(), headers: vec![kind], body: error.body(request).into() }
 }
 
 /// What another site answered, as an answer of this one.
-pub(super) fn repeated(answered: Answered) -> super::Response {
+pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
     let mut response = super::Response::new(super::body::Body::full(answered.body));
     *response.status_mut() = StatusCode::from_u16(answered.status).unwrap_or(StatusCode::BAD_GATEWAY);
     for (name, value) in answered.headers {

@@ -12,7 +12,7 @@ use super::call::Call;
 use super::challenge::Challenge;
 use super::error::Error;
 use super::{Response, Surface};
-use crate::auth::Credentials;
+use crate::auth::ClientCredentials;
 use crate::policy::{Permission, Resource, Verb};
 
 /// How the labels of a number begin that is one upstream's.
@@ -21,7 +21,7 @@ const OF_UPSTREAM: &str = "{upstream=";
 /// Whoever shows nothing, or nothing good, gets the numbers all the same, without names.
 async fn may_see_upstreams(call: &mut Call) -> bool {
     const LIST: Permission = Permission::new(Resource::Registry, Verb::List);
-    let shows = !matches!(call.credentials(), Ok(Credentials::None));
+    let shows = !matches!(call.credentials(), Ok(ClientCredentials::None));
     shows && call.identify(Challenge::default).await.is_ok() && call.gate().permit_system(&call.principal, LIST).is_ok()
 }
 

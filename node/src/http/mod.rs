@@ -48,20 +48,20 @@ use crate::https;
 use crate::policy::Gate;
 use crate::registry::Registry;
 use crate::telemetry::{Metrics, RequestIds};
-use crate::workers::Scope;
-use crate::workers::places::Places;
+use crate::workers::TaskScope;
+use crate::workers::places::WorkSlots;
 use storage::Health;
 
 pub use api::{Term, path_of, terms_of};
 pub use respond::respond;
-pub use server::{BindError, Bound, Peers, Server};
+pub use server::{BindError, BoundAddresses, PeerAcceptor, Server};
 
 /// An answer on its way out.
 pub type Response = http::Response<body::Body>;
 
 /// What an operator set about the edge.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct HttpSettings {
     /// `scheme://host[:port]` of the URL clients use, without a slash at the end; unset: what they put into `Host`.
     pub public_url: Option<String>,
     /// Whose word of a client's address counts.
@@ -72,10 +72,10 @@ pub struct Settings {
     pub page: usize,
 }
 
-impl Settings {
+impl HttpSettings {
     /// The settings of a configuration.
     #[must_use]
-    pub fn new(http: &crate::config::Http, limits: &crate::config::Limits) -> Self {
+    pub fn new(http: &crate::config::HttpConfig, limits: &crate::config::LimitsConfig) -> Self {
         let public_url = http.public_url.as_ref().map(|url| url.trim_end_matches('/').to_owned());
         // What is no network was refused when the configuration was read.
         let proxies = client::Proxies::new(http.proxies().unwrap_or_default());
@@ -111,7 +111,7 @@ impl Readiness {
 
 /// What the edge is made of; `app` fills it in.
 #[derive(Debug)]
-pub struct Parts {
+pub struct HttpParts {
     /// The rules.
     pub registry: Registry,
     /// Who may.
@@ -121,7 +121,7 @@ pub struct Parts {
     /// Whether the store takes writes.
     pub health: Health,
     /// Where blocking reads run.
-    pub scope: Scope,
+    pub scope: TaskScope,
     /// Numbers.
     pub metrics: Arc<Metrics>,
     /// Time.
@@ -129,29 +129,29 @@ pub struct Parts {
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
     /// What the operator set.
-    pub settings: Settings,
+    pub settings: HttpSettings,
 }
 
 /// Everything a handler can reach. One a node, shared by all connections.
 #[derive(Debug)]
 pub struct AppState {
-    parts: Parts,
+    parts: HttpParts,
     ids: RequestIds,
     blocks: blocks::Blocks,
     readiness: Readiness,
-    surveys: Places,
+    surveys: WorkSlots,
     /// Requests that wait for another site.
     forwards: forward_limits::ForwardLimits,
     /// The first proxy that was seen not to say whether clients come by HTTPS.
     silent_proxy: OnceLock<IpAddr>,
     /// The source of the main listener's certificate, once it serves with TLS.
-    certificate: OnceLock<Arc<dyn https::Source>>,
+    certificate: OnceLock<Arc<dyn https::CertificateSource>>,
 }
 
 impl AppState {
     /// The state of an edge made of `parts`; not ready until [`Readiness::ready`] was called.
     #[must_use]
-    pub fn new(parts: Parts) -> Arc<Self> {
+    pub fn new(parts: HttpParts) -> Arc<Self> {
         let ids = RequestIds::new(&*parts.entropy);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let (blocks, readiness) = (blocks::Blocks::default(), Readiness::default());

@@ -10,9 +10,9 @@ use serde_json::json;
 use super::call::Call;
 use super::error::Error;
 use super::v2::route::Route;
-use crate::registry::Refusal;
+use crate::registry::RefusedRequest;
 use crate::registry::governed::GOVERNED_KINDS;
-use storage::audit::Resource;
+use storage::audit::AuditResource;
 use storage::meta::{GovernedKind, Operation};
 
 /// Seconds until it is worth trying again at a site that is about to leave.
@@ -91,32 +91,32 @@ pub(super) fn note(call: &Call, label: &str, error: &Error) {
     let of_client = Route::parse(path).ok();
     let repository = of_client.as_ref().and_then(Route::repository);
     let kind = match of_client {
-        Some(Route::Manifest { .. } | Route::Referrers { .. }) => Resource::Artifact,
-        Some(Route::Tags { .. }) => Resource::Tag,
-        Some(Route::Blob { .. } | Route::Upload { .. } | Route::Uploads { .. }) => Resource::Blob,
-        Some(Route::Base | Route::Catalog) => Resource::Repository,
+        Some(Route::Manifest { .. } | Route::Referrers { .. }) => AuditResource::Artifact,
+        Some(Route::Tags { .. }) => AuditResource::Tag,
+        Some(Route::Blob { .. } | Route::Upload { .. } | Route::Uploads { .. }) => AuditResource::Blob,
+        Some(Route::Base | Route::Catalog) => AuditResource::Repository,
         None => kind_of(call),
     };
     let code = error.entries().first().map_or("DENIED", |entry| entry.code);
-    let refusal = Refusal { operation, kind, path, repository, route: label, code };
+    let refusal = RefusedRequest { operation, kind, path, repository, route: label, code };
     call.registry().note_refusal(refusal, &call.principal.actor(), &call.id);
 }
 
 /// What kind of thing a request of the administration interface is about, by the tag of its route.
-fn kind_of(call: &Call) -> Resource {
+fn kind_of(call: &Call) -> AuditResource {
     match call.route_tag {
-        "project" | "projectMetadata" => Resource::Project,
-        "member" => Resource::Member,
-        "repository" => Resource::Repository,
-        "artifact" => Resource::Artifact,
-        "user" => Resource::User,
-        "usergroup" => Resource::UserGroup,
-        "robot" => Resource::Robot,
+        "project" | "projectMetadata" => AuditResource::Project,
+        "member" => AuditResource::Member,
+        "repository" => AuditResource::Repository,
+        "artifact" => AuditResource::Artifact,
+        "user" => AuditResource::User,
+        "usergroup" => AuditResource::UserGroup,
+        "robot" => AuditResource::Robot,
         // Many routes share this tag.
-        "mesh" => Resource::Configuration,
+        "mesh" => AuditResource::Configuration,
         tag => {
             let kind = GOVERNED_KINDS.iter().find(|kind| kind.routes.tag == tag);
-            kind.map_or(Resource::Configuration, |kind| GovernedKind::of(kind.record).into())
+            kind.map_or(AuditResource::Configuration, |kind| GovernedKind::of(kind.record).into())
         }
     }
 }

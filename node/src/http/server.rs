@@ -31,9 +31,9 @@ use super::intake::{Intake, Place};
 use super::tls::{self, TlsError};
 use super::traffic::{Look, Traffic};
 use super::{AppState, Origin, Surface, operator, respond};
-use crate::config::{Http, Limits, Mirror};
+use crate::config::{HttpConfig, LimitsConfig, MirrorConfig};
 use crate::https;
-use crate::workers::Scope;
+use crate::workers::TaskScope;
 
 /// Largest head of an HTTP/1.1 request, and largest block read of a body.
 const HTTP1_BUFFER: usize = 128 * 1024;
@@ -58,7 +58,7 @@ const RESERVED: usize = 64;
 const CHALLENGERS: (usize, usize) = (512, 128);
 
 /// Takes over connections that other sites make to the main listener: whoever asks for `portolan/…` by ALPN is a peer.
-pub type Peers = Arc<dyn Fn(StartHandshake<TcpStream>) + Send + Sync>;
+pub type PeerAcceptor = Arc<dyn Fn(StartHandshake<TcpStream>) + Send + Sync>;
 
 /// What the names of all lanes between sites begin with.
 const PEERS_ALPN: &[u8] = b"portolan/";
@@ -90,7 +90,7 @@ pub enum BindError {
 
 /// The addresses taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bound {
+pub struct BoundAddresses {
     /// The main listener.
     pub main: SocketAddr,
     /// Whether it speaks TLS.
@@ -119,10 +119,10 @@ enum Listener {
 /// Listeners that are bound and not served yet.
 pub struct Server {
     listeners: Vec<(Listener, Intake)>,
-    bound: Bound,
-    certificate: Option<Arc<dyn https::Source>>,
+    bound: BoundAddresses,
+    certificate: Option<Arc<dyn https::CertificateSource>>,
     times: Times,
-    peers: Option<Peers>,
+    peers: Option<PeerAcceptor>,
 }
 
 impl std::fmt::Debug for Server {
@@ -145,11 +145,11 @@ impl Server {
     /// # Errors
     /// [`BindError`].
     pub async fn bind(
-        http: &Http,
-        limits: &Limits,
+        http: &HttpConfig,
+        limits: &LimitsConfig,
         socket: Option<&Path>,
         clock: Arc<dyn Clock>,
-        certificates: Arc<dyn https::Source>,
+        certificates: Arc<dyn https::CertificateSource>,
     ) -> Result<Self, BindError> {
         let times = Times { head: limits.head_timeout.0, idle: limits.idle_timeout.0, drain: http.drain.0 };
         let intake = Intake::new(limits.connections as usize, limits.connections_per_address as usize);
@@ -162,7 +162,7 @@ impl Server {
         if tls.is_none() && !http.plain && !main.ip().is_loopback() {
             return Err(BindError::Exposed { address: main });
         }
-        let mut bound = Bound { main, tls: tls.is_some(), telemetry: None, mirror: None, socket: None };
+        let mut bound = BoundAddresses { main, tls: tls.is_some(), telemetry: None, mirror: None, socket: None };
         let mut listeners = vec![(Listener::Tcp { socket: socket_of_clients, tls, surface: Surface::Main }, intake)];
         if let Some(address) = &http.telemetry_listen {
             let (socket, local) = take(address).await?;
@@ -192,7 +192,7 @@ impl Server {
     ///
     /// # Errors
     /// [`BindError`].
-    pub async fn with_mirror(mut self, mirror: &Mirror, limits: &Limits) -> Result<Self, BindError> {
+    pub async fn with_mirror(mut self, mirror: &MirrorConfig, limits: &LimitsConfig) -> Result<Self, BindError> {
         if let Some(address) = &mirror.listen {
             let (socket, local) = take(address).await?;
             self.bound.mirror = Some(local);
@@ -205,19 +205,19 @@ impl Server {
 
     /// The addresses taken, with the ports the system chose.
     #[must_use]
-    pub const fn bound(&self) -> &Bound {
+    pub const fn bound(&self) -> &BoundAddresses {
         &self.bound
     }
 
     /// The source of the main listener's certificate; `None` without TLS.
     #[must_use]
-    pub fn certificate(&self) -> Option<Arc<dyn https::Source>> {
+    pub fn certificate(&self) -> Option<Arc<dyn https::CertificateSource>> {
         self.certificate.clone()
     }
 
     /// Hands connections of other sites over, once there is somebody to take them.
     #[must_use]
-    pub fn with_peers(self, peers: Peers) -> Self {
+    pub fn with_peers(self, peers: PeerAcceptor) -> Self {
         Self { peers: Some(peers), ..self }
     }
 
@@ -225,7 +225,7 @@ impl Server {
     ///
     /// # Errors
     /// [`BindError`]: another program came to listen where this one was about to.
-    pub fn serve(self, app: &Arc<AppState>, scope: &Scope) -> Result<(), BindError> {
+    pub fn serve(self, app: &Arc<AppState>, scope: &TaskScope) -> Result<(), BindError> {
         let telemetry_elsewhere = self.bound.telemetry.is_some();
         if let Some(certificate) = self.certificate {
             let _ = app.certificate.set(certificate);
@@ -287,11 +287,11 @@ fn operator_socket(path: &Path) -> Result<UnixListener, BindError> {
 #[derive(Clone)]
 struct Door {
     app: Arc<AppState>,
-    scope: Scope,
+    scope: TaskScope,
     intake: Intake,
     times: Times,
     telemetry_elsewhere: bool,
-    peers: Option<Peers>,
+    peers: Option<PeerAcceptor>,
 }
 
 impl Door {
@@ -545,7 +545,7 @@ fn builder(times: Times, h2: Option<bool>, streams: Streams) -> auto::Builder<St
 
 /// Runs the streams of HTTP/2 connections in the scope that owns them.
 #[derive(Clone, Debug)]
-struct Streams(Scope);
+struct Streams(TaskScope);
 
 impl<F> hyper::rt::Executor<F> for Streams
 where

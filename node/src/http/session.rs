@@ -17,7 +17,7 @@ use super::challenge::Challenge;
 use super::error::Error;
 use super::query::Query;
 use super::router::CurrentRequest;
-use crate::auth::{AuthError, Credentials};
+use crate::auth::{AuthError, ClientCredentials};
 
 /// Longest form, in bytes.
 const MAX_FORM: usize = 16 * 1024;
@@ -64,7 +64,7 @@ async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
 async fn log_out(mut current: CurrentRequest) -> Result<Response, Error> {
     let call = &mut current.call;
     same_origin(call)?;
-    if matches!(call.credentials(), Ok(Credentials::Session(_))) {
+    if matches!(call.credentials(), Ok(ClientCredentials::Session(_))) {
         call.identify(Challenge::administration).await?;
     }
     end_old(call);
@@ -80,7 +80,7 @@ fn refused() -> Error {
 
 /// Ends the session whose cookie came along.
 fn end_old(call: &Call) {
-    if let Ok(Credentials::Session(old)) = call.credentials() {
+    if let Ok(ClientCredentials::Session(old)) = call.credentials() {
         call.authenticator().end_session(&old);
     }
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use super::call::Call;
 use super::error::Error;
-use crate::auth::Kind;
-use crate::workers::places::{Bounds, Party, Places};
+use crate::auth::PrincipalKind;
+use crate::workers::places::{Party, WorkLimits, WorkSlots};
 
 /// Those who may wait, in all and of one party. Programs ask for some dozens of lists at once.
 const WAITING: (usize, usize) = (1024, 128);
@@ -23,9 +23,9 @@ const AGAIN: u32 = 2;
 
 /// The places of a machine with so many cores: one core is left to others where there are more than two, and half of the
 /// places to other parties.
-pub(super) fn places(cores: usize) -> Places {
+pub(super) fn places(cores: usize) -> WorkSlots {
     let places = cores.saturating_sub(1).max(2);
-    Places::new(Bounds { places, places_each: places / 2, waiting: WAITING.0, waiting_each: WAITING.1 })
+    WorkSlots::new(WorkLimits { places, places_each: places / 2, waiting: WAITING.0, waiting_each: WAITING.1 })
 }
 
 /// Answers such a question when it is its party's turn.
@@ -52,9 +52,9 @@ pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error
 /// An account has one share wherever it asks from. Anonymous callers share by address.
 pub(super) fn party(call: &Call) -> Party {
     match call.principal.kind() {
-        Kind::User(id) => Party::User(id),
-        Kind::Robot(id) => call.registry().party_of_robot(id),
-        Kind::Operator => Party::Operator,
-        Kind::Anonymous => call.party().map_or(Party::Operator, Party::Address),
+        PrincipalKind::User(id) => Party::User(id),
+        PrincipalKind::Robot(id) => call.registry().party_of_robot(id),
+        PrincipalKind::Operator => Party::Operator,
+        PrincipalKind::Anonymous => call.party().map_or(Party::Operator, Party::Address),
     }
 }

@@ -18,8 +18,8 @@ use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::config::Tls;
-use crate::https::{Problem, Source, Status, validity_of};
+use crate::config::TlsConfig;
+use crate::https::{CertificateSource, Problem, Status, validity_of};
 
 /// How often the files are looked at, at most.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ struct Loaded {
 /// The certificate in use.
 #[derive(Debug)]
 struct Files {
-    tls: Tls,
+    tls: TlsConfig,
     provider: Arc<CryptoProvider>,
     clock: Arc<dyn Clock>,
     loaded: Mutex<Loaded>,
@@ -74,7 +74,7 @@ struct Files {
 ///
 /// # Errors
 /// [`TlsError`].
-pub(super) fn files(tls: &Tls, clock: Arc<dyn Clock>) -> Result<Arc<dyn Source>, TlsError> {
+pub(super) fn files(tls: &TlsConfig, clock: Arc<dyn Clock>) -> Result<Arc<dyn CertificateSource>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let seen = versions(tls);
     let key = load(tls, &provider)?;
@@ -86,7 +86,7 @@ pub(super) fn files(tls: &Tls, clock: Arc<dyn Clock>) -> Result<Arc<dyn Source>,
 ///
 /// # Errors
 /// [`TlsError::Pair`].
-pub(super) fn config(certificates: Arc<dyn Source>) -> Result<Arc<ServerConfig>, TlsError> {
+pub(super) fn config(certificates: Arc<dyn CertificateSource>) -> Result<Arc<ServerConfig>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
@@ -102,7 +102,7 @@ impl ResolvesServerCert for Files {
     }
 }
 
-impl Source for Files {
+impl CertificateSource for Files {
     fn status(&self) -> Status {
         let validity = validity_of(&self.current());
         let failure = self.loaded.lock().unwrap_or_else(PoisonError::into_inner).failure.clone();
@@ -141,14 +141,14 @@ impl Files {
     }
 }
 
-fn versions(tls: &Tls) -> [Version; 2] {
+fn versions(tls: &TlsConfig) -> [Version; 2] {
     [&tls.cert, &tls.key].map(|path| {
         let found = fs::metadata(path);
         found.ok().map(|meta| (meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec()))
     })
 }
 
-fn load(tls: &Tls, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, TlsError> {
+fn load(tls: &TlsConfig, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, TlsError> {
     let read = |path: &Path| fs::read(path).map_err(|source| TlsError::Read { path: path.to_owned(), source });
     let chain: Vec<_> = CertificateDer::pem_slice_iter(&read(&tls.cert)?)
         .collect::<Result<_, _>>()

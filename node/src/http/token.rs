@@ -17,7 +17,7 @@ use super::challenge::Challenge;
 use super::error::Error;
 use super::query::Query;
 use super::router::CurrentRequest;
-use crate::auth::{Credentials, Issued, Principal, Scope};
+use crate::auth::{ClientCredentials, IssuedToken, Principal, TokenScope};
 use crate::policy::MAX_SCOPES;
 
 /// Longest form.
@@ -33,11 +33,11 @@ pub(super) async fn answer(mut current: CurrentRequest) -> Result<Response, Erro
 }
 
 async fn get(call: &mut Call) -> Result<Response, Error> {
-    if matches!(call.credentials(), Ok(Credentials::Bearer(_))) {
+    if matches!(call.credentials(), Ok(ClientCredentials::Bearer(_))) {
         return Err(Error::unauthorized(Challenge::administration(), "a token can't be used to get another: log in"));
     }
     call.identify(Challenge::administration).await?;
-    if matches!(call.credentials(), Ok(Credentials::Basic { .. })) {
+    if matches!(call.credentials(), Ok(ClientCredentials::Basic { .. })) {
         call.registry().note_login(&call.principal.actor(), &call.id);
     }
     let scopes = scopes(call.query()?.all("scope"));
@@ -64,14 +64,14 @@ async fn post(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
     issue(call, &principal, &scopes(form.all("scope")))
 }
 
-fn issue(call: &Call, principal: &Principal, asked: &[Scope]) -> Result<Response, Error> {
+fn issue(call: &Call, principal: &Principal, asked: &[TokenScope]) -> Result<Response, Error> {
     let granted = call.gate().grant(principal, asked);
     let issued = call.authenticator().issue(principal, granted);
     let issued = issued.map_err(|error| Error::authentication(error, Challenge::administration()))?;
     Ok(secret_json(StatusCode::OK, &token(&issued)?))
 }
 
-fn token(issued: &Issued) -> Result<serde_json::Value, Error> {
+fn token(issued: &IssuedToken) -> Result<serde_json::Value, Error> {
     let seconds = i64::try_from(issued.issued_at.as_secs()).map_err(Error::internal)?;
     let at = OffsetDateTime::from_unix_timestamp(seconds).map_err(Error::internal)?;
     let at = at.format(&Rfc3339).map_err(Error::internal)?;
@@ -94,7 +94,7 @@ fn secret_json(status: StatusCode, value: &serde_json::Value) -> Response {
 }
 
 /// Reads `scope` parameters, each of which may hold several, separated by spaces. What is no scope is left out.
-fn scopes<'a>(parameters: impl Iterator<Item = &'a str>) -> Vec<Scope> {
+fn scopes<'a>(parameters: impl Iterator<Item = &'a str>) -> Vec<TokenScope> {
     let words = parameters.flat_map(|text| text.split(' ')).filter(|word| !word.is_empty());
     words.take(MAX_SCOPES).filter_map(|word| word.parse().ok()).collect()
 }
@@ -102,7 +102,7 @@ fn scopes<'a>(parameters: impl Iterator<Item = &'a str>) -> Vec<Scope> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::Action;
+    use crate::auth::RepositoryAction;
     use proptest::prelude::*;
 
     #[test]
@@ -112,12 +112,15 @@ mod tests {
                 .into_iter(),
         );
         let want = vec![
-            Scope::Repository { name: "a/b".parse().unwrap(), actions: vec![Action::Pull, Action::Push] },
-            Scope::Repository {
-                name: "library/c".parse().unwrap(),
-                actions: vec![Action::Pull, Action::Push, Action::Delete],
+            TokenScope::Repository {
+                name: "a/b".parse().unwrap(),
+                actions: vec![RepositoryAction::Pull, RepositoryAction::Push],
             },
-            Scope::Catalog,
+            TokenScope::Repository {
+                name: "library/c".parse().unwrap(),
+                actions: vec![RepositoryAction::Pull, RepositoryAction::Push, RepositoryAction::Delete],
+            },
+            TokenScope::Catalog,
         ];
         assert_eq!(read, want);
     }
@@ -130,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_token_reads_as_docker_expects() {
-        let issued = Issued {
+        let issued = IssuedToken {
             token: "t".into(),
             expires_in: std::time::Duration::from_secs(300),
             issued_at: protocol::Timestamp(1_700_000_000_123),

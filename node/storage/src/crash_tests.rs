@@ -14,9 +14,9 @@ use simulations::SimDisk;
 use super::blobs::files::FileBlobs;
 use super::blobs::{BlobStore, OpenBlob};
 use super::uploads::testing::{begin, content};
-use super::uploads::{OpenUploads, UploadError, UploadId, UploadLimits, Uploads};
+use super::uploads::{OpenUploads, StagingError, UploadId, UploadLimits, Uploads};
 use super::{Health, Room, RoomLimits, identity};
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 use ground::world::RealEntropy;
 use ground::world::stepped::Stepped;
 
@@ -31,7 +31,7 @@ struct Node {
 impl Node {
     fn start(disk: &SimDisk) -> Self {
         let (fs, clock, scope, health) =
-            (disk.file_system(), Arc::new(Stepped::default()), Scope::new(), Health::new());
+            (disk.file_system(), Arc::new(Stepped::default()), TaskScope::new(), Health::new());
         let data = PathBuf::from("/data");
         fs.create_dir_all(&data).unwrap();
         fs.sync_dir(Path::new("/")).unwrap();
@@ -130,7 +130,7 @@ async fn no_power_cut_loses_or_bends_a_committed_blob() {
                     node.blobs.commit(staged, true).await.unwrap();
                     resumed += 1;
                 }
-                Err(UploadError::Unknown) => {}
+                Err(StagingError::Unknown) => {}
                 Err(error) => panic!("after {}: {error}", state.after),
             }
         }
@@ -179,7 +179,7 @@ fn killed_first_starts(start: impl Fn(&SimDisk) -> bool, keeps: impl Fn(&SimDisk
 fn a_killed_first_start_leaves_no_fan_out_directory_that_a_power_cut_takes() {
     let start = |disk: &SimDisk| {
         let clock = Arc::new(Stepped::default());
-        FileBlobs::open(disk.file_system(), Path::new("/data"), clock, Scope::new(), Health::new()).is_ok()
+        FileBlobs::open(disk.file_system(), Path::new("/data"), clock, TaskScope::new(), Health::new()).is_ok()
     };
     killed_first_starts(start, |_, cut| {
         // Commits sync these directories, and nothing above them.

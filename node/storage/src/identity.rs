@@ -23,11 +23,11 @@ use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::record::{Held, Incarnation, Malformed, Parcel};
+use protocol::record::{Incarnation, MalformedRecord, StoredRecord, UnverifiedRecord};
 use protocol::seam::{Access, Entropy, FileSystem};
-use protocol::trust::{Grant, MAX_LEVEL, Trust};
+use protocol::trust::{Grant, MAX_LEVEL, MeshTrust};
 
-use super::meta::{Author, Membership};
+use super::meta::{Author, MeshMembership};
 
 /// The folder in the data directory.
 const FOLDER: &str = "identity";
@@ -84,7 +84,7 @@ pub enum IdentityError {
     InAMesh(String),
     /// The mesh could not be begun.
     #[error("the first grant of this node can't be signed: {0}")]
-    Grant(#[from] Malformed),
+    Grant(#[from] MalformedRecord),
 }
 
 /// Opens who a data directory is, or makes it when nothing was signed yet: `signed` tells whether there is metadata.
@@ -130,7 +130,7 @@ pub fn open_by(
         }
     };
     let shown = || folder.path(MESH).display().to_string();
-    let trust = Trust::evaluate(membership.root, &membership.chain);
+    let trust = MeshTrust::evaluate(membership.root, &membership.chain);
     if !trust.grants_of(&node.key()).any(|grant| grant == membership.grant) {
         return Err(IdentityError::Damaged(shown()));
     }
@@ -141,7 +141,7 @@ pub fn open_by(
 
 /// Who this node is, as far as that changes while it runs. Cheap to clone; owns nothing but the way to the files.
 #[derive(Clone, Debug)]
-pub struct Papers {
+pub struct IdentityFiles {
     /// The disk.
     pub fs: Arc<dyn FileSystem>,
     /// The data directory.
@@ -150,7 +150,7 @@ pub struct Papers {
     pub entropy: Arc<dyn Entropy>,
 }
 
-impl Papers {
+impl IdentityFiles {
     fn folder(&self) -> Folder<'_> {
         Folder { fs: &*self.fs, data: &self.data, entropy: &*self.entropy }
     }
@@ -215,7 +215,7 @@ impl Papers {
     ///
     /// # Errors
     /// [`IdentityError::Disk`]; then the old ones are there.
-    pub fn replace(&self, membership: &Membership) -> Result<(), IdentityError> {
+    pub fn replace(&self, membership: &MeshMembership) -> Result<(), IdentityError> {
         self.put(MESH, &mesh_text(membership))
     }
 
@@ -259,7 +259,7 @@ pub fn join(
     fs: &dyn FileSystem,
     data: &Path,
     entropy: &Arc<dyn Entropy>,
-    membership: &Membership,
+    membership: &MeshMembership,
     seeds: &str,
 ) -> Result<(), IdentityError> {
     let folder = Folder { fs, data, entropy: &**entropy };
@@ -306,7 +306,7 @@ pub fn decide(
     fs: &dyn FileSystem,
     data: &Path,
     entropy: &Arc<dyn Entropy>,
-    membership: &Membership,
+    membership: &MeshMembership,
     seeds: &str,
     another_key: bool,
 ) -> Result<(), IdentityError> {
@@ -328,7 +328,7 @@ pub fn decided(
     fs: &dyn FileSystem,
     data: &Path,
     entropy: &Arc<dyn Entropy>,
-) -> Result<Option<Membership>, IdentityError> {
+) -> Result<Option<MeshMembership>, IdentityError> {
     Folder { fs, data, entropy: &**entropy }.read(&format!("{MESH}{NEXT}"), parse_mesh)
 }
 
@@ -427,7 +427,7 @@ impl Folder<'_> {
         parse_key(NODE.heading, &bytes).map(Some).ok_or_else(|| IdentityError::Damaged(shown()))
     }
 
-    fn mesh(&self) -> Result<Option<Membership>, IdentityError> {
+    fn mesh(&self) -> Result<Option<MeshMembership>, IdentityError> {
         self.read(MESH, parse_mesh)
     }
 
@@ -440,13 +440,13 @@ impl Folder<'_> {
     }
 
     /// This node lets itself in as the first.
-    fn begin_mesh(&self, root: &NodeSecret, node: NodeKey, now: Timestamp) -> Result<Membership, IdentityError> {
+    fn begin_mesh(&self, root: &NodeSecret, node: NodeKey, now: Timestamp) -> Result<MeshMembership, IdentityError> {
         let grant = Grant::of_first_site(node, format!("site-{:.8}", node.to_string()), now);
         let mut life = [0; 8];
         self.entropy.fill(&mut life);
         let held = grant.by_root(root, Incarnation(u64::from_le_bytes(life)), now, Vec::new())?;
         let (root, grant) = (root.key(), held.record.id());
-        let membership = Membership { root, grant, chain: vec![held] };
+        let membership = MeshMembership { root, grant, chain: vec![held] };
         self.at(MESH, self.make(MESH, &mesh_text(&membership)))?;
         Ok(membership)
     }
@@ -510,7 +510,7 @@ fn parse_key(heading: &str, bytes: &[u8]) -> Option<NodeSecret> {
 }
 
 /// The root, then each grant with its value; signatures and hashes show damage.
-fn mesh_text(membership: &Membership) -> String {
+fn mesh_text(membership: &MeshMembership) -> String {
     let mut text = format!("{MESH_HEADING}\nroot {}\n", membership.root);
     for held in &membership.chain {
         let value = held.value.as_deref().unwrap_or_default();
@@ -519,7 +519,7 @@ fn mesh_text(membership: &Membership) -> String {
     text
 }
 
-fn parse_mesh(bytes: &[u8]) -> Option<Membership> {
+fn parse_mesh(bytes: &[u8]) -> Option<MeshMembership> {
     let mut lines = std::str::from_utf8(bytes).ok()?.lines();
     if lines.next()? != MESH_HEADING {
         return None;
@@ -527,12 +527,12 @@ fn parse_mesh(bytes: &[u8]) -> Option<Membership> {
     let root: NodeKey = lines.next()?.strip_prefix("root ")?.parse().ok()?;
     let grant = |line: &str| {
         let (record, value) = line.strip_prefix("grant ")?.split_once(' ')?;
-        let record = Parcel::parse(bytes_of(record)?).ok()?.open().ok()?;
+        let record = UnverifiedRecord::parse(bytes_of(record)?).ok()?.open().ok()?;
         let value = bytes_of(value)?;
         record.check_value(Some(&value)).ok()?;
-        Some(Held { record, value: Some(Arc::from(value)) })
+        Some(StoredRecord { record, value: Some(Arc::from(value)) })
     };
-    Membership::by(root, lines.map(grant).collect::<Option<_>>()?)
+    MeshMembership::by(root, lines.map(grant).collect::<Option<_>>()?)
 }
 
 fn digits(bytes: &[u8]) -> String {
@@ -649,7 +649,7 @@ mod tests {
             let secret = newcomer(None, &disk, dir.root(), &entropy).unwrap();
             let grant = Grant::of_first_site(secret.key(), "shop".into(), Timestamp(1000));
             let chain = vec![grant.by_root(&root, Incarnation(1), Timestamp(1000), Vec::new()).unwrap()];
-            let membership = Membership::by(root.key(), chain).unwrap();
+            let membership = MeshMembership::by(root.key(), chain).unwrap();
             let join = || join(&disk, dir.root(), &entropy, &membership, "seeds");
             disk.fail(Call::SyncDir, "", cut / 2, io::ErrorKind::Other);
             disk.fail(Call::Rename, "", cut % 2, io::ErrorKind::Other);
@@ -668,11 +668,11 @@ mod tests {
         let dir = Scratch::new();
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
         let author = open(&RealDisk, dir.root(), &entropy, Timestamp(1000), false).unwrap();
-        let papers = Papers { fs: Arc::new(RealDisk), data: dir.root().into(), entropy: Arc::clone(&entropy) };
+        let papers = IdentityFiles { fs: Arc::new(RealDisk), data: dir.root().into(), entropy: Arc::clone(&entropy) };
         let root = papers.root().unwrap().unwrap();
         let next = Grant::of_first_site(author.key(), "one".into(), Timestamp(5000));
         let held = next.by_root(&root, Incarnation(3), Timestamp(5000), Vec::new()).unwrap();
-        papers.replace(&Membership::by(root.key(), vec![held.clone()]).unwrap()).unwrap();
+        papers.replace(&MeshMembership::by(root.key(), vec![held.clone()]).unwrap()).unwrap();
         papers.remove_root().unwrap();
         assert!(papers.root().unwrap().is_none());
         let again = open(&RealDisk, dir.root(), &entropy, Timestamp(9000), true).unwrap();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use protocol::{ContentRoot, Digest, Hasher};
 
 use super::blobs::OpenBlob;
-use ground::workers::{Lost, Scope};
+use ground::workers::{LostTask, TaskScope};
 
 /// Bytes read in one go: a few milliseconds of a slow disk.
 const PIECE: usize = 1 << 20;
@@ -52,7 +52,7 @@ impl Reading {
     }
 
     /// Reads to the end, off the async threads; `None` when the bytes are others, or the disk does not give them.
-    pub(super) async fn verified(mut self, scope: &Scope) -> Result<Option<Found>, Lost> {
+    pub(super) async fn verified(mut self, scope: &TaskScope) -> Result<Option<Found>, LostTask> {
         let expected = self.expected;
         let work = move || {
             while self.step()? > 0 {}
@@ -65,7 +65,7 @@ impl Reading {
 
 /// What became of reading a small blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Small {
+pub enum SmallBlobRead {
     /// It is what its name says.
     Whole(Bytes),
     /// It has more bytes than were asked for; none were read.
@@ -76,9 +76,14 @@ pub enum Small {
     Absent,
 }
 
-impl Small {
+impl SmallBlobRead {
     /// All of `blob`, off the async threads, when it has at most `most` bytes.
-    pub(super) async fn read(blob: OpenBlob, expected: &Digest, most: u64, scope: &Scope) -> Result<Self, Lost> {
+    pub(super) async fn read(
+        blob: OpenBlob,
+        expected: &Digest,
+        most: u64,
+        scope: &TaskScope,
+    ) -> Result<Self, LostTask> {
         if blob.size > most {
             return Ok(Self::TooLarge);
         }
@@ -115,11 +120,11 @@ mod tests {
         let store = yard.store(Arc::new(MemoryMeta::default()), Arc::clone(&blobs) as Arc<_>);
         let digest = Digest::sha256(b"abc");
         for (bytes, expected) in [
-            (None, Small::Absent),
-            (Some(&b"abc"[..]), Small::Whole(Bytes::from_static(b"abc"))),
-            (Some(b"abd"), Small::Damaged),
-            (Some(b"ab"), Small::Damaged),
-            (Some(b"abcd"), Small::TooLarge),
+            (None, SmallBlobRead::Absent),
+            (Some(&b"abc"[..]), SmallBlobRead::Whole(Bytes::from_static(b"abc"))),
+            (Some(b"abd"), SmallBlobRead::Damaged),
+            (Some(b"ab"), SmallBlobRead::Damaged),
+            (Some(b"abcd"), SmallBlobRead::TooLarge),
         ] {
             if let Some(bytes) = bytes {
                 blobs.plant(digest, Bytes::from_static(bytes));

@@ -18,10 +18,10 @@ use serde::{Deserialize, Serialize};
 
 use super::blobs::{BlobStoreError, Listed};
 use super::meta::check;
-use super::meta::{Act, BlobRow, LinkBlob, Project, PublishManifest, Published};
+use super::meta::{Act, BlobRow, LinkBlob, PublishManifest, PublishOutcome, StoredProject};
 use super::reading::{Found, Reading};
-use super::store::{Damage, Small, Store, StoreError};
-use ground::workers::Scope;
+use super::store::{Damage, SmallBlobRead, Store, StoreError};
+use ground::workers::TaskScope;
 
 /// Where recovered manifests go.
 pub const REPOSITORY: &str = "lost-found/recovered";
@@ -82,7 +82,7 @@ impl std::fmt::Display for RebuildReport {
 #[derive(Debug)]
 pub struct Rebuild {
     store: Arc<Store>,
-    scope: Scope,
+    scope: TaskScope,
     repository: RepositoryName,
     report: RebuildReport,
 }
@@ -92,7 +92,7 @@ impl Rebuild {
     ///
     /// # Errors
     /// Never: [`REPOSITORY`] is a repository name.
-    pub fn new(store: Arc<Store>, scope: Scope) -> Result<Self, protocol::name::NameError> {
+    pub fn new(store: Arc<Store>, scope: TaskScope) -> Result<Self, protocol::name::NameError> {
         Ok(Self { store, scope, repository: REPOSITORY.parse()?, report: RebuildReport::default() })
     }
 
@@ -102,7 +102,7 @@ impl Rebuild {
     /// [`StoreError`]; what was found so far stays found.
     pub async fn run(mut self) -> Result<RebuildReport, StoreError> {
         let project =
-            Project { name: self.repository.project(), public: false, sparse: true, created: self.store.now() };
+            StoredProject { name: self.repository.project(), public: false, sparse: true, created: self.store.now() };
         self.store.meta().create_project(project, self.act()).await?;
         self.check_rows().await?;
         let (images, indexes) = self.find().await?;
@@ -196,12 +196,12 @@ impl Rebuild {
     /// The bytes of what may be a manifest; `None` for anything too large, gone or damaged.
     async fn bytes(&mut self, digest: &Digest) -> Result<Option<Bytes>, StoreError> {
         Ok(match self.store.read_small(digest, manifest::MAX_BYTES as u64, &self.scope).await? {
-            Small::Whole(bytes) => Some(bytes),
-            Small::Damaged => {
+            SmallBlobRead::Whole(bytes) => Some(bytes),
+            SmallBlobRead::Damaged => {
                 self.report.damaged += 1;
                 None
             }
-            Small::TooLarge | Small::Absent => None,
+            SmallBlobRead::TooLarge | SmallBlobRead::Absent => None,
         })
     }
 
@@ -216,14 +216,14 @@ impl Rebuild {
             }
         }
         match self.store.publish(self.intent(*digest, &manifest, bytes)).await? {
-            Published::Done { .. } => self.report.manifests += 1,
-            Published::Missing { .. }
-            | Published::WrongSize { .. }
-            | Published::NoProject
-            | Published::NotHome(_)
-            | Published::TooManyChildren
-            | Published::TagExists(_)
-            | Published::OverQuota { .. } => {
+            PublishOutcome::Done { .. } => self.report.manifests += 1,
+            PublishOutcome::Missing { .. }
+            | PublishOutcome::WrongSize { .. }
+            | PublishOutcome::NoProject
+            | PublishOutcome::NotHome(_)
+            | PublishOutcome::TooManyChildren
+            | PublishOutcome::TagExists(_)
+            | PublishOutcome::OverQuota { .. } => {
                 self.report.incomplete += 1;
             }
         }
@@ -304,7 +304,7 @@ mod tests {
         _yard: Yard,
         blobs: Arc<MemoryBlobs>,
         store: Arc<Store>,
-        scope: Scope,
+        scope: TaskScope,
     }
 
     impl Site {

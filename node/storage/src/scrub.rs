@@ -16,7 +16,7 @@ use super::blobs::BlobStoreError;
 use super::meta::{Act, BlobRow};
 use super::reading::Reading;
 use super::store::{Damage, Store, StoreError};
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 pub use wire::node::ScrubReport;
 
@@ -34,7 +34,7 @@ const UNREADABLE: u32 = 3;
 pub struct Scrub {
     store: Arc<Store>,
     clock: Arc<dyn Clock>,
-    scope: Scope,
+    scope: TaskScope,
     rate: u64,
     report: ScrubReport,
     unreadable: u32,
@@ -80,7 +80,7 @@ enum Outcome {
 impl Scrub {
     /// A scrub that reads at most `rate` bytes in a second and ends early when `scope` stops.
     #[must_use]
-    pub fn new(store: Arc<Store>, clock: Arc<dyn Clock>, scope: Scope, rate: u64) -> Self {
+    pub fn new(store: Arc<Store>, clock: Arc<dyn Clock>, scope: TaskScope, rate: u64) -> Self {
         let progress = tokio::sync::watch::Sender::new(0);
         Self { store, clock, scope, rate: rate.max(1), report: ScrubReport::default(), unreadable: 0, progress }
     }
@@ -241,7 +241,7 @@ impl Scrub {
     }
 }
 
-fn lost(lost: ground::workers::Lost) -> StoreError {
+fn lost(lost: ground::workers::LostTask) -> StoreError {
     BlobStoreError::from(lost).into()
 }
 
@@ -255,7 +255,7 @@ mod tests {
     use crate::blobs::files::FileBlobs;
     use crate::blobs::memory::MemoryBlobs;
     use crate::meta::memory::MemoryMeta;
-    use crate::meta::{MetaStore, Project};
+    use crate::meta::{MetaStore, StoredProject};
     use crate::uploads::testing::{Yard, content};
 
     struct Site {
@@ -268,7 +268,8 @@ mod tests {
         async fn over(yard: Yard, blobs: Arc<dyn BlobStore>) -> Self {
             let meta = MemoryMeta::default();
             let store = yard.store(Arc::new(meta.clone()), blobs);
-            let project = Project { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
+            let project =
+                StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
             assert!(store.meta().create_project(project, act()).await.unwrap());
             Self { yard, meta, store }
         }

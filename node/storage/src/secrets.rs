@@ -41,7 +41,8 @@ impl SecretSlot {
     }
 }
 
-/// A change of one slot, in the form of [`crate::meta::Amend::local`], so that it can be committed together with a record.
+/// A change of one slot, in the form of [`crate::meta::Amendment::local`], so that it can be committed together with a
+/// record.
 pub type SecretWrite = (String, Option<Vec<u8>>);
 
 /// Why a secret was not stored.

@@ -11,7 +11,7 @@ use protocol::seam::FileSystem;
 
 use super::meta::MetaError;
 use super::meta::redb::{RedbMeta, prune, snapshots};
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 /// Takes and keeps snapshots of one engine. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct Snapshots {
     /// How many.
     pub kept: usize,
     /// Where the blocking work runs.
-    pub scope: Scope,
+    pub scope: TaskScope,
 }
 
 impl Snapshots {
@@ -66,7 +66,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_clock_that_went_back_costs_no_new_snapshot() {
-        let (dir, scope) = (Scratch::new(), Scope::new());
+        let (dir, scope) = (Scratch::new(), TaskScope::new());
         let fs: Arc<dyn FileSystem> = Arc::new(Faulty::default());
         let path = dir.path("meta.redb");
         let options = OpenRedb {

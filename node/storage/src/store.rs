@@ -12,17 +12,17 @@ use protocol::seam::Clock;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 use self::told::Told;
-use super::blobs::{BlobStore, BlobStoreError, OpenBlob, Staged, Trash};
+use super::blobs::{BlobStore, BlobStoreError, OpenBlob, StagedBlob, Trash};
 use super::health::Health;
 use super::locks::DigestLocks;
-use super::meta::{Act, BlobRow, LinkBlob, MetaError, MetaStore, PublishManifest, Published};
+use super::meta::{Act, BlobRow, LinkBlob, MetaError, MetaStore, PublishManifest, PublishOutcome};
 use super::room::Room;
-use super::uploads::{UploadError, Uploads};
-use ground::workers::Scope;
+use super::uploads::{StagingError, Uploads};
+use ground::workers::TaskScope;
 
 pub use wire::node::{GcReport, ReclaimableSpace as Coming, TrashContents as InTrash};
 
-pub use super::reading::Small;
+pub use super::reading::SmallBlobRead;
 
 /// Candidates looked at to say what waits: some milliseconds.
 const LOOKED_AT: usize = 4096;
@@ -42,7 +42,7 @@ pub enum StoreError {
     Blobs(#[from] BlobStoreError),
     /// The staging area.
     #[error(transparent)]
-    Uploads(#[from] UploadError),
+    Uploads(#[from] StagingError),
 }
 
 /// How long things wait for GC.
@@ -82,7 +82,7 @@ pub(crate) enum Damage {
 
 /// How a run of garbage collection goes about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Haste {
+pub enum GcMode {
     /// It only reports.
     Dry,
     /// What was deleted has its time, unless the disk is nearly full.
@@ -100,12 +100,12 @@ pub struct Store {
     clock: Arc<dyn Clock>,
     told: Told,
     /// See [`Store::spare`].
-    spared: Mutex<Spared>,
+    spared: Mutex<SparedBlobs>,
 }
 
 /// Which bytes stay though no row points at them: rows are still to come that do.
 #[derive(Clone, Debug)]
-pub enum Spared {
+pub enum SparedBlobs {
     /// None.
     Nothing,
     /// All there are.
@@ -129,21 +129,21 @@ impl Store {
     #[must_use]
     pub fn new(engines: Engines, leases: Leases, clock: Arc<dyn Clock>) -> Self {
         let told = Told::new(clock.now());
-        Self { engines, locks: DigestLocks::default(), leases, clock, told, spared: Mutex::new(Spared::Nothing) }
+        Self { engines, locks: DigestLocks::default(), leases, clock, told, spared: Mutex::new(SparedBlobs::Nothing) }
     }
 
     /// Has these bytes stay until something else is said. What nobody needs any more is left to the next scrub after that.
-    pub fn spare(&self, spared: Spared) {
+    pub fn spare(&self, spared: SparedBlobs) {
         *self.spared.lock().unwrap_or_else(PoisonError::into_inner) = spared;
     }
 
     async fn is_spared(&self, digest: &Digest) -> bool {
         let spared = self.spared.lock().unwrap_or_else(PoisonError::into_inner).clone();
         match spared {
-            Spared::Nothing => false,
-            Spared::All => true,
+            SparedBlobs::Nothing => false,
+            SparedBlobs::All => true,
             // Where it can't be told, it stays.
-            Spared::RowsOf(meta) => meta.held(digest).await.map_or(true, |row| row.is_some()),
+            SparedBlobs::RowsOf(meta) => meta.held(digest).await.map_or(true, |row| row.is_some()),
         }
     }
 
@@ -215,10 +215,10 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError::Blobs`] when it can't be opened, or the work was lost. Bytes the disk refuses are
-    /// [`Small::Damaged`].
-    pub async fn read_small(&self, digest: &Digest, most: u64, scope: &Scope) -> Result<Small, StoreError> {
-        let Some(blob) = self.open(digest)? else { return Ok(Small::Absent) };
-        Ok(Small::read(blob, digest, most, scope).await.map_err(BlobStoreError::from)?)
+    /// [`SmallBlobRead::Damaged`].
+    pub async fn read_small(&self, digest: &Digest, most: u64, scope: &TaskScope) -> Result<SmallBlobRead, StoreError> {
+        let Some(blob) = self.open(digest)? else { return Ok(SmallBlobRead::Absent) };
+        Ok(SmallBlobRead::read(blob, digest, most, scope).await.map_err(BlobStoreError::from)?)
     }
 
     /// A blob as a pusher sees it, who will rely on it; see [`MetaStore::hold_blob`].
@@ -281,7 +281,7 @@ impl Store {
     /// [`StoreError`]; then nothing is promised, and nothing a row points at is missing.
     pub async fn commit_blob(
         &self,
-        staged: Staged,
+        staged: StagedBlob,
         (repository, project): (&RepositoryName, Option<ScopeId>),
         act: Act,
     ) -> Result<bool, StoreError> {
@@ -295,7 +295,7 @@ impl Store {
     /// As [`Store::commit_blob`].
     pub async fn commit_fetched(
         &self,
-        staged: Staged,
+        staged: StagedBlob,
         (repository, project): (&RepositoryName, Option<ScopeId>),
         act: Act,
     ) -> Result<bool, StoreError> {
@@ -311,7 +311,7 @@ impl Store {
 
     async fn commit(
         &self,
-        staged: Staged,
+        staged: StagedBlob,
         (repository, project): (&RepositoryName, Option<ScopeId>),
         lease: Timestamp,
         act: Act,
@@ -358,7 +358,7 @@ impl Store {
 
     /// Gives staged bytes their name. A row vouches for bytes that are there already; without one, or when a scrub
     /// found them damaged, the bytes just verified take their place. The caller holds the digest's lock.
-    async fn place(&self, staged: Staged) -> Result<(), StoreError> {
+    async fn place(&self, staged: StagedBlob) -> Result<(), StoreError> {
         let vouched = self.meta().held(staged.digest()).await?.is_some_and(|row| row.quarantined.is_none());
         Ok(self.engines.blobs.commit(staged, !vouched).await?)
     }
@@ -367,17 +367,17 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError`]; then nothing is promised.
-    pub async fn publish(&self, publish: PublishManifest) -> Result<Published, StoreError> {
+    pub async fn publish(&self, publish: PublishManifest) -> Result<PublishOutcome, StoreError> {
         let staged = self.engines.uploads.stage(publish.bytes.clone(), &publish.digest).await?;
         let digest = publish.digest;
         let _lock = self.locks.lock(&digest).await;
         self.place(staged).await?;
         let (repository, blobs) = (publish.repository.clone(), publish.blobs.clone());
         let published = self.meta().publish_manifest(publish).await;
-        if matches!(published, Ok(Published::Done { .. })) {
+        if matches!(published, Ok(PublishOutcome::Done { .. })) {
             blobs.iter().for_each(|blob| self.told.forget(&repository, &blob.digest));
         }
-        if nothing_written(&published, |published| matches!(published, Published::Done { .. })) {
+        if nothing_written(&published, |published| matches!(published, PublishOutcome::Done { .. })) {
             self.leave_none(&digest).await;
         }
         Ok(published?)

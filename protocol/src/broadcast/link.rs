@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::message::Short;
-use super::{BATCH, MAX_IDS, MAX_QUEUE, Plan};
+use super::message::ShortRecordId;
+use super::{BATCH, BroadcastPlan, MAX_IDS, MAX_QUEUE};
 use crate::record::RecordId;
 
 /// A budget of bytes that fills with time, up to four seconds' worth. What is taken beyond it is owed.
@@ -59,8 +59,8 @@ pub(super) struct Link {
     urgent: VecDeque<Queued>,
     ordinary: VecDeque<Queued>,
     /// To be announced: by itself, and what nobody pushes.
-    news: VecDeque<Short>,
-    offers: VecDeque<Short>,
+    news: VecDeque<ShortRecordId>,
+    offers: VecDeque<ShortRecordId>,
     /// When the announcements go.
     pub(super) news_due: Option<Duration>,
     give: Budget,
@@ -79,7 +79,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(plan: &Plan, gather: Duration, now: Duration) -> Self {
+    pub(super) fn new(plan: &BroadcastPlan, gather: Duration, now: Duration) -> Self {
         Self {
             urgent: VecDeque::new(),
             ordinary: VecDeque::new(),
@@ -109,7 +109,7 @@ impl Link {
         queue.push_back(record);
     }
 
-    pub(super) fn announce(&mut self, short: Short, pushed: bool, now: Duration) {
+    pub(super) fn announce(&mut self, short: ShortRecordId, pushed: bool, now: Duration) {
         let queue = if pushed { &mut self.news } else { &mut self.offers };
         if queue.len() >= MAX_QUEUE {
             queue.pop_front();
@@ -125,9 +125,9 @@ impl Link {
     }
 
     /// Forgets what waits for the neighbour and may not be said to it any more.
-    pub(super) fn keep(&mut self, mut may: impl FnMut(&Short) -> bool) {
-        self.urgent.retain(|queued| may(&Short::of(&queued.id)));
-        self.ordinary.retain(|queued| may(&Short::of(&queued.id)));
+    pub(super) fn keep(&mut self, mut may: impl FnMut(&ShortRecordId) -> bool) {
+        self.urgent.retain(|queued| may(&ShortRecordId::of(&queued.id)));
+        self.ordinary.retain(|queued| may(&ShortRecordId::of(&queued.id)));
         self.news.retain(&mut may);
         self.offers.retain(&mut may);
     }
@@ -155,13 +155,13 @@ impl Link {
     }
 
     /// The next announcements of those that are due.
-    pub(super) fn next_news(&mut self, now: Duration) -> Option<(bool, Vec<Short>)> {
+    pub(super) fn next_news(&mut self, now: Duration) -> Option<(bool, Vec<ShortRecordId>)> {
         if self.news_due.is_none_or(|due| due > now) || self.held_until > now {
             return None;
         }
         let pushed = self.offers.is_empty();
         let queue = if pushed { &mut self.news } else { &mut self.offers };
-        let records: Vec<Short> = queue.drain(..queue.len().min(MAX_IDS)).collect();
+        let records: Vec<ShortRecordId> = queue.drain(..queue.len().min(MAX_IDS)).collect();
         if self.news.is_empty() && self.offers.is_empty() {
             self.news_due = None;
         }

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::link::{Link, Queued};
-use super::message::{Message, Sheet, Short};
+use super::message::{BroadcastMessage, EncodedRecord, ShortRecordId};
 use super::tree::Tree;
 use super::wanted::Wanted;
 use super::{
-    Came, Effect, Fault, Held, INLINE, MAX_ARRIVING, MAX_IDS, MAX_TREES, MAX_UNANSWERED, Notice, Plan, SILENCE,
+    BroadcastEffect, BroadcastPlan, Fault, INLINE, MAX_ARRIVING, MAX_IDS, MAX_TREES, MAX_UNANSWERED, Notice,
+    NoticeLookup, RecordArrival, SILENCE,
 };
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
-use crate::record::{Parcel, RecordId, ScopeId};
+use crate::record::{RecordId, ScopeId, UnverifiedRecord};
 use crate::roster::Roster;
 
 /// How long the owner may take to answer for what was handed to it, before another copy is taken.
@@ -24,22 +25,22 @@ const LEAST: usize = 512;
 /// See the module.
 #[derive(Clone, Debug)]
 pub struct Broadcast {
-    plan: Plan,
-    draw: Draw,
+    plan: BroadcastPlan,
+    draw: SeededRandom,
     links: BTreeMap<NodeKey, Link>,
     trees: BTreeMap<u64, Tree>,
     wanted: Wanted,
     /// Handed to the owner, and when.
-    arriving: BTreeMap<Short, Duration>,
+    arriving: BTreeMap<ShortRecordId, Duration>,
 }
 
 impl Broadcast {
     /// A site without neighbours. The seed must be random and used for nothing else.
     #[must_use]
-    pub const fn new(plan: Plan, seed: [u8; 32]) -> Self {
+    pub const fn new(plan: BroadcastPlan, seed: [u8; 32]) -> Self {
         Self {
             plan,
-            draw: Draw::new(seed),
+            draw: SeededRandom::new(seed),
             links: BTreeMap::new(),
             trees: BTreeMap::new(),
             wanted: Wanted::new(),
@@ -50,7 +51,7 @@ impl Broadcast {
     /// A neighbour is there: its links are eager both ways until they prove needless.
     pub fn up(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) {
         let metered = roster.place(&peer).is_some_and(|place| place.is_metered);
-        let gather = if metered { self.plan.gather.max(Plan::metered().gather) } else { self.plan.gather };
+        let gather = if metered { self.plan.gather.max(BroadcastPlan::metered().gather) } else { self.plan.gather };
         self.links.insert(peer, Link::new(&self.plan, gather, now));
         for tree in self.trees.values_mut() {
             tree.down(&peer);
@@ -65,10 +66,16 @@ impl Broadcast {
     }
 
     /// These records are kept: they are handed on.
-    pub fn took(&mut self, notices: &[Notice], came: Came, now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn took(
+        &mut self,
+        notices: &[Notice],
+        came: RecordArrival,
+        now: Duration,
+        roster: &dyn Roster,
+    ) -> Vec<BroadcastEffect> {
         for notice in notices {
-            if matches!(came, Came::Bulk(_)) && !notice.urgent {
-                self.forget(&Short::of(&notice.id));
+            if matches!(came, RecordArrival::Bulk(_)) && !notice.urgent {
+                self.forget(&ShortRecordId::of(&notice.id));
             } else {
                 self.hand_on(notice, came, now, roster);
             }
@@ -80,25 +87,25 @@ impl Broadcast {
 
     /// Delivered and not kept: malformed, or left for later. Another copy is welcome.
     pub fn refused(&mut self, id: &RecordId) {
-        self.arriving.remove(&Short::of(id));
+        self.arriving.remove(&ShortRecordId::of(id));
     }
 
-    fn forget(&mut self, short: &Short) {
+    fn forget(&mut self, short: &ShortRecordId) {
         self.arriving.remove(short);
         self.wanted.came(short);
     }
 
-    fn hand_on(&mut self, notice: &Notice, came: Came, now: Duration, roster: &dyn Roster) {
-        let short = Short::of(&notice.id);
+    fn hand_on(&mut self, notice: &Notice, came: RecordArrival, now: Duration, roster: &dyn Roster) {
+        let short = ShortRecordId::of(&notice.id);
         self.arriving.remove(&short);
         let (holders, _) = self.wanted.came(&short);
         let audience = self.audience(roster, &notice.scope);
         let tree = self.trees.entry(audience).or_default();
         let from = match came {
-            Came::Here => None,
-            Came::Pushed(peer) | Came::Reconciled(peer) | Came::Bulk(peer) => Some(peer),
+            RecordArrival::Here => None,
+            RecordArrival::Pushed(peer) | RecordArrival::Reconciled(peer) | RecordArrival::Bulk(peer) => Some(peer),
         };
-        let is_pushed = !matches!(came, Came::Reconciled(_) | Came::Bulk(_));
+        let is_pushed = !matches!(came, RecordArrival::Reconciled(_) | RecordArrival::Bulk(_));
         if !notice.urgent && is_pushed {
             tree.came(short, from.as_ref());
         }
@@ -107,7 +114,7 @@ impl Broadcast {
                 continue;
             }
             // Who writes pushes to all: nobody else has it, and how many want to be fed by this site says nothing of that.
-            let gives = tree.gives(peer) || came == Came::Here;
+            let gives = tree.gives(peer) || came == RecordArrival::Here;
             let queued = Queued { id: notice.id, bytes: notice.bytes };
             if notice.urgent {
                 link.push(queued, true);
@@ -132,28 +139,30 @@ impl Broadcast {
         &mut self,
         peer: NodeKey,
         bytes: &[u8],
-        held: &dyn Held,
+        held: &dyn NoticeLookup,
         now: Duration,
         roster: &dyn Roster,
-    ) -> Vec<Effect> {
+    ) -> Vec<BroadcastEffect> {
         let mut effects = Vec::new();
         let Some(link) = self.links.get_mut(&peer) else { return effects };
-        let Ok(message) = Message::decode(bytes) else {
-            return vec![Effect::Failed(peer, Fault::Message)];
+        let Ok(message) = BroadcastMessage::decode(bytes) else {
+            return vec![BroadcastEffect::Failed(peer, Fault::Message)];
         };
         match message {
-            Message::Push { urgent, sheets } => {
+            BroadcastMessage::Push { urgent, sheets } => {
                 let cost = bytes.len().max(sheets.len() * LEAST);
                 link.take.take(cost, now);
                 let until = link.take.ready(now);
                 // What is urgent has a stream of its own, on which a flood hinders itself alone.
                 if until > now && !urgent {
-                    effects.push(Effect::Pause { peer, until });
+                    effects.push(BroadcastEffect::Pause { peer, until });
                 }
                 self.pushed(peer, urgent, sheets, held, now, roster, &mut effects);
             }
-            Message::Announce { pushed, records } => self.announced(peer, pushed, &records, held, now, &mut effects),
-            Message::Want(records) => {
+            BroadcastMessage::Announce { pushed, records } => {
+                self.announced(peer, pushed, &records, held, now, &mut effects)
+            }
+            BroadcastMessage::Want(records) => {
                 for short in records {
                     let Some(notice) = held.find(&short) else { continue };
                     // Knowing a name is no right.
@@ -164,14 +173,21 @@ impl Broadcast {
                     }
                 }
             }
-            Message::Prune(short) => self.set_gives(peer, &short, false, held, roster),
-            Message::Graft(short) => self.set_gives(peer, &short, true, held, roster),
+            BroadcastMessage::Prune(short) => self.set_gives(peer, &short, false, held, roster),
+            BroadcastMessage::Graft(short) => self.set_gives(peer, &short, true, held, roster),
         }
         self.flush(now, &mut effects);
         effects
     }
 
-    fn set_gives(&mut self, peer: NodeKey, short: &Short, gives: bool, held: &dyn Held, roster: &dyn Roster) {
+    fn set_gives(
+        &mut self,
+        peer: NodeKey,
+        short: &ShortRecordId,
+        gives: bool,
+        held: &dyn NoticeLookup,
+        roster: &dyn Roster,
+    ) {
         if let Some(notice) = held.find(short)
             && roster.may_hold(&peer, &notice.scope)
         {
@@ -185,19 +201,19 @@ impl Broadcast {
         &mut self,
         peer: NodeKey,
         urgent: bool,
-        sheets: Vec<Sheet>,
-        held: &dyn Held,
+        sheets: Vec<EncodedRecord>,
+        held: &dyn NoticeLookup,
         now: Duration,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<BroadcastEffect>,
     ) {
         let mut parcels = Vec::new();
         for sheet in sheets {
-            let Ok(parcel) = Parcel::parse(sheet.record) else {
-                effects.push(Effect::Failed(peer, Fault::Record));
+            let Ok(parcel) = UnverifiedRecord::parse(sheet.record) else {
+                effects.push(BroadcastEffect::Failed(peer, Fault::Record));
                 break;
             };
-            let (short, scope) = (Short::of(&parcel.id()), parcel.scope());
+            let (short, scope) = (ShortRecordId::of(&parcel.id()), parcel.scope());
             if let Some(link) = self.links.get_mut(&peer) {
                 link.unanswered = 0;
             }
@@ -223,38 +239,45 @@ impl Broadcast {
                 }
                 parcels.push((parcel, sheet.value));
             } else {
-                effects.push(Effect::Meet(peer));
+                effects.push(BroadcastEffect::Meet(peer));
                 break;
             }
         }
         if !parcels.is_empty() {
-            effects.push(Effect::Deliver { from: peer, parcels });
+            effects.push(BroadcastEffect::Deliver { from: peer, parcels });
         }
     }
 
-    fn is_here(&self, short: &Short, held: &dyn Held, now: Duration) -> bool {
+    fn is_here(&self, short: &ShortRecordId, held: &dyn NoticeLookup, now: Duration) -> bool {
         held.find(short).is_some() || self.arriving.get(short).is_some_and(|since| *since + KEEPING > now)
     }
 
     fn came_late(
         &mut self,
         peer: NodeKey,
-        short: Short,
+        short: ShortRecordId,
         scope: &ScopeId,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<BroadcastEffect>,
     ) {
         let audience = self.audience(roster, scope);
         let stops = self.trees.entry(audience).or_default().came_late(&peer, self.plan.feeds);
         if stops {
-            effects.push(Effect::Send { to: peer, bytes: Message::Prune(short).encode() });
+            effects.push(BroadcastEffect::Send { to: peer, bytes: BroadcastMessage::Prune(short).encode() });
         }
     }
 
-    fn prefer(&mut self, peer: NodeKey, short: Short, scope: &ScopeId, roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    fn prefer(
+        &mut self,
+        peer: NodeKey,
+        short: ShortRecordId,
+        scope: &ScopeId,
+        roster: &dyn Roster,
+        effects: &mut Vec<BroadcastEffect>,
+    ) {
         let audience = self.audience(roster, scope);
         if roster.may_hold(&peer, scope) && self.trees.entry(audience).or_default().prefer(&peer) {
-            effects.push(Effect::Send { to: peer, bytes: Message::Graft(short).encode() });
+            effects.push(BroadcastEffect::Send { to: peer, bytes: BroadcastMessage::Graft(short).encode() });
         }
     }
 
@@ -262,10 +285,10 @@ impl Broadcast {
         &mut self,
         peer: NodeKey,
         pushed: bool,
-        records: &[Short],
-        held: &dyn Held,
+        records: &[ShortRecordId],
+        held: &dyn NoticeLookup,
         now: Duration,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<BroadcastEffect>,
     ) {
         let due = if pushed { now + self.plan.patience } else { now };
         for short in records {
@@ -277,7 +300,7 @@ impl Broadcast {
             {
                 // It has more than can be asked for one by one.
                 if !std::mem::replace(&mut link.overwhelms, true) {
-                    effects.push(Effect::Meet(peer));
+                    effects.push(BroadcastEffect::Meet(peer));
                 }
                 break;
             }
@@ -286,8 +309,8 @@ impl Broadcast {
     }
 
     /// Asks for what is due.
-    fn ask(&mut self, held: &dyn Held, now: Duration, effects: &mut Vec<Effect>) {
-        let mut asks: BTreeMap<NodeKey, Vec<Short>> = BTreeMap::new();
+    fn ask(&mut self, held: &dyn NoticeLookup, now: Duration, effects: &mut Vec<BroadcastEffect>) {
+        let mut asks: BTreeMap<NodeKey, Vec<ShortRecordId>> = BTreeMap::new();
         while let Some(due) = self.wanted.pop_due(now, self.plan.answer) {
             if let Some(silent) = due.silent
                 && let Some(link) = self.links.get_mut(&silent)
@@ -298,7 +321,7 @@ impl Broadcast {
                 link.unanswered += 1;
                 if link.unanswered >= MAX_UNANSWERED && link.silent_since + SILENCE <= now {
                     link.unanswered = 0;
-                    effects.push(Effect::Failed(silent, Fault::Unanswered));
+                    effects.push(BroadcastEffect::Failed(silent, Fault::Unanswered));
                 }
             }
             if self.is_here(&due.short, held, now) {
@@ -309,7 +332,7 @@ impl Broadcast {
         }
         for (to, records) in asks {
             for records in records.chunks(MAX_IDS) {
-                effects.push(Effect::Send { to, bytes: Message::Want(records.to_vec()).encode() });
+                effects.push(BroadcastEffect::Send { to, bytes: BroadcastMessage::Want(records.to_vec()).encode() });
             }
         }
     }
@@ -323,7 +346,7 @@ impl Broadcast {
     }
 
     /// Rights have changed: what waits for a neighbour that may not have it any more is forgotten.
-    pub fn roster_changed(&mut self, held: &dyn Held, roster: &dyn Roster) {
+    pub fn roster_changed(&mut self, held: &dyn NoticeLookup, roster: &dyn Roster) {
         for (peer, link) in &mut self.links {
             link.keep(|short| held.find(short).is_some_and(|notice| roster.may_hold(peer, &notice.scope)));
         }
@@ -337,7 +360,7 @@ impl Broadcast {
     }
 
     /// Does what is due ([`Broadcast::due`]).
-    pub fn tick(&mut self, held: &dyn Held, now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn tick(&mut self, held: &dyn NoticeLookup, now: Duration, roster: &dyn Roster) -> Vec<BroadcastEffect> {
         let mut effects = Vec::new();
         self.ask(held, now, &mut effects);
         let draw = &mut self.draw;
@@ -346,7 +369,7 @@ impl Broadcast {
             if let Some((to, sample)) = graft
                 && held.find(&sample).is_some_and(|notice| roster.may_hold(&to, &notice.scope))
             {
-                effects.push(Effect::Send { to, bytes: Message::Graft(sample).encode() });
+                effects.push(BroadcastEffect::Send { to, bytes: BroadcastMessage::Graft(sample).encode() });
             }
         }
         self.flush(now, &mut effects);
@@ -360,16 +383,17 @@ impl Broadcast {
     }
 
     /// Sends what may go.
-    fn flush(&mut self, now: Duration, effects: &mut Vec<Effect>) {
+    fn flush(&mut self, now: Duration, effects: &mut Vec<BroadcastEffect>) {
         for (&to, link) in &mut self.links {
             while let Some((records, urgent)) = link.next_push(now) {
-                effects.push(Effect::Push { to, records, urgent });
+                effects.push(BroadcastEffect::Push { to, records, urgent });
             }
             while let Some((pushed, records)) = link.next_news(now) {
-                effects.push(Effect::Send { to, bytes: Message::Announce { pushed, records }.encode() });
+                effects
+                    .push(BroadcastEffect::Send { to, bytes: BroadcastMessage::Announce { pushed, records }.encode() });
             }
             if link.fell_behind() {
-                effects.push(Effect::Meet(to));
+                effects.push(BroadcastEffect::Meet(to));
             }
         }
     }

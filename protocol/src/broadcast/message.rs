@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{MAX_IDS, MAX_MESSAGE};
 use crate::canonical;
-use crate::record::{Held, RecordId};
+use crate::record::{RecordId, StoredRecord};
 
 /// The first half of a record's id. Nobody can make a second record for a given one; who writes two with the same delays
 /// one of them until reconciliation, which compares whole ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Short(pub [u8; 16]);
+pub struct ShortRecordId(pub [u8; 16]);
 
-impl Short {
+impl ShortRecordId {
     /// Of an id.
     #[must_use]
     pub const fn of(id: &RecordId) -> Self {
@@ -27,44 +27,44 @@ impl Short {
 
 /// A record with its value, as it travels.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sheet {
+pub struct EncodedRecord {
     /// Header and signature.
     pub record: Vec<u8>,
     /// The value; `None` for a delete, and when the sender does not hold it any more.
     pub value: Option<Vec<u8>>,
 }
 
-impl Sheet {
+impl EncodedRecord {
     /// Of a record that is held.
     #[must_use]
-    pub fn of(held: &Held) -> Self {
+    pub fn of(held: &StoredRecord) -> Self {
         Self { record: held.record.as_bytes().to_vec(), value: held.value.as_deref().map(<[u8]>::to_vec) }
     }
 }
 
 /// A message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Message {
+pub enum BroadcastMessage {
     /// Records.
     Push {
         /// Sent to every neighbour: copies of it say nothing about a link.
         urgent: bool,
         /// Which.
-        sheets: Vec<Sheet>,
+        sheets: Vec<EncodedRecord>,
     },
     /// The sender has these.
     Announce {
         /// Others push them; without it nobody does, and there is nothing to wait for.
         pushed: bool,
         /// Which.
-        records: Vec<Short>,
+        records: Vec<ShortRecordId>,
     },
     /// Send these; they did not come by themselves.
-    Want(Vec<Short>),
+    Want(Vec<ShortRecordId>),
     /// Push no more records of the audience this one belongs to: they come sooner another way.
-    Prune(Short),
+    Prune(ShortRecordId),
     /// Push them again.
-    Graft(Short),
+    Graft(ShortRecordId),
 }
 
 /// Bytes that are no message.
@@ -72,7 +72,7 @@ pub enum Message {
 #[error("not a broadcast message")]
 pub struct NotAMessage;
 
-impl Message {
+impl BroadcastMessage {
     /// As it travels.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -6,14 +6,14 @@
 //! - A record is **pushed** at once to neighbours whose link is eager, and **announced** by a short hash to the others, in
 //!   batches. Who hears of one and does not get it soon asks for it. What is large is only announced, so that it crosses
 //!   each link's far end once.
-//! - Each site keeps a few eager links *towards* itself ([`Plan::feeds`]), of those that proved quick; it asks the others
-//!   to stop. Several feeds cost that many copies and bridge what one that withholds would cut off. A feed that says
-//!   nothing while others do is replaced.
+//! - Each site keeps a few eager links *towards* itself ([`BroadcastPlan::feeds`]), of those that proved quick; it asks
+//!   the others to stop. Several feeds cost that many copies and bridge what one that withholds would cut off. A feed
+//!   that says nothing while others do is replaced.
 //! - Before a record or a hash goes to a neighbour, the neighbour's right to its scope is asked ([`Roster::may_hold`]).
 //!   Eager links are kept per audience, since a scope travels among its members alone.
 //! - **Urgent** records (revocation, denial) go first, and to every neighbour that may have them.
 //! - Budgets per neighbour, both ways: what would be too much at once waits; a neighbour that falls behind is left to
-//!   reconciliation ([`Effect::Meet`]), which is the guarantee. Nothing here is: everything may be lost.
+//!   reconciliation ([`BroadcastEffect::Meet`]), which is the guarantee. Nothing here is: everything may be lost.
 //!
 //! Persist before deliver: a record is handed on when its owner says it is kept ([`Broadcast::took`]), not before.
 
@@ -29,12 +29,12 @@ mod tests;
 use std::time::Duration;
 
 use crate::identity::NodeKey;
-use crate::record::{Parcel, RecordId, ScopeId};
+use crate::record::{RecordId, ScopeId, UnverifiedRecord};
 
 #[cfg(doc)]
 use crate::roster::Roster;
 pub use machine::Broadcast;
-pub use message::{Message, NotAMessage, Sheet, Short};
+pub use message::{BroadcastMessage, EncodedRecord, NotAMessage, ShortRecordId};
 
 /// Most bytes of a message: a record of the largest size and what stands around it.
 pub const MAX_MESSAGE: usize = 128 * 1024;
@@ -60,7 +60,7 @@ pub const MAX_ARRIVING: usize = 8192;
 /// Most audiences told apart; scopes of others share the links of everyone's.
 pub const MAX_TREES: usize = 256;
 
-/// Up to so many records of one reconciliation are announced; the rest is [`Came::Bulk`].
+/// Up to so many records of one reconciliation are announced; the rest is [`RecordArrival::Bulk`].
 pub const MAX_REPORTED: usize = 64;
 
 /// How many asked-for records a neighbour may fail to send in a row before it is found to announce what it has not; and for
@@ -78,19 +78,19 @@ pub struct Notice {
     pub scope: ScopeId,
     /// Its size on the wire, header and value.
     pub bytes: u32,
-    /// Whether it goes first ([`Kind::is_urgent`](crate::record::Kind::is_urgent)).
+    /// Whether it goes first ([`RecordKind::is_urgent`](crate::record::RecordKind::is_urgent)).
     pub urgent: bool,
 }
 
 /// The records this site holds, by the short names used here.
-pub trait Held {
+pub trait NoticeLookup {
     /// The record of that name.
-    fn find(&self, short: &Short) -> Option<Notice>;
+    fn find(&self, short: &ShortRecordId) -> Option<Notice>;
 }
 
 /// How a record came to be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Came {
+pub enum RecordArrival {
     /// It was written here, or had waited here.
     Here,
     /// A neighbour pushed it.
@@ -104,8 +104,8 @@ pub enum Came {
 
 /// What is to be done.
 #[derive(Clone, Debug)]
-pub enum Effect {
-    /// Send these records: [`Message::Push`]. What is no longer there is left out.
+pub enum BroadcastEffect {
+    /// Send these records: [`BroadcastMessage::Push`]. What is no longer there is left out.
     Push {
         /// To whom.
         to: NodeKey,
@@ -118,7 +118,7 @@ pub enum Effect {
     Send {
         /// To whom.
         to: NodeKey,
-        /// An encoded [`Message`].
+        /// An encoded [`BroadcastMessage`].
         bytes: Vec<u8>,
     },
     /// Check these, keep them, then say so by [`Broadcast::took`], or by [`Broadcast::refused`].
@@ -126,7 +126,7 @@ pub enum Effect {
         /// Who sent them.
         from: NodeKey,
         /// Not here yet, as far as was known; each with the value that came along.
-        parcels: Vec<(Parcel, Option<Vec<u8>>)>,
+        parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>,
     },
     /// Read nothing more from that neighbour's stream of ordinary records until then.
     Pause {
@@ -157,7 +157,7 @@ pub enum Fault {
 
 /// How a site takes part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct BroadcastPlan {
     /// Links kept eager towards this site, at least 1.
     pub feeds: usize,
     /// How long announcements are gathered.
@@ -172,7 +172,7 @@ pub struct Plan {
     pub take: u32,
 }
 
-impl Plan {
+impl BroadcastPlan {
     /// Of an ordinary site.
     #[must_use]
     pub const fn usual() -> Self {

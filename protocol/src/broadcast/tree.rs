@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::message::Short;
+use super::message::ShortRecordId;
 use crate::identity::NodeKey;
 
 /// So many copies that came too late, in a row, and a link may be asked to stop.
@@ -45,7 +45,7 @@ impl Arm {
 pub(super) struct Tree {
     arms: BTreeMap<NodeKey, Arm>,
     /// A record of the audience, to name it by.
-    sample: Option<Short>,
+    sample: Option<ShortRecordId>,
     rest_until: Duration,
 }
 
@@ -64,7 +64,7 @@ impl Tree {
     }
 
     /// A record was pushed first by that neighbour, or came another way.
-    pub(super) fn came(&mut self, short: Short, by: Option<&NodeKey>) {
+    pub(super) fn came(&mut self, short: ShortRecordId, by: Option<&NodeKey>) {
         self.sample = Some(short);
         if let Some(by) = by {
             self.arms.entry(*by).or_insert(Arm::NEW);
@@ -103,7 +103,7 @@ impl Tree {
         feeds: usize,
         now: Duration,
         pick: impl FnOnce(&[NodeKey]) -> Option<NodeKey>,
-    ) -> Option<(NodeKey, Short)> {
+    ) -> Option<(NodeKey, ShortRecordId)> {
         let sample = self.sample?;
         if now < self.rest_until || self.feeding() >= feeds {
             return None;

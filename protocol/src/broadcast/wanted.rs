@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::MAX_WANTED;
-use super::message::Short;
+use super::message::ShortRecordId;
 use crate::identity::NodeKey;
 
 /// Most neighbours remembered for one record.
@@ -23,7 +23,7 @@ struct Want {
 /// A moment has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Due {
-    pub(super) short: Short,
+    pub(super) short: ShortRecordId,
     /// It was asked and did not answer.
     pub(super) silent: Option<NodeKey>,
     /// Whom to ask now.
@@ -33,8 +33,8 @@ pub(super) struct Due {
 /// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
-    wants: BTreeMap<Short, Want>,
-    due: BTreeSet<(Duration, Short)>,
+    wants: BTreeMap<ShortRecordId, Want>,
+    due: BTreeSet<(Duration, ShortRecordId)>,
     places: BTreeMap<NodeKey, usize>,
 }
 
@@ -44,7 +44,7 @@ impl Wanted {
     }
 
     /// A neighbour has a record; `false` when it announces more than this site can look out for.
-    pub(super) fn heard(&mut self, short: Short, from: NodeKey, due: Duration) -> bool {
+    pub(super) fn heard(&mut self, short: ShortRecordId, from: NodeKey, due: Duration) -> bool {
         if let Some(want) = self.wants.get_mut(&short) {
             if want.holders.len() < MAX_HOLDERS && !want.holders.contains(&from) && want.asked != Some(from) {
                 want.holders.push_back(from);
@@ -62,7 +62,7 @@ impl Wanted {
     }
 
     /// It is here, or on its way; gives back who is known to have it, and whom it was asked of.
-    pub(super) fn came(&mut self, short: &Short) -> (VecDeque<NodeKey>, Option<NodeKey>) {
+    pub(super) fn came(&mut self, short: &ShortRecordId) -> (VecDeque<NodeKey>, Option<NodeKey>) {
         let Some(want) = self.wants.remove(short) else { return (VecDeque::new(), None) };
         self.due.remove(&(want.due, *short));
         self.free(want.first);

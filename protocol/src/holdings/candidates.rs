@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::message::{Have, Holding, Message, Whose};
+use super::message::{Have, HoldingState, Message, Whose};
 use super::shelf::Kept;
-use super::{Effect, Holdings, MAX_ASK, MAX_ASKED, MAX_CANDIDATES, PATIENCE, Question};
+use super::{Holdings, HoldingsEffect, MAX_ASK, MAX_ASKED, MAX_CANDIDATES, PATIENCE, Question};
 use crate::Digest;
 use crate::identity::NodeKey;
 use crate::record::ScopeId;
@@ -73,7 +73,7 @@ impl Holdings {
         digests: Vec<Digest>,
         now: Duration,
         roster: &dyn Roster,
-    ) -> Option<(u32, Effect)> {
+    ) -> Option<(u32, HoldingsEffect)> {
         let is_sound = (1..=MAX_ASK).contains(&digests.len()) && self.questions.len() < MAX_ASKED;
         if !is_sound || !self.links.contains_key(&peer) {
             return None;
@@ -87,9 +87,9 @@ impl Holdings {
         Some((id, effect))
     }
 
-    /// Answers [`Effect::Asked`]: for each digest, in order, whether it is here.
+    /// Answers [`HoldingsEffect::Asked`]: for each digest, in order, whether it is here.
     #[must_use]
-    pub fn answer(&self, peer: NodeKey, id: u32, had: &[bool]) -> Effect {
+    pub fn answer(&self, peer: NodeKey, id: u32, had: &[bool]) -> HoldingsEffect {
         let have = if had.iter().all(|had| *had) {
             Have::All
         } else if had.iter().any(|had| *had) {
@@ -103,7 +103,7 @@ impl Holdings {
         } else {
             Have::None
         };
-        Effect::Send(peer, Message::Answer { id, have }.encode())
+        HoldingsEffect::Send(peer, Message::Answer { id, have }.encode())
     }
 }
 
@@ -112,8 +112,8 @@ fn rank(whose: &Whose, kept: &Kept, digests: &[Digest]) -> Option<u32> {
         Kept::Set { images, .. } => {
             let best = digests.iter().filter_map(|digest| images.get(digest)).max()?;
             Some(match best {
-                Holding::Complete => COMPLETE,
-                Holding::InProgress => IN_PROGRESS,
+                HoldingState::Complete => COMPLETE,
+                HoldingState::InProgress => IN_PROGRESS,
             })
         }
         Kept::Filter(claim) => {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::*;
 use crate::Timestamp;
-use crate::roster::{Audience, Place};
+use crate::roster::{Audience, SitePlacement};
 
 /// Who may hold what.
 #[derive(Clone)]
 pub(super) struct Members {
     me: NodeKey,
-    pub(super) places: Arc<BTreeMap<NodeKey, Place>>,
+    pub(super) places: Arc<BTreeMap<NodeKey, SitePlacement>>,
     pub(super) may: Arc<BTreeSet<(NodeKey, ScopeId)>>,
 }
 
@@ -20,7 +20,7 @@ impl Roster for Members {
         self.me
     }
 
-    fn place(&self, site: &NodeKey) -> Option<Place> {
+    fn place(&self, site: &NodeKey) -> Option<SitePlacement> {
         self.places.get(site).cloned()
     }
 
@@ -49,8 +49,8 @@ pub(super) fn secret(number: usize) -> NodeSecret {
     NodeSecret::from_seed([number as u8 + 1; 32])
 }
 
-pub(super) fn life(start: u64) -> Life {
-    Life { start: Timestamp(start), number: 1 }
+pub(super) fn life(start: u64) -> ProcessLife {
+    ProcessLife { start: Timestamp(start), number: 1 }
 }
 
 /// The scope all of a group may hold, and the one only the even may.
@@ -69,20 +69,20 @@ pub(super) struct Group {
     pub(super) now: Duration,
     pub(super) loss: usize,
     pub(super) faults: Vec<(usize, NodeKey, Fault)>,
-    pub(super) told: Vec<(usize, Effect)>,
+    pub(super) told: Vec<(usize, HoldingsEffect)>,
     /// Messages that spoke of a scope to one that may not hold it.
     pub(super) leaks: usize,
     pub(super) deltas: BTreeMap<(usize, usize, Whose, u64), usize>,
     pub(super) bytes: u64,
     flying: Vec<(usize, usize, Vec<u8>)>,
-    luck: Draw,
+    luck: SeededRandom,
 }
 
 impl Group {
     /// So many sites of the region "near", then so many of "far".
     pub(super) fn new(near: usize, far: usize) -> Self {
         let keys: Vec<NodeKey> = (0..near + far).map(|n| secret(n).key()).collect();
-        let place = |n: usize| Place {
+        let place = |n: usize| SitePlacement {
             region: if n < near { "near" } else { "far" }.into(),
             uplink: (n < 2).then(|| "lan".into()),
             is_authority: false,
@@ -104,7 +104,7 @@ impl Group {
             deltas: BTreeMap::new(),
             bytes: 0,
             flying: Vec::new(),
-            luck: Draw::new([55; 32]),
+            luck: SeededRandom::new([55; 32]),
         };
         // Rings with chords at two and three: the even are linked among themselves.
         for (from, count) in [(0, near), (near, far)] {
@@ -138,10 +138,10 @@ impl Group {
         }
     }
 
-    pub(super) fn carry_out(&mut self, from: usize, effects: Vec<Effect>) {
+    pub(super) fn carry_out(&mut self, from: usize, effects: Vec<HoldingsEffect>) {
         for effect in effects {
             match effect {
-                Effect::Send(to, bytes) => {
+                HoldingsEffect::Send(to, bytes) => {
                     let to = self.keys.iter().position(|key| *key == to).unwrap();
                     let message = Message::decode(&bytes).unwrap();
                     let may = |scope: &ScopeId| self.members.may_hold(&self.keys[to], scope);
@@ -153,8 +153,8 @@ impl Group {
                     self.bytes += bytes.len() as u64;
                     self.flying.push((from, to, bytes));
                 }
-                Effect::Failed(peer, fault) => self.faults.push((from, peer, fault)),
-                Effect::Asked { .. } | Effect::Answered { .. } | Effect::Unanswered { .. } => {
+                HoldingsEffect::Failed(peer, fault) => self.faults.push((from, peer, fault)),
+                HoldingsEffect::Asked { .. } | HoldingsEffect::Answered { .. } | HoldingsEffect::Unanswered { .. } => {
                     self.told.push((from, effect));
                 }
             }

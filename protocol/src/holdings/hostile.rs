@@ -7,17 +7,17 @@ use super::message::sign_claim;
 use super::*;
 
 /// What site 1 says to site 0.
-fn say(group: &mut Group, from: usize, message: &Message) -> Vec<Effect> {
+fn say(group: &mut Group, from: usize, message: &Message) -> Vec<HoldingsEffect> {
     let (peer, now, roster) = (group.keys[from], group.now, group.roster(0));
     group.sites[0].receive(peer, &message.encode(), now, &roster)
 }
 
-fn head(site: usize, signer: usize, number: u64, images: &Images, scope: ScopeId) -> Signed<Head> {
+fn head(site: usize, signer: usize, number: u64, images: &Images, scope: ScopeId) -> SignedStatement<Head> {
     let whose = Whose { scope, site: secret(site).key() };
     Head::sign(whose, Version { life: life(2000), number }, images, &secret(signer))
 }
 
-fn claim(site: usize, signer: usize, number: u64, blobs: &[Digest]) -> Signed<Claim> {
+fn claim(site: usize, signer: usize, number: u64, blobs: &[Digest]) -> SignedStatement<Claim> {
     let whose = Whose { scope: ALL, site: secret(site).key() };
     let filter = Filter::of(blobs, &ALL, &whose.site);
     sign_claim(Claim { whose, version: Version { life: life(2000), number }, filter }, &secret(signer))
@@ -26,12 +26,12 @@ fn claim(site: usize, signer: usize, number: u64, blobs: &[Digest]) -> Signed<Cl
 #[test]
 fn what_the_site_has_not_signed_is_a_fault() {
     let mut group = Group::new(6, 2);
-    let images: Images = [(image(1), Holding::Complete)].into();
-    let changes = vec![(image(1), Some(Holding::Complete))];
-    let failed = |fault| vec![Effect::Failed(secret(1).key(), fault)];
+    let images: Images = [(image(1), HoldingState::Complete)].into();
+    let changes = vec![(image(1), Some(HoldingState::Complete))];
+    let failed = |fault| vec![HoldingsEffect::Failed(secret(1).key(), fault)];
     let forged = Message::Delta { head: head(2, 1, 1, &images, ALL), from: 0, changes: changes.clone() };
     assert_eq!(say(&mut group, 1, &forged), failed(Fault::Signature));
-    let more = vec![(image(1), Some(Holding::Complete)), (image(7), Some(Holding::Complete))];
+    let more = vec![(image(1), Some(HoldingState::Complete)), (image(7), Some(HoldingState::Complete))];
     let mut more = more;
     more.sort_unstable();
     let padded = Message::Delta { head: head(2, 2, 1, &images, ALL), from: 0, changes: more };
@@ -49,11 +49,11 @@ fn what_the_site_has_not_signed_is_a_fault() {
 #[test]
 fn what_is_about_or_from_one_that_may_not_hold_the_scope_is_dropped() {
     let mut group = Group::new(6, 2);
-    let images: Images = [(image(1), Holding::Complete)].into();
+    let images: Images = [(image(1), HoldingState::Complete)].into();
     let delta = |site| Message::Delta {
         head: head(site, site, 1, &images, EVEN),
         from: 0,
-        changes: vec![(image(1), Some(Holding::Complete))],
+        changes: vec![(image(1), Some(HoldingState::Complete))],
     };
     // From one that may not; about one that may not; of nobody known; of another region.
     assert!(say(&mut group, 1, &delta(2)).is_empty());
@@ -61,7 +61,7 @@ fn what_is_about_or_from_one_that_may_not_hold_the_scope_is_dropped() {
     assert!(say(&mut group, 2, &delta(50)).is_empty());
     assert!(say(&mut group, 2, &delta(6)).is_empty());
     assert!(say(&mut group, 1, &Message::Ask { id: 1, scope: EVEN, digests: vec![image(1)] }).is_empty());
-    group.sites[0].hold(EVEN, image(9), Some(Holding::Complete));
+    group.sites[0].hold(EVEN, image(9), Some(HoldingState::Complete));
     group.run(secs(30));
     let want = Message::Want { whose: Whose { scope: EVEN, site: group.keys[0] }, after: None };
     assert!(say(&mut group, 1, &want).is_empty());
@@ -87,9 +87,9 @@ fn a_filter_that_claims_everything_is_a_fault_and_an_honest_one_never() {
         bytes.iter().enumerate().map(|(at, b)| if (2..130).contains(&at) { 0xff } else { *b }).collect();
     honest.filter = crate::canonical::decode(&full).unwrap();
     let full = Message::Filter { claim: sign_claim(honest, &secret(4)), handed_on: false };
-    assert_eq!(say(&mut group, 4, &full), [Effect::Failed(group.keys[4], Fault::Filled)]);
+    assert_eq!(say(&mut group, 4, &full), [HoldingsEffect::Failed(group.keys[4], Fault::Filled)]);
     let forged = Message::Filter { claim: claim(5, 1, 1, &[]), handed_on: true };
-    assert_eq!(say(&mut group, 1, &forged), [Effect::Failed(group.keys[1], Fault::Signature)]);
+    assert_eq!(say(&mut group, 1, &forged), [HoldingsEffect::Failed(group.keys[1], Fault::Signature)]);
     assert_eq!(group.sites[0].remembered().0, 0);
     // Those that come too often are not handed on.
     let blobs: Vec<Digest> = (0..50).map(image).collect();
@@ -107,8 +107,8 @@ fn who_claims_to_have_everything_falls_behind_after_few_questions_and_is_tried_a
     let wanted: Vec<Digest> = (0..40).map(image).collect();
     // Site 1 shares the uplink and lies; 3 has all of it; 6, far away, too.
     for image in &wanted {
-        group.sites[1].hold(ALL, *image, Some(Holding::Complete));
-        group.sites[3].hold(ALL, *image, Some(Holding::Complete));
+        group.sites[1].hold(ALL, *image, Some(HoldingState::Complete));
+        group.sites[3].hold(ALL, *image, Some(HoldingState::Complete));
     }
     group.sites[6].blobs(ALL, &wanted);
     group.run(secs(60));
@@ -119,7 +119,7 @@ fn who_claims_to_have_everything_falls_behind_after_few_questions_and_is_tried_a
         let (now, roster, liar) = (group.now, group.roster(0), group.keys[1]);
         let (id, _) = group.sites[0].ask(liar, ALL, wanted.clone(), now, &roster).unwrap();
         let effects = say(&mut group, 1, &Message::Answer { id, have: Have::None });
-        assert!(matches!(effects[..], [Effect::Answered { .. }]));
+        assert!(matches!(effects[..], [HoldingsEffect::Answered { .. }]));
         assert!(questions < 10);
     }
     assert!(questions <= 4, "{questions}");
@@ -134,7 +134,7 @@ fn memory_is_bounded_and_a_site_that_claims_a_great_deal_drives_out_its_own() {
         let mut name = [0; 32];
         name[..8].copy_from_slice(&scope.to_le_bytes());
         let whose = Whose { scope: ScopeId(name), site: NodeKey([site; 32]) };
-        let images: Images = (0..images).map(|n| (image(n), Holding::Complete)).collect();
+        let images: Images = (0..images).map(|n| (image(n), HoldingState::Complete)).collect();
         let head = Head::sign(whose, Version::default(), &Images::new(), &secret(0));
         shelf.put(whose, shelf::Kept::Set { head, images });
         whose
@@ -177,8 +177,8 @@ proptest! {
         if let Ok(message) = Message::decode(&bytes) {
             prop_assert_eq!(message.encode(), bytes);
         }
-        let images: Images = [(image(1), Holding::Complete)].into();
-        let changes = vec![(image(1), Some(Holding::Complete))];
+        let images: Images = [(image(1), HoldingState::Complete)].into();
+        let changes = vec![(image(1), Some(HoldingState::Complete))];
         let message = Message::Delta { head: head(2, 2, 1, &images, ALL), from: 0, changes };
         let mut bytes = message.encode();
         let at = at % bytes.len();

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::filter::Filter;
 use super::{MAX_ASK, MAX_CHANGES, MAX_HAVE, MAX_ITEMS, MAX_MESSAGE, MAX_PAGE};
 use crate::identity::NodeKey;
-use crate::presence::Life;
+use crate::presence::ProcessLife;
 use crate::record::ScopeId;
-use crate::signed::Signed;
+use crate::signed::SignedStatement;
 use crate::{Digest, canonical};
 
 const HEAD: &str = "portolan holdings head 1";
@@ -40,7 +40,7 @@ pub enum Fault {
 
 /// How an image is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Holding {
+pub enum HoldingState {
     /// Some of it is here, and it is being fetched.
     InProgress,
     /// All of it is here.
@@ -48,7 +48,7 @@ pub enum Holding {
 }
 
 /// The images of a set, by the digest of their manifest.
-pub type Images = BTreeMap<Digest, Holding>;
+pub type Images = BTreeMap<Digest, HoldingState>;
 
 /// Whose set, of which scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -63,7 +63,7 @@ pub struct Whose {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Version {
     /// Of the site.
-    pub life: Life,
+    pub life: ProcessLife,
     /// Its number in that life, from 1.
     pub number: u64,
 }
@@ -109,11 +109,11 @@ pub enum Message {
     /// What changed in a set.
     Delta {
         /// What it is afterwards.
-        head: Signed<Head>,
+        head: SignedStatement<Head>,
         /// The number of the version before.
         from: u64,
         /// Changes, ascending by digest.
-        changes: Vec<(Digest, Option<Holding>)>,
+        changes: Vec<(Digest, Option<HoldingState>)>,
     },
     /// Which sets the sender has. Whoever has older ones asks.
     Have(Vec<(Whose, Version)>),
@@ -127,16 +127,16 @@ pub enum Message {
     /// A part of a set.
     Page {
         /// What the whole is.
-        head: Signed<Head>,
+        head: SignedStatement<Head>,
         /// After this image.
         after: Option<Digest>,
         /// Ascending. Fewer than [`MAX_PAGE`]: these are the last.
-        images: Vec<(Digest, Holding)>,
+        images: Vec<(Digest, HoldingState)>,
     },
     /// What a site may hold.
     Filter {
         /// As the site signed it.
-        claim: Signed<Claim>,
+        claim: SignedStatement<Claim>,
         /// It was handed on: it goes no further.
         handed_on: bool,
     },
@@ -164,9 +164,9 @@ impl Head {
         version: Version,
         images: &Images,
         by: &crate::identity::NodeSecret,
-    ) -> Signed<Self> {
+    ) -> SignedStatement<Self> {
         let count = u32::try_from(images.len()).unwrap_or(u32::MAX);
-        Signed::new(Self { whose, version, count, root: root_of(images) }, HEAD, by)
+        SignedStatement::new(Self { whose, version, count, root: root_of(images) }, HEAD, by)
     }
 
     /// Whether it is the head of these images.
@@ -175,15 +175,15 @@ impl Head {
     }
 }
 
-pub(super) fn is_genuine_head(head: &Signed<Head>) -> bool {
+pub(super) fn is_genuine_head(head: &SignedStatement<Head>) -> bool {
     head.is_by(&head.said.whose.site, HEAD)
 }
 
-pub(super) fn sign_claim(claim: Claim, by: &crate::identity::NodeSecret) -> Signed<Claim> {
-    Signed::new(claim, FILTER, by)
+pub(super) fn sign_claim(claim: Claim, by: &crate::identity::NodeSecret) -> SignedStatement<Claim> {
+    SignedStatement::new(claim, FILTER, by)
 }
 
-pub(super) fn is_genuine_claim(claim: &Signed<Claim>) -> bool {
+pub(super) fn is_genuine_claim(claim: &SignedStatement<Claim>) -> bool {
     claim.is_by(&claim.said.whose.site, FILTER)
 }
 

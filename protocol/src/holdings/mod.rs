@@ -32,17 +32,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use filter::Filter;
-pub use message::{Claim, Fault, Have, Head, Holding, Images, Message, Version, Whose};
+pub use message::{Claim, Fault, Have, Head, HoldingState, Images, Message, Version, Whose};
 use shelf::Shelf;
 use standing::Standing;
 
 use crate::Digest;
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::{NodeKey, NodeSecret};
-use crate::presence::Life;
+use crate::presence::ProcessLife;
 use crate::record::ScopeId;
 use crate::roster::Roster;
-use crate::signed::Signed;
+use crate::signed::SignedStatement;
 
 /// Most bytes of a message.
 pub const MAX_MESSAGE: usize = 64 * 1024;
@@ -112,7 +112,7 @@ pub const FILTER_AFTER: Duration = Duration::from_secs(600);
 
 /// What the machine wants done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum HoldingsEffect {
     /// Give this to the neighbour.
     Send(NodeKey, Vec<u8>),
     /// The neighbour did wrong.
@@ -153,10 +153,10 @@ pub enum Effect {
 struct Own {
     /// As signed last.
     images: Images,
-    head: Option<Signed<Head>>,
+    head: Option<SignedStatement<Head>>,
     /// What is to be signed next.
-    changes: BTreeMap<Digest, Option<Holding>>,
-    claim: Option<Signed<Claim>>,
+    changes: BTreeMap<Digest, Option<HoldingState>>,
+    claim: Option<SignedStatement<Claim>>,
     number: u64,
 }
 
@@ -179,7 +179,7 @@ struct Link {
 #[derive(Debug)]
 struct Fetching {
     from: NodeKey,
-    head: Option<Signed<Head>>,
+    head: Option<SignedStatement<Head>>,
     images: Images,
     until: Duration,
 }
@@ -198,8 +198,8 @@ struct Question {
 pub struct Holdings {
     secret: NodeSecret,
     me: NodeKey,
-    life: Life,
-    draw: Draw,
+    life: ProcessLife,
+    draw: SeededRandom,
     own: BTreeMap<ScopeId, Own>,
     shelf: Shelf,
     links: BTreeMap<NodeKey, Link>,
@@ -217,12 +217,12 @@ impl Holdings {
     /// A site that holds nothing and knows of nobody, in a life that is later than those before. The seed must be random
     /// and used for nothing else.
     #[must_use]
-    pub fn new(secret: NodeSecret, life: Life, seed: [u8; 32]) -> Self {
+    pub fn new(secret: NodeSecret, life: ProcessLife, seed: [u8; 32]) -> Self {
         Self {
             me: secret.key(),
             secret,
             life,
-            draw: Draw::new(seed),
+            draw: SeededRandom::new(seed),
             own: BTreeMap::new(),
             shelf: Shelf::default(),
             links: BTreeMap::new(),
@@ -238,7 +238,7 @@ impl Holdings {
 
     /// How this site holds an image from now on; `None`: no longer. Others hear of it after a [`Holdings::tick`]. False
     /// when the set is full: the image is not told of, and found by questions only.
-    pub fn hold(&mut self, scope: ScopeId, image: Digest, holding: Option<Holding>) -> bool {
+    pub fn hold(&mut self, scope: ScopeId, image: Digest, holding: Option<HoldingState>) -> bool {
         if !self.own.contains_key(&scope) && self.own.len() >= MAX_SCOPES {
             return false;
         }

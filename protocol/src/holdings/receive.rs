@@ -2,25 +2,25 @@
 
 use std::time::Duration;
 
-use super::message::{Claim, Fault, Have, Head, Holding, Images, Message, Version, Whose};
+use super::message::{Claim, Fault, Have, Head, HoldingState, Images, Message, Version, Whose};
 use super::message::{is_genuine_claim, is_genuine_head};
 use super::shelf::Kept;
-use super::{Effect, FILTER_AFTER, Holdings, MAX_PAGE, MAX_SCOPES, PATIENCE};
+use super::{FILTER_AFTER, Holdings, HoldingsEffect, MAX_PAGE, MAX_SCOPES, PATIENCE};
 use crate::Digest;
 use crate::identity::NodeKey;
 use crate::roster::Roster;
-use crate::signed::Signed;
+use crate::signed::SignedStatement;
 
 impl Holdings {
     /// Takes a message of a neighbour that the transport has authenticated. One that is not [`Holdings::up`] is ignored.
-    pub fn receive(&mut self, peer: NodeKey, bytes: &[u8], now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn receive(&mut self, peer: NodeKey, bytes: &[u8], now: Duration, roster: &dyn Roster) -> Vec<HoldingsEffect> {
         let mut effects = Vec::new();
         if !self.links.contains_key(&peer) || roster.place(&peer).is_none() {
             return effects;
         }
         let done = Message::decode(bytes).and_then(|message| self.take(message, peer, now, roster, &mut effects));
         if let Err(fault) = done {
-            effects.push(Effect::Failed(peer, fault));
+            effects.push(HoldingsEffect::Failed(peer, fault));
         }
         effects
     }
@@ -31,7 +31,7 @@ impl Holdings {
         peer: NodeKey,
         now: Duration,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<HoldingsEffect>,
     ) -> Result<(), Fault> {
         match message {
             Message::Delta { head, from, changes } => {
@@ -63,7 +63,7 @@ impl Holdings {
             Message::Filter { claim, handed_on } => self.take_filter(claim, handed_on, peer, now, roster, effects),
             Message::Ask { id, scope, digests } => {
                 if roster.may_hold(&peer, &scope) && roster.may_hold(&self.me, &scope) {
-                    effects.push(Effect::Asked { peer, id, scope, digests });
+                    effects.push(HoldingsEffect::Asked { peer, id, scope, digests });
                 }
                 Ok(())
             }
@@ -89,7 +89,7 @@ impl Holdings {
     }
 
     /// A set of this site of an earlier life: the present one must be later, or nobody would listen.
-    fn hear_of_itself(&mut self, head: &Signed<Head>) {
+    fn hear_of_itself(&mut self, head: &SignedStatement<Head>) {
         let heard = head.said.version.life;
         if head.said.whose.site == self.me && heard > self.life && is_genuine_head(head) {
             self.live_after(heard);
@@ -103,13 +103,13 @@ impl Holdings {
     #[expect(clippy::too_many_arguments, reason = "a message in its parts")]
     fn take_delta(
         &mut self,
-        head: Signed<Head>,
+        head: SignedStatement<Head>,
         from: u64,
-        changes: Vec<(Digest, Option<Holding>)>,
+        changes: Vec<(Digest, Option<HoldingState>)>,
         peer: NodeKey,
         now: Duration,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<HoldingsEffect>,
     ) -> Result<(), Fault> {
         let (whose, version) = (head.said.whose, head.said.version);
         if let Some(held) = self.held(&whose)
@@ -153,7 +153,7 @@ impl Holdings {
         said: Version,
         peer: NodeKey,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<HoldingsEffect>,
     ) {
         if let Some(Kept::Set { head, .. }) = self.shelf.get(&whose)
             && whose.site == peer
@@ -170,7 +170,7 @@ impl Holdings {
         after: Option<Digest>,
         peer: NodeKey,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<HoldingsEffect>,
     ) {
         if !self.links.get(&peer).is_some_and(|link| link.takes_sets) {
             return;
@@ -192,13 +192,13 @@ impl Holdings {
     #[expect(clippy::too_many_arguments, reason = "a message in its parts")]
     fn take_page(
         &mut self,
-        head: Signed<Head>,
+        head: SignedStatement<Head>,
         after: Option<Digest>,
-        images: Vec<(Digest, Holding)>,
+        images: Vec<(Digest, HoldingState)>,
         peer: NodeKey,
         now: Duration,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<HoldingsEffect>,
     ) -> Result<(), Fault> {
         let whose = head.said.whose;
         if self.held(&whose).is_some_and(|held| held >= head.said.version) {
@@ -242,12 +242,12 @@ impl Holdings {
 
     fn take_filter(
         &mut self,
-        claim: Signed<Claim>,
+        claim: SignedStatement<Claim>,
         handed_on: bool,
         peer: NodeKey,
         now: Duration,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<HoldingsEffect>,
     ) -> Result<(), Fault> {
         let whose = claim.said.whose;
         let Some(link) = self.links.get(&peer) else { return Ok(()) };
@@ -287,7 +287,7 @@ impl Holdings {
         have: &Have,
         peer: NodeKey,
         now: Duration,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<HoldingsEffect>,
     ) -> Result<(), Fault> {
         let Some(question) = self.questions.get(&id).filter(|question| question.peer == peer) else { return Ok(()) };
         let count = question.digests.len();
@@ -308,7 +308,7 @@ impl Holdings {
             |(digest, had): &&(Digest, bool)| !*had && self.claims(peer, question.scope, std::slice::from_ref(digest));
         let missing = had.iter().filter(is_false).count();
         self.answered(peer, question.scope, count, count - missing, now);
-        effects.push(Effect::Answered { peer, id, scope: question.scope, had });
+        effects.push(HoldingsEffect::Answered { peer, id, scope: question.scope, had });
         Ok(())
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::message::{Head, Message, Version, Whose};
 use super::shelf::Kept;
 use super::{
-    BATCH, Effect, FILTER_AFTER, Fetching, Holdings, MAX_CHANGES, MAX_FETCHING, MAX_FETCHING_FROM, MAX_HAVE, PATIENCE,
-    REMIND, REMINDED,
+    BATCH, FILTER_AFTER, Fetching, Holdings, HoldingsEffect, MAX_CHANGES, MAX_FETCHING, MAX_FETCHING_FROM, MAX_HAVE,
+    PATIENCE, REMIND, REMINDED,
 };
 use crate::identity::NodeKey;
 use crate::record::ScopeId;
@@ -14,7 +14,7 @@ use crate::roster::Roster;
 
 impl Holdings {
     /// Whatever is due. Call it every few seconds; more often costs little.
-    pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<HoldingsEffect> {
         let mut effects = Vec::new();
         if now < self.next_work {
             return effects;
@@ -24,7 +24,7 @@ impl Holdings {
         let late: Vec<u32> =
             self.questions.iter().filter(|(_, question)| question.until <= now).map(|(id, _)| *id).collect();
         for id in late {
-            effects.extend(self.questions.remove(&id).map(|late| Effect::Unanswered { peer: late.peer, id }));
+            effects.extend(self.questions.remove(&id).map(|late| HoldingsEffect::Unanswered { peer: late.peer, id }));
         }
         for scope in self.own.keys().copied().collect::<Vec<_>>() {
             if let Some(delta) = self.sign_changes(scope) {
@@ -52,14 +52,20 @@ impl Holdings {
     }
 
     /// The gate: the only place where a message becomes an effect.
-    pub(super) fn say(&self, to: NodeKey, message: &Message, roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    pub(super) fn say(&self, to: NodeKey, message: &Message, roster: &dyn Roster, effects: &mut Vec<HoldingsEffect>) {
         if message.speaks_of().iter().all(|scope| self.may_hear(&to, scope, roster)) {
-            effects.push(Effect::Send(to, message.encode()));
+            effects.push(HoldingsEffect::Send(to, message.encode()));
         }
     }
 
     /// To all neighbours that take sets, but these.
-    pub(super) fn to_region(&self, message: &Message, but: &[NodeKey], roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    pub(super) fn to_region(
+        &self,
+        message: &Message,
+        but: &[NodeKey],
+        roster: &dyn Roster,
+        effects: &mut Vec<HoldingsEffect>,
+    ) {
         for (peer, _) in self.links.iter().filter(|(peer, link)| link.takes_sets && !but.contains(peer)) {
             self.say(*peer, message, roster, effects);
         }
@@ -94,7 +100,7 @@ impl Holdings {
     }
 
     /// The sets this site has, from a place on, in turn; those whose site may no longer hold the scope are dropped.
-    fn remind(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    fn remind(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster, effects: &mut Vec<HoldingsEffect>) {
         let Some(link) = self.links.get(&peer).filter(|link| now >= link.next_reminder) else { return };
         let (count, after) = (if link.heard_all { REMINDED } else { MAX_HAVE }, link.cursor);
         let me = self.me;
@@ -123,7 +129,7 @@ impl Holdings {
         }
     }
 
-    fn give_filters(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    fn give_filters(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster, effects: &mut Vec<HoldingsEffect>) {
         let Some(link) = self.links.get(&peer) else { return };
         let mut given = Vec::new();
         for (scope, own) in &self.own {
@@ -149,7 +155,7 @@ impl Holdings {
         whose: Whose,
         now: Duration,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<HoldingsEffect>,
     ) {
         let from_peer = self.fetching.values().filter(|fetching| fetching.from == peer).count();
         let is_full = self.fetching.len() >= MAX_FETCHING || from_peer >= MAX_FETCHING_FROM;
@@ -162,8 +168,8 @@ impl Holdings {
     }
 
     /// A life later than one this site was heard of in: all is signed anew.
-    pub(super) fn live_after(&mut self, heard: crate::presence::Life) {
-        self.life = crate::presence::Life::after(heard, self.draw.bits());
+    pub(super) fn live_after(&mut self, heard: crate::presence::ProcessLife) {
+        self.life = crate::presence::ProcessLife::after(heard, self.draw.bits());
         let (life, secret) = (self.life, &self.secret);
         for claim in self.own.values_mut().filter_map(|own| own.claim.as_mut()) {
             let version = Version { life, ..claim.said.version };

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::message::{Claim, Head, Images, Version, Whose};
 use super::{MAX_BYTES, MAX_REMEMBERED, MAX_SITE_BYTES};
 use crate::identity::NodeKey;
-use crate::signed::Signed;
+use crate::signed::SignedStatement;
 
 /// What is remembered of a site and a scope.
 #[derive(Debug)]
 pub(super) enum Kept {
-    Set { head: Signed<Head>, images: Images },
-    Filter(Signed<Claim>),
+    Set { head: SignedStatement<Head>, images: Images },
+    Filter(SignedStatement<Claim>),
 }
 
 impl Kept {

@@ -13,10 +13,10 @@ fn settled(loss: usize, guard: bool) -> Group {
     group.link(1, 11);
     for site in 0..18 {
         group.sites[site].says_anything = !guard;
-        group.sites[site].hold(ALL, image(site), Some(Holding::Complete));
+        group.sites[site].hold(ALL, image(site), Some(HoldingState::Complete));
         group.sites[site].blobs(ALL, &[image(site), image(site + 100)]);
         if site % 2 == 0 {
-            group.sites[site].hold(EVEN, image(site), Some(Holding::InProgress));
+            group.sites[site].hold(EVEN, image(site), Some(HoldingState::InProgress));
             group.sites[site].blobs(EVEN, &[image(site + 200)]);
         }
     }
@@ -29,12 +29,12 @@ fn all_of_a_region_agree_and_each_change_goes_over_a_link_once() {
     let mut group = settled(0, true);
     group.deltas.clear();
     group.bytes = 0;
-    group.sites[3].hold(ALL, image(500), Some(Holding::InProgress));
+    group.sites[3].hold(ALL, image(500), Some(HoldingState::InProgress));
     group.run(secs(20));
-    group.sites[3].hold(ALL, image(500), Some(Holding::Complete));
+    group.sites[3].hold(ALL, image(500), Some(HoldingState::Complete));
     group.sites[3].hold(ALL, image(3), None);
     group.run(secs(20));
-    assert!(group.all_know(0..10, 3, ALL, &[(image(500), Holding::Complete)].into()));
+    assert!(group.all_know(0..10, 3, ALL, &[(image(500), HoldingState::Complete)].into()));
     assert!(group.deltas.len() >= 18 && group.deltas.values().all(|count| *count == 1), "{:?}", group.deltas);
     assert_eq!((group.leaks, group.faults.len()), (0, 0));
     println!("two changes to nine neighbours of a region: {} bytes in all", group.bytes);
@@ -44,7 +44,7 @@ fn all_of_a_region_agree_and_each_change_goes_over_a_link_once() {
 fn nothing_is_said_of_a_scope_to_one_that_may_not_hold_it() {
     let group = settled(100, true);
     assert_eq!(group.leaks, 0);
-    assert!(group.all_know(0..10, 4, EVEN, &[(image(4), Holding::InProgress)].into()));
+    assert!(group.all_know(0..10, 4, EVEN, &[(image(4), HoldingState::InProgress)].into()));
     for site in (1..18).step_by(2) {
         assert!(group.sites[site].candidates(EVEN, &[image(4)], group.now, &group.roster(site), &|_| true).is_empty());
     }
@@ -59,7 +59,7 @@ fn what_is_said_of_a_scope_that_was_taken_away_is_dropped_and_forgotten() {
     let may = group.members.may.iter().copied().filter(|(site, scope)| (*site, *scope) != (taken, EVEN));
     group.members.may = std::sync::Arc::new(may.collect());
     assert_eq!(group.candidates(2, EVEN, image(4)), Vec::<usize>::new());
-    group.sites[4].hold(EVEN, image(777), Some(Holding::Complete));
+    group.sites[4].hold(EVEN, image(777), Some(HoldingState::Complete));
     group.run(secs(900));
     assert!(group.sites[2].images(EVEN, taken).is_none());
     assert_eq!(group.leaks, 0);
@@ -69,9 +69,9 @@ fn what_is_said_of_a_scope_that_was_taken_away_is_dropped_and_forgotten() {
 fn candidates_come_in_order_of_nearness_and_certainty() {
     let mut group = settled(0, true);
     let wanted = image(900);
-    group.sites[1].hold(ALL, wanted, Some(Holding::Complete));
-    group.sites[5].hold(ALL, wanted, Some(Holding::Complete));
-    group.sites[6].hold(ALL, wanted, Some(Holding::InProgress));
+    group.sites[1].hold(ALL, wanted, Some(HoldingState::Complete));
+    group.sites[5].hold(ALL, wanted, Some(HoldingState::Complete));
+    group.sites[6].hold(ALL, wanted, Some(HoldingState::InProgress));
     group.sites[10].blobs(ALL, &[wanted, image(10)]);
     group.run(secs(700));
     assert_eq!(group.candidates(0, ALL, wanted), [1, 5, 6, 10], "the first shares the uplink");
@@ -87,16 +87,16 @@ fn a_new_life_replaces_the_old_even_when_the_clock_was_set_back() {
     let mut group = settled(0, true);
     group.unlink(3);
     group.sites[3] = Holdings::new(secret(3), life(5), [99; 32]);
-    group.sites[3].hold(ALL, image(801), Some(Holding::Complete));
-    group.sites[3].hold(ALL, image(800), Some(Holding::InProgress));
+    group.sites[3].hold(ALL, image(801), Some(HoldingState::Complete));
+    group.sites[3].hold(ALL, image(800), Some(HoldingState::InProgress));
     group.run(secs(20));
     // Changed while it finds out that it is not believed: as many changes as images.
     group.sites[3].hold(ALL, image(800), None);
-    group.sites[3].hold(ALL, image(801), Some(Holding::InProgress));
-    group.sites[3].hold(ALL, image(802), Some(Holding::Complete));
+    group.sites[3].hold(ALL, image(801), Some(HoldingState::InProgress));
+    group.sites[3].hold(ALL, image(802), Some(HoldingState::Complete));
     [1, 2, 4].into_iter().for_each(|other| group.link(3, other));
     group.run(secs(900));
-    let images = [(image(801), Holding::InProgress), (image(802), Holding::Complete)].into();
+    let images = [(image(801), HoldingState::InProgress), (image(802), HoldingState::Complete)].into();
     assert!(group.all_know(0..10, 3, ALL, &images));
     assert!(group.faults.is_empty());
 }
@@ -106,16 +106,17 @@ fn a_set_of_many_pages_reaches_a_newcomer() {
     let mut group = Group::new(5, 0);
     group.unlink(4);
     for n in 0..3000 {
-        assert!(group.sites[0].hold(ALL, image(n), Some(Holding::Complete)));
+        assert!(group.sites[0].hold(ALL, image(n), Some(HoldingState::Complete)));
     }
     group.run(secs(60));
     group.link(4, 2);
     group.run(secs(60));
-    let images = (0..3000).map(|n| (image(n), Holding::Complete)).collect();
+    let images = (0..3000).map(|n| (image(n), HoldingState::Complete)).collect();
     assert!(group.all_know(0..5, 0, ALL, &images));
     assert!(group.faults.is_empty());
     assert!(
-        (3000..MAX_ITEMS + 1).all(|n| group.sites[0].hold(ALL, image(n), Some(Holding::Complete)) == (n < MAX_ITEMS))
+        (3000..MAX_ITEMS + 1)
+            .all(|n| group.sites[0].hold(ALL, image(n), Some(HoldingState::Complete)) == (n < MAX_ITEMS))
     );
 }
 
@@ -129,7 +130,8 @@ fn a_question_is_answered_for_a_batch_and_only_within_a_scope_both_may_hold() {
     let (id, effect) = group.sites[0].ask(peer, EVEN, digests.clone(), now, &roster).unwrap();
     group.carry_out(0, vec![effect]);
     group.run(secs(2));
-    let Some((2, Effect::Asked { peer: asker, id: asked, scope: EVEN, digests: read })) = group.told.pop() else {
+    let Some((2, HoldingsEffect::Asked { peer: asker, id: asked, scope: EVEN, digests: read })) = group.told.pop()
+    else {
         panic!("{:?}", group.told)
     };
     assert_eq!((asker, asked, &read), (group.keys[0], id, &digests));
@@ -138,10 +140,10 @@ fn a_question_is_answered_for_a_batch_and_only_within_a_scope_both_may_hold() {
     group.carry_out(2, vec![answer]);
     group.run(secs(2));
     let expected = digests.into_iter().zip(had).collect();
-    assert_eq!(group.told.pop(), Some((0, Effect::Answered { peer, id, scope: EVEN, had: expected })));
+    assert_eq!(group.told.pop(), Some((0, HoldingsEffect::Answered { peer, id, scope: EVEN, had: expected })));
     let (id, _) = group.sites[0].ask(peer, EVEN, vec![image(1)], group.now, &roster).unwrap();
     group.run(PATIENCE * 2);
-    assert_eq!(group.told.pop(), Some((0, Effect::Unanswered { peer, id })));
+    assert_eq!(group.told.pop(), Some((0, HoldingsEffect::Unanswered { peer, id })));
 }
 
 proptest! {
@@ -155,7 +157,7 @@ proptest! {
         group.loss = loss;
         let mut truth = vec![Images::new(); 8];
         for (site, number, how, pause) in acts {
-            let holding = [None, Some(Holding::InProgress), Some(Holding::Complete)][usize::from(how)];
+            let holding = [None, Some(HoldingState::InProgress), Some(HoldingState::Complete)][usize::from(how)];
             group.sites[site].hold(ALL, image(number), holding);
             match holding {
                 Some(holding) => truth[site].insert(image(number), holding),

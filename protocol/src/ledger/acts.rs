@@ -2,8 +2,8 @@
 
 use super::{Ledger, WriteError};
 use crate::record::governed::Member;
-use crate::record::value::{Life, Project, Pushed, Settings, TagMode, Tagged, Value};
-use crate::record::{Action, Kind, Record, RecordId, RecordKey, ScopeId};
+use crate::record::value::{ManifestValue, ProjectLife, ProjectSettings, ProjectValue, TagMode, TagValue, Value};
+use crate::record::{GrantAction, Record, RecordId, RecordKey, RecordKind, ScopeId};
 use crate::trust::{Endorsement, Farewell, Grant, Revocation, Suspension};
 use crate::view::Topic;
 use crate::{Digest, ProjectName, RepositoryName, Tag, Timestamp, canonical};
@@ -14,13 +14,13 @@ pub struct Say<'a> {
     /// Where.
     pub scope: ScopeId,
     /// What kind of thing.
-    pub kind: Kind,
+    pub kind: RecordKind,
     /// Which.
     pub key: RecordKey,
     /// What is said; `None` deletes.
     pub value: Option<Vec<u8>>,
     /// What its author must be allowed.
-    pub action: Option<Action>,
+    pub action: Option<GrantAction>,
     /// Who is behind it.
     pub actor: &'a str,
     /// The name the scope is bound to, when the record itself shows it first.
@@ -30,16 +30,22 @@ pub struct Say<'a> {
 impl<'a> Say<'a> {
     /// A value of a kind.
     #[must_use]
-    pub fn value(scope: ScopeId, kind: Kind, key: RecordKey, value: &impl serde::Serialize, actor: &'a str) -> Self {
+    pub fn value(
+        scope: ScopeId,
+        kind: RecordKind,
+        key: RecordKey,
+        value: &impl serde::Serialize,
+        actor: &'a str,
+    ) -> Self {
         let value = Some(canonical::encode(value));
         Self { scope, kind, key, value, action: kind.action(), actor, name: None }
     }
 
     /// The end of something.
     #[must_use]
-    pub const fn delete(scope: ScopeId, kind: Kind, key: RecordKey, actor: &'a str) -> Self {
+    pub const fn delete(scope: ScopeId, kind: RecordKind, key: RecordKey, actor: &'a str) -> Self {
         let action = match kind {
-            Kind::MANIFEST => Some(Action::Delete),
+            RecordKind::MANIFEST => Some(GrantAction::Delete),
             _ => kind.action(),
         };
         Self { scope, kind, key, value: None, action, actor, name: None }
@@ -53,9 +59,8 @@ impl<'a> Say<'a> {
         }
         let read = value.map(|value| Value::read(body.kind, value));
         let action = match (body.kind, &read) {
-            (Kind::MANIFEST, None) | (Kind::TAG, Some(Ok(Value::Tagged(Tagged { digest: None, .. })))) => {
-                Some(Action::Delete)
-            }
+            (RecordKind::MANIFEST, None)
+            | (RecordKind::TAG, Some(Ok(Value::Tagged(TagValue { digest: None, .. })))) => Some(GrantAction::Delete),
             _ => body.kind.action(),
         };
         let name = match read {
@@ -77,19 +82,19 @@ impl Ledger {
         &mut self,
         name: &ProjectName,
         nonce: [u8; 16],
-        settings: Settings,
+        settings: ProjectSettings,
         actor: &str,
         now: Timestamp,
     ) -> Result<ScopeId, WriteError> {
         let scope = ScopeId::project(self.mesh(), name, &nonce);
-        let project = Project { name: name.clone(), nonce, life: Life::Open(settings) };
-        let say = Say::value(scope, Kind::PROJECT, RecordKey::single(), &project, actor);
+        let project = ProjectValue { name: name.clone(), nonce, life: ProjectLife::Open(settings) };
+        let say = Say::value(scope, RecordKind::PROJECT, RecordKey::single(), &project, actor);
         self.write(Say { name: Some(name.clone()), ..say }, now)?;
         Ok(scope)
     }
 
     /// The project record that is live, or was last.
-    fn project_value(&self, scope: ScopeId) -> Result<Project, WriteError> {
+    fn project_value(&self, scope: ScopeId) -> Result<ProjectValue, WriteError> {
         let topic = Topic::project(scope);
         let live = self.view.topic(&topic).said.map(|rank| rank.id);
         match live.and_then(|id| self.read(&id)) {
@@ -101,7 +106,7 @@ impl Ledger {
     /// The value of a record, read.
     #[must_use]
     pub fn read(&self, id: &RecordId) -> Option<Value> {
-        let held = crate::record::Records::get(&self.set, id)?;
+        let held = crate::record::RecordLookup::get(&self.set, id)?;
         Value::read(held.record.body()?.kind, held.value.as_deref()?).ok()
     }
 
@@ -110,13 +115,13 @@ impl Ledger {
         scope: ScopeId,
         actor: &str,
         now: Timestamp,
-        change: impl FnOnce(&mut Settings),
+        change: impl FnOnce(&mut ProjectSettings),
     ) -> Result<RecordId, WriteError> {
         let mut project = self.project_value(scope)?;
-        let Life::Open(settings) = &mut project.life else { return Err(WriteError::NoProject) };
+        let ProjectLife::Open(settings) = &mut project.life else { return Err(WriteError::NoProject) };
         settings.reopens = None;
         change(settings);
-        self.write(Say::value(scope, Kind::PROJECT, RecordKey::single(), &project, actor), now)
+        self.write(Say::value(scope, RecordKind::PROJECT, RecordKey::single(), &project, actor), now)
     }
 
     /// Changes who writes a project's tags, which begins an epoch.
@@ -143,9 +148,9 @@ impl Ledger {
     pub fn close_project(&mut self, scope: ScopeId, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         let project = self.project_value(scope)?;
         let census = self.view.census(&scope);
-        let life = Life::Closed { seen: census.seen, fingerprint: census.fingerprint };
-        let closed = Project { life, ..project };
-        self.write(Say::value(scope, Kind::PROJECT, RecordKey::single(), &closed, actor), now)
+        let life = ProjectLife::Closed { seen: census.seen, fingerprint: census.fingerprint };
+        let closed = ProjectValue { life, ..project };
+        self.write(Say::value(scope, RecordKind::PROJECT, RecordKey::single(), &closed, actor), now)
     }
 
     /// Opens a closed project again: one record for each that closed it.
@@ -194,9 +199,9 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<RecordId, WriteError> {
         let (epoch, home) = self.tagging(scope)?;
-        let action = if digest.is_some() { Action::Tag } else { Action::Delete };
+        let action = if digest.is_some() { GrantAction::Tag } else { GrantAction::Delete };
         let key = RecordKey::tag(repository, tag);
-        let say = Say::value(scope, Kind::TAG, key, &Tagged { digest, epoch, home }, actor);
+        let say = Say::value(scope, RecordKind::TAG, key, &TagValue { digest, epoch, home }, actor);
         self.write(Say { action: Some(action), ..say }, now)
     }
 
@@ -209,13 +214,13 @@ impl Ledger {
         scope: ScopeId,
         repository: &RepositoryName,
         digest: &Digest,
-        pushed: &Pushed,
+        pushed: &ManifestValue,
         actor: &str,
         now: Timestamp,
     ) -> Result<RecordId, WriteError> {
         self.check_open(scope)?;
         let key = RecordKey::manifest(repository, digest);
-        self.write(Say::value(scope, Kind::MANIFEST, key, pushed, actor), now)
+        self.write(Say::value(scope, RecordKind::MANIFEST, key, pushed, actor), now)
     }
 
     /// Deletes a manifest and each tag that names it.
@@ -234,11 +239,11 @@ impl Ledger {
             self.tag(scope, repository, &tag, None, actor, now)?;
         }
         let key = RecordKey::manifest(repository, digest);
-        self.write(Say::delete(scope, Kind::MANIFEST, key, actor), now).map(drop)
+        self.write(Say::delete(scope, RecordKind::MANIFEST, key, actor), now).map(drop)
     }
 
     fn tags_naming(&self, scope: ScopeId, repository: &RepositoryName, digest: &Digest) -> Vec<Tag> {
-        let keys = crate::record::Records::keys(&self.set, &scope, Kind::TAG).into_iter();
+        let keys = crate::record::RecordLookup::keys(&self.set, &scope, RecordKind::TAG).into_iter();
         let named = keys.filter_map(|key| {
             let (of, tag) = key.as_tag()?;
             (of == *repository && self.tagged(scope, repository, &tag).as_ref() == Some(digest)).then_some(tag)
@@ -249,7 +254,7 @@ impl Ledger {
     /// What a tag names.
     #[must_use]
     pub fn tagged(&self, scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Option<Digest> {
-        let topic = Topic { scope, kind: Kind::TAG, key: RecordKey::tag(repository, tag) };
+        let topic = Topic { scope, kind: RecordKind::TAG, key: RecordKey::tag(repository, tag) };
         let Value::Tagged(tagged) = self.read(&self.view.topic(&topic).live?)? else { return None };
         tagged.digest
     }
@@ -268,8 +273,8 @@ impl Ledger {
     ) -> Result<RecordId, WriteError> {
         let key = RecordKey::named(who);
         let say = match member {
-            Some(member) => Say::value(scope, Kind::MEMBER, key, member, actor),
-            None => Say::delete(scope, Kind::MEMBER, key, actor),
+            Some(member) => Say::value(scope, RecordKind::MEMBER, key, member, actor),
+            None => Say::delete(scope, RecordKind::MEMBER, key, actor),
         };
         self.write(say, now)
     }
@@ -279,7 +284,7 @@ impl Ledger {
     /// # Errors
     /// [`WriteError`].
     pub fn resolve(&mut self, chosen: &RecordId, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
-        let held = crate::record::Records::get(&self.set, chosen).ok_or(WriteError::NotDeleted)?;
+        let held = crate::record::RecordLookup::get(&self.set, chosen).ok_or(WriteError::NotDeleted)?;
         let say = Say::again(&held.record, held.value.as_deref()).ok_or(WriteError::NotDeleted)?;
         self.write(Say { actor, ..say }, now)
     }
@@ -289,7 +294,7 @@ impl Ledger {
     /// # Errors
     /// [`WriteError::NotDeleted`], and the others.
     pub fn undelete(&mut self, topic: &Topic, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
-        if topic.kind == Kind::PROJECT || !self.view.topic(topic).is_deleted() {
+        if topic.kind == RecordKind::PROJECT || !self.view.topic(topic).is_deleted() {
             return Err(WriteError::NotDeleted);
         }
         let last = self.view.undelete(topic).repeats.ok_or(WriteError::NotDeleted)?;
@@ -301,7 +306,7 @@ impl Ledger {
     /// # Errors
     /// [`WriteError`].
     pub fn grant(&mut self, grant: &Grant, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
-        self.act_of_trust(Kind::GRANT, RecordKey::hash(&grant.node.0), grant, actor, now)
+        self.act_of_trust(RecordKind::GRANT, RecordKey::hash(&grant.node.0), grant, actor, now)
     }
 
     /// Ends a grant or a node.
@@ -311,7 +316,7 @@ impl Ledger {
     pub fn revoke(&mut self, revocation: &Revocation, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         // A key of its own: verdicts stand side by side, and the strictest holds.
         let key = RecordKey::hash(blake3::hash(&canonical::encode(revocation)).as_bytes());
-        self.act_of_trust(Kind::REVOCATION, key, revocation, actor, now)
+        self.act_of_trust(RecordKind::REVOCATION, key, revocation, actor, now)
     }
 
     /// Suspends an authority, or lifts the suspensions of one.
@@ -319,7 +324,7 @@ impl Ledger {
     /// # Errors
     /// [`WriteError`].
     pub fn suspend(&mut self, suspension: &Suspension, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
-        self.act_of_trust(Kind::SUSPENSION, RecordKey::hash(&suspension.node.0), suspension, actor, now)
+        self.act_of_trust(RecordKind::SUSPENSION, RecordKey::hash(&suspension.node.0), suspension, actor, now)
     }
 
     /// Says how far this site's own records go.
@@ -328,12 +333,12 @@ impl Ledger {
     /// [`WriteError`].
     pub fn bid_farewell(&mut self, farewell: &Farewell, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         let key = RecordKey::hash(&self.key().0);
-        self.act_of_trust(Kind::FAREWELL, key, farewell, actor, now)
+        self.act_of_trust(RecordKind::FAREWELL, key, farewell, actor, now)
     }
 
     fn act_of_trust(
         &mut self,
-        kind: Kind,
+        kind: RecordKind,
         key: RecordKey,
         value: &impl serde::Serialize,
         actor: &str,
@@ -376,6 +381,6 @@ impl Ledger {
     fn list<'a>(scope: ScopeId, endorsement: &Endorsement, actor: &'a str) -> Say<'a> {
         // A key of its own: lists stand side by side.
         let key = RecordKey::hash(blake3::hash(&canonical::encode(endorsement)).as_bytes());
-        Say::value(scope, Kind::ENDORSEMENT, key, endorsement, actor)
+        Say::value(scope, RecordKind::ENDORSEMENT, key, endorsement, actor)
     }
 }

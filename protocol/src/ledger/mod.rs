@@ -23,11 +23,11 @@ pub use waiting::{MAX_STRANGERS, MAX_WAITING, Waiting, Why};
 use crate::Timestamp;
 use crate::identity::{NodeKey, NodeSecret};
 use crate::record::{
-    Draft, HybridClock, HybridTime, Incarnation, MAX_PREV, Malformed, MeshId, Position, RaiseBound, Record, RecordId,
-    RecordSet, Records, Timeliness,
+    HybridClock, HybridTime, Incarnation, MAX_PREV, MalformedRecord, MeshId, Position, RaiseBound, Record, RecordDraft,
+    RecordId, RecordLookup, RecordSet, Timeliness,
 };
-use crate::trust::{Bearing, Judge, Trust, Void};
-use crate::view::{InMemory, Stale, Topic, View};
+use crate::trust::{Judge, MeshTrust, TrustImpact, VoidReason};
+use crate::view::{MemoryViewStore, StaleJudgements, Topic, View};
 
 /// The value of a record, as it is held.
 pub type Bytes = Arc<[u8]>;
@@ -85,10 +85,10 @@ pub enum Reception {
 pub enum WriteError {
     /// This site may not, or the record would be void for another reason.
     #[error("this site may not write that: {0:?}")]
-    Void(Void),
+    Void(VoidReason),
     /// It would be no record.
     #[error(transparent)]
-    Malformed(#[from] Malformed),
+    Malformed(#[from] MalformedRecord),
     /// The project's tags have a home, and it is not here: send it there.
     #[error("the tags of this project can only be written at {0}")]
     Home(String),
@@ -105,8 +105,8 @@ pub enum WriteError {
 pub struct Ledger {
     identity: Identity,
     set: RecordSet,
-    trust: Trust,
-    view: View<InMemory>,
+    trust: MeshTrust,
+    view: View<MemoryViewStore>,
     waiting: Waiting,
     clock: HybridClock,
     next: Position,
@@ -128,8 +128,8 @@ impl Ledger {
     /// Opens the ledger on what is durable. `life` is a fresh random number, used when none was begun before.
     #[must_use]
     pub fn open(identity: Identity, durable: impl IntoIterator<Item = Entry>, life: Incarnation) -> Self {
-        let trust = Trust::evaluate(identity.root, []);
-        let view = View::new(*trust.mesh(), InMemory::default());
+        let trust = MeshTrust::evaluate(identity.root, []);
+        let view = View::new(*trust.mesh(), MemoryViewStore::default());
         let clock = HybridClock::resume(HybridTime::default());
         let next = Position { incarnation: life, seq: 1 };
         let mut ledger = Self {
@@ -282,7 +282,7 @@ impl Ledger {
             prev.truncate(MAX_PREV - 1);
             prev.push(withdrawn);
         }
-        let draft = Draft {
+        let draft = RecordDraft {
             scope: say.scope,
             time,
             kind: say.kind,
@@ -322,10 +322,10 @@ impl Ledger {
             let id = record.id();
             self.learn_of_author(&record);
             let bearing = self.trust.bearing(&record, value.as_deref());
-            if bearing != Bearing::None {
+            if bearing != TrustImpact::None {
                 self.acts.insert(id);
             }
-            bears_on_trust |= bearing == Bearing::Now;
+            bears_on_trust |= bearing == TrustImpact::Now;
             self.clock.observe(record.time());
             // Its value was checked when it came; one that does not fit would be left out, as one that was dropped.
             if self.set.insert(record.clone(), value).is_err() {
@@ -337,7 +337,7 @@ impl Ledger {
         // What is new first: judging anew would take it in without a look at what follows it.
         self.view.insert_all(&self.set, &self.trust, &ids);
         if !authors.is_empty() {
-            self.view.rejudge(&self.set, &self.trust, &Stale { authors, ..Stale::default() });
+            self.view.rejudge(&self.set, &self.trust, &StaleJudgements { authors, ..StaleJudgements::default() });
         }
     }
 
@@ -348,7 +348,7 @@ impl Ledger {
             self.evaluations += 1;
         }
         let acts: Vec<_> = self.acts.iter().filter_map(|id| self.set.get(id)).collect();
-        let trust = Trust::evaluate(self.identity.root, &acts);
+        let trust = MeshTrust::evaluate(self.identity.root, &acts);
         let earlier = std::mem::replace(&mut self.trust, trust);
         self.trust.changed_since(&earlier)
     }
@@ -437,13 +437,13 @@ impl Ledger {
 
     /// What is known of who may say what.
     #[must_use]
-    pub const fn trust(&self) -> &Trust {
+    pub const fn trust(&self) -> &MeshTrust {
         &self.trust
     }
 
     /// What holds.
     #[must_use]
-    pub const fn view(&self) -> &View<InMemory> {
+    pub const fn view(&self) -> &View<MemoryViewStore> {
         &self.view
     }
 
@@ -456,7 +456,7 @@ impl Ledger {
     /// Checks the kept view against the one computed from all records; for tests and for `doctor`.
     #[must_use]
     pub fn is_view_sound(&self) -> bool {
-        let trust = Trust::evaluate(self.identity.root, self.set.iter());
+        let trust = MeshTrust::evaluate(self.identity.root, self.set.iter());
         let scratch = View::from_scratch(*self.mesh(), &self.set, &trust);
         trust == self.trust && scratch.kept() == self.view.kept()
     }

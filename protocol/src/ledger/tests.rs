@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::record::value::{BlobClaim, Pushed, Settings, TagMode, Tagged, Value};
-use crate::record::{Action, Kind, RecordKey, ScopeId};
+use crate::record::value::{BlobClaim, ManifestValue, ProjectSettings, TagMode, TagValue, Value};
+use crate::record::{GrantAction, RecordKey, RecordKind, ScopeId};
 use crate::trust::{
-    Compromise, Endorsement, Grant, IdBlock, Lists, Over, Revocation, Right, Target, Verdict, list_digest,
+    Compromise, Endorsement, EndorsementLists, Grant, GrantRight, IdBlock, Revocation, RevocationVerdict, RightExtent,
+    Target, list_digest,
 };
 use crate::{Digest, RepositoryName, Tag};
 
@@ -31,8 +32,9 @@ fn root() -> Ledger {
 }
 
 fn joined(node: u8, root: &mut Ledger) -> Ledger {
-    use Action::{Administer, Delete, Push, Tag};
-    let rights = [Push, Tag, Delete, Administer].map(|action| Right { action, over: Over::Everything }).to_vec();
+    use GrantAction::{Administer, Delete, Push, Tag};
+    let rights =
+        [Push, Tag, Delete, Administer].map(|action| GrantRight { action, over: RightExtent::Everything }).to_vec();
     let grant = Grant {
         node: secret(node).key(),
         site: format!("site-{node}"),
@@ -74,8 +76,8 @@ fn ids(ledger: &Ledger) -> Vec<RecordId> {
     ledger.set().iter().map(|held| held.record.id()).collect()
 }
 
-fn settings() -> Settings {
-    Settings::new(NOW, true, false)
+fn settings() -> ProjectSettings {
+    ProjectSettings::new(NOW, true, false)
 }
 
 fn app() -> (RepositoryName, Tag) {
@@ -83,11 +85,11 @@ fn app() -> (RepositoryName, Tag) {
 }
 
 fn tag_topic(scope: ScopeId) -> Topic {
-    Topic { scope, kind: Kind::TAG, key: RecordKey::tag(&app().0, &app().1) }
+    Topic { scope, kind: RecordKind::TAG, key: RecordKey::tag(&app().0, &app().1) }
 }
 
 fn retired(node: u8) -> Revocation {
-    Revocation { target: Target::Node(secret(node).key()), verdict: Verdict::Retired { farewell: None } }
+    Revocation { target: Target::Node(secret(node).key()), verdict: RevocationVerdict::Retired { farewell: None } }
 }
 
 fn project(ledger: &mut Ledger) -> ScopeId {
@@ -237,7 +239,7 @@ fn a_value_is_trimmed_where_no_view_depends_on_it_and_comes_back() {
     let scope = project(&mut root);
     let digest = Digest::sha256(b"a");
     let blob = |n: u8| BlobClaim { digest: Digest::sha256(&[n]), size: 1, root: Some(crate::ContentRoot([n; 32])) };
-    let pushed = Pushed {
+    let pushed = ManifestValue {
         media_type: crate::MediaType::from_header("application/json").unwrap(),
         size: 1,
         root: crate::ContentRoot([1; 32]),
@@ -270,14 +272,15 @@ fn what_comes_together_with_a_verdict_on_its_author_is_seen_by_what_follows_it()
     let mut stranger = Ledger::open(Identity { secret: secret(5), ..other.identity.clone() }, [], life(1));
     pass(&other, &mut stranger, NOW);
     let early = tag(&mut site, scope, b"a", later(5000));
-    let ending = Revocation { target: Target::Node(site.key()), verdict: Verdict::Narrowed { last: Vec::new() } };
+    let ending =
+        Revocation { target: Target::Node(site.key()), verdict: RevocationVerdict::Narrowed { last: Vec::new() } };
     root.revoke(&ending, "admin", later(5000)).unwrap();
     // Of another tag, naming the one that is still to come.
-    let value = crate::canonical::encode(&Tagged { digest: None, epoch: 0, home: false });
-    let draft = Draft {
+    let value = crate::canonical::encode(&TagValue { digest: None, epoch: 0, home: false });
+    let draft = RecordDraft {
         scope,
         time: HybridTime::at(NOW),
-        kind: Kind::TAG,
+        kind: RecordKind::TAG,
         key: RecordKey::tag(&app().0, &"v2".parse().unwrap()),
         value: Some(&value),
         position: other.next(),
@@ -341,7 +344,7 @@ fn two_boxes_under_one_key_are_flagged_until_a_new_life_begins() {
 #[test]
 fn a_site_writes_nothing_that_would_be_void() {
     let (mut root, mut site, scope) = pair();
-    assert_eq!(site.revoke(&retired(1), "x", NOW), Err(WriteError::Void(Void::NoRight)));
+    assert_eq!(site.revoke(&retired(1), "x", NOW), Err(WriteError::Void(VoidReason::NoRight)));
     assert_eq!(site.entries().iter().filter(|entry| matches!(entry, Entry::Record(..))).count(), ids(&site).len());
     root.set_mode(scope, TagMode::Home("hq".into()), "admin", later(1)).unwrap();
     pass(&root, &mut site, later(1));
@@ -367,7 +370,7 @@ fn deleted_things_come_back_by_a_record_and_not_by_themselves() {
     assert_eq!(tagged(&root, scope), Some(digest));
     assert_eq!(root.undelete(&topic, "admin", later(4)), Err(WriteError::NotDeleted));
     let id = root.view().topic(&topic).live.unwrap();
-    assert!(matches!(root.read(&id), Some(Value::Tagged(Tagged { digest: Some(_), .. }))));
+    assert!(matches!(root.read(&id), Some(Value::Tagged(TagValue { digest: Some(_), .. }))));
     root.close_project(scope, "admin", later(5)).unwrap();
     root.reopen_project(scope, "admin", later(6)).unwrap();
     assert_eq!(root.view().named(&"app".parse().unwrap()).meant(), Some(scope));
@@ -393,18 +396,18 @@ fn endorsements_of_a_node_nobody_accuses_cost_no_evaluation_and_a_verdict_finds_
     assert_eq!(site.evaluations, before);
     assert!(site.is_view_sound());
     // A verdict that names the last of them.
-    let lists = Lists { by: root.key(), list: 5000, count: 1, digest: list_digest(&ids[1000..]) };
+    let lists = EndorsementLists { by: root.key(), list: 5000, count: 1, digest: list_digest(&ids[1000..]) };
     let compromise = Compromise { since: NOW, scopes: [(scope, lists)].into(), endorsers: Vec::new() };
-    let fall = Revocation { target: Target::Node(node), verdict: Verdict::Compromised(compromise) };
+    let fall = Revocation { target: Target::Node(node), verdict: RevocationVerdict::Compromised(compromise) };
     let verdict = root.revoke(&fall, "admin", later(6000)).unwrap();
     pass(&root, &mut site, later(6000));
     assert_eq!(site.evaluations, before + 1);
     assert_eq!(tagged(&site, scope), Some(Digest::sha256(b"good")));
     let judge = |ledger: &Ledger| {
         let record = ledger.set().get(&bad).unwrap().record;
-        ledger.trust().judge(&record, Some(Action::Tag), Some(&"app".parse().unwrap()))
+        ledger.trust().judge(&record, Some(GrantAction::Tag), Some(&"app".parse().unwrap()))
     };
-    assert_eq!(judge(&site), Err(Void::NotEndorsed(verdict)));
+    assert_eq!(judge(&site), Err(VoidReason::NotEndorsed(verdict)));
     // From here on each says something.
     endorse(&mut root, scope, node, 7000, vec![bad]);
     pass(&root, &mut site, later(7000));
@@ -423,12 +426,12 @@ fn a_list_asked_of_a_site_counts_when_the_verdict_comes_and_the_view_notices() {
     pass(&fallen, &mut home, later(2));
     let endorsement = Endorsement { node: fallen.key(), list: 1, records: vec![good] };
     let refused = home.endorse(scope, &endorsement, "admin", later(3));
-    assert_eq!(refused, Err(WriteError::Void(Void::NoRight)), "nobody asked it yet");
+    assert_eq!(refused, Err(WriteError::Void(VoidReason::NoRight)), "nobody asked it yet");
     let list = home.endorse_as_asked(scope, &endorsement, "admin", later(3)).unwrap();
     assert!(home.is_view_sound());
-    let lists = Lists { by: home.key(), list: 1, count: 1, digest: list_digest(&[list]) };
+    let lists = EndorsementLists { by: home.key(), list: 1, count: 1, digest: list_digest(&[list]) };
     let compromise = Compromise { since: NOW, scopes: [(scope, lists)].into(), endorsers: Vec::new() };
-    let fall = Revocation { target: Target::Node(fallen.key()), verdict: Verdict::Compromised(compromise) };
+    let fall = Revocation { target: Target::Node(fallen.key()), verdict: RevocationVerdict::Compromised(compromise) };
     root.revoke(&fall, "admin", later(4)).unwrap();
     sync(&mut root, &mut home, later(5));
     for ledger in [&root, &home] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::away::Did;
 use super::guard::Guard;
 use super::link::{Aim, Origin, State, Tally};
-use super::machine::{Effect, Fault, Overlay};
+use super::machine::{Fault, Overlay, OverlayEffect};
 use super::message::{Message, Why};
 use super::passive::{Entry, Source};
 use super::slots::Kind;
@@ -20,12 +20,12 @@ impl Overlay {
         message: Message,
         now: Duration,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<OverlayEffect>,
     ) -> Result<(), Fault> {
         let Some(link) = self.links.get_mut(&peer) else { return Ok(()) };
         let is_lan = link.kind == Kind::Lan;
         match (message, link.state) {
-            (Message::Ask(_), State::Neighbour(_)) => effects.push(Effect::Send(peer, Message::Yes.encode())),
+            (Message::Ask(_), State::Neighbour(_)) => effects.push(OverlayEffect::Send(peer, Message::Yes.encode())),
             // Each asked the other: both want it, and the question is the answer.
             (Message::Ask(_), State::Asking(aim)) | (Message::Yes, State::Asking(aim)) => {
                 self.won(peer, aim, now, effects);
@@ -48,7 +48,7 @@ impl Overlay {
             }
             (Message::Shuffle(keys), State::Neighbour(_)) => {
                 let own = self.sample(MAX_SHUFFLE / 2, &peer);
-                effects.push(Effect::Send(peer, Message::Shuffled(own).encode()));
+                effects.push(OverlayEffect::Send(peer, Message::Shuffled(own).encode()));
                 self.hear(peer, keys, roster);
             }
             (Message::Shuffled(keys), State::Neighbour(_)) if link.shuffles > 0 => {
@@ -71,7 +71,7 @@ impl Overlay {
     }
 
     /// A peer that this site asked is a neighbour.
-    fn won(&mut self, peer: NodeKey, aim: Aim, now: Duration, effects: &mut Vec<Effect>) {
+    fn won(&mut self, peer: NodeKey, aim: Aim, now: Duration, effects: &mut Vec<OverlayEffect>) {
         let origin = match aim {
             Aim::Slot | Aim::Improve => Origin::Chosen,
             Aim::Audience => Origin::Audience,
@@ -120,13 +120,13 @@ impl Overlay {
     }
 
     /// Takes the slot of one that asked, or was lent one; it does not have it back at once.
-    fn turn_out(&mut self, peer: NodeKey, now: Duration, effects: &mut Vec<Effect>) {
+    fn turn_out(&mut self, peer: NodeKey, now: Duration, effects: &mut Vec<OverlayEffect>) {
         self.door.turn_away(peer, now);
         self.displace(&peer, effects);
     }
 
     /// Takes the slot of a neighbour. One that is needed for an audience stays for that.
-    fn displace(&mut self, peer: &NodeKey, effects: &mut Vec<Effect>) {
+    fn displace(&mut self, peer: &NodeKey, effects: &mut Vec<OverlayEffect>) {
         if self.held.contains(peer)
             && let Some(link) = self.links.get_mut(peer)
             && let State::Neighbour(held) = &mut link.state
@@ -138,7 +138,7 @@ impl Overlay {
     }
 
     /// A peer asks.
-    fn asked(&mut self, peer: NodeKey, why: Why, now: Duration, roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    fn asked(&mut self, peer: NodeKey, why: Why, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         // It had its chance not long ago; a slot that became free since is for others first.
         let is_early = self.door.is_turned_away(&peer, now);
         let origin = match !is_early && self.room_for(&peer, why, now, effects) {
@@ -156,14 +156,14 @@ impl Overlay {
         if origin.is_none() && !is_lan {
             self.door.turn_away(peer, now);
         }
-        effects.push(Effect::Send(peer, answer.encode()));
+        effects.push(OverlayEffect::Send(peer, answer.encode()));
         if let Some(origin) = origin {
             self.accept(peer, origin, now, effects);
         }
     }
 
     /// Whether there is an ordinary slot for a peer that asks, made by giving up another's if need be.
-    fn room_for(&mut self, peer: &NodeKey, why: Why, now: Duration, effects: &mut Vec<Effect>) -> bool {
+    fn room_for(&mut self, peer: &NodeKey, why: Why, now: Duration, effects: &mut Vec<OverlayEffect>) -> bool {
         let Some(kind) = self.links.get(peer).map(|link| link.kind.index()) else { return false };
         let (tally, shares) = (self.tally(), self.shares);
         if tally.ordinary(&shares) < shares.most {

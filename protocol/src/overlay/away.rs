@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{MAX_AWAY, MAX_BACKOFF, TURNED_AWAY};
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 
 /// What a peer did.
@@ -38,7 +38,7 @@ pub(super) struct Away {
 
 impl Away {
     /// A peer failed; returns how often in a row.
-    pub(super) fn failed(&mut self, peer: NodeKey, did: Did, now: Duration, draw: &mut Draw) -> u32 {
+    pub(super) fn failed(&mut self, peer: NodeKey, did: Did, now: Duration, draw: &mut SeededRandom) -> u32 {
         let times = self.peers.get(&peer).map_or(0, |entry| entry.times).saturating_add(1);
         let first = Duration::from_secs(match did {
             Did::Silent => 5,
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_site_without_neighbours_does_not_wait_long_for_those_that_were_silent() {
-        let (mut away, mut draw, mut now) = (Away::default(), Draw::new([1; 32]), Duration::ZERO);
+        let (mut away, mut draw, mut now) = (Away::default(), SeededRandom::new([1; 32]), Duration::ZERO);
         let (silent, full) = (NodeKey([1; 32]), NodeKey([2; 32]));
         for _ in 0..20 {
             away.failed(silent, Did::Silent, now, &mut draw);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{ALONE_STAY, LOTS_STAY, MAX_TURNED_AWAY, TURNED_AWAY};
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 
 /// Lots and refusals.
@@ -32,7 +32,7 @@ impl std::fmt::Debug for Lots {
 }
 
 impl Door {
-    pub(super) fn new(draw: &mut Draw, by_lot: bool) -> Self {
+    pub(super) fn new(draw: &mut SeededRandom, by_lot: bool) -> Self {
         let mut secret = [0; 32];
         secret.chunks_exact_mut(8).for_each(|word| word.copy_from_slice(&draw.bits().to_le_bytes()));
         Self { lots: Lots(secret), turned_away: BTreeMap::new(), alone: None, by_lot }

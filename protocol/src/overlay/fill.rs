@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::guard::Guard;
 use super::link::{Aim, Origin, Tally};
-use super::machine::{Effect, Overlay};
+use super::machine::{Overlay, OverlayEffect};
 use super::passive::{Entry, Source};
 use super::slots::Kind;
 use super::{IMPROVE_EVERY, LOOKS_A_TICK, MAX_PENDING};
@@ -13,7 +13,7 @@ use crate::roster::Roster;
 
 impl Overlay {
     /// Dials for slots that are empty.
-    pub(super) fn fill(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    pub(super) fn fill(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         let mut looks = LOOKS_A_TICK;
         loop {
             let tally = self.tally();
@@ -111,7 +111,7 @@ impl Overlay {
 
     /// Now and then puts another in the place of a neighbour this site chose: parts of the mesh that know only
     /// themselves find each other, and nobody stays for ever. The old one goes when the new one has said yes.
-    pub(super) fn improve(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    pub(super) fn improve(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         if now < self.improve_at {
             return;
         }

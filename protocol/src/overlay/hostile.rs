@@ -141,14 +141,14 @@ fn dials_first(guards: Guards) -> (usize, usize) {
         .map(|n| place(if n < captured + beside { "r0" } else { ["r1", "r2", "r3"][n % 3] }))
         .collect();
     let town = Town::new(places, 8);
-    let gang: Vec<Remembered> =
-        town.book.keys[..captured].iter().map(|key| Remembered { key: *key, met: false }).collect();
+    let gang: Vec<RememberedPeer> =
+        town.book.keys[..captured].iter().map(|key| RememberedPeer { key: *key, met: false }).collect();
     let (mut honest, mut all) = (0, 0);
     for site in captured + beside..captured + beside + elsewhere {
         let mut overlay = Overlay::guarded(Slots::usual(), [site as u8; 32], guards);
         overlay.recall(gang.clone());
         for effect in overlay.tick(SECOND, &View(&town.book, site)) {
-            if let Effect::Dial(peer) = effect {
+            if let OverlayEffect::Dial(peer) = effect {
                 let peer = town.book.numbers[&peer];
                 let is_far = town.book.places[peer].region != town.book.places[site].region;
                 all += usize::from(is_far);
@@ -182,7 +182,7 @@ fn lets_in_the_alone(guards: Guards) -> (usize, usize) {
         town.with(site, |overlay, now, roster| {
             let mut effects = overlay.connected(key, false, now, roster);
             effects.extend(overlay.receive(key, &Message::Ask(Why::Alone).encode(), now, roster));
-            let_in += usize::from(effects.contains(&Effect::Up(key)));
+            let_in += usize::from(effects.contains(&OverlayEffect::Up(key)));
             effects
         });
     }
@@ -217,7 +217,10 @@ fn what_can_not_be_is_a_fault_and_the_peer_is_shut_out() {
         let (mut town, peer) = pair();
         town.with(0, |overlay, now, roster| {
             let effects = overlay.receive(peer, &bytes, now, roster);
-            assert_eq!(effects, [Effect::Failed(peer, fault), Effect::Down(peer), Effect::Close(peer)]);
+            assert_eq!(
+                effects,
+                [OverlayEffect::Failed(peer, fault), OverlayEffect::Down(peer), OverlayEffect::Close(peer)]
+            );
             effects
         });
         town.run(MINUTE);
@@ -236,8 +239,8 @@ fn who_answers_late_has_done_nothing_wrong() {
     for second in 0..600 {
         town.with(0, |overlay, now, roster| {
             let effects = overlay.tick(now + SECOND * second, roster);
-            let is_question = |effect: &&Effect| {
-                let Effect::Send(to, bytes) = effect else { return false };
+            let is_question = |effect: &&OverlayEffect| {
+                let OverlayEffect::Send(to, bytes) = effect else { return false };
                 *to == peer && matches!(Message::decode(bytes), Some(Message::Shuffle(_)))
             };
             asked += effects.iter().filter(is_question).count();
@@ -263,7 +266,7 @@ fn a_flood_is_cut_off_and_its_answers_are_bounded() {
     for _ in 0..100 {
         town.with(0, |overlay, now, roster| {
             let effects = overlay.receive(peer, &Message::Shuffle(vec![peer]).encode(), now, roster);
-            answered += effects.iter().filter(|effect| matches!(effect, Effect::Send(..))).count();
+            answered += effects.iter().filter(|effect| matches!(effect, OverlayEffect::Send(..))).count();
             effects
         });
     }
@@ -307,8 +310,8 @@ fn asking_again_gains_nothing_and_never_pushes_out_one_that_was_chosen() {
             town.with(site, |overlay, now, roster| {
                 let mut effects = overlay.connected(*key, false, now, roster);
                 effects.extend(overlay.receive(*key, &Message::Ask(Why::Alone).encode(), now, roster));
-                let_in.extend(effects.iter().filter(|effect| **effect == Effect::Up(*key)).map(|_| *key));
-                if !effects.contains(&Effect::Up(*key)) {
+                let_in.extend(effects.iter().filter(|effect| **effect == OverlayEffect::Up(*key)).map(|_| *key));
+                if !effects.contains(&OverlayEffect::Up(*key)) {
                     effects.extend(overlay.closed(*key, now, roster));
                 }
                 effects

@@ -8,20 +8,20 @@ use super::door::Door;
 use super::guard::{Guard, Guards};
 use super::link::{Aim, Link, Neighbour, Origin, State, Tally};
 use super::message::{Message, Why};
-use super::passive::{Entry, Passive, Remembered, Source};
+use super::passive::{Entry, Passive, RememberedPeer, Source};
 use super::search::Search;
 use super::slots::{Kind, Shares, Slots};
 use super::{
     ALONE_RETRY, ANSWER_WITHIN, DIAL_WITHIN, IMPROVE_EVERY, MAX_PASSIVE, MAX_SHUFFLE, MAX_WAITING, METERED_SLOWER,
     REMEMBER_EVERY, REMEMBER_PASSIVE_EVERY, SHUFFLE_EVERY,
 };
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
-use crate::roster::{Place, Roster};
+use crate::roster::{Roster, SitePlacement};
 
 /// What the overlay wants done, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum OverlayEffect {
     /// Connect to this site; [`Overlay::connected`] or [`Overlay::dial_failed`] follows.
     Dial(NodeKey),
     /// End the connection, or the dial. The other side sees it closed; this side is not told.
@@ -33,7 +33,7 @@ pub enum Effect {
     /// The peer is no neighbour any more.
     Down(NodeKey),
     /// Persist these in place of what was persisted; a restart hands them to [`Overlay::recall`].
-    Remember(Vec<Remembered>),
+    Remember(Vec<RememberedPeer>),
     /// The peer did wrong. It is closed, and left alone for a while.
     Failed(NodeKey, Fault),
 }
@@ -58,9 +58,9 @@ pub struct Overlay {
     pub(super) guards: Guards,
     pub(super) plan: Slots,
     pub(super) shares: Shares,
-    pub(super) draw: Draw,
+    pub(super) draw: SeededRandom,
     /// Where this site stands; nothing before the first call and for a site that is not let in.
-    pub(super) here: Option<Place>,
+    pub(super) here: Option<SitePlacement>,
     started: bool,
     pub(super) links: BTreeMap<NodeKey, Link>,
     pub(super) passive: Passive,
@@ -69,8 +69,8 @@ pub struct Overlay {
     pub(super) rate: DialRate,
     /// Whether the peer tried last was one that others named.
     pub(super) is_named_before: bool,
-    recalled: Vec<Remembered>,
-    remembered: Vec<Remembered>,
+    recalled: Vec<RememberedPeer>,
+    remembered: Vec<RememberedPeer>,
     remembered_at: Duration,
     links_changed: bool,
     shuffle_at: Duration,
@@ -93,7 +93,7 @@ impl Overlay {
     }
 
     pub(super) fn guarded(plan: Slots, seed: [u8; 32], guards: Guards) -> Self {
-        let mut draw = Draw::new(seed);
+        let mut draw = SeededRandom::new(seed);
         let door = Door::new(&mut draw, guards.has(Guard::Lots));
         let shares = Shares::new(plan, guards.has(Guard::Shares));
         Self {
@@ -123,15 +123,15 @@ impl Overlay {
         }
     }
 
-    /// Takes what was persisted by [`Effect::Remember`] before a restart. To be called before anything else.
-    pub fn recall(&mut self, passive: Vec<Remembered>) {
+    /// Takes what was persisted by [`OverlayEffect::Remember`] before a restart. To be called before anything else.
+    pub fn recall(&mut self, passive: Vec<RememberedPeer>) {
         self.recalled = passive;
         // As many as are ever handed out: neighbours stand in front.
         self.recalled.truncate(2 * MAX_PASSIVE);
     }
 
     /// Moves time on; to be called about once a second. The first call starts the site.
-    pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
         self.start(now, roster);
         self.expire(now, &mut effects);
@@ -149,7 +149,13 @@ impl Overlay {
     }
 
     /// The transport has an authenticated connection with a peer; `initiated` says whether this site began it.
-    pub fn connected(&mut self, peer: NodeKey, initiated: bool, now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn connected(
+        &mut self,
+        peer: NodeKey,
+        initiated: bool,
+        now: Duration,
+        roster: &dyn Roster,
+    ) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
         self.start(now, roster);
         if initiated {
@@ -157,7 +163,7 @@ impl Overlay {
         }
         let Some((kind, is_metered)) = self.judge(&peer, roster).filter(|_| !self.away.is_shut_out(&peer, now)) else {
             self.drop_link(&peer, &mut effects);
-            effects.push(Effect::Close(peer));
+            effects.push(OverlayEffect::Close(peer));
             return effects;
         };
         self.away.came(&peer);
@@ -172,7 +178,7 @@ impl Overlay {
             State::Waiting => None,
             // One connection in place of another: what was said on the first may be lost. Whoever wanted it asks anew.
             State::Neighbour(neighbour) => {
-                effects.push(Effect::Down(peer));
+                effects.push(OverlayEffect::Down(peer));
                 match neighbour.origin {
                     Origin::Chosen => Some(Aim::Slot),
                     Origin::Audience => Some(Aim::Audience),
@@ -189,7 +195,7 @@ impl Overlay {
     }
 
     /// A dial came to nothing.
-    pub fn dial_failed(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn dial_failed(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         self.start(now, roster);
         // The peer may have come by itself meanwhile.
         if self.links.get(&peer).is_some_and(|link| matches!(link.state, State::Dialling(_))) {
@@ -201,7 +207,7 @@ impl Overlay {
     }
 
     /// A connection ended, by the peer or by the network.
-    pub fn closed(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn closed(&mut self, peer: NodeKey, now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
         self.start(now, roster);
         if let Some(link) = self.drop_link(&peer, &mut effects)
@@ -213,7 +219,7 @@ impl Overlay {
     }
 
     /// Takes a message of a peer.
-    pub fn receive(&mut self, peer: NodeKey, bytes: &[u8], now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn receive(&mut self, peer: NodeKey, bytes: &[u8], now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
         self.start(now, roster);
         // From one that was just left, words may still be on their way.
@@ -227,7 +233,7 @@ impl Overlay {
             Err(Fault::Flood)
         };
         if let Err(fault) = taken {
-            effects.push(Effect::Failed(peer, fault));
+            effects.push(OverlayEffect::Failed(peer, fault));
             self.leave(&peer, &mut effects);
             self.passive.remove(&peer);
             self.away.failed(peer, Did::Fault, now, &mut self.draw);
@@ -236,7 +242,7 @@ impl Overlay {
     }
 
     /// Grants or audiences changed: neighbours that would not be let in any more go at once.
-    pub fn roster_changed(&mut self, now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn roster_changed(&mut self, now: Duration, roster: &dyn Roster) -> Vec<OverlayEffect> {
         let mut effects = Vec::new();
         self.start(now, roster);
         self.here = roster.place(&roster.me());
@@ -313,7 +319,7 @@ impl Overlay {
         aim: Aim,
         now: Duration,
         roster: &dyn Roster,
-        effects: &mut Vec<Effect>,
+        effects: &mut Vec<OverlayEffect>,
     ) {
         let Some((kind, is_metered)) = self.judge(&peer, roster) else {
             self.passive.remove(&peer);
@@ -326,15 +332,15 @@ impl Overlay {
         } else {
             self.links.insert(peer, Link::new(kind, is_metered, State::Dialling(aim), now));
             self.rate.dialled();
-            effects.push(Effect::Dial(peer));
+            effects.push(OverlayEffect::Dial(peer));
         }
     }
 
     /// Forgets a link; a neighbour is one to come back to.
-    pub(super) fn drop_link(&mut self, peer: &NodeKey, effects: &mut Vec<Effect>) -> Option<Link> {
+    pub(super) fn drop_link(&mut self, peer: &NodeKey, effects: &mut Vec<OverlayEffect>) -> Option<Link> {
         let link = self.links.remove(peer)?;
         if link.neighbour().is_some() {
-            effects.push(Effect::Down(*peer));
+            effects.push(OverlayEffect::Down(*peer));
             let entry = Entry { kind: link.kind, is_metered: link.is_metered, source: Source::Met };
             self.passive.add(*peer, entry, &mut self.draw);
             self.links_changed = true;
@@ -344,14 +350,14 @@ impl Overlay {
     }
 
     /// Ends a link.
-    pub(super) fn leave(&mut self, peer: &NodeKey, effects: &mut Vec<Effect>) {
+    pub(super) fn leave(&mut self, peer: &NodeKey, effects: &mut Vec<OverlayEffect>) {
         if self.drop_link(peer, effects).is_some() {
-            effects.push(Effect::Close(*peer));
+            effects.push(OverlayEffect::Close(*peer));
         }
     }
 
     /// Both sides said so.
-    pub(super) fn accept(&mut self, peer: NodeKey, origin: Origin, now: Duration, effects: &mut Vec<Effect>) {
+    pub(super) fn accept(&mut self, peer: NodeKey, origin: Origin, now: Duration, effects: &mut Vec<OverlayEffect>) {
         if let Some(link) = self.links.get_mut(&peer) {
             link.state = State::Neighbour(Neighbour { kind: link.kind, origin, since: now });
             link.since = now;
@@ -359,7 +365,7 @@ impl Overlay {
             self.away.accepted(&peer);
             self.links_changed = true;
             self.audiences_at = Duration::ZERO;
-            effects.push(Effect::Up(peer));
+            effects.push(OverlayEffect::Up(peer));
         }
     }
 
@@ -387,7 +393,7 @@ impl Overlay {
     }
 
     /// Gives up what takes too long.
-    fn expire(&mut self, now: Duration, effects: &mut Vec<Effect>) {
+    fn expire(&mut self, now: Duration, effects: &mut Vec<OverlayEffect>) {
         let late = |link: &Link| match link.state {
             State::Dialling(_) => now > link.since + DIAL_WITHIN,
             State::Asking(_) | State::Waiting => now > link.since + ANSWER_WITHIN,
@@ -405,7 +411,7 @@ impl Overlay {
     }
 
     /// Of too many that wait, the oldest that was turned away goes, or else the oldest of the kind that has most.
-    fn make_room(&mut self, now: Duration, effects: &mut Vec<Effect>) {
+    fn make_room(&mut self, now: Duration, effects: &mut Vec<OverlayEffect>) {
         let waiting = || self.links.iter().filter(|(_, link)| matches!(link.state, State::Waiting));
         if waiting().count() < MAX_WAITING {
             return;
@@ -423,7 +429,7 @@ impl Overlay {
     }
 
     /// Tells a random neighbour of some peers. One that pays for traffic is left in peace when there is another.
-    fn shuffle(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    fn shuffle(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         if now < self.shuffle_at || roster.count() <= 2 {
             return;
         }
@@ -438,31 +444,31 @@ impl Overlay {
         if let Some(link) = self.links.get_mut(&with) {
             link.shuffles = link.shuffles.saturating_add(1);
         }
-        effects.push(Effect::Send(with, Message::Shuffle(keys).encode()));
+        effects.push(OverlayEffect::Send(with, Message::Shuffle(keys).encode()));
     }
 
     /// Hands out what is to be persisted, when it changed.
-    fn remember(&mut self, now: Duration, effects: &mut Vec<Effect>) {
+    fn remember(&mut self, now: Duration, effects: &mut Vec<OverlayEffect>) {
         let every = if self.links_changed { REMEMBER_EVERY } else { REMEMBER_PASSIVE_EVERY };
         if now < self.remembered_at + every {
             return;
         }
         (self.remembered_at, self.links_changed) = (now, false);
-        let up = self.neighbours().map(|(key, _)| Remembered { key: *key, met: true });
+        let up = self.neighbours().map(|(key, _)| RememberedPeer { key: *key, met: true });
         let known = self
             .passive
             .iter()
             .filter(|(_, held)| held.source != Source::Roster)
-            .map(|(key, held)| Remembered { key: *key, met: held.source == Source::Met });
-        let all: Vec<Remembered> = up.chain(known).take(2 * MAX_PASSIVE).collect();
+            .map(|(key, held)| RememberedPeer { key: *key, met: held.source == Source::Met });
+        let all: Vec<RememberedPeer> = up.chain(known).take(2 * MAX_PASSIVE).collect();
         if all != self.remembered {
             self.remembered.clone_from(&all);
-            effects.push(Effect::Remember(all));
+            effects.push(OverlayEffect::Remember(all));
         }
     }
 }
 
-pub(super) fn ask(peer: NodeKey, aim: Aim, alone: bool) -> Effect {
+pub(super) fn ask(peer: NodeKey, aim: Aim, alone: bool) -> OverlayEffect {
     let why = match aim {
         Aim::Audience => Why::Audience,
         Aim::Slot | Aim::Improve => {
@@ -473,10 +479,10 @@ pub(super) fn ask(peer: NodeKey, aim: Aim, alone: bool) -> Effect {
             }
         }
     };
-    Effect::Send(peer, Message::Ask(why).encode())
+    OverlayEffect::Send(peer, Message::Ask(why).encode())
 }
 
-fn judge(here: &Place, peer: &NodeKey, roster: &dyn Roster) -> Option<(Kind, bool)> {
+fn judge(here: &SitePlacement, peer: &NodeKey, roster: &dyn Roster) -> Option<(Kind, bool)> {
     let there = roster.place(peer).filter(|_| *peer != roster.me())?;
     Some((Kind::of(here, &there), there.is_metered))
 }

@@ -22,8 +22,8 @@
 //! What the transport owes this machine: it authenticates peers; it keeps one connection to a peer, and when both sides
 //! dialled, the one that the lower key began; it calls [`Overlay::connected`] for each connection it settles on (again
 //! when one replaces another: both sides then ask anew), [`Overlay::closed`] for the last one so reported and never for
-//! one that [`Effect::Close`] named, and answers each [`Effect::Dial`] with `connected` or `dial_failed`. Sites that ask
-//! each other at once are neighbours without a further word.
+//! one that [`OverlayEffect::Close`] named, and answers each [`OverlayEffect::Dial`] with `connected` or `dial_failed`.
+//! Sites that ask each other at once are neighbours without a further word.
 //!
 //! No I/O, no clock, no randomness here. State lives in [`Overlay`] only.
 
@@ -50,8 +50,8 @@ mod town;
 use std::time::Duration;
 
 pub use link::{Neighbour, Origin};
-pub use machine::{Effect, Fault, Overlay};
-pub use passive::Remembered;
+pub use machine::{Fault, Overlay, OverlayEffect};
+pub use passive::RememberedPeer;
 pub use slots::{Kind, Slots};
 
 /// Most bytes of a message.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MAX_PASSIVE;
 use super::slots::Kind;
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 
 /// Room for each kind, by [`Kind::index`].
@@ -16,7 +16,7 @@ const _: () = assert!(ROOM[0] + ROOM[1] + ROOM[2] + ROOM[3] == MAX_PASSIVE);
 
 /// A peer that was a neighbour or was heard of, to be tried after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Remembered {
+pub struct RememberedPeer {
     /// The peer.
     pub key: NodeKey,
     /// Whether it has been a neighbour.
@@ -54,7 +54,7 @@ impl Passive {
     }
 
     /// Takes a peer in. One met pushes out one that was not, one heard of never one that was met.
-    pub(super) fn add(&mut self, key: NodeKey, entry: Entry, draw: &mut Draw) {
+    pub(super) fn add(&mut self, key: NodeKey, entry: Entry, draw: &mut SeededRandom) {
         if let Some(held) = self.entries.get_mut(&key) {
             if held.source == Source::Roster || entry.source == Source::Met {
                 *held = entry;
@@ -111,7 +111,7 @@ impl Passive {
     }
 
     /// One of those wanted, at random.
-    pub(super) fn pick(&self, draw: &mut Draw, wanted: impl Fn(&NodeKey, &Entry) -> bool) -> Option<NodeKey> {
+    pub(super) fn pick(&self, draw: &mut SeededRandom, wanted: impl Fn(&NodeKey, &Entry) -> bool) -> Option<NodeKey> {
         let fit: Vec<NodeKey> =
             self.entries.iter().filter(|(key, entry)| wanted(key, entry)).map(|(key, _)| *key).collect();
         draw.one(&fit).copied()

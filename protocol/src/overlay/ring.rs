@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::link::{Aim, Origin, State};
-use super::machine::{Effect, Overlay};
+use super::machine::{Overlay, OverlayEffect};
 use super::{AUDIENCE_EVERY, AUDIENCE_STAY, AUDIENCE_VISIT, MAX_PENDING};
 use crate::identity::NodeKey;
 use crate::roster::{Audience, Roster};
 
 impl Overlay {
     /// Links this site with its successors; when there are more than fit, audiences take turns.
-    pub(super) fn keep_audiences(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<Effect>) {
+    pub(super) fn keep_audiences(&mut self, now: Duration, roster: &dyn Roster, effects: &mut Vec<OverlayEffect>) {
         if now < self.audiences_at {
             return;
         }

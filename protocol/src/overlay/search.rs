@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 use crate::roster::Roster;
 
@@ -34,7 +34,7 @@ impl Search {
     }
 
     /// Something is wanted: begins a walk when the last one is long enough ago.
-    pub(super) fn wake(&mut self, now: Duration, roster: &dyn Roster, draw: &mut Draw) {
+    pub(super) fn wake(&mut self, now: Duration, roster: &dyn Roster, draw: &mut SeededRandom) {
         if self.left > 0 || now < self.again {
             return;
         }

@@ -1,6 +1,6 @@
 //! Kinds of peers, and how many of each a site keeps. [`Slots`] is the caller's plan, [`Shares`] what follows from it.
 
-use crate::roster::Place;
+use crate::roster::SitePlacement;
 
 /// What a peer is to this site, by the places both were granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +21,7 @@ impl Kind {
 
     /// What a peer at `there` is to a site at `here`.
     #[must_use]
-    pub fn of(here: &Place, there: &Place) -> Self {
+    pub fn of(here: &SitePlacement, there: &SitePlacement) -> Self {
         if here.uplink.is_some() && here.uplink == there.uplink {
             Self::Lan
         } else if there.is_authority {

@@ -8,10 +8,10 @@ use std::time::Duration;
 use super::guard::Guards;
 use super::message::{Message, Why};
 use super::*;
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
 use crate::record::ScopeId;
-use crate::roster::{Audience, Place, Roster};
+use crate::roster::{Audience, Roster, SitePlacement};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
@@ -19,7 +19,7 @@ pub(super) const SECOND: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Book {
     pub(super) keys: Vec<NodeKey>,
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<SitePlacement>,
     pub(super) numbers: BTreeMap<NodeKey, usize>,
     pub(super) revoked: BTreeSet<usize>,
     pub(super) audiences: Vec<Vec<Audience>>,
@@ -33,7 +33,7 @@ impl Roster for View<'_> {
         self.0.keys[self.1]
     }
 
-    fn place(&self, site: &NodeKey) -> Option<Place> {
+    fn place(&self, site: &NodeKey) -> Option<SitePlacement> {
         let number = self.0.numbers.get(site).filter(|number| !self.0.revoked.contains(number))?;
         Some(self.0.places[*number].clone())
     }
@@ -73,8 +73,8 @@ pub(super) struct Town {
     pub(super) book: Book,
     pub(super) actors: Vec<Actor>,
     pub(super) now: Duration,
-    pub(super) draw: Draw,
-    pub(super) remembered: Vec<Vec<Remembered>>,
+    pub(super) draw: SeededRandom,
+    pub(super) remembered: Vec<Vec<RememberedPeer>>,
     pub(super) bytes: Vec<usize>,
     pub(super) messages: Vec<usize>,
     pub(super) dials: Vec<usize>,
@@ -92,16 +92,16 @@ pub(super) struct Town {
     guards: Guards,
 }
 
-pub(super) fn place(region: &str) -> Place {
-    Place { region: region.into(), uplink: None, is_authority: false, is_metered: false }
+pub(super) fn place(region: &str) -> SitePlacement {
+    SitePlacement { region: region.into(), uplink: None, is_authority: false, is_metered: false }
 }
 
 impl Town {
-    pub(super) fn new(places: Vec<Place>, seed: u8) -> Self {
+    pub(super) fn new(places: Vec<SitePlacement>, seed: u8) -> Self {
         Self::guarded(places, seed, Guards::default())
     }
 
-    pub(super) fn guarded(places: Vec<Place>, seed: u8, guards: Guards) -> Self {
+    pub(super) fn guarded(places: Vec<SitePlacement>, seed: u8, guards: Guards) -> Self {
         let count = places.len();
         let keys: Vec<NodeKey> =
             (0..count).map(|n| NodeKey(*blake3::hash(&[&n.to_le_bytes()[..], &[seed]].concat()).as_bytes())).collect();
@@ -113,7 +113,7 @@ impl Town {
             book: Book { keys, places, numbers, revoked: BTreeSet::new(), audiences },
             actors: (0..count).map(|_| Actor::Down).collect(),
             now: Duration::ZERO,
-            draw: Draw::new([seed; 32]),
+            draw: SeededRandom::new([seed; 32]),
             remembered: vec![Vec::new(); count],
             bytes: vec![0; count],
             messages: vec![0; count],
@@ -237,33 +237,37 @@ impl Town {
     }
 
     /// Calls a site's machine and carries out what it says.
-    pub(super) fn with(&mut self, site: usize, call: impl FnOnce(&mut Overlay, Duration, &View<'_>) -> Vec<Effect>) {
+    pub(super) fn with(
+        &mut self,
+        site: usize,
+        call: impl FnOnce(&mut Overlay, Duration, &View<'_>) -> Vec<OverlayEffect>,
+    ) {
         if let Actor::Honest(overlay) = &mut self.actors[site] {
             let effects = call(overlay, self.now, &View(&self.book, site));
             self.carry_out(site, effects);
         }
     }
 
-    fn carry_out(&mut self, site: usize, effects: Vec<Effect>) {
+    fn carry_out(&mut self, site: usize, effects: Vec<OverlayEffect>) {
         for effect in VecDeque::from(effects) {
             let number = |key: &NodeKey| self.book.numbers[key];
             match effect {
-                Effect::Dial(peer) => {
+                OverlayEffect::Dial(peer) => {
                     let peer = number(&peer);
                     self.dial(site, peer);
                 }
-                Effect::Close(peer) => {
+                OverlayEffect::Close(peer) => {
                     let peer = number(&peer);
                     self.close(site, peer);
                 }
-                Effect::Send(peer, bytes) => {
+                OverlayEffect::Send(peer, bytes) => {
                     let peer = number(&peer);
                     self.send(site, peer, bytes);
                 }
-                Effect::Up(peer) => assert!(self.up.insert((site, number(&peer))), "up twice"),
-                Effect::Down(peer) => assert!(self.up.remove(&(site, number(&peer))), "down without up"),
-                Effect::Remember(all) => self.remembered[site] = all,
-                Effect::Failed(peer, fault) => self.faults.push((site, number(&peer), fault)),
+                OverlayEffect::Up(peer) => assert!(self.up.insert((site, number(&peer))), "up twice"),
+                OverlayEffect::Down(peer) => assert!(self.up.remove(&(site, number(&peer))), "down without up"),
+                OverlayEffect::Remember(all) => self.remembered[site] = all,
+                OverlayEffect::Failed(peer, fault) => self.faults.push((site, number(&peer), fault)),
             }
         }
         if let Actor::Honest(overlay) = &self.actors[site] {
@@ -377,7 +381,7 @@ impl Town {
         let roster = View(&self.book, peer);
         let mut effects = overlay.connected(key, false, self.now, &roster);
         effects.extend(overlay.receive(key, &Message::Ask(why).encode(), self.now, &roster));
-        if goes && !effects.contains(&Effect::Up(key)) {
+        if goes && !effects.contains(&OverlayEffect::Up(key)) {
             effects.extend(overlay.closed(key, self.now, &roster));
         } else {
             self.count += 1;
@@ -420,12 +424,12 @@ pub(super) fn parts(town: &Town, sites: &[usize]) -> usize {
 }
 
 /// Regions of so many sites each, with an authority in the first two, and pairs behind one uplink.
-pub(super) fn regions(count: usize, each: usize) -> Vec<Place> {
+pub(super) fn regions(count: usize, each: usize) -> Vec<SitePlacement> {
     (0..count * each)
         .map(|n| {
             let (region, number) = (n / each, n % each);
             let uplink = (number >= 4).then(|| format!("{region}-{}", number / 3).into());
-            Place { uplink, is_authority: number == 0 && region < 2, ..place(&format!("r{region}")) }
+            SitePlacement { uplink, is_authority: number == 0 && region < 2, ..place(&format!("r{region}")) }
         })
         .collect()
 }

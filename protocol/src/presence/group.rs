@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::*;
 use crate::record::ScopeId;
-use crate::roster::{Audience, Place};
+use crate::roster::{Audience, SitePlacement};
 
 /// The roster all sites of a group share; `me` differs.
 #[derive(Clone)]
 pub(super) struct Members {
     pub(super) me: NodeKey,
-    pub(super) places: Arc<BTreeMap<NodeKey, Place>>,
+    pub(super) places: Arc<BTreeMap<NodeKey, SitePlacement>>,
     pub(super) order: Arc<Vec<NodeKey>>,
 }
 
@@ -20,7 +20,7 @@ impl Roster for Members {
         self.me
     }
 
-    fn place(&self, site: &NodeKey) -> Option<Place> {
+    fn place(&self, site: &NodeKey) -> Option<SitePlacement> {
         self.places.get(site).cloned()
     }
 
@@ -48,12 +48,12 @@ pub(super) fn secs(secs: u64) -> Duration {
 /// A day on which all clocks of the tests stand at their start.
 pub(super) const DAY: Timestamp = Timestamp(1_790_000_000_000);
 
-pub(super) fn fields(blobs: u64) -> Fields {
-    Fields {
+pub(super) fn fields(blobs: u64) -> PresenceFields {
+    PresenceFields {
         version: "1.4.2".into(),
         disk_used: 400 << 30,
         disk_total: 1 << 40,
-        counts: Counts { records: 120_000, repositories: 80, manifests: 2_000, tags: 3_000, blobs },
+        counts: PresenceCounts { records: 120_000, repositories: 80, manifests: 2_000, tags: 3_000, blobs },
         lag: 20,
         last_error: String::new(),
         certificate_end: DAY.plus(secs(90 * 86_400)),
@@ -76,7 +76,7 @@ pub(super) struct Group {
     pub(super) loss: usize,
     pub(super) step: Duration,
     flying: Vec<(usize, usize, Vec<u8>)>,
-    luck: Draw,
+    luck: SeededRandom,
     /// What was sent, when wanted: from, to, bytes.
     pub(super) sent: Option<Vec<(usize, usize, Message)>>,
 }
@@ -91,7 +91,7 @@ impl Group {
     /// Sites at these places (region, metered).
     pub(super) fn new(places: &[(&str, bool)]) -> Self {
         let keys: Vec<NodeKey> = (0..places.len()).map(|n| secret(n).key()).collect();
-        let place = |(region, is_metered): &(&str, bool)| Place {
+        let place = |(region, is_metered): &(&str, bool)| SitePlacement {
             region: (*region).into(),
             uplink: None,
             is_authority: false,
@@ -100,7 +100,7 @@ impl Group {
         let places = keys.iter().copied().zip(places.iter().map(place)).collect::<BTreeMap<_, _>>();
         let order = Arc::new(places.keys().copied().collect());
         let members = Members { me: keys[0], places: Arc::new(places), order };
-        let site = |n: usize| Presence::new(secret(n), Plan::default(), [n as u8; 32]);
+        let site = |n: usize| Presence::new(secret(n), PresencePlan::default(), [n as u8; 32]);
         Self {
             sites: (0..keys.len()).map(site).collect(),
             links: vec![Vec::new(); keys.len()],
@@ -114,7 +114,7 @@ impl Group {
             loss: 0,
             step: secs(1),
             flying: Vec::new(),
-            luck: Draw::new([77; 32]),
+            luck: SeededRandom::new([77; 32]),
             sent: None,
         }
     }
@@ -156,7 +156,7 @@ impl Group {
         }
     }
 
-    pub(super) fn publish(&mut self, site: usize, fields: Fields) {
+    pub(super) fn publish(&mut self, site: usize, fields: PresenceFields) {
         let wall = DAY.plus(self.now);
         self.sites[site].publish(fields, self.now, wall).unwrap();
     }
@@ -184,17 +184,17 @@ impl Group {
         others.filter(|other| self.sites[*other].is_lost(&self.keys[site])).count()
     }
 
-    pub(super) fn deliver(&mut self, from: usize, effects: Vec<Effect>) {
+    pub(super) fn deliver(&mut self, from: usize, effects: Vec<PresenceEffect>) {
         for effect in effects {
             match effect {
-                Effect::Send(to, bytes) => {
+                PresenceEffect::Send(to, bytes) => {
                     let to = self.numbers[&to];
                     if let Some(sent) = &mut self.sent {
                         sent.push((from, to, Message::decode(&bytes).unwrap()));
                     }
                     self.flying.push((from, to, bytes));
                 }
-                Effect::Failed(peer, fault) => self.faults.push((from, peer, fault)),
+                PresenceEffect::Failed(peer, fault) => self.faults.push((from, peer, fault)),
             }
         }
     }

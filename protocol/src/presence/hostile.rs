@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::group::*;
 use super::*;
-use crate::signed::Signed;
+use crate::signed::SignedStatement;
 
 /// Three of a region in a row, the middle one hostile: the test speaks for it.
 fn row() -> Group {
@@ -16,16 +16,20 @@ fn row() -> Group {
     group
 }
 
-fn say(group: &mut Group, statuses: Vec<Signed<Status>>, mut summary: Vec<Entry>) -> Vec<Effect> {
+fn say(
+    group: &mut Group,
+    statuses: Vec<SignedStatement<PresenceStatus>>,
+    mut summary: Vec<Entry>,
+) -> Vec<PresenceEffect> {
     summary.sort_by_key(|entry| entry.site);
     let bytes = Message { statuses, summary, wants: false }.encode();
     let (peer, now, roster) = (group.keys[1], group.now, group.roster(0));
     group.sites[0].receive(peer, &bytes, now, &roster)
 }
 
-fn status(group: &Group, site: usize, seq: u64, secret_of: usize) -> Signed<Status> {
-    let life = Life { start: DAY.plus(secs(10)), number: 1 };
-    let status = Status { site: group.keys[site], life, seq, wall: DAY.plus(group.now), fields: fields(666) };
+fn status(group: &Group, site: usize, seq: u64, secret_of: usize) -> SignedStatement<PresenceStatus> {
+    let life = ProcessLife { start: DAY.plus(secs(10)), number: 1 };
+    let status = PresenceStatus { site: group.keys[site], life, seq, wall: DAY.plus(group.now), fields: fields(666) };
     status.sign(&secret(secret_of))
 }
 
@@ -33,7 +37,10 @@ fn status(group: &Group, site: usize, seq: u64, secret_of: usize) -> Signed<Stat
 fn a_forged_status_is_a_fault_and_changes_nothing() {
     let mut group = row();
     let forged = status(&group, 2, 99, 1);
-    assert_eq!(say(&mut group, vec![forged.clone()], vec![]), [Effect::Failed(group.keys[1], Fault::Signature)]);
+    assert_eq!(
+        say(&mut group, vec![forged.clone()], vec![]),
+        [PresenceEffect::Failed(group.keys[1], Fault::Signature)]
+    );
     assert_eq!(group.sites[0].status(&group.keys[2]).unwrap().fields, fields(2));
     // With the guard off it would have won.
     group.sites[0].believes_anyone = true;
@@ -125,7 +132,7 @@ fn who_signs_without_end_is_not_amplified() {
 fn what_is_too_much_is_a_fault() {
     let mut group = row();
     let one = Entry { site: group.keys[2], age: 0, ills: Ills(0), depth: 0 };
-    let fault = |fault| vec![Effect::Failed(secret(1).key(), fault)];
+    let fault = |fault| vec![PresenceEffect::Failed(secret(1).key(), fault)];
     assert_eq!(say(&mut group, vec![], vec![one; 2]), fault(Fault::Bounds));
     assert_eq!(say(&mut group, vec![], vec![Entry { depth: MAX_DEPTH + 1, ..one }]), fault(Fault::Bounds));
     let many = vec![status(&group, 2, 1, 2); MAX_STATUSES + 1];

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::UNIT;
 use super::message::Entry;
-use super::status::{Ills, Status};
+use super::status::{Ills, PresenceStatus};
 use crate::identity::NodeKey;
-use crate::signed::Signed;
+use crate::signed::SignedStatement;
 
 /// Most tellers between this site's teller and the source: across regions few are needed, and what goes round longer is
 /// of no use.
@@ -57,7 +57,7 @@ pub enum How {
 
 /// When a site was seen, by each kind of evidence there is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct SiteSightings {
     /// How long ago it spoke to this site.
     pub first_hand: Option<Duration>,
     /// How long ago it signed the newest status that came through others.
@@ -66,7 +66,7 @@ pub struct Seen {
     pub hearsay: Option<Hearsay>,
 }
 
-impl Seen {
+impl SiteSightings {
     /// The latest evidence that needs no trust in others.
     #[must_use]
     pub fn proven(&self) -> Option<Duration> {
@@ -95,7 +95,7 @@ struct Lost {
 /// What is known of one site.
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    status: Option<Box<Signed<Status>>>,
+    status: Option<Box<SignedStatement<PresenceStatus>>>,
     first_hand: Option<Moment>,
     signed: Option<Moment>,
     told: Option<Told>,
@@ -109,7 +109,7 @@ pub(super) struct Known {
 }
 
 impl Known {
-    pub(super) fn status(&self) -> Option<&Signed<Status>> {
+    pub(super) fn status(&self) -> Option<&SignedStatement<PresenceStatus>> {
         self.status.as_deref()
     }
 
@@ -141,7 +141,7 @@ impl Known {
     }
 
     /// Takes a status that is newer than the one held; `age` is how old it is already. Whether the site was lost until now.
-    pub(super) fn signs(&mut self, status: Signed<Status>, now: Duration, age: Duration) -> bool {
+    pub(super) fn signs(&mut self, status: SignedStatement<PresenceStatus>, now: Duration, age: Duration) -> bool {
         self.status = Some(Box::new(status));
         // A newer statement is later than an older one, whatever a clock says between the two.
         let age = self.signed.map_or(age, |at| age.min(at.ago(now)));
@@ -179,8 +179,8 @@ impl Known {
         }
     }
 
-    pub(super) fn seen(&self, now: Duration) -> Seen {
-        Seen {
+    pub(super) fn seen(&self, now: Duration) -> SiteSightings {
+        SiteSightings {
             first_hand: self.first_hand.map(|at| at.ago(now)),
             signed: self.signed.map(|at| at.ago(now)),
             hearsay: self.told.map(|told| Hearsay { ago: told.at.ago(now), by: told.by, ills: told.ills }),

@@ -7,11 +7,11 @@ use std::time::Duration;
 use super::known::Known;
 use super::message::{Entry, Message};
 use super::status::Ills;
-use super::{MAX_STATUSES, MAX_SUMMARY, Plan, Presence};
+use super::{MAX_STATUSES, MAX_SUMMARY, Presence, PresencePlan};
 use crate::canonical;
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::NodeKey;
-use crate::roster::{Place, Roster};
+use crate::roster::{Roster, SitePlacement};
 
 /// How many neighbours a site that has just come asks for all statuses of the region.
 pub(super) const WANTS: u8 = 3;
@@ -70,7 +70,13 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(here: &Place, there: &Place, now: Duration, plan: &Plan, draw: &mut Draw) -> Self {
+    pub(super) fn new(
+        here: &SitePlacement,
+        there: &SitePlacement,
+        now: Duration,
+        plan: &PresencePlan,
+        draw: &mut SeededRandom,
+    ) -> Self {
         let goes = match (here.region == there.region, here.is_metered || there.is_metered) {
             (false, _) => Goes::Summaries,
             (true, true) => Goes::Own { here: here.is_metered },

@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::known::MAX_DEPTH;
-use super::status::{Ills, Status};
+use super::status::{Ills, PresenceStatus};
 use super::{MAX_MESSAGE, MAX_STATUSES, MAX_SUMMARY, UNIT};
 use crate::canonical;
 use crate::identity::NodeKey;
-use crate::signed::Signed;
+use crate::signed::SignedStatement;
 
 /// What a peer did that no site of ours does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,7 +32,7 @@ pub enum Fault {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
     /// Statuses, each as its site signed it.
-    pub statuses: Vec<Signed<Status>>,
+    pub statuses: Vec<SignedStatement<PresenceStatus>>,
     /// What the sender has heard of others, ascending by key.
     pub summary: Vec<Entry>,
     /// The sender has just come and asks for all statuses of the region.

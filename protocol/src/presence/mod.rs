@@ -1,14 +1,15 @@
 //! Who is there, and how each site is doing: soft state, never records.
 //!
-//! Each site signs a [`Status`] about itself from time to time. Statuses are flooded within a region, and told to neighbours
-//! beyond it; further, and from and to sites whose traffic is paid by the byte, go summaries: a site, roughly when it was seen, what ails it. They are
-//! hearsay: kept apart from what a site has signed or said to this one, and marked with who told it. A site that is not
-//! seen is away. Nobody declares it dead: what is kept is when it was last there.
+//! Each site signs a [`PresenceStatus`] about itself from time to time. Statuses are flooded within a region, and told
+//! to neighbours beyond it; further, and from and to sites whose traffic is paid by the byte, go summaries: a site,
+//! roughly when it was seen, what ails it. They are hearsay: kept apart from what a site has signed or said to this
+//! one, and marked with who told it. A site that is not seen is away. Nobody declares it dead: what is kept is when it
+//! was last there.
 //!
 //! - A site whose links ended, and which can't be reached, is told of at once ([`Presence::lost`]), and when it is back;
 //!   within the budget of the summaries. A site that hears so of itself signs a new status, which settles it.
-//! - What a site receives stays under [`Plan::budget`] bytes a second, whatever the size of its region: the period of the
-//!   statuses grows with the number of sites ([`Presence::period`]).
+//! - What a site receives stays under [`PresencePlan::budget`] bytes a second, whatever the size of its region: the
+//!   period of the statuses grows with the number of sites ([`Presence::period`]).
 //! - All that is kept is bounded by the roster: what concerns others is dropped.
 //!
 //! No I/O, no clock, no randomness here. State lives in [`Presence`] only; after a restart it is empty, and a new life
@@ -34,15 +35,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use known::Known;
-pub use known::{Hearsay, How, MAX_DEPTH, Seen};
+pub use known::{Hearsay, How, MAX_DEPTH, SiteSightings};
 use link::Link;
 pub use message::{Entry, Fault, Message};
 use pace::Census;
-pub use pace::Plan;
-pub use status::{Counts, Fields, Ills, Life, Status, TooLong};
+pub use pace::PresencePlan;
+pub use status::{Ills, PresenceCounts, PresenceFields, PresenceStatus, ProcessLife, TooLong};
 
 use crate::Timestamp;
-use crate::draw::Draw;
+use crate::draw::SeededRandom;
 use crate::identity::{NodeKey, NodeSecret};
 use crate::roster::Roster;
 
@@ -88,7 +89,7 @@ pub const FRESH_PERIODS: u32 = 3;
 
 /// What the machine wants done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum PresenceEffect {
     /// Give this to the neighbour.
     Send(NodeKey, Vec<u8>),
     /// The neighbour did wrong.
@@ -100,16 +101,16 @@ pub enum Effect {
 pub struct Presence {
     secret: NodeSecret,
     me: NodeKey,
-    plan: Plan,
-    draw: Draw,
-    life: Option<Life>,
+    plan: PresencePlan,
+    draw: SeededRandom,
+    life: Option<ProcessLife>,
     /// How many lives later than its own this site heard of, and when it did last.
     rivals: (u32, Duration),
     seq: u64,
     /// Somebody says that this site is lost: its next word is due earlier.
     is_said_lost: bool,
     /// What the caller told last, and when, by both clocks.
-    told: Option<(Fields, Duration, Timestamp)>,
+    told: Option<(PresenceFields, Duration, Timestamp)>,
     /// When this site signed last, and when it will do so next with nothing new.
     signed: Option<(Duration, Duration)>,
     known: BTreeMap<NodeKey, Known>,
@@ -126,8 +127,8 @@ pub struct Presence {
 impl Presence {
     /// A site that knows of nobody. The seed must be random and used for nothing else: the life's number is drawn of it.
     #[must_use]
-    pub fn new(secret: NodeSecret, plan: Plan, seed: [u8; 32]) -> Self {
-        let (me, draw) = (secret.key(), Draw::new(seed));
+    pub fn new(secret: NodeSecret, plan: PresencePlan, seed: [u8; 32]) -> Self {
+        let (me, draw) = (secret.key(), SeededRandom::new(seed));
         Self {
             secret,
             me,
@@ -154,12 +155,12 @@ impl Presence {
     ///
     /// # Errors
     /// [`TooLong`]: the fields don't fit, and what was told before stands.
-    pub fn publish(&mut self, fields: Fields, now: Duration, wall: Timestamp) -> Result<(), TooLong> {
+    pub fn publish(&mut self, fields: PresenceFields, now: Duration, wall: Timestamp) -> Result<(), TooLong> {
         if !fields.fit() {
             return Err(TooLong);
         }
         if self.life.is_none() {
-            self.life = Some(Life { start: wall, number: self.draw.bits() });
+            self.life = Some(ProcessLife { start: wall, number: self.draw.bits() });
         }
         self.told = Some((fields, now, wall));
         Ok(())
@@ -222,7 +223,7 @@ impl Presence {
     }
 
     /// Whatever is due. Call it every few seconds; more often does no harm and costs little.
-    pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn tick(&mut self, now: Duration, roster: &dyn Roster) -> Vec<PresenceEffect> {
         let mut effects = Vec::new();
         if now < self.next_work {
             return effects;
@@ -240,7 +241,7 @@ impl Presence {
         self.want_when_due(now);
         let peers: Vec<NodeKey> = self.links.keys().copied().collect();
         for peer in peers {
-            effects.extend(self.serve(peer, now, roster).map(|message| Effect::Send(peer, message.encode())));
+            effects.extend(self.serve(peer, now, roster).map(|message| PresenceEffect::Send(peer, message.encode())));
         }
         let links = self.links.values().map(Link::next);
         self.next_work = links.chain([now + self.plan.batch]).min().unwrap_or(now);
@@ -249,13 +250,13 @@ impl Presence {
 
     /// What a site said of itself last, as far as this site heard.
     #[must_use]
-    pub fn status(&self, site: &NodeKey) -> Option<&Status> {
+    pub fn status(&self, site: &NodeKey) -> Option<&PresenceStatus> {
         Some(&self.known.get(site)?.status()?.said)
     }
 
     /// When a site was last seen, and by what evidence; `None`: never, as far as this site heard.
     #[must_use]
-    pub fn seen(&self, site: &NodeKey, now: Duration) -> Option<Seen> {
+    pub fn seen(&self, site: &NodeKey, now: Duration) -> Option<SiteSightings> {
         let mut seen = self.known.get(site)?.seen(now);
         if self.links.contains_key(site) || *site == self.me {
             seen.first_hand = Some(Duration::ZERO);
@@ -316,7 +317,7 @@ impl Presence {
         if is_due {
             self.seq += 1;
             self.is_said_lost = false;
-            let status = Status { site: self.me, life, seq: self.seq, wall, fields: fields.clone() };
+            let status = PresenceStatus { site: self.me, life, seq: self.seq, wall, fields: fields.clone() };
             let status = status.sign(&self.secret);
             self.census.holds(&status, own);
             let own = self.known.entry(self.me).or_default();

@@ -5,11 +5,11 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use super::known::Known;
-use super::status::Status;
+use super::status::PresenceStatus;
 use crate::canonical;
 use crate::identity::NodeKey;
 use crate::roster::Roster;
-use crate::signed::Signed;
+use crate::signed::SignedStatement;
 
 /// Sites looked up at a time, for each of the two walks: so that no call goes over the whole roster.
 const STRIDE: usize = 32;
@@ -19,7 +19,7 @@ const AGAIN: Duration = Duration::from_secs(60);
 
 /// Times and budgets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct PresencePlan {
     /// Between two statuses when something changed noticeably.
     pub quick: Duration,
     /// Between two statuses when nothing did.
@@ -44,7 +44,7 @@ pub struct Plan {
     pub copies: u32,
 }
 
-impl Plan {
+impl PresencePlan {
     /// Bytes a second that an ordinary site receives at most, over time.
     #[must_use]
     pub const fn budget(&self) -> u32 {
@@ -52,7 +52,7 @@ impl Plan {
     }
 }
 
-impl Default for Plan {
+impl Default for PresencePlan {
     fn default() -> Self {
         Self {
             quick: Duration::from_secs(60),
@@ -123,7 +123,11 @@ impl Census {
     }
 
     /// A status is held, in the place of an older one.
-    pub(super) fn holds(&mut self, status: &Signed<Status>, old: Option<&Signed<Status>>) {
+    pub(super) fn holds(
+        &mut self,
+        status: &SignedStatement<PresenceStatus>,
+        old: Option<&SignedStatement<PresenceStatus>>,
+    ) {
         if let Some(old) = old {
             self.drops(old);
         }
@@ -131,7 +135,7 @@ impl Census {
         self.held += 1;
     }
 
-    pub(super) fn drops(&mut self, status: &Signed<Status>) {
+    pub(super) fn drops(&mut self, status: &SignedStatement<PresenceStatus>) {
         self.bytes = self.bytes.saturating_sub(canonical::encode(status).len());
         self.held = self.held.saturating_sub(1);
     }
@@ -142,7 +146,7 @@ impl Census {
     }
 
     /// The least time between two statuses of a site with which all of the region stay within the budget.
-    pub(super) fn floor(&self, plan: &Plan) -> Duration {
+    pub(super) fn floor(&self, plan: &PresencePlan) -> Duration {
         let mean = self.bytes.div_ceil(self.held.max(1)) as u64;
         let round = self.speakers.saturating_sub(1) as u64 * mean * u64::from(plan.copies);
         Duration::from_millis(round.saturating_mul(1000) / u64::from(plan.status_budget.max(1)))

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use super::message::{Fault, Message};
-use super::status::{Ills, Life, Status, is_genuine};
-use super::{Effect, Presence, RIVALS_TIME, SKEW};
+use super::status::{Ills, PresenceStatus, ProcessLife, is_genuine};
+use super::{Presence, PresenceEffect, RIVALS_TIME, SKEW};
 use crate::identity::NodeKey;
-use crate::roster::{Place, Roster};
-use crate::signed::Signed;
+use crate::roster::{Roster, SitePlacement};
+use crate::signed::SignedStatement;
 
 impl Presence {
     /// Takes a message of a neighbour that the transport has authenticated. One that is not [`Presence::up`] is ignored.
-    pub fn receive(&mut self, peer: NodeKey, bytes: &[u8], now: Duration, roster: &dyn Roster) -> Vec<Effect> {
+    pub fn receive(&mut self, peer: NodeKey, bytes: &[u8], now: Duration, roster: &dyn Roster) -> Vec<PresenceEffect> {
         let mut effects = Vec::new();
         let (Some(here), Some(_)) = (roster.place(&self.me), roster.place(&peer)) else { return effects };
         if !self.links.contains_key(&peer) {
@@ -19,14 +19,14 @@ impl Presence {
         }
         let message = match Message::decode(bytes) {
             Ok(message) => message,
-            Err(fault) => return vec![Effect::Failed(peer, fault)],
+            Err(fault) => return vec![PresenceEffect::Failed(peer, fault)],
         };
         self.hears(peer, now);
         for status in message.statuses {
             match self.take(status, peer, &here, now, roster) {
-                Ok(answer) => effects.extend(answer.map(|answer| Effect::Send(peer, answer.encode()))),
+                Ok(answer) => effects.extend(answer.map(|answer| PresenceEffect::Send(peer, answer.encode()))),
                 Err(fault) => {
-                    effects.push(Effect::Failed(peer, fault));
+                    effects.push(PresenceEffect::Failed(peer, fault));
                     return effects;
                 }
             }
@@ -54,9 +54,9 @@ impl Presence {
     /// Takes a status, and hands it on when it is new; what there is to answer.
     fn take(
         &mut self,
-        status: Signed<Status>,
+        status: SignedStatement<PresenceStatus>,
         peer: NodeKey,
-        here: &Place,
+        here: &SitePlacement,
         now: Duration,
         roster: &dyn Roster,
     ) -> Result<Option<Message>, Fault> {
@@ -115,10 +115,10 @@ impl Presence {
 
     /// A status of this site, from an earlier life: the present one must be newer, or nobody would listen. When that goes
     /// on, it is the life of another machine, which says the same.
-    fn hear_of_itself(&mut self, status: &Signed<Status>, now: Duration) {
+    fn hear_of_itself(&mut self, status: &SignedStatement<PresenceStatus>, now: Duration) {
         let heard = status.said.life;
         if self.life.is_some_and(|life| heard > life) && is_genuine(status) {
-            self.life = Some(Life::after(heard, self.draw.bits()));
+            self.life = Some(ProcessLife::after(heard, self.draw.bits()));
             let (lives, last) = self.rivals;
             let earlier = if now.saturating_sub(last) < RIVALS_TIME { lives } else { 0 };
             self.rivals = (earlier.saturating_add(1), now);
@@ -126,7 +126,7 @@ impl Presence {
     }
 
     /// How old a status is that came through others. Somebody may have kept it back; but clocks are not exact.
-    fn age(&self, status: &Status, now: Duration) -> Duration {
+    fn age(&self, status: &PresenceStatus, now: Duration) -> Duration {
         let age = self.wall(now).map_or(Duration::ZERO, |wall| wall.since(status.wall));
         if age > SKEW { age } else { Duration::ZERO }
     }

@@ -7,21 +7,21 @@ use serde::{Deserialize, Serialize};
 use super::{MAX_ADDRESS, MAX_ADDRESSES, MAX_ERROR, MAX_VERSION};
 use crate::Timestamp;
 use crate::identity::{NodeKey, NodeSecret};
-use crate::signed::Signed;
+use crate::signed::SignedStatement;
 
 const CONTEXT: &str = "portolan presence status 1";
 
 /// One life of a site: from start to stop of its process. A later start is a later life; the number tells two apart that
 /// began in the same millisecond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Life {
+pub struct ProcessLife {
     /// When it began, by the site's own clock.
     pub start: Timestamp,
     /// Drawn at its beginning.
     pub number: u64,
 }
 
-impl Life {
+impl ProcessLife {
     /// The least life that is newer than `other`, for a site whose clock stood further ahead in an earlier life.
     #[must_use]
     pub const fn after(other: Self, number: u64) -> Self {
@@ -31,7 +31,7 @@ impl Life {
 
 /// What the site holds, as numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
+pub struct PresenceCounts {
     /// Records of the mesh.
     pub records: u64,
     /// Repositories.
@@ -44,7 +44,7 @@ pub struct Counts {
     pub blobs: u64,
 }
 
-impl Counts {
+impl PresenceCounts {
     const fn all(&self) -> [u64; 5] {
         [self.records, self.repositories, self.manifests, self.tags, self.blobs]
     }
@@ -52,7 +52,7 @@ impl Counts {
 
 /// What the caller tells of its site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fields {
+pub struct PresenceFields {
     /// Version of the software, at most [`MAX_VERSION`] bytes.
     pub version: String,
     /// Bytes used on the disk that holds the data.
@@ -60,7 +60,7 @@ pub struct Fields {
     /// Bytes of that disk.
     pub disk_total: u64,
     /// What it holds.
-    pub counts: Counts,
+    pub counts: PresenceCounts,
     /// Seconds since it last agreed with another site on all records both may see.
     pub lag: u64,
     /// The last error that an operator should know, at most [`MAX_ERROR`] bytes; empty for none.
@@ -76,7 +76,7 @@ pub struct Fields {
 #[error("a status has a version of at most 32 bytes, an error of 128, and 4 addresses of 64")]
 pub struct TooLong;
 
-impl Fields {
+impl PresenceFields {
     /// Whether they fit into a status.
     pub(super) fn fit(&self) -> bool {
         self.version.len() <= MAX_VERSION
@@ -133,23 +133,23 @@ impl Ills {
 
 /// What a site says about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
+pub struct PresenceStatus {
     /// Who.
     pub site: NodeKey,
     /// In which life.
-    pub life: Life,
+    pub life: ProcessLife,
     /// Its number in that life, from 1.
     pub seq: u64,
     /// When, by the site's own clock.
     pub wall: Timestamp,
     /// What.
-    pub fields: Fields,
+    pub fields: PresenceFields,
 }
 
-impl Status {
+impl PresenceStatus {
     /// The order of the statuses of a site: an older one never takes the place of a newer.
     #[must_use]
-    pub const fn order(&self) -> (Life, u64) {
+    pub const fn order(&self) -> (ProcessLife, u64) {
         (self.life, self.seq)
     }
 
@@ -167,11 +167,11 @@ impl Status {
         Ills(bits.iter().filter(|(is, _)| *is).fold(0, |all, (_, ill)| all | ill.0))
     }
 
-    pub(super) fn sign(self, secret: &NodeSecret) -> Signed<Self> {
-        Signed::new(self, CONTEXT, secret)
+    pub(super) fn sign(self, secret: &NodeSecret) -> SignedStatement<Self> {
+        SignedStatement::new(self, CONTEXT, secret)
     }
 }
 
-pub(super) fn is_genuine(signed: &Signed<Status>) -> bool {
+pub(super) fn is_genuine(signed: &SignedStatement<PresenceStatus>) -> bool {
     signed.is_by(&signed.said.site, CONTEXT)
 }

@@ -100,7 +100,7 @@ fn a_new_life_replaces_the_old_even_when_the_clock_was_set_back() {
     group.run(secs(900));
     let seq = group.sites[1].status(&group.keys[4]).unwrap().seq;
     group.sleep(4);
-    group.sites[4] = Presence::new(secret(4), Plan::default(), [200; 32]);
+    group.sites[4] = Presence::new(secret(4), PresencePlan::default(), [200; 32]);
     group.asleep[4] = false;
     // A year ago, by the clock it woke up with.
     let wall = Timestamp(DAY.0 - 365 * 86_400_000);
@@ -119,8 +119,9 @@ fn a_new_life_replaces_the_old_even_when_the_clock_was_set_back() {
 #[test]
 fn a_site_notices_that_a_copy_of_its_machine_runs() {
     let group = Group::new(&[("north", false), ("north", false)]);
-    let machine = |seed| Presence::new(secret(1), Plan::default(), [seed; 32]);
-    let (mut hub, mut machines) = (Presence::new(secret(0), Plan::default(), [0; 32]), [machine(1), machine(2)]);
+    let machine = |seed| Presence::new(secret(1), PresencePlan::default(), [seed; 32]);
+    let (mut hub, mut machines) =
+        (Presence::new(secret(0), PresencePlan::default(), [0; 32]), [machine(1), machine(2)]);
     let (of_hub, of_site) = (group.roster(0), group.roster(1));
     let mut now = Duration::ZERO;
     hub.publish(fields(0), now, DAY).unwrap();
@@ -133,9 +134,9 @@ fn a_site_notices_that_a_copy_of_its_machine_runs() {
             now += secs(1);
             machine.publish(fields(turn as u64), now, DAY.plus(now)).unwrap();
             for effect in machine.tick(now, &of_site) {
-                let Effect::Send(_, bytes) = effect else { panic!("{effect:?}") };
+                let PresenceEffect::Send(_, bytes) = effect else { panic!("{effect:?}") };
                 for effect in hub.receive(group.keys[1], &bytes, now, &of_hub) {
-                    let Effect::Send(_, bytes) = effect else { panic!("{effect:?}") };
+                    let PresenceEffect::Send(_, bytes) = effect else { panic!("{effect:?}") };
                     assert_eq!(machine.receive(group.keys[0], &bytes, now, &of_site), []);
                 }
             }
@@ -153,7 +154,7 @@ fn a_newcomer_asks_for_all_statuses_and_need_not_wait_for_a_period() {
     group.sleep(9);
     group.run(secs(900));
     group.asleep[9] = false;
-    group.sites[9] = Presence::new(secret(9), Plan::default(), [201; 32]);
+    group.sites[9] = Presence::new(secret(9), PresencePlan::default(), [201; 32]);
     group.publish(9, fields(9));
     group.link(9, 2);
     group.run(secs(30));

@@ -40,7 +40,7 @@ fn equal(count: u64) {
     let traffic = agree("equal", count, year(count), year(count));
     assert!(traffic.bytes <= 100, "{}", traffic.bytes);
     assert_eq!((traffic.messages, traffic.flights), (2, 2));
-    assert_eq!(traffic.ended, [vec![(SCOPE, Outcome::Equal)], vec![(SCOPE, Outcome::Equal)]]);
+    assert_eq!(traffic.ended, [vec![(SCOPE, ReconcileOutcome::Equal)], vec![(SCOPE, ReconcileOutcome::Equal)]]);
 }
 
 fn one_differs(count: u64) {

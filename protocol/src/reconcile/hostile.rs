@@ -12,13 +12,13 @@ fn year() -> Vec<Item> {
     (0..2000).map(|n| item(n << 30, n)).collect()
 }
 
-fn open(scope: ScopeId, count: u64) -> Message {
-    Message::Open(Open { scope, root: Root([9; 32]), nonce: Nonce([8; 16]), count, waiting: false })
+fn open(scope: ScopeId, count: u64) -> ReconcileMessage {
+    ReconcileMessage::Open(Open { scope, root: Root([9; 32]), nonce: Nonce([8; 16]), count, waiting: false })
 }
 
-fn turn(entries: Vec<(Span, What)>) -> Message {
+fn turn(entries: Vec<(Span, What)>) -> ReconcileMessage {
     let entries = entries.into_iter().map(|(span, what)| Entry { span, what }).collect();
-    Message::Turn(Turn { goes_on: false, open: false, entries })
+    ReconcileMessage::Turn(Turn { goes_on: false, open: false, entries })
 }
 
 fn from(low: u64, high: u64) -> Span {
@@ -31,17 +31,17 @@ struct Honest {
     site: Site,
     session: Session,
     records: Vec<Item>,
-    messages: Vec<Message>,
+    messages: Vec<ReconcileMessage>,
     failed: Option<Fault>,
 }
 
 impl Honest {
     fn responder() -> Self {
-        Self::of(Session::respond(vec![SCOPE], [1; 32], Pace::default()))
+        Self::of(Session::respond(vec![SCOPE], [1; 32], ReconcileSizes::default()))
     }
 
     fn initiator() -> Self {
-        let mut this = Self::of(Session::initiate(vec![SCOPE], [1; 32], Pace::default()));
+        let mut this = Self::of(Session::initiate(vec![SCOPE], [1; 32], ReconcileSizes::default()));
         let effects = this.session.start(&this.site);
         this.follow(effects);
         this
@@ -51,7 +51,7 @@ impl Honest {
         Self { site: Site::of(year()), session, records: Vec::new(), messages: Vec::new(), failed: None }
     }
 
-    fn hears(&mut self, message: &Message) -> &mut Self {
+    fn hears(&mut self, message: &ReconcileMessage) -> &mut Self {
         self.hears_bytes(&message.encode())
     }
 
@@ -62,19 +62,19 @@ impl Honest {
         self
     }
 
-    fn follow(&mut self, mut effects: Vec<Effect>) {
+    fn follow(&mut self, mut effects: Vec<ReconcileEffect>) {
         while let Some(effect) = (!effects.is_empty()).then(|| effects.remove(0)) {
             match effect {
-                Effect::Message(bytes) => {
+                ReconcileEffect::Message(bytes) => {
                     assert!(bytes.len() <= MAX_MESSAGE);
-                    self.messages.push(Message::decode(&bytes).unwrap());
+                    self.messages.push(ReconcileMessage::decode(&bytes).unwrap());
                 }
-                Effect::Send { items, .. } => {
+                ReconcileEffect::Send { items, .. } => {
                     self.records.extend(items);
                     effects.extend(self.session.sent(&self.site));
                 }
-                Effect::Failed(fault) => self.failed = Some(fault),
-                Effect::Ended { .. } | Effect::Finished => {}
+                ReconcileEffect::Failed(fault) => self.failed = Some(fault),
+                ReconcileEffect::Ended { .. } | ReconcileEffect::Finished => {}
             }
         }
     }
@@ -85,7 +85,7 @@ fn each_fault_has_its_name() {
     let wrong = || What::Sum(Sum([1; 8]));
     let list = || What::List(vec![Short([1; 6])]);
     let answer = || What::Answer { want: vec![1], coming: 0 };
-    let after_open = |messages: &[Message]| {
+    let after_open = |messages: &[ReconcileMessage]| {
         let mut honest = Honest::responder();
         honest.hears(&open(SCOPE, 5));
         for message in messages {
@@ -95,17 +95,17 @@ fn each_fault_has_its_name() {
     };
     assert_eq!(Honest::responder().hears_bytes(&[77]).failed, Some(Fault::Encoding));
     assert_eq!(Honest::responder().hears(&turn(vec![])).failed, Some(Fault::OutOfOrder));
-    assert_eq!(Honest::responder().hears(&Message::Sent).failed, Some(Fault::OutOfOrder));
+    assert_eq!(Honest::responder().hears(&ReconcileMessage::Sent).failed, Some(Fault::OutOfOrder));
     assert_eq!(Honest::initiator().hears(&open(SCOPE, 5)).failed, Some(Fault::OutOfOrder));
     assert_eq!(after_open(&[open(SCOPE, 5)]), Some(Fault::OutOfOrder));
     assert_eq!(after_open(&[turn(vec![(from(0, 9), answer())])]), Some(Fault::NotAsked));
     let part = |low, what| {
         let entries = vec![Entry { span: from(low, 1 << 40), what }];
-        Message::Turn(Turn { goes_on: true, open: false, entries })
+        ReconcileMessage::Turn(Turn { goes_on: true, open: false, entries })
     };
     assert_eq!(after_open(&[part(0, wrong()), part(1, wrong())]), Some(Fault::Overlap));
     assert_eq!(after_open(&[part(0, list()), part(1, list())]), Some(Fault::Overlap));
-    let empty = Message::Turn(Turn { goes_on: true, open: false, entries: vec![] });
+    let empty = ReconcileMessage::Turn(Turn { goes_on: true, open: false, entries: vec![] });
     assert_eq!(after_open(&vec![empty; MAX_TURN_MESSAGES as usize + 1]), Some(Fault::TooMuch));
     // A small range is listed, and the list ignored; or answered for more than it had.
     let small = turn(vec![(from(0, 5 << 30), wrong())]);
@@ -125,7 +125,7 @@ fn what_is_not_yours_says_nothing() {
             honest.hears(&open(ScopeId(scope), 0));
         }
     }
-    assert_eq!(honest.messages, vec![Message::NotYours; 10]);
+    assert_eq!(honest.messages, vec![ReconcileMessage::NotYours; 10]);
     assert_eq!((honest.records.len(), honest.failed), (0, None));
 }
 
@@ -141,9 +141,9 @@ fn runs_over_one_scope_are_counted() {
 
 #[test]
 fn a_peer_that_never_agrees_is_left() {
-    let stubborn: [Message; 4] = [
+    let stubborn: [ReconcileMessage; 4] = [
         turn(vec![(Span::ALL, What::Sum(Sum([1; 8])))]),
-        Message::Turn(Turn { goes_on: false, open: true, entries: vec![] }),
+        ReconcileMessage::Turn(Turn { goes_on: false, open: true, entries: vec![] }),
         turn(vec![(Span::ALL, What::List(vec![Short([1; 6])]))]),
         turn(vec![(Span::ALL, What::List(vec![]))]),
     ];
@@ -191,26 +191,28 @@ fn unequal_roots_and_equal_ranges_are_tried_again_and_then_reported() {
         }
     }
     let (site, liar) = (Site::of(year()), Liar(Site::of(year())));
-    let [mut honest, mut other] = pair(&[SCOPE], &[SCOPE], [Pace::default(); 2], 1);
+    let [mut honest, mut other] = pair(&[SCOPE], &[SCOPE], [ReconcileSizes::default(); 2], 1);
     let (mut effects, mut nonces, mut outcome) = (honest.start(&site), Vec::new(), None);
     while !effects.is_empty() {
         match effects.remove(0) {
-            Effect::Message(bytes) => {
-                if let Ok(Message::Open(open)) = Message::decode(&bytes) {
+            ReconcileEffect::Message(bytes) => {
+                if let Ok(ReconcileMessage::Open(open)) = ReconcileMessage::decode(&bytes) {
                     nonces.push(open.nonce.0);
                 }
                 for effect in other.receive(&bytes, &liar) {
-                    if let Effect::Message(bytes) = effect {
+                    if let ReconcileEffect::Message(bytes) = effect {
                         effects.extend(honest.receive(&bytes, &site));
                     }
                 }
             }
-            Effect::Ended { outcome: ended, .. } => outcome = Some(ended),
-            Effect::Finished => {}
-            Effect::Send { .. } | Effect::Failed(_) => panic!("there is nothing to send, and no fault to see"),
+            ReconcileEffect::Ended { outcome: ended, .. } => outcome = Some(ended),
+            ReconcileEffect::Finished => {}
+            ReconcileEffect::Send { .. } | ReconcileEffect::Failed(_) => {
+                panic!("there is nothing to send, and no fault to see")
+            }
         }
     }
-    assert_eq!(outcome, Some(Outcome::SameByRanges));
+    assert_eq!(outcome, Some(ReconcileOutcome::SameByRanges));
     nonces.sort_unstable();
     nonces.dedup();
     assert_eq!(nonces.len(), 1 + MAX_REPEATS as usize, "each with a nonce of its own");
@@ -235,7 +237,7 @@ proptest! {
         let mut honest = if initiator { Honest::initiator() } else { Honest::responder() };
         if begins {
             let nonce = Nonce([3; 16]);
-            let begin = if initiator { Message::Unequal { nonce, waiting: vec![] } } else { open(SCOPE, 9) };
+            let begin = if initiator { ReconcileMessage::Unequal { nonce, waiting: vec![] } } else { open(SCOPE, 9) };
             honest.hears(&begin);
         }
         for bytes in &said {
@@ -249,13 +251,13 @@ proptest! {
         places in prop::collection::vec((0..30_usize, any::<prop::sample::Index>(), 1..=255_u8), 1..10)
     ) {
         let sites = [Site::of(year()), Site::of(year().into_iter().skip(7).step_by(2).collect())];
-        let mut sessions = pair(&[SCOPE], &[SCOPE], [Pace::default(); 2], 1);
-        let mut queue: Vec<(usize, Effect)> = sessions[0].start(&sites[0]).into_iter().map(|effect| (0, effect)).collect();
+        let mut sessions = pair(&[SCOPE], &[SCOPE], [ReconcileSizes::default(); 2], 1);
+        let mut queue: Vec<(usize, ReconcileEffect)> = sessions[0].start(&sites[0]).into_iter().map(|effect| (0, effect)).collect();
         let mut passed = 0;
         while !queue.is_empty() {
             let (from, effect) = queue.remove(0);
             let (at, effects) = match effect {
-                Effect::Message(mut bytes) => {
+                ReconcileEffect::Message(mut bytes) => {
                     for (_, at, change) in places.iter().filter(|(message, ..)| *message == passed) {
                         let at = at.index(bytes.len());
                         bytes[at] ^= change;
@@ -263,8 +265,8 @@ proptest! {
                     passed += 1;
                     (1 - from, sessions[1 - from].receive(&bytes, &sites[1 - from]))
                 }
-                Effect::Send { .. } => (from, sessions[from].sent(&sites[from])),
-                Effect::Ended { .. } | Effect::Finished | Effect::Failed(_) => continue,
+                ReconcileEffect::Send { .. } => (from, sessions[from].sent(&sites[from])),
+                ReconcileEffect::Ended { .. } | ReconcileEffect::Finished | ReconcileEffect::Failed(_) => continue,
             };
             queue.extend(effects.into_iter().map(|effect| (at, effect)));
             prop_assert!(passed <= 3 * MAX_TURNS as usize * MAX_TURN_MESSAGES as usize);
@@ -327,7 +329,7 @@ fn sum_to_nothing(key: &RunKey, first: u64, lists: u64) -> Found {
 #[test]
 fn sets_made_to_collide_are_told_apart_by_the_next_nonce() {
     // The nonces of the first run, as if someone had known them.
-    let sessions = || pair(&[SCOPE], &[SCOPE], [Pace::default(); 2], 1);
+    let sessions = || pair(&[SCOPE], &[SCOPE], [ReconcileSizes::default(); 2], 1);
     let [mut initiator, mut responder] = sessions();
     let key = RunKey::new(&SCOPE, &initiator.nonce(), &responder.nonce());
     let found = sum_to_nothing(&key, 0, LISTS);
@@ -340,8 +342,8 @@ fn sets_made_to_collide_are_told_apart_by_the_next_nonce() {
     let site = |own: &[Item]| Site::of([own, &common].concat());
     let mut sites = [site(left), site(right)];
     let mut traffic = meet(&mut sites, sessions());
-    assert_eq!(traffic.ended[1].remove(0), (SCOPE, Outcome::SameByRanges), "the prepared nonces");
-    assert!(matches!(traffic.ended[0][..], [(_, Outcome::Reconciled(_))]), "{:?}", traffic.ended[0]);
+    assert_eq!(traffic.ended[1].remove(0), (SCOPE, ReconcileOutcome::SameByRanges), "the prepared nonces");
+    assert!(matches!(traffic.ended[0][..], [(_, ReconcileOutcome::Reconciled(_))]), "{:?}", traffic.ended[0]);
     assert_eq!((traffic.records[0].len(), traffic.records[1].len()), (left.len(), right.len()));
     assert!(sites[0].items_of(&SCOPE) == sites[1].items_of(&SCOPE));
 }

@@ -83,7 +83,7 @@ pub(super) struct Traffic {
     /// Records each side sent, in order.
     pub(super) records: [Vec<Item>; 2],
     /// How runs ended, on each side.
-    pub(super) ended: [Vec<(ScopeId, Outcome)>; 2],
+    pub(super) ended: [Vec<(ScopeId, ReconcileOutcome)>; 2],
     pub(super) failed: Option<Fault>,
     pub(super) finished: bool,
 }
@@ -91,46 +91,46 @@ pub(super) struct Traffic {
 /// One session of two sites until neither has anything to say; the first initiates.
 pub(super) fn meet(sites: &mut [Site; 2], mut sessions: [Session; 2]) -> Traffic {
     let mut traffic = Traffic::default();
-    let mut queue: VecDeque<(usize, Effect)> = VecDeque::new();
+    let mut queue: VecDeque<(usize, ReconcileEffect)> = VecDeque::new();
     let mut last = None;
     queue.extend(sessions[0].start(&sites[0]).into_iter().map(|effect| (0, effect)));
     while let Some((from, effect)) = queue.pop_front() {
         let to = 1 - from;
         match effect {
-            Effect::Message(bytes) => {
+            ReconcileEffect::Message(bytes) => {
                 traffic.bytes += bytes.len();
                 traffic.messages += 1;
                 traffic.largest = traffic.largest.max(bytes.len());
-                if bytes != Message::Sent.encode() && last.replace(from) != Some(from) {
+                if bytes != ReconcileMessage::Sent.encode() && last.replace(from) != Some(from) {
                     traffic.flights += 1;
                 }
                 assert!(traffic.messages < 10_000, "it never ends");
                 let effects = sessions[to].receive(&bytes, &sites[to]);
                 queue.extend(effects.into_iter().map(|effect| (to, effect)));
             }
-            Effect::Send { scope, items } => {
+            ReconcileEffect::Send { scope, items } => {
                 sites[to].shelves.entry(scope).or_default().arrived.extend(&items);
                 traffic.records[from].extend(items);
                 let effects = sessions[from].sent(&sites[from]);
                 queue.extend(effects.into_iter().map(|effect| (from, effect)));
             }
-            Effect::Ended { scope, outcome } => {
+            ReconcileEffect::Ended { scope, outcome } => {
                 sites[from].shelves.entry(scope).or_default().take_in();
                 traffic.ended[from].push((scope, outcome));
             }
-            Effect::Finished => traffic.finished = true,
-            Effect::Failed(fault) => traffic.failed = Some(fault),
+            ReconcileEffect::Finished => traffic.finished = true,
+            ReconcileEffect::Failed(fault) => traffic.failed = Some(fault),
         }
     }
     traffic
 }
 
-pub(super) fn pair(agenda: &[ScopeId], allowed: &[ScopeId], paces: [Pace; 2], seed: u8) -> [Session; 2] {
+pub(super) fn pair(agenda: &[ScopeId], allowed: &[ScopeId], paces: [ReconcileSizes; 2], seed: u8) -> [Session; 2] {
     let [a, b] = paces;
     [Session::initiate(agenda.to_vec(), [seed; 32], a), Session::respond(allowed.to_vec(), [!seed; 32], b)]
 }
 
 /// One session over the one scope.
 pub(super) fn meet_once(sites: &mut [Site; 2]) -> Traffic {
-    meet(sites, pair(&[SCOPE], &[SCOPE], [Pace::default(); 2], 1))
+    meet(sites, pair(&[SCOPE], &[SCOPE], [ReconcileSizes::default(); 2], 1))
 }

@@ -39,7 +39,7 @@ const MAX_TRIES: u32 = 8;
 
 /// Who began an exchange: each side can begin one with the same peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Began {
+pub enum ExchangeInitiator {
     /// This site.
     Here,
     /// The peer.
@@ -49,7 +49,7 @@ pub enum Began {
 /// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Meetings {
-    on: BTreeMap<(NodeKey, Began), On>,
+    on: BTreeMap<(NodeKey, ExchangeInitiator), On>,
     /// Exchanges that could not be: when each is tried again, and how often it was.
     put_off: BTreeMap<NodeKey, PutOff>,
 }
@@ -76,19 +76,19 @@ struct PutOff {
 impl Meetings {
     /// Begins one with a peer; `false` and nothing done when it is not the time: [`Self::put_off`] then says when it is.
     pub fn begin(&mut self, peer: NodeKey, now: Duration) -> bool {
-        self.add(peer, Began::Here, now)
+        self.add(peer, ExchangeInitiator::Here, now)
     }
 
     /// A peer begins one; `false`: it is to come back later. When both begin at once, the one of the lower key stands:
     /// the other's owner must end its own when this says `true`.
     pub fn answer(&mut self, peer: NodeKey, me: NodeKey, now: Duration) -> bool {
-        if peer < me && self.on.contains_key(&(peer, Began::Here)) {
-            self.over(peer, Began::Here);
+        if peer < me && self.on.contains_key(&(peer, ExchangeInitiator::Here)) {
+            self.over(peer, ExchangeInitiator::Here);
         }
-        self.add(peer, Began::There, now)
+        self.add(peer, ExchangeInitiator::There, now)
     }
 
-    fn add(&mut self, peer: NodeKey, began: Began, now: Duration) -> bool {
+    fn add(&mut self, peer: NodeKey, began: ExchangeInitiator, now: Duration) -> bool {
         let alone = self.on.values().any(|on| on.keeps_others_out(now));
         let is_on = self.on.keys().any(|(other, _)| *other == peer);
         let fits = !alone && !is_on && self.on.len() < MAX_ON;
@@ -103,7 +103,7 @@ impl Meetings {
     }
 
     /// Records went to the peer, and none has come.
-    pub fn gave(&mut self, peer: NodeKey, began: Began, now: Duration) {
+    pub fn gave(&mut self, peer: NodeKey, began: ExchangeInitiator, now: Duration) {
         if let Some(on) = self.on.get_mut(&(peer, began))
             && on.until.is_some_and(|until| until <= now + FIRST)
         {
@@ -113,7 +113,7 @@ impl Meetings {
 
     /// So many records came from the peer that were not here.
     pub fn received(&mut self, peer: NodeKey, records: usize, now: Duration) {
-        for began in [Began::Here, Began::There] {
+        for began in [ExchangeInitiator::Here, ExchangeInitiator::There] {
             if let Some(on) = self.on.get_mut(&(peer, began)) {
                 let earned = EACH.saturating_mul(u32::try_from(records).unwrap_or(u32::MAX));
                 on.until = Some((on.until.unwrap_or(now).max(now) + earned).min(now + MOST));
@@ -123,7 +123,7 @@ impl Meetings {
 
     /// It is over, by agreement or because the peer fell silent, for which the caller has a timer. One that was put off
     /// while this was on is still to come: what made it wanted is newer than what the two spoke of.
-    pub fn over(&mut self, peer: NodeKey, began: Began) {
+    pub fn over(&mut self, peer: NodeKey, began: ExchangeInitiator) {
         self.on.remove(&(peer, began));
         if self.put_off.get(&peer).is_some_and(|put_off| put_off.at == Duration::MAX) {
             self.put_off.remove(&peer);
@@ -132,7 +132,7 @@ impl Meetings {
 
     /// The peer is too busy for the one this site began; [`Self::put_off`] is to follow.
     pub fn refused(&mut self, peer: NodeKey) {
-        self.on.remove(&(peer, Began::Here));
+        self.on.remove(&(peer, ExchangeInitiator::Here));
     }
 
     /// One that this site wanted with a peer can't be now, because either side is busy or one is on: it is tried again about
@@ -169,7 +169,7 @@ impl Meetings {
 
     /// Whether this one is on.
     #[must_use]
-    pub fn is_on(&self, peer: NodeKey, began: Began) -> bool {
+    pub fn is_on(&self, peer: NodeKey, began: ExchangeInitiator) -> bool {
         self.on.contains_key(&(peer, began))
     }
 }
@@ -195,10 +195,10 @@ mod tests {
         assert!(!newcomer.begin(key(2), START) && !newcomer.answer(key(3), key(9), START));
         for second in 0..60 {
             newcomer.received(key(1), 1000, after(second));
-            newcomer.gave(key(1), Began::Here, after(second));
+            newcomer.gave(key(1), ExchangeInitiator::Here, after(second));
             assert!(!newcomer.begin(key(2), after(second)), "it receives, whatever it gives");
         }
-        newcomer.over(key(1), Began::Here);
+        newcomer.over(key(1), ExchangeInitiator::Here);
         assert!(newcomer.answer(key(3), key(9), after(60)));
     }
 
@@ -207,7 +207,7 @@ mod tests {
         let mut giver = Meetings::default();
         for number in 1..=8 {
             assert!(giver.answer(key(number), key(9), START));
-            giver.gave(key(number), Began::There, START);
+            giver.gave(key(number), ExchangeInitiator::There, START);
         }
         assert!(!giver.answer(key(10), key(9), START));
         giver.down(&key(1));
@@ -221,7 +221,11 @@ mod tests {
         assert!(left.begin(high, START) && right.begin(low, START));
         assert!(!left.answer(high, low, START), "the lower key's own stands");
         assert!(right.answer(low, high, START));
-        assert!(left.is_on(high, Began::Here) && right.is_on(low, Began::There) && !right.is_on(low, Began::Here));
+        assert!(
+            left.is_on(high, ExchangeInitiator::Here)
+                && right.is_on(low, ExchangeInitiator::There)
+                && !right.is_on(low, ExchangeInitiator::Here)
+        );
     }
 
     #[test]
@@ -250,15 +254,15 @@ mod tests {
         assert!(site.begin(key(1), START) && !site.begin(key(2), START), "the first says nothing");
         site.put_off(key(2), WAIT, START);
         assert_eq!((site.due(after(4)), site.due(after(5))), (None, Some(key(2))));
-        site.over(key(1), Began::Here);
+        site.over(key(1), ExchangeInitiator::Here);
         assert!(site.begin(key(2), after(5)));
         assert_eq!(site.due(after(500)), None, "it is on");
         site.refused(key(2));
         site.put_off(key(2), WAIT, after(6));
-        assert!(!site.is_on(key(2), Began::Here));
+        assert!(!site.is_on(key(2), ExchangeInitiator::Here));
         assert_eq!((site.due(after(15)), site.due(after(16))), (None, Some(key(2))), "it said: busy");
         assert!(site.answer(key(2), key(9), after(16)));
-        site.over(key(2), Began::There);
+        site.over(key(2), ExchangeInitiator::There);
         assert_eq!(site.due(after(500)), None, "the peer came by itself");
     }
 
@@ -267,13 +271,13 @@ mod tests {
         let mut site = Meetings::default();
         assert!(site.begin(key(1), START) && !site.begin(key(1), after(1)));
         site.put_off(key(1), Duration::from_secs(5), after(1));
-        assert!(site.is_on(key(1), Began::Here));
-        site.over(key(1), Began::Here);
+        assert!(site.is_on(key(1), ExchangeInitiator::Here));
+        site.over(key(1), ExchangeInitiator::Here);
         assert_eq!((site.due(after(5)), site.due(after(6))), (None, Some(key(1))));
         site.want(key(1), Duration::from_secs(60), after(6));
         assert_eq!(site.due(after(6)), Some(key(1)), "it is due already");
         assert!(site.begin(key(1), after(6)));
-        site.over(key(1), Began::Here);
+        site.over(key(1), ExchangeInitiator::Here);
         assert_eq!(site.due(after(500)), None);
     }
 

@@ -1,7 +1,7 @@
 //! What two sites say to each other about a scope.
 //!
-//! [`Message::decode`] takes any bytes; what it accepts is what [`Message::encode`] would have written, byte by byte.
-//! Whether a message makes sense where it comes is for the run and the session. No state here.
+//! [`ReconcileMessage::decode`] takes any bytes; what it accepts is what [`ReconcileMessage::encode`] would have
+//! written, byte by byte. Whether a message makes sense where it comes is for the run and the session. No state here.
 
 use super::days::Root;
 use super::items::{Edge, Item, Span};
@@ -23,7 +23,7 @@ pub struct Short(pub [u8; 6]);
 
 /// A message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Message {
+pub enum ReconcileMessage {
     /// Begins a run.
     Open(Open),
     /// My root is the same: the run is over.
@@ -115,7 +115,7 @@ const ANSWER: u8 = 2;
 /// Set with one of these: the range begins elsewhere than where the one before it ended.
 const APART: u8 = 4;
 
-impl Message {
+impl ReconcileMessage {
     /// The one encoding.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -336,19 +336,25 @@ pub(super) mod tests {
         })
     }
 
-    pub(in super::super) fn message() -> impl Strategy<Value = Message> {
+    pub(in super::super) fn message() -> impl Strategy<Value = ReconcileMessage> {
         let open = (any::<[u8; 32]>(), any::<[u8; 32]>(), any::<[u8; 16]>(), any::<u64>(), any::<bool>()).prop_map(
             |(scope, root, nonce, count, waiting)| {
-                Message::Open(Open { scope: ScopeId(scope), root: Root(root), nonce: Nonce(nonce), count, waiting })
+                ReconcileMessage::Open(Open {
+                    scope: ScopeId(scope),
+                    root: Root(root),
+                    nonce: Nonce(nonce),
+                    count,
+                    waiting,
+                })
             },
         );
         prop_oneof![
             open,
-            prop_oneof![Just(Message::Equal), Just(Message::NotYours), Just(Message::Sent)],
+            prop_oneof![Just(ReconcileMessage::Equal), Just(ReconcileMessage::NotYours), Just(ReconcileMessage::Sent)],
             (any::<[u8; 16]>(), waiting())
-                .prop_map(|(nonce, waiting)| Message::Unequal { nonce: Nonce(nonce), waiting }),
-            waiting().prop_map(Message::Waiting),
-            turn().prop_map(Message::Turn),
+                .prop_map(|(nonce, waiting)| ReconcileMessage::Unequal { nonce: Nonce(nonce), waiting }),
+            waiting().prop_map(ReconcileMessage::Waiting),
+            turn().prop_map(ReconcileMessage::Turn),
         ]
     }
 
@@ -356,8 +362,8 @@ pub(super) mod tests {
         #[test]
         fn messages_come_back(message in message()) {
             let bytes = message.encode();
-            prop_assert_eq!(Message::decode(&bytes), Ok(message.clone()));
-            if let Message::Turn(turn) = message {
+            prop_assert_eq!(ReconcileMessage::decode(&bytes), Ok(message.clone()));
+            if let ReconcileMessage::Turn(turn) = message {
                 let most: usize = turn.entries.iter().map(Entry::most_bytes).sum();
                 prop_assert!(bytes.len() <= 2 + most);
             }
@@ -368,7 +374,7 @@ pub(super) mod tests {
             let mut bytes = message.encode();
             let at = at.index(bytes.len());
             bytes[at] = byte;
-            if let Ok(message) = Message::decode(&bytes) {
+            if let Ok(message) = ReconcileMessage::decode(&bytes) {
                 prop_assert_eq!(message.encode(), bytes);
             }
         }
@@ -377,7 +383,7 @@ pub(super) mod tests {
         fn any_bytes_are_a_message_or_not(tag in 0..8_u8, rest in prop::collection::vec(any::<u8>(), 0..80)) {
             let mut bytes = vec![tag];
             bytes.extend(rest);
-            if let Ok(message) = Message::decode(&bytes) {
+            if let Ok(message) = ReconcileMessage::decode(&bytes) {
                 prop_assert_eq!(message.encode(), bytes);
             }
         }
@@ -385,18 +391,19 @@ pub(super) mod tests {
 
     #[test]
     fn what_exceeds_a_limit_is_refused() {
-        let mut long = Message::Waiting(Vec::new()).encode();
+        let mut long = ReconcileMessage::Waiting(Vec::new()).encode();
         let item = |n: usize| (HybridTime(n as u64), RecordId([0; 32]));
         (0..MAX_WAITING).for_each(|n| put_item(&mut long, &item(n)));
-        assert!(Message::decode(&long).is_ok());
+        assert!(ReconcileMessage::decode(&long).is_ok());
         put_item(&mut long, &item(MAX_WAITING));
-        assert!(Message::decode(&long).is_err());
+        assert!(ReconcileMessage::decode(&long).is_err());
         let list = |count| {
             let what = What::List(vec![Short([0; 6]); count]);
-            Message::Turn(Turn { goes_on: false, open: false, entries: vec![Entry { span: Span::ALL, what }] }).encode()
+            ReconcileMessage::Turn(Turn { goes_on: false, open: false, entries: vec![Entry { span: Span::ALL, what }] })
+                .encode()
         };
-        assert!(Message::decode(&list(MAX_LIST)).is_ok());
-        assert!(Message::decode(&list(MAX_LIST + 1)).is_err());
-        assert!(Message::decode(&vec![TURN; MAX_MESSAGE + 1]).is_err());
+        assert!(ReconcileMessage::decode(&list(MAX_LIST)).is_ok());
+        assert!(ReconcileMessage::decode(&list(MAX_LIST + 1)).is_err());
+        assert!(ReconcileMessage::decode(&vec![TURN; MAX_MESSAGE + 1]).is_err());
     }
 }

@@ -37,10 +37,10 @@ mod properties;
 
 pub use days::{DayHashes, Root};
 pub use items::{Edge, Item, Items, Span};
-pub use meetings::{Began, Meetings};
-pub use message::{Entry, Message, Nonce, NotAMessage, Open, Short, Sum, Turn, What};
-pub use run::{Fault, Pace, Tally};
-pub use session::{Effect, Outcome, Scopes, Session, agenda};
+pub use meetings::{ExchangeInitiator, Meetings};
+pub use message::{Entry, Nonce, NotAMessage, Open, ReconcileMessage, Short, Sum, Turn, What};
+pub use run::{Fault, ReconcileSizes, Tally};
+pub use session::{ReconcileEffect, ReconcileOutcome, Scopes, Session, agenda};
 
 /// Most bytes of a message.
 pub const MAX_MESSAGE: usize = 64 * 1024;

@@ -43,7 +43,7 @@ enum Part {
 
 /// What the asking side does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum OverviewStep {
     /// Send this and wait for the answer.
     Ask(Vec<u8>),
     /// These scopes differ, in the order of their ids; none: all is equal.
@@ -120,18 +120,18 @@ fn scopes(nonce: [u8; 16], mut buckets: u64, roots: &Roots) -> Part {
 ///
 /// # Errors
 /// [`NotAMessage`], also for one that only the asking side sends, or that contradicts itself.
-pub fn conclude(message: &[u8], roots: &Roots, nonce: Nonce) -> Result<Step, NotAMessage> {
+pub fn conclude(message: &[u8], roots: &Roots, nonce: Nonce) -> Result<OverviewStep, NotAMessage> {
     match decode(message)? {
-        Part::Equal => Ok(Step::Differ(Vec::new())),
+        Part::Equal => Ok(OverviewStep::Differ(Vec::new())),
         Part::Buckets(theirs) if theirs.len() == BUCKETS => {
             let own = buckets(nonce.0, roots);
             let unequal = (0..BUCKETS).filter(|&number| own.get(number) != theirs.get(number));
             let buckets = unequal.fold(0, |buckets: u64, number| buckets | 1 << number);
             // Equal buckets under unequal hashes: they changed meanwhile, or tags collided. The next time.
             if buckets == 0 {
-                return Ok(Step::Differ(Vec::new()));
+                return Ok(OverviewStep::Differ(Vec::new()));
             }
-            Ok(Step::Ask(canonical::encode(&Part::List { nonce: nonce.0, buckets })))
+            Ok(OverviewStep::Ask(canonical::encode(&Part::List { nonce: nonce.0, buckets })))
         }
         Part::Scopes { buckets, scopes }
             if scopes.len() <= MAX_LISTED.min(MAX_SCOPES) && scopes.is_sorted_by(|a, b| a.0 < b.0) =>
@@ -142,7 +142,7 @@ pub fn conclude(message: &[u8], roots: &Roots, nonce: Nonce) -> Result<Step, Not
             let mut differ: Vec<ScopeId> = unequal.map(|(scope, _)| *scope).collect();
             differ.extend(theirs.keys().filter(|scope| !roots.contains_key(*scope)));
             differ.sort_unstable();
-            Ok(Step::Differ(differ))
+            Ok(OverviewStep::Differ(differ))
         }
         Part::All { .. } | Part::List { .. } | Part::Buckets(_) | Part::Scopes { .. } => Err(NotAMessage),
     }
@@ -171,8 +171,8 @@ mod tests {
             bytes += message.len() + reply.len();
             trips += 1;
             match conclude(&reply, left, nonce).unwrap() {
-                Step::Ask(next) => message = next,
-                Step::Differ(scopes) => return (scopes, bytes, trips),
+                OverviewStep::Ask(next) => message = next,
+                OverviewStep::Differ(scopes) => return (scopes, bytes, trips),
             }
         }
     }

@@ -14,15 +14,15 @@ fn items() -> impl Strategy<Value = Vec<Item>> {
     prop::collection::vec(any.prop_map(|(time, shift, n)| item(time << shift, n)), 0..300)
 }
 
-fn pace() -> impl Strategy<Value = Pace> {
+fn pace() -> impl Strategy<Value = ReconcileSizes> {
     (1..40_usize, 2..40_usize, prop_oneof![Just(1_usize), 64..2000_usize, Just(MAX_MESSAGE)], 1..9_u32, 1..50_usize)
-        .prop_map(|(list, branch, message, messages, batch)| Pace {
+        .prop_map(|(list, branch, message, messages, batch)| ReconcileSizes {
             list,
             branch,
             message,
             messages,
             batch,
-            ..Pace::default()
+            ..ReconcileSizes::default()
         })
 }
 
@@ -31,7 +31,7 @@ fn sorted(items: impl IntoIterator<Item = Item>) -> Vec<Item> {
 }
 
 /// Sessions until both hold the same. Each that ends without must have said so.
-fn meet_until_equal(sites: &mut [Site; 2], paces: [Pace; 2]) -> usize {
+fn meet_until_equal(sites: &mut [Site; 2], paces: [ReconcileSizes; 2]) -> usize {
     for round in 0..100_u8 {
         let traffic = meet(sites, pair(&[SCOPE], &[SCOPE], paces, round));
         assert_eq!((traffic.failed, traffic.finished), (None, true), "{:?}", traffic.ended);
@@ -45,7 +45,7 @@ fn meet_until_equal(sites: &mut [Site; 2], paces: [Pace; 2]) -> usize {
             return usize::from(round) + 1;
         }
         for ended in &traffic.ended {
-            assert!(matches!(ended[..], [(_, Outcome::Reconciled(Tally { partial: true, .. }))]), "{ended:?}");
+            assert!(matches!(ended[..], [(_, ReconcileOutcome::Reconciled(Tally { partial: true, .. }))]), "{ended:?}");
         }
     }
     panic!("they never agree");
@@ -71,7 +71,7 @@ proptest! {
     #[test]
     fn one_run_is_enough_at_the_usual_pace(left in items(), right in items()) {
         let mut sites = [Site::of(sorted(left)), Site::of(sorted(right))];
-        prop_assert_eq!(meet_until_equal(&mut sites, [Pace::default(); 2]), 1);
+        prop_assert_eq!(meet_until_equal(&mut sites, [ReconcileSizes::default(); 2]), 1);
     }
 
     #[test]
@@ -91,8 +91,8 @@ proptest! {
             let traffic = meet(&mut sites, pair(&[SCOPE], &[SCOPE], paces, round));
             prop_assert_eq!((traffic.failed, traffic.finished), (None, true));
             prop_assert!(traffic.records.concat().iter().all(|item| !waits[0].contains(item) && !waits[1].contains(item)));
-            let partial = |(_, outcome): &(_, Outcome)| {
-                matches!(outcome, Outcome::Reconciled(Tally { partial: true, .. }))
+            let partial = |(_, outcome): &(_, ReconcileOutcome)| {
+                matches!(outcome, ReconcileOutcome::Reconciled(Tally { partial: true, .. }))
             };
             if !traffic.ended[0].iter().any(partial) {
                 break;
@@ -119,9 +119,9 @@ fn scopes_come_in_order_and_only_those_both_may_see() {
         sites[1].shelves.insert(scope, Shelf::of(vec![item(1, u64::from(scope.0[0]))]));
     }
     let allowed = [shown, ScopeId::mesh_wide(&mesh), ScopeId::trust(&mesh)];
-    let traffic = meet(&mut sites, pair(&order, &allowed, [Pace::default(); 2], 1));
-    let found = Outcome::Reconciled(Tally { sent: 0, coming: 1, ..Tally::default() });
-    let outcomes = [found, Outcome::Equal, found, Outcome::NotYours, Outcome::NotYours];
+    let traffic = meet(&mut sites, pair(&order, &allowed, [ReconcileSizes::default(); 2], 1));
+    let found = ReconcileOutcome::Reconciled(Tally { sent: 0, coming: 1, ..Tally::default() });
+    let outcomes = [found, ReconcileOutcome::Equal, found, ReconcileOutcome::NotYours, ReconcileOutcome::NotYours];
     assert_eq!(traffic.ended[0], order.iter().copied().zip(outcomes).collect::<Vec<_>>());
     assert_eq!((traffic.finished, traffic.failed), (true, None));
     assert!(sites[0].items_of(&hidden).is_empty() && !sites[0].items_of(&shown).is_empty());

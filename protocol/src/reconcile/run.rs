@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::index::Index;
 use super::items::{Edge, Item, Items, Span};
-use super::message::{Entry, Message, Short, Turn, What};
+use super::message::{Entry, ReconcileMessage, Short, Turn, What};
 use super::outbox::{Lot, Outbox};
 use super::{MAX_LIST, MAX_MESSAGE, MAX_OPEN, MAX_SINGLES, MAX_TURN_ENTRIES, MAX_TURN_MESSAGES, MAX_TURNS};
 
 /// How large this side makes what it sends. Others may choose otherwise; what they may send is limited by the constants
 /// of this module, which these never exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct ReconcileSizes {
     /// A range of at most so many items is listed, at most [`MAX_LIST`].
     pub list: usize,
     /// A larger one is split into so many, at least 2.
@@ -24,19 +24,19 @@ pub struct Pace {
     pub message: usize,
     /// Messages of a turn, at least 1, at most [`MAX_TURN_MESSAGES`].
     pub messages: u32,
-    /// Records in one [`Send`](super::Effect::Send).
+    /// Records in one [`Send`](super::ReconcileEffect::Send).
     pub batch: usize,
     /// Turns of both sides together after which a run ends with what it has found; at most [`MAX_TURNS`].
     pub turns: u32,
 }
 
-impl Default for Pace {
+impl Default for ReconcileSizes {
     fn default() -> Self {
         Self { list: 32, branch: 32, message: MAX_MESSAGE, messages: MAX_TURN_MESSAGES, batch: 256, turns: MAX_TURNS }
     }
 }
 
-impl Pace {
+impl ReconcileSizes {
     /// Within what both sides can take.
     pub(super) fn within_limits(self) -> Self {
         Self {
@@ -108,7 +108,7 @@ struct Answer {
 }
 
 pub(super) struct Run {
-    pace: Pace,
+    pace: ReconcileSizes,
     index: Index,
     /// Ranges found unequal, low to high edge.
     unequal: BTreeMap<Edge, Edge>,
@@ -130,7 +130,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn new(pace: Pace, index: Index, waiting: bool) -> Self {
+    pub(super) fn new(pace: ReconcileSizes, index: Index, waiting: bool) -> Self {
         Self {
             pace,
             index,
@@ -285,7 +285,7 @@ impl Run {
     }
 
     /// This side's turn.
-    pub(super) fn speak(&mut self, items: &dyn Items) -> Result<(Vec<Message>, Next), Fault> {
+    pub(super) fn speak(&mut self, items: &dyn Items) -> Result<(Vec<ReconcileMessage>, Next), Fault> {
         let mut pages = Pages::new(self.pace);
         while let Some((low, answer)) = self.answers.pop_last() {
             let Some(span) = Span::new(low, answer.high) else { continue };
@@ -325,9 +325,9 @@ impl Run {
             }
         }
         let last = parts.pop().unwrap_or_default();
-        let part = |entries| Message::Turn(Turn { goes_on: true, open: false, entries });
-        let mut messages: Vec<Message> = parts.into_iter().map(part).collect();
-        messages.push(Message::Turn(Turn { goes_on: false, open, entries: last }));
+        let part = |entries| ReconcileMessage::Turn(Turn { goes_on: true, open: false, entries });
+        let mut messages: Vec<ReconcileMessage> = parts.into_iter().map(part).collect();
+        messages.push(ReconcileMessage::Turn(Turn { goes_on: false, open, entries: last }));
         self.turns += 1;
         self.said_open = open;
         let next = self.after_turn(asked || open || self.peer_open, Next::Listen)?;
@@ -375,7 +375,7 @@ fn check_apart<T>(ranges: &BTreeMap<Edge, T>, span: Span, high: impl Fn(&T) -> E
 
 /// The messages of a turn while they fill.
 struct Pages {
-    pace: Pace,
+    pace: ReconcileSizes,
     full: Vec<Vec<Entry>>,
     /// Groups of ranges from the newest down, each ascending.
     groups: Vec<Vec<Entry>>,
@@ -386,7 +386,7 @@ struct Pages {
 struct Full;
 
 impl Pages {
-    fn new(pace: Pace) -> Self {
+    fn new(pace: ReconcileSizes) -> Self {
         Self { pace, full: Vec::new(), groups: Vec::new(), bytes: 0, entries: 0 }
     }
 

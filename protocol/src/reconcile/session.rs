@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::days::Root;
 use super::index::{Index, RunKey};
 use super::items::{Item, Items};
-use super::message::{Message, Nonce, Open};
-use super::run::{Fault, Next, Pace, Run, Tally};
+use super::message::{Nonce, Open, ReconcileMessage};
+use super::run::{Fault, Next, ReconcileSizes, Run, Tally};
 use super::{MAX_REPEATS, MAX_SCOPES, MAX_WAITING};
 use crate::record::{MeshId, ScopeId};
 
@@ -18,8 +18,8 @@ pub trait Scopes {
     /// The root of a scope, of the same items as [`Scopes::items`].
     fn root(&self, scope: &ScopeId) -> Root;
 
-    /// The items of a scope. They must not change from the first look until [`Effect::Ended`]: what arrives meanwhile
-    /// is taken by later runs.
+    /// The items of a scope. They must not change from the first look until [`ReconcileEffect::Ended`]: what arrives
+    /// meanwhile is taken by later runs.
     fn items(&self, scope: &ScopeId) -> &dyn Items;
 
     /// Items by which the others of a scope are judged, such as what its project is called. A peer that lacks them gets
@@ -34,14 +34,14 @@ pub trait Scopes {
 
 /// What a session wants done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum ReconcileEffect {
     /// Give this to the peer, in order.
     Message(Vec<u8>),
     /// Give these records to the peer, in this order, then call [`Session::sent`].
     Send {
         /// Whose.
         scope: ScopeId,
-        /// Newest first, at most [`Pace::batch`]; before them those of [`Scopes::ahead`].
+        /// Newest first, at most [`ReconcileSizes::batch`]; before them those of [`Scopes::ahead`].
         items: Vec<Item>,
     },
     /// A run is over. The peer's records for it have arrived before, if messages and records come in order.
@@ -49,7 +49,7 @@ pub enum Effect {
         /// Over which scope.
         scope: ScopeId,
         /// With what.
-        outcome: Outcome,
+        outcome: ReconcileOutcome,
     },
     /// The initiator is through its agenda.
     Finished,
@@ -59,7 +59,7 @@ pub enum Effect {
 
 /// How a run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum ReconcileOutcome {
     /// Both hold the same.
     Equal,
     /// Something was found and sent, or left out and named.
@@ -89,7 +89,7 @@ enum State {
 
 /// Reconciliation with one peer.
 pub struct Session {
-    pub(super) pace: Pace,
+    pub(super) pace: ReconcileSizes,
     seed: [u8; 32],
     drawn: u64,
     /// What the initiator goes through; nothing for the other side.
@@ -115,17 +115,17 @@ pub fn agenda(mesh: &MeshId, projects: &[ScopeId]) -> Vec<ScopeId> {
 impl Session {
     /// The side that begins: scopes both may see, in order. The seed must be random and never used before.
     #[must_use]
-    pub fn initiate(agenda: Vec<ScopeId>, seed: [u8; 32], pace: Pace) -> Self {
+    pub fn initiate(agenda: Vec<ScopeId>, seed: [u8; 32], pace: ReconcileSizes) -> Self {
         Self::new(agenda, Vec::new(), true, seed, pace)
     }
 
     /// The side that answers, for the scopes this peer may see.
     #[must_use]
-    pub fn respond(allowed: Vec<ScopeId>, seed: [u8; 32], pace: Pace) -> Self {
+    pub fn respond(allowed: Vec<ScopeId>, seed: [u8; 32], pace: ReconcileSizes) -> Self {
         Self::new(Vec::new(), allowed, false, seed, pace)
     }
 
-    fn new(agenda: Vec<ScopeId>, allowed: Vec<ScopeId>, initiates: bool, seed: [u8; 32], pace: Pace) -> Self {
+    fn new(agenda: Vec<ScopeId>, allowed: Vec<ScopeId>, initiates: bool, seed: [u8; 32], pace: ReconcileSizes) -> Self {
         Self {
             pace: pace.within_limits(),
             seed,
@@ -141,7 +141,7 @@ impl Session {
     }
 
     /// The first effects of the initiator. Calling it again does nothing.
-    pub fn start(&mut self, scopes: &dyn Scopes) -> Vec<Effect> {
+    pub fn start(&mut self, scopes: &dyn Scopes) -> Vec<ReconcileEffect> {
         let mut effects = Vec::new();
         if self.initiates && matches!(self.state, State::Idle) && self.drawn == 0 {
             self.open(scopes, &mut effects);
@@ -149,25 +149,26 @@ impl Session {
         effects
     }
 
-    /// Takes a message of the peer. After [`Effect::Failed`] or [`Effect::Finished`] everything is ignored.
-    pub fn receive(&mut self, message: &[u8], scopes: &dyn Scopes) -> Vec<Effect> {
+    /// Takes a message of the peer. After [`ReconcileEffect::Failed`] or [`ReconcileEffect::Finished`] everything is
+    /// ignored.
+    pub fn receive(&mut self, message: &[u8], scopes: &dyn Scopes) -> Vec<ReconcileEffect> {
         let mut effects = Vec::new();
         if matches!(self.state, State::Over) {
             return effects;
         }
-        let done = match Message::decode(message) {
+        let done = match ReconcileMessage::decode(message) {
             Ok(message) => self.take(message, scopes, &mut effects),
             Err(_) => Err(Fault::Encoding),
         };
         if let Err(fault) = done {
             self.state = State::Over;
-            effects.push(Effect::Failed(fault));
+            effects.push(ReconcileEffect::Failed(fault));
         }
         effects
     }
 
-    /// The records of the last [`Effect::Send`] are on their way: this asks for the next.
-    pub fn sent(&mut self, scopes: &dyn Scopes) -> Vec<Effect> {
+    /// The records of the last [`ReconcileEffect::Send`] are on their way: this asks for the next.
+    pub fn sent(&mut self, scopes: &dyn Scopes) -> Vec<ReconcileEffect> {
         let mut effects = Vec::new();
         if let State::Running { settled: true, sent: false, .. } = self.state {
             self.send_more(scopes, &mut effects);
@@ -185,10 +186,10 @@ impl Session {
     }
 
     /// Opens the next scope.
-    fn open(&mut self, scopes: &dyn Scopes, effects: &mut Vec<Effect>) {
+    fn open(&mut self, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) {
         let Some(scope) = self.agenda.get(self.at).copied() else {
             self.state = State::Over;
-            effects.push(Effect::Finished);
+            effects.push(ReconcileEffect::Finished);
             return;
         };
         let nonce = self.nonce();
@@ -197,27 +198,32 @@ impl Session {
         let open = Open { scope, root: scopes.root(&scope), nonce, count, waiting: !waiting.is_empty() };
         self.scope = scope;
         self.state = State::Asked(nonce, waiting);
-        effects.push(Effect::Message(Message::Open(open).encode()));
+        effects.push(ReconcileEffect::Message(ReconcileMessage::Open(open).encode()));
     }
 
-    fn take(&mut self, message: Message, scopes: &dyn Scopes, effects: &mut Vec<Effect>) -> Result<(), Fault> {
+    fn take(
+        &mut self,
+        message: ReconcileMessage,
+        scopes: &dyn Scopes,
+        effects: &mut Vec<ReconcileEffect>,
+    ) -> Result<(), Fault> {
         match (std::mem::replace(&mut self.state, State::Over), message) {
-            (State::Idle, Message::Open(open)) if !self.initiates => self.answer(open, scopes, effects),
-            (State::Asked(..), Message::Equal) => {
-                self.end(Outcome::Equal, scopes, effects);
+            (State::Idle, ReconcileMessage::Open(open)) if !self.initiates => self.answer(open, scopes, effects),
+            (State::Asked(..), ReconcileMessage::Equal) => {
+                self.end(ReconcileOutcome::Equal, scopes, effects);
                 Ok(())
             }
-            (State::Asked(..), Message::NotYours) => {
-                self.end(Outcome::NotYours, scopes, effects);
+            (State::Asked(..), ReconcileMessage::NotYours) => {
+                self.end(ReconcileOutcome::NotYours, scopes, effects);
                 Ok(())
             }
-            (State::Asked(own, waiting), Message::Unequal { nonce, waiting: theirs }) => {
+            (State::Asked(own, waiting), ReconcileMessage::Unequal { nonce, waiting: theirs }) => {
                 let items = scopes.items(&self.scope);
                 let named = !waiting.is_empty();
                 let key = RunKey::new(&self.scope, &own, &nonce);
                 let mut run = self.run(key, &waiting, theirs, items);
                 if named {
-                    effects.push(Effect::Message(Message::Waiting(waiting).encode()));
+                    effects.push(ReconcileEffect::Message(ReconcileMessage::Waiting(waiting).encode()));
                     run.begin();
                     return self.speak(run, scopes, effects);
                 }
@@ -227,7 +233,7 @@ impl Session {
                 self.listen(run);
                 Ok(())
             }
-            (State::Answered(open, nonce), Message::Waiting(theirs)) if !theirs.is_empty() => {
+            (State::Answered(open, nonce), ReconcileMessage::Waiting(theirs)) if !theirs.is_empty() => {
                 let key = RunKey::new(&self.scope, &open.nonce, &nonce);
                 let left_out = theirs.into_iter().collect();
                 let index = Index::new(key, left_out, scopes.items(&self.scope));
@@ -235,7 +241,7 @@ impl Session {
                 self.listen(run);
                 Ok(())
             }
-            (State::Running { mut run, settled: false, .. }, Message::Turn(turn)) => {
+            (State::Running { mut run, settled: false, .. }, ReconcileMessage::Turn(turn)) => {
                 match run.hear(turn, scopes.items(&self.scope))? {
                     Next::Listen => self.listen(run),
                     Next::Speak => self.speak(run, scopes, effects)?,
@@ -243,7 +249,7 @@ impl Session {
                 }
                 Ok(())
             }
-            (State::Running { run, settled: true, sent, peer_sent: false }, Message::Sent) => {
+            (State::Running { run, settled: true, sent, peer_sent: false }, ReconcileMessage::Sent) => {
                 self.state = State::Running { run, settled: true, sent, peer_sent: true };
                 self.end_if_all_sent(scopes, effects);
                 Ok(())
@@ -263,10 +269,10 @@ impl Session {
     }
 
     /// Answers the opening of a run.
-    fn answer(&mut self, open: Open, scopes: &dyn Scopes, effects: &mut Vec<Effect>) -> Result<(), Fault> {
+    fn answer(&mut self, open: Open, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) -> Result<(), Fault> {
         self.state = State::Idle;
         let Some(runs) = self.allowed.get_mut(&open.scope) else {
-            effects.push(Effect::Message(Message::NotYours.encode()));
+            effects.push(ReconcileEffect::Message(ReconcileMessage::NotYours.encode()));
             return Ok(());
         };
         *runs += 1;
@@ -275,13 +281,13 @@ impl Session {
         }
         self.scope = open.scope;
         if scopes.root(&open.scope) == open.root {
-            effects.push(Effect::Message(Message::Equal.encode()));
-            effects.push(Effect::Ended { scope: open.scope, outcome: Outcome::Equal });
+            effects.push(ReconcileEffect::Message(ReconcileMessage::Equal.encode()));
+            effects.push(ReconcileEffect::Ended { scope: open.scope, outcome: ReconcileOutcome::Equal });
             return Ok(());
         }
         let nonce = self.nonce();
         let waiting = oldest(scopes.waiting(&open.scope));
-        effects.push(Effect::Message(Message::Unequal { nonce, waiting: waiting.clone() }.encode()));
+        effects.push(ReconcileEffect::Message(ReconcileMessage::Unequal { nonce, waiting: waiting.clone() }.encode()));
         if open.waiting {
             self.state = State::Answered(open, nonce);
             return Ok(());
@@ -296,9 +302,14 @@ impl Session {
         self.speak(run, scopes, effects)
     }
 
-    fn speak(&mut self, mut run: Box<Run>, scopes: &dyn Scopes, effects: &mut Vec<Effect>) -> Result<(), Fault> {
+    fn speak(
+        &mut self,
+        mut run: Box<Run>,
+        scopes: &dyn Scopes,
+        effects: &mut Vec<ReconcileEffect>,
+    ) -> Result<(), Fault> {
         let (messages, next) = run.speak(scopes.items(&self.scope))?;
-        effects.extend(messages.iter().map(|message| Effect::Message(message.encode())));
+        effects.extend(messages.iter().map(|message| ReconcileEffect::Message(message.encode())));
         match next {
             Next::Settled => self.settle(run, scopes, effects),
             Next::Listen | Next::Speak => self.listen(run),
@@ -307,7 +318,7 @@ impl Session {
     }
 
     /// The ranges are settled: now the records.
-    fn settle(&mut self, run: Box<Run>, scopes: &dyn Scopes, effects: &mut Vec<Effect>) {
+    fn settle(&mut self, run: Box<Run>, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) {
         let (owes, expects) = (run.owes, run.tally.coming > 0);
         self.state = State::Running { run, settled: true, sent: !owes, peer_sent: !expects };
         if owes {
@@ -317,30 +328,30 @@ impl Session {
         }
     }
 
-    fn send_first(&mut self, scopes: &dyn Scopes, effects: &mut Vec<Effect>) {
+    fn send_first(&mut self, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) {
         if let State::Running { run, .. } = &mut self.state {
             let items = run.take_ahead(scopes.ahead(&self.scope), scopes.items(&self.scope));
             if !items.is_empty() {
-                return effects.push(Effect::Send { scope: self.scope, items });
+                return effects.push(ReconcileEffect::Send { scope: self.scope, items });
             }
         }
         self.send_more(scopes, effects);
     }
 
-    fn send_more(&mut self, scopes: &dyn Scopes, effects: &mut Vec<Effect>) {
+    fn send_more(&mut self, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) {
         if let State::Running { run, sent, .. } = &mut self.state {
             let items = run.take(scopes.items(&self.scope));
             if items.is_empty() {
                 *sent = true;
-                effects.push(Effect::Message(Message::Sent.encode()));
+                effects.push(ReconcileEffect::Message(ReconcileMessage::Sent.encode()));
             } else {
-                effects.push(Effect::Send { scope: self.scope, items });
+                effects.push(ReconcileEffect::Send { scope: self.scope, items });
             }
         }
         self.end_if_all_sent(scopes, effects);
     }
 
-    fn end_if_all_sent(&mut self, scopes: &dyn Scopes, effects: &mut Vec<Effect>) {
+    fn end_if_all_sent(&mut self, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) {
         let State::Running { run, sent: true, peer_sent: true, .. } = &self.state else { return };
         let tally = run.tally();
         let nothing = tally == Tally::default();
@@ -350,13 +361,13 @@ impl Session {
             self.open(scopes, effects);
             return;
         }
-        let outcome = if nothing { Outcome::SameByRanges } else { Outcome::Reconciled(tally) };
+        let outcome = if nothing { ReconcileOutcome::SameByRanges } else { ReconcileOutcome::Reconciled(tally) };
         self.end(outcome, scopes, effects);
     }
 
-    fn end(&mut self, outcome: Outcome, scopes: &dyn Scopes, effects: &mut Vec<Effect>) {
+    fn end(&mut self, outcome: ReconcileOutcome, scopes: &dyn Scopes, effects: &mut Vec<ReconcileEffect>) {
         self.state = State::Idle;
-        effects.push(Effect::Ended { scope: self.scope, outcome });
+        effects.push(ReconcileEffect::Ended { scope: self.scope, outcome });
         if self.initiates {
             (self.at, self.repeats) = (self.at + 1, 0);
             self.open(scopes, effects);

@@ -2,7 +2,7 @@
 
 use super::governed::*;
 use super::value::*;
-use super::{Action, FormatLevel, Incarnation, Kind, OfKind, Position, RecordId, ScopeId};
+use super::{FormatLevel, GrantAction, Incarnation, OfKind, Position, RecordId, RecordKind, ScopeId};
 use crate::identity::NodeKey;
 use crate::trust::*;
 use crate::{Algorithm, ContentRoot, Digest, Timestamp};
@@ -12,7 +12,7 @@ const RECORD: RecordId = RecordId([0xbb; 32]);
 const SCOPE: ScopeId = ScopeId([0xcc; 32]);
 const TIMES: (Timestamp, Timestamp) = (Timestamp(5), Timestamp(300));
 
-type Row = (Kind, Value, Vec<u8>);
+type Row = (RecordKind, Value, Vec<u8>);
 
 /// Words of a row: `0a` is a byte, `0a*32` repeats it, `'text` is a length and that text.
 pub(super) fn bytes(words: &str) -> Vec<u8> {
@@ -40,10 +40,10 @@ fn digest(algorithm: Algorithm) -> Digest {
 }
 
 fn of_trust() -> Vec<Row> {
-    use Action::{Administer, Delete, Hold, Issue, Observe, Push, Scan, Tag};
+    use GrantAction::{Administer, Delete, Hold, Issue, Observe, Push, Scan, Tag};
     let mut rights = [Hold, Push, Tag, Delete, Observe, Scan, Administer, Issue]
-        .map(|action| Right { action, over: Over::Everything });
-    (rights[0].over, rights[1].over) = (Over::Projects("p".into()), Over::Scope(SCOPE));
+        .map(|action| GrantRight { action, over: RightExtent::Everything });
+    (rights[0].over, rights[1].over) = (RightExtent::Projects("p".into()), RightExtent::Scope(SCOPE));
     let grant = Grant {
         node: NODE,
         site: "shop".into(),
@@ -55,8 +55,8 @@ fn of_trust() -> Vec<Row> {
         serial: 3,
     };
     let last = || vec![Position { incarnation: Incarnation(8), seq: 9 }];
-    let scopes = [(SCOPE, Lists { by: NODE, list: 1, count: 2, digest: [3; 32] })].into();
-    let stolen = Verdict::Compromised(Compromise { since: TIMES.0, scopes, endorsers: vec![NODE] });
+    let scopes = [(SCOPE, EndorsementLists { by: NODE, list: 1, count: 2, digest: [3; 32] })].into();
+    let stolen = RevocationVerdict::Compromised(Compromise { since: TIMES.0, scopes, endorsers: vec![NODE] });
     let target = Target::Node(NODE);
     vec![
         row(
@@ -64,10 +64,14 @@ fn of_trust() -> Vec<Row> {
             grant,
             "aa*32 'shop 01 'k 'v 08 00 01 'p 01 02 cc*32 02 00 03 00 04 00 05 00 06 00 07 00 01 02 05 ac 02 03",
         ),
-        row(2, Revocation { target, verdict: Verdict::Retired { farewell: Some(RECORD) } }, "00 aa*32 00 01 bb*32"),
         row(
             2,
-            Revocation { target: Target::Grant(RECORD), verdict: Verdict::Narrowed { last: last() } },
+            Revocation { target, verdict: RevocationVerdict::Retired { farewell: Some(RECORD) } },
+            "00 aa*32 00 01 bb*32",
+        ),
+        row(
+            2,
+            Revocation { target: Target::Grant(RECORD), verdict: RevocationVerdict::Narrowed { last: last() } },
             "01 bb*32 01 01 08 09",
         ),
         row(2, Revocation { target, verdict: stolen }, "00 aa*32 02 05 01 cc*32 aa*32 01 02 03*32 01 aa*32"),
@@ -80,9 +84,9 @@ fn of_trust() -> Vec<Row> {
 }
 
 fn of_content() -> Vec<Row> {
-    let project = |life| Project { name: "app".parse().unwrap(), nonce: [6; 16], life };
-    let plain = Settings::new(TIMES.0, true, false);
-    let full = Settings {
+    let project = |life| ProjectValue { name: "app".parse().unwrap(), nonce: [6; 16], life };
+    let plain = ProjectSettings::new(TIMES.0, true, false);
+    let full = ProjectSettings {
         mode: TagMode::Home("hub".into()),
         epoch: 2,
         reopens: Some(RECORD),
@@ -93,7 +97,7 @@ fn of_content() -> Vec<Row> {
         ..plain.clone()
     };
     let (digest, long) = (digest(Algorithm::Sha256), digest(Algorithm::Sha512));
-    let pushed = Pushed {
+    let pushed = ManifestValue {
         media_type: "a/b".parse().unwrap(),
         size: 9,
         root: ContentRoot([3; 32]),
@@ -102,15 +106,15 @@ fn of_content() -> Vec<Row> {
         blobs: vec![BlobClaim { digest, size: 8, root: Some(ContentRoot([4; 32])) }],
     };
     vec![
-        row(20, project(Life::Open(plain)), "'app 06*16 00 01 00 05 00 00 00 00 00 05 00"),
-        row(20, project(Life::Open(full)), "'app 06*16 00 01 00 05 01 'hub 02 01 bb*32 07 'ann ac 02 01 'k 'v"),
-        row(20, project(Life::Closed { seen: 2, fingerprint: [3; 32] }), "'app 06*16 01 02 03*32"),
+        row(20, project(ProjectLife::Open(plain)), "'app 06*16 00 01 00 05 00 00 00 00 00 05 00"),
+        row(20, project(ProjectLife::Open(full)), "'app 06*16 00 01 00 05 01 'hub 02 01 bb*32 07 'ann ac 02 01 'k 'v"),
+        row(20, project(ProjectLife::Closed { seen: 2, fingerprint: [3; 32] }), "'app 06*16 01 02 03*32"),
         row(24, pushed, "'a/b 09 03*32 01 21 01 dd*32 01 41 02 ee*64 01 21 01 dd*32 08 01 04*32"),
-        row(25, Tagged { digest: Some(digest), epoch: 2, home: true }, "01 21 01 dd*32 02 01"),
-        row(25, Tagged { digest: None, epoch: 2, home: false }, "00 02 00"),
+        row(25, TagValue { digest: Some(digest), epoch: 2, home: true }, "01 21 01 dd*32 02 01"),
+        row(25, TagValue { digest: None, epoch: 2, home: false }, "00 02 00"),
         row(26, Denial { denied: false, reason: "why".into() }, "00 'why"),
         row(30, Policy { rules: 2, repository: Some("p/a".parse().unwrap()), body: vec![9] }, "02 01 'p/a 01 09"),
-        row(32, Observed { digest, at: TIMES.0 }, "21 01 dd*32 05"),
+        row(32, ObservedTag { digest, at: TIMES.0 }, "21 01 dd*32 05"),
     ]
 }
 
@@ -177,12 +181,12 @@ fn of_settings() -> Vec<Row> {
         updated,
     };
     vec![
-        row(14, Configured { value: "true".into() }, "'true"),
+        row(14, SettingValue { value: "true".into() }, "'true"),
         row(27, Quota { bytes: Some(9), updated }, "01 09 ac 02"),
         row(28, label, "07 'n 'd 'c 05 ac 02"),
         row(31, upstream(false, true), "07 'n 'k 'u 'd 01 'c 01 'r 00 01 01 02 01 03 01 04 05 ac 02"),
         row(31, upstream(true, false), "07 'n 'k 'u 'd 01 'c 01 'r 01 00 01 02 01 03 01 04 05 ac 02"),
-        row(35, Labelled { at: created }, "05"),
+        row(35, LabelAssignment { at: created }, "05"),
     ]
 }
 
@@ -204,7 +208,7 @@ fn every_value_has_its_golden_bytes() {
 #[test]
 fn every_kind_has_a_row_that_sets_all_its_numbered_fields() {
     let rows = rows();
-    for kind in Kind::ALL {
+    for kind in RecordKind::ALL {
         let is_reserved = matches!(Value::read(*kind, &[]), Ok(Value::Opaque(_)));
         assert!(
             is_reserved || rows.iter().any(|(of, value, _)| of == kind && value.unset_fields() == 0),

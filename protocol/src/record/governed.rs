@@ -13,34 +13,34 @@ mod setting;
 mod upstream;
 mod user;
 
-pub use label::{Label, Labelled, LabelledKey};
+pub use label::{Label, LabelAssignment, LabelAssignmentKey};
 pub use member::{Entity, Member, MemberKey};
 pub use particulars::{Particulars, ParticularsKey};
 pub use quota::Quota;
 pub use robot::{Robot, RobotRights};
 pub use role::CustomRole;
-pub use setting::{Configured, Metadata};
-pub use upstream::{Observed, Upstream, UpstreamLimits};
+pub use setting::{Metadata, SettingValue};
+pub use upstream::{ObservedTag, Upstream, UpstreamLimits};
 pub use user::{Group, User, commitment};
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{Kind, KindValue, RecordKey, ValueLayout};
+    use crate::record::{KindValue, RecordKey, RecordKind, ValueLayout};
     use crate::{Digest, Timestamp, canonical};
 
     #[test]
     fn a_label_on_a_manifest_has_one_key() {
         let digest = Digest::sha256(b"x");
-        let key = LabelledKey { repository: "library/app".parse().unwrap(), digest, label: 7 };
-        assert_eq!(LabelledKey::read(&key.to_key()), Some(key.clone()));
+        let key = LabelAssignmentKey { repository: "library/app".parse().unwrap(), digest, label: 7 };
+        assert_eq!(LabelAssignmentKey::read(&key.to_key()), Some(key.clone()));
         for bad in ["", "library/app", "app@x\x007"] {
-            assert_eq!(LabelledKey::read(&RecordKey::named(bad)), None, "{bad}");
+            assert_eq!(LabelAssignmentKey::read(&RecordKey::named(bad)), None, "{bad}");
         }
         for bad in
             [format!("library/app@{digest}\x0007"), format!("app@{digest}\x007"), format!("library/app@{digest}")]
         {
-            assert_eq!(LabelledKey::read(&RecordKey::named(&bad)), None, "{bad}");
+            assert_eq!(LabelAssignmentKey::read(&RecordKey::named(&bad)), None, "{bad}");
         }
     }
 
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn particulars_are_of_one_account() {
-        for of in [Kind::USER, Kind::GROUP, Kind::ROBOT, Kind::ROLE] {
+        for of in [RecordKind::USER, RecordKind::GROUP, RecordKind::ROBOT, RecordKind::ROLE] {
             let key = ParticularsKey { of, name: "a/b".into() };
             assert_eq!(ParticularsKey::read(&key.to_key()), Some(key));
         }

@@ -7,7 +7,7 @@ use super::governed::{Quota, User};
 use super::kind_value::{NeedsNewerVersion, carry_over, level};
 use super::layout::layout;
 use super::value::Value;
-use super::{FieldTag, FormatLevel, Kind, KindValue, MAX_VALUE, NumberedFields, ValueLayout};
+use super::{FieldTag, FormatLevel, KindValue, MAX_VALUE, NumberedFields, RecordKind, ValueLayout};
 use crate::Timestamp;
 
 /// A quota as a later version might have it.
@@ -115,23 +115,23 @@ fn an_unknown_critical_field_withholds_access() {
         (Value::read(kind, &value.encode_with(field(FieldTag::critical(900)))).unwrap(), value)
     };
     for (kind, words) in [
-        (Kind::GRANT, "aa*32 'shop 01 'k 'v 00 01 02 05 ac 02 03"),
-        (Kind::SUSPENSION, "aa*32 00 01 08 09"),
-        (Kind::PROJECT, "'app 06*16 00 00 00 05 00 00 00 00 00 05 00"),
-        (Kind::TAG, "00 02 01"),
-        (Kind::DENIAL, "01 'why"),
-        (Kind::USER, "07 02 00 01 'e 'r 'c 05 ac 02"),
-        (Kind::GROUP, "07 02 00 00 05 ac 02"),
-        (Kind::MEMBER, "07 01 00 05 ac 02"),
-        (Kind::ROBOT, "07 02 00 01 01 09 01 08 03*32 'd 'c 05 ac 02"),
-        (Kind::ROLE, "07 00 'd 05 ac 02"),
-        (Kind::ROBOT_RIGHTS, "07 05 00"),
-        (Kind::QUOTA, "01 00 ac 02"),
-        (Kind::UPSTREAM, "07 'n 'k 'u 'd 00 'c 00 00 00 01 02 01 03 01 04 05 ac 02"),
+        (RecordKind::GRANT, "aa*32 'shop 01 'k 'v 00 01 02 05 ac 02 03"),
+        (RecordKind::SUSPENSION, "aa*32 00 01 08 09"),
+        (RecordKind::PROJECT, "'app 06*16 00 00 00 05 00 00 00 00 00 05 00"),
+        (RecordKind::TAG, "00 02 01"),
+        (RecordKind::DENIAL, "01 'why"),
+        (RecordKind::USER, "07 02 00 01 'e 'r 'c 05 ac 02"),
+        (RecordKind::GROUP, "07 02 00 00 05 ac 02"),
+        (RecordKind::MEMBER, "07 01 00 05 ac 02"),
+        (RecordKind::ROBOT, "07 02 00 01 01 09 01 08 03*32 'd 'c 05 ac 02"),
+        (RecordKind::ROLE, "07 00 'd 05 ac 02"),
+        (RecordKind::ROBOT_RIGHTS, "07 05 00"),
+        (RecordKind::QUOTA, "01 00 ac 02"),
+        (RecordKind::UPSTREAM, "07 'n 'k 'u 'd 00 'c 00 00 00 01 02 01 03 01 04 05 ac 02"),
     ] {
         assert_eq!(Ok(strictest(kind).0), Value::read(kind, &bytes(words)));
     }
-    for kind in [Kind::MANIFEST, Kind::ENDORSEMENT, Kind::REVOCATION, Kind::FAREWELL] {
+    for kind in [RecordKind::MANIFEST, RecordKind::ENDORSEMENT, RecordKind::REVOCATION, RecordKind::FAREWELL] {
         let (read, written) = strictest(kind);
         assert_eq!(read, written, "no content may be lost");
     }

@@ -11,11 +11,11 @@ pub const MAX_KEY: usize = 1024;
 
 /// What a record speaks about. Numbers this version does not know are kept and handed on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Kind(pub u16);
+pub struct RecordKind(pub u16);
 
 /// What a grant can allow its holder to do to a scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Action {
+pub enum GrantAction {
     /// Receive and serve.
     Hold,
     /// Write manifests.
@@ -34,7 +34,7 @@ pub enum Action {
     Issue,
 }
 
-impl Kind {
+impl RecordKind {
     /// Whether it goes ahead of all others: what ends a right must not wait behind what somebody pushes.
     #[must_use]
     pub const fn is_urgent(self) -> bool {
@@ -42,7 +42,7 @@ impl Kind {
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for RecordKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.name() {
             Some(name) => f.write_str(name),
@@ -51,7 +51,7 @@ impl fmt::Display for Kind {
     }
 }
 
-impl fmt::Debug for Kind {
+impl fmt::Debug for RecordKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -167,9 +167,9 @@ mod tests {
 
     #[test]
     fn kinds_have_names_and_unknown_ones_show_their_number() {
-        assert_eq!(Kind::TAG.to_string(), "tag");
-        assert_eq!(Kind(999).to_string(), "kind 999");
-        assert!(Kind::CUT.is_known() && !Kind(999).is_known());
-        assert_eq!(Kind(999).action(), None);
+        assert_eq!(RecordKind::TAG.to_string(), "tag");
+        assert_eq!(RecordKind(999).to_string(), "kind 999");
+        assert!(RecordKind::CUT.is_known() && !RecordKind(999).is_known());
+        assert_eq!(RecordKind(999).action(), None);
     }
 }

@@ -1,13 +1,13 @@
 //! The questions every kind of value has to answer, and what follows from the answers for all kinds. No state.
 
 use super::value::Value;
-use super::{FormatLevel, Kind, MAX_VALUE, NumberedFields, ValueLayout};
+use super::{FormatLevel, MAX_VALUE, NumberedFields, RecordKind, ValueLayout};
 use crate::canonical::NotCanonical;
 
 /// Ties a type to its kind. Generated from the list of kinds.
 pub trait OfKind: Sized {
     /// The kind whose records hold this type.
-    const KIND: Kind;
+    const KIND: RecordKind;
 
     /// Wraps it.
     fn into_value(self) -> Value;

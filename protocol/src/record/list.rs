@@ -4,22 +4,22 @@
 //! kept and handed on, and their values are not read.
 
 use super::kind_value::{self, NeedsNewerVersion};
-use super::{Action, FormatLevel, Kind, KindValue, NumberedFields, OfKind, ValueLayout, governed, value};
+use super::{FormatLevel, GrantAction, KindValue, NumberedFields, OfKind, RecordKind, ValueLayout, governed, value};
 use crate::canonical::NotCanonical;
 use crate::trust;
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $text:literal, $action:expr $(=> $variant:ident($type:ty))?;)*) => {
-        impl Kind {
+        impl RecordKind {
             $($(#[$doc])* pub const $name: Self = Self($number);)*
 
             /// Every kind this version knows.
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
 
-            /// The right its author needs; deleting a tag or manifest needs [`Action::Delete`] instead. `None`: any node
-            /// of the mesh may write it about itself, or the kind is unknown.
+            /// The right its author needs; deleting a tag or manifest needs [`GrantAction::Delete`] instead. `None`:
+            /// any node of the mesh may write it about itself, or the kind is unknown.
             #[must_use]
-            pub const fn action(self) -> Option<Action> {
+            pub const fn action(self) -> Option<GrantAction> {
                 match self.0 {
                     $($number => $action,)*
                     _ => None,
@@ -90,7 +90,7 @@ macro_rules! kinds {
             ///
             /// # Errors
             /// [`NotCanonical`]: the bytes are no value of this kind, which makes their record void.
-            pub fn read(kind: Kind, bytes: &[u8]) -> Result<Self, NotCanonical> {
+            pub fn read(kind: RecordKind, bytes: &[u8]) -> Result<Self, NotCanonical> {
                 match kind.0 {
                     $($($number => <$type>::from_bytes(bytes).map(Self::$variant),)?)*
                     _ => Ok(Self::Opaque(bytes.to_vec())),
@@ -101,7 +101,7 @@ macro_rules! kinds {
             ///
             /// # Errors
             /// As [`Value::read`].
-            pub fn decode(kind: Kind, bytes: &[u8]) -> Result<(Self, NumberedFields), NotCanonical> {
+            pub fn decode(kind: RecordKind, bytes: &[u8]) -> Result<(Self, NumberedFields), NotCanonical> {
                 match kind.0 {
                     $($($number => <$type>::decode(bytes).map(|(value, unknown)| (Self::$variant(value), unknown)),)?)*
                     _ => Ok((Self::Opaque(bytes.to_vec()), NumberedFields::default())),
@@ -145,7 +145,7 @@ macro_rules! kinds {
             const _: () = assert!(<$type>::SINCE.0 <= FormatLevel::CURRENT.0, "raise FormatLevel::CURRENT");
 
             impl OfKind for $type {
-                const KIND: Kind = Kind::$name;
+                const KIND: RecordKind = RecordKind::$name;
 
                 fn into_value(self) -> Value {
                     Value::$variant(self)
@@ -161,63 +161,63 @@ macro_rules! kinds {
 
 kinds! {
     /// A node is let in: with which rights, under which labels.
-    GRANT = 1, "grant", Some(Action::Issue) => Grant(trust::Grant);
+    GRANT = 1, "grant", Some(GrantAction::Issue) => Grant(trust::Grant);
     /// A grant or a node ends, or ends in part.
-    REVOCATION = 2, "revocation", Some(Action::Issue) => Revocation(trust::Revocation);
+    REVOCATION = 2, "revocation", Some(GrantAction::Issue) => Revocation(trust::Revocation);
     /// Records of a node that stand although it is declared compromised.
-    ENDORSEMENT = 3, "endorsement", Some(Action::Issue) => Endorsement(trust::Endorsement);
+    ENDORSEMENT = 3, "endorsement", Some(GrantAction::Issue) => Endorsement(trust::Endorsement);
     /// An authority stops another until the root speaks.
-    SUSPENSION = 4, "suspension", Some(Action::Issue) => Suspension(trust::Suspension);
+    SUSPENSION = 4, "suspension", Some(GrantAction::Issue) => Suspension(trust::Suspension);
     /// A node's own word on how far its records go.
     FAREWELL = 5, "farewell", None => Farewell(trust::Farewell);
     /// Records may be removed with a named list of survivors. Reserved: no version acts on it yet.
-    CUT = 6, "cut", Some(Action::Issue);
+    CUT = 6, "cut", Some(GrantAction::Issue);
     /// A node's own statement of the level it reads.
     LEVEL = 7, "level", None => Level(trust::LevelStatement);
     /// What a site is called and where it is.
-    SITE = 10, "site", Some(Action::Administer);
+    SITE = 10, "site", Some(GrantAction::Administer);
     /// A person.
-    USER = 11, "user", Some(Action::Administer) => User(governed::User);
+    USER = 11, "user", Some(GrantAction::Administer) => User(governed::User);
     /// Several persons.
-    GROUP = 12, "group", Some(Action::Administer) => Group(governed::Group);
+    GROUP = 12, "group", Some(GrantAction::Administer) => Group(governed::Group);
     /// An authority pins the level of the mesh.
-    RULES = 13, "rules", Some(Action::Issue) => Rules(value::Rules);
+    RULES = 13, "rules", Some(GrantAction::Issue) => Rules(value::Rules);
     /// A setting of the whole mesh.
-    CONFIGURATION = 14, "configuration", Some(Action::Administer) => Configured(governed::Configured);
+    CONFIGURATION = 14, "configuration", Some(GrantAction::Administer) => Configured(governed::SettingValue);
     /// A project's settings and life.
-    PROJECT = 20, "project", Some(Action::Administer) => Project(value::Project);
+    PROJECT = 20, "project", Some(GrantAction::Administer) => Project(value::ProjectValue);
     /// A person's or group's role in a project.
-    MEMBER = 21, "member", Some(Action::Administer) => Member(governed::Member);
+    MEMBER = 21, "member", Some(GrantAction::Administer) => Member(governed::Member);
     /// An account for programs.
-    ROBOT = 22, "robot", Some(Action::Administer) => Robot(governed::Robot);
+    ROBOT = 22, "robot", Some(GrantAction::Administer) => Robot(governed::Robot);
     /// A named set of permissions.
-    ROLE = 23, "role", Some(Action::Administer) => Role(governed::CustomRole);
+    ROLE = 23, "role", Some(GrantAction::Administer) => Role(governed::CustomRole);
     /// A manifest of a repository.
-    MANIFEST = 24, "manifest", Some(Action::Push) => Pushed(value::Pushed);
+    MANIFEST = 24, "manifest", Some(GrantAction::Push) => Pushed(value::ManifestValue);
     /// What a tag of a repository names.
-    TAG = 25, "tag", Some(Action::Tag) => Tagged(value::Tagged);
+    TAG = 25, "tag", Some(GrantAction::Tag) => Tagged(value::TagValue);
     /// Content that must not be pulled.
-    DENIAL = 26, "denial", Some(Action::Administer) => Denial(value::Denial);
+    DENIAL = 26, "denial", Some(GrantAction::Administer) => Denial(value::Denial);
     /// How many bytes a project may hold.
-    QUOTA = 27, "quota", Some(Action::Administer) => Quota(governed::Quota);
+    QUOTA = 27, "quota", Some(GrantAction::Administer) => Quota(governed::Quota);
     /// A label.
-    LABEL = 28, "label", Some(Action::Administer) => Label(governed::Label);
+    LABEL = 28, "label", Some(GrantAction::Administer) => Label(governed::Label);
     /// What a scan found.
-    VERDICT = 29, "verdict", Some(Action::Scan);
+    VERDICT = 29, "verdict", Some(GrantAction::Scan);
     /// A policy.
-    POLICY = 30, "policy", Some(Action::Administer) => Policy(value::Policy);
+    POLICY = 30, "policy", Some(GrantAction::Administer) => Policy(value::Policy);
     /// A registry to take content from.
-    UPSTREAM = 31, "upstream", Some(Action::Administer) => Upstream(governed::Upstream);
+    UPSTREAM = 31, "upstream", Some(GrantAction::Administer) => Upstream(governed::Upstream);
     /// What an upstream's tag named when it was asked.
-    UPSTREAM_TAG = 32, "upstream-tag", Some(Action::Observe) => Observed(governed::Observed);
+    UPSTREAM_TAG = 32, "upstream-tag", Some(GrantAction::Observe) => Observed(governed::ObservedTag);
     /// A key whose signatures count.
-    TRUST_KEY = 33, "trust-key", Some(Action::Administer);
+    TRUST_KEY = 33, "trust-key", Some(GrantAction::Administer);
     /// Where to tell of events.
-    WEBHOOK = 34, "webhook", Some(Action::Administer);
+    WEBHOOK = 34, "webhook", Some(GrantAction::Administer);
     /// A label on a manifest of a repository.
-    LABELLED = 35, "labelled", Some(Action::Administer) => Labelled(governed::Labelled);
+    LABELLED = 35, "labelled", Some(GrantAction::Administer) => Labelled(governed::LabelAssignment);
     /// What is known of an account beyond what every site needs, in [`super::ScopeId::personal`].
-    PARTICULARS = 36, "particulars", Some(Action::Administer) => Particulars(governed::Particulars);
+    PARTICULARS = 36, "particulars", Some(GrantAction::Administer) => Particulars(governed::Particulars);
     /// What a robot of the system may do in the project of the scope.
-    ROBOT_RIGHTS = 37, "robot-rights", Some(Action::Administer) => RobotRights(governed::RobotRights);
+    ROBOT_RIGHTS = 37, "robot-rights", Some(GrantAction::Administer) => RobotRights(governed::RobotRights);
 }

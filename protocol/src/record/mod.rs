@@ -8,9 +8,9 @@
 //! - The **body** of format 1 says kind, key, position among the author's records, grant, actor, and the versions of the
 //!   key it follows.
 //!
-//! [`Record`] exists only when bytes, limits, hash and signature hold: [`Parcel::open`] or [`open_all`] make one from
-//! what a peer sent, [`Draft::sign`] from what this node says, [`Record::stored`] from what this node checked before.
-//! Whether it *counts* is another question, answered at read from all records (`view`). No state here.
+//! [`Record`] exists only when bytes, limits, hash and signature hold: [`UnverifiedRecord::open`] or [`open_all`] make
+//! one from what a peer sent, [`RecordDraft::sign`] from what this node says, [`Record::stored`] from what this node
+//! checked before. Whether it *counts* is another question, answered at read from all records (`view`). No state here.
 
 #[cfg(test)]
 mod golden;
@@ -35,10 +35,10 @@ use crate::canonical;
 use crate::identity::{NodeKey, NodeSecret, Signature, verify, verify_batch};
 
 pub use id::{Incarnation, MeshId, NotARecordId, Position, RecordId, ScopeId, ValueHash};
-pub use kind::{Action, Kind, MAX_KEY, RecordKey};
+pub use kind::{GrantAction, MAX_KEY, RecordKey, RecordKind};
 pub use kind_value::{KindValue, OfKind};
 pub use layout::{DeclaredFields, FieldTag, FormatLevel, NumberedFields, ValueLayout};
-pub use set::{Held, RecordSet, Records};
+pub use set::{RecordLookup, RecordSet, StoredRecord};
 pub use time::{HybridClock, HybridTime, MOST_AHEAD, RaiseBound, Timeliness};
 
 /// The format this version writes and interprets.
@@ -83,7 +83,7 @@ pub struct ValueRef {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Body {
     /// What kind of thing it speaks about.
-    pub kind: Kind,
+    pub kind: RecordKind,
     /// Which one.
     pub key: RecordKey,
     /// Its place among the author's records.
@@ -109,7 +109,7 @@ struct Checked {
 
 /// Why bytes are no record. It is always the sender's fault: what it checked can't fail here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Malformed {
+pub enum MalformedRecord {
     /// Not the one encoding of anything.
     #[error("the record is not canonically encoded")]
     Encoding,
@@ -132,20 +132,20 @@ pub enum Malformed {
 
 /// Bytes said to be a record, their encoding and limits checked, their signature not yet.
 #[derive(Clone, Debug)]
-pub struct Parcel {
+pub struct UnverifiedRecord {
     record: Record,
     signature: Signature,
 }
 
 /// A record about to be written.
 #[derive(Clone, Debug)]
-pub struct Draft<'a> {
+pub struct RecordDraft<'a> {
     /// Where.
     pub scope: ScopeId,
     /// When.
     pub time: HybridTime,
     /// What of.
-    pub kind: Kind,
+    pub kind: RecordKind,
     /// Which.
     pub key: RecordKey,
     /// What is said; `None` deletes.
@@ -160,16 +160,16 @@ pub struct Draft<'a> {
     pub prev: Vec<RecordId>,
 }
 
-impl Draft<'_> {
+impl RecordDraft<'_> {
     /// Signs it.
     ///
     /// # Errors
-    /// [`Malformed`] when it exceeds a limit: nothing is signed that others would refuse.
-    pub fn sign(mut self, secret: &NodeSecret) -> Result<Record, Malformed> {
+    /// [`MalformedRecord`] when it exceeds a limit: nothing is signed that others would refuse.
+    pub fn sign(mut self, secret: &NodeSecret) -> Result<Record, MalformedRecord> {
         self.prev.sort_unstable();
         self.prev.dedup();
         if self.value.is_some_and(|value| value.len() > MAX_VALUE) {
-            return Err(Malformed::TooLarge("value"));
+            return Err(MalformedRecord::TooLarge("value"));
         }
         let body = Body {
             kind: self.kind,
@@ -190,31 +190,31 @@ impl Draft<'_> {
 }
 
 /// Encodes, signs and checks as a receiver would.
-fn seal(envelope: &Envelope, secret: &NodeSecret) -> Result<Record, Malformed> {
+fn seal(envelope: &Envelope, secret: &NodeSecret) -> Result<Record, MalformedRecord> {
     let mut bytes = canonical::encode(envelope);
     let signature = secret.sign(&RecordId::of(&bytes).0);
     bytes.extend_from_slice(&signature.0);
-    Ok(Parcel::parse(bytes)?.record)
+    Ok(UnverifiedRecord::parse(bytes)?.record)
 }
 
-impl Parcel {
+impl UnverifiedRecord {
     /// Reads what a peer sent.
     ///
     /// # Errors
-    /// [`Malformed`], never `Signature`.
-    pub fn parse(bytes: Vec<u8>) -> Result<Self, Malformed> {
-        let (header, signature) = bytes.split_last_chunk::<SIGNATURE>().ok_or(Malformed::Encoding)?;
+    /// [`MalformedRecord`], never `Signature`.
+    pub fn parse(bytes: Vec<u8>) -> Result<Self, MalformedRecord> {
+        let (header, signature) = bytes.split_last_chunk::<SIGNATURE>().ok_or(MalformedRecord::Encoding)?;
         let signature = Signature(*signature);
         if header.len() > MAX_BODY + 256 {
-            return Err(Malformed::TooLarge("header"));
+            return Err(MalformedRecord::TooLarge("header"));
         }
         let id = RecordId::of(header);
-        let envelope: Envelope = canonical::decode(header).map_err(|_| Malformed::Encoding)?;
+        let envelope: Envelope = canonical::decode(header).map_err(|_| MalformedRecord::Encoding)?;
         if envelope.body.len() > MAX_BODY {
-            return Err(Malformed::TooLarge("body"));
+            return Err(MalformedRecord::TooLarge("body"));
         }
         if envelope.value.is_some_and(|value| value.len as usize > MAX_VALUE) {
-            return Err(Malformed::TooLarge("value"));
+            return Err(MalformedRecord::TooLarge("value"));
         }
         let body = if envelope.format == FORMAT { Some(Body::parse(&envelope.body)?) } else { None };
         Ok(Self { record: Record(Arc::new(Checked { id, envelope, body, bytes })), signature })
@@ -241,47 +241,49 @@ impl Parcel {
     /// Checks the signature.
     ///
     /// # Errors
-    /// [`Malformed::Signature`].
-    pub fn open(self) -> Result<Record, Malformed> {
+    /// [`MalformedRecord::Signature`].
+    pub fn open(self) -> Result<Record, MalformedRecord> {
         if verify(&self.record.author(), &self.record.id().0, &self.signature) {
             Ok(self.record)
         } else {
-            Err(Malformed::Signature)
+            Err(MalformedRecord::Signature)
         }
     }
 }
 
-/// Checks many at once; each answer is that of [`Parcel::open`].
+/// Checks many at once; each answer is that of [`UnverifiedRecord::open`].
 #[must_use]
-pub fn open_all(parcels: Vec<Parcel>) -> Vec<Result<Record, Malformed>> {
-    let ids: Vec<RecordId> = parcels.iter().map(Parcel::id).collect();
+pub fn open_all(parcels: Vec<UnverifiedRecord>) -> Vec<Result<Record, MalformedRecord>> {
+    let ids: Vec<RecordId> = parcels.iter().map(UnverifiedRecord::id).collect();
     let signed: Vec<_> = parcels
         .iter()
         .zip(&ids)
         .map(|(parcel, id)| (parcel.record.author(), id.0.as_slice(), parcel.signature))
         .collect();
     let good = verify_batch(&signed);
-    let judge = |(parcel, good): (Parcel, bool)| if good { Ok(parcel.record) } else { Err(Malformed::Signature) };
+    let judge = |(parcel, good): (UnverifiedRecord, bool)| {
+        if good { Ok(parcel.record) } else { Err(MalformedRecord::Signature) }
+    };
     parcels.into_iter().zip(good).map(judge).collect()
 }
 
 impl Body {
-    fn parse(bytes: &[u8]) -> Result<Self, Malformed> {
-        let body: Self = canonical::decode(bytes).map_err(|_| Malformed::Encoding)?;
+    fn parse(bytes: &[u8]) -> Result<Self, MalformedRecord> {
+        let body: Self = canonical::decode(bytes).map_err(|_| MalformedRecord::Encoding)?;
         if body.key.as_bytes().len() > MAX_KEY {
-            return Err(Malformed::TooLarge("key"));
+            return Err(MalformedRecord::TooLarge("key"));
         }
         if body.actor.len() > MAX_ACTOR {
-            return Err(Malformed::TooLarge("actor"));
+            return Err(MalformedRecord::TooLarge("actor"));
         }
         if body.prev.len() > MAX_PREV {
-            return Err(Malformed::TooLarge("list of predecessors"));
+            return Err(MalformedRecord::TooLarge("list of predecessors"));
         }
         if !body.prev.is_sorted_by(|a, b| a < b) {
-            return Err(Malformed::Order);
+            return Err(MalformedRecord::Order);
         }
         if body.position.seq == 0 {
-            return Err(Malformed::Position);
+            return Err(MalformedRecord::Position);
         }
         Ok(body)
     }
@@ -292,7 +294,7 @@ impl Record {
     /// read are `None`: the store is damaged.
     #[must_use]
     pub fn stored(bytes: Vec<u8>) -> Option<Self> {
-        Parcel::parse(bytes).ok().map(|parcel| parcel.record)
+        UnverifiedRecord::parse(bytes).ok().map(|parcel| parcel.record)
     }
 
     /// Its name.
@@ -340,14 +342,14 @@ impl Record {
     /// Whether these bytes are the value it names.
     ///
     /// # Errors
-    /// [`Malformed::Value`].
-    pub fn check_value(&self, value: Option<&[u8]>) -> Result<(), Malformed> {
+    /// [`MalformedRecord::Value`].
+    pub fn check_value(&self, value: Option<&[u8]>) -> Result<(), MalformedRecord> {
         let fits = match (self.value(), value) {
             (Some(named), Some(value)) => value.len() == named.len as usize && ValueHash::of(value) == named.hash,
             (None, None) => true,
             (Some(_), None) | (None, Some(_)) => false,
         };
-        if fits { Ok(()) } else { Err(Malformed::Value) }
+        if fits { Ok(()) } else { Err(MalformedRecord::Value) }
     }
 }
 
@@ -378,11 +380,11 @@ mod tests {
     use super::*;
     use crate::Timestamp;
 
-    fn draft(value: Option<&[u8]>) -> Draft<'_> {
-        Draft {
+    fn draft(value: Option<&[u8]>) -> RecordDraft<'_> {
+        RecordDraft {
             scope: ScopeId([1; 32]),
             time: HybridTime::at(Timestamp(1_795_000_000_000)),
-            kind: Kind::TAG,
+            kind: RecordKind::TAG,
             key: RecordKey::tag(&"library/app".parse().unwrap(), &"latest".parse().unwrap()),
             value,
             position: Position { incarnation: Incarnation(u64::MAX / 3), seq: 12 },
@@ -399,14 +401,14 @@ mod tests {
     #[test]
     fn a_record_is_what_was_signed() {
         let record = draft(Some(b"value")).sign(&secret()).unwrap();
-        let sent = Parcel::parse(record.as_bytes().to_vec()).unwrap();
+        let sent = UnverifiedRecord::parse(record.as_bytes().to_vec()).unwrap();
         assert_eq!(sent.id(), record.id());
         let received = sent.open().unwrap();
         assert_eq!((received.author(), received.body().unwrap().prev.len()), (secret().key(), 2));
         assert_eq!(received.check_value(Some(b"value")), Ok(()));
-        assert_eq!(received.check_value(Some(b"valve")), Err(Malformed::Value));
-        assert_eq!(received.check_value(None), Err(Malformed::Value));
-        assert_eq!(draft(None).sign(&secret()).unwrap().check_value(Some(b"")), Err(Malformed::Value));
+        assert_eq!(received.check_value(Some(b"valve")), Err(MalformedRecord::Value));
+        assert_eq!(received.check_value(None), Err(MalformedRecord::Value));
+        assert_eq!(draft(None).sign(&secret()).unwrap().check_value(Some(b"")), Err(MalformedRecord::Value));
         assert!(Record::stored(record.as_bytes().to_vec()).is_some());
     }
 
@@ -421,21 +423,21 @@ mod tests {
 
     #[test]
     fn what_exceeds_a_limit_is_not_signed() {
-        let sign = |change: &dyn Fn(&mut Draft<'_>)| {
+        let sign = |change: &dyn Fn(&mut RecordDraft<'_>)| {
             let mut draft = draft(None);
             change(&mut draft);
             draft.sign(&secret()).map(drop)
         };
         assert_eq!(draft(Some(&[0; MAX_VALUE])).sign(&secret()).map(drop), Ok(()));
-        assert_eq!(draft(Some(&[0; MAX_VALUE + 1])).sign(&secret()).map(drop), Err(Malformed::TooLarge("value")));
+        assert_eq!(draft(Some(&[0; MAX_VALUE + 1])).sign(&secret()).map(drop), Err(MalformedRecord::TooLarge("value")));
         let many: Vec<RecordId> = (0..=MAX_PREV as u8).map(|n| RecordId([n; 32])).collect();
         assert_eq!(sign(&|draft| draft.prev = many[1..].to_vec()), Ok(()));
-        assert_eq!(sign(&|draft| draft.prev.clone_from(&many)), Err(Malformed::TooLarge("list of predecessors")));
-        assert_eq!(sign(&|draft| draft.position.seq = 0), Err(Malformed::Position));
+        assert_eq!(sign(&|draft| draft.prev.clone_from(&many)), Err(MalformedRecord::TooLarge("list of predecessors")));
+        assert_eq!(sign(&|draft| draft.position.seq = 0), Err(MalformedRecord::Position));
         let long = "a".repeat(MAX_ACTOR + 1);
         let mut named = draft(None);
         named.actor = &long;
-        assert_eq!(named.sign(&secret()).map(drop), Err(Malformed::TooLarge("actor")));
+        assert_eq!(named.sign(&secret()).map(drop), Err(MalformedRecord::TooLarge("actor")));
     }
 
     #[test]
@@ -445,7 +447,7 @@ mod tests {
         let mut body = record.body().unwrap().clone();
         body.prev.reverse();
         envelope.body = canonical::encode(&body);
-        assert_eq!(seal(&envelope, &secret()), Err(Malformed::Order));
+        assert_eq!(seal(&envelope, &secret()), Err(MalformedRecord::Order));
     }
 
     #[test]
@@ -453,7 +455,7 @@ mod tests {
         let mut envelope = draft(Some(b"value")).sign(&secret()).unwrap().0.envelope.clone();
         (envelope.format, envelope.body) = (9, b"who knows".to_vec());
         let record = seal(&envelope, &secret()).unwrap();
-        let received = Parcel::parse(record.as_bytes().to_vec()).unwrap().open().unwrap();
+        let received = UnverifiedRecord::parse(record.as_bytes().to_vec()).unwrap().open().unwrap();
         assert!(received.body().is_none());
         assert_eq!((received.scope(), received.author()), (record.scope(), secret().key()));
         assert_eq!(received.check_value(Some(b"value")), Ok(()));
@@ -466,28 +468,28 @@ mod tests {
             let mut bytes = record.as_bytes().to_vec();
             let at = at % bytes.len();
             bytes[at] ^= flip;
-            let opened = Parcel::parse(bytes).and_then(Parcel::open);
+            let opened = UnverifiedRecord::parse(bytes).and_then(UnverifiedRecord::open);
             prop_assert!(opened.is_err() || at >= record.as_bytes().len() - SIGNATURE);
             prop_assert!(opened.is_err());
         }
 
         #[test]
         fn any_bytes_are_refused_or_read_back_the_same(bytes: Vec<u8>) {
-            if let Ok(parcel) = Parcel::parse(bytes.clone()) {
+            if let Ok(parcel) = UnverifiedRecord::parse(bytes.clone()) {
                 prop_assert_eq!(parcel.record.as_bytes(), bytes.as_slice());
             }
         }
 
         #[test]
         fn opening_together_is_opening_one_by_one(spoilt in proptest::collection::vec(any::<bool>(), 0..8)) {
-            let parcels: Vec<Parcel> = spoilt.iter().enumerate().map(|(n, &spoil)| {
+            let parcels: Vec<UnverifiedRecord> = spoilt.iter().enumerate().map(|(n, &spoil)| {
                 let mut draft = draft(None);
                 draft.position.seq = n as u64 + 1;
                 let mut bytes = draft.sign(&secret()).unwrap().as_bytes().to_vec();
                 if spoil { *bytes.last_mut().unwrap() ^= 1; }
-                Parcel::parse(bytes).unwrap()
+                UnverifiedRecord::parse(bytes).unwrap()
             }).collect();
-            let singly: Vec<_> = parcels.iter().cloned().map(Parcel::open).collect();
+            let singly: Vec<_> = parcels.iter().cloned().map(UnverifiedRecord::open).collect();
             prop_assert_eq!(open_all(parcels), singly);
         }
     }

@@ -1,17 +1,17 @@
 //! The set of records a site holds, as the machines read it.
 //!
-//! [`Records`] is what a store must answer; the node's stands on its database. [`RecordSet`] is the one in memory, for
-//! the simulation and for whatever computes a view from scratch. It only grows; a value may go, its header never.
+//! [`RecordLookup`] is what a store must answer; the node's stands on its database. [`RecordSet`] is the one in memory,
+//! for the simulation and for whatever computes a view from scratch. It only grows; a value may go, its header never.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{HybridTime, Kind, Malformed, Position, Record, RecordId, RecordKey, ScopeId};
+use super::{HybridTime, MalformedRecord, Position, Record, RecordId, RecordKey, RecordKind, ScopeId};
 use crate::identity::NodeKey;
 
 /// A record as it is held.
 #[derive(Clone, Debug)]
-pub struct Held {
+pub struct StoredRecord {
     /// The header.
     pub record: Record,
     /// The value; `None` for a delete, and when this site dropped it.
@@ -19,21 +19,21 @@ pub struct Held {
 }
 
 /// A set of records. What is not there is no error: it may come.
-pub trait Records {
+pub trait RecordLookup {
     /// One record.
-    fn get(&self, id: &RecordId) -> Option<Held>;
+    fn get(&self, id: &RecordId) -> Option<StoredRecord>;
 
     /// All versions of a key, in any order.
-    fn versions(&self, scope: &ScopeId, kind: Kind, key: &RecordKey) -> Vec<RecordId>;
+    fn versions(&self, scope: &ScopeId, kind: RecordKind, key: &RecordKey) -> Vec<RecordId>;
 
     /// The records that name this one, which need not be here, as a predecessor.
     fn followers(&self, id: &RecordId) -> Vec<RecordId>;
 
     /// The keys of a kind in a scope that have versions, ascending.
-    fn keys(&self, scope: &ScopeId, kind: Kind) -> Vec<RecordKey>;
+    fn keys(&self, scope: &ScopeId, kind: RecordKind) -> Vec<RecordKey>;
 
     /// The scopes and keys an author ever wrote to.
-    fn written_by(&self, author: &NodeKey) -> Vec<(ScopeId, Kind, RecordKey)>;
+    fn written_by(&self, author: &NodeKey) -> Vec<(ScopeId, RecordKind, RecordKey)>;
 
     /// The records an author wrote at a place: one, or more when it said different things.
     fn at(&self, author: &NodeKey, position: Position) -> Vec<RecordId>;
@@ -42,8 +42,8 @@ pub trait Records {
 /// A set in memory.
 #[derive(Clone, Debug, Default)]
 pub struct RecordSet {
-    records: BTreeMap<RecordId, Held>,
-    keys: BTreeMap<(ScopeId, Kind, RecordKey), BTreeSet<RecordId>>,
+    records: BTreeMap<RecordId, StoredRecord>,
+    keys: BTreeMap<(ScopeId, RecordKind, RecordKey), BTreeSet<RecordId>>,
     followers: BTreeMap<RecordId, BTreeSet<RecordId>>,
     times: BTreeMap<ScopeId, BTreeSet<(HybridTime, RecordId)>>,
     authors: BTreeMap<(NodeKey, Position), BTreeSet<RecordId>>,
@@ -53,8 +53,8 @@ impl RecordSet {
     /// Takes a record in; `false` when it was there, which then gets back a value it had lost.
     ///
     /// # Errors
-    /// [`Malformed::Value`] when the value is there and not the record's.
-    pub fn insert(&mut self, record: Record, value: Option<Arc<[u8]>>) -> Result<bool, Malformed> {
+    /// [`MalformedRecord::Value`] when the value is there and not the record's.
+    pub fn insert(&mut self, record: Record, value: Option<Arc<[u8]>>) -> Result<bool, MalformedRecord> {
         if value.is_some() || record.value().is_none() {
             record.check_value(value.as_deref())?;
         }
@@ -73,7 +73,7 @@ impl RecordSet {
                 self.followers.entry(*prev).or_default().insert(id);
             }
         }
-        self.records.insert(id, Held { record, value });
+        self.records.insert(id, StoredRecord { record, value });
         Ok(true)
     }
 
@@ -85,7 +85,7 @@ impl RecordSet {
     }
 
     /// Every record, by id.
-    pub fn iter(&self) -> impl Iterator<Item = &Held> {
+    pub fn iter(&self) -> impl Iterator<Item = &StoredRecord> {
         self.records.values()
     }
 
@@ -119,12 +119,12 @@ impl RecordSet {
     }
 }
 
-impl Records for RecordSet {
-    fn get(&self, id: &RecordId) -> Option<Held> {
+impl RecordLookup for RecordSet {
+    fn get(&self, id: &RecordId) -> Option<StoredRecord> {
         self.records.get(id).cloned()
     }
 
-    fn versions(&self, scope: &ScopeId, kind: Kind, key: &RecordKey) -> Vec<RecordId> {
+    fn versions(&self, scope: &ScopeId, kind: RecordKind, key: &RecordKey) -> Vec<RecordId> {
         self.keys.get(&(*scope, kind, key.clone())).into_iter().flatten().copied().collect()
     }
 
@@ -132,13 +132,13 @@ impl Records for RecordSet {
         self.followers.get(id).into_iter().flatten().copied().collect()
     }
 
-    fn keys(&self, scope: &ScopeId, kind: Kind) -> Vec<RecordKey> {
+    fn keys(&self, scope: &ScopeId, kind: RecordKind) -> Vec<RecordKey> {
         let from = (*scope, kind, RecordKey::single());
-        let of_kind = |(key, _): &(&(ScopeId, Kind, RecordKey), _)| key.0 == *scope && key.1 == kind;
+        let of_kind = |(key, _): &(&(ScopeId, RecordKind, RecordKey), _)| key.0 == *scope && key.1 == kind;
         self.keys.range(from..).take_while(of_kind).map(|(key, _)| key.2.clone()).collect()
     }
 
-    fn written_by(&self, author: &NodeKey) -> Vec<(ScopeId, Kind, RecordKey)> {
+    fn written_by(&self, author: &NodeKey) -> Vec<(ScopeId, RecordKind, RecordKey)> {
         let first = (*author, Position { incarnation: super::Incarnation(0), seq: 0 });
         let own = self.authors.range(first..).take_while(|(key, _)| key.0 == *author).flat_map(|(_, ids)| ids);
         let keys: BTreeSet<_> = own

@@ -22,49 +22,49 @@ pub enum TagMode {
 
 /// A project's settings, or its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Project {
+pub struct ProjectValue {
     /// Its name, which the scope id binds.
     pub name: ProjectName,
     /// What opens the binding.
     pub nonce: [u8; 16],
     /// Open or closed.
-    pub life: Life,
+    pub life: ProjectLife,
 }
 
-layout!(Project {
+layout!(ProjectValue {
     base: [name, nonce, life];
 });
 
-impl KindValue for Project {
+impl KindValue for ProjectValue {
     const SINCE: FormatLevel = FormatLevel::FIRST;
     const TRIMMABLE: bool = false;
     const DELETE_WINS: bool = false;
     const EDITED: bool = true;
 
     fn stricter(earlier: Self, mut later: Self) -> Self {
-        if let (Life::Open(earlier), Life::Open(later)) = (earlier.life, &mut later.life) {
+        if let (ProjectLife::Open(earlier), ProjectLife::Open(later)) = (earlier.life, &mut later.life) {
             later.public &= earlier.public;
         }
         later
     }
 
     fn strictest(mut self) -> Self {
-        if let Life::Open(settings) = &mut self.life {
+        if let ProjectLife::Open(settings) = &mut self.life {
             (settings.public, settings.sparse) = (false, false);
         }
         self
     }
 
     fn deletes(&self) -> bool {
-        matches!(self.life, Life::Closed { .. })
+        matches!(self.life, ProjectLife::Closed { .. })
     }
 }
 
 /// Whether a project is there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Life {
+pub enum ProjectLife {
     /// It is.
-    Open(Settings),
+    Open(ProjectSettings),
     /// It was deleted; its scope stays closed unless someone reopens it naming this record.
     Closed {
         /// Live tags and manifests the deleter saw.
@@ -74,9 +74,9 @@ pub enum Life {
     },
 }
 
-/// Settings of an open project. Part of the frozen base: a new setting is a numbered field of [`Project`].
+/// Settings of an open project. Part of the frozen base: a new setting is a numbered field of [`ProjectValue`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Settings {
+pub struct ProjectSettings {
     /// Whether anyone may pull.
     pub public: bool,
     /// Whether a manifest may name content that is not here.
@@ -99,7 +99,7 @@ pub struct Settings {
     pub metadata: Metadata,
 }
 
-impl Settings {
+impl ProjectSettings {
     /// Those of a project that was made just then, with tags that every site may write.
     #[must_use]
     pub fn new(created: Timestamp, public: bool, sparse: bool) -> Self {
@@ -120,7 +120,7 @@ impl Settings {
 
 /// A version of a tag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tagged {
+pub struct TagValue {
     /// What the tag names; `None`: it is deleted.
     pub digest: Option<Digest>,
     /// The epoch of the project's tag mode under which it was written.
@@ -129,11 +129,11 @@ pub struct Tagged {
     pub home: bool,
 }
 
-layout!(Tagged {
+layout!(TagValue {
     base: [digest, epoch, home];
 });
 
-impl KindValue for Tagged {
+impl KindValue for TagValue {
     const SINCE: FormatLevel = FormatLevel::FIRST;
     const TRIMMABLE: bool = false;
     const DELETE_WINS: bool = false;
@@ -155,7 +155,7 @@ impl KindValue for Tagged {
 
 /// A version of a manifest. A delete has no value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pushed {
+pub struct ManifestValue {
     /// Under which it is served.
     pub media_type: MediaType,
     /// Its length in bytes.
@@ -170,11 +170,11 @@ pub struct Pushed {
     pub blobs: Vec<BlobClaim>,
 }
 
-layout!(Pushed {
+layout!(ManifestValue {
     base: [media_type, size, root, children, subject, blobs];
 });
 
-impl KindValue for Pushed {
+impl KindValue for ManifestValue {
     const SINCE: FormatLevel = FormatLevel::FIRST;
     const TRIMMABLE: bool = true;
     const DELETE_WINS: bool = false;

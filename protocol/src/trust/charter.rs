@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Grant, IdBlock, Over, Right};
+use super::{Grant, GrantRight, IdBlock, RightExtent};
 use crate::Timestamp;
 use crate::identity::{NodeKey, NodeSecret};
 use crate::record::{
-    Action, Draft, Held, HybridTime, Incarnation, Kind, Malformed, MeshId, Position, RecordId, RecordKey, ScopeId,
-    ValueLayout as _,
+    GrantAction, HybridTime, Incarnation, MalformedRecord, MeshId, Position, RecordDraft, RecordId, RecordKey,
+    RecordKind, ScopeId, StoredRecord, ValueLayout as _,
 };
 
 /// How long a grant opens handshakes. It is renewed when a third of that is left.
@@ -25,15 +25,15 @@ pub const RENEW_DAYS: u64 = GRANT_DAYS / 3;
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
 /// All a grant can allow.
-const ALL: [Action; 8] = [
-    Action::Hold,
-    Action::Push,
-    Action::Tag,
-    Action::Delete,
-    Action::Observe,
-    Action::Scan,
-    Action::Administer,
-    Action::Issue,
+const ALL: [GrantAction; 8] = [
+    GrantAction::Hold,
+    GrantAction::Push,
+    GrantAction::Tag,
+    GrantAction::Delete,
+    GrantAction::Observe,
+    GrantAction::Scan,
+    GrantAction::Administer,
+    GrantAction::Issue,
 ];
 
 impl Grant {
@@ -44,7 +44,7 @@ impl Grant {
             node,
             site,
             labels: [].into(),
-            rights: ALL.map(|action| Right { action, over: Over::Everything }).to_vec(),
+            rights: ALL.map(|action| GrantRight { action, over: RightExtent::Everything }).to_vec(),
             ids: IdBlock::ALL,
             not_before: now,
             not_after: Timestamp(now.0.saturating_add(GRANT_DAYS * DAY)),
@@ -59,17 +59,17 @@ impl Grant {
         node: NodeKey,
         site: String,
         labels: BTreeMap<String, String>,
-        over: &[Over],
+        over: &[RightExtent],
         authority: bool,
         ids: IdBlock,
         now: Timestamp,
     ) -> Self {
-        let mut rights: Vec<Right> = Vec::new();
+        let mut rights: Vec<GrantRight> = Vec::new();
         for action in ALL {
-            let is_content = !matches!(action, Action::Administer | Action::Issue);
-            let over: &[Over] = if authority { &[Over::Everything] } else { over };
+            let is_content = !matches!(action, GrantAction::Administer | GrantAction::Issue);
+            let over: &[RightExtent] = if authority { &[RightExtent::Everything] } else { over };
             if is_content || authority {
-                rights.extend(over.iter().map(|over| Right { action, over: over.clone() }));
+                rights.extend(over.iter().map(|over| GrantRight { action, over: over.clone() }));
             }
         }
         Self { labels, rights, ids, ..Self::of_first_site(node, site, now) }
@@ -91,24 +91,24 @@ impl Grant {
     /// Signs it as the root. `life` is a fresh random number; `prev` the heads of earlier grants of that node.
     ///
     /// # Errors
-    /// [`Malformed`] when it exceeds a limit.
+    /// [`MalformedRecord`] when it exceeds a limit.
     pub fn by_root(
         &self,
         root: &NodeSecret,
         life: Incarnation,
         now: Timestamp,
         prev: Vec<RecordId>,
-    ) -> Result<Held, Malformed> {
-        Word::grant(self, prev).by_root(root, life, now)
+    ) -> Result<StoredRecord, MalformedRecord> {
+        RootStatement::grant(self, prev).by_root(root, life, now)
     }
 }
 
 /// Something for the root to say, before it is signed: it needs no store, so it can go to a machine that has the key and
 /// nothing else.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Word {
+pub struct RootStatement {
     /// What kind of act.
-    pub kind: Kind,
+    pub kind: RecordKind,
     /// About whom.
     pub key: RecordKey,
     /// What is said.
@@ -117,20 +117,25 @@ pub struct Word {
     pub prev: Vec<RecordId>,
 }
 
-impl Word {
+impl RootStatement {
     /// That a node is let in.
     #[must_use]
     pub fn grant(grant: &Grant, prev: Vec<RecordId>) -> Self {
-        Self { kind: Kind::GRANT, key: RecordKey::hash(&grant.node.0), value: grant.to_bytes(), prev }
+        Self { kind: RecordKind::GRANT, key: RecordKey::hash(&grant.node.0), value: grant.to_bytes(), prev }
     }
 
     /// Signs it as the root. `life` is a fresh random number.
     ///
     /// # Errors
-    /// [`Malformed`] when it exceeds a limit.
-    pub fn by_root(self, root: &NodeSecret, life: Incarnation, now: Timestamp) -> Result<Held, Malformed> {
+    /// [`MalformedRecord`] when it exceeds a limit.
+    pub fn by_root(
+        self,
+        root: &NodeSecret,
+        life: Incarnation,
+        now: Timestamp,
+    ) -> Result<StoredRecord, MalformedRecord> {
         let Self { kind, key, value, prev } = self;
-        let draft = Draft {
+        let draft = RecordDraft {
             scope: ScopeId::trust(&MeshId::of(&root.key())),
             time: HybridTime::at(now),
             kind,
@@ -141,14 +146,14 @@ impl Word {
             actor: "root",
             prev,
         };
-        Ok(Held { record: draft.sign(root)?, value: Some(Arc::from(value)) })
+        Ok(StoredRecord { record: draft.sign(root)?, value: Some(Arc::from(value)) })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trust::{Handshake, Trust};
+    use crate::trust::{Handshake, MeshTrust};
 
     #[test]
     fn the_first_site_may_do_everything_in_its_mesh_and_nothing_in_another() {
@@ -156,14 +161,14 @@ mod tests {
         let grant = Grant::of_first_site(node, "one".into(), Timestamp(1000));
         let held = grant.by_root(&root, Incarnation(7), Timestamp(1000), Vec::new()).unwrap();
         let id = held.record.id();
-        let trust = Trust::evaluate(root.key(), [&held]);
+        let trust = MeshTrust::evaluate(root.key(), [&held]);
         assert_eq!(trust.handshake(&node, Timestamp(2000), false), Handshake::Full(id));
         let later = Timestamp(1001 + GRANT_DAYS * 24 * 60 * 60 * 1000);
         assert_eq!(trust.handshake(&node, later, false), Handshake::RenewOnly);
         let scope = ScopeId::mesh_wide(&MeshId::of(&root.key()));
         assert!(ALL.iter().all(|action| trust.allows(&id, *action, &scope, None)));
         assert_eq!((trust.ids(&id), trust.ids(&id).own()), (IdBlock::ALL, IdBlock::LONE));
-        let foreign = Trust::evaluate(NodeSecret::from_seed([3; 32]).key(), [&held]);
+        let foreign = MeshTrust::evaluate(NodeSecret::from_seed([3; 32]).key(), [&held]);
         assert_eq!(foreign.handshake(&node, Timestamp(2000), false), Handshake::Refused);
     }
 
@@ -177,7 +182,7 @@ mod tests {
         assert!(second.serial == 2 && second.rights == first.rights && !second.ends_within(RENEW_DAYS, day(239)));
         let old = first.by_root(&root, Incarnation(7), day(0), Vec::new()).unwrap();
         let new = second.by_root(&root, Incarnation(8), day(120), vec![old.record.id()]).unwrap();
-        let trust = Trust::evaluate(root.key(), [&new, &old]);
+        let trust = MeshTrust::evaluate(root.key(), [&new, &old]);
         assert_eq!(trust.lasting(&node), Some(new.record.id()));
         assert_eq!(trust.path(&new.record.id()), [new.record.id()]);
         assert_eq!(trust.path(&RecordId([9; 32])), []);

@@ -9,10 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::standing::{Counted, Ending, Extent, Judged, Standing, upto};
-use super::{Compromise, Endorsement, Grant, LevelStatement, Lists, Revocation, Target, Trust, Verdict, Void};
+use super::{
+    Compromise, Endorsement, EndorsementLists, Grant, LevelStatement, MeshTrust, Revocation, RevocationVerdict, Target,
+    VoidReason,
+};
 use crate::identity::NodeKey;
 use crate::record::value::Value;
-use crate::record::{Action, FormatLevel, Held, Incarnation, Kind, MeshId, Position, Record, RecordId, ScopeId};
+use crate::record::{
+    FormatLevel, GrantAction, Incarnation, MeshId, Position, Record, RecordId, RecordKind, ScopeId, StoredRecord,
+};
 
 /// Most grants between a node and the root.
 pub const MAX_LEVEL: u32 = 8;
@@ -48,7 +53,7 @@ struct Endorsed<'a> {
 }
 
 struct Evaluation<'a> {
-    trust: Trust,
+    trust: MeshTrust,
     acts: &'a Acts,
     endorsed: BTreeMap<(NodeKey, ScopeId), Vec<Endorsed<'a>>>,
     /// The endorsements among them.
@@ -57,10 +62,10 @@ struct Evaluation<'a> {
     said: Vec<(&'a Act, u32)>,
 }
 
-impl Trust {
+impl MeshTrust {
     /// What follows from these records; others than acts of trust are passed over. Their order does not matter.
     #[must_use]
-    pub fn evaluate<'a>(root: NodeKey, records: impl IntoIterator<Item = &'a Held>) -> Self {
+    pub fn evaluate<'a>(root: NodeKey, records: impl IntoIterator<Item = &'a StoredRecord>) -> Self {
         let mesh = MeshId::of(&root);
         let mut acts = Acts::read(&ScopeId::trust(&mesh), records);
         acts.lifted = acts.lifted_by(&root);
@@ -91,17 +96,18 @@ impl Trust {
     /// The level of the mesh that an act pins, if its author is an authority over everything.
     fn pinned_by(&self, act: &Act) -> Option<FormatLevel> {
         let Value::Rules(rules) = &act.value else { return None };
-        let counts = self.weigh(&act.record, Some(Action::Issue), None).is_ok() && self.issues_everywhere(&act.grant);
+        let counts =
+            self.weigh(&act.record, Some(GrantAction::Issue), None).is_ok() && self.issues_everywhere(&act.grant);
         counts.then_some(FormatLevel(rules.version))
     }
 }
 
 impl Acts {
-    fn read<'a>(trust_scope: &ScopeId, records: impl IntoIterator<Item = &'a Held>) -> Self {
+    fn read<'a>(trust_scope: &ScopeId, records: impl IntoIterator<Item = &'a StoredRecord>) -> Self {
         let mut acts = Self::default();
         for held in records {
             let Some(body) = held.record.body() else { continue };
-            if body.kind != Kind::ENDORSEMENT && held.record.scope() != *trust_scope {
+            if body.kind != RecordKind::ENDORSEMENT && held.record.scope() != *trust_scope {
                 continue;
             }
             let Some(Ok(value)) = held.value.as_deref().map(|value| Value::read(body.kind, value)) else { continue };
@@ -113,12 +119,12 @@ impl Acts {
             let record = held.record.clone();
             let act = Act { record, grant: body.grant, prev: body.prev.clone(), value };
             match body.kind {
-                Kind::GRANT => acts.grants.push(act),
-                Kind::REVOCATION => acts.revocations.push(act),
-                Kind::SUSPENSION => acts.suspensions.push(act),
-                Kind::ENDORSEMENT => acts.endorsements.push(act),
-                Kind::RULES => acts.pins.push(act),
-                Kind::FAREWELL => {
+                RecordKind::GRANT => acts.grants.push(act),
+                RecordKind::REVOCATION => acts.revocations.push(act),
+                RecordKind::SUSPENSION => acts.suspensions.push(act),
+                RecordKind::ENDORSEMENT => acts.endorsements.push(act),
+                RecordKind::RULES => acts.pins.push(act),
+                RecordKind::FAREWELL => {
                     acts.farewells.insert(act.record.id(), act);
                 }
                 _ => {}
@@ -140,7 +146,8 @@ impl Acts {
         });
         let granted: BTreeMap<RecordId, NodeKey> = granted.collect();
         let accused = self.revocations.iter().filter_map(|act| {
-            let Value::Revocation(Revocation { target, verdict: Verdict::Compromised(_) }) = &act.value else {
+            let Value::Revocation(Revocation { target, verdict: RevocationVerdict::Compromised(_) }) = &act.value
+            else {
                 return None;
             };
             match target {
@@ -201,7 +208,7 @@ impl<'a> Evaluation<'a> {
         let acts = self.acts;
         for act in &acts.suspensions {
             // A suspension is never itself suspended, or two authorities that accuse each other would both go on.
-            if self.counts(act, level, &|void| matches!(void, Void::Suspended(_))) {
+            if self.counts(act, level, &|void| matches!(void, VoidReason::Suspended(_))) {
                 self.said.push((act, level));
                 self.suspend(act, level);
             }
@@ -229,13 +236,13 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Whether an act is of this level and counts, but for reasons that are excused.
-    fn counts(&self, act: &Act, level: u32, excused: &dyn Fn(Void) -> bool) -> bool {
+    fn counts(&self, act: &Act, level: u32, excused: &dyn Fn(VoidReason) -> bool) -> bool {
         if act.record.author() == self.trust.root {
             return level == 0;
         }
         let of_level = self.trust.grants.get(&act.grant).is_some_and(|counted| counted.level == level);
         of_level
-            && match self.trust.weigh(&act.record, Some(Action::Issue), None) {
+            && match self.trust.weigh(&act.record, Some(GrantAction::Issue), None) {
                 Ok(()) => true,
                 Err(void) => excused(void),
             }
@@ -309,10 +316,10 @@ impl<'a> Evaluation<'a> {
             return;
         }
         let extent = match &revocation.verdict {
-            Verdict::Retired { farewell: None } => Extent::Everything,
-            Verdict::Retired { farewell: Some(id) } => self.farewell(id, &node),
-            Verdict::Narrowed { last } => Extent::UpTo(upto(last)),
-            Verdict::Compromised(compromise) => Extent::Endorsed(compromise.clone(), BTreeMap::new()),
+            RevocationVerdict::Retired { farewell: None } => Extent::Everything,
+            RevocationVerdict::Retired { farewell: Some(id) } => self.farewell(id, &node),
+            RevocationVerdict::Narrowed { last } => Extent::UpTo(upto(last)),
+            RevocationVerdict::Compromised(compromise) => Extent::Endorsed(compromise.clone(), BTreeMap::new()),
         };
         // Who may issue for some projects alone ends nothing but what he began.
         let below = (level > 0 && !self.trust.issues_everywhere(&act.grant)).then_some(act.grant);
@@ -343,7 +350,7 @@ impl<'a> Evaluation<'a> {
         for (id, ending) in &standing.endings {
             let Some(compromise) = ending.compromise() else { continue };
             let scopes = compromise.scopes.iter();
-            let of = |(scope, lists): (&ScopeId, &Lists)| {
+            let of = |(scope, lists): (&ScopeId, &EndorsementLists)| {
                 (*scope, self.judged(node, level, ending, compromise, scope, lists))
             };
             judged.push((*id, scopes.map(of).collect()));
@@ -363,7 +370,7 @@ impl<'a> Evaluation<'a> {
         ending: &Ending,
         compromise: &Compromise,
         scope: &ScopeId,
-        lists: &Lists,
+        lists: &EndorsementLists,
     ) -> Judged {
         let here = || self.endorsed.get(&(*node, *scope)).into_iter().flatten();
         let listed: Vec<&Endorsed<'_>> =

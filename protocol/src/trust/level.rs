@@ -7,10 +7,10 @@
 //! The level limits what sites write and is no input of the view. A site that lies about its level can delay new
 //! features, and is named for it; it can't change what a record means.
 
-use super::{LevelStatement, Trust};
+use super::{LevelStatement, MeshTrust};
 use crate::identity::NodeKey;
 use crate::record::value::Rules;
-use crate::record::{FormatLevel, Kind, RecordId, ValueLayout};
+use crate::record::{FormatLevel, RecordId, RecordKind, ValueLayout};
 
 /// Most sites that a refusal names.
 const NAMED: usize = 10;
@@ -29,7 +29,7 @@ pub enum LevelRefusal {
     )]
     HeldBack {
         /// The kind of the record.
-        kind: Kind,
+        kind: RecordKind,
         /// The level it needs.
         needed: FormatLevel,
         /// The sites below that level.
@@ -39,7 +39,7 @@ pub enum LevelRefusal {
     #[error(
         "this {0} has settings from a newer version of Portolan: upgrade this site, or make the change at a newer one"
     )]
-    NewerValue(Kind),
+    NewerValue(RecordKind),
     /// This site was downgraded below what the mesh has written.
     #[error("this mesh has records of level {0}, and this version reads up to level {own}: use a newer Portolan", own = FormatLevel::CURRENT)]
     TooOld(FormatLevel),
@@ -53,11 +53,11 @@ fn first_names(sites: &[String]) -> String {
 /// The levels of all sites, as seen by one node that runs this version.
 #[derive(Clone, Copy, Debug)]
 pub struct LevelSurvey<'a> {
-    trust: &'a Trust,
+    trust: &'a MeshTrust,
     me: NodeKey,
 }
 
-impl Trust {
+impl MeshTrust {
     /// The levels of all sites, as seen by the node `me`.
     #[must_use]
     pub const fn levels(&self, me: NodeKey) -> LevelSurvey<'_> {
@@ -131,9 +131,9 @@ impl LevelSurvey<'_> {
     pub fn check_write(
         &self,
         grant: &RecordId,
-        kind: Kind,
+        kind: RecordKind,
         value: Option<&[u8]>,
-    ) -> Result<Vec<(Kind, Vec<u8>)>, LevelRefusal> {
+    ) -> Result<Vec<(RecordKind, Vec<u8>)>, LevelRefusal> {
         match kind.level_of(value) {
             FormatLevel::FIRST => Ok(Vec::new()),
             needed if needed <= self.level() => Ok(self.due_after(grant, needed)),
@@ -144,11 +144,11 @@ impl LevelSurvey<'_> {
     /// The records this node should write now under `grant`, in the trust scope and with its key as their key: its
     /// statement if that is out of date, and a pin if it is an authority. A node that is alone has nobody to tell.
     #[must_use]
-    pub fn due(&self, grant: &RecordId) -> Vec<(Kind, Vec<u8>)> {
+    pub fn due(&self, grant: &RecordId) -> Vec<(RecordKind, Vec<u8>)> {
         if self.others().next().is_some() { self.due_after(grant, FormatLevel::FIRST) } else { Vec::new() }
     }
 
-    fn due_after(&self, grant: &RecordId, wrote: FormatLevel) -> Vec<(Kind, Vec<u8>)> {
+    fn due_after(&self, grant: &RecordId, wrote: FormatLevel) -> Vec<(RecordKind, Vec<u8>)> {
         let mut due = Vec::new();
         if !self.trust.sound_grants(&self.me).any(|sound| sound == *grant) {
             return due;
@@ -156,11 +156,11 @@ impl LevelSurvey<'_> {
         let before = self.stated(&self.me);
         let now = LevelStatement { reads: FormatLevel::CURRENT, wrote: before.wrote.max(wrote), ..before };
         if let Some(serial) = before.serial.checked_add(1).filter(|_| now != before) {
-            due.push((Kind::LEVEL, LevelStatement { serial, ..now }.to_bytes()));
+            due.push((RecordKind::LEVEL, LevelStatement { serial, ..now }.to_bytes()));
         }
         let written = self.written().max(wrote);
         if written > self.trust.pinned && self.trust.issues_everywhere(grant) && !self.trust.is_suspended(&self.me) {
-            due.push((Kind::RULES, Rules { version: written.0 }.to_bytes()));
+            due.push((RecordKind::RULES, Rules { version: written.0 }.to_bytes()));
         }
         due
     }

@@ -14,24 +14,24 @@ mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use charter::{GRANT_DAYS, RENEW_DAYS, Word};
+pub use charter::{GRANT_DAYS, RENEW_DAYS, RootStatement};
 pub use evaluate::{MAX_LEVEL, list_digest};
 pub use level::{LevelRefusal, LevelSurvey};
-pub use standing::{Bearing, Handshake};
+pub use standing::{Handshake, TrustImpact};
 pub use value::{
-    Compromise, Endorsement, Farewell, Grant, IdBlock, LevelStatement, Lists, MAX_ENDORSED, Over, Revocation, Right,
-    Suspension, Target, Verdict,
+    Compromise, Endorsement, EndorsementLists, Farewell, Grant, GrantRight, IdBlock, LevelStatement, MAX_ENDORSED,
+    Revocation, RevocationVerdict, RightExtent, Suspension, Target,
 };
 
 use serde::{Deserialize, Serialize};
 
 use crate::ProjectName;
 use crate::identity::NodeKey;
-use crate::record::{Action, FormatLevel, MeshId, Record, RecordId, ScopeId};
+use crate::record::{FormatLevel, GrantAction, MeshId, Record, RecordId, ScopeId};
 
 /// What is known of who may say what, as of the records it was evaluated from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trust {
+pub struct MeshTrust {
     root: NodeKey,
     mesh: MeshId,
     grants: BTreeMap<RecordId, standing::Counted>,
@@ -45,7 +45,7 @@ pub struct Trust {
 
 /// Why a record does not count. It is kept, handed on, and listed with this reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Void {
+pub enum VoidReason {
     /// Of a format this version can't interpret.
     Format,
     /// The value is no value of its kind.
@@ -74,14 +74,19 @@ pub enum Void {
     Prev,
 }
 
-/// The judge of records: [`Trust`], or a stand-in in a test of what stands above it.
+/// The judge of records: [`MeshTrust`], or a stand-in in a test of what stands above it.
 pub trait Judge {
     /// Whether the record counts as far as its author's rights go. `action` is what it needs; `project` the name its
     /// scope is bound to, when that is known.
     ///
     /// # Errors
     /// Why it is void.
-    fn judge(&self, record: &Record, action: Option<Action>, project: Option<&ProjectName>) -> Result<(), Void>;
+    fn judge(
+        &self,
+        record: &Record,
+        action: Option<GrantAction>,
+        project: Option<&ProjectName>,
+    ) -> Result<(), VoidReason>;
 
     /// The site a grant was given to.
     fn site(&self, grant: &RecordId) -> Option<&str>;

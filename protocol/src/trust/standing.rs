@@ -1,13 +1,13 @@
-//! What the evaluation found out of each grant and node, and the questions it answers. Owned by [`Trust`]; replaced as a
-//! whole when an act of trust comes in.
+//! What the evaluation found out of each grant and node, and the questions it answers. Owned by [`MeshTrust`]; replaced
+//! as a whole when an act of trust comes in.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Compromise, Grant, IdBlock, Judge, Over, Right, Target, Trust, Void};
+use super::{Compromise, Grant, GrantRight, IdBlock, Judge, MeshTrust, RightExtent, Target, VoidReason};
 use crate::identity::NodeKey;
 use crate::record::value::Value;
-use crate::record::{Action, Incarnation, Kind, MeshId, Position, Record, RecordId, ScopeId};
+use crate::record::{GrantAction, Incarnation, MeshId, Position, Record, RecordId, RecordKind, ScopeId};
 use crate::{ProjectName, Timestamp};
 
 /// Last places by incarnation.
@@ -100,7 +100,7 @@ fn reaches(upto: &UpTo, position: Position) -> bool {
     upto.get(&position.incarnation).is_some_and(|&last| position.seq <= last)
 }
 
-impl Over {
+impl RightExtent {
     fn covers(&self, scope: &ScopeId, project: Option<&ProjectName>) -> bool {
         match self {
             Self::Everything => true,
@@ -115,7 +115,7 @@ impl Over {
 
 /// What a record is to trust.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Bearing {
+pub enum TrustImpact {
     /// Nothing.
     None,
     /// One of the acts trust is evaluated from, which changes nothing as things stand.
@@ -124,20 +124,20 @@ pub enum Bearing {
     Now,
 }
 
-impl Trust {
+impl MeshTrust {
     /// What a record is to trust. An endorsement says nothing of a node until a verdict falls on it, which is of the
     /// trust scope and looks back at all of them: so an archive of lists costs one evaluation, and not one each.
     #[must_use]
-    pub fn bearing(&self, record: &Record, value: Option<&[u8]>) -> Bearing {
+    pub fn bearing(&self, record: &Record, value: Option<&[u8]>) -> TrustImpact {
         if record.scope() == ScopeId::trust(&self.mesh) {
-            return Bearing::Now;
+            return TrustImpact::Now;
         }
-        if record.body().is_none_or(|body| body.kind != Kind::ENDORSEMENT) {
-            return Bearing::None;
+        if record.body().is_none_or(|body| body.kind != RecordKind::ENDORSEMENT) {
+            return TrustImpact::None;
         }
-        match value.map(|value| Value::read(Kind::ENDORSEMENT, value)) {
-            Some(Ok(Value::Endorsement(endorsement))) if self.is_compromised(&endorsement.node) => Bearing::Now,
-            Some(_) | None => Bearing::Later,
+        match value.map(|value| Value::read(RecordKind::ENDORSEMENT, value)) {
+            Some(Ok(Value::Endorsement(endorsement))) if self.is_compromised(&endorsement.node) => TrustImpact::Now,
+            Some(_) | None => TrustImpact::Later,
         }
     }
 
@@ -179,7 +179,7 @@ impl Trust {
 
     /// The rights of a grant and of those it descends from, its own first: grants with the same may do the same.
     #[must_use]
-    pub fn rights_of(&self, grant: &RecordId) -> Vec<Vec<Right>> {
+    pub fn rights_of(&self, grant: &RecordId) -> Vec<Vec<GrantRight>> {
         self.chain(grant).map(|counted| counted.grant.rights.clone()).collect()
     }
 
@@ -217,14 +217,20 @@ impl Trust {
 
     /// Whether a grant allows this, and so does every grant it descends from: rights only narrow.
     #[must_use]
-    pub fn allows(&self, grant: &RecordId, action: Action, scope: &ScopeId, project: Option<&ProjectName>) -> bool {
+    pub fn allows(
+        &self,
+        grant: &RecordId,
+        action: GrantAction,
+        scope: &ScopeId,
+        project: Option<&ProjectName>,
+    ) -> bool {
         let everywhere = *scope == ScopeId::trust(&self.mesh);
-        let own = |right: &Right| right.action == action && (everywhere || right.over.covers(scope, project));
+        let own = |right: &GrantRight| right.action == action && (everywhere || right.over.covers(scope, project));
         self.grants.contains_key(grant) && self.chain(grant).all(|counted| counted.grant.rights.iter().any(own))
     }
 
     pub(super) fn issues_everywhere(&self, grant: &RecordId) -> bool {
-        let right = Right { action: Action::Issue, over: Over::Everything };
+        let right = GrantRight { action: GrantAction::Issue, over: RightExtent::Everything };
         self.chain(grant).all(|counted| counted.grant.rights.contains(&right))
     }
 
@@ -328,24 +334,24 @@ impl Trust {
     pub(super) fn weigh(
         &self,
         record: &Record,
-        action: Option<Action>,
+        action: Option<GrantAction>,
         project: Option<&ProjectName>,
-    ) -> Result<(), Void> {
-        let body = record.body().ok_or(Void::Format)?;
+    ) -> Result<(), VoidReason> {
+        let body = record.body().ok_or(VoidReason::Format)?;
         let (author, scope) = (record.author(), record.scope());
         if author == self.root {
             return Ok(());
         }
-        let counted = self.grants.get(&body.grant).ok_or(Void::NoGrant)?;
+        let counted = self.grants.get(&body.grant).ok_or(VoidReason::NoGrant)?;
         if counted.grant.node != author {
-            return Err(Void::OthersGrant);
+            return Err(VoidReason::OthersGrant);
         }
-        let standing = self.nodes.get(&author).ok_or(Void::NoGrant)?;
+        let standing = self.nodes.get(&author).ok_or(VoidReason::NoGrant)?;
         if let Some(action) = action
             && !self.allows(&body.grant, action, &scope, project)
             && !self.is_asked_to_endorse(record, body.kind)
         {
-            return Err(Void::NoRight);
+            return Err(VoidReason::NoRight);
         }
         for (id, ending) in &standing.endings {
             let hits = match ending.target {
@@ -356,35 +362,35 @@ impl Trust {
                 ending.stands(*id, record, body.position)?;
             }
         }
-        if matches!(body.kind, Kind::GRANT | Kind::REVOCATION | Kind::ENDORSEMENT | Kind::RULES)
+        if matches!(body.kind, RecordKind::GRANT | RecordKind::REVOCATION | RecordKind::ENDORSEMENT | RecordKind::RULES)
             && let Some((id, _)) = standing.suspended.iter().find(|(_, upto)| !reaches(upto, body.position))
         {
-            return Err(Void::Suspended(*id));
+            return Err(VoidReason::Suspended(*id));
         }
         Ok(())
     }
 
     /// A scope no authority may read is endorsed by whom the verdict names, who need not be one.
-    fn is_asked_to_endorse(&self, record: &Record, kind: Kind) -> bool {
+    fn is_asked_to_endorse(&self, record: &Record, kind: RecordKind) -> bool {
         let named = |ending: &Ending| {
             let lists = ending.compromise().and_then(|verdict| verdict.scopes.get(&record.scope()));
             lists.is_some_and(|lists| lists.by == record.author())
         };
         let sound = !self.is_compromised(&record.author());
         let mut endings = self.nodes.values().flat_map(|standing| standing.endings.values());
-        kind == Kind::ENDORSEMENT && sound && endings.any(named)
+        kind == RecordKind::ENDORSEMENT && sound && endings.any(named)
     }
 }
 
 impl Ending {
-    fn stands(&self, id: RecordId, record: &Record, position: Position) -> Result<(), Void> {
+    fn stands(&self, id: RecordId, record: &Record, position: Position) -> Result<(), VoidReason> {
         match &self.extent {
             Extent::Everything => Ok(()),
             Extent::UpTo(upto) if reaches(upto, position) => Ok(()),
-            Extent::UpTo(_) => Err(Void::Revoked(id)),
+            Extent::UpTo(_) => Err(VoidReason::Revoked(id)),
             Extent::Endorsed(_, scopes) => match scopes.get(&record.scope()) {
                 Some(judged) if judged.complete && !judged.endorsed.contains(&record.id()) => {
-                    Err(Void::NotEndorsed(id))
+                    Err(VoidReason::NotEndorsed(id))
                 }
                 // Not named, or the lists are still on their way: nothing is lost meanwhile.
                 Some(_) | None => Ok(()),
@@ -393,8 +399,13 @@ impl Ending {
     }
 }
 
-impl Judge for Trust {
-    fn judge(&self, record: &Record, action: Option<Action>, project: Option<&ProjectName>) -> Result<(), Void> {
+impl Judge for MeshTrust {
+    fn judge(
+        &self,
+        record: &Record,
+        action: Option<GrantAction>,
+        project: Option<&ProjectName>,
+    ) -> Result<(), VoidReason> {
         self.weigh(record, action, project)
     }
 

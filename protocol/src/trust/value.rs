@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::Timestamp;
 use crate::identity::NodeKey;
 use crate::record::layout::layout;
-use crate::record::{Action, FormatLevel, KindValue, Position, RecordId, ScopeId};
+use crate::record::{FormatLevel, GrantAction, KindValue, Position, RecordId, ScopeId};
 
 /// Most ids an endorsement lists: with its frame it stays below the limit of a value.
 pub const MAX_ENDORSED: usize = 1500;
@@ -22,7 +22,7 @@ pub struct Grant {
     /// Facts about the site that policies select by: region, uplink, tier.
     pub labels: BTreeMap<String, String>,
     /// What it may do.
-    pub rights: Vec<Right>,
+    pub rights: Vec<GrantRight>,
     /// Which numeric ids it may give out.
     pub ids: IdBlock,
     /// From when it opens handshakes.
@@ -54,16 +54,16 @@ impl KindValue for Grant {
 
 /// One thing a grant allows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Right {
+pub struct GrantRight {
     /// What.
-    pub action: Action,
+    pub action: GrantAction,
     /// Where.
-    pub over: Over,
+    pub over: RightExtent,
 }
 
 /// Where a right holds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Over {
+pub enum RightExtent {
     /// Everywhere, mesh-wide settings and trust included.
     Everything,
     /// Projects whose name matches: an exact name, or a prefix followed by `*`.
@@ -123,7 +123,7 @@ pub struct Revocation {
     /// Whom it is about.
     pub target: Target,
     /// What becomes of it.
-    pub verdict: Verdict,
+    pub verdict: RevocationVerdict,
 }
 
 layout!(Revocation {
@@ -157,7 +157,7 @@ pub enum Target {
 
 /// What a revocation says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+pub enum RevocationVerdict {
     /// No more handshakes. What the node wrote stands: all of it, or up to its own farewell when one is named.
     Retired {
         /// The node's farewell, signed by itself.
@@ -178,14 +178,14 @@ pub struct Compromise {
     /// From when on, as far as one knows. For people; nothing is decided by it.
     pub since: Timestamp,
     /// The scopes judged, each with its endorsement lists. A scope not named voids nothing and is shown as unjudged.
-    pub scopes: BTreeMap<ScopeId, Lists>,
+    pub scopes: BTreeMap<ScopeId, EndorsementLists>,
     /// For an authority: others whose endorsements count besides those of the verdict's author.
     pub endorsers: Vec<NodeKey>,
 }
 
 /// The endorsement lists of a scope, written before the verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lists {
+pub struct EndorsementLists {
     /// Who wrote them: the verdict's author, or the home site's node of a scope no authority may read.
     pub by: NodeKey,
     /// Which of the author's lists.

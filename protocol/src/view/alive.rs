@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::effective::value_of;
-use super::{Kept, Topic, TopicView, View};
-use crate::record::value::{Pushed, Value};
-use crate::record::{Kind, RecordId, RecordKey, Records, ScopeId};
+use super::{Topic, TopicView, View, ViewStore};
+use crate::record::value::{ManifestValue, Value};
+use crate::record::{RecordId, RecordKey, RecordKind, RecordLookup, ScopeId};
 use crate::{Digest, RepositoryName};
 
 /// A manifest that is alive.
@@ -42,12 +42,12 @@ enum Through {
     AllHeads,
 }
 
-impl<K: Kept> View<K> {
+impl<K: ViewStore> View<K> {
     /// The manifests of a repository that are alive.
     #[must_use]
     pub fn alive(
         &self,
-        records: &impl Records,
+        records: &impl RecordLookup,
         scope: &ScopeId,
         repository: &RepositoryName,
     ) -> BTreeMap<Digest, Alive> {
@@ -58,7 +58,7 @@ impl<K: Kept> View<K> {
     #[must_use]
     pub fn pinned(
         &self,
-        records: &impl Records,
+        records: &impl RecordLookup,
         scope: &ScopeId,
         repository: &RepositoryName,
     ) -> BTreeMap<Digest, Alive> {
@@ -67,7 +67,7 @@ impl<K: Kept> View<K> {
 
     fn reached(
         &self,
-        records: &impl Records,
+        records: &impl RecordLookup,
         scope: &ScopeId,
         repository: &RepositoryName,
         through: Through,
@@ -76,9 +76,9 @@ impl<K: Kept> View<K> {
         prefix.push(0);
         let of = |kind| self.kept().topics(scope, kind, &prefix).into_iter();
         let is_own = |(key, view): (RecordKey, TopicView)| Some(key.as_manifest()?.1).filter(|_| view.live.is_some());
-        let mut open: Vec<Digest> = of(Kind::MANIFEST).filter_map(is_own).collect();
-        for (key, view) in of(Kind::TAG) {
-            let topic = Topic { scope: *scope, kind: Kind::TAG, key };
+        let mut open: Vec<Digest> = of(RecordKind::MANIFEST).filter_map(is_own).collect();
+        for (key, view) in of(RecordKind::TAG) {
+            let topic = Topic { scope: *scope, kind: RecordKind::TAG, key };
             open.extend(self.heads_through(&topic, &view, through).iter().filter_map(|id| tagged(records, id)));
         }
         let mut found = BTreeMap::new();
@@ -86,7 +86,8 @@ impl<K: Kept> View<K> {
             if found.contains_key(&digest) {
                 continue;
             }
-            let topic = Topic { scope: *scope, kind: Kind::MANIFEST, key: RecordKey::manifest(repository, &digest) };
+            let topic =
+                Topic { scope: *scope, kind: RecordKind::MANIFEST, key: RecordKey::manifest(repository, &digest) };
             let view = self.topic(&topic);
             let described = view.live.or(view.said.map(|rank| rank.id));
             found.insert(digest, Alive { own: view.live.is_some(), described });
@@ -121,9 +122,9 @@ impl<K: Kept> View<K> {
     #[must_use]
     pub fn repositories(&self, scope: &ScopeId) -> Vec<RepositoryName> {
         let of = |kind| self.kept().topics(scope, kind, &[]).into_iter().filter(|(_, view)| view.heads > 0);
-        let tags = of(Kind::TAG).filter_map(|(key, _)| Some(key.as_tag()?.0));
+        let tags = of(RecordKind::TAG).filter_map(|(key, _)| Some(key.as_tag()?.0));
         let mut names: Vec<_> =
-            tags.chain(of(Kind::MANIFEST).filter_map(|(key, _)| Some(key.as_manifest()?.0))).collect();
+            tags.chain(of(RecordKind::MANIFEST).filter_map(|(key, _)| Some(key.as_manifest()?.0))).collect();
         names.sort_unstable();
         names.dedup();
         names
@@ -131,7 +132,7 @@ impl<K: Kept> View<K> {
 
     /// What the live manifests of a scope weigh, against its quota.
     #[must_use]
-    pub fn usage(&self, records: &impl Records, scope: &ScopeId) -> Usage {
+    pub fn usage(&self, records: &impl RecordLookup, scope: &ScopeId) -> Usage {
         let mut sizes: BTreeMap<Digest, u64> = BTreeMap::new();
         let mut count = |digest, size: u64| {
             let known = sizes.entry(digest).or_default();
@@ -144,7 +145,7 @@ impl<K: Kept> View<K> {
                 pushed.blobs.iter().for_each(|blob| count(blob.digest, blob.size));
             }
         }
-        let topic = Topic { scope: *scope, kind: Kind::QUOTA, key: RecordKey::single() };
+        let topic = Topic { scope: *scope, kind: RecordKind::QUOTA, key: RecordKey::single() };
         let quota = match self.in_force(records, &topic) {
             Some(Value::Quota(quota)) => quota.bytes,
             _ => None,
@@ -153,10 +154,10 @@ impl<K: Kept> View<K> {
     }
 }
 
-fn tagged(records: &impl Records, id: &RecordId) -> Option<Digest> {
-    if let Value::Tagged(tagged) = value_of(records, Kind::TAG, id)? { tagged.digest } else { None }
+fn tagged(records: &impl RecordLookup, id: &RecordId) -> Option<Digest> {
+    if let Value::Tagged(tagged) = value_of(records, RecordKind::TAG, id)? { tagged.digest } else { None }
 }
 
-fn pushed(records: &impl Records, id: &RecordId) -> Option<Pushed> {
-    if let Value::Pushed(pushed) = value_of(records, Kind::MANIFEST, id)? { Some(pushed) } else { None }
+fn pushed(records: &impl RecordLookup, id: &RecordId) -> Option<ManifestValue> {
+    if let Value::Pushed(pushed) = value_of(records, RecordKind::MANIFEST, id)? { Some(pushed) } else { None }
 }

@@ -1,9 +1,11 @@
 //! One version, judged: whether it counts, and by what it competes. No state.
 
-use super::{ProjectFacts, Rank, Standing, Topic};
-use crate::record::value::{Project, TagMode, Value};
-use crate::record::{Action, Held, Kind, MeshId, Record, RecordId, RecordKey, Records, ScopeId};
-use crate::trust::{Judge, Void};
+use super::{ProjectFacts, Rank, Topic, VersionState};
+use crate::record::value::{ProjectValue, TagMode, Value};
+use crate::record::{
+    GrantAction, MeshId, Record, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord,
+};
+use crate::trust::{Judge, VoidReason};
 use crate::{Digest, RepositoryName, Tag};
 
 /// A value of at most so many bytes is never trimmed.
@@ -23,7 +25,7 @@ pub(super) enum Reading {
 
 /// A version, judged, with what it says.
 pub(super) struct Judged {
-    pub(super) standing: Standing,
+    pub(super) standing: VersionState,
     pub(super) reading: Reading,
 }
 
@@ -47,26 +49,26 @@ impl Topic {
     /// The topic of a scope's project.
     #[must_use]
     pub const fn project(scope: ScopeId) -> Self {
-        Self { scope, kind: Kind::PROJECT, key: RecordKey::single() }
+        Self { scope, kind: RecordKind::PROJECT, key: RecordKey::single() }
     }
 
     /// The topic of a tag, within the scope of its project.
     #[must_use]
     pub fn tag(scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Self {
-        Self { scope, kind: Kind::TAG, key: RecordKey::tag(repository, tag) }
+        Self { scope, kind: RecordKind::TAG, key: RecordKey::tag(repository, tag) }
     }
 
     /// The topic of a manifest, within the scope of its project.
     #[must_use]
     pub fn manifest(scope: ScopeId, repository: &RepositoryName, digest: &Digest) -> Self {
-        Self { scope, kind: Kind::MANIFEST, key: RecordKey::manifest(repository, digest) }
+        Self { scope, kind: RecordKind::MANIFEST, key: RecordKey::manifest(repository, digest) }
     }
 
     fn has_sound_key(&self) -> bool {
         match self.kind {
-            Kind::PROJECT => self.key == RecordKey::single(),
-            Kind::TAG => self.key.as_tag().is_some(),
-            Kind::MANIFEST => self.key.as_manifest().is_some(),
+            RecordKind::PROJECT => self.key == RecordKey::single(),
+            RecordKind::TAG => self.key.as_tag().is_some(),
+            RecordKind::MANIFEST => self.key.as_manifest().is_some(),
             _ => true,
         }
     }
@@ -74,22 +76,22 @@ impl Topic {
 
 impl Reading {
     /// Reads a version's value. `memory`: how it was judged before, perhaps when its value was here.
-    pub(super) fn of(kind: Kind, held: &Held, memory: Option<&Standing>) -> Self {
+    pub(super) fn of(kind: RecordKind, held: &StoredRecord, memory: Option<&VersionState>) -> Self {
         let Some(named) = held.record.value() else {
             // Their deletes are values: a tag's must name its mode, a project's what its author saw.
-            let needs_value = matches!(kind, Kind::TAG | Kind::PROJECT);
+            let needs_value = matches!(kind, RecordKind::TAG | RecordKind::PROJECT);
             return if needs_value { Self::Bad } else { Self::Absent };
         };
         match &held.value {
             Some(bytes) => Value::read(kind, bytes).map_or(Self::Bad, Self::Value),
-            None if memory.is_some_and(|standing| standing.void == Some(Void::Value)) => Self::Bad,
+            None if memory.is_some_and(|standing| standing.void == Some(VoidReason::Value)) => Self::Bad,
             None if kind.is_trimmable() && named.len > TRIMMABLE => Self::Trimmed,
             None => Self::Bad,
         }
     }
 
     /// The project it speaks of.
-    pub(super) const fn project(&self) -> Option<&Project> {
+    pub(super) const fn project(&self) -> Option<&ProjectValue> {
         if let Self::Value(Value::Project(project)) = self { Some(project) } else { None }
     }
 
@@ -109,45 +111,47 @@ impl Reading {
 
 /// Whether a record was written as a delete of a tag or manifest. The strictest reading of a tag also names nothing, but
 /// its author needed no right to delete.
-fn removes_content(kind: Kind, held: &Held, reading: &Reading) -> bool {
+fn removes_content(kind: RecordKind, held: &StoredRecord, reading: &Reading) -> bool {
     let as_written = |bytes: &[u8]| Value::decode(kind, bytes).is_ok_and(|(value, _)| value.deletes());
-    matches!(kind, Kind::TAG | Kind::MANIFEST) && reading.deletes() && held.value.as_deref().is_none_or(as_written)
+    matches!(kind, RecordKind::TAG | RecordKind::MANIFEST)
+        && reading.deletes()
+        && held.value.as_deref().is_none_or(as_written)
 }
 
 /// Whether a project record shows the name its scope binds. It depends on nobody's rights.
-pub(super) fn opens_binding(mesh: &MeshId, scope: &ScopeId, project: &Project) -> bool {
+pub(super) fn opens_binding(mesh: &MeshId, scope: &ScopeId, project: &ProjectValue) -> bool {
     ScopeId::project(mesh, &project.name, &project.nonce) == *scope
 }
 
-impl<R: Records, J: Judge> Circumstances<'_, R, J> {
+impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
     /// Judges a version. Whether it is a head is not known yet.
-    pub(super) fn judge(&self, topic: &Topic, held: &Held, memory: Option<&Standing>) -> Judged {
+    pub(super) fn judge(&self, topic: &Topic, held: &StoredRecord, memory: Option<&VersionState>) -> Judged {
         let record = &held.record;
         let reading = Reading::of(topic.kind, held, memory);
         let rank = Rank { epoch: reading.epoch(), time: record.time(), id: record.id() };
         let void = self.void(topic, held, &reading).err();
         let deletes = reading.deletes();
-        Judged { standing: Standing { void, rank, deletes, head: false, circular: false }, reading }
+        Judged { standing: VersionState { void, rank, deletes, head: false, circular: false }, reading }
     }
 
-    fn void(&self, topic: &Topic, held: &Held, reading: &Reading) -> Result<(), Void> {
+    fn void(&self, topic: &Topic, held: &StoredRecord, reading: &Reading) -> Result<(), VoidReason> {
         let record = &held.record;
-        let body = record.body().ok_or(Void::Format)?;
+        let body = record.body().ok_or(VoidReason::Format)?;
         // First, so that a void for its value says nothing but that: it is the memory of a value that may go.
         if matches!(reading, Reading::Bad) {
-            return Err(Void::Value);
+            return Err(VoidReason::Value);
         }
         if !topic.has_sound_key() {
-            return Err(Void::Key);
+            return Err(VoidReason::Key);
         }
         if body.prev.iter().any(|prev| self.is_elsewhere(topic, prev)) {
-            return Err(Void::Prev);
+            return Err(VoidReason::Prev);
         }
         if reading.project().is_some_and(|project| !opens_binding(self.mesh, &topic.scope, project)) {
-            return Err(Void::Scope);
+            return Err(VoidReason::Scope);
         }
         let takes_away = removes_content(topic.kind, held, reading);
-        let action = if takes_away { Some(Action::Delete) } else { topic.kind.action() };
+        let action = if takes_away { Some(GrantAction::Delete) } else { topic.kind.action() };
         self.judge.judge(record, action, self.facts.name.as_ref())?;
         match reading {
             Reading::Value(Value::Tagged(tagged)) => self.mode(&body.grant, tagged.epoch, tagged.home),
@@ -158,23 +162,23 @@ impl<R: Records, J: Judge> Circumstances<'_, R, J> {
     /// Whether a predecessor is here and is no version of this topic. One of an unknown format may be one.
     fn is_elsewhere(&self, topic: &Topic, prev: &RecordId) -> bool {
         let Some(held) = self.records.get(prev) else { return false };
-        let other_body = |kind: Kind, key: &RecordKey| kind != topic.kind || *key != topic.key;
+        let other_body = |kind: RecordKind, key: &RecordKey| kind != topic.kind || *key != topic.key;
         let body = held.record.body();
         held.record.scope() != topic.scope || body.is_some_and(|body| other_body(body.kind, &body.key))
     }
 
     /// Whether the project ever had this mode in this epoch, and the author's site was allowed by it.
-    fn mode(&self, grant: &RecordId, epoch: u32, home: bool) -> Result<(), Void> {
+    fn mode(&self, grant: &RecordId, epoch: u32, home: bool) -> Result<(), VoidReason> {
         if !home {
             let had = self.facts.modes(epoch).any(|mode| *mode == TagMode::Converge);
-            return if had { Ok(()) } else { Err(Void::Epoch) };
+            return if had { Ok(()) } else { Err(VoidReason::Epoch) };
         }
         let mut homes = self.facts.modes(epoch).filter_map(|mode| match mode {
             TagMode::Home(site) => Some(site.as_str()),
             TagMode::Converge => None,
         });
-        let Some(first) = homes.next() else { return Err(Void::Epoch) };
-        let site = self.judge.site(grant).ok_or(Void::NotHome)?;
-        if first == site || homes.any(|home| home == site) { Ok(()) } else { Err(Void::NotHome) }
+        let Some(first) = homes.next() else { return Err(VoidReason::Epoch) };
+        let site = self.judge.site(grant).ok_or(VoidReason::NotHome)?;
+        if first == site || homes.any(|home| home == site) { Ok(()) } else { Err(VoidReason::NotHome) }
     }
 }

@@ -1,8 +1,8 @@
 //! The kept view as rows: what a store must hold so that the next record costs a handful of lookups.
 //!
-//! [`Kept`] is the store; the node's stands on its database, in the transaction that takes the records in.
-//! [`InMemory`] is the one for the simulation, for tests, and for computing a view from scratch. Every row is small and
-//! is keyed so that a range of it answers a question; no row grows with the versions of its topic.
+//! [`ViewStore`] is the store; the node's stands on its database, in the transaction that takes the records in.
+//! [`MemoryViewStore`] is the one for the simulation, for tests, and for computing a view from scratch. Every row is
+//! small and is keyed so that a range of it answers a question; no row grows with the versions of its topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::{ProjectFacts, Topic};
 use crate::ProjectName;
 use crate::identity::NodeKey;
-use crate::record::{HybridTime, Incarnation, Kind, RecordId, RecordKey, ScopeId};
-use crate::trust::Void;
+use crate::record::{HybridTime, Incarnation, RecordId, RecordKey, RecordKind, ScopeId};
+use crate::trust::VoidReason;
 
 /// By what heads compete: the greater wins. Only tags have an epoch other than 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -27,9 +27,9 @@ pub struct Rank {
 
 /// What is known of one version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct VersionState {
     /// Why it does not count; `None`: it does.
-    pub void: Option<Void>,
+    pub void: Option<VoidReason>,
     /// By what it competes.
     pub rank: Rank,
     /// Whether it is a delete, which never competes.
@@ -72,7 +72,7 @@ impl TopicView {
 
 /// One life of an author on a topic; its versions there cover each other in the order of their places.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Line {
+pub struct AuthorLine {
     /// The topic.
     pub topic: Topic,
     /// The author.
@@ -82,7 +82,7 @@ pub struct Line {
 }
 
 /// A store of the kept view. What is not there was never put.
-pub trait Kept {
+pub trait ViewStore {
     /// What holds of a topic.
     fn topic(&self, topic: &Topic) -> Option<TopicView>;
 
@@ -90,13 +90,13 @@ pub trait Kept {
     fn put_topic(&mut self, topic: &Topic, view: TopicView);
 
     /// The topics of a kind in a scope whose key starts with these bytes, ascending.
-    fn topics(&self, scope: &ScopeId, kind: Kind, prefix: &[u8]) -> Vec<(RecordKey, TopicView)>;
+    fn topics(&self, scope: &ScopeId, kind: RecordKind, prefix: &[u8]) -> Vec<(RecordKey, TopicView)>;
 
     /// What is known of a version.
-    fn version(&self, id: &RecordId) -> Option<Standing>;
+    fn version(&self, id: &RecordId) -> Option<VersionState>;
 
     /// Puts it.
-    fn put_version(&mut self, id: &RecordId, standing: Standing);
+    fn put_version(&mut self, id: &RecordId, standing: VersionState);
 
     /// Heads of a topic, the deletes or the others, the greatest first.
     fn heads(&self, topic: &Topic, deletes: bool, most: usize) -> Vec<Rank>;
@@ -105,13 +105,13 @@ pub trait Kept {
     fn put_head(&mut self, topic: &Topic, deletes: bool, rank: Rank, is_head: bool);
 
     /// The greatest place of a line below this one.
-    fn place_below(&self, line: &Line, seq: u64) -> Option<u64>;
+    fn place_below(&self, line: &AuthorLine, seq: u64) -> Option<u64>;
 
     /// Whether a line has a place above this one.
-    fn is_followed(&self, line: &Line, seq: u64) -> bool;
+    fn is_followed(&self, line: &AuthorLine, seq: u64) -> bool;
 
     /// Adds a place; there may be several versions at one.
-    fn put_place(&mut self, line: &Line, seq: u64);
+    fn put_place(&mut self, line: &AuthorLine, seq: u64);
 
     /// What the project records of a scope say together.
     fn project(&self, scope: &ScopeId) -> Option<ProjectFacts>;
@@ -125,16 +125,16 @@ pub trait Kept {
 
 /// A kept view in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct InMemory {
+pub struct MemoryViewStore {
     topics: BTreeMap<Topic, TopicView>,
-    versions: BTreeMap<RecordId, Standing>,
+    versions: BTreeMap<RecordId, VersionState>,
     heads: BTreeMap<(Topic, bool), BTreeSet<Rank>>,
-    lines: BTreeMap<Line, BTreeSet<u64>>,
+    lines: BTreeMap<AuthorLine, BTreeSet<u64>>,
     projects: BTreeMap<ScopeId, ProjectFacts>,
     names: BTreeSet<(ProjectName, ScopeId)>,
 }
 
-impl Kept for InMemory {
+impl ViewStore for MemoryViewStore {
     fn topic(&self, topic: &Topic) -> Option<TopicView> {
         self.topics.get(topic).cloned()
     }
@@ -143,7 +143,7 @@ impl Kept for InMemory {
         self.topics.insert(topic.clone(), view);
     }
 
-    fn topics(&self, scope: &ScopeId, kind: Kind, prefix: &[u8]) -> Vec<(RecordKey, TopicView)> {
+    fn topics(&self, scope: &ScopeId, kind: RecordKind, prefix: &[u8]) -> Vec<(RecordKey, TopicView)> {
         let Some(key) = RecordKey::from_bytes(prefix.to_vec()) else { return Vec::new() };
         let first = Topic { scope: *scope, kind, key };
         let below = |(topic, _): &(&Topic, _)| {
@@ -153,11 +153,11 @@ impl Kept for InMemory {
         rows.map(|(topic, view)| (topic.key.clone(), view.clone())).collect()
     }
 
-    fn version(&self, id: &RecordId) -> Option<Standing> {
+    fn version(&self, id: &RecordId) -> Option<VersionState> {
         self.versions.get(id).copied()
     }
 
-    fn put_version(&mut self, id: &RecordId, standing: Standing) {
+    fn put_version(&mut self, id: &RecordId, standing: VersionState) {
         self.versions.insert(*id, standing);
     }
 
@@ -179,15 +179,15 @@ impl Kept for InMemory {
         }
     }
 
-    fn place_below(&self, line: &Line, seq: u64) -> Option<u64> {
+    fn place_below(&self, line: &AuthorLine, seq: u64) -> Option<u64> {
         self.lines.get(line)?.range(..seq).next_back().copied()
     }
 
-    fn is_followed(&self, line: &Line, seq: u64) -> bool {
+    fn is_followed(&self, line: &AuthorLine, seq: u64) -> bool {
         self.lines.get(line).is_some_and(|places| places.last().is_some_and(|last| *last > seq))
     }
 
-    fn put_place(&mut self, line: &Line, seq: u64) {
+    fn put_place(&mut self, line: &AuthorLine, seq: u64) {
         self.lines.entry(line.clone()).or_default().insert(seq);
     }
 

@@ -9,29 +9,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::judged::{Circumstances, Judged, Reading, TRIMMABLE};
 use super::topic::compute;
-use super::{Changed, InMemory, Kept, Line, ProjectFacts, Stale, Standing, Topic, TopicView, View};
+use super::{
+    AuthorLine, MemoryViewStore, ProjectFacts, StaleJudgements, Topic, TopicView, VersionState, View, ViewChanges,
+    ViewStore,
+};
 use crate::identity::NodeKey;
 use crate::record::value::Value;
-use crate::record::{Held, HybridTime, Incarnation, Kind, MeshId, Record, RecordId, RecordSet, Records, ScopeId};
-use crate::trust::{Judge, Void};
+use crate::record::{
+    HybridTime, Incarnation, MeshId, Record, RecordId, RecordKind, RecordLookup, RecordSet, ScopeId, StoredRecord,
+};
+use crate::trust::{Judge, VoidReason};
 
-impl Line {
+impl AuthorLine {
     pub(super) fn of(topic: &Topic, record: &Record, incarnation: Incarnation) -> Self {
         Self { topic: topic.clone(), author: record.author(), incarnation }
     }
 }
 
-impl View<InMemory> {
+impl View<MemoryViewStore> {
     /// The view of a set, computed from all its records.
     #[must_use]
     pub fn from_scratch(mesh: MeshId, records: &RecordSet, judge: &impl Judge) -> Self {
-        let mut view = Self::new(mesh, InMemory::default());
-        view.rejudge(records, judge, &Stale { scopes: records.scopes().collect(), ..Stale::default() });
+        let mut view = Self::new(mesh, MemoryViewStore::default());
+        view.rejudge(
+            records,
+            judge,
+            &StaleJudgements { scopes: records.scopes().collect(), ..StaleJudgements::default() },
+        );
         view
     }
 }
 
-impl<K: Kept> View<K> {
+impl<K: ViewStore> View<K> {
     /// The view over what a store kept.
     #[must_use]
     pub const fn new(mesh: MeshId, kept: K) -> Self {
@@ -45,14 +54,14 @@ impl<K: Kept> View<K> {
     }
 
     /// Takes in a record that is in the set now, or whose value has come. Again is no harm.
-    pub fn insert(&mut self, records: &impl Records, judge: &impl Judge, id: &RecordId) -> Changed {
+    pub fn insert(&mut self, records: &impl RecordLookup, judge: &impl Judge, id: &RecordId) -> ViewChanges {
         self.insert_all(records, judge, std::slice::from_ref(id))
     }
 
     /// Takes in many at once: a topic that must be recomputed is so once. Worth it wherever records come newest first.
-    pub fn insert_all(&mut self, records: &impl Records, judge: &impl Judge, ids: &[RecordId]) -> Changed {
+    pub fn insert_all(&mut self, records: &impl RecordLookup, judge: &impl Judge, ids: &[RecordId]) -> ViewChanges {
         // By time, so that most come behind what they follow.
-        let mut fresh: BTreeMap<(HybridTime, RecordId), (Topic, Held)> = BTreeMap::new();
+        let mut fresh: BTreeMap<(HybridTime, RecordId), (Topic, StoredRecord)> = BTreeMap::new();
         let mut dirty = BTreeSet::new();
         for id in ids {
             let Some(held) = records.get(id) else { continue };
@@ -77,27 +86,33 @@ impl<K: Kept> View<K> {
     /// The topics of a record's followers that its arrival may change: it is reached now, or shows a follower to name a
     /// record of another topic. A topic computed before this record was taken in may know it already (`is_known`); the
     /// followers elsewhere don't.
-    fn untold(&self, records: &impl Records, id: &RecordId, topic: Option<&Topic>, is_known: bool) -> BTreeSet<Topic> {
+    fn untold(
+        &self,
+        records: &impl RecordLookup,
+        id: &RecordId,
+        topic: Option<&Topic>,
+        is_known: bool,
+    ) -> BTreeSet<Topic> {
         let followers = records.followers(id).into_iter().filter_map(|id| records.get(&id));
         let topics = followers.filter_map(|held| Some((held.record.id(), Topic::of(&held.record)?)));
         let is_told = |follower: &RecordId, of: &Topic| {
             if topic == Some(of) {
                 return is_known;
             }
-            self.kept.version(follower).is_some_and(|standing| standing.void == Some(Void::Prev))
+            self.kept.version(follower).is_some_and(|standing| standing.void == Some(VoidReason::Prev))
         };
         topics.filter(|(follower, of)| !is_told(follower, of)).map(|(_, of)| of).collect()
     }
 
     /// Judges anew what the judge may see differently.
-    pub fn rejudge(&mut self, records: &impl Records, judge: &impl Judge, stale: &Stale) -> Changed {
+    pub fn rejudge(&mut self, records: &impl RecordLookup, judge: &impl Judge, stale: &StaleJudgements) -> ViewChanges {
         let granted = stale.grants.iter().filter_map(|id| granted(records, id));
         let authors: BTreeSet<NodeKey> = stale.authors.iter().copied().chain(granted).collect();
         let written = authors.iter().flat_map(|author| records.written_by(author));
         let mut dirty: BTreeSet<Topic> = written.map(|(scope, kind, key)| Topic { scope, kind, key }).collect();
         dirty.retain(|topic| topic.kind.is_known());
         for scope in &stale.scopes {
-            for kind in Kind::ALL {
+            for kind in RecordKind::ALL {
                 dirty.extend(topics(records, *scope, *kind));
             }
         }
@@ -107,20 +122,22 @@ impl<K: Kept> View<K> {
     /// Takes in fresh records and recomputes dirty topics: the projects' first, for the others are judged by them.
     fn settle(
         &mut self,
-        records: &impl Records,
+        records: &impl RecordLookup,
         judge: &impl Judge,
-        fresh: Vec<(Topic, Held)>,
+        fresh: Vec<(Topic, StoredRecord)>,
         mut dirty: BTreeSet<Topic>,
-    ) -> Changed {
-        let mut changed = Changed::default();
+    ) -> ViewChanges {
+        let mut changed = ViewChanges::default();
         let (projects, others): (Vec<_>, Vec<_>) =
-            fresh.into_iter().partition(|(topic, _)| topic.kind == Kind::PROJECT);
-        let of_projects =
-            projects.iter().map(|(topic, _)| topic).chain(dirty.iter().filter(|topic| topic.kind == Kind::PROJECT));
+            fresh.into_iter().partition(|(topic, _)| topic.kind == RecordKind::PROJECT);
+        let of_projects = projects
+            .iter()
+            .map(|(topic, _)| topic)
+            .chain(dirty.iter().filter(|topic| topic.kind == RecordKind::PROJECT));
         let before: BTreeMap<ScopeId, ProjectFacts> =
             of_projects.map(|topic| topic.scope).map(|scope| (scope, self.facts(&scope))).collect();
         self.append_or_mark(records, judge, &projects, &mut dirty, &mut changed);
-        let marked: Vec<Topic> = dirty.extract_if(.., |topic| topic.kind == Kind::PROJECT).collect();
+        let marked: Vec<Topic> = dirty.extract_if(.., |topic| topic.kind == RecordKind::PROJECT).collect();
         for topic in marked {
             self.recompute(records, judge, &topic, &mut changed);
         }
@@ -130,10 +147,10 @@ impl<K: Kept> View<K> {
                 changed.projects.insert(scope);
             }
             if after.name != before.name {
-                let kinds = Kind::ALL.iter().filter(|kind| **kind != Kind::PROJECT);
+                let kinds = RecordKind::ALL.iter().filter(|kind| **kind != RecordKind::PROJECT);
                 dirty.extend(kinds.flat_map(|kind| topics(records, scope, *kind)));
             } else if !after.judges_tags_like(&before) {
-                dirty.extend(topics(records, scope, Kind::TAG));
+                dirty.extend(topics(records, scope, RecordKind::TAG));
             }
         }
         self.append_or_mark(records, judge, &others, &mut dirty, &mut changed);
@@ -145,11 +162,11 @@ impl<K: Kept> View<K> {
 
     fn append_or_mark(
         &mut self,
-        records: &impl Records,
+        records: &impl RecordLookup,
         judge: &impl Judge,
-        fresh: &[(Topic, Held)],
+        fresh: &[(Topic, StoredRecord)],
         dirty: &mut BTreeSet<Topic>,
-        changed: &mut Changed,
+        changed: &mut ViewChanges,
     ) {
         for (topic, held) in fresh {
             // One of a dirty topic is in the set, so it is computed with it.
@@ -165,10 +182,16 @@ impl<K: Kept> View<K> {
     }
 
     /// Takes in a version that nothing follows; `None`, and nothing done, when something does.
-    fn append(&mut self, records: &impl Records, judge: &impl Judge, topic: &Topic, held: &Held) -> Option<()> {
+    fn append(
+        &mut self,
+        records: &impl RecordLookup,
+        judge: &impl Judge,
+        topic: &Topic,
+        held: &StoredRecord,
+    ) -> Option<()> {
         let record = &held.record;
         let position = record.body()?.position;
-        let line = Line::of(topic, record, position.incarnation);
+        let line = AuthorLine::of(topic, record, position.incarnation);
         if self.kept.is_followed(&line, position.seq) {
             return None;
         }
@@ -180,9 +203,9 @@ impl<K: Kept> View<K> {
         for standing in covered {
             let count = if standing.deletes { &mut view.deletes } else { &mut view.heads };
             *count = count.saturating_sub(1);
-            self.put_standing(topic, Some(standing), Standing { head: false, ..standing });
+            self.put_standing(topic, Some(standing), VersionState { head: false, ..standing });
         }
-        let standing = Standing { head: is_valid, ..judged.standing };
+        let standing = VersionState { head: is_valid, ..judged.standing };
         self.put_standing(topic, None, standing);
         self.kept.put_place(&line, position.seq);
         match (is_valid, standing.deletes) {
@@ -207,11 +230,11 @@ impl<K: Kept> View<K> {
     /// Judges a version by the facts of its scope, and gives them back when it is one of the project's own.
     fn judge(
         &self,
-        records: &impl Records,
+        records: &impl RecordLookup,
         judge: &impl Judge,
         topic: &Topic,
-        held: &Held,
-        memory: Option<&Standing>,
+        held: &StoredRecord,
+        memory: Option<&VersionState>,
     ) -> (Judged, Option<ProjectFacts>) {
         let mut facts = self.facts(&topic.scope);
         let is_its_project = *topic == Topic::project(topic.scope);
@@ -223,7 +246,7 @@ impl<K: Kept> View<K> {
     }
 
     /// The heads a version reaches. `None`: a version on the way is not in the view yet.
-    fn heads_below(&self, records: &impl Records, topic: &Topic, record: &Record) -> Option<Vec<Standing>> {
+    fn heads_below(&self, records: &impl RecordLookup, topic: &Topic, record: &Record) -> Option<Vec<VersionState>> {
         let mut seen = BTreeSet::from([record.id()]);
         let mut open = self.followed(records, topic, record);
         let mut heads = Vec::new();
@@ -244,10 +267,10 @@ impl<K: Kept> View<K> {
     }
 
     /// The versions of its topic that a version follows, as far as they are here.
-    fn followed(&self, records: &impl Records, topic: &Topic, record: &Record) -> Vec<Held> {
+    fn followed(&self, records: &impl RecordLookup, topic: &Topic, record: &Record) -> Vec<StoredRecord> {
         let Some(body) = record.body() else { return Vec::new() };
         let mut position = body.position;
-        let line = Line::of(topic, record, position.incarnation);
+        let line = AuthorLine::of(topic, record, position.incarnation);
         let mut ids = body.prev.clone();
         if let Some(below) = self.kept.place_below(&line, position.seq) {
             position.seq = below;
@@ -260,17 +283,17 @@ impl<K: Kept> View<K> {
     /// Whether a version that is in the view would be judged otherwise now.
     fn would_differ(
         &self,
-        records: &impl Records,
+        records: &impl RecordLookup,
         judge: &impl Judge,
         topic: &Topic,
-        held: &Held,
-        known: &Standing,
+        held: &StoredRecord,
+        known: &VersionState,
     ) -> bool {
         let now = self.judge(records, judge, topic, held, Some(known)).0.standing;
-        Standing { head: known.head, circular: known.circular, ..now } != *known
+        VersionState { head: known.head, circular: known.circular, ..now } != *known
     }
 
-    fn recompute(&mut self, records: &impl Records, judge: &impl Judge, topic: &Topic, changed: &mut Changed) {
+    fn recompute(&mut self, records: &impl RecordLookup, judge: &impl Judge, topic: &Topic, changed: &mut ViewChanges) {
         let facts = self.facts(&topic.scope);
         let by = Circumstances { mesh: &self.mesh, records, judge, facts: &facts };
         let computed = compute(topic, &by, |id| self.kept.version(id));
@@ -282,7 +305,7 @@ impl<K: Kept> View<K> {
                 self.put_standing(topic, before, standing);
             }
             if let (None, Some(body)) = (before, record.body()) {
-                self.kept.put_place(&Line::of(topic, &record, body.position.incarnation), body.position.seq);
+                self.kept.put_place(&AuthorLine::of(topic, &record, body.position.incarnation), body.position.seq);
             }
         }
         if self.kept.topic(topic).as_ref() != Some(&computed.view) {
@@ -298,7 +321,7 @@ impl<K: Kept> View<K> {
     }
 
     /// Puts a version's standing and its row among the heads.
-    fn put_standing(&mut self, topic: &Topic, before: Option<Standing>, now: Standing) {
+    fn put_standing(&mut self, topic: &Topic, before: Option<VersionState>, now: VersionState) {
         if let Some(before) = before.filter(|before| before.head) {
             self.kept.put_head(topic, before.deletes, before.rank, false);
         }
@@ -316,14 +339,14 @@ impl<K: Kept> View<K> {
 
     /// All versions of a topic with their standing.
     #[must_use]
-    pub fn versions(&self, records: &impl Records, topic: &Topic) -> Vec<Standing> {
+    pub fn versions(&self, records: &impl RecordLookup, topic: &Topic) -> Vec<VersionState> {
         let ids = records.versions(&topic.scope, topic.kind, &topic.key);
         ids.iter().filter_map(|id| self.kept.version(id)).collect()
     }
 
     /// The void versions of a topic, each with its reason.
     #[must_use]
-    pub fn voids(&self, records: &impl Records, topic: &Topic) -> Vec<(RecordId, Void)> {
+    pub fn voids(&self, records: &impl RecordLookup, topic: &Topic) -> Vec<(RecordId, VoidReason)> {
         let versions = self.versions(records, topic).into_iter();
         versions.filter_map(|version| Some((version.rank.id, version.void?))).collect()
     }
@@ -342,12 +365,12 @@ impl<K: Kept> View<K> {
     }
 }
 
-fn topics(records: &impl Records, scope: ScopeId, kind: Kind) -> impl Iterator<Item = Topic> {
+fn topics(records: &impl RecordLookup, scope: ScopeId, kind: RecordKind) -> impl Iterator<Item = Topic> {
     records.keys(&scope, kind).into_iter().map(move |key| Topic { scope, kind, key })
 }
 
 /// To whom a grant was given: who alone writes under it.
-fn granted(records: &impl Records, id: &RecordId) -> Option<NodeKey> {
+fn granted(records: &impl RecordLookup, id: &RecordId) -> Option<NodeKey> {
     let held = records.get(id)?;
     let topic = Topic::of(&held.record)?;
     match Value::read(topic.kind, held.value.as_deref()?) {

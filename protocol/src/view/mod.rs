@@ -1,16 +1,16 @@
 //! What holds at a site: the live view, a pure function of all records it has and of who may write what.
 //!
 //! - A **topic** is what records contradict each other about: scope, kind and key. Its records are its **versions**.
-//! - A version is *valid*, or *void* for a reason ([`crate::trust::Void`]); void ones are listed and count for nothing,
-//!   except that a path may run through them.
+//! - A version is *valid*, or *void* for a reason ([`crate::trust::VoidReason`]); void ones are listed and count for
+//!   nothing, except that a path may run through them.
 //! - A version **covers** what it names in `prev` and what its author wrote before it on that topic in the same
 //!   incarnation, and what those cover. **Heads** are the valid versions that no valid version covers one-sidedly.
 //! - **Live** is the greatest head by [`Rank`] that is no delete; deletes never compete. Two heads that are no deletes
 //!   are a **conflict**: shown, and all kept, until someone resolves it ([`View::resolve`]). What is *in force*
 //!   meanwhile is for some kinds the stricter of them ([`effective()`]).
 //!
-//! [`View`] keeps that up to date over a store, [`Kept`], which owns all state; nothing else here has any. Whatever the
-//! order of arrival, the kept view is the one computed from scratch ([`View::from_scratch`]).
+//! [`View`] keeps that up to date over a store, [`ViewStore`], which owns all state; nothing else here has any.
+//! Whatever the order of arrival, the kept view is the one computed from scratch ([`View::from_scratch`]).
 //!
 //! **Trimming.** A site may drop the value of a version only where [`View::may_trim`] says so: a covered version of
 //! more than [`TRIMMABLE`] bytes that reads well, is not what describes a deleted manifest, and is of a kind of which
@@ -38,13 +38,13 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::NodeKey;
-use crate::record::{Kind, MeshId, RecordId, RecordKey, ScopeId};
+use crate::record::{MeshId, RecordId, RecordKey, RecordKind, ScopeId};
 
 pub use alive::{Alive, Usage};
 pub use effective::{Said, effective};
 pub use immutable::{SecondDigest, is_immutable, refuse};
 pub use judged::TRIMMABLE;
-pub use kept::{InMemory, Kept, Line, Rank, Standing, TopicView};
+pub use kept::{AuthorLine, MemoryViewStore, Rank, TopicView, VersionState, ViewStore};
 pub use project::{Census, Named, ProjectFacts, ProjectView};
 pub use write::Undelete;
 
@@ -54,7 +54,7 @@ pub struct Topic {
     /// Where.
     pub scope: ScopeId,
     /// What kind of thing.
-    pub kind: Kind,
+    pub kind: RecordKind,
     /// Which one.
     pub key: RecordKey,
 }
@@ -68,7 +68,7 @@ pub struct View<K> {
 
 /// What an insert or a new judgement changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changed {
+pub struct ViewChanges {
     /// Topics with a row that is not what it was: live, heads, or a version's standing.
     pub topics: BTreeSet<Topic>,
     /// Scopes whose project facts are not what they were: name, tag modes, life.
@@ -77,7 +77,7 @@ pub struct Changed {
 
 /// What the judge may see differently than before.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stale {
+pub struct StaleJudgements {
     /// All that these nodes wrote.
     pub authors: BTreeSet<NodeKey>,
     /// All that was written under these grants.

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::judged::{Judged, opens_binding};
-use super::{Kept, Topic, View, fingerprint};
-use crate::record::value::{Life, Project, Settings, TagMode, Value};
-use crate::record::{HybridTime, Kind, MeshId, RecordId, Records, ScopeId};
+use super::{Topic, View, ViewStore, fingerprint};
+use crate::record::value::{ProjectLife, ProjectSettings, ProjectValue, TagMode, Value};
+use crate::record::{HybridTime, MeshId, RecordId, RecordKind, RecordLookup, ScopeId};
 use crate::{ProjectName, Timestamp};
 
 /// What all valid project records of a scope say together, heads or not.
@@ -68,7 +68,7 @@ impl ProjectFacts {
     }
 
     /// Takes the name from a record that shows it.
-    pub(super) fn learn_name(&mut self, mesh: &MeshId, scope: &ScopeId, project: &Project) {
+    pub(super) fn learn_name(&mut self, mesh: &MeshId, scope: &ScopeId, project: &ProjectValue) {
         if self.name.is_none() && opens_binding(mesh, scope, project) {
             self.name = Some(project.name.clone());
         }
@@ -80,10 +80,10 @@ impl ProjectFacts {
         self.exists = true;
         let rank = version.standing.rank;
         match &project.life {
-            Life::Closed { .. } => {
+            ProjectLife::Closed { .. } => {
                 self.closings.insert(rank.id);
             }
-            Life::Open(settings) => {
+            ProjectLife::Open(settings) => {
                 self.modes.entry(settings.epoch).or_default().insert(settings.mode.clone());
                 self.reopened.extend(settings.reopens);
                 let this = (rank.time, rank.id, settings.created);
@@ -134,7 +134,7 @@ pub struct Census {
     pub fingerprint: [u8; 32],
 }
 
-impl<K: Kept> View<K> {
+impl<K: ViewStore> View<K> {
     /// The facts of a scope.
     #[must_use]
     pub fn facts(&self, scope: &ScopeId) -> ProjectFacts {
@@ -145,13 +145,13 @@ impl<K: Kept> View<K> {
     #[must_use]
     pub fn census(&self, scope: &ScopeId) -> Census {
         let of = |kind| self.kept().topics(scope, kind, &[]).into_iter().filter_map(|(_, view)| view.live);
-        let live: Vec<RecordId> = of(Kind::TAG).chain(of(Kind::MANIFEST)).collect();
+        let live: Vec<RecordId> = of(RecordKind::TAG).chain(of(RecordKind::MANIFEST)).collect();
         Census { seen: live.len() as u64, fingerprint: fingerprint(&live) }
     }
 
     /// The project of a scope; `None` when no valid record here speaks of one.
     #[must_use]
-    pub fn project(&self, records: &impl Records, scope: &ScopeId) -> Option<ProjectView> {
+    pub fn project(&self, records: &impl RecordLookup, scope: &ScopeId) -> Option<ProjectView> {
         let facts = self.facts(scope);
         let name = facts.name.clone().filter(|_| facts.exists)?;
         let closings: Vec<RecordId> = facts.closings().collect();
@@ -164,38 +164,38 @@ impl<K: Kept> View<K> {
     /// The scopes under a name of which everything is held on to: all but those that someone closed who saw what is live
     /// in them. That includes one whose project counts for nothing, for what was pushed there was promised to stay.
     #[must_use]
-    pub fn held_under(&self, records: &impl Records, name: &ProjectName) -> Vec<ScopeId> {
+    pub fn held_under(&self, records: &impl RecordLookup, name: &ProjectName) -> Vec<ScopeId> {
         self.kept().named(name).into_iter().filter(|scope| !self.is_let_go(records, scope)).collect()
     }
 
     /// Whether a scope is closed by someone who saw what is live in it. Of a closed one it counts all that is live.
     #[must_use]
-    pub fn is_let_go(&self, records: &impl Records, scope: &ScopeId) -> bool {
+    pub fn is_let_go(&self, records: &impl RecordLookup, scope: &ScopeId) -> bool {
         let project = self.project(records, scope);
         project.is_some_and(|project| !project.closings.is_empty() && !project.unseen)
     }
 
     /// Who may write tags in a scope, and the epoch to write them under; `None` when its project is not open.
     #[must_use]
-    pub fn tag_mode(&self, records: &impl Records, scope: &ScopeId) -> Option<(TagMode, u32)> {
+    pub fn tag_mode(&self, records: &impl RecordLookup, scope: &ScopeId) -> Option<(TagMode, u32)> {
         let Value::Project(project) = self.in_force(records, &Topic::project(*scope))? else { return None };
-        let Life::Open(settings) = project.life else { return None };
+        let ProjectLife::Open(settings) = project.life else { return None };
         Some((settings.mode, settings.epoch))
     }
 
     /// What a record that closes a project says, by who saw what is here; `None` when none is in force.
     #[must_use]
-    pub fn closing(&self, records: &impl Records, scope: &ScopeId) -> Option<Project> {
+    pub fn closing(&self, records: &impl RecordLookup, scope: &ScopeId) -> Option<ProjectValue> {
         let Value::Project(project) = self.in_force(records, &Topic::project(*scope))? else { return None };
         let Census { seen, fingerprint } = self.census(scope);
-        Some(Project { life: Life::Closed { seen, fingerprint }, ..project })
+        Some(ProjectValue { life: ProjectLife::Closed { seen, fingerprint }, ..project })
     }
 
     /// What a record that opens a closed project again says: its settings as they were said last, and that it undoes the
     /// last record that closed it. Of several closed projects of a name, the one closed last. `None` when there is none,
     /// or one of that name is open.
     #[must_use]
-    pub fn reopening(&self, records: &impl Records, name: &ProjectName) -> Option<(ScopeId, Project)> {
+    pub fn reopening(&self, records: &impl RecordLookup, name: &ProjectName) -> Option<(ScopeId, ProjectValue)> {
         let Named { open, closed } = self.named(name);
         if !open.is_empty() {
             return None;
@@ -212,9 +212,11 @@ impl<K: Kept> View<K> {
         versions.sort_by_key(|version| version.rank);
         versions.iter().rev().find_map(|version| {
             let said = Value::read(topic.kind, records.get(&version.rank.id)?.value.as_deref()?).ok()?;
-            let Value::Project(Project { name, nonce, life: Life::Open(settings) }) = said else { return None };
-            let settings = Settings { reopens: Some(closing), ..settings };
-            Some((scope, Project { name, nonce, life: Life::Open(settings) }))
+            let Value::Project(ProjectValue { name, nonce, life: ProjectLife::Open(settings) }) = said else {
+                return None;
+            };
+            let settings = ProjectSettings { reopens: Some(closing), ..settings };
+            Some((scope, ProjectValue { name, nonce, life: ProjectLife::Open(settings) }))
         })
     }
 
@@ -240,12 +242,12 @@ impl<K: Kept> View<K> {
 }
 
 /// What the author of a closing record saw.
-fn closed_at(records: &impl Records, id: &RecordId) -> Option<Census> {
+fn closed_at(records: &impl RecordLookup, id: &RecordId) -> Option<Census> {
     let held = records.get(id)?;
     let topic = Topic::of(&held.record)?;
     let Ok(Value::Project(project)) = Value::read(topic.kind, held.value.as_deref()?) else { return None };
     match project.life {
-        Life::Closed { seen, fingerprint } => Some(Census { seen, fingerprint }),
-        Life::Open(_) => None,
+        ProjectLife::Closed { seen, fingerprint } => Some(Census { seen, fingerprint }),
+        ProjectLife::Open(_) => None,
     }
 }

@@ -1,7 +1,7 @@
 //! What a new record must name and keep so that it settles what the author saw. No state.
 
-use super::{Kept, Rank, Topic, View};
-use crate::record::{Kind, MAX_PREV, RecordId, Records};
+use super::{Rank, Topic, View, ViewStore};
+use crate::record::{MAX_PREV, RecordId, RecordKind, RecordLookup};
 use crate::trust::LevelRefusal;
 
 /// How to bring a topic back.
@@ -16,7 +16,7 @@ pub struct Undelete {
     pub reopens: Vec<RecordId>,
 }
 
-impl<K: Kept> View<K> {
+impl<K: ViewStore> View<K> {
     /// The predecessors of a new record that settles a topic: all heads, deletes too, at most [`MAX_PREV`], the
     /// greatest. If more are left ([`View::is_settled_by`]), the next record names them and this one.
     #[must_use]
@@ -36,7 +36,7 @@ impl<K: Kept> View<K> {
     /// [`LevelRefusal::NewerValue`] when such a field is critical, or the value would be too large.
     pub fn keep_unknown_fields(
         &self,
-        records: &impl Records,
+        records: &impl RecordLookup,
         topic: &Topic,
         edit: &[u8],
     ) -> Result<Option<Vec<u8>>, LevelRefusal> {
@@ -59,7 +59,7 @@ impl<K: Kept> View<K> {
         Undelete {
             prev: self.resolve(topic),
             repeats: self.topic(topic).said.map(|rank| rank.id),
-            reopens: if topic.kind == Kind::PROJECT { closings() } else { Vec::new() },
+            reopens: if topic.kind == RecordKind::PROJECT { closings() } else { Vec::new() },
         }
     }
 }

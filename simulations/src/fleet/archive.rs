@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use protocol::broadcast::{Held, Notice, Sheet, Short};
+use protocol::broadcast::{EncodedRecord, Notice, NoticeLookup, ShortRecordId};
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::reconcile::overview::Roots;
 use protocol::reconcile::{DayHashes, Item, Items, Root, Span};
-use protocol::record::{Draft, HybridTime, Incarnation, Kind, Position, Record, RecordId, RecordKey, ScopeId};
-use protocol::trust::{Revocation, Target, Verdict};
+use protocol::record::{
+    HybridTime, Incarnation, Position, Record, RecordDraft, RecordId, RecordKey, RecordKind, ScopeId,
+};
+use protocol::trust::{Revocation, RevocationVerdict, Target};
 
 /// A record that was written.
 #[derive(Debug)]
@@ -32,8 +34,8 @@ impl Entry {
 
     /// As it travels.
     #[must_use]
-    pub fn sheet(&self) -> Sheet {
-        Sheet { record: self.record.as_bytes().to_vec(), value: self.value.clone() }
+    pub fn sheet(&self) -> EncodedRecord {
+        EncodedRecord { record: self.record.as_bytes().to_vec(), value: self.value.clone() }
     }
 
     /// Its bytes on the wire.
@@ -49,7 +51,7 @@ pub struct Say {
     /// Where.
     pub scope: ScopeId,
     /// What of.
-    pub kind: Kind,
+    pub kind: RecordKind,
     /// Bytes of its value, for kinds whose value nobody reads here.
     pub size: usize,
     /// Whom it revokes, for a revocation.
@@ -62,7 +64,7 @@ pub struct Archive {
     /// Whether what is urgent is told apart.
     urgent: bool,
     entries: Vec<Entry>,
-    by_short: BTreeMap<Short, u32>,
+    by_short: BTreeMap<ShortRecordId, u32>,
 }
 
 impl Archive {
@@ -81,11 +83,11 @@ impl Archive {
         let value = match say.revokes {
             Some(node) => protocol::canonical::encode(&Revocation {
                 target: Target::Node(node),
-                verdict: Verdict::Retired { farewell: None },
+                verdict: RevocationVerdict::Retired { farewell: None },
             }),
             None => vec![0x5a; say.size],
         };
-        let draft = Draft {
+        let draft = RecordDraft {
             scope: say.scope,
             time,
             kind: say.kind,
@@ -110,7 +112,7 @@ impl Archive {
             bytes: u32::try_from(size).unwrap_or(u32::MAX),
             urgent: self.urgent && record.body().is_some_and(|body| body.kind.is_urgent()),
         };
-        self.by_short.insert(Short::of(&record.id()), number);
+        self.by_short.insert(ShortRecordId::of(&record.id()), number);
         self.entries.push(Entry { record, value, notice, revokes });
         number
     }
@@ -123,7 +125,7 @@ impl Archive {
 
     /// The number of a record.
     #[must_use]
-    pub fn number(&self, short: &Short) -> Option<u32> {
+    pub fn number(&self, short: &ShortRecordId) -> Option<u32> {
         self.by_short.get(short).copied()
     }
 
@@ -243,8 +245,8 @@ pub struct On<'a> {
     pub archive: &'a Archive,
 }
 
-impl Held for On<'_> {
-    fn find(&self, short: &Short) -> Option<Notice> {
+impl NoticeLookup for On<'_> {
+    fn find(&self, short: &ShortRecordId) -> Option<Notice> {
         let number = self.archive.number(short)?;
         self.shelf.has(number).then(|| self.archive.get(number).notice)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::broadcast::{MAX_IDS, Message, Short};
+use protocol::broadcast::{BroadcastMessage, MAX_IDS, ShortRecordId};
 use protocol::identity::NodeKey;
 use protocol::reconcile::overview::{self, Roots};
 use protocol::reconcile::{Nonce, Root};
@@ -35,7 +35,7 @@ pub struct Captor {
     /// What each captured site does.
     pub harm: BTreeMap<NodeKey, Harm>,
     /// Ids of private things they try to pry out.
-    pub coveted: (Vec<ScopeId>, Vec<Short>),
+    pub coveted: (Vec<ScopeId>, Vec<ShortRecordId>),
     /// Messages the captured got, other than the overlay's.
     pub heard: u64,
     sent: u64,
@@ -70,22 +70,22 @@ impl Captor {
             match harm {
                 Harm::Withhold | Harm::Claim => {}
                 Harm::Flood => {
-                    let lies: Vec<Short> = (0..MAX_IDS)
+                    let lies: Vec<ShortRecordId> = (0..MAX_IDS)
                         .map(|_| {
                             let number = self.number();
                             let mut short = [0; 16];
                             short.copy_from_slice(&number[..16]);
-                            Short(short)
+                            ShortRecordId(short)
                         })
                         .collect();
-                    let news = Message::Announce { pushed: true, records: lies }.encode();
+                    let news = BroadcastMessage::Announce { pushed: true, records: lies }.encode();
                     site.out.push(Out::Send(peer, Wire::Cast(news)));
                     let sheets: Vec<_> = (0..archive.len().min(64))
                         .filter_map(|n| u32::try_from(n).ok())
                         .map(|n| archive.get(n).sheet())
                         .collect();
                     if !sheets.is_empty() {
-                        let push = Message::Push { urgent: false, sheets }.encode();
+                        let push = BroadcastMessage::Push { urgent: false, sheets }.encode();
                         for _ in 0..16 {
                             site.out.push(Out::Send(peer, Wire::Cast(push.clone())));
                         }
@@ -94,10 +94,10 @@ impl Captor {
                 Harm::Pry => {
                     let (scopes, records) = &self.coveted;
                     for records in records.chunks(MAX_IDS) {
-                        site.out.push(Out::Send(peer, Wire::Cast(Message::Want(records.to_vec()).encode())));
+                        site.out.push(Out::Send(peer, Wire::Cast(BroadcastMessage::Want(records.to_vec()).encode())));
                     }
                     if let Some(short) = records.first() {
-                        site.out.push(Out::Send(peer, Wire::Cast(Message::Graft(*short).encode())));
+                        site.out.push(Out::Send(peer, Wire::Cast(BroadcastMessage::Graft(*short).encode())));
                     }
                     let roots: Roots = scopes.iter().map(|scope| (*scope, Root([0; 32]))).collect();
                     let ask = overview::ask(&roots, Nonce([1; 16]));
@@ -110,7 +110,7 @@ impl Captor {
                             count: 0,
                             waiting: false,
                         };
-                        let bytes = protocol::reconcile::Message::Open(open).encode();
+                        let bytes = protocol::reconcile::ReconcileMessage::Open(open).encode();
                         let part = Part::Session { lane, bytes };
                         site.out.push(Out::Send(peer, Wire::Meet { began: true, part }));
                     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::{MeshId, ScopeId};
-use protocol::roster::{Audience, Place, Roster};
+use protocol::roster::{Audience, Roster, SitePlacement};
 
 /// A site by number.
 pub type SiteNumber = u32;
@@ -29,7 +29,7 @@ pub struct Scope {
 pub struct Charter {
     secrets: Vec<NodeSecret>,
     keys: Vec<NodeKey>,
-    places: Vec<Place>,
+    places: Vec<SitePlacement>,
     numbers: BTreeMap<NodeKey, SiteNumber>,
     scopes: BTreeMap<ScopeId, Scope>,
     audiences: BTreeMap<u64, (Arc<BTreeSet<SiteNumber>>, Audience)>,
@@ -39,7 +39,7 @@ pub struct Charter {
 impl Charter {
     /// Sites at these places.
     #[must_use]
-    pub fn new(places: Vec<Place>) -> Self {
+    pub fn new(places: Vec<SitePlacement>) -> Self {
         let secret = |number: usize| {
             NodeSecret::from_seed(blake3::derive_key("portolan simulations fleet site", &number.to_le_bytes()))
         };
@@ -113,7 +113,7 @@ impl Charter {
 
     /// Where it stands.
     #[must_use]
-    pub fn place(&self, site: SiteNumber) -> &Place {
+    pub fn place(&self, site: SiteNumber) -> &SitePlacement {
         &self.places[site as usize]
     }
 
@@ -194,7 +194,7 @@ impl Roster for Seen<'_> {
         self.charter.key(self.me)
     }
 
-    fn place(&self, site: &NodeKey) -> Option<Place> {
+    fn place(&self, site: &NodeKey) -> Option<SitePlacement> {
         let number = self.charter.number(site)?;
         (!self.revoked.contains(site)).then(|| self.charter.place(number).clone())
     }

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 
 use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::reconcile::overview::{self, Roots, Step};
+use protocol::reconcile::overview::{self, OverviewStep, Roots};
 use protocol::reconcile::{
-    DayHashes, Effect, Item, Items, Message, Nonce, Outcome, Pace, Root, Scopes, Session, Tally,
+    DayHashes, Item, Items, Nonce, ReconcileEffect, ReconcileMessage, ReconcileOutcome, ReconcileSizes, Root, Scopes,
+    Session, Tally,
 };
 use protocol::record::ScopeId;
 use protocol::roster::Roster;
@@ -57,7 +58,7 @@ impl Part {
     pub fn is_finding_out(&self) -> bool {
         match self {
             Self::Ask(_) | Self::Answer(_) => true,
-            Self::Session { bytes, .. } => Message::decode(bytes) != Ok(Message::Sent),
+            Self::Session { bytes, .. } => ReconcileMessage::decode(bytes) != Ok(ReconcileMessage::Sent),
             Self::Records(_) | Self::Busy | Self::Done => false,
         }
     }
@@ -203,8 +204,8 @@ impl Meeting {
                 Err(_) => vec![Do::Failed],
             },
             (Part::Answer(bytes), true) => match overview::conclude(bytes, &self.roots, self.nonce) {
-                Ok(Step::Ask(next)) => vec![Do::Say(Part::Ask(next))],
-                Ok(Step::Differ(scopes)) => self.open(&scopes, shelf, archive),
+                Ok(OverviewStep::Ask(next)) => vec![Do::Say(Part::Ask(next))],
+                Ok(OverviewStep::Differ(scopes)) => self.open(&scopes, shelf, archive),
                 Err(_) => vec![Do::Failed],
             },
             (Part::Session { lane, bytes }, _) => {
@@ -213,13 +214,15 @@ impl Meeting {
                     return vec![Do::Failed];
                 }
                 if !self.began {
-                    if let Ok(Message::Open(open)) = Message::decode(bytes)
+                    if let Ok(ReconcileMessage::Open(open)) = ReconcileMessage::decode(bytes)
                         && self.allowed.contains(&open.scope)
                     {
                         self.snapshot.add(open.scope, shelf, archive);
                     }
                     let (allowed, seed) = (self.allowed.clone(), self.lane_seed(lane));
-                    self.lanes.entry(lane).or_insert_with(|| Session::respond(allowed, seed, Pace::default()));
+                    self.lanes
+                        .entry(lane)
+                        .or_insert_with(|| Session::respond(allowed, seed, ReconcileSizes::default()));
                 }
                 let Some(session) = self.lanes.get_mut(&lane) else { return Vec::new() };
                 let effects = session.receive(bytes, &self.snapshot);
@@ -238,7 +241,7 @@ impl Meeting {
         let mut done = Vec::new();
         for lane in 0..u8::try_from(lanes).unwrap_or(0) {
             let agenda = scopes.iter().copied().skip(lane.into()).step_by(lanes).collect();
-            let mut session = Session::initiate(agenda, self.lane_seed(lane), Pace::default());
+            let mut session = Session::initiate(agenda, self.lane_seed(lane), ReconcileSizes::default());
             let effects = session.start(&self.snapshot);
             self.lanes.insert(lane, session);
             done.extend(self.carry_out(lane, effects));
@@ -256,24 +259,24 @@ impl Meeting {
         self.carry_out(lane, effects)
     }
 
-    fn carry_out(&mut self, lane: u8, effects: Vec<Effect>) -> Vec<Do> {
+    fn carry_out(&mut self, lane: u8, effects: Vec<ReconcileEffect>) -> Vec<Do> {
         let mut done = Vec::new();
         for effect in effects {
             match effect {
-                Effect::Message(bytes) => done.push(Do::Say(Part::Session { lane, bytes })),
-                Effect::Send { items, .. } => done.push(Do::Send(lane, items)),
-                Effect::Ended { outcome: Outcome::Reconciled(tally), .. } => {
+                ReconcileEffect::Message(bytes) => done.push(Do::Say(Part::Session { lane, bytes })),
+                ReconcileEffect::Send { items, .. } => done.push(Do::Send(lane, items)),
+                ReconcileEffect::Ended { outcome: ReconcileOutcome::Reconciled(tally), .. } => {
                     self.tally.coming += tally.coming;
                     self.tally.sent += tally.sent;
                 }
-                Effect::Ended { .. } => {}
-                Effect::Finished => {
+                ReconcileEffect::Ended { .. } => {}
+                ReconcileEffect::Finished => {
                     self.lanes.remove(&lane);
                     if self.lanes.is_empty() {
                         done.extend(self.over());
                     }
                 }
-                Effect::Failed(_) => done.push(Do::Failed),
+                ReconcileEffect::Failed(_) => done.push(Do::Failed),
             }
         }
         done
@@ -287,7 +290,7 @@ impl Meeting {
 /// Records as they travel between sites that reconcile.
 #[must_use]
 pub fn sheets(items: &[Item], archive: &Archive) -> Vec<u8> {
-    let number = |item: &Item| archive.number(&protocol::broadcast::Short::of(&item.1));
+    let number = |item: &Item| archive.number(&protocol::broadcast::ShortRecordId::of(&item.1));
     let sheets: Vec<_> = items.iter().filter_map(number).map(|number| archive.get(number).sheet()).collect();
     canonical::encode(&sheets)
 }

@@ -8,10 +8,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::broadcast::Short;
+use protocol::broadcast::ShortRecordId;
 use protocol::identity::NodeKey;
-use protocol::record::{Kind, ScopeId};
-use protocol::roster::Place;
+use protocol::record::{RecordKind, ScopeId};
+use protocol::roster::SitePlacement;
 use protocol::{Digest, Timestamp};
 
 use super::archive::Say;
@@ -96,13 +96,13 @@ pub(super) fn finding(
 }
 
 fn say(scope: ScopeId) -> Say {
-    Say { scope, kind: Kind::TAG, size: TAG, revokes: None }
+    Say { scope, kind: RecordKind::TAG, size: TAG, revokes: None }
 }
 
 /// Sites in regions of about so many, three to an uplink; the first is the authority, and one in `metered` pays by the
 /// byte.
-pub(super) fn places(count: u32, in_region: u32, metered: Option<u32>) -> Vec<Place> {
-    let place = |number: u32| Place {
+pub(super) fn places(count: u32, in_region: u32, metered: Option<u32>) -> Vec<SitePlacement> {
+    let place = |number: u32| SitePlacement {
         region: Arc::from(format!("region-{}", number / in_region)),
         uplink: (number % in_region >= in_region / 2).then(|| Arc::from(format!("uplink-{}", number / 3))),
         is_authority: number.is_multiple_of(250),
@@ -252,7 +252,7 @@ fn revocation(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
         write_some(&mut fleet, scope, 200, Duration::from_millis(25), &mut rng);
         let victim = 7 + 20 * n;
         let node = fleet.charter.key(victim);
-        let revoke = Say { scope: trust, kind: Kind::REVOCATION, size: 0, revokes: Some(node) };
+        let revoke = Say { scope: trust, kind: RecordKind::REVOCATION, size: 0, revokes: Some(node) };
         let record = fleet.write(0, revoke);
         write_some(&mut fleet, scope, 200, Duration::from_millis(25), &mut rng);
         let took = sorted(&fleet, |number| number == record);
@@ -400,7 +400,7 @@ fn private(size: Size, safeguards: Safeguards, seed: u64) -> Vec<Finding> {
         if n % 4 == 0 {
             // What they covet they have heard of, and know how to ask for.
             let records = all.iter().map(|record| fleet.archive.get(*record).notice.id);
-            fleet.captor.coveted = (scopes[1..].to_vec(), records.map(|id| Short::of(&id)).collect());
+            fleet.captor.coveted = (scopes[1..].to_vec(), records.map(|id| ShortRecordId::of(&id)).collect());
         }
     }
     fleet.part(|site| u8::from(site % 3 == 0));

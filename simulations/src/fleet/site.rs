@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use protocol::broadcast::{self, Broadcast, Came, MAX_REPORTED, Message, Notice, Short};
-use protocol::holdings::{self, Holding, Holdings};
+use protocol::broadcast::{self, Broadcast, BroadcastMessage, MAX_REPORTED, Notice, RecordArrival, ShortRecordId};
+use protocol::holdings::{self, HoldingState, Holdings};
 use protocol::identity::NodeKey;
-use protocol::overlay::{self, Overlay, Remembered, Slots};
-use protocol::presence::Life;
+use protocol::overlay::{self, Overlay, RememberedPeer, Slots};
+use protocol::presence::ProcessLife;
 use protocol::presence::{self, Presence};
-use protocol::reconcile::{Began, Meetings};
+use protocol::reconcile::{ExchangeInitiator, Meetings};
 use protocol::record::ScopeId;
 use protocol::roster::{Audience, Roster};
 use protocol::{Digest, Timestamp, canonical};
@@ -81,7 +81,7 @@ pub struct Site {
     images: BTreeMap<ScopeId, Vec<Digest>>,
     audiences: Vec<Audience>,
     safeguards: Safeguards,
-    passive: Vec<Remembered>,
+    passive: Vec<RememberedPeer>,
     meetings: BTreeMap<(NodeKey, bool), Meeting>,
     turns: Meetings,
     /// When something came of each meeting.
@@ -169,7 +169,7 @@ impl Site {
         (self.overlay, self.cast, self.presence, self.holdings) = (overlay, cast, presence, holdings);
         for (scope, images) in &self.images {
             for image in images {
-                self.holdings.hold(*scope, *image, Some(Holding::Complete));
+                self.holdings.hold(*scope, *image, Some(HoldingState::Complete));
             }
         }
         self.overlay.recall(self.passive.clone());
@@ -178,7 +178,7 @@ impl Site {
 
     /// Once a second.
     pub fn tick(&mut self, charter: &Charter, archive: &Archive, now: Duration) {
-        let mut told = presence::Fields { version: "1.0.0".into(), ..presence::Fields::default() };
+        let mut told = presence::PresenceFields { version: "1.0.0".into(), ..presence::PresenceFields::default() };
         told.counts.records = self.shelf.len() as u64;
         let wall = Timestamp(1_800_000_000_000).plus(now);
         let seen = Seen {
@@ -247,7 +247,7 @@ impl Site {
         for (peer, began) in silent.collect::<Vec<_>>() {
             self.heard.remove(&(peer, began));
             self.meetings.remove(&(peer, began));
-            self.turns.over(peer, if began { Began::Here } else { Began::There });
+            self.turns.over(peer, if began { ExchangeInitiator::Here } else { ExchangeInitiator::There });
         }
     }
 
@@ -378,21 +378,21 @@ impl Site {
         self.out.push(Out::Blame(peer));
     }
 
-    fn on_presence(&mut self, effects: Vec<presence::Effect>) {
+    fn on_presence(&mut self, effects: Vec<presence::PresenceEffect>) {
         for effect in effects {
             match effect {
-                presence::Effect::Send(to, bytes) => self.out.push(Out::Send(to, Wire::Presence(bytes))),
-                presence::Effect::Failed(peer, _) => self.blame(peer),
+                presence::PresenceEffect::Send(to, bytes) => self.out.push(Out::Send(to, Wire::Presence(bytes))),
+                presence::PresenceEffect::Failed(peer, _) => self.blame(peer),
             }
         }
     }
 
-    fn on_holdings(&mut self, effects: Vec<holdings::Effect>) {
+    fn on_holdings(&mut self, effects: Vec<holdings::HoldingsEffect>) {
         for effect in effects {
             match effect {
-                holdings::Effect::Send(to, bytes) => self.out.push(Out::Send(to, Wire::Holdings(bytes))),
-                holdings::Effect::Failed(peer, _) => self.blame(peer),
-                holdings::Effect::Asked { peer, id, scope, digests } => {
+                holdings::HoldingsEffect::Send(to, bytes) => self.out.push(Out::Send(to, Wire::Holdings(bytes))),
+                holdings::HoldingsEffect::Failed(peer, _) => self.blame(peer),
+                holdings::HoldingsEffect::Asked { peer, id, scope, digests } => {
                     let own = self.images.get(&scope);
                     let has = |digest: &Digest| own.is_some_and(|images| images.contains(digest));
                     let had: Vec<bool> = digests.iter().map(has).collect();
@@ -400,7 +400,7 @@ impl Site {
                     self.on_holdings(vec![answer]);
                 }
                 // Sites of a fleet fetch nothing; what their questions find is looked at from outside.
-                holdings::Effect::Answered { .. } | holdings::Effect::Unanswered { .. } => {}
+                holdings::HoldingsEffect::Answered { .. } | holdings::HoldingsEffect::Unanswered { .. } => {}
             }
         }
     }
@@ -408,7 +408,7 @@ impl Site {
     /// It has an image from now on.
     pub fn keep_image(&mut self, scope: ScopeId, image: Digest) {
         self.images.entry(scope).or_default().push(image);
-        self.holdings.hold(scope, image, Some(Holding::Complete));
+        self.holdings.hold(scope, image, Some(HoldingState::Complete));
     }
 
     /// Who is said to have an image, best first.
@@ -425,15 +425,21 @@ impl Site {
         }
     }
 
-    fn on_overlay(&mut self, effects: Vec<overlay::Effect>, charter: &Charter, archive: &Archive, now: Duration) {
+    fn on_overlay(
+        &mut self,
+        effects: Vec<overlay::OverlayEffect>,
+        charter: &Charter,
+        archive: &Archive,
+        now: Duration,
+    ) {
         for effect in effects {
             match effect {
-                overlay::Effect::Dial(peer) => self.out.push(Out::Dial(peer)),
-                overlay::Effect::Close(peer) => self.out.push(Out::Close(peer)),
-                overlay::Effect::Send(to, bytes) => self.out.push(Out::Send(to, Wire::Overlay(bytes))),
-                overlay::Effect::Remember(passive) => self.passive = passive,
-                overlay::Effect::Failed(peer, _) => self.blame(peer),
-                overlay::Effect::Up(peer) => {
+                overlay::OverlayEffect::Dial(peer) => self.out.push(Out::Dial(peer)),
+                overlay::OverlayEffect::Close(peer) => self.out.push(Out::Close(peer)),
+                overlay::OverlayEffect::Send(to, bytes) => self.out.push(Out::Send(to, Wire::Overlay(bytes))),
+                overlay::OverlayEffect::Remember(passive) => self.passive = passive,
+                overlay::OverlayEffect::Failed(peer, _) => self.blame(peer),
+                overlay::OverlayEffect::Up(peer) => {
                     let seen = Seen {
                         charter,
                         me: self.number,
@@ -449,7 +455,7 @@ impl Site {
                         self.meet(peer, charter, archive, now);
                     }
                 }
-                overlay::Effect::Down(peer) => {
+                overlay::OverlayEffect::Down(peer) => {
                     self.cast.down(&peer);
                     self.presence.down(&peer);
                     self.holdings.down(&peer);
@@ -459,12 +465,18 @@ impl Site {
         }
     }
 
-    fn on_cast(&mut self, effects: Vec<broadcast::Effect>, charter: &Charter, archive: &Archive, now: Duration) {
+    fn on_cast(
+        &mut self,
+        effects: Vec<broadcast::BroadcastEffect>,
+        charter: &Charter,
+        archive: &Archive,
+        now: Duration,
+    ) {
         for effect in effects {
             match effect {
-                broadcast::Effect::Push { to, records, urgent } => {
+                broadcast::BroadcastEffect::Push { to, records, urgent } => {
                     let seen = self.seen(charter);
-                    let number = |id: &_| archive.number(&Short::of(id));
+                    let number = |id: &_| archive.number(&ShortRecordId::of(id));
                     let entries = records.iter().filter_map(number).map(|number| archive.get(number));
                     let sheets: Vec<_> = entries
                         .filter(|entry| seen.may_hold(&to, &entry.notice.scope))
@@ -474,17 +486,17 @@ impl Site {
                         if !urgent {
                             self.out.push(Out::Pushing(sheets.len() as u64));
                         }
-                        let bytes = Message::Push { urgent, sheets }.encode();
+                        let bytes = BroadcastMessage::Push { urgent, sheets }.encode();
                         self.out.push(Out::Send(to, if urgent { Wire::Urgent(bytes) } else { Wire::Cast(bytes) }));
                     }
                 }
-                broadcast::Effect::Send { to, bytes } => self.out.push(Out::Send(to, Wire::Cast(bytes))),
-                broadcast::Effect::Deliver { from, parcels } => {
+                broadcast::BroadcastEffect::Send { to, bytes } => self.out.push(Out::Send(to, Wire::Cast(bytes))),
+                broadcast::BroadcastEffect::Deliver { from, parcels } => {
                     let hostile = charter.number(&from).is_none();
                     let mut new = Vec::new();
                     for (parcel, value) in parcels {
                         let id = parcel.id();
-                        let number = archive.number(&Short::of(&id));
+                        let number = archive.number(&ShortRecordId::of(&id));
                         // Every site checks alike: one that is in the archive was checked when it was signed, and comes
                         // with the bytes it has there. Anything else is checked here.
                         match number.filter(|_| !hostile) {
@@ -497,20 +509,27 @@ impl Site {
                             }
                         }
                     }
-                    self.take(new, Came::Pushed(from), charter, archive, now);
+                    self.take(new, RecordArrival::Pushed(from), charter, archive, now);
                 }
-                broadcast::Effect::Pause { peer, until } => {
+                broadcast::BroadcastEffect::Pause { peer, until } => {
                     let paused = self.paused.entry(peer).or_default();
                     paused.0 = paused.0.max(until);
                 }
-                broadcast::Effect::Meet(peer) => self.meet(peer, charter, archive, now),
-                broadcast::Effect::Failed(peer, _) => self.blame(peer),
+                broadcast::BroadcastEffect::Meet(peer) => self.meet(peer, charter, archive, now),
+                broadcast::BroadcastEffect::Failed(peer, _) => self.blame(peer),
             }
         }
     }
 
     /// These are kept from now on.
-    pub fn take(&mut self, numbers: Vec<u32>, came: Came, charter: &Charter, archive: &Archive, now: Duration) {
+    pub fn take(
+        &mut self,
+        numbers: Vec<u32>,
+        came: RecordArrival,
+        charter: &Charter,
+        archive: &Archive,
+        now: Duration,
+    ) {
         let seen = self.seen(charter);
         let me = seen.me();
         let mine: Vec<u32> =
@@ -539,7 +558,7 @@ impl Site {
             safeguards: self.safeguards,
         };
         let effects = self.cast.took(&notices, came, now, &seen);
-        self.by_push = matches!(came, Came::Pushed(_));
+        self.by_push = matches!(came, RecordArrival::Pushed(_));
         self.out.push(Out::New(new));
         self.on_cast(effects, charter, archive, now);
     }
@@ -588,16 +607,17 @@ impl Site {
         now: Duration,
     ) {
         if let Part::Records(bytes) = part {
-            let Ok(sheets) = canonical::decode::<Vec<broadcast::Sheet>>(bytes) else { return self.blame(peer) };
+            let Ok(sheets) = canonical::decode::<Vec<broadcast::EncodedRecord>>(bytes) else { return self.blame(peer) };
             self.heard.insert((peer, began), now);
             let mut numbers = Vec::new();
             for sheet in sheets {
-                match protocol::record::Parcel::parse(sheet.record) {
-                    Ok(parcel) => numbers.extend(archive.number(&Short::of(&parcel.id()))),
+                match protocol::record::UnverifiedRecord::parse(sheet.record) {
+                    Ok(parcel) => numbers.extend(archive.number(&ShortRecordId::of(&parcel.id()))),
                     Err(_) => return self.blame(peer),
                 }
             }
-            let came = if numbers.len() > MAX_REPORTED { Came::Bulk(peer) } else { Came::Reconciled(peer) };
+            let came =
+                if numbers.len() > MAX_REPORTED { RecordArrival::Bulk(peer) } else { RecordArrival::Reconciled(peer) };
             let before = self.shelf.len();
             self.take(numbers, came, charter, archive, now);
             return self.turns.received(peer, self.shelf.len() - before, now);
@@ -614,7 +634,7 @@ impl Site {
                 self.out.push(Out::Send(peer, Wire::Meet { began: false, part: Part::Busy }));
                 return;
             }
-            if !self.turns.is_on(peer, Began::Here) {
+            if !self.turns.is_on(peer, ExchangeInitiator::Here) {
                 self.meetings.remove(&(peer, true));
             }
             let seed = seed(&mut self.rng);
@@ -650,14 +670,14 @@ impl Site {
             match step {
                 Do::Say(part) => self.out.push(Out::Send(peer, Wire::Meet { began, part })),
                 Do::Send(lane, items) => {
-                    self.turns.gave(peer, if began { Began::Here } else { Began::There }, now);
+                    self.turns.gave(peer, if began { ExchangeInitiator::Here } else { ExchangeInitiator::There }, now);
                     let part = Part::Records(sheets(&items, archive));
                     self.out.push(Out::Lane(peer, began, lane, Wire::Meet { began, part }));
                 }
                 Do::Over(_) => {
                     self.meetings.remove(&(peer, began));
                     self.heard.remove(&(peer, began));
-                    self.turns.over(peer, if began { Began::Here } else { Began::There });
+                    self.turns.over(peer, if began { ExchangeInitiator::Here } else { ExchangeInitiator::There });
                     self.cast.met(&peer);
                 }
                 Do::Failed => self.blame(peer),
@@ -667,7 +687,7 @@ impl Site {
 
     /// When a site was last seen, as this one knows.
     #[must_use]
-    pub fn last_seen(&self, site: &NodeKey, now: Duration) -> Option<presence::Seen> {
+    pub fn last_seen(&self, site: &NodeKey, now: Duration) -> Option<presence::SiteSightings> {
         self.presence.seen(site, now)
     }
 }
@@ -682,19 +702,19 @@ struct Machines {
 fn machines(number: SiteNumber, charter: &Charter, safeguards: Safeguards, now: Duration, rng: &mut Rng) -> Machines {
     let metered = charter.place(number).is_metered;
     let (slots, mut plan) = if metered {
-        (Slots::metered(), broadcast::Plan::metered())
+        (Slots::metered(), broadcast::BroadcastPlan::metered())
     } else {
-        (Slots::usual(), broadcast::Plan::usual())
+        (Slots::usual(), broadcast::BroadcastPlan::usual())
     };
     if !safeguards.prune {
         plan.feeds = usize::MAX;
     }
     let secret = charter.secret(number);
-    let life = Life { start: Timestamp(1_800_000_000_000).plus(now), number: rng.next_u64() };
+    let life = ProcessLife { start: Timestamp(1_800_000_000_000).plus(now), number: rng.next_u64() };
     Machines {
         overlay: Overlay::new(slots, seed(rng)),
         cast: Broadcast::new(plan, seed(rng)),
-        presence: Presence::new(secret.clone(), presence::Plan::default(), seed(rng)),
+        presence: Presence::new(secret.clone(), presence::PresencePlan::default(), seed(rng)),
         holdings: Holdings::new(secret.clone(), life, seed(rng)),
     }
 }

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
-use protocol::broadcast::Came;
+use protocol::broadcast::RecordArrival;
 use protocol::identity::NodeKey;
 use protocol::record::{HybridTime, ScopeId};
 use protocol::{Digest, Timestamp};
@@ -470,7 +470,9 @@ impl Fleet {
             watch.protect_record(&self.archive.get(number).notice);
         }
         self.reach.insert(number, Reach { written: self.now, took: Vec::new() });
-        self.at(site, |site, charter, archive, now| site.take(vec![number], Came::Here, charter, archive, now));
+        self.at(site, |site, charter, archive, now| {
+            site.take(vec![number], RecordArrival::Here, charter, archive, now)
+        });
         number
     }
 

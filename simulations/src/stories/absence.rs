@@ -1,7 +1,7 @@
 //! Sites that were away for more than a year.
 
-use protocol::record::{Action, RecordId};
-use protocol::trust::{Handshake, Verdict};
+use protocol::record::{GrantAction, RecordId};
+use protocol::trust::{Handshake, RevocationVerdict};
 
 use super::islands::{DAY, Islands, image, named, view_of, voids};
 
@@ -24,7 +24,7 @@ fn a_site_that_was_away_for_400_days_hands_over_what_it_wrote_and_catches_up() {
     matter.push(islands.tag("box", scope, "v2", "of the box, lapsed"));
     assert_eq!(islands.handshake("paris", "box"), Handshake::RenewOnly);
     // It gets a new grant, hands over all it wrote, and gets all it missed.
-    let grant = islands.grant("north", "box", &[Action::Push, Action::Tag]);
+    let grant = islands.grant("north", "box", &[GrantAction::Push, GrantAction::Tag]);
     assert_eq!(islands.sync("north", "box"), []);
     islands.renew("box", grant);
     assert!(matches!(islands.handshake("north", "box"), Handshake::Full(_)));
@@ -57,13 +57,13 @@ fn an_island_of_two_that_was_away_for_400_days_brings_the_records_of_the_one_tha
     // The box dies with its disk. At home it is given up: retired.
     islands.lose("box");
     islands.pass(300 * DAY);
-    let ending = islands.revoke("north", "box", Verdict::Retired { farewell: None });
+    let ending = islands.revoke("north", "box", RevocationVerdict::Retired { farewell: None });
     matter.push(ending);
     matter.push(islands.tag("paris", scope, "v2", "of paris"));
     islands.heal(&["north", "paris", "south", "root"]);
     assert_eq!(islands.handshake("north", "twin"), Handshake::RenewOnly);
     assert_eq!(islands.handshake("north", "box"), Handshake::Refused);
-    let grant = islands.grant("north", "twin", &[Action::Push, Action::Tag]);
+    let grant = islands.grant("north", "twin", &[GrantAction::Push, GrantAction::Tag]);
     assert_eq!(islands.sync("north", "twin"), []);
     islands.renew("twin", grant);
     islands.sync_all();

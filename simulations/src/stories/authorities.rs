@@ -1,8 +1,8 @@
 //! Authorities against each other, and authorities that fell.
 
 use protocol::ledger::WriteError;
-use protocol::record::{Action, RecordId, ScopeId};
-use protocol::trust::{Suspension, Verdict, Void};
+use protocol::record::{GrantAction, RecordId, ScopeId};
+use protocol::trust::{RevocationVerdict, Suspension, VoidReason};
 
 use super::islands::{Islands, image, key, named, void, voids};
 
@@ -25,11 +25,11 @@ fn two_authorities_accuse_each_other_and_the_sites_go_on_until_the_root_speaks()
     let of_south = suspend(&mut islands, "north", "south");
     let of_north = suspend(&mut islands, "south", "north");
     // Neither knows yet that it is accused.
-    islands.admit("north", "box", &[Action::Tag]);
+    islands.admit("north", "box", &[GrantAction::Tag]);
     islands.sync("north", "box");
     let grant = islands.at("box").trust().grants_of(&key("box")).next().unwrap();
     let by_box = islands.tag("box", scope, "v2", "of the box");
-    let ending = islands.revoke("south", "ci", Verdict::Narrowed { last: Vec::new() });
+    let ending = islands.revoke("south", "ci", RevocationVerdict::Narrowed { last: Vec::new() });
     islands.sync_all();
     islands.all_agree();
     let by_ci = islands.tag("ci", scope, "v1", "of ci");
@@ -37,18 +37,18 @@ fn two_authorities_accuse_each_other_and_the_sites_go_on_until_the_root_speaks()
     islands.sync_all();
     for (authority, other) in [("north", of_north), ("south", of_south)] {
         let refused = islands.act(authority, |ledger, now| {
-            let verdict = Verdict::Retired { farewell: None };
+            let verdict = RevocationVerdict::Retired { farewell: None };
             let revocation = protocol::trust::Revocation { target: protocol::trust::Target::Node(key("ci")), verdict };
             ledger.revoke(&revocation, "admin", now)
         });
-        assert_eq!(refused, Err(WriteError::Void(Void::Suspended(other))), "each stops until the root speaks");
+        assert_eq!(refused, Err(WriteError::Void(VoidReason::Suspended(other))), "each stops until the root speaks");
         islands.tag(authority, scope, "latest", authority);
     }
     let matter = [of_south, of_north, grant, ending, by_ci, by_box];
     islands.story().in_every_order(&matter, |ledger| {
         assert_eq!(named(ledger, scope, "v1"), Some(image("of ci")));
-        assert_eq!((void(ledger, &both), void(ledger, &ending)), (None, Some(Void::Suspended(of_south))));
-        assert_eq!(void(ledger, &by_box), Some(Void::NoGrant));
+        assert_eq!((void(ledger, &both), void(ledger, &ending)), (None, Some(VoidReason::Suspended(of_south))));
+        assert_eq!(void(ledger, &by_box), Some(VoidReason::NoGrant));
     });
     // The root speaks for north.
     islands.sync_all();
@@ -57,12 +57,12 @@ fn two_authorities_accuse_each_other_and_the_sites_go_on_until_the_root_speaks()
     islands.all_agree();
     let matter = [of_south, of_north, grant, ending, by_box, lifted];
     islands.story().in_every_order(&matter, |ledger| {
-        assert_eq!(void(ledger, &ending), Some(Void::Suspended(of_south)));
+        assert_eq!(void(ledger, &ending), Some(VoidReason::Suspended(of_south)));
         assert_eq!(named(ledger, scope, "v2"), Some(image("of the box")));
         assert_eq!(named(ledger, scope, "v1"), Some(image("of ci")));
     });
     let ending = islands.act("north", |ledger, now| {
-        let verdict = Verdict::Retired { farewell: None };
+        let verdict = RevocationVerdict::Retired { farewell: None };
         let revocation = protocol::trust::Revocation { target: protocol::trust::Target::Node(key("ci")), verdict };
         ledger.revoke(&revocation, "admin", now)
     });
@@ -72,7 +72,7 @@ fn two_authorities_accuse_each_other_and_the_sites_go_on_until_the_root_speaks()
 #[test]
 fn the_roots_word_lifts_every_suspension_it_had_seen() {
     let (mut islands, scope) = Islands::with_project(&["ci"]);
-    use Action::{Administer, Delete, Hold, Issue, Push, Tag};
+    use GrantAction::{Administer, Delete, Hold, Issue, Push, Tag};
     islands.admit("root", "east", &[Hold, Push, Tag, Delete, Administer, Issue]);
     islands.sync_all();
     // The second accuser had heard of the first, and says so again later.
@@ -83,18 +83,18 @@ fn the_roots_word_lifts_every_suspension_it_had_seen() {
     islands.sync_all();
     let lifted = lift(&mut islands, "south");
     islands.sync_all();
-    let ending = islands.revoke("south", "ci", Verdict::Narrowed { last: Vec::new() });
+    let ending = islands.revoke("south", "ci", RevocationVerdict::Narrowed { last: Vec::new() });
     let tag = islands.tag("ci", scope, "v1", "a");
     islands.sync_all();
     islands.story().in_every_order(&[first, second, again, lifted, ending, tag], |ledger| {
-        assert_eq!((void(ledger, &ending), void(ledger, &tag)), (None, Some(Void::Revoked(ending))));
+        assert_eq!((void(ledger, &ending), void(ledger, &tag)), (None, Some(VoidReason::Revoked(ending))));
     });
     // One that the root had not seen holds.
     let unseen = suspend(&mut islands, "north", "south");
-    let late = islands.revoke("south", "north", Verdict::Retired { farewell: None });
+    let late = islands.revoke("south", "north", RevocationVerdict::Retired { farewell: None });
     islands.sync_all();
     assert_ne!(unseen, late);
-    assert_eq!(void(islands.at("ci"), &late), Some(Void::Suspended(unseen)));
+    assert_eq!(void(islands.at("ci"), &late), Some(VoidReason::Suspended(unseen)));
 }
 
 #[test]
@@ -122,7 +122,10 @@ fn a_compromised_authoritys_endorsements_are_worth_nothing() {
     let matter = [bad, list[0], verdict, vouched[0], of_trust[0], of_app[0], fall];
     islands.story().in_every_order(&matter, |ledger| {
         assert_eq!(named(ledger, scope, "v1"), Some(image("good")));
-        assert_eq!(voids(ledger), [(bad, Void::NotEndorsed(verdict)), (vouched[0], Void::NotEndorsed(fall))].into());
+        assert_eq!(
+            voids(ledger),
+            [(bad, VoidReason::NotEndorsed(verdict)), (vouched[0], VoidReason::NotEndorsed(fall))].into()
+        );
     });
 }
 
@@ -151,6 +154,6 @@ fn a_compromised_authoritys_own_verdict_counts_if_a_named_authority_endorses_it(
     islands.sync_all();
     let matter = [bad, list[0], verdict, fall, in_trust[0], in_app[0]];
     islands.story().in_every_order(&matter, |ledger| {
-        assert_eq!((named(ledger, scope, "v1"), void(ledger, &bad)), (None, Some(Void::NotEndorsed(verdict))));
+        assert_eq!((named(ledger, scope, "v1"), void(ledger, &bad)), (None, Some(VoidReason::NotEndorsed(verdict))));
     });
 }

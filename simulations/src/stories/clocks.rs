@@ -2,8 +2,8 @@
 
 use protocol::Timestamp;
 use protocol::ledger::{MAX_STRANGERS, MAX_WAITING, Reception, WriteError};
-use protocol::record::{Action, Held, RecordId, Records};
-use protocol::trust::{Grant, IdBlock, Void};
+use protocol::record::{GrantAction, RecordId, RecordLookup, StoredRecord};
+use protocol::trust::{Grant, IdBlock, VoidReason};
 
 use super::islands::{Clock, DAY, Forged, Islands, START, YEAR, image, key, named, tag_topic, view_of, voids};
 
@@ -59,7 +59,7 @@ fn a_write_that_was_refused_under_a_wrong_clock_leaves_no_time_behind() {
         serial: 1,
     };
     let refused = islands.act("box", |ledger, now| ledger.grant(&grant, "x", now));
-    assert_eq!(refused, Err(WriteError::Void(Void::NoRight)));
+    assert_eq!(refused, Err(WriteError::Void(VoidReason::NoRight)));
     assert_eq!(islands.set_clock("box"), []);
     islands.tag("box", scope, "v1", "a");
     assert_eq!(islands.sync("box", "paris"), []);
@@ -155,7 +155,7 @@ fn a_new_box_without_a_clock_joins_once_it_knows_the_time() {
     let (mut islands, scope) = Islands::with_project(&["paris"]);
     islands.tag("paris", scope, "v1", "a");
     islands.sync_all();
-    let grant = islands.grant("north", "box", &[Action::Tag]);
+    let grant = islands.grant("north", "box", &[GrantAction::Tag]);
     islands.found("box", grant);
     islands.site_mut("box").clock = Clock::Booted(islands.now);
     let refused = islands.sync("north", "box");
@@ -288,7 +288,7 @@ fn a_record_of_the_near_future_waits_durably_and_one_beyond_a_day_is_written_aga
     // Two days ahead is too much.
     islands.site_mut("box").clock = Clock::Off(2 * DAY as i64);
     let far = islands.tag("box", scope, "v3", "far");
-    let held: Held = islands.at("box").set().get(&far).unwrap();
+    let held: StoredRecord = islands.at("box").set().get(&far).unwrap();
     let now = islands.now_at("paris");
     assert_eq!(islands.site_mut("paris").ledger.take(held.record, held.value, now), Reception::TooFarAhead);
     let again = islands.set_clock("box");
@@ -316,7 +316,7 @@ fn after_a_quick_restart_what_a_site_writes_is_of_now() {
 fn an_island_founded_under_a_wrong_clock_keeps_its_records_when_the_clocks_are_put_right() {
     let (mut islands, scope) = Islands::with_project(&[]);
     islands.site_mut("north").clock = Clock::Off(TEN_YEARS);
-    let grant = islands.grant("north", "box", &[Action::Tag]);
+    let grant = islands.grant("north", "box", &[GrantAction::Tag]);
     islands.found("box", grant);
     islands.site_mut("box").clock = Clock::Off(TEN_YEARS);
     islands.sync("north", "box");

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use protocol::canonical;
 use protocol::ledger::Ledger;
-use protocol::record::value::Tagged;
-use protocol::record::{MAX_PREV, RecordId, Records};
-use protocol::trust::{Handshake, MAX_ENDORSED, Void};
+use protocol::record::value::TagValue;
+use protocol::record::{MAX_PREV, RecordId, RecordLookup};
+use protocol::trust::{Handshake, MAX_ENDORSED, VoidReason};
 
 use super::islands::{DAY, Forged, Islands, START, image, key, named, tag_topic, view_of, void, voids};
 
 fn evil() -> Vec<u8> {
-    canonical::encode(&Tagged { digest: Some(image("evil")), epoch: 0, home: false })
+    canonical::encode(&TagValue { digest: Some(image("evil")), epoch: 0, home: false })
 }
 
 fn holds(ledger: &Ledger, id: &RecordId) -> bool {
@@ -53,7 +53,7 @@ fn what_a_captured_node_overwrote_comes_back_and_nothing_is_lost_while_lists_are
                 assert_eq!(named(ledger, scope, tag), Some(image(content)));
                 assert!(!view_of(ledger, scope, tag).is_conflict());
             }
-            assert!(bad.iter().all(|id| void(ledger, id) == Some(Void::NotEndorsed(verdict))));
+            assert!(bad.iter().all(|id| void(ledger, id) == Some(VoidReason::NotEndorsed(verdict))));
         },
     );
 }
@@ -69,7 +69,7 @@ fn endorsing_restores_the_good_that_the_authority_had_not_seen() {
     let verdict = islands.compromised("north", "ci", [(scope, lists)], &[]);
     islands.heal(&["north", "paris", "south"]);
     assert_eq!(named(islands.at("paris"), scope, "v1"), None, "it is void, kept, and listed");
-    assert_eq!(void(islands.at("paris"), &good), Some(Void::NotEndorsed(verdict)));
+    assert_eq!(void(islands.at("paris"), &good), Some(VoidReason::NotEndorsed(verdict)));
     // The other authority knows better, later.
     islands.pass(3 * DAY);
     let (later, _) = islands.endorse("south", "ci", scope, &[good]);
@@ -142,7 +142,7 @@ fn the_site_that_wrote_most_tags_is_compromised_and_the_endorsed_ones_stay() {
         },
         |ledger| {
             assert!((0..GOOD).all(|n| named(ledger, scope, &format!("v{n}")) == Some(image(&format!("good {n}")))));
-            assert!(bad.iter().all(|id| void(ledger, id) == Some(Void::NotEndorsed(verdict))));
+            assert!(bad.iter().all(|id| void(ledger, id) == Some(VoidReason::NotEndorsed(verdict))));
         },
     );
 }

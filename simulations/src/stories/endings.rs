@@ -1,7 +1,7 @@
 //! Nodes that end, or end in part: retired, narrowed, lapsed.
 
-use protocol::record::{Position, Records};
-use protocol::trust::{Farewell, Handshake, Verdict, Void};
+use protocol::record::{Position, RecordLookup};
+use protocol::trust::{Farewell, Handshake, RevocationVerdict, VoidReason};
 
 use super::islands::{DAY, Islands, image, named, view_of, void, voids};
 
@@ -13,7 +13,7 @@ fn retired_all_its_pushes_stand_also_those_only_a_partitioned_third_saw() {
     // oslo alone hears of these, one of them written when the authority had spoken already.
     let second = islands.tag("ci", scope, "v2", "b");
     islands.sync("ci", "oslo");
-    let ending = islands.revoke("north", "ci", Verdict::Retired { farewell: None });
+    let ending = islands.revoke("north", "ci", RevocationVerdict::Retired { farewell: None });
     let third = islands.tag("ci", scope, "v1", "c");
     islands.sync("ci", "oslo");
     islands.heal(&["north", "paris", "south", "root"]);
@@ -36,7 +36,7 @@ fn retired_with_a_farewell_what_the_box_writes_afterwards_is_void_everywhere() {
     let farewell = Farewell { last: vec![last] };
     let farewell = islands.act("ci", |ledger, now| ledger.bid_farewell(&farewell, "admin", now)).unwrap();
     islands.sync("ci", "north");
-    let ending = islands.revoke("north", "ci", Verdict::Retired { farewell: Some(farewell) });
+    let ending = islands.revoke("north", "ci", RevocationVerdict::Retired { farewell: Some(farewell) });
     // The box was sold with its disk, and goes on, also in a new life.
     let sold = islands.tag("ci", scope, "v1", "sold");
     islands.act("ci", |ledger, _| ledger.begin(protocol::record::Incarnation(77)));
@@ -45,7 +45,7 @@ fn retired_with_a_farewell_what_the_box_writes_afterwards_is_void_everywhere() {
     islands.heal(&["paris", "north"]);
     islands.story().in_every_order(&[good, farewell, ending, sold, reborn], |ledger| {
         assert_eq!((named(ledger, scope, "v1"), named(ledger, scope, "v2")), (Some(image("good")), None));
-        assert_eq!(voids(ledger), [sold, reborn].map(|id| (id, Void::Revoked(ending))).into());
+        assert_eq!(voids(ledger), [sold, reborn].map(|id| (id, VoidReason::Revoked(ending))).into());
     });
 }
 
@@ -61,12 +61,12 @@ fn narrowed_is_void_behind_the_named_place_at_every_site() {
     let reborn = islands.tag("ci", scope, "v2", "bad");
     islands.sync("ci", "oslo");
     let on_top = islands.tag("oslo", scope, "v2", "oslo's");
-    let ending = islands.revoke("south", "ci", Verdict::Narrowed { last });
+    let ending = islands.revoke("south", "ci", RevocationVerdict::Narrowed { last });
     islands.sync_all();
     islands.all_agree();
     islands.story().in_every_order(&[good, bad, reborn, on_top, ending], |ledger| {
         assert_eq!((void(ledger, &good), void(ledger, &on_top)), (None, None));
-        assert_eq!(voids(ledger), [bad, reborn].map(|id| (id, Void::Revoked(ending))).into());
+        assert_eq!(voids(ledger), [bad, reborn].map(|id| (id, VoidReason::Revoked(ending))).into());
         assert_eq!(
             (named(ledger, scope, "v1"), named(ledger, scope, "v2")),
             (Some(image("good")), Some(image("oslo's")))
@@ -82,12 +82,12 @@ fn of_two_verdicts_the_strictest_holds() {
     let bad = islands.tag("ci", scope, "v1", "bad");
     let place = |islands: &Islands, id| islands.at("ci").set().get(id).unwrap().record.body().unwrap().position;
     let (wide, narrow) = (place(&islands, &middle), place(&islands, &good));
-    let retired = islands.revoke("north", "ci", Verdict::Retired { farewell: None });
-    let one = islands.revoke("north", "ci", Verdict::Narrowed { last: vec![wide] });
-    let two = islands.revoke("south", "ci", Verdict::Narrowed { last: vec![narrow] });
+    let retired = islands.revoke("north", "ci", RevocationVerdict::Retired { farewell: None });
+    let one = islands.revoke("north", "ci", RevocationVerdict::Narrowed { last: vec![wide] });
+    let two = islands.revoke("south", "ci", RevocationVerdict::Narrowed { last: vec![narrow] });
     islands.story().in_every_order(&[middle, bad, retired, one, two], |ledger| {
         assert_eq!(named(ledger, scope, "v1"), Some(image("good")));
-        assert_eq!((view_of(ledger, scope, "v1").voids, void(ledger, &middle)), (2, Some(Void::Revoked(two))));
+        assert_eq!((view_of(ledger, scope, "v1").voids, void(ledger, &middle)), (2, Some(VoidReason::Revoked(two))));
     });
 }
 
@@ -103,7 +103,7 @@ fn lapsed_there_is_no_full_handshake_and_the_records_are_valid() {
     let other = islands.tag("ci", scope, "v2", "written lapsed");
     // It hands over what it wrote, and gets a new grant.
     islands.sync("ci", "north");
-    let actions = [protocol::record::Action::Push, protocol::record::Action::Tag];
+    let actions = [protocol::record::GrantAction::Push, protocol::record::GrantAction::Tag];
     let grant = islands.grant("north", "ci", &actions);
     islands.sync("ci", "north");
     islands.renew("ci", grant);

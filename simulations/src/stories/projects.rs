@@ -2,8 +2,8 @@
 
 use protocol::ledger::WriteError;
 use protocol::record::governed::Quota;
-use protocol::record::value::{Life, Value};
-use protocol::record::{Kind, RecordId, RecordKey, ScopeId};
+use protocol::record::value::{ProjectLife, Value};
+use protocol::record::{RecordId, RecordKey, RecordKind, ScopeId};
 use protocol::view::{Named, Topic};
 
 use super::islands::{Islands, image, named, pushed, view_of, voids};
@@ -85,7 +85,7 @@ fn a_project_closed_at_two_sites_and_undeleted_by_one_that_knew_of_one_stays_clo
     islands.story().in_every_order(&[first, second], |ledger| {
         assert_eq!(means(ledger).meant(), Some(scope));
         let project = ledger.read(&ledger.view().topic(&Topic::project(scope)).live.unwrap());
-        assert!(matches!(project, Some(Value::Project(project)) if matches!(project.life, Life::Open(_))));
+        assert!(matches!(project, Some(Value::Project(project)) if matches!(project.life, ProjectLife::Open(_))));
     });
 }
 
@@ -106,7 +106,7 @@ fn two_projects_of_one_name_are_shown_and_the_first_made_is_meant() {
 #[test]
 fn over_quota_after_a_merge_nothing_is_refused_retroactively() {
     let (mut islands, scope) = Islands::with_project(&["paris", "oslo"]);
-    let topic = Topic { scope, kind: Kind::QUOTA, key: RecordKey::single() };
+    let topic = Topic { scope, kind: RecordKind::QUOTA, key: RecordKey::single() };
     let quota = islands.act_value("root", &topic, &Quota { bytes: Some(150), ..Quota::default() });
     islands.sync_all();
     let mut matter = vec![quota];

@@ -9,10 +9,11 @@ use protocol::ledger::Ledger;
 use protocol::record::governed::Member;
 use protocol::record::value::{Denial, Value};
 use protocol::record::{
-    Held, HybridTime, Kind, Parcel, Record, RecordId, RecordKey, Records, ScopeId, ValueHash, ValueRef,
+    HybridTime, Record, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord, UnverifiedRecord,
+    ValueHash, ValueRef,
 };
-use protocol::trust::Void;
-use protocol::view::{Kept, Topic};
+use protocol::trust::VoidReason;
+use protocol::view::{Topic, ViewStore};
 
 use super::islands::{Forged, Islands, image, key, named, repository, secret, tag_topic, view_of, void, voids};
 
@@ -23,7 +24,7 @@ const GUEST: u32 = 3;
 const MAINTAINER: u32 = 4;
 
 fn member(scope: ScopeId, who: &str) -> Topic {
-    Topic { scope, kind: Kind::MEMBER, key: RecordKey::named(who) }
+    Topic { scope, kind: RecordKind::MEMBER, key: RecordKey::named(who) }
 }
 
 fn set(islands: &mut Islands, at: &str, scope: ScopeId, role: Option<u32>) -> RecordId {
@@ -63,7 +64,7 @@ fn two_role_edits_at_once_leave_what_both_allow() {
     let (mut islands, scope) = Islands::with_project(&["paris", "oslo"]);
     let lesser = set(&mut islands, "paris", scope, Some(GUEST));
     let greater = set(&mut islands, "oslo", scope, Some(ADMIN));
-    let denial = Topic { scope, kind: Kind::DENIAL, key: RecordKey::hash(&[1; 32]) };
+    let denial = Topic { scope, kind: RecordKind::DENIAL, key: RecordKey::hash(&[1; 32]) };
     let say = |denied| Denial { denied, reason: "CVE".into() };
     let denied = islands.act_value("paris", &denial, &say(true));
     let allowed = islands.act_value("oslo", &denial, &say(false));
@@ -94,14 +95,14 @@ fn a_member_removed_against_a_push_of_hers_ends_admission_and_the_push_stands() 
 }
 
 /// A record of a format this version does not know, as a later one signs it.
-fn of_format_9(by: &str, scope: ScopeId, now: u64, value: &[u8]) -> Held {
+fn of_format_9(by: &str, scope: ScopeId, now: u64, value: &[u8]) -> StoredRecord {
     let named = ValueRef { hash: ValueHash::of(value), len: u32::try_from(value.len()).unwrap() };
     let time = HybridTime::at(Timestamp(now));
     let mut bytes = canonical::encode(&(9_u16, scope, time, key(by), Some(named), b"who knows".to_vec()));
     let Signature(signature) = secret(by).sign(&RecordId::of(&bytes).0);
     bytes.extend_from_slice(&signature);
-    let record: Record = Parcel::parse(bytes).and_then(Parcel::open).unwrap();
-    Held { record, value: Some(Arc::from(value)) }
+    let record: Record = UnverifiedRecord::parse(bytes).and_then(UnverifiedRecord::open).unwrap();
+    StoredRecord { record, value: Some(Arc::from(value)) }
 }
 
 #[test]
@@ -116,14 +117,14 @@ fn kinds_and_formats_of_a_later_version_travel_untouched_through_an_old_site() {
     // Both, in the project and among the records of trust.
     let mut strange: Vec<RecordId> = Vec::new();
     for scope in [scope, trust] {
-        let topic = Topic { scope, kind: Kind(999), key: RecordKey::named("x") };
+        let topic = Topic { scope, kind: RecordKind(999), key: RecordKey::named("x") };
         strange.push(islands.act_value("later", &topic, &"a value of a kind to come"));
         let held = of_format_9("later", scope, islands.now, b"a value of a format to come");
         strange.push(held.record.id());
         let now = islands.now_at("later");
         islands.site_mut("later").ledger.take(held.record, held.value, now);
     }
-    let sent: Vec<Held> = strange.iter().map(|id| islands.at("later").set().get(id).unwrap()).collect();
+    let sent: Vec<StoredRecord> = strange.iter().map(|id| islands.at("later").set().get(id).unwrap()).collect();
     // oslo hears of them from the old site alone, which was restarted in between.
     islands.sync("later", "old");
     islands.crash("old");
@@ -149,7 +150,8 @@ fn a_value_of_a_later_version_is_void_and_a_predecessor_of_one_is_no_fault() {
     let strange = islands.forge("later", Forged { topic, value: Some(value), at, place: (5, 1), prev: vec![first] });
     let foreign = of_format_9("later", scope, islands.now, b"x");
     let prev = vec![strange, foreign.record.id()];
-    let value = canonical::encode(&protocol::record::value::Tagged { digest: Some(image("b")), epoch: 0, home: false });
+    let value =
+        canonical::encode(&protocol::record::value::TagValue { digest: Some(image("b")), epoch: 0, home: false });
     let forged = Forged { topic: tag_topic(scope, "v1"), value: Some(&value), at, place: (6, 1), prev };
     let last = islands.forge("later", forged);
     let now = islands.now_at("later");
@@ -158,7 +160,7 @@ fn a_value_of_a_later_version_is_void_and_a_predecessor_of_one_is_no_fault() {
     islands.pass(10);
     islands.sync("later", "old");
     islands.story().in_every_order(&[first, strange, foreign_id, last], |ledger| {
-        assert_eq!((void(ledger, &strange), void(ledger, &last)), (Some(Void::Value), None));
+        assert_eq!((void(ledger, &strange), void(ledger, &last)), (Some(VoidReason::Value), None));
         assert_eq!((named(ledger, scope, "v1"), view_of(ledger, scope, "v1").heads), (Some(image("b")), 1));
         assert!(ledger.view().kept().version(&foreign_id).is_none());
     });

@@ -2,10 +2,10 @@
 
 use protocol::canonical;
 use protocol::ledger::{Ledger, Reception, WriteError};
-use protocol::record::value::{BlobClaim, Pushed, TagMode, Tagged, Value};
-use protocol::record::{RecordId, Records, ScopeId};
-use protocol::trust::Void;
-use protocol::view::{Kept, SecondDigest, TRIMMABLE, refuse};
+use protocol::record::value::{BlobClaim, ManifestValue, TagMode, TagValue, Value};
+use protocol::record::{RecordId, RecordLookup, ScopeId};
+use protocol::trust::VoidReason;
+use protocol::view::{SecondDigest, TRIMMABLE, ViewStore, refuse};
 use protocol::{ContentRoot, Digest};
 
 use super::islands::{
@@ -30,7 +30,7 @@ fn forge_tag(
     said: (u32, bool),
     place: u64,
 ) -> RecordId {
-    let value = canonical::encode(&Tagged { digest: Some(image("forged")), epoch: said.0, home: said.1 });
+    let value = canonical::encode(&TagValue { digest: Some(image("forged")), epoch: said.0, home: said.1 });
     let (topic, at) = (tag_topic(scope, tag), islands.now);
     islands.forge(by, Forged { topic, value: Some(&value), at, place: (place, 1), prev: Vec::new() })
 }
@@ -98,7 +98,7 @@ fn under_home_one_site_commits_and_what_another_claims_is_void() {
     islands.sync_all();
     islands.story().in_every_order(&[mode, first, second, lies, converge, future], |ledger| {
         assert_eq!((named(ledger, scope, "v1"), view_of(ledger, scope, "v1").heads), (Some(image("second")), 1));
-        let expected = [(lies, Void::NotHome), (converge, Void::Epoch), (future, Void::Epoch)];
+        let expected = [(lies, VoidReason::NotHome), (converge, VoidReason::Epoch), (future, VoidReason::Epoch)];
         assert_eq!(voids(ledger), expected.into());
     });
 }
@@ -122,7 +122,7 @@ fn a_home_moved_during_a_partition_leaves_the_new_homes_tag_live_and_the_old_hom
         let view = view_of(ledger, scope, "v1");
         assert_eq!((view.live, view.heads), (Some(new), 2), "the greater epoch wins, and both are shown");
         assert_eq!(named(ledger, scope, "v2"), Some(image("paris")));
-        assert_eq!(voids(ledger), [(lie, Void::NotHome)].into());
+        assert_eq!(voids(ledger), [(lie, VoidReason::NotHome)].into());
     });
 }
 
@@ -275,7 +275,7 @@ fn the_same_digest_pushed_again_against_a_delete_is_there() {
 fn a_value_trimmed_at_one_site_changes_no_view_and_is_fetched_when_it_is_live_again() {
     let (mut islands, scope) = Islands::with_project(&["ci", "paris", "oslo"]);
     let blob = |n: u8| BlobClaim { digest: Digest::sha256(&[n]), size: 1, root: Some(ContentRoot([n; 32])) };
-    let big = |size| Pushed { blobs: (0..40).map(blob).collect(), ..pushed(size, &[]) };
+    let big = |size| ManifestValue { blobs: (0..40).map(blob).collect(), ..pushed(size, &[]) };
     let first = islands.push("paris", scope, "image", &big(100));
     islands.sync_all();
     let covering = islands.push("ci", scope, "image", &big(666));

@@ -6,25 +6,27 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
-use mesh::certificate::Expect;
-use mesh::endpoint::{Config, Endpoint};
-use mesh::exchange::Giver;
-use mesh::hello::{Door, Verdict};
+use mesh::certificate::ExpectedPeer;
+use mesh::endpoint::{Endpoint, EndpointConfig};
+use mesh::exchange::BlobServer;
+use mesh::hello::{Door, HelloVerdict};
 use mesh::join;
-use mesh::link::{Code, Exchange, Link};
-use mesh::member::{Member, Parts};
-use mesh::ports::{self, Answer, BlobRights, BlobSource, Memory, RecordStore, Services, Stored, TakenIn, Terms};
-use node::mesh::invitation::Token;
+use mesh::link::{CloseCode, Exchange, Link};
+use mesh::member::{MemberParts, MeshMember};
+use mesh::ports::{
+    self, BlobRights, BlobSource, IntakeOutcome, PeerTerms, PortFuture, RecordInfo, RecordStore, SavedPeers, Services,
+};
+use node::mesh::invitation::InvitationToken;
 use node::mesh::roster::SiteRoster;
 use node::world::{RealClock, RealEntropy};
-use protocol::broadcast::Sheet;
-use protocol::holdings::Holding;
+use protocol::broadcast::EncodedRecord;
+use protocol::holdings::HoldingState;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::value::Value;
-use protocol::record::{Held, MeshId, RecordId, ScopeId};
+use protocol::record::{MeshId, RecordId, ScopeId, StoredRecord};
 use protocol::roster::Roster;
 use protocol::seam::{Clock, Entropy as _};
-use protocol::trust::{Handshake, Trust};
+use protocol::trust::{Handshake, MeshTrust};
 use protocol::{Digest, presence, tree};
 use tests::push::PushedImage;
 use tokio::sync::watch;
@@ -41,12 +43,12 @@ impl Images {
 }
 
 impl BlobSource for Images {
-    fn held<'a>(&'a self, digest: &'a Digest) -> Answer<'a, Option<ports::Held>> {
-        let held = |bytes: &Bytes| ports::Held { size: bytes.len() as u64, root: tree::root_of(bytes) };
+    fn held<'a>(&'a self, digest: &'a Digest) -> PortFuture<'a, Option<ports::BlobInfo>> {
+        let held = |bytes: &Bytes| ports::BlobInfo { size: bytes.len() as u64, root: tree::root_of(bytes) };
         Box::pin(async move { Ok(self.0.get(digest).map(held)) })
     }
 
-    fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> Answer<'a, Bytes> {
+    fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {
         let piece = self.0.get(digest).map(|bytes| {
             let from = bytes.len().min(offset as usize);
             bytes.slice(from..bytes.len().min(from + limit))
@@ -54,14 +56,14 @@ impl BlobSource for Images {
         Box::pin(async move { Ok(piece.unwrap_or_default()) })
     }
 
-    fn read_tree<'a>(&'a self, _: &'a Digest, _: u64, _: usize) -> Answer<'a, Bytes> {
+    fn read_tree<'a>(&'a self, _: &'a Digest, _: u64, _: usize) -> PortFuture<'a, Bytes> {
         Box::pin(async { Ok(Bytes::new()) })
     }
 }
 
 /// Every site of this mesh may hold everything.
 impl BlobRights for Images {
-    fn may_give<'a>(&'a self, _: &'a NodeKey, _: &'a ScopeId, _: &'a Digest) -> Answer<'a, bool> {
+    fn may_give<'a>(&'a self, _: &'a NodeKey, _: &'a ScopeId, _: &'a Digest) -> PortFuture<'a, bool> {
         Box::pin(async { Ok(true) })
     }
 }
@@ -69,13 +71,13 @@ impl BlobRights for Images {
 /// What a site knows.
 #[derive(Debug)]
 struct Known {
-    trust: Arc<Trust>,
+    trust: Arc<MeshTrust>,
     roster: Arc<SiteRoster>,
     /// Trust is evaluated from these.
-    words: Vec<Held>,
-    order: Vec<Stored>,
-    records: BTreeMap<RecordId, Held>,
-    memory: Memory,
+    words: Vec<StoredRecord>,
+    order: Vec<RecordInfo>,
+    records: BTreeMap<RecordId, StoredRecord>,
+    memory: SavedPeers,
 }
 
 /// The records of a site, and who comes in by them.
@@ -85,21 +87,21 @@ struct Records {
     root: NodeKey,
     clock: RealClock,
     /// The grants that let it in, once it has joined.
-    chain: OnceLock<Vec<Held>>,
+    chain: OnceLock<Vec<StoredRecord>>,
     known: Mutex<Known>,
     changes: watch::Sender<u64>,
 }
 
 impl Records {
     fn new(me: NodeKey, root: NodeKey, clock: RealClock) -> Arc<Self> {
-        let trust = Arc::new(Trust::evaluate(root, &[]));
+        let trust = Arc::new(MeshTrust::evaluate(root, &[]));
         let known = Known {
             roster: Arc::new(SiteRoster::new(me, Arc::clone(&trust), &[], clock.now())),
             trust,
             words: Vec::new(),
             order: Vec::new(),
             records: BTreeMap::new(),
-            memory: Memory::default(),
+            memory: SavedPeers::default(),
         };
         let (chain, changes) = (OnceLock::new(), watch::Sender::new(0));
         Arc::new(Self { me, root, clock, chain, known: Mutex::new(known), changes })
@@ -110,15 +112,15 @@ impl Records {
     }
 
     /// Keeps records; those on trust first, since the others are judged by them.
-    fn keep(&self, heard: Vec<Held>) -> TakenIn {
-        let (mut known, mut outcome) = (self.known(), TakenIn::default());
+    fn keep(&self, heard: Vec<StoredRecord>) -> IntakeOutcome {
+        let (mut known, mut outcome) = (self.known(), IntakeOutcome::default());
         let of_trust = ScopeId::trust(&MeshId::of(&self.root));
-        let (words, others): (Vec<Held>, Vec<Held>) =
+        let (words, others): (Vec<StoredRecord>, Vec<StoredRecord>) =
             heard.into_iter().partition(|held| held.record.scope() == of_trust);
         let words = words.into_iter().filter(|held| !known.records.contains_key(&held.record.id())).collect::<Vec<_>>();
         if !words.is_empty() {
             known.words.extend(words.iter().cloned());
-            known.trust = Arc::new(Trust::evaluate(self.root, &known.words));
+            known.trust = Arc::new(MeshTrust::evaluate(self.root, &known.words));
             // Grants of this mesh are over everything, so no project has to be known by its name.
             known.roster = Arc::new(SiteRoster::new(self.me, Arc::clone(&known.trust), &[], self.clock.now()));
         }
@@ -129,7 +131,7 @@ impl Records {
                 continue;
             }
             outcome.taken.push(id);
-            let stored = Stored::of(&held);
+            let stored = RecordInfo::of(&held);
             if known.records.insert(id, held).is_none() {
                 known.order.push(stored);
             }
@@ -141,7 +143,7 @@ impl Records {
 
     /// What tags name, with the scope of each.
     fn images(&self) -> BTreeSet<(ScopeId, Digest)> {
-        let image = |held: &Held| match Value::read(held.record.body()?.kind, held.value.as_deref()?) {
+        let image = |held: &StoredRecord| match Value::read(held.record.body()?.kind, held.value.as_deref()?) {
             Ok(Value::Tagged(tagged)) => Some((held.record.scope(), tagged.digest?)),
             Ok(_) | Err(_) => None,
         };
@@ -158,29 +160,29 @@ impl RecordStore for Records {
         self.changes.subscribe()
     }
 
-    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<Stored>, u64)> {
-        let some: Vec<Stored> = self.known().order.iter().skip(after as usize).take(limit).copied().collect();
+    fn kept(&self, after: u64, limit: usize) -> PortFuture<'_, (Vec<RecordInfo>, u64)> {
+        let some: Vec<RecordInfo> = self.known().order.iter().skip(after as usize).take(limit).copied().collect();
         let last = after + some.len() as u64;
         Box::pin(async move { Ok((some, last)) })
     }
 
-    fn sheets(&self, records: Vec<RecordId>) -> Answer<'_, Vec<Sheet>> {
+    fn sheets(&self, records: Vec<RecordId>) -> PortFuture<'_, Vec<EncodedRecord>> {
         let known = self.known();
-        let sheets = records.iter().filter_map(|id| known.records.get(id)).map(Sheet::of).collect();
+        let sheets = records.iter().filter_map(|id| known.records.get(id)).map(EncodedRecord::of).collect();
         Box::pin(async move { Ok(sheets) })
     }
 
-    fn take_in(&self, heard: Vec<Held>) -> Answer<'_, TakenIn> {
+    fn take_in(&self, heard: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
         let outcome = self.keep(heard);
         Box::pin(async move { Ok(outcome) })
     }
 
-    fn remember(&self, memory: Memory) -> Answer<'_, ()> {
+    fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()> {
         self.known().memory = memory;
         Box::pin(async { Ok(()) })
     }
 
-    fn recall(&self) -> Answer<'_, Memory> {
+    fn recall(&self) -> PortFuture<'_, SavedPeers> {
         let memory = self.known().memory.clone();
         Box::pin(async move { Ok(memory) })
     }
@@ -191,17 +193,17 @@ impl Door for Records {
         MeshId::of(&self.root)
     }
 
-    fn chain(&self) -> Vec<Held> {
+    fn chain(&self) -> Vec<StoredRecord> {
         self.chain.get().cloned().unwrap_or_default()
     }
 
-    fn judge(&self, peer: NodeKey, chain: Vec<Held>) -> Answer<'_, Verdict> {
+    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
         // It may have been taken in a moment ago.
         self.keep(chain);
         let verdict = match self.known().trust.handshake(&peer, self.clock.now(), false) {
-            Handshake::Full(grant) => Verdict::Full(grant),
-            Handshake::RenewOnly => Verdict::RenewOnly,
-            Handshake::Refused => Verdict::Refused("the peer has no valid grant"),
+            Handshake::Full(grant) => HelloVerdict::Full(grant),
+            Handshake::RenewOnly => HelloVerdict::RenewOnly,
+            Handshake::Refused => HelloVerdict::Refused("the peer has no valid grant"),
         };
         Box::pin(async move { Ok(verdict) })
     }
@@ -215,27 +217,27 @@ struct Node {
 }
 
 impl Services for Node {
-    fn serve(&self, _: NodeKey, _: Terms, _: Exchange) -> Answer<'_, ()> {
+    fn serve(&self, _: NodeKey, _: PeerTerms, _: Exchange) -> PortFuture<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 
-    fn welcome(&self, _: Link) -> Answer<'_, ()> {
+    fn welcome(&self, _: Link) -> PortFuture<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 
-    fn lapsed(&self, _: Link) -> Answer<'_, ()> {
+    fn lapsed(&self, _: Link) -> PortFuture<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 
-    fn fields(&self) -> presence::Fields {
-        presence::Fields {
+    fn fields(&self) -> presence::PresenceFields {
+        presence::PresenceFields {
             version: env!("CARGO_PKG_VERSION").into(),
             addresses: vec![self.address.clone()],
-            ..presence::Fields::default()
+            ..presence::PresenceFields::default()
         }
     }
 
-    fn has<'a>(&'a self, _: &'a ScopeId, digests: &'a [Digest]) -> Answer<'a, Vec<bool>> {
+    fn has<'a>(&'a self, _: &'a ScopeId, digests: &'a [Digest]) -> PortFuture<'a, Vec<bool>> {
         Box::pin(async move { Ok(digests.iter().map(|digest| self.images.0.contains_key(digest)).collect()) })
     }
 }
@@ -244,7 +246,7 @@ impl Services for Node {
 #[derive(Debug)]
 pub(super) struct Site {
     records: Arc<Records>,
-    member: Arc<Member>,
+    member: Arc<MeshMember>,
     endpoint: Arc<Endpoint>,
 }
 
@@ -252,31 +254,32 @@ impl Site {
     /// Takes up an invitation, as a new machine does, and takes part. Each number stands for a machine of its own, with
     /// an address of its own on the loopback.
     pub(super) async fn join(number: u8, invitation: &str, images: &Arc<Images>) -> Self {
-        let token: Token = invitation.parse().expect("an invitation");
+        let token: InvitationToken = invitation.parse().expect("an invitation");
         let mut seed = [0; 32];
         RealEntropy.fill(&mut seed);
         let secret = NodeSecret::from_seed(seed);
         let clock = RealClock::new();
         let records = Records::new(secret.key(), token.root, clock);
         let clock: Arc<dyn Clock> = Arc::new(clock);
-        let at = Config::new(SocketAddr::from((Ipv4Addr::new(127, 0, 1, number), 0)));
+        let at = EndpointConfig::new(SocketAddr::from((Ipv4Addr::new(127, 0, 1, number), 0)));
         let door = Arc::<Records>::clone(&records);
         let endpoint = Endpoint::open(at, &secret, door, Arc::clone(&clock), &RealEntropy).expect("an endpoint");
-        let link = endpoint.dial_to_join(Expect::Node(token.inviter), &token.addresses).await.expect("the inviter");
+        let link =
+            endpoint.dial_to_join(ExpectedPeer::Node(token.inviter), &token.addresses).await.expect("the inviter");
         let (chain, others) = join::ask(&link, token.secret, token.root, secret.key()).await.expect("grants");
-        link.close(Code::DONE);
+        link.close(CloseCode::DONE);
         records.keep(others.held());
         records.keep(chain.clone());
         records.chain.set(chain).expect("a site joins once");
         let address = format!("quic:{}", endpoint.local_addr().expect("an address"));
         let endpoint = Arc::new(endpoint);
-        let member = Member::start(Parts {
+        let member = MeshMember::start(MemberParts {
             secret,
             mesh: MeshId::of(&token.root),
             network: Arc::<Endpoint>::clone(&endpoint),
             store: Arc::<Records>::clone(&records),
             services: Arc::new(Node { address, images: Arc::clone(images) }),
-            giver: Arc::new(Giver::new(Arc::<Images>::clone(images), Arc::<Images>::clone(images))),
+            giver: Arc::new(BlobServer::new(Arc::<Images>::clone(images), Arc::<Images>::clone(images))),
             seeds: std::iter::once((token.inviter, token.addresses)).chain(others.sites).collect(),
             beacon: None,
             clock,
@@ -296,7 +299,7 @@ impl Site {
     pub(super) async fn tell_images(&self, number: usize) {
         for (scope, image) in self.records.images() {
             if !(number + usize::from(image.hash()[0])).is_multiple_of(3) {
-                self.member.hold(scope, image, Some(Holding::Complete)).await;
+                self.member.hold(scope, image, Some(HoldingState::Complete)).await;
             }
         }
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use protocol::json::{Limits, check};
+use protocol::json::{JsonLimits, check};
 use protocol::manifest::{MAX_DESCRIPTORS, Manifest};
 use protocol::{MediaType, media_type};
 use serde_json::Value;
 
 /// Small, so that inputs of some hundred bytes stand on both sides of every bound.
-const LIMITS: Limits = Limits { depth: 6, values: 60 };
+const LIMITS: JsonLimits = JsonLimits { depth: 6, values: 60 };
 
 /// JSON is let in exactly when it is well formed, within bounds, and no object names a key twice.
 pub fn json(data: &[u8]) {

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use node::auth::{Credentials, Secret};
+use node::auth::{ClientCredentials, ClientSecret};
 use node::config::load::parse_text;
 use node::config::{Config, is_loopback, keys};
 use node::http::credentials::{self, Malformed};
@@ -66,19 +66,19 @@ pub fn credentials(data: &[u8]) {
     match &parsed {
         Err(Malformed) => {}
         Ok(_) if data.len() > credentials::MAX => panic!("{} bytes were read", data.len()),
-        Ok(Credentials::None) => {}
-        Ok(Credentials::LocalOperator) => panic!("a header made its sender the machine's operator"),
-        Ok(Credentials::Vouched(_)) => panic!("a header made its sender another site"),
-        Ok(Credentials::Session(_)) => panic!("a header that is no cookie named a session"),
-        Ok(Credentials::Bearer(secret)) => {
+        Ok(ClientCredentials::None) => {}
+        Ok(ClientCredentials::LocalOperator) => panic!("a header made its sender the machine's operator"),
+        Ok(ClientCredentials::Vouched(_)) => panic!("a header made its sender another site"),
+        Ok(ClientCredentials::Session(_)) => panic!("a header that is no cookie named a session"),
+        Ok(ClientCredentials::Bearer(secret)) => {
             let token = secret.reveal();
             assert!(!token.is_empty() && token.bytes().all(|b| b.is_ascii_graphic() && !b"\"',;:\\".contains(&b)));
             assert!(text(data).is_some_and(|text| text.trim_end_matches([' ', '\t']).ends_with(token)));
             assert_eq!(credentials::parse(format!("Bearer {token}").as_bytes()), parsed);
-            let other = Credentials::Bearer(Secret::new("another"));
+            let other = ClientCredentials::Bearer(ClientSecret::new("another"));
             assert_eq!(format!("{parsed:?}"), format!("{:?}", Ok::<_, Malformed>(other)), "a secret was shown");
         }
-        Ok(Credentials::Basic { name, password }) => {
+        Ok(ClientCredentials::Basic { name, password }) => {
             let secret = password.reveal();
             assert!(!name.contains([':', '\0']) && !secret.contains('\0'));
             assert!(!name.is_empty() || !secret.is_empty());
@@ -86,7 +86,7 @@ pub fn credentials(data: &[u8]) {
             if header.len() <= credentials::MAX {
                 assert_eq!(credentials::parse(header.as_bytes()), parsed);
             }
-            let other = Credentials::Basic { name: name.clone(), password: Secret::new("another") };
+            let other = ClientCredentials::Basic { name: name.clone(), password: ClientSecret::new("another") };
             assert_eq!(format!("{parsed:?}"), format!("{:?}", Ok::<_, Malformed>(other)), "a secret was shown");
         }
     }

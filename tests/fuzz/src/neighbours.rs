@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::broadcast::{self, Broadcast, Held, Notice, Short};
+use protocol::broadcast::{self, Broadcast, Notice, NoticeLookup, ShortRecordId};
 use protocol::holdings::{self, Holdings};
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::overlay::{self, Overlay, Slots};
-use protocol::presence::{self, Life, Presence};
+use protocol::presence::{self, Presence, ProcessLife};
 use protocol::reconcile::Nonce;
 use protocol::reconcile::overview::{self, Roots};
 use protocol::record::ScopeId;
-use protocol::roster::{Audience, Place, Roster};
+use protocol::roster::{Audience, Roster, SitePlacement};
 
 const SECRET: ScopeId = ScopeId([0xa5; 32]);
 
@@ -24,10 +24,10 @@ impl Roster for Sites {
         self.0[0]
     }
 
-    fn place(&self, site: &NodeKey) -> Option<Place> {
+    fn place(&self, site: &NodeKey) -> Option<SitePlacement> {
         let number = self.0.iter().position(|known| known == site)?;
         let region = Arc::from(if number < 8 { "here" } else { "there" });
-        Some(Place { region, uplink: None, is_authority: number == 3, is_metered: false })
+        Some(SitePlacement { region, uplink: None, is_authority: number == 3, is_metered: false })
     }
 
     fn count(&self) -> usize {
@@ -50,22 +50,28 @@ impl Roster for Sites {
 /// Holds one record of the secret scope, under a name that is easily guessed.
 struct One;
 
-impl Held for One {
-    fn find(&self, short: &Short) -> Option<Notice> {
+impl NoticeLookup for One {
+    fn find(&self, short: &ShortRecordId) -> Option<Notice> {
         let id = protocol::record::RecordId([0; 32]);
-        (*short == Short::of(&id)).then_some(Notice { id, scope: SECRET, bytes: 300, urgent: false })
+        (*short == ShortRecordId::of(&id)).then_some(Notice { id, scope: SECRET, bytes: 300, urgent: false })
     }
 }
 
 /// The broadcast asks for what a neighbour names, whatever that looks like; what it says that it holds is looked at.
 fn announced(bytes: &[u8]) {
-    let secret = Short::of(&protocol::record::RecordId([0; 32]));
-    match broadcast::Message::decode(bytes) {
-        Ok(broadcast::Message::Announce { records, .. }) => {
+    let secret = ShortRecordId::of(&protocol::record::RecordId([0; 32]));
+    match broadcast::BroadcastMessage::decode(bytes) {
+        Ok(broadcast::BroadcastMessage::Announce { records, .. }) => {
             assert!(!records.contains(&secret), "the secret was announced")
         }
-        Ok(broadcast::Message::Push { sheets, .. }) => panic!("{} records came as a mere message", sheets.len()),
-        Ok(broadcast::Message::Want(_) | broadcast::Message::Prune(_) | broadcast::Message::Graft(_)) => {}
+        Ok(broadcast::BroadcastMessage::Push { sheets, .. }) => {
+            panic!("{} records came as a mere message", sheets.len())
+        }
+        Ok(
+            broadcast::BroadcastMessage::Want(_)
+            | broadcast::BroadcastMessage::Prune(_)
+            | broadcast::BroadcastMessage::Graft(_),
+        ) => {}
         Err(error) => panic!("{error}"),
     }
 }
@@ -77,16 +83,16 @@ pub fn neighbour(data: &[u8]) {
     let sites = Sites((0..16).map(|number| secret(number).key()).collect());
     let peer = sites.0[9];
     let mut overlay = Overlay::new(Slots::usual(), [1; 32]);
-    let mut cast = Broadcast::new(broadcast::Plan::usual(), [2; 32]);
-    let mut presence = Presence::new(secret(0), presence::Plan::default(), [3; 32]);
-    let mut holdings = Holdings::new(secret(0), Life::default(), [4; 32]);
+    let mut cast = Broadcast::new(broadcast::BroadcastPlan::usual(), [2; 32]);
+    let mut presence = Presence::new(secret(0), presence::PresencePlan::default(), [3; 32]);
+    let mut holdings = Holdings::new(secret(0), ProcessLife::default(), [4; 32]);
     let mut now = Duration::from_secs(1);
     overlay.tick(now, &sites);
     overlay.connected(peer, false, now, &sites);
     cast.up(peer, now, &sites);
     presence.up(peer, now, &sites);
     holdings.up(peer, now, &sites);
-    holdings.hold(SECRET, protocol::Digest::sha256(b"secret"), Some(holdings::Holding::Complete));
+    holdings.hold(SECRET, protocol::Digest::sha256(b"secret"), Some(holdings::HoldingState::Complete));
     let mut said = Vec::new();
     let mut rest = data;
     while let Some((len, after)) = rest.split_first_chunk::<2>() {
@@ -94,25 +100,29 @@ pub fn neighbour(data: &[u8]) {
         rest = after;
         now += Duration::from_millis(700);
         for effect in overlay.receive(peer, message, now, &sites).into_iter().chain(overlay.tick(now, &sites)) {
-            if let overlay::Effect::Send(_, bytes) = effect {
+            if let overlay::OverlayEffect::Send(_, bytes) = effect {
                 assert!(bytes.len() <= overlay::MAX_MESSAGE);
             }
         }
         for effect in cast.receive(peer, message, &One, now, &sites).into_iter().chain(cast.tick(&One, now, &sites)) {
             match effect {
-                broadcast::Effect::Push { records, .. } => panic!("{records:?} were asked for without a right"),
-                broadcast::Effect::Send { bytes, .. } => announced(&bytes),
-                broadcast::Effect::Deliver { parcels, .. } => assert!(!parcels.is_empty()),
-                broadcast::Effect::Pause { .. } | broadcast::Effect::Meet(_) | broadcast::Effect::Failed(..) => {}
+                broadcast::BroadcastEffect::Push { records, .. } => {
+                    panic!("{records:?} were asked for without a right")
+                }
+                broadcast::BroadcastEffect::Send { bytes, .. } => announced(&bytes),
+                broadcast::BroadcastEffect::Deliver { parcels, .. } => assert!(!parcels.is_empty()),
+                broadcast::BroadcastEffect::Pause { .. }
+                | broadcast::BroadcastEffect::Meet(_)
+                | broadcast::BroadcastEffect::Failed(..) => {}
             }
         }
         for effect in presence.receive(peer, message, now, &sites).into_iter().chain(presence.tick(now, &sites)) {
-            if let presence::Effect::Send(_, bytes) = effect {
+            if let presence::PresenceEffect::Send(_, bytes) = effect {
                 said.push(bytes);
             }
         }
         for effect in holdings.receive(peer, message, now, &sites).into_iter().chain(holdings.tick(now, &sites)) {
-            if let holdings::Effect::Send(_, bytes) = effect {
+            if let holdings::HoldingsEffect::Send(_, bytes) = effect {
                 said.push(bytes);
             }
         }

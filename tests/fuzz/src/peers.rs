@@ -1,6 +1,8 @@
 //! What another site says.
 
-use protocol::reconcile::{Effect, Item, Items, Message, Pace, Root, Scopes, Session, What};
+use protocol::reconcile::{
+    Item, Items, ReconcileEffect, ReconcileMessage, ReconcileSizes, Root, Scopes, Session, What,
+};
 use protocol::reconcile::{MAX_LIST, MAX_MESSAGE, MAX_REPEATS, MAX_WAITING};
 use protocol::record::{HybridTime, RecordId, ScopeId};
 
@@ -8,15 +10,15 @@ use protocol::record::{HybridTime, RecordId, ScopeId};
 /// conversation, each message after its length in two bytes, with a side that answers and one that began: every message
 /// they send is one, and no record goes out twice in a run.
 pub fn reconcile(data: &[u8]) {
-    if let Ok(message) = Message::decode(data) {
+    if let Ok(message) = ReconcileMessage::decode(data) {
         assert_eq!(message.encode(), data, "a message has one encoding");
         assert!(data.len() <= MAX_MESSAGE);
         judge(&message);
     }
     let held = Held((1..=200).map(|n| (HybridTime(u64::from(n) << 30), RecordId([n; 32]))).collect());
     let sessions = [
-        Session::respond(vec![ScopeId([7; 32])], [1; 32], Pace::default()),
-        Session::initiate(vec![ScopeId([7; 32])], [2; 32], Pace::default()),
+        Session::respond(vec![ScopeId([7; 32])], [1; 32], ReconcileSizes::default()),
+        Session::initiate(vec![ScopeId([7; 32])], [2; 32], ReconcileSizes::default()),
     ];
     for mut session in sessions {
         let mut records = 0;
@@ -34,29 +36,31 @@ pub fn reconcile(data: &[u8]) {
 }
 
 /// Does what a session wants done.
-fn follow(mut effects: Vec<Effect>, session: &mut Session, held: &Held, records: &mut usize) {
+fn follow(mut effects: Vec<ReconcileEffect>, session: &mut Session, held: &Held, records: &mut usize) {
     while let Some(effect) = effects.pop() {
         match effect {
-            Effect::Message(bytes) => assert!(Message::decode(&bytes).is_ok(), "{bytes:?}"),
-            Effect::Send { items, .. } => {
+            ReconcileEffect::Message(bytes) => assert!(ReconcileMessage::decode(&bytes).is_ok(), "{bytes:?}"),
+            ReconcileEffect::Send { items, .. } => {
                 assert!(items.is_sorted_by(|a, b| a > b), "newest first, none twice");
                 assert!(items.iter().all(|item| held.0.contains(item)));
                 *records += items.len();
                 effects.extend(session.sent(held));
             }
-            Effect::Ended { .. } | Effect::Finished => {}
-            Effect::Failed(_) => assert!(session.receive(&Message::Equal.encode(), held).is_empty(), "it is over"),
+            ReconcileEffect::Ended { .. } | ReconcileEffect::Finished => {}
+            ReconcileEffect::Failed(_) => {
+                assert!(session.receive(&ReconcileMessage::Equal.encode(), held).is_empty(), "it is over")
+            }
         }
     }
 }
 
-fn judge(message: &Message) {
+fn judge(message: &ReconcileMessage) {
     match message {
-        Message::Open(_) | Message::Equal | Message::NotYours | Message::Sent => {}
-        Message::Unequal { waiting, .. } | Message::Waiting(waiting) => {
+        ReconcileMessage::Open(_) | ReconcileMessage::Equal | ReconcileMessage::NotYours | ReconcileMessage::Sent => {}
+        ReconcileMessage::Unequal { waiting, .. } | ReconcileMessage::Waiting(waiting) => {
             assert!(waiting.len() <= MAX_WAITING && waiting.is_sorted_by(|a, b| a < b));
         }
-        Message::Turn(turn) => {
+        ReconcileMessage::Turn(turn) => {
             assert!(!(turn.goes_on && turn.open));
             assert!(turn.entries.is_sorted_by(|a, b| a.span.high() <= b.span.low()), "ranges are apart");
             for entry in &turn.entries {

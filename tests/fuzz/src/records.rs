@@ -2,12 +2,13 @@
 
 use protocol::record::value::Value;
 use protocol::record::{
-    Draft, FORMAT, Kind, MAX_ACTOR, MAX_KEY, MAX_PREV, MAX_VALUE, Parcel, Record, RecordId, RecordKey,
+    FORMAT, MAX_ACTOR, MAX_KEY, MAX_PREV, MAX_VALUE, Record, RecordDraft, RecordId, RecordKey, RecordKind,
+    UnverifiedRecord,
 };
 
 /// A record: read back as it came, within its limits, and never taken for signed when it is not.
 pub fn record(data: &[u8]) {
-    let Ok(parcel) = Parcel::parse(data.to_vec()) else {
+    let Ok(parcel) = UnverifiedRecord::parse(data.to_vec()) else {
         assert!(Record::stored(data.to_vec()).is_none(), "what a peer may not send is not read from the disk either");
         return;
     };
@@ -28,7 +29,7 @@ pub fn record(data: &[u8]) {
         }
         // Signed by us, the same words make a record that opens: parsing and writing agree about the limits.
         let secret = protocol::identity::NodeSecret::from_seed([1; 32]);
-        let draft = Draft {
+        let draft = RecordDraft {
             scope: stored.scope(),
             time: stored.time(),
             kind: body.kind,
@@ -41,7 +42,7 @@ pub fn record(data: &[u8]) {
         };
         let own = draft.sign(&secret).unwrap_or_else(|error| panic!("{id} can't be written by us: {error}"));
         assert_eq!(own.body(), stored.body(), "format {FORMAT}");
-        assert!(Parcel::parse(own.as_bytes().to_vec()).and_then(Parcel::open).is_ok());
+        assert!(UnverifiedRecord::parse(own.as_bytes().to_vec()).and_then(UnverifiedRecord::open).is_ok());
     }
     if let Ok(record) = parcel.open() {
         let key = record.author();
@@ -53,6 +54,6 @@ pub fn record(data: &[u8]) {
 /// A value: the first two bytes choose the kind. What is read is written back as it came.
 pub fn value(data: &[u8]) {
     let Some((kind, bytes)) = data.split_first_chunk::<2>() else { return };
-    let Ok((value, unknown)) = Value::decode(Kind(u16::from_le_bytes(*kind)), bytes) else { return };
+    let Ok((value, unknown)) = Value::decode(RecordKind(u16::from_le_bytes(*kind)), bytes) else { return };
     assert_eq!(value.encode_with(unknown), bytes, "{value:?}");
 }

@@ -1,6 +1,6 @@
 //! The words of the specification, one at a time: names, tags, digests, media types, ranges, scopes, session ids.
 
-use node::auth::{Action, Scope};
+use node::auth::{RepositoryAction, TokenScope};
 use node::storage::uploads::UploadId;
 use protocol::byte_range::{ByteRange, MAX_RANGES, RangeSet, parse_chunk};
 use protocol::seam::Entropy;
@@ -138,13 +138,13 @@ pub fn range(data: &[u8]) {
 /// Token scopes: no more than was asked for, written and read again the same.
 pub fn scope(data: &[u8]) {
     let Some(text) = text(data) else { return };
-    let Ok(scope) = text.parse::<Scope>() else { return };
+    let Ok(scope) = text.parse::<TokenScope>() else { return };
     assert_eq!(scope.to_string().parse(), Ok(scope.clone()), "written and read again");
     match scope {
-        Scope::Catalog => assert!(text.starts_with("registry:catalog:")),
-        Scope::Repository { name, actions } => {
+        TokenScope::Catalog => assert!(text.starts_with("registry:catalog:")),
+        TokenScope::Repository { name, actions } => {
             let asked = text.rsplit(':').next().unwrap_or_default();
-            for action in [Action::Pull, Action::Push, Action::Delete] {
+            for action in [RepositoryAction::Pull, RepositoryAction::Push, RepositoryAction::Delete] {
                 let named = asked.split(',').any(|word| word == "*" || word == action.as_str());
                 let count = actions.iter().filter(|one| **one == action).count();
                 assert_eq!(count, usize::from(named), "{action:?} in {text:?}");

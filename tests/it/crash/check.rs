@@ -8,10 +8,10 @@ use std::path::Path;
 use node::app::Ground;
 use node::storage::audit::handle::anchor;
 use node::storage::audit::log::segments;
-use node::storage::audit::{Entry, Told, verify};
+use node::storage::audit::{AuditEntry, AuditEvent, verify};
 use node::storage::meta::check::rows_follow_records;
 use node::storage::meta::{BlobRow, Page};
-use protocol::record::Parcel;
+use protocol::record::UnverifiedRecord;
 use protocol::seam::{Access, FileSystem};
 use protocol::{Digest, Reference, RepositoryName};
 
@@ -122,7 +122,7 @@ impl Look<'_> {
         let places: BTreeSet<_> = all.iter().filter_map(|held| held.record.body()).map(|body| body.position).collect();
         unless(places.len() == all.len(), || "two records stand at one place".into())?;
         for held in &all {
-            let parcel = Parcel::parse(held.record.as_bytes().to_vec()).and_then(Parcel::open);
+            let parcel = UnverifiedRecord::parse(held.record.as_bytes().to_vec()).and_then(UnverifiedRecord::open);
             unless(parcel.is_ok(), || format!("{:?} is not signed", held.record))?;
         }
         Ok(())
@@ -198,11 +198,11 @@ impl Look<'_> {
         // What a cut tore is put aside, and is no part of the log.
         names.retain(|name| !name.contains(".torn-"));
         names.sort_unstable();
-        let mut events: Vec<Entry> = Vec::new();
+        let mut events: Vec<AuditEntry> = Vec::new();
         for name in names {
             let bytes = read_file(self.fs, &dir.join(&name))?.unwrap_or_default();
             for line in bytes.split_inclusive(|byte| *byte == b'\n') {
-                let entry: Entry = serde_json::from_slice(line).map_err(|error| {
+                let entry: AuditEntry = serde_json::from_slice(line).map_err(|error| {
                     format!("audit/{name} has a line that is no entry ({error}): {}", line.escape_ascii())
                 })?;
                 events.extend(entry.event.is_some().then_some(entry));
@@ -219,8 +219,8 @@ impl Look<'_> {
             while let Some(event) = told.next_if(|event| *event.act.request == *step.request) {
                 matching += 1;
                 if let Some(what) = &step.event {
-                    let told = Told { scope: None, ..event.told.clone() };
-                    unless(told == Told::of(what), || format!("the event of {} tells another thing", step.name))?;
+                    let told = AuditEvent { scope: None, ..event.told.clone() };
+                    unless(told == AuditEvent::of(what), || format!("the event of {} tells another thing", step.name))?;
                     // Nobody deletes a project in this day: all that is told of one is told of the same scope.
                     let known =
                         event.told.project.clone().map(|project| *scopes.entry(project).or_insert(event.told.scope));

@@ -13,12 +13,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use node::app::Ground;
 use node::storage::meta::{
-    Act, DeletedManifest, DeletedTag, MountBlob, Needed, Project, PublishManifest, Published, UnlinkedBlob, What,
+    Act, DeletedManifest, DeletedTag, EventDetail, MountBlob, Needed, PublishManifest, PublishOutcome, StoredProject,
+    UnlinkedBlob,
 };
 use node::storage::scrub::Scrub;
-use node::storage::store::Haste;
-use node::storage::uploads::Begin;
-use node::workers::Scope;
+use node::storage::store::GcMode;
+use node::storage::uploads::NewUpload;
+use node::workers::TaskScope;
 use protocol::seam::Clock;
 use protocol::{Algorithm, Digest, ProjectName, RepositoryName, Tag, tree};
 use simulations::{SimClock, SimDisk};
@@ -61,7 +62,7 @@ pub(super) struct Step {
     /// What holds from its answer on.
     must: Vec<(Key, Value)>,
     /// The event it wrote, once it is promised.
-    pub(super) event: Option<What>,
+    pub(super) event: Option<EventDetail>,
 }
 
 impl Step {
@@ -140,7 +141,7 @@ pub(super) fn tree_path_of(digest: &Digest) -> PathBuf {
 /// What an intent came to.
 struct Did {
     must: Vec<(Key, Value)>,
-    event: Option<What>,
+    event: Option<EventDetail>,
 }
 
 type Fault = Box<dyn Error + Send + Sync>;
@@ -153,7 +154,7 @@ pub(super) struct Worker<'a> {
     pub(super) ground: &'a mut Ground,
     pub(super) disk: &'a SimDisk,
     pub(super) clock: &'a SimClock,
-    pub(super) scope: &'a Scope,
+    pub(super) scope: &'a TaskScope,
     pub(super) past: Past,
 }
 
@@ -204,9 +205,9 @@ impl Worker<'_> {
         let may = vec![(Key::Project(name.clone()), Some(Digest::sha256(name.as_str().as_bytes())))];
         let must = may.clone();
         let intent = async move {
-            let project = Project { name: name.clone(), public: false, sparse: false, created: act.at };
+            let project = StoredProject { name: name.clone(), public: false, sparse: false, created: act.at };
             let created = store.meta().create_project(project, act).await?;
-            let event = Some(What::ProjectCreated { project: name, public: false });
+            let event = Some(EventDetail::ProjectCreated { project: name, public: false });
             Ok(created.then_some(Did { must, event }))
         };
         self.step("create the project".into(), may, intent).await;
@@ -223,7 +224,7 @@ impl Worker<'_> {
         let name = format!("push a blob of {} bytes to {repository}", bytes.len());
         let bytes = bytes.clone();
         let intent = async move {
-            let begin = Begin { principal: "tester".into(), repository: repository.clone(), algorithm };
+            let begin = NewUpload { principal: "tester".into(), repository: repository.clone(), algorithm };
             let staged = if chunks <= 1 {
                 let mut writer = store.uploads().begin_once(begin).await?;
                 writer.append(bytes).await?;
@@ -276,7 +277,7 @@ impl Worker<'_> {
         may.extend(tags.iter().map(|tag| (Key::Tag(repository.clone(), tag.clone()), Some(digest))));
         let must = may.clone();
         let name = format!("publish {text} as {tags:?}");
-        let event = Some(What::ManifestPushed { repository: repository.clone(), digest, tags: tags.clone() });
+        let event = Some(EventDetail::ManifestPushed { repository: repository.clone(), digest, tags: tags.clone() });
         let blobs = blobs.iter().map(|blob| Needed { digest: *blob, size: self.past.sizes[blob] }).collect();
         let publish = PublishManifest {
             repository,
@@ -299,7 +300,7 @@ impl Worker<'_> {
             act,
         };
         let intent = async move {
-            let done = matches!(store.publish(publish).await?, Published::Done { .. });
+            let done = matches!(store.publish(publish).await?, PublishOutcome::Done { .. });
             Ok(done.then_some(Did { must, event }))
         };
         self.step(name, may, intent).await;
@@ -314,7 +315,7 @@ impl Worker<'_> {
         let intent = async move {
             match store.meta().delete_tag(&repository, &tag, store.due(), act).await? {
                 DeletedTag::Done(digest) => {
-                    Ok(Some(Did { must, event: Some(What::TagDeleted { repository, tag, digest }) }))
+                    Ok(Some(Did { must, event: Some(EventDetail::TagDeleted { repository, tag, digest }) }))
                 }
                 DeletedTag::Absent | DeletedTag::NotHome(_) => Ok(None),
             }
@@ -337,7 +338,7 @@ impl Worker<'_> {
                 DeletedManifest::Done { tags, .. } => {
                     let mut must = vec![gone];
                     must.extend(tags.iter().map(|tag| (Key::Tag(repository.clone(), tag.clone()), None)));
-                    Ok(Some(Did { must, event: Some(What::ManifestDeleted { repository, digest, tags }) }))
+                    Ok(Some(Did { must, event: Some(EventDetail::ManifestDeleted { repository, digest, tags }) }))
                 }
                 DeletedManifest::Absent | DeletedManifest::NotHome(_) => Ok(None),
             }
@@ -352,7 +353,7 @@ impl Worker<'_> {
         let must = may.clone();
         let intent = async move {
             let unlinked = store.meta().unlink_blob(&repository, &digest, store.due(), act).await?;
-            let did = Did { must, event: Some(What::BlobUnlinked { repository, digest }) };
+            let did = Did { must, event: Some(EventDetail::BlobUnlinked { repository, digest }) };
             Ok((unlinked == UnlinkedBlob::Done).then_some(did))
         };
         self.step("unlink a blob".into(), may, intent).await;
@@ -378,7 +379,7 @@ impl Worker<'_> {
         let may = self.loose_links();
         let loose = may.clone();
         let intent = async move {
-            store.collect_garbage(Haste::None, &|| false).await?;
+            store.collect_garbage(GcMode::None, &|| false).await?;
             let mut must = Vec::new();
             for (key, _) in loose {
                 let Key::Link(repository, digest) = &key else { continue };

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::env;
 use std::time::Duration;
 
-use protocol::draw::Draw;
+use protocol::draw::SeededRandom;
 use tests::net::{Host, Network, Shape, present};
 use tests::web::Web;
 use tests::{push, tools, wait};
@@ -67,7 +67,7 @@ impl Fleet {
         self.sites.iter().map(|(site, _)| site).collect()
     }
 
-    fn step(&mut self, draw: &mut Draw) {
+    fn step(&mut self, draw: &mut SeededRandom) {
         let at = draw.below(SITES);
         match draw.below(11) {
             0..=4 => self.push(at, draw),
@@ -90,7 +90,7 @@ impl Fleet {
     }
 
     /// Somebody pushes: now and then what others push as well, elsewhere and under the same name.
-    fn push(&mut self, at: usize, draw: &mut Draw) {
+    fn push(&mut self, at: usize, draw: &mut SeededRandom) {
         if self.down.contains(&at) || self.paused.contains(&at) {
             return;
         }
@@ -100,7 +100,7 @@ impl Fleet {
         self.tags.insert(tag);
     }
 
-    fn part(&self, draw: &mut Draw) {
+    fn part(&self, draw: &mut SeededRandom) {
         let mut groups: [Vec<&Host>; 2] = Default::default();
         for site in self.all() {
             groups[draw.below(2)].push(&site.host);
@@ -159,7 +159,7 @@ fn eight_sites_come_to_hold_the_same_whatever_happened() {
     for seed in first..first + asked("PORTOLAN_SCHEDULES", 2) {
         let mut bytes = [0; 32];
         bytes[..8].copy_from_slice(&seed.to_le_bytes());
-        let mut draw = Draw::new(bytes);
+        let mut draw = SeededRandom::new(bytes);
         println!("schedule {seed}");
         for _ in 0..STEPS {
             fleet.step(&mut draw);

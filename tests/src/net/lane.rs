@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use protocol::draw::Draw;
+use protocol::draw::SeededRandom;
 
 /// Most packets on their way at once; more are dropped, whatever the shape says.
 const MOST: usize = 8192;
@@ -59,7 +59,7 @@ pub(super) struct Lane {
     pub(super) shape: Shape,
     pub(super) counts: Counts,
     is_cut: bool,
-    draw: Draw,
+    draw: SeededRandom,
     /// When the last packet is out.
     free: Duration,
     /// When each that waits is out.
@@ -77,7 +77,7 @@ impl Lane {
             shape,
             counts: Counts::default(),
             is_cut: false,
-            draw: Draw::new(long),
+            draw: SeededRandom::new(long),
             free: Duration::ZERO,
             waiting: VecDeque::new(),
             coming: BTreeMap::new(),

@@ -13,7 +13,7 @@ use crate::failure::{Code, Failure};
 use crate::project::REGISTRIES;
 use crate::quota;
 use crate::role::{nearest, pair};
-use services::directory::Proxied;
+use services::directory::ProxySettings;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -246,7 +246,7 @@ fn proxy(fields: &mut Fields, proxy: Proxy) -> Result<(), Failure> {
         ("proxy_cache_pins", list(proxy.pins)),
         ("proxy_cache_bytes", proxy.cache),
     ] {
-        let kept = value.map(|value| Proxied::normal(name, &value)).transpose();
+        let kept = value.map(|value| ProxySettings::normal(name, &value)).transpose();
         set(fields, name, kept.map_err(|error| wrong(error.to_string()))?);
     }
     fields.insert(REGISTRIES.to_owned(), json!(proxy.upstreams));

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::plain::line;
 use crate::quota;
-use services::registry::governed::{Governed, KindAccess, KindSpec, LabelKind, RoleKind};
+use services::registry::governed::{GovernedResource, KindAccess, KindSpec, LabelKind, RoleKind};
 
 /// What is governed, in the order in which one thing needs another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

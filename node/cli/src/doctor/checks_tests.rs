@@ -8,7 +8,7 @@ use super::super::port::Port;
 use super::super::probe::Fault;
 use super::*;
 use crate::failure::{Code, Failure};
-use ground::config::{Config, Tls};
+use ground::config::{Config, TlsConfig};
 use services::registry::testing::healthy;
 use wire::sites::{MeshOverview, SiteOverview};
 
@@ -182,7 +182,7 @@ fn the_configuration() {
     assert_eq!(found(open), [("listener", State::Warn)]);
     let tls = |f: &mut Facts| {
         f.config.http.listen = "0.0.0.0:5000".into();
-        f.config.http.tls = Some(Tls { cert: "c".into(), key: "k".into() });
+        f.config.http.tls = Some(TlsConfig { cert: "c".into(), key: "k".into() });
     };
     assert_eq!(found(tls), []);
 }

@@ -130,7 +130,7 @@ fn configuration(session: &Session<'_>) -> (Config, Vec<String>) {
         Err(errors) => {
             // The other checks go on with what the flags say over the defaults.
             let flags = session.wanted(Vec::new()).flags;
-            let fallback = load(&ground::config::load::Sources { flags, ..Default::default() });
+            let fallback = load(&ground::config::load::ConfigSources { flags, ..Default::default() });
             let config = fallback.map(|loaded| loaded.config).unwrap_or_default();
             (config, errors.iter().map(ToString::to_string).collect())
         }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::connection::Connection;
 use crate::failure::{Code, Failure};
 use crate::transport::{API, number, project as project_path, segment};
-use services::registry::governed::{Governed, KindAccess, KindSpec, LabelKind};
+use services::registry::governed::{GovernedResource, KindAccess, KindSpec, LabelKind};
 
 /// The items of one kind in one place.
 pub(crate) struct Collection<'a> {

@@ -9,9 +9,11 @@ use crate::connection::{Connection, unreadable};
 use crate::failure::{Code, Failure};
 use crate::login::Login;
 use crate::{Session, secret};
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 use ground::world::{Network, RealNetwork};
-use services::proxy::{self, AddressBlock, Credentials, Origin, Preset, Seams, Terms, Upstream};
+use services::proxy::{
+    self, AddressBlock, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamCredentials, UpstreamSeams, UpstreamTerms,
+};
 
 /// How the other registry is reached.
 #[derive(Debug, Args)]
@@ -55,7 +57,7 @@ impl Access {
         login: Option<&Login>,
         session: &Session<'_>,
         node: &Connection,
-    ) -> Result<Upstream, Failure> {
+    ) -> Result<UpstreamClient, Failure> {
         let mut terms = terms(url)?;
         let found = node.run(RealNetwork.resolve(terms.origin.host()));
         let found = found.map_err(|error| {
@@ -77,33 +79,33 @@ impl Access {
                 return Err(Failure::new(Code::Usage, cause).next("an https:// URL, or --allow-plain"));
             }
             Some(Login { user, password, .. }) => {
-                let secret = proxy::Secret::new(password.reveal());
-                Credentials::Fixed(proxy::Login::Password { name: user.clone(), secret })
+                let secret = proxy::UpstreamSecret::new(password.reveal());
+                UpstreamCredentials::Fixed(proxy::Login::Password { name: user.clone(), secret })
             }
             // It is whoever calls who named the registry.
-            None => docker().filter(|_| private).map_or(Credentials::Anonymous, Credentials::File),
+            None => docker().filter(|_| private).map_or(UpstreamCredentials::Anonymous, UpstreamCredentials::File),
         };
         terms.given_for = Some(terms.origin.clone());
         let host = session.host;
-        let seams = Seams {
+        let seams = UpstreamSeams {
             clock: Arc::clone(&host.clock),
             entropy: Arc::clone(&host.entropy),
             fs: Arc::clone(&host.file_system),
             network: Arc::new(RealNetwork),
-            scope: Scope::new(),
+            scope: TaskScope::new(),
         };
-        Upstream::new(terms, seams).map_err(|error| Failure::new(Code::Usage, error.to_string()))
+        UpstreamClient::new(terms, seams).map_err(|error| Failure::new(Code::Usage, error.to_string()))
     }
 }
 
 /// What is known of the registry at an address.
-fn terms(url: &str) -> Result<Terms, Failure> {
+fn terms(url: &str) -> Result<UpstreamTerms, Failure> {
     let wrong = |error: String| Failure::new(Code::Usage, format!("{url:?}: {error}")).next("https://HOST[:PORT]");
-    let origin: Origin = url.parse().map_err(|error: proxy::OriginError| wrong(error.to_string()))?;
-    let known = Preset::of_host(origin.host());
+    let origin: RemoteOrigin = url.parse().map_err(|error: proxy::RemoteOriginError| wrong(error.to_string()))?;
+    let known = RegistryVendor::of_host(origin.host());
     // Docker Hub's images are called after a host that is no registry.
     let elsewhere = known.is_some_and(|known| known.namespace() == Some(origin.host()) && origin.is_secure());
-    let terms = known.unwrap_or(Preset::Registry).terms(if elsewhere { None } else { Some(origin) });
+    let terms = known.unwrap_or(RegistryVendor::Registry).terms(if elsewhere { None } else { Some(origin) });
     terms.map_err(|error| wrong(error.to_string()))
 }
 

@@ -27,7 +27,7 @@ use crate::login::Login;
 use crate::plain::line;
 use crate::transport;
 use crate::{Global, Session};
-use services::proxy::Upstream;
+use services::proxy::UpstreamClient;
 
 /// A Harbor, and what of it.
 #[derive(Debug, Args)]
@@ -152,7 +152,7 @@ impl FromHarbor {
         &self,
         session: &mut Session<'_>,
         node: &Connection,
-        (theirs, upstream): (&Connection, &Upstream),
+        (theirs, upstream): (&Connection, &UpstreamClient),
         takeover: &Takeover,
         job: &JobReporter<'_>,
     ) -> (Tally, Result<(), Failure>) {

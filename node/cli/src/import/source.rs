@@ -13,7 +13,9 @@ use super::target::AGAIN;
 use crate::connection::speaks_no_tls;
 use crate::failure::{Code, Failure, chain};
 use crate::words::period;
-use services::proxy::{Fault, Incoming, ManifestAnswer, RemoteName, Upstream, UpstreamError};
+use services::proxy::{
+    ManifestAnswer, RemoteName, UpstreamBlobStream, UpstreamClient, UpstreamError, UpstreamViolation,
+};
 
 /// How often something is asked for that may be had in a moment, beside the tries of the upstream's client.
 const TRIES: u32 = 5;
@@ -33,7 +35,7 @@ pub(super) enum Source<'a> {
 /// A registry, and the time to wait for it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Registry<'a> {
-    pub(super) upstream: &'a Upstream,
+    pub(super) upstream: &'a UpstreamClient,
     pub(super) clock: &'a dyn Clock,
 }
 
@@ -58,7 +60,7 @@ impl<'a> Registry<'a> {
     /// Asks until there is an answer, or no hope of one.
     pub(super) async fn patiently<T, F: Future<Output = Result<T, UpstreamError>>>(
         self,
-        mut ask: impl FnMut(&'a Upstream) -> F,
+        mut ask: impl FnMut(&'a UpstreamClient) -> F,
     ) -> Result<T, Trouble> {
         let mut tries = 1;
         loop {
@@ -85,9 +87,10 @@ impl<'a> Registry<'a> {
         let cause = chain(error);
         let end = |code, next: String| Trouble::All(Failure::new(code, cause.clone()).next(next));
         match error {
-            UpstreamError::Hostile { fault: Fault::Digest { .. } | Fault::Length { .. }, .. } => {
-                Trouble::Damaged(cause)
-            }
+            UpstreamError::Hostile {
+                fault: UpstreamViolation::Digest { .. } | UpstreamViolation::Length { .. },
+                ..
+            } => Trouble::Damaged(cause),
             UpstreamError::Hostile { .. } | UpstreamError::Denied { .. } => Trouble::One(cause),
             UpstreamError::Terms(_) => end(Code::Usage, "portolan import --help".into()),
             UpstreamError::Credentials { .. } => end(Code::Unreadable, "--login NAME --secret-file FILE".into()),
@@ -189,7 +192,7 @@ pub(super) struct Coming<'a> {
     registry: Registry<'a>,
     from: &'a RemoteName,
     digest: &'a Digest,
-    incoming: Incoming,
+    incoming: UpstreamBlobStream,
     at: u64,
     /// What came beyond where the last connection broke off.
     rest: Option<Bytes>,

@@ -20,8 +20,8 @@ use crate::failure::{Code, Failure};
 use crate::plain::line;
 use crate::secret;
 use crate::transport::API;
-use services::mesh::root::{MAX_TEXT, Request};
-use storage::identity::Papers;
+use services::mesh::root::{MAX_TEXT, UnsignedRootStatements};
+use storage::identity::IdentityFiles;
 use storage::identity::sealed;
 
 #[derive(Debug, Subcommand)]
@@ -119,13 +119,13 @@ fn text(file: &Path) -> Result<String, Failure> {
     file_or_stdin(file, MAX_TEXT as u64 + 2)
 }
 
-fn papers(session: &Session<'_>) -> Result<Papers, Failure> {
+fn papers(session: &Session<'_>) -> Result<IdentityFiles, Failure> {
     let data = session.data_directory()?;
-    Ok(Papers { fs: Arc::clone(&session.host.file_system), data, entropy: Arc::clone(&session.host.entropy) })
+    Ok(IdentityFiles { fs: Arc::clone(&session.host.file_system), data, entropy: Arc::clone(&session.host.entropy) })
 }
 
 /// The root key of the data directory; what to do next when it is not there.
-fn own(papers: &Papers, next: &str) -> Result<NodeSecret, Failure> {
+fn own(papers: &IdentityFiles, next: &str) -> Result<NodeSecret, Failure> {
     let root = papers.root().map_err(|error| Failure::new(Code::Unreadable, error.to_string()))?;
     root.ok_or_else(|| {
         let cause = format!("there is no root key in {}", papers.data.display());
@@ -141,7 +141,7 @@ fn export(session: &mut Session<'_>, file: &Path, passphrase: Option<&Path>) -> 
         Some(file) => secret::from_file(file)?,
         None => secret::new(false, "the root key")?,
     };
-    let refused = |why: sealed::NotOpened| Failure::new(Code::Usage, why.to_string());
+    let refused = |why: sealed::SealedKeyError| Failure::new(Code::Usage, why.to_string());
     let sealed = sealed::seal(&root, passphrase.reveal(), &*session.host.entropy).map_err(refused)?;
     let broken = |error: std::io::Error| unreadable(file, &error);
     let folder = match file.parent() {
@@ -170,8 +170,8 @@ fn sign(
 ) -> Result<Exit, Failure> {
     session.local_only()?;
     let refused = |why: String| Failure::new(Code::Usage, why);
-    let request: Request =
-        text(request)?.parse().map_err(|why: services::mesh::root::NoWords| refused(why.to_string()))?;
+    let request: UnsignedRootStatements =
+        text(request)?.parse().map_err(|why: services::mesh::root::RootTextError| refused(why.to_string()))?;
     let lines = request.lines();
     lines.iter().for_each(|line| session.terminal.warn(&format!("to be signed: {line}")));
     session.sure("Sign this with the root key?")?;

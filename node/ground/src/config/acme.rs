@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Host;
+use super::HostPattern;
 
 /// The directory that is used when none is set.
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
@@ -15,7 +15,8 @@ const MAX_NAMES: usize = 100;
 /// A certificate from an ACME CA.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Acme {
+#[serde(rename = "Acme")]
+pub struct AcmeConfig {
     /// The DNS names of the certificate, with commas between them.
     #[schemars(example = "registry.example.org")]
     pub names: String,
@@ -40,7 +41,7 @@ pub struct Acme {
     pub eab_key_file: Option<PathBuf>,
 }
 
-impl Acme {
+impl AcmeConfig {
     /// The directory URL in effect.
     #[must_use]
     pub fn directory_url(&self) -> &str {
@@ -56,12 +57,12 @@ impl Acme {
             return Err(format!("has more than {MAX_NAMES} names"));
         }
         let read = |text: &str| match text.parse() {
-            Ok(Host::Name(name)) if name.contains('.') || self.directory.is_some() => Ok(name),
-            Ok(Host::Name(_)) => Err(format!("{text:?} is not a public name, so it needs http.acme.directory")),
+            Ok(HostPattern::Name(name)) if name.contains('.') || self.directory.is_some() => Ok(name),
+            Ok(HostPattern::Name(_)) => Err(format!("{text:?} is not a public name, so it needs http.acme.directory")),
             Err(_) if text.starts_with("*.") => {
                 Err(format!("{text:?} is a wildcard, which needs the challenge DNS-01: use http.tls for it"))
             }
-            Ok(Host::Address(..)) | Err(_) => Err(format!("{text:?} is not a DNS name")),
+            Ok(HostPattern::Address(..)) | Err(_) => Err(format!("{text:?} is not a DNS name")),
         };
         self.names.split(',').map(str::trim).map(read).collect()
     }

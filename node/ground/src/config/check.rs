@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::load::Origins;
-use super::origin::{ConfigError, Origin};
+use super::origin::{ConfigError, ConfigOrigin};
 use super::{ByteSize, Config, Period};
 
 /// The longest a bearer token may live: it can't be taken back before.
@@ -68,7 +68,7 @@ struct Check<'a> {
 impl Check<'_> {
     fn refuse(&mut self, key: &str, problem: impl Into<String>, hint: Option<&str>) {
         self.errors.push(ConfigError {
-            origin: self.origins.get(key).cloned().unwrap_or(Origin::Default),
+            origin: self.origins.get(key).cloned().unwrap_or(ConfigOrigin::Default),
             key: Some(key.into()),
             problem: problem.into(),
             hint: hint.map(Into::into),
@@ -350,7 +350,7 @@ mod tests {
         assert!(named("registry.example.org,10.0.2.5", |_| {}).is_empty());
         assert_eq!(named("https://registry.example.org", |_| {}), ["http.names"]);
         let files = |config: &mut Config| {
-            config.http.tls = Some(crate::config::Tls { cert: "c".into(), key: "k".into() });
+            config.http.tls = Some(crate::config::TlsConfig { cert: "c".into(), key: "k".into() });
         };
         assert_eq!(named("registry.example.org", files), ["http.names"]);
     }

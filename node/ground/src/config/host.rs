@@ -9,7 +9,7 @@ const MAX_NAME: (usize, usize) = (253, 63);
 
 /// A host, or all hosts below a name or in a network.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Host {
+pub enum HostPattern {
     /// A name; as a bound also all names below it.
     Name(String),
     /// An address; as a bound all that begin with so many of its bits.
@@ -21,7 +21,7 @@ pub enum Host {
 #[error("{0:?} is neither a host name nor an address")]
 pub struct NoHost(pub String);
 
-impl Host {
+impl HostPattern {
     /// Whether this, taken as a bound, lets the other be.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
@@ -50,7 +50,7 @@ impl Host {
     }
 }
 
-impl FromStr for Host {
+impl FromStr for HostPattern {
     type Err = NoHost;
 
     fn from_str(text: &str) -> Result<Self, NoHost> {
@@ -75,7 +75,7 @@ impl FromStr for Host {
     }
 }
 
-impl fmt::Display for Host {
+impl fmt::Display for HostPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Name(name) => f.write_str(name),
@@ -89,7 +89,7 @@ impl fmt::Display for Host {
 mod tests {
     use super::*;
 
-    fn host(text: &str) -> Host {
+    fn host(text: &str) -> HostPattern {
         text.parse().unwrap()
     }
 
@@ -100,10 +100,10 @@ mod tests {
         }
         assert_eq!(host("Shop.Example"), host("shop.example"));
         for wrong in ["", "a..b", "-a", "a b", "10.0.0", "10.0.0.256", "10.0.0.1/33", "a/8", "https://a", "*.a"] {
-            assert!(wrong.parse::<Host>().is_err(), "{wrong}");
+            assert!(wrong.parse::<HostPattern>().is_err(), "{wrong}");
         }
-        assert_eq!(Host::list("a, 10.0.0.1").unwrap(), [host("a"), host("10.0.0.1")]);
-        assert_eq!(Host::list("a,,b"), Err(NoHost(String::new())));
+        assert_eq!(HostPattern::list("a, 10.0.0.1").unwrap(), [host("a"), host("10.0.0.1")]);
+        assert_eq!(HostPattern::list("a,,b"), Err(NoHost(String::new())));
     }
 
     #[test]

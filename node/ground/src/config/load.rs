@@ -10,7 +10,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::keys::{self, Key, Kind};
-use super::origin::{ConfigError, Origin, Place};
+use super::origin::{ConfigError, ConfigOrigin, Place};
 use super::{Config, check};
 
 /// What an environment variable that sets a key begins with.
@@ -38,7 +38,7 @@ pub struct Flag {
 
 /// Everything values may come from, read already.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sources {
+pub struct ConfigSources {
     /// The configuration file.
     pub file: Option<Text>,
     /// The files of the drop-in directory, in any order: they win by the order of their names.
@@ -50,11 +50,11 @@ pub struct Sources {
 }
 
 /// The origin of each key that has a value.
-pub type Origins = BTreeMap<String, Origin>;
+pub type Origins = BTreeMap<String, ConfigOrigin>;
 
 /// A configuration that passed every check.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Loaded {
+pub struct LoadedConfig {
     /// The values.
     pub config: Config,
     /// Where each came from.
@@ -65,19 +65,19 @@ pub struct Loaded {
 ///
 /// # Errors
 /// Everything that is wrong, in the order of the sources.
-pub fn load(sources: &Sources) -> Result<Loaded, Vec<ConfigError>> {
+pub fn load(sources: &ConfigSources) -> Result<LoadedConfig, Vec<ConfigError>> {
     let mut gather = Gather::default();
     if let Some(file) = &sources.file {
-        gather.text(file, &Origin::File);
+        gather.text(file, &ConfigOrigin::File);
     }
     let mut drop_ins: Vec<_> = sources.drop_ins.iter().collect();
     drop_ins.sort_by(|a, b| a.path.cmp(&b.path));
     for drop_in in drop_ins {
-        gather.text(drop_in, &Origin::DropIn);
+        gather.text(drop_in, &ConfigOrigin::DropIn);
     }
     gather.env(&sources.env);
     for flag in &sources.flags {
-        gather.set(flag.key, toml::Value::String(flag.value.clone()), Origin::Flag(flag.name.into()));
+        gather.set(flag.key, toml::Value::String(flag.value.clone()), ConfigOrigin::Flag(flag.name.into()));
     }
     gather.finish()
 }
@@ -86,9 +86,9 @@ pub fn load(sources: &Sources) -> Result<Loaded, Vec<ConfigError>> {
 ///
 /// # Errors
 /// As [`load`].
-pub fn parse_text(text: &str) -> Result<Loaded, Vec<ConfigError>> {
+pub fn parse_text(text: &str) -> Result<LoadedConfig, Vec<ConfigError>> {
     let file = Text { path: "config.toml".into(), text: text.into() };
-    load(&Sources { file: Some(file), ..Sources::default() })
+    load(&ConfigSources { file: Some(file), ..ConfigSources::default() })
 }
 
 /// What was gathered so far: for each key the value that wins, and everything wrong.
@@ -100,7 +100,7 @@ struct Gather {
 }
 
 impl Gather {
-    fn text(&mut self, text: &Text, origin: &dyn Fn(Place) -> Origin) {
+    fn text(&mut self, text: &Text, origin: &dyn Fn(Place) -> ConfigOrigin) {
         let (table, syntax) = DeTable::parse_recoverable(&text.text);
         let place = |offset| Place::of(&text.path, &text.text, offset);
         let mut broken = Vec::new();
@@ -116,7 +116,7 @@ impl Gather {
         });
     }
 
-    fn table(&mut self, path: &str, table: &DeTable<'_>, origin: &dyn Fn(usize) -> Option<Origin>) {
+    fn table(&mut self, path: &str, table: &DeTable<'_>, origin: &dyn Fn(usize) -> Option<ConfigOrigin>) {
         for (name, value) in table {
             let full = if path.is_empty() { name.get_ref().to_string() } else { format!("{path}.{}", name.get_ref()) };
             let Some(here) = origin(name.span().start) else { continue };
@@ -139,7 +139,7 @@ impl Gather {
         ours.sort();
         for (name, text) in ours {
             let path = name[ENV_PREFIX.len()..].to_ascii_lowercase().replace("__", ".");
-            let origin = Origin::Env(name.clone());
+            let origin = ConfigOrigin::Env(name.clone());
             match keys::all().key(&path) {
                 Some(key) => self.set(&path, scalar(key, text), origin),
                 None => self.unknown(origin, path, env_name),
@@ -147,7 +147,7 @@ impl Gather {
         }
     }
 
-    fn set(&mut self, path: &str, value: toml::Value, origin: Origin) {
+    fn set(&mut self, path: &str, value: toml::Value, origin: ConfigOrigin) {
         let Some(key) = keys::all().key(path) else { return };
         match key.kind.accept(&value) {
             Ok(()) => {
@@ -158,17 +158,17 @@ impl Gather {
         }
     }
 
-    fn wrong_form(&mut self, path: &str, origin: Origin) {
+    fn wrong_form(&mut self, path: &str, origin: ConfigOrigin) {
         let words = keys::all().key(path).map(|key| key.kind.words()).unwrap_or_default();
         self.error(origin, Some(path.into()), format!("takes {words}, not a list, a table or a date"), None);
     }
 
-    fn unknown(&mut self, origin: Origin, path: String, spell: impl Fn(&str) -> String) {
+    fn unknown(&mut self, origin: ConfigOrigin, path: String, spell: impl Fn(&str) -> String) {
         let hint = keys::all().nearest(&path).map(|name| format!("did you mean `{}`?", spell(name)));
         self.error(origin, Some(path), "no such key".into(), hint);
     }
 
-    fn error(&mut self, origin: Origin, key: Option<String>, problem: String, hint: Option<String>) {
+    fn error(&mut self, origin: ConfigOrigin, key: Option<String>, problem: String, hint: Option<String>) {
         self.errors.push(ConfigError { origin, key, problem, hint });
     }
 
@@ -189,14 +189,14 @@ impl Gather {
         }
     }
 
-    fn finish(mut self) -> Result<Loaded, Vec<ConfigError>> {
+    fn finish(mut self) -> Result<LoadedConfig, Vec<ConfigError>> {
         self.check_required();
         let config = self.build();
         let mut origins: Origins = keys::all()
             .keys
             .iter()
             .filter(|key| key.default.is_some())
-            .map(|key| (key.path.clone(), Origin::Default))
+            .map(|key| (key.path.clone(), ConfigOrigin::Default))
             .collect();
         origins.extend(self.origins);
         // Rules between keys are checked beside everything else that is wrong; they see defaults for refused values.
@@ -204,7 +204,7 @@ impl Gather {
         let broken = check::check(&config, &origins);
         self.errors
             .extend(broken.into_iter().filter(|error| error.key.as_ref().is_none_or(|key| !refused.contains(key))));
-        if self.errors.is_empty() { Ok(Loaded { config, origins }) } else { Err(self.errors) }
+        if self.errors.is_empty() { Ok(LoadedConfig { config, origins }) } else { Err(self.errors) }
     }
 
     /// The values as a [`Config`]. Each was checked by its key, so this fails only when the schema and the types
@@ -218,7 +218,7 @@ impl Gather {
             Ok(config) => config,
             Err(error) => {
                 if self.errors.is_empty() {
-                    self.error(Origin::Default, None, toml::de::Error::message(&error).into(), None);
+                    self.error(ConfigOrigin::Default, None, toml::de::Error::message(&error).into(), None);
                 }
                 Config::default()
             }

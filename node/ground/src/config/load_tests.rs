@@ -17,21 +17,21 @@ fn problems(toml: &str) -> Vec<String> {
 
 #[test]
 fn nothing_given_is_the_defaults() {
-    let loaded = load(&Sources::default()).unwrap();
+    let loaded = load(&ConfigSources::default()).unwrap();
     assert_eq!(loaded.config, Config::default());
-    assert!(loaded.origins.values().all(|origin| *origin == Origin::Default));
+    assert!(loaded.origins.values().all(|origin| *origin == ConfigOrigin::Default));
     assert!(loaded.origins.contains_key("http.listen") && !loaded.origins.contains_key("http.public_url"));
 }
 
 #[test]
 fn flag_beats_env_beats_drop_in_beats_file_beats_default() {
-    let mut sources = Sources {
+    let mut sources = ConfigSources {
         file: Some(text("node.toml", "[http]\nlisten = '127.0.0.1:1'")),
         drop_ins: vec![text("node.toml.d/a.toml", "http.listen = '127.0.0.1:2'")],
         env: env(&[("PORTOLAN__HTTP__LISTEN", "127.0.0.1:3")]),
         flags: vec![Flag { name: "--listen", key: "http.listen", value: "127.0.0.1:4".into() }],
     };
-    let seen = |sources: &Sources| {
+    let seen = |sources: &ConfigSources| {
         let loaded = load(sources).unwrap();
         (loaded.config.http.listen, loaded.origins["http.listen"].to_string())
     };
@@ -48,12 +48,12 @@ fn flag_beats_env_beats_drop_in_beats_file_beats_default() {
 
 #[test]
 fn drop_ins_win_by_the_order_of_their_names_not_of_reading() {
-    let sources = Sources {
+    let sources = ConfigSources {
         drop_ins: vec![
             text("20-late.toml", "limits.page = 20"),
             text("10-early.toml", "limits.page = 10\nlimits.uploads = 7"),
         ],
-        ..Sources::default()
+        ..ConfigSources::default()
     };
     let loaded = load(&sources).unwrap();
     assert_eq!((loaded.config.limits.page, loaded.config.limits.uploads), (20, 7));
@@ -73,7 +73,7 @@ fn variables_nest_by_double_underscores_and_are_read_as_toml_or_text() {
         ("PORTOLAN_CONFIG", "not ours to read"),
         ("HOME", "/root"),
     ];
-    let config = load(&Sources { env: env(&pairs), ..Sources::default() }).unwrap().config;
+    let config = load(&ConfigSources { env: env(&pairs), ..ConfigSources::default() }).unwrap().config;
     let tls = config.http.tls.unwrap();
     assert_eq!((tls.cert.to_str(), tls.key.to_str()), (Some("/c.pem"), Some("/k.pem")));
     assert!(config.http.plain);
@@ -90,7 +90,8 @@ fn an_unknown_key_is_named_with_its_place_and_what_was_meant() {
         ["config.toml:3:3: `http.listne`: no such key; did you mean `http.listen`?"]
     );
     assert_eq!(problems("[htpp]\nlisten = 1\n"), ["config.toml:1:2: `htpp`: no such key; did you mean `http`?"]);
-    let error = load(&Sources { env: env(&[("PORTOLAN__HTTP__LISTNE", "x")]), ..Sources::default() }).unwrap_err();
+    let error =
+        load(&ConfigSources { env: env(&[("PORTOLAN__HTTP__LISTNE", "x")]), ..ConfigSources::default() }).unwrap_err();
     assert_eq!(
         error[0].to_string(),
         "env PORTOLAN__HTTP__LISTNE: `http.listne`: no such key; did you mean `PORTOLAN__HTTP__LISTEN`?"
@@ -115,8 +116,11 @@ refuse_uploads_at = 300
 [log]
 fromat = 'json'
 ";
-    let sources =
-        Sources { file: Some(text("f", toml)), env: env(&[("PORTOLAN__AUTH__TOKEN_TTL", "1h")]), ..Sources::default() };
+    let sources = ConfigSources {
+        file: Some(text("f", toml)),
+        env: env(&[("PORTOLAN__AUTH__TOKEN_TTL", "1h")]),
+        ..ConfigSources::default()
+    };
     let errors = load(&sources).unwrap_err();
     let mut keys: Vec<_> = errors.iter().filter_map(|error| error.key.as_deref()).collect();
     keys.sort_unstable();

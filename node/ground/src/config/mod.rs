@@ -23,9 +23,9 @@ use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use acme::Acme;
+pub use acme::AcmeConfig;
 pub use check::is_loopback;
-pub use host::{Host, NoHost};
+pub use host::{HostPattern, NoHost};
 pub use units::{ByteSize, Period};
 
 /// The whole configuration of a node.
@@ -33,7 +33,7 @@ pub use units::{ByteSize, Period};
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// Listeners.
-    pub http: Http,
+    pub http: HttpConfig,
     /// The disk.
     pub storage: Storage,
     /// Garbage collection.
@@ -45,15 +45,15 @@ pub struct Config {
     /// Lifetimes of tokens and cached credentials.
     pub auth: Auth,
     /// Limits on the resources that clients may use.
-    pub limits: Limits,
+    pub limits: LimitsConfig,
     /// The mesh of sites.
     pub mesh: Mesh,
     /// This node's local settings for upstream registries.
     pub proxy: Proxy,
     /// A listener for container runtimes that do not name the upstream registry in their requests.
-    pub mirror: Mirror,
+    pub mirror: MirrorConfig,
     /// Logs.
-    pub log: Log,
+    pub log: LogConfig,
 }
 
 /// Where a node listens for other sites that has joined a mesh and is not told where.
@@ -89,7 +89,7 @@ pub struct Mesh {
 
 /// Where sites of one LAN look for each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Discover {
+pub enum DiscoveryMode {
     /// Nowhere.
     Off,
     /// On the LAN the system takes for multicast.
@@ -103,14 +103,14 @@ impl Mesh {
     ///
     /// # Errors
     /// The text that is neither `off` nor an address.
-    pub fn discovers(&self) -> Result<Discover, String> {
+    pub fn discovers(&self) -> Result<DiscoveryMode, String> {
         let listen = self.listen.as_ref().and_then(|text| text.parse::<SocketAddr>().ok());
         match (self.discover.as_deref(), listen.map(|at| at.ip())) {
-            (Some("off"), _) | (None, None) => Ok(Discover::Off),
-            (Some(text), _) => text.parse().map(Discover::On).map_err(|_| text.to_owned()),
-            (None, Some(at)) if at.is_loopback() => Ok(Discover::Off),
-            (None, Some(IpAddr::V4(at))) if !at.is_unspecified() => Ok(Discover::On(at)),
-            (None, Some(_)) => Ok(Discover::Anywhere),
+            (Some("off"), _) | (None, None) => Ok(DiscoveryMode::Off),
+            (Some(text), _) => text.parse().map(DiscoveryMode::On).map_err(|_| text.to_owned()),
+            (None, Some(at)) if at.is_loopback() => Ok(DiscoveryMode::Off),
+            (None, Some(IpAddr::V4(at))) if !at.is_unspecified() => Ok(DiscoveryMode::On(at)),
+            (None, Some(_)) => Ok(DiscoveryMode::Anywhere),
         }
     }
 
@@ -188,7 +188,8 @@ impl Default for Proxy {
 /// `registry-mirrors`. It serves only the public content of one upstream.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Mirror {
+#[serde(rename = "Mirror")]
+pub struct MirrorConfig {
     /// Address and port of the mirror listener, plain HTTP. Unset: no mirror listener.
     #[schemars(example = "127.0.0.1:5005")]
     pub listen: Option<String>,
@@ -196,7 +197,7 @@ pub struct Mirror {
     pub upstream: String,
 }
 
-impl Default for Mirror {
+impl Default for MirrorConfig {
     fn default() -> Self {
         Self { listen: None, upstream: "docker.io".into() }
     }
@@ -205,7 +206,8 @@ impl Default for Mirror {
 /// Listeners.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Http {
+#[serde(rename = "Http")]
+pub struct HttpConfig {
     /// Address and port of the main listener. A non-loopback address needs `http.acme`, `http.names` or `http.tls`, or
     /// `http.plain = true`.
     pub listen: String,
@@ -228,14 +230,14 @@ pub struct Http {
     #[schemars(example = "registry.shop-2.example.org,10.0.2.5")]
     pub names: Option<String>,
     /// TLS from files.
-    pub tls: Option<Tls>,
+    pub tls: Option<TlsConfig>,
     /// A certificate from Let's Encrypt or another ACME CA, renewed by the node. Setting this accepts the CA's terms of service.
-    pub acme: Option<Acme>,
+    pub acme: Option<AcmeConfig>,
     /// How long running requests may take to finish when the node stops.
     pub drain: Period,
 }
 
-impl Default for Http {
+impl Default for HttpConfig {
     fn default() -> Self {
         Self {
             listen: "127.0.0.1:5000".into(),
@@ -251,7 +253,7 @@ impl Default for Http {
     }
 }
 
-impl Http {
+impl HttpConfig {
     /// Whether the main listener speaks TLS.
     #[must_use]
     pub const fn is_secure(&self) -> bool {
@@ -272,15 +274,16 @@ impl Http {
     ///
     /// # Errors
     /// [`NoHost`].
-    pub fn hosts(&self) -> Result<Vec<Host>, NoHost> {
-        self.names.as_deref().map_or_else(|| Ok(Vec::new()), Host::list)
+    pub fn hosts(&self) -> Result<Vec<HostPattern>, NoHost> {
+        self.names.as_deref().map_or_else(|| Ok(Vec::new()), HostPattern::list)
     }
 }
 
 /// TLS from files. They are read again when they change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Tls {
+#[serde(rename = "Tls")]
+pub struct TlsConfig {
     /// The certificate chain in PEM, with the node's certificate first.
     #[schemars(example = "/etc/portolan/tls.crt")]
     pub cert: PathBuf,
@@ -389,7 +392,8 @@ impl Default for Scrub {
 /// How projects are created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-pub enum Create {
+#[serde(rename = "Create")]
+pub enum ProjectCreation {
     /// An administrator's push creates a missing project as a private project.
     #[default]
     Push,
@@ -402,7 +406,7 @@ pub enum Create {
 #[serde(default, deny_unknown_fields)]
 pub struct Projects {
     /// How projects are created.
-    pub create: Create,
+    pub create: ProjectCreation,
 }
 
 /// Lifetimes of tokens and cached credentials.
@@ -425,7 +429,8 @@ impl Default for Auth {
 /// Limits on the resources that clients may use.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Limits {
+#[serde(rename = "Limits")]
+pub struct LimitsConfig {
     /// Open connections, all listeners together.
     pub connections: u32,
     /// Open connections from one address.
@@ -452,7 +457,7 @@ pub struct Limits {
     pub password_checks: u32,
 }
 
-impl Default for Limits {
+impl Default for LimitsConfig {
     fn default() -> Self {
         Self {
             connections: 4096,
@@ -484,14 +489,15 @@ pub enum LogFormat {
 /// Logs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Log {
+#[serde(rename = "Log")]
+pub struct LogConfig {
     /// Which messages are logged: a level, or `tracing` directives.
     pub filter: String,
     /// The format of log lines.
     pub format: LogFormat,
 }
 
-impl Default for Log {
+impl Default for LogConfig {
     fn default() -> Self {
         Self { filter: "info".into(), format: LogFormat::Text }
     }

@@ -29,7 +29,7 @@ impl Place {
 
 /// Where a value came from. Later ones win.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Origin {
+pub enum ConfigOrigin {
     /// Nobody set it.
     Default,
     /// The configuration file.
@@ -42,7 +42,7 @@ pub enum Origin {
     Flag(String),
 }
 
-impl Origin {
+impl ConfigOrigin {
     /// The place in a text, if it was one.
     #[must_use]
     pub const fn place(&self) -> Option<&Place> {
@@ -53,7 +53,7 @@ impl Origin {
     }
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for ConfigOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("default"),
@@ -65,7 +65,7 @@ impl fmt::Display for Origin {
     }
 }
 
-impl Serialize for Origin {
+impl Serialize for ConfigOrigin {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
@@ -75,7 +75,7 @@ impl Serialize for Origin {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigError {
     /// Where it stands.
-    pub origin: Origin,
+    pub origin: ConfigOrigin,
     /// The key, when it is about one.
     pub key: Option<String>,
     /// What is wrong.

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::load::{ENV_PREFIX, Flag, Loaded, Sources, Text, load};
-use super::origin::{ConfigError, Origin, Place};
+use super::load::{ConfigSources, ENV_PREFIX, Flag, LoadedConfig, Text, load};
+use super::origin::{ConfigError, ConfigOrigin, Place};
 use super::text;
 
 /// A configuration larger than this is a mistake.
@@ -13,7 +13,7 @@ const MOST: u64 = 4 << 20;
 
 /// What the command line and the environment say about where to look.
 #[derive(Clone, Debug, Default)]
-pub struct Wanted {
+pub struct ConfigRequest {
     /// The configuration file; its drop-in directory is beside it, the same name with `.d` at the end.
     pub file: Option<PathBuf>,
     /// Flags that set keys.
@@ -24,12 +24,15 @@ pub struct Wanted {
 ///
 /// # Errors
 /// Everything that could not be read, or everything that is wrong in it.
-pub fn read(wanted: Wanted) -> Result<Loaded, Vec<ConfigError>> {
+pub fn read(wanted: ConfigRequest) -> Result<LoadedConfig, Vec<ConfigError>> {
     load(&sources(wanted, std::env::vars_os())?)
 }
 
-fn sources(wanted: Wanted, env: impl Iterator<Item = (OsString, OsString)>) -> Result<Sources, Vec<ConfigError>> {
-    let mut sources = Sources { flags: wanted.flags, ..Sources::default() };
+fn sources(
+    wanted: ConfigRequest,
+    env: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<ConfigSources, Vec<ConfigError>> {
+    let mut sources = ConfigSources { flags: wanted.flags, ..ConfigSources::default() };
     let mut errors = Vec::new();
     if let Some(path) = &wanted.file {
         read_text(path).map_or_else(|error| errors.push(error), |text| sources.file = Some(text));
@@ -40,8 +43,8 @@ fn sources(wanted: Wanted, env: impl Iterator<Item = (OsString, OsString)>) -> R
     for (name, value) in env.filter(|(name, _)| name.to_string_lossy().starts_with(ENV_PREFIX)) {
         match (name.into_string(), value.into_string()) {
             (Ok(name), Ok(value)) => sources.env.push((name, value)),
-            (Ok(name), Err(_)) => errors.push(problem(Origin::Env(name), "is not UTF-8")),
-            (Err(name), _) => errors.push(problem(Origin::Env(name.to_string_lossy().into()), "is not UTF-8")),
+            (Ok(name), Err(_)) => errors.push(problem(ConfigOrigin::Env(name), "is not UTF-8")),
+            (Err(name), _) => errors.push(problem(ConfigOrigin::Env(name.to_string_lossy().into()), "is not UTF-8")),
         }
     }
     if errors.is_empty() { Ok(sources) } else { Err(errors) }
@@ -80,10 +83,10 @@ fn read_text(path: &Path) -> Result<Text, ConfigError> {
 
 fn unreadable(path: &Path, error: &io::Error) -> ConfigError {
     let place = Place { path: path.display().to_string(), line: 1, column: 1 };
-    problem(Origin::File(place), &format!("can't be read: {error}"))
+    problem(ConfigOrigin::File(place), &format!("can't be read: {error}"))
 }
 
-fn problem(origin: Origin, problem: &str) -> ConfigError {
+fn problem(origin: ConfigOrigin, problem: &str) -> ConfigError {
     ConfigError { origin, key: None, problem: problem.into(), hint: None }
 }
 
@@ -107,7 +110,7 @@ mod tests {
         std::fs::write(root.join("node.toml.d/a.toml"), "limits.page = 2").unwrap();
         std::fs::write(root.join("node.toml.d/z.toml.bak"), "limits.page = 9").unwrap();
         let env = [("PORTOLAN__LIMITS__UPLOADS".into(), "5".into()), ("OTHER".into(), "x".into())];
-        let wanted = Wanted { file: Some(file), flags: Vec::new() };
+        let wanted = ConfigRequest { file: Some(file), flags: Vec::new() };
         let read = sources(wanted, env.into_iter()).unwrap();
         assert_eq!((read.drop_ins.len(), read.env.len()), (2, 1));
         let config = load(&read).unwrap().config;
@@ -117,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_file_that_was_named_must_be_there() {
-        let wanted = Wanted { file: Some("/nowhere/node.toml".into()), flags: Vec::new() };
+        let wanted = ConfigRequest { file: Some("/nowhere/node.toml".into()), flags: Vec::new() };
         let errors = sources(wanted, std::iter::empty()).unwrap_err();
         assert!(errors[0].to_string().starts_with("/nowhere/node.toml:1:1: can't be read"), "{}", errors[0]);
     }

@@ -94,13 +94,16 @@ pub fn assert_written(path: &str, expected: &str) {
         std::fs::write(&file, expected).unwrap();
     }
     let found = std::fs::read_to_string(&file).unwrap_or_default();
-    assert!(found == expected, "{path} is stale: run PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib, and commit it");
+    assert!(
+        found == expected,
+        "{path} is stale: run PORTOLAN_REWRITE_DOCS=1 cargo test --workspace --lib, and commit it"
+    );
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::load::parse_text;
-    use super::super::{Config, Tls};
+    use super::super::{Config, TlsConfig};
     use super::*;
 
     #[test]
@@ -135,7 +138,7 @@ mod tests {
         };
         assert!(keys::all().keys.iter().all(|key| is_set(&key.path) != (key.path == "http.names")));
         let mut config = loaded.config;
-        assert!(matches!(config.http.tls.take(), Some(Tls { .. })));
+        assert!(matches!(config.http.tls.take(), Some(TlsConfig { .. })));
         assert!(config.storage.key.take().is_some());
         assert!(config.http.public_url.take().is_some() && config.http.telemetry_listen.take().is_some());
         assert!(config.http.trusted_proxies.take().is_some());

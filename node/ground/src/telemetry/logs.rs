@@ -3,7 +3,7 @@
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
-use crate::config::{Log, LogFormat};
+use crate::config::{LogConfig, LogFormat};
 
 /// Why logging could not be set up.
 #[derive(Debug, thiserror::Error)]
@@ -20,7 +20,7 @@ pub enum LogError {
 ///
 /// # Errors
 /// [`LogError`].
-pub fn init(log: &Log) -> Result<(), LogError> {
+pub fn init(log: &LogConfig) -> Result<(), LogError> {
     let filter = EnvFilter::try_new(with_crate_names(&log.filter))?;
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let set = match log.format {

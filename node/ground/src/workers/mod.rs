@@ -1,8 +1,8 @@
 //! Tasks: each has an owner, a name and an end.
 //!
-//! [`Scope`] is the only place of the node that spawns. A scope ends by [`Scope::stop`]: its token is cancelled, tasks
-//! finish what they do, and the call returns when the last is gone. A task that panics is logged with its name and
-//! counted; it never takes the node down, and the work it carried is answered as failed.
+//! [`TaskScope`] is the only place of the node that spawns. A scope ends by [`TaskScope::stop`]: its token is
+//! cancelled, tasks finish what they do, and the call returns when the last is gone. A task that panics is logged with
+//! its name and counted; it never takes the node down, and the work it carried is answered as failed.
 
 pub mod places;
 
@@ -20,7 +20,7 @@ use tracing::Instrument;
 
 /// The owner of tasks. Cheap to clone; all clones are the same scope.
 #[derive(Clone, Debug, Default)]
-pub struct Scope {
+pub struct TaskScope {
     tasks: TaskTracker,
     stop: CancellationToken,
     panics: Arc<AtomicU64>,
@@ -29,9 +29,9 @@ pub struct Scope {
 /// The task ended without an answer: it panicked, or the runtime is going down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the task {0} ended without an answer")]
-pub struct Lost(pub &'static str);
+pub struct LostTask(pub &'static str);
 
-impl Scope {
+impl TaskScope {
     /// A scope without tasks.
     #[must_use]
     pub fn new() -> Self {
@@ -55,12 +55,12 @@ impl Scope {
         self.panics.load(Ordering::Relaxed)
     }
 
-    fn panicked(&self, name: &'static str, what: &(dyn std::any::Any + Send)) -> Lost {
+    fn panicked(&self, name: &'static str, what: &(dyn std::any::Any + Send)) -> LostTask {
         self.panics.fetch_add(1, Ordering::Relaxed);
         let text = what.downcast_ref::<&str>().copied();
         let text = text.or_else(|| what.downcast_ref::<String>().map(String::as_str)).unwrap_or("no text");
         tracing::error!(task = name, panic = text, "a task panicked");
-        Lost(name)
+        LostTask(name)
     }
 
     /// Starts a task that nobody waits for.
@@ -73,7 +73,7 @@ impl Scope {
         &self,
         name: &'static str,
         task: impl Future<Output = T> + Send + 'static,
-    ) -> tokio::task::JoinHandle<Result<T, Lost>> {
+    ) -> tokio::task::JoinHandle<Result<T, LostTask>> {
         let (span, scope) = (tracing::Span::current(), self.clone());
         let guarded = async move {
             let mut task = pin!(task);
@@ -91,25 +91,25 @@ impl Scope {
     /// because a client hung up.
     ///
     /// # Errors
-    /// [`Lost`] when it panicked.
+    /// [`LostTask`] when it panicked.
     pub async fn run<T: Send + 'static>(
         &self,
         name: &'static str,
         task: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, Lost> {
+    ) -> Result<T, LostTask> {
         self.start(name, task).await.unwrap_or_else(|error| Err(gone(name, &error)))
     }
 
     /// Runs blocking work (disk, hashing) on the pool made for it.
     ///
     /// # Errors
-    /// [`Lost`] when it panicked.
+    /// [`LostTask`] when it panicked.
     #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
     pub async fn run_blocking<T: Send + 'static>(
         &self,
         name: &'static str,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Lost> {
+    ) -> Result<T, LostTask> {
         let (token, scope) = (self.tasks.token(), self.clone());
         let guarded = move || {
             let _tracked = token;
@@ -123,12 +123,12 @@ impl Scope {
     /// wait ([`breathe`]).
     ///
     /// # Errors
-    /// [`Lost`] when it panicked.
+    /// [`LostTask`] when it panicked.
     pub async fn drive<T: Send + 'static, F: Future<Output = T>>(
         &self,
         name: &'static str,
         work: impl FnOnce() -> F + Send + 'static,
-    ) -> Result<T, Lost> {
+    ) -> Result<T, LostTask> {
         let (runtime, span) = (tokio::runtime::Handle::current(), tracing::Span::current());
         let wanted = CancellationToken::new();
         let given_up = wanted.clone();
@@ -137,7 +137,7 @@ impl Scope {
             let _in_span = span.enter();
             runtime.block_on(given_up.run_until_cancelled(work()))
         });
-        done.await?.ok_or(Lost(name))
+        done.await?.ok_or(LostTask(name))
     }
 
     /// Starts a thread of its own for work that blocks all its life (a writer that owns a database). Who needs to know
@@ -171,9 +171,9 @@ pub async fn breathe() {
 }
 
 /// The runtime is going down, or what a panic left could not be dropped.
-fn gone(name: &'static str, error: &tokio::task::JoinError) -> Lost {
+fn gone(name: &'static str, error: &tokio::task::JoinError) -> LostTask {
     tracing::error!(task = name, %error, "a task ended without an answer");
-    Lost(name)
+    LostTask(name)
 }
 
 #[cfg(test)]
@@ -183,12 +183,12 @@ mod tests {
 
     #[tokio::test]
     async fn panics_are_counted_whoever_waits_and_end_nothing_else() {
-        let scope = Scope::new();
+        let scope = TaskScope::new();
         scope.spawn("nobody waits", async { panic!("on purpose") });
         until("the first panic", || scope.panics() == 1).await;
-        assert_eq!(scope.run("waited for", async { panic!("on purpose") }).await, Err::<(), _>(Lost("waited for")));
+        assert_eq!(scope.run("waited for", async { panic!("on purpose") }).await, Err::<(), _>(LostTask("waited for")));
         let blocking = scope.run_blocking("blocking", || panic!("on purpose {}", 1)).await;
-        assert_eq!(blocking, Err::<(), _>(Lost("blocking")));
+        assert_eq!(blocking, Err::<(), _>(LostTask("blocking")));
         assert_eq!(scope.panics(), 3);
         scope.thread("thread", || panic!("on purpose")).unwrap();
         until("the panic of the thread", || scope.panics() == 4).await;
@@ -198,9 +198,9 @@ mod tests {
 
     #[tokio::test]
     async fn driven_work_keeps_nobody_and_ends_with_who_waits_for_it() {
-        let scope = Scope::new();
+        let scope = TaskScope::new();
         assert_eq!(scope.drive("short", || async { 7 }).await, Ok(7));
-        assert_eq!(scope.drive("panics", || async { panic!("on purpose") }).await, Err::<(), _>(Lost("panics")));
+        assert_eq!(scope.drive("panics", || async { panic!("on purpose") }).await, Err::<(), _>(LostTask("panics")));
         let rounds = Arc::new(AtomicU64::new(0));
         let (counting, counted) = (Arc::clone(&rounds), || rounds.load(Ordering::Relaxed));
         let endless = scope.drive("endless", move || async move {

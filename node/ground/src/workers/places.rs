@@ -26,7 +26,7 @@ pub enum Party {
 
 /// How much is done at a time, and how much may wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bounds {
+pub struct WorkLimits {
     /// Places in all.
     pub places: usize,
     /// Places of one party.
@@ -40,19 +40,19 @@ pub struct Bounds {
 /// The line is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many requests are already waiting")]
-pub struct Full;
+pub struct WorkQueueFull;
 
 /// The places for one kind of work. Cheap to clone; all clones are the same places.
 #[derive(Clone, Debug)]
-pub struct Places {
-    bounds: Bounds,
+pub struct WorkSlots {
+    bounds: WorkLimits,
     state: Arc<Mutex<State>>,
 }
 
 /// One place, free again when dropped.
 #[derive(Debug)]
-pub struct Place {
-    of: Places,
+pub struct WorkSlot {
+    of: WorkSlots,
     party: Party,
 }
 
@@ -67,7 +67,7 @@ struct State {
 #[derive(Debug, Default)]
 struct Share {
     taken: usize,
-    waiting: VecDeque<oneshot::Sender<Place>>,
+    waiting: VecDeque<oneshot::Sender<WorkSlot>>,
 }
 
 impl State {
@@ -82,7 +82,7 @@ impl State {
     }
 
     /// Who is next, when there is a place for them: it is taken.
-    fn next(&mut self, bounds: &Bounds) -> Option<(Party, oneshot::Sender<Place>)> {
+    fn next(&mut self, bounds: &WorkLimits) -> Option<(Party, oneshot::Sender<WorkSlot>)> {
         self.forget_gone();
         if self.taken >= bounds.places {
             return None;
@@ -101,16 +101,16 @@ impl State {
     }
 }
 
-impl Places {
+impl WorkSlots {
     /// Places that are all free.
     #[must_use]
-    pub fn new(bounds: Bounds) -> Self {
+    pub fn new(bounds: WorkLimits) -> Self {
         Self { bounds, state: Arc::default() }
     }
 
     /// Their bounds.
     #[must_use]
-    pub const fn bounds(&self) -> &Bounds {
+    pub const fn bounds(&self) -> &WorkLimits {
         &self.bounds
     }
 
@@ -121,15 +121,15 @@ impl Places {
     /// A place, as soon as it is this party's turn. Who stops waiting is out of the line.
     ///
     /// # Errors
-    /// [`Full`], at once.
-    pub async fn take(&self, party: Party) -> Result<Place, Full> {
+    /// [`WorkQueueFull`], at once.
+    pub async fn take(&self, party: Party) -> Result<WorkSlot, WorkQueueFull> {
         let waiting = self.line_up(party)?;
         self.hand_on();
         // Nobody drops the other end but with the places themselves.
-        waiting.await.map_err(|_| Full)
+        waiting.await.map_err(|_| WorkQueueFull)
     }
 
-    fn line_up(&self, party: Party) -> Result<oneshot::Receiver<Place>, Full> {
+    fn line_up(&self, party: Party) -> Result<oneshot::Receiver<WorkSlot>, WorkQueueFull> {
         let mut state = self.state();
         state.forget_gone();
         let in_all: usize = state.shares.values().map(|share| share.waiting.len()).sum();
@@ -139,7 +139,7 @@ impl Places {
         let is_next = is_free && of_party == 0 && share.taken < self.bounds.places_each;
         // Who gets a place at once does not wait.
         if !is_next && (in_all >= self.bounds.waiting || of_party >= self.bounds.waiting_each) {
-            return Err(Full);
+            return Err(WorkQueueFull);
         }
         let (sender, receiver) = oneshot::channel();
         share.waiting.push_back(sender);
@@ -154,7 +154,7 @@ impl Places {
         loop {
             let Some((party, next)) = self.state().next(&self.bounds) else { return };
             // Who went away this moment drops it, and it is handed on.
-            drop(next.send(Place { of: self.clone(), party }));
+            drop(next.send(WorkSlot { of: self.clone(), party }));
         }
     }
 
@@ -167,7 +167,7 @@ impl Places {
     }
 }
 
-impl Drop for Place {
+impl Drop for WorkSlot {
     fn drop(&mut self) {
         let mut state = self.of.state();
         state.taken -= 1;
@@ -190,20 +190,20 @@ mod tests {
     const A: Party = Party::User(1);
     const B: Party = Party::User(2);
 
-    fn places() -> Places {
-        Places::new(Bounds { places: 3, places_each: 2, waiting: 4, waiting_each: 3 })
+    fn places() -> WorkSlots {
+        WorkSlots::new(WorkLimits { places: 3, places_each: 2, waiting: 4, waiting_each: 3 })
     }
 
-    type Taking<'a> = Pin<Box<dyn Future<Output = Result<Place, Full>> + 'a>>;
+    type Taking<'a> = Pin<Box<dyn Future<Output = Result<WorkSlot, WorkQueueFull>> + 'a>>;
 
     /// One who asks, and what they have at once.
-    fn ask(places: &Places, party: Party) -> (Taking<'_>, Option<Result<Place, Full>>) {
+    fn ask(places: &WorkSlots, party: Party) -> (Taking<'_>, Option<Result<WorkSlot, WorkQueueFull>>) {
         let mut taking: Taking<'_> = Box::pin(places.take(party));
         let polled = poll(&mut taking);
         (taking, polled)
     }
 
-    fn poll(taking: &mut Taking<'_>) -> Option<Result<Place, Full>> {
+    fn poll(taking: &mut Taking<'_>) -> Option<Result<WorkSlot, WorkQueueFull>> {
         match taking.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             std::task::Poll::Ready(done) => Some(done),
             std::task::Poll::Pending => None,
@@ -236,10 +236,10 @@ mod tests {
         let places = places();
         let held = [ask(&places, A), ask(&places, A)];
         let waiting = [ask(&places, A), ask(&places, A), ask(&places, A)];
-        assert!(matches!(ask(&places, A).1, Some(Err(Full))), "three of a party wait");
+        assert!(matches!(ask(&places, A).1, Some(Err(WorkQueueFull))), "three of a party wait");
         let other = ask(&places, B).1.unwrap().expect("there is a place");
         let fourth = ask(&places, B);
-        assert!(matches!(ask(&places, B).1, Some(Err(Full))), "four wait in all");
+        assert!(matches!(ask(&places, B).1, Some(Err(WorkQueueFull))), "four wait in all");
         drop(waiting);
         assert_eq!(places.load(), (3, 1));
         assert!(ask(&places, A).1.is_none(), "it waits");

@@ -13,7 +13,7 @@ use protocol::seam::{Clock, Sleep};
 
 /// See the module.
 #[derive(Debug)]
-pub struct Corrected {
+pub struct CorrectedClock {
     system: Arc<dyn Clock>,
     known: Mutex<Known>,
 }
@@ -37,7 +37,7 @@ impl Mark {
     }
 }
 
-impl Corrected {
+impl CorrectedClock {
     /// The system's clock, as it is.
     #[must_use]
     pub fn new(system: Arc<dyn Clock>) -> Self {
@@ -85,7 +85,7 @@ impl Corrected {
     }
 }
 
-impl Clock for Corrected {
+impl Clock for CorrectedClock {
     fn now(&self) -> Timestamp {
         self.put_right(self.system())
     }
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn a_clock_that_is_behind_is_put_right_and_goes_on() {
         let system = Stepped::default();
-        let clock = Corrected::new(Arc::new(system.clone()));
+        let clock = CorrectedClock::new(Arc::new(system.clone()));
         let began = system.now();
         clock.has_passed(began.plus(HOUR));
         clock.has_passed(began.plus(HOUR / 2));
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn nobody_turns_it_back() {
         let system = Stepped::default();
-        let clock = Corrected::new(Arc::new(system.clone()));
+        let clock = CorrectedClock::new(Arc::new(system.clone()));
         clock.has_passed(Timestamp(5));
         clock.is_told(Some(Timestamp(6)));
         assert_eq!((clock.now(), clock.behind()), (system.now(), Duration::ZERO));

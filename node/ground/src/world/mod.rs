@@ -23,7 +23,7 @@ pub mod stepped;
 pub mod until;
 
 pub use clock::RealClock;
-pub use corrected::Corrected;
+pub use corrected::CorrectedClock;
 pub use disk::RealDisk;
 pub use entropy::RealEntropy;
 pub use network::{Connecting, Network, RealNetwork, Resolving};

@@ -49,7 +49,7 @@ pub enum Destination {
 
 /// What a request may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bounds {
+pub struct OutboundLimits {
     /// Time until the connection stands, TLS included.
     pub connect: Duration,
     /// Time until the whole answer is here, connecting included.
@@ -87,12 +87,12 @@ pub trait OutboundHttp: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// [`OutboundError`]; whether the other side acted on the request is then not known.
-    fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, bounds: Bounds) -> Answered<'a>;
+    fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, bounds: OutboundLimits) -> Answered<'a>;
 }
 
 /// Whose certificates are believed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trust {
+pub enum TrustedRoots {
     /// Those the operating system believes.
     System,
     /// These certificates, PEM, and those signed by one of them, and no others.
@@ -102,7 +102,7 @@ pub enum Trust {
 /// Requests over real sockets. Its futures run on a `tokio` runtime with I/O and time.
 #[derive(Debug)]
 pub struct HttpClient {
-    trust: Trust,
+    trust: TrustedRoots,
     /// Made when the first request wants it.
     tls: OnceLock<Arc<ClientConfig>>,
 }
@@ -110,7 +110,7 @@ pub struct HttpClient {
 impl HttpClient {
     /// A client that believes certificates as `trust` says.
     #[must_use]
-    pub const fn new(trust: Trust) -> Self {
+    pub const fn new(trust: TrustedRoots) -> Self {
         Self { trust, tls: OnceLock::new() }
     }
 
@@ -127,14 +127,14 @@ impl HttpClient {
         let mut roots = RootCertStore::empty();
         let nobody = || invalid("there are no trusted CA certificates".into());
         let builder = match &self.trust {
-            Trust::System => {
+            TrustedRoots::System => {
                 roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
                 if roots.is_empty() {
                     return Err(nobody());
                 }
                 builder.with_root_certificates(roots)
             }
-            Trust::Only(pem) => {
+            TrustedRoots::Only(pem) => {
                 let given: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
                 let given = given.map_err(|error| invalid(error.to_string()))?;
                 if given.is_empty() {
@@ -172,7 +172,7 @@ impl HttpClient {
         &self,
         to: &Destination,
         mut request: Request<Bytes>,
-        bounds: Bounds,
+        bounds: OutboundLimits,
     ) -> Result<Response<Bytes>, OutboundError> {
         let connecting = tokio::time::timeout(bounds.connect, self.connect(to));
         let stream = connecting.await.map_err(|_| OutboundError::Late(bounds.connect))??;
@@ -194,7 +194,7 @@ impl HttpClient {
 }
 
 impl OutboundHttp for HttpClient {
-    fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, bounds: Bounds) -> Answered<'a> {
+    fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, bounds: OutboundLimits) -> Answered<'a> {
         Box::pin(async move {
             let exchange = Box::pin(self.exchange(to, request, bounds));
             tokio::time::timeout(bounds.total, exchange).await.unwrap_or(Err(OutboundError::Late(bounds.total)))
@@ -237,10 +237,11 @@ mod tests {
     use super::*;
     use crate::world::certificates::{pem, self_signed};
 
-    const BOUNDS: Bounds = Bounds { connect: Duration::from_secs(5), total: Duration::from_secs(5), body: 64 };
+    const BOUNDS: OutboundLimits =
+        OutboundLimits { connect: Duration::from_secs(5), total: Duration::from_secs(5), body: 64 };
 
     /// One connection, answered with `answer` once the head of the request is there; gives back what was sent.
-    async fn exchange(answer: &str, bounds: Bounds) -> (Result<Response<Bytes>, OutboundError>, String) {
+    async fn exchange(answer: &str, bounds: OutboundLimits) -> (Result<Response<Bytes>, OutboundError>, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let to = Destination::Plain { host: "127.0.0.1".into(), port };
@@ -255,7 +256,7 @@ mod tests {
             }
             String::from_utf8_lossy(&seen[..read]).into_owned()
         };
-        let client = HttpClient::new(Trust::System);
+        let client = HttpClient::new(TrustedRoots::System);
         let request = Request::get("/readyz").body(Bytes::new()).unwrap();
         tokio::join!(client.request(&to, request, bounds), server)
     }
@@ -277,7 +278,7 @@ mod tests {
     async fn answers_are_bounded_in_size_and_time() {
         let long = format!("HTTP/1.1 200 OK\r\ncontent-length: 65\r\n\r\n{}", "x".repeat(65));
         assert!(matches!(exchange(&long, BOUNDS).await.0, Err(OutboundError::TooLarge(64))));
-        let short = Bounds { total: Duration::from_millis(50), ..BOUNDS };
+        let short = OutboundLimits { total: Duration::from_millis(50), ..BOUNDS };
         assert!(matches!(exchange("", short).await.0, Err(OutboundError::Late(_))));
         let cut = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok";
         assert!(matches!(exchange(cut, BOUNDS).await.0, Err(OutboundError::Broken(_))));
@@ -285,7 +286,7 @@ mod tests {
 
     #[tokio::test]
     async fn nobody_there_is_told_as_such() {
-        let client = HttpClient::new(Trust::System);
+        let client = HttpClient::new(TrustedRoots::System);
         let to = Destination::Socket("/nowhere/portolan.sock".into());
         let request = Request::get("/").body(Bytes::new()).unwrap();
         let error = client.request(&to, request, BOUNDS).await.unwrap_err();
@@ -312,7 +313,7 @@ mod tests {
                 let _ = stream.read(&mut [0; 4096]).await;
                 let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await;
             };
-            let client = HttpClient::new(Trust::Only(pem(&given)));
+            let client = HttpClient::new(TrustedRoots::Only(pem(&given)));
             let request = Request::get("/").body(Bytes::new()).unwrap();
             let (answer, ()) = tokio::join!(client.request(&to, request, BOUNDS), server);
             assert_eq!(answer.is_ok(), is_believed, "{answer:?}");
@@ -322,7 +323,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_trust_of_nobody_is_refused_before_connecting() {
-        let client = HttpClient::new(Trust::Only(b"no certificate".to_vec()));
+        let client = HttpClient::new(TrustedRoots::Only(b"no certificate".to_vec()));
         let to = Destination::Tls { host: "127.0.0.1".into(), port: 1 };
         let request = Request::get("/").body(Bytes::new()).unwrap();
         assert!(matches!(client.request(&to, request, BOUNDS).await, Err(OutboundError::Tls(_))));

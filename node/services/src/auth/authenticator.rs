@@ -22,11 +22,11 @@ use super::line::{Full, Line};
 use super::password::{self, Verifier, WeakPassword};
 use super::session::Sessions;
 use super::token::{Claims, Key, Reader};
-use super::{ADMIN, Credentials, Kind, Principal, Scope, Secret};
-use crate::directory::{Book, Directory, DirectoryError, Profile, RobotEntry, USER_ADMIN, UserEntry};
-use ground::workers::Scope as Tasks;
+use super::{ADMIN, ClientCredentials, ClientSecret, Principal, PrincipalKind, TokenScope};
+use crate::directory::{Directory, DirectoryError, DirectorySnapshot, Profile, RobotEntry, USER_ADMIN, UserEntry};
+use ground::workers::TaskScope;
 use storage::Store;
-use storage::meta::{Act, Credential, MetaError, Via};
+use storage::meta::{Act, ActorOrigin, Credential, MetaError};
 
 /// The audience of our tokens, and the `service` of the challenge.
 pub const SERVICE: &str = "portolan";
@@ -62,7 +62,7 @@ pub enum AuthError {
 
 /// A token that was issued.
 #[derive(Clone, Debug)]
-pub struct Issued {
+pub struct IssuedToken {
     /// The token.
     pub token: String,
     /// How long it is good.
@@ -94,7 +94,7 @@ pub struct OpenAuth {
     /// Keys, salts, passwords.
     pub entropy: Arc<dyn Entropy>,
     /// Where passwords are checked.
-    pub tasks: Tasks,
+    pub tasks: TaskScope,
     /// How long things are good.
     pub rules: AuthRules,
 }
@@ -119,7 +119,10 @@ impl Authenticator {
     ///
     /// # Errors
     /// [`AuthError::Meta`], [`AuthError::Directory`].
-    pub async fn open(parts: OpenAuth, password: Option<Secret>) -> Result<(Self, Option<Secret>), AuthError> {
+    pub async fn open(
+        parts: OpenAuth,
+        password: Option<ClientSecret>,
+    ) -> Result<(Self, Option<ClientSecret>), AuthError> {
         let tokens = Self::open_token_key(&parts).await?;
         let (checked_key, session_key) = (Self::random_key(&parts)?, Self::random_key(&parts)?);
         let this = Self {
@@ -136,7 +139,7 @@ impl Authenticator {
         Ok((this, made_up))
     }
 
-    async fn open_admin(&self, set: Option<Secret>) -> Result<Option<Secret>, AuthError> {
+    async fn open_admin(&self, set: Option<ClientSecret>) -> Result<Option<ClientSecret>, AuthError> {
         let directory = &self.parts.directory;
         let admin = directory.read(|book| book.user_by_id(USER_ADMIN).cloned());
         if !self.parts.store.meta().membership().is_founder() {
@@ -166,7 +169,7 @@ impl Authenticator {
         }
         let verifier = self.new_verifier(&password, None).await?;
         let (actor, request) = (Arc::from("portolan"), Arc::from("start"));
-        let act = Act { actor, at: self.parts.clock.now(), request, via: Via::default() };
+        let act = Act { actor, at: self.parts.clock.now(), request, via: ActorOrigin::default() };
         let profile = Profile { real_name: "Administrator".into(), ..Profile::default() };
         directory
             .change(&act, |draft| match draft.book.user_by_id(USER_ADMIN) {
@@ -198,24 +201,30 @@ impl Authenticator {
     ///
     /// # Errors
     /// [`AuthError::Invalid`] for credentials that were shown and are wrong; nothing shown is the anonymous principal.
-    pub async fn authenticate(&self, credentials: &Credentials, party: Option<IpAddr>) -> Result<Principal, AuthError> {
+    pub async fn authenticate(
+        &self,
+        credentials: &ClientCredentials,
+        party: Option<IpAddr>,
+    ) -> Result<Principal, AuthError> {
         match credentials {
-            Credentials::None => Ok(Principal::anonymous()),
-            Credentials::LocalOperator => Ok(self.principal(Kind::Operator, &self.operator, Credential::Socket)),
-            Credentials::Vouched(said) => self.by_word(*said),
-            Credentials::Bearer(token) => self.by_token(token),
-            Credentials::Session(id) => self.by_session(id),
-            Credentials::Basic { name, password } => self.by_password(name, password, party).await,
+            ClientCredentials::None => Ok(Principal::anonymous()),
+            ClientCredentials::LocalOperator => {
+                Ok(self.principal(PrincipalKind::Operator, &self.operator, Credential::Socket))
+            }
+            ClientCredentials::Vouched(said) => self.by_word(*said),
+            ClientCredentials::Bearer(token) => self.by_token(token),
+            ClientCredentials::Session(id) => self.by_session(id),
+            ClientCredentials::Basic { name, password } => self.by_password(name, password, party).await,
         }
     }
 
     #[expect(clippy::unused_self, reason = "none but an authenticator makes principals")]
-    fn principal(&self, kind: Kind, name: &Arc<str>, credential: Credential) -> Principal {
-        let via = Via { credential, address: None };
+    fn principal(&self, kind: PrincipalKind, name: &Arc<str>, credential: Credential) -> Principal {
+        let via = ActorOrigin { credential, address: None };
         Principal { kind, name: Arc::clone(name), scopes: None, interactive: true, via, generation: 0 }
     }
 
-    fn by_token(&self, token: &Secret) -> Result<Principal, AuthError> {
+    fn by_token(&self, token: &ClientSecret) -> Result<Principal, AuthError> {
         let claims = self.tokens.open(token.reveal()).ok_or(AuthError::Invalid)?;
         let now = self.parts.clock.now();
         if &*claims.audience != SERVICE || claims.expires <= now {
@@ -244,7 +253,7 @@ impl Authenticator {
         Ok(Principal { scopes: Some(Arc::clone(&claims.scopes)), interactive: false, ..principal })
     }
 
-    fn by_session(&self, id: &Secret) -> Result<Principal, AuthError> {
+    fn by_session(&self, id: &ClientSecret) -> Result<Principal, AuthError> {
         let (directory, now) = (&self.parts.directory, self.parts.clock.monotonic());
         let minutes = directory.read(|book| book.configured_number("session_timeout")).unwrap_or(SESSION_MINUTES);
         let idle = Duration::from_secs(u64::try_from(minutes).unwrap_or_default().saturating_mul(60));
@@ -257,12 +266,13 @@ impl Authenticator {
     }
 
     fn person(&self, user: &UserEntry, credential: Credential) -> Principal {
-        let principal = self.principal(Kind::User(user.is.id), &user.name, credential);
+        let principal = self.principal(PrincipalKind::User(user.is.id), &user.name, credential);
         Principal { generation: user.stamp(), ..principal }
     }
 
-    fn robot(&self, book: &Book, robot: &RobotEntry, credential: Credential) -> Principal {
-        let principal = self.principal(Kind::Robot(robot.is.is.id), &full_name(book, robot).into(), credential);
+    fn robot(&self, book: &DirectorySnapshot, robot: &RobotEntry, credential: Credential) -> Principal {
+        let principal =
+            self.principal(PrincipalKind::Robot(robot.is.is.id), &full_name(book, robot).into(), credential);
         Principal { generation: robot.stamp(), ..principal }
     }
 
@@ -271,9 +281,9 @@ impl Authenticator {
     fn is_unchanged(&self, principal: &Principal) -> bool {
         let (checked, now) = (principal.generation, self.parts.clock.now());
         self.parts.directory.read(|book| match principal.kind {
-            Kind::Anonymous | Kind::Operator => true,
-            Kind::User(id) => live_user(book, id).is_some_and(|user| user.stamp() == checked),
-            Kind::Robot(id) => live_robot(book, id, now).is_some_and(|robot| robot.stamp() == checked),
+            PrincipalKind::Anonymous | PrincipalKind::Operator => true,
+            PrincipalKind::User(id) => live_user(book, id).is_some_and(|user| user.stamp() == checked),
+            PrincipalKind::Robot(id) => live_robot(book, id, now).is_some_and(|robot| robot.stamp() == checked),
         })
     }
 
@@ -282,7 +292,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// [`AuthError::Invalid`] for one who shows a token: tokens make no tokens; and for an account that is no more.
-    pub fn issue(&self, principal: &Principal, scopes: Vec<Scope>) -> Result<Issued, AuthError> {
+    pub fn issue(&self, principal: &Principal, scopes: Vec<TokenScope>) -> Result<IssuedToken, AuthError> {
         if principal.scopes.is_some() || !self.is_unchanged(principal) {
             return Err(AuthError::Invalid);
         }
@@ -291,11 +301,11 @@ impl Authenticator {
             .parts
             .directory
             .read(|book| match principal.kind {
-                Kind::Anonymous => Some((None, 0)),
+                PrincipalKind::Anonymous => Some((None, 0)),
                 // The operator's clients act for the administrator.
-                Kind::Operator => live_user(book, USER_ADMIN).map(|user| (Some("u1".into()), user.stamp())),
-                Kind::User(id) => Some((Some(format!("u{id}").into()), principal.generation)),
-                Kind::Robot(id) => Some((Some(format!("r{id}").into()), principal.generation)),
+                PrincipalKind::Operator => live_user(book, USER_ADMIN).map(|user| (Some("u1".into()), user.stamp())),
+                PrincipalKind::User(id) => Some((Some(format!("u{id}").into()), principal.generation)),
+                PrincipalKind::Robot(id) => Some((Some(format!("r{id}").into()), principal.generation)),
             })
             .ok_or(AuthError::Invalid)?;
         // The mesh's setting can shorten a token's life, and never lengthen it.
@@ -306,7 +316,7 @@ impl Authenticator {
         let expires = issued_at.plus(expires_in);
         let claims = Claims { audience: SERVICE.into(), account, generation, expires, scopes: scopes.into() };
         let token = self.tokens.sign(&claims).ok_or(AuthError::Invalid)?;
-        Ok(Issued { token, expires_in, issued_at })
+        Ok(IssuedToken { token, expires_in, issued_at })
     }
 
     /// How long a token of this node is good at most.
@@ -317,8 +327,8 @@ impl Authenticator {
 
     /// Begins a session of a browser for a person who showed a password; `None` for anyone else.
     #[must_use]
-    pub fn begin_session(&self, principal: &Principal) -> Option<Secret> {
-        let Kind::User(id) = principal.kind else { return None };
+    pub fn begin_session(&self, principal: &Principal) -> Option<ClientSecret> {
+        let PrincipalKind::User(id) = principal.kind else { return None };
         if principal.via.credential != Credential::Password || !self.is_unchanged(principal) {
             return None;
         }
@@ -326,28 +336,28 @@ impl Authenticator {
     }
 
     /// Ends a session.
-    pub fn end_session(&self, id: &Secret) {
+    pub fn end_session(&self, id: &ClientSecret) {
         self.sessions.end(id);
     }
 
     /// What a browser has to show beside its cookie when it changes something.
     #[must_use]
-    pub fn second_token(&self, session: &Secret) -> String {
+    pub fn second_token(&self, session: &ClientSecret) -> String {
         self.sessions.second_token(session)
     }
 
     /// Whether it shows that.
     #[must_use]
-    pub fn is_second_token(&self, session: &Secret, shown: &str) -> bool {
+    pub fn is_second_token(&self, session: &ClientSecret, shown: &str) -> bool {
         self.sessions.is_second_token(session, shown)
     }
 
-    /// What is to be kept of a new password, in the form [`crate::directory::Draft::set_verifier`] takes. Costs what
-    /// checking one costs.
+    /// What is to be kept of a new password, in the form [`crate::directory::DirectoryDraft::set_verifier`] takes.
+    /// Costs what checking one costs.
     ///
     /// # Errors
     /// [`AuthError::Busy`] when too many wait already, of `party` or of all; [`AuthError::Meta`].
-    pub async fn new_verifier(&self, password: &Secret, party: Option<IpAddr>) -> Result<Vec<u8>, AuthError> {
+    pub async fn new_verifier(&self, password: &ClientSecret, party: Option<IpAddr>) -> Result<Vec<u8>, AuthError> {
         let (entropy, password) = (Arc::clone(&self.parts.entropy), password.clone());
         let turn = self.line.turn((party, "".into())).await.map_err(|Full| AuthError::Busy)?;
         let verifier = self.hashing(Some(turn), move || Verifier::new(&password, &*entropy)).await?;
@@ -358,7 +368,12 @@ impl Authenticator {
     ///
     /// # Errors
     /// As [`Authenticator::authenticate`] for a wrong one.
-    pub async fn check_password(&self, user: u32, password: &Secret, party: Option<IpAddr>) -> Result<(), AuthError> {
+    pub async fn check_password(
+        &self,
+        user: u32,
+        password: &ClientSecret,
+        party: Option<IpAddr>,
+    ) -> Result<(), AuthError> {
         let name = self.parts.directory.read(|book| book.user_by_id(user).map(|user| Arc::clone(&user.name)));
         let name = name.ok_or(AuthError::Invalid)?;
         self.by_password(&name, password, party).await.map(drop)
@@ -368,7 +383,12 @@ impl Authenticator {
     ///
     /// # Errors
     /// As [`Authenticator::new_verifier`].
-    pub async fn is_password(&self, user: u32, password: &Secret, party: Option<IpAddr>) -> Result<bool, AuthError> {
+    pub async fn is_password(
+        &self,
+        user: u32,
+        password: &ClientSecret,
+        party: Option<IpAddr>,
+    ) -> Result<bool, AuthError> {
         let user = self.parts.directory.read(|book| book.user_by_id(user).cloned());
         let Some(verifier) = self.verifier_of(user.as_ref()).await? else { return Ok(false) };
         let turn = self.line.turn((party, "".into())).await.map_err(|Full| AuthError::Busy)?;
@@ -377,7 +397,7 @@ impl Authenticator {
 
     /// A new secret for a robot, and what its record keeps of it.
     #[must_use]
-    pub fn new_robot_secret(&self) -> (Secret, [u8; 32]) {
+    pub fn new_robot_secret(&self) -> (ClientSecret, [u8; 32]) {
         let secret = password::robot_secret(&*self.parts.entropy);
         let kept = robot_secret_kept(&secret);
         (secret, kept)
@@ -387,7 +407,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// As [`Authenticator::new_verifier`].
-    pub async fn keep_robot_secret(&self, secret: &Secret, party: Option<IpAddr>) -> Result<[u8; 32], AuthError> {
+    pub async fn keep_robot_secret(&self, secret: &ClientSecret, party: Option<IpAddr>) -> Result<[u8; 32], AuthError> {
         if !password::is_short_secret(secret) {
             return Ok(robot_secret_kept(secret));
         }
@@ -405,7 +425,7 @@ impl Authenticator {
     async fn verify(
         &self,
         verifier: Verifier,
-        password: &Secret,
+        password: &ClientSecret,
         turn: Option<OwnedSemaphorePermit>,
     ) -> Result<bool, AuthError> {
         let password = password.clone();
@@ -429,15 +449,15 @@ impl Authenticator {
 
 /// What a robot's record keeps of a long secret, such as the 256 random bits of one that is made here.
 #[must_use]
-pub fn robot_secret_kept(secret: &Secret) -> [u8; 32] {
+pub fn robot_secret_kept(secret: &ClientSecret) -> [u8; 32] {
     Sha256::digest(secret.reveal().as_bytes()).into()
 }
 
-fn live_user(book: &Book, id: u32) -> Option<&UserEntry> {
+fn live_user(book: &DirectorySnapshot, id: u32) -> Option<&UserEntry> {
     book.user_by_id(id).filter(|user| !user.is.disabled)
 }
 
-fn live_robot(book: &Book, id: u32, now: Timestamp) -> Option<&RobotEntry> {
+fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {
     let robot = book.robot_by_id(id)?;
     let is_of_something = robot.scope.is_none_or(|scope| book.project_of(&scope).is_some());
     let is_expired = robot.is.is.expires.is_some_and(|until| until <= now);
@@ -446,13 +466,13 @@ fn live_robot(book: &Book, id: u32, now: Timestamp) -> Option<&RobotEntry> {
 
 /// How robots' names begin.
 #[must_use]
-pub fn robot_prefix(book: &Book) -> String {
+pub fn robot_prefix(book: &DirectorySnapshot) -> String {
     book.configured_text("robot_name_prefix").filter(|text| !text.is_empty()).unwrap_or_else(|| ROBOT_PREFIX.into())
 }
 
 /// The name by which a robot logs in: `robot$name`, or `robot$project+name` for one of a project.
 #[must_use]
-pub fn full_name(book: &Book, robot: &RobotEntry) -> String {
+pub fn full_name(book: &DirectorySnapshot, robot: &RobotEntry) -> String {
     let prefix = robot_prefix(book);
     match robot.scope.and_then(|scope| book.project_of(&scope)) {
         Some(project) => format!("{prefix}{}+{}", project.name, robot.is.name),
@@ -461,7 +481,7 @@ pub fn full_name(book: &Book, robot: &RobotEntry) -> String {
 }
 
 /// What follows the prefix in a name by which a robot may log in.
-fn robot_name<'n>(book: &Book, name: &'n str) -> Option<&'n str> {
+fn robot_name<'n>(book: &DirectorySnapshot, name: &'n str) -> Option<&'n str> {
     name.strip_prefix(robot_prefix(book).as_str())
 }
 
@@ -469,7 +489,7 @@ fn damaged(what: &str) -> MetaError {
     MetaError::Damaged(format!("{what} can't be read"))
 }
 
-fn lost(error: ground::workers::Lost) -> AuthError {
+fn lost(error: ground::workers::LostTask) -> AuthError {
     MetaError::Engine(error.to_string()).into()
 }
 

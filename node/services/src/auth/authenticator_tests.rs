@@ -3,13 +3,13 @@
 use protocol::ProjectName;
 use protocol::record::governed::{Entity, MemberKey, Robot, User};
 use protocol::record::value::Value;
-use protocol::record::{Kind as RecordKind, RecordKey};
+use protocol::record::{RecordKey, RecordKind};
 use protocol::view::Topic;
 
 use super::*;
-use crate::auth::Action;
+use crate::auth::RepositoryAction;
 use crate::auth::checked::{Known, Marks};
-use crate::directory::{Draft, NewProject, NewRobot, RobotChange};
+use crate::directory::{DirectoryDraft, NewProjectEntry, NewRobotEntry, RobotChange};
 use crate::policy::{Gate, Permission, rights, roles};
 use ground::world::RealEntropy;
 use storage::blobs::memory::MemoryBlobs;
@@ -36,17 +36,17 @@ impl House {
         let yard = Yard::new();
         let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
         let store = yard.store(Arc::new(MemoryMeta::default()), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
-        let tasks = Tasks::new();
+        let tasks = TaskScope::new();
         let directory = Directory::open(Arc::clone(&store), tasks.clone()).await.unwrap();
         let entropy = Arc::new(RealEntropy);
         let parts = OpenAuth { store, directory: Arc::clone(&directory), clock, entropy, tasks, rules };
-        let auth = Authenticator::open(parts, Some(Secret::new(PASSWORD))).await.unwrap().0;
+        let auth = Authenticator::open(parts, Some(ClientSecret::new(PASSWORD))).await.unwrap().0;
         let gate = Gate::new(Arc::clone(&directory));
         Self { auth, directory, gate, yard }
     }
 
-    async fn change<T>(&self, decide: impl Fn(&mut Draft<'_>) -> Result<T, DirectoryError>) -> T {
-        let act = Act { actor: "test".into(), at: self.now(), request: "r".into(), via: Via::default() };
+    async fn change<T>(&self, decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, DirectoryError>) -> T {
+        let act = Act { actor: "test".into(), at: self.now(), request: "r".into(), via: ActorOrigin::default() };
         self.directory.change(&act, decide).await.unwrap()
     }
 
@@ -56,13 +56,13 @@ impl House {
 
     /// A person whose password is [`PASSWORD`].
     async fn person(&self, name: &str) -> u32 {
-        let verifier = self.auth.new_verifier(&Secret::new(PASSWORD), None).await.unwrap();
+        let verifier = self.auth.new_verifier(&ClientSecret::new(PASSWORD), None).await.unwrap();
         let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
         self.change(|draft| draft.create_user(name, &profile, false, verifier.clone())).await
     }
 
     async fn project(&self, name: &str) -> ProjectName {
-        let new = NewProject {
+        let new = NewProjectEntry {
             name: name.parse().unwrap(),
             public: false,
             sparse: false,
@@ -76,10 +76,10 @@ impl House {
     }
 
     /// A robot that may pull in its project, or everywhere; its id, name and secret.
-    async fn robot(&self, project: Option<&ProjectName>, days: Option<u32>) -> (u32, String, Secret) {
+    async fn robot(&self, project: Option<&ProjectName>, days: Option<u32>) -> (u32, String, ClientSecret) {
         let (secret, kept) = self.auth.new_robot_secret();
         let namespace = project.map_or("*", ProjectName::as_str);
-        let new = NewRobot {
+        let new = NewRobotEntry {
             name: "crane".into(),
             project: project.cloned(),
             permissions: vec![format!("{namespace} repository:pull")],
@@ -93,24 +93,24 @@ impl House {
         (id, self.directory.read(|book| full_name(book, book.robot_by_id(id).unwrap())), secret)
     }
 
-    async fn enter(&self, credentials: &Credentials) -> Option<Principal> {
+    async fn enter(&self, credentials: &ClientCredentials) -> Option<Principal> {
         self.auth.authenticate(credentials, None).await.ok()
     }
 
-    async fn lets_in(&self, credentials: &Credentials) -> bool {
+    async fn lets_in(&self, credentials: &ClientCredentials) -> bool {
         self.enter(credentials).await.is_some()
     }
 
     /// Every way in that someone with a password or secret can open: it itself, a token, and for people a session.
-    async fn ways(&self, name: &str, secret: &str) -> Vec<Credentials> {
+    async fn ways(&self, name: &str, secret: &str) -> Vec<ClientCredentials> {
         let shown = basic(name, secret);
         let principal = self.enter(&shown).await.unwrap();
-        let token = Secret::new(self.auth.issue(&principal, vec![]).unwrap().token);
-        let session = self.auth.begin_session(&principal).map(Credentials::Session);
-        [shown, Credentials::Bearer(token)].into_iter().chain(session).collect()
+        let token = ClientSecret::new(self.auth.issue(&principal, vec![]).unwrap().token);
+        let session = self.auth.begin_session(&principal).map(ClientCredentials::Session);
+        [shown, ClientCredentials::Bearer(token)].into_iter().chain(session).collect()
     }
 
-    async fn open_ways(&self, ways: &[Credentials]) -> Vec<bool> {
+    async fn open_ways(&self, ways: &[ClientCredentials]) -> Vec<bool> {
         let mut open = Vec::new();
         for way in ways {
             open.push(self.lets_in(way).await);
@@ -127,8 +127,8 @@ fn rules() -> AuthRules {
     AuthRules { token_ttl: Duration::from_secs(300), cache_ttl: Duration::from_secs(60), password_checks: 1 }
 }
 
-fn basic(name: &str, password: &str) -> Credentials {
-    Credentials::Basic { name: name.into(), password: Secret::new(password) }
+fn basic(name: &str, password: &str) -> ClientCredentials {
+    ClientCredentials::Basic { name: name.into(), password: ClientSecret::new(password) }
 }
 
 fn address(n: u8) -> Option<IpAddr> {
@@ -249,16 +249,17 @@ async fn an_easy_password_makes_no_new_administrator_and_changes_an_old_one() {
         directory: Arc::clone(&house.directory),
         clock: Arc::clone(&house.auth.parts.clock),
         entropy: Arc::new(RealEntropy),
-        tasks: Tasks::new(),
+        tasks: TaskScope::new(),
         rules: rules(),
     };
-    let (again, _) = Authenticator::open(parts(&house), Some(Secret::new("admin"))).await.unwrap();
+    let (again, _) = Authenticator::open(parts(&house), Some(ClientSecret::new("admin"))).await.unwrap();
     assert!(again.authenticate(&basic(ADMIN, "admin"), None).await.is_ok());
     let yard = Yard::new();
     let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
     let store = yard.store(Arc::new(MemoryMeta::default()), blobs);
-    let directory = Directory::open(Arc::clone(&store), Tasks::new()).await.unwrap();
-    let refused = Authenticator::open(OpenAuth { store, directory, ..parts(&house) }, Some(Secret::new("admin"))).await;
+    let directory = Directory::open(Arc::clone(&store), TaskScope::new()).await.unwrap();
+    let refused =
+        Authenticator::open(OpenAuth { store, directory, ..parts(&house) }, Some(ClientSecret::new("admin"))).await;
     let why = refused.unwrap_err().to_string();
     assert!(why.contains("PORTOLAN_ADMIN_PASSWORD") && why.contains("8 to 128"), "{why}");
 }
@@ -266,18 +267,18 @@ async fn an_easy_password_makes_no_new_administrator_and_changes_an_old_one() {
 #[tokio::test]
 async fn a_verified_password_is_remembered_for_a_while_and_no_longer() {
     let house = House::new().await;
-    let (auth, password) = (&house.auth, Secret::new(PASSWORD));
+    let (auth, password) = (&house.auth, ClientSecret::new(PASSWORD));
     auth.authenticate(&basic(ADMIN, PASSWORD), None).await.unwrap();
-    let known = |password: &Secret| {
+    let known = |password: &ClientSecret| {
         let marks = Marks::new(&auth.checked_key, ADMIN, Some(&house.admin()), password, None);
         auth.checked().find(&marks, house.yard.clock.monotonic())
     };
     assert_eq!(known(&password), Known::Right);
-    assert_eq!(known(&Secret::new(format!("{PASSWORD} "))), Known::Nothing);
+    assert_eq!(known(&ClientSecret::new(format!("{PASSWORD} "))), Known::Nothing);
     house.yard.clock.step(Duration::from_secs(60));
     assert_eq!(known(&password), Known::WasRight, "its time is over");
     auth.authenticate(&basic(ADMIN, PASSWORD), None).await.unwrap();
-    let verifier = auth.new_verifier(&Secret::new("another"), None).await.unwrap();
+    let verifier = auth.new_verifier(&ClientSecret::new("another"), None).await.unwrap();
     house.change(|draft| draft.set_verifier(USER_ADMIN, verifier.clone())).await;
     assert_eq!(known(&password), Known::Nothing, "of a password that is no more");
     assert!(!house.lets_in(&basic(ADMIN, PASSWORD)).await);
@@ -288,9 +289,9 @@ async fn a_verified_password_is_remembered_for_a_while_and_no_longer() {
 async fn a_token_ends_with_its_time_its_audience_and_its_generation() {
     let house = House::new().await;
     let auth = &house.auth;
-    let admin = auth.authenticate(&Credentials::LocalOperator, None).await.unwrap();
-    let issued = auth.issue(&admin, vec![Scope::Catalog]).unwrap();
-    let bearer = Credentials::Bearer(Secret::new(issued.token));
+    let admin = auth.authenticate(&ClientCredentials::LocalOperator, None).await.unwrap();
+    let issued = auth.issue(&admin, vec![TokenScope::Catalog]).unwrap();
+    let bearer = ClientCredentials::Bearer(ClientSecret::new(issued.token));
     let by_token = auth.authenticate(&bearer, None).await.unwrap();
     assert!(by_token.scope_allows_catalog() && !by_token.scope_allows_administration());
     assert!(matches!(auth.issue(&by_token, vec![]), Err(AuthError::Invalid)), "a token makes no token");
@@ -304,7 +305,7 @@ async fn a_token_ends_with_its_time_its_audience_and_its_generation() {
             scopes: Arc::new([]),
         };
         change(&mut claims);
-        Credentials::Bearer(Secret::new(auth.tokens.sign(&claims).unwrap()))
+        ClientCredentials::Bearer(ClientSecret::new(auth.tokens.sign(&claims).unwrap()))
     };
     assert!(house.lets_in(&claims(&|_| {})).await);
     let ended: [&dyn Fn(&mut Claims); 7] = [
@@ -345,7 +346,7 @@ async fn a_new_password_and_the_end_of_an_account_close_every_way() {
     let id = house.person("ann").await;
     let ways = house.ways("ann", PASSWORD).await;
     let under_way = house.enter(&ways[0]).await.unwrap();
-    let verifier = house.auth.new_verifier(&Secret::new("another"), None).await.unwrap();
+    let verifier = house.auth.new_verifier(&ClientSecret::new("another"), None).await.unwrap();
     house.change(|draft| draft.set_verifier(id, verifier.clone())).await;
     assert_eq!(house.open_ways(&ways).await, [false; 3]);
     // A request whose old password was already checked gets nothing that would outlive it.
@@ -366,15 +367,15 @@ async fn a_session_ends_when_it_is_ended_or_unused() {
     let (one, two) = (house.auth.begin_session(&admin).unwrap(), house.auth.begin_session(&admin).unwrap());
     assert_ne!(one, two);
     house.auth.end_session(&one);
-    assert!(!house.lets_in(&Credentials::Session(one)).await);
+    assert!(!house.lets_in(&ClientCredentials::Session(one)).await);
     let minutes = |n: u64| Duration::from_secs(60 * n);
     for _ in 0..3 {
         house.yard.clock.step(minutes(59));
-        assert!(house.lets_in(&Credentials::Session(two.clone())).await);
+        assert!(house.lets_in(&ClientCredentials::Session(two.clone())).await);
     }
     house.change(|draft| draft.configure(&[("session_timeout".to_owned(), "5".to_owned())].into())).await;
     house.yard.clock.step(minutes(5));
-    assert!(!house.lets_in(&Credentials::Session(two)).await, "five minutes are set now");
+    assert!(!house.lets_in(&ClientCredentials::Session(two)).await, "five minutes are set now");
 }
 
 #[tokio::test]
@@ -405,8 +406,8 @@ async fn a_robot_whose_name_is_a_persons_shuts_nobody_out() {
     let settings = [("robot_name_prefix".to_owned(), "\"the-\"".to_owned())].into();
     house.change(|draft| draft.configure(&settings)).await;
     let enter = async |secret: &str| house.enter(&basic("the-crane", secret)).await.map(|who| who.kind());
-    assert_eq!(enter(PASSWORD).await, Some(Kind::User(person)));
-    assert_eq!(enter(secret.reveal()).await, Some(Kind::Robot(robot)));
+    assert_eq!(enter(PASSWORD).await, Some(PrincipalKind::User(person)));
+    assert_eq!(enter(secret.reveal()).await, Some(PrincipalKind::Robot(robot)));
     assert_eq!(enter("wrong").await, None);
 }
 
@@ -429,7 +430,7 @@ async fn a_robot_ends_with_its_project_also_when_another_of_that_name_comes() {
     let ways = house.ways(&name, secret.reveal()).await;
     house.change(|draft| draft.delete_project(&shop, false)).await;
     assert_eq!(house.open_ways(&ways).await, [false; 2]);
-    let new = NewProject {
+    let new = NewProjectEntry {
         name: shop.clone(),
         public: false,
         sparse: false,
@@ -478,14 +479,14 @@ async fn a_short_robot_secret_is_guarded_as_a_password_is() {
     let house = House::new().await;
     let (id, name, _) = house.robot(None, Some(1)).await;
     let choose = async |secret: &str| {
-        let kept = house.auth.keep_robot_secret(&Secret::new(secret), None).await.unwrap();
+        let kept = house.auth.keep_robot_secret(&ClientSecret::new(secret), None).await.unwrap();
         house
             .change(|draft| draft.change_robot(id, &RobotChange { secret: Some(kept), ..RobotChange::default() }))
             .await;
         kept
     };
     let long = SHORT.repeat(4);
-    assert_eq!(choose(&long).await, robot_secret_kept(&Secret::new(&*long)), "earlier versions can check it");
+    assert_eq!(choose(&long).await, robot_secret_kept(&ClientSecret::new(&*long)), "earlier versions can check it");
     assert_ne!(choose(SHORT).await, choose(SHORT).await, "it is salted");
     let time = || house.yard.clock.monotonic();
     let held = async |name: &str, secret: &str| {
@@ -518,23 +519,26 @@ async fn rights_that_end_end_for_those_who_are_logged_in() {
     house.change(|draft| draft.add_member(&shop, &by_group, roles::DEVELOPER)).await;
     let repository: protocol::RepositoryName = "shop/app".parse().unwrap();
     let principal = house.enter(&basic("ann", PASSWORD)).await.unwrap();
-    let scope = Scope::Repository { name: repository.clone(), actions: vec![Action::Pull, Action::Push] };
+    let scope = TokenScope::Repository {
+        name: repository.clone(),
+        actions: vec![RepositoryAction::Pull, RepositoryAction::Push],
+    };
     let scopes = house.gate.grant(&principal, &[scope]);
-    let token = Credentials::Bearer(Secret::new(house.auth.issue(&principal, scopes).unwrap().token));
+    let token = ClientCredentials::Bearer(ClientSecret::new(house.auth.issue(&principal, scopes).unwrap().token));
     let may = async |action| {
         let by_token = house.enter(&token).await.unwrap();
         house.gate.allows(&by_token, action, &repository) && by_token.scope_allows(action, &repository)
     };
-    assert!(may(Action::Push).await);
+    assert!(may(RepositoryAction::Push).await);
     // Taken out of the group: the token is good still, and opens nothing (CVE-2025-23208).
     house.change(|draft| draft.set_group_members(crew, [].into())).await;
-    assert!(!may(Action::Push).await && !may(Action::Pull).await);
+    assert!(!may(RepositoryAction::Push).await && !may(RepositoryAction::Pull).await);
     let id = house.change(|draft| draft.add_member(&shop, &key(Entity::User(ann)), roles::MAINTAINER)).await;
-    assert!(may(Action::Push).await);
+    assert!(may(RepositoryAction::Push).await);
     house.change(|draft| draft.change_member(&shop, id, roles::GUEST)).await;
-    assert!(!may(Action::Push).await && may(Action::Pull).await, "a lesser role at once");
+    assert!(!may(RepositoryAction::Push).await && may(RepositoryAction::Pull).await, "a lesser role at once");
     house.change(|draft| draft.remove_member(&shop, id)).await;
-    assert!(!may(Action::Pull).await);
+    assert!(!may(RepositoryAction::Pull).await);
 }
 
 #[tokio::test]
@@ -563,24 +567,24 @@ async fn nobody_gives_a_robot_what_they_have_not() {
         |who, permission, place: &str| house.directory.read(|book| rights::may_hand_on(book, who, permission, place));
     let places = ["/", "*", shop.as_str(), bank.as_str()];
     let all = |who, permission| places.map(|place| gives(who, permission, place));
-    assert_eq!(all(Kind::User(USER_ADMIN), push), [true; 4]);
-    assert_eq!(all(Kind::User(ann), push), [false, false, true, false]);
-    assert_eq!(all(Kind::Robot(robot), pull), [false, false, true, false]);
-    assert_eq!(all(Kind::Robot(robot), push), [false; 4]);
-    assert_eq!(all(Kind::Robot(puller), pull), [false, true, true, true]);
+    assert_eq!(all(PrincipalKind::User(USER_ADMIN), push), [true; 4]);
+    assert_eq!(all(PrincipalKind::User(ann), push), [false, false, true, false]);
+    assert_eq!(all(PrincipalKind::Robot(robot), pull), [false, false, true, false]);
+    assert_eq!(all(PrincipalKind::Robot(robot), push), [false; 4]);
+    assert_eq!(all(PrincipalKind::Robot(puller), pull), [false, true, true, true]);
     for permission in roles::PROJECT_VOCABULARY {
-        assert!(gives(Kind::User(ann), *permission, "shop"), "its administrator gives {permission}");
+        assert!(gives(PrincipalKind::User(ann), *permission, "shop"), "its administrator gives {permission}");
     }
     // What is open to all is nobody's to keep for later.
     let public = crate::directory::ProjectChange { public: Some(true), ..Default::default() };
     house.change(|draft| draft.change_project(&bank, &public)).await;
     assert!(house.directory.read(|book| rights::allows(
         book,
-        Kind::User(ann),
+        PrincipalKind::User(ann),
         pull,
-        crate::policy::On::Project(&bank)
+        crate::policy::AccessTarget::Project(&bank)
     )));
-    assert!(!gives(Kind::User(ann), pull, "bank") && !gives(Kind::Anonymous, pull, "bank"));
+    assert!(!gives(PrincipalKind::User(ann), pull, "bank") && !gives(PrincipalKind::Anonymous, pull, "bank"));
 }
 
 #[tokio::test]
@@ -589,7 +593,8 @@ async fn who_was_logged_in_is_not_another_who_has_the_same_id() {
     let ben = house.person("ben").await;
     let (robot, name, secret) = house.robot(None, None).await;
     let (bens, cranes) = (house.ways("ben", PASSWORD).await, house.ways(&name, secret.reveal()).await);
-    let mesh_wide = |book: &Book, kind, name| Topic { scope: book.mesh_wide(), kind, key: RecordKey::named(name) };
+    let mesh_wide =
+        |book: &DirectorySnapshot, kind, name| Topic { scope: book.mesh_wide(), kind, key: RecordKey::named(name) };
     // Another site made others with these ids, and earlier: by them the ids mean those.
     let (created, generation) = (Timestamp(1), 1);
     let ann = User { id: ben, generation, created, administrator: true, ..User::default() };

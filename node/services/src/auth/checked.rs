@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-use super::Secret;
+use super::ClientSecret;
 use super::token::Key;
 use crate::directory::{RobotEntry, UserEntry};
 
@@ -36,7 +36,7 @@ impl Marks {
         key: &Key,
         name: &str,
         user: Option<&UserEntry>,
-        password: &Secret,
+        password: &ClientSecret,
         party: Option<IpAddr>,
     ) -> Self {
         let account = user.map(|user| (user.stamp(), user.is.id, user.is.disabled));
@@ -48,7 +48,7 @@ impl Marks {
         key: &Key,
         name: &str,
         robot: Option<&RobotEntry>,
-        secret: &Secret,
+        secret: &ClientSecret,
         party: Option<IpAddr>,
     ) -> Self {
         let account = robot.map(|robot| {
@@ -63,7 +63,7 @@ impl Marks {
         key: &Key,
         name: &str,
         (stamp, id, disabled): (u64, u32, bool),
-        password: &Secret,
+        password: &ClientSecret,
         party: Option<IpAddr>,
     ) -> Self {
         let mark = |kind: u8, party: Ipv6Addr| {
@@ -192,7 +192,7 @@ mod tests {
 
     fn marks(name: &str, password: &str, from: u8) -> Marks {
         let address = IpAddr::from([192, 0, 2, from]);
-        Marks::new(&Key::new(&[1; 32]).unwrap(), name, None, &Secret::new(password), Some(address))
+        Marks::new(&Key::new(&[1; 32]).unwrap(), name, None, &ClientSecret::new(password), Some(address))
     }
 
     #[test]

@@ -21,24 +21,25 @@ use std::sync::Arc;
 use protocol::RepositoryName;
 
 pub use authenticator::{
-    AuthError, AuthRules, Authenticator, Issued, OpenAuth, ROBOT_PREFIX, full_name, robot_prefix, robot_secret_kept,
+    AuthError, AuthRules, Authenticator, IssuedToken, OpenAuth, ROBOT_PREFIX, full_name, robot_prefix,
+    robot_secret_kept,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use password::quick_verifier;
 pub use password::{WeakPassword, check_rules, may_be_robot_secret};
 pub use scope::ScopeError;
 
-use crate::mesh::forward::Said;
-use storage::meta::Via;
+use crate::mesh::forward::VouchedPrincipal;
+use storage::meta::ActorOrigin;
 
 /// The name of the built-in administrator.
 pub const ADMIN: &str = "admin";
 
 /// A secret as it came in. Never shown, wiped from no log because it never enters one.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret(String);
+pub struct ClientSecret(String);
 
-impl Secret {
+impl ClientSecret {
     /// Takes a secret in.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
@@ -52,7 +53,7 @@ impl Secret {
     }
 }
 
-impl fmt::Debug for Secret {
+impl fmt::Debug for ClientSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[secret]")
     }
@@ -60,7 +61,7 @@ impl fmt::Debug for Secret {
 
 /// What a request brought to say who it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Credentials {
+pub enum ClientCredentials {
     /// Nothing.
     None,
     /// Name and password.
@@ -68,21 +69,21 @@ pub enum Credentials {
         /// The name.
         name: String,
         /// The password.
-        password: Secret,
+        password: ClientSecret,
     },
     /// A token of our own token service.
-    Bearer(Secret),
+    Bearer(ClientSecret),
     /// A session of a browser.
-    Session(Secret),
+    Session(ClientSecret),
     /// The machine's own operator, through the socket in the data directory, which only they can open.
     LocalOperator,
     /// The word of another site that administers the mesh.
-    Vouched(Said),
+    Vouched(VouchedPrincipal),
 }
 
 /// What may be done with a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Action {
+pub enum RepositoryAction {
     /// Read manifests and blobs, list tags and referrers.
     Pull,
     /// Upload blobs, publish manifests, move tags.
@@ -91,7 +92,7 @@ pub enum Action {
     Delete,
 }
 
-impl Action {
+impl RepositoryAction {
     /// The word used in a token's scope.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -111,13 +112,13 @@ impl Action {
 
 /// What a token is limited to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum TokenScope {
     /// `repository:NAME:ACTIONS`.
     Repository {
         /// The repository.
         name: RepositoryName,
         /// The actions; a token never holds one its bearer had no right to when it was made.
-        actions: Vec<Action>,
+        actions: Vec<RepositoryAction>,
     },
     /// `registry:catalog:*`.
     Catalog,
@@ -125,7 +126,7 @@ pub enum Scope {
 
 /// What kind of being a principal is. Certificates join here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum PrincipalKind {
     /// Someone who showed nothing.
     Anonymous,
     /// A person, by id.
@@ -142,19 +143,19 @@ pub struct Actor {
     /// The name.
     pub name: Arc<str>,
     /// By what, from where.
-    pub via: Via,
+    pub via: ActorOrigin,
 }
 
 /// Who is asking. Made only by [`Authenticator::authenticate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
-    kind: Kind,
+    kind: PrincipalKind,
     name: Arc<str>,
     /// `None`: everything the account may; else no more than this.
-    scopes: Option<Arc<[Scope]>>,
+    scopes: Option<Arc<[TokenScope]>>,
     /// Shown by something other than a token of ours: another try with a token may help.
     interactive: bool,
-    via: Via,
+    via: ActorOrigin,
     /// The generation of the account when its credentials were checked.
     generation: u64,
 }
@@ -164,18 +165,18 @@ impl Principal {
     #[must_use]
     pub fn anonymous() -> Self {
         Self {
-            kind: Kind::Anonymous,
+            kind: PrincipalKind::Anonymous,
             name: "anonymous".into(),
             scopes: None,
             interactive: false,
-            via: Via::default(),
+            via: ActorOrigin::default(),
             generation: 0,
         }
     }
 
     /// What kind of being.
     #[must_use]
-    pub const fn kind(&self) -> Kind {
+    pub const fn kind(&self) -> PrincipalKind {
         self.kind
     }
 
@@ -193,7 +194,7 @@ impl Principal {
 
     /// By what it was known, and from where.
     #[must_use]
-    pub const fn via(&self) -> &Via {
+    pub const fn via(&self) -> &ActorOrigin {
         &self.via
     }
 
@@ -207,7 +208,7 @@ impl Principal {
     /// Whether nobody logged in.
     #[must_use]
     pub const fn is_anonymous(&self) -> bool {
-        matches!(self.kind, Kind::Anonymous)
+        matches!(self.kind, PrincipalKind::Anonymous)
     }
 
     /// Whether the credential shown is the account itself (password, socket), not a token limited to scopes.
@@ -218,11 +219,11 @@ impl Principal {
 
     /// Whether the credential shown leaves room for this action here.
     #[must_use]
-    pub fn scope_allows(&self, action: Action, repository: &RepositoryName) -> bool {
+    pub fn scope_allows(&self, action: RepositoryAction, repository: &RepositoryName) -> bool {
         self.scopes.as_ref().is_none_or(|scopes| {
             scopes.iter().any(|scope| match scope {
-                Scope::Repository { name, actions } => name == repository && actions.contains(&action),
-                Scope::Catalog => false,
+                TokenScope::Repository { name, actions } => name == repository && actions.contains(&action),
+                TokenScope::Catalog => false,
             })
         })
     }
@@ -230,14 +231,14 @@ impl Principal {
     /// Whether the credential shown was made with this repository in mind, whatever it may do there.
     #[must_use]
     pub fn scope_names(&self, repository: &RepositoryName) -> bool {
-        let names = |scope: &Scope| matches!(scope, Scope::Repository { name, .. } if name == repository);
+        let names = |scope: &TokenScope| matches!(scope, TokenScope::Repository { name, .. } if name == repository);
         self.scopes.as_ref().is_none_or(|scopes| scopes.iter().any(names))
     }
 
     /// Whether the credential shown leaves room for reading the catalog.
     #[must_use]
     pub fn scope_allows_catalog(&self) -> bool {
-        self.scopes.as_ref().is_none_or(|scopes| scopes.contains(&Scope::Catalog))
+        self.scopes.as_ref().is_none_or(|scopes| scopes.contains(&TokenScope::Catalog))
     }
 
     /// Whether the credential shown leaves room for administration: tokens for registry clients never do.

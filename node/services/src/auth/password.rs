@@ -10,7 +10,7 @@ use protocol::seam::Entropy;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
-use super::Secret;
+use super::ClientSecret;
 
 /// Longest password looked at: hashing must not be a way to make the node work.
 pub(super) const MAX_LEN: usize = 1024;
@@ -38,7 +38,7 @@ pub(super) struct Damaged;
 
 impl Verifier {
     /// A verifier for `password`.
-    pub(super) fn new(password: &Secret, entropy: &dyn Entropy) -> Result<Self, Damaged> {
+    pub(super) fn new(password: &ClientSecret, entropy: &dyn Entropy) -> Result<Self, Damaged> {
         let mut salt = [0; 16];
         entropy.fill(&mut salt);
         let hash = hash(password, &salt, COST)?;
@@ -52,7 +52,7 @@ impl Verifier {
     }
 
     /// Whether `password` is the one.
-    pub(super) fn matches(&self, password: &Secret) -> Result<bool, Damaged> {
+    pub(super) fn matches(&self, password: &ClientSecret) -> Result<bool, Damaged> {
         Ok(hash(password, &self.salt, self.cost)?.ct_eq(&self.hash).into())
     }
 }
@@ -60,13 +60,13 @@ impl Verifier {
 /// What is kept of a password where a test logs in thousands of times: the same, at the least cost there is.
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "for tests only")]
-pub fn quick_verifier(password: &Secret) -> Vec<u8> {
+pub fn quick_verifier(password: &ClientSecret) -> Vec<u8> {
     let (cost, salt) = ((8, 1, 1), [7; 16]);
     let hash = hash(password, &salt, cost).unwrap();
     postcard::to_stdvec(&Verifier { cost, salt, hash }).unwrap()
 }
 
-fn hash(password: &Secret, salt: &[u8], (memory, passes, lanes): (u32, u32, u32)) -> Result<[u8; 32], Damaged> {
+fn hash(password: &ClientSecret, salt: &[u8], (memory, passes, lanes): (u32, u32, u32)) -> Result<[u8; 32], Damaged> {
     let params = Params::new(memory, passes, lanes, Some(32)).map_err(|_| Damaged)?;
     let needed = params.block_count();
     let mut blocks = Vec::new();
@@ -80,18 +80,18 @@ fn hash(password: &Secret, salt: &[u8], (memory, passes, lanes): (u32, u32, u32)
 }
 
 /// A password nobody guesses: 24 characters that are told apart when read aloud.
-pub(super) fn random(entropy: &dyn Entropy) -> Secret {
+pub(super) fn random(entropy: &dyn Entropy) -> ClientSecret {
     const LETTERS: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyzABCDEFGHJ";
     let mut bytes = [0; 24];
     entropy.fill(&mut bytes);
-    Secret::new(bytes.iter().map(|b| char::from(LETTERS[usize::from(b % 32)])).collect::<String>())
+    ClientSecret::new(bytes.iter().map(|b| char::from(LETTERS[usize::from(b % 32)])).collect::<String>())
 }
 
 /// A robot's secret: 256 random bits as text, with a letter of each case and a digit for those who look for them.
-pub(super) fn robot_secret(entropy: &dyn Entropy) -> Secret {
+pub(super) fn robot_secret(entropy: &dyn Entropy) -> ClientSecret {
     let mut bytes = [0; 32];
     entropy.fill(&mut bytes);
-    Secret::new(format!("Pr0{}", URL_SAFE_NO_PAD.encode(bytes)))
+    ClientSecret::new(format!("Pr0{}", URL_SAFE_NO_PAD.encode(bytes)))
 }
 
 /// Characters from which a robot's secret is kept as a plain hash.
@@ -105,29 +105,29 @@ const SECRET_COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 
 /// Whether somebody may choose this as a robot's secret: Harbor's rules.
 #[must_use]
-pub fn may_be_robot_secret(secret: &Secret) -> bool {
+pub fn may_be_robot_secret(secret: &ClientSecret) -> bool {
     is_long_and_mixed(secret.reveal())
 }
 
 /// Whether this could be a robot's secret that is kept and checked as a password is.
-pub(super) fn is_short_secret(secret: &Secret) -> bool {
+pub(super) fn is_short_secret(secret: &ClientSecret) -> bool {
     may_be_robot_secret(secret) && secret.reveal().chars().count() < LONG_SECRET
 }
 
 /// What a robot's record keeps of a short secret.
-pub(super) fn keep_short_secret(secret: &Secret, entropy: &dyn Entropy) -> Result<[u8; 32], Damaged> {
+pub(super) fn keep_short_secret(secret: &ClientSecret, entropy: &dyn Entropy) -> Result<[u8; 32], Damaged> {
     let mut kept = [0; 32];
     entropy.fill(&mut kept);
     with_hash(kept, secret)
 }
 
 /// Whether `secret` is the short secret of a record that keeps `kept`.
-pub(super) fn matches_short_secret(kept: [u8; 32], secret: &Secret) -> Result<bool, Damaged> {
+pub(super) fn matches_short_secret(kept: [u8; 32], secret: &ClientSecret) -> Result<bool, Damaged> {
     Ok(with_hash(kept, secret)?.ct_eq(&kept).into())
 }
 
 /// The salt of `kept`, followed by the hash of `secret` with that salt.
-fn with_hash(mut kept: [u8; 32], secret: &Secret) -> Result<[u8; 32], Damaged> {
+fn with_hash(mut kept: [u8; 32], secret: &ClientSecret) -> Result<[u8; 32], Damaged> {
     let (salt, rest) = kept.split_at_mut(SECRET_SALT);
     rest.copy_from_slice(&hash(secret, salt, SECRET_COST)?[..32 - SECRET_SALT]);
     Ok(kept)
@@ -145,7 +145,7 @@ pub struct WeakPassword;
 ///
 /// # Errors
 /// [`WeakPassword`].
-pub fn check_rules(password: &Secret) -> Result<(), WeakPassword> {
+pub fn check_rules(password: &ClientSecret) -> Result<(), WeakPassword> {
     let text = password.reveal();
     // Some clients cut spaces around it.
     if is_long_and_mixed(text) && text.trim() == text { Ok(()) } else { Err(WeakPassword) }
@@ -172,24 +172,24 @@ mod tests {
 
     #[test]
     fn a_new_password_has_no_space_around_it() {
-        assert!(check_rules(&Secret::new("Two Words 2")).is_ok());
+        assert!(check_rules(&ClientSecret::new("Two Words 2")).is_ok());
         for cut in [" Harbor12345", "Harbor12345 "] {
-            assert!(check_rules(&Secret::new(cut)).is_err());
+            assert!(check_rules(&ClientSecret::new(cut)).is_err());
         }
     }
 
     #[test]
     fn the_password_and_nothing_else_matches() {
-        let verifier = Verifier::new(&Secret::new("correct horse"), &Counting).unwrap();
-        assert!(verifier.matches(&Secret::new("correct horse")).unwrap());
+        let verifier = Verifier::new(&ClientSecret::new("correct horse"), &Counting).unwrap();
+        assert!(verifier.matches(&ClientSecret::new("correct horse")).unwrap());
         // Every byte counts, also behind those some hashes cut off (RUSTSEC-2026-0199).
         let long = "x".repeat(200);
-        let of_long = Verifier::new(&Secret::new(long.clone()), &Counting).unwrap();
+        let of_long = Verifier::new(&ClientSecret::new(long.clone()), &Counting).unwrap();
         for wrong in ["", "correct horsf", "correct horse ", "correct hors"] {
-            assert!(!verifier.matches(&Secret::new(wrong)).unwrap(), "{wrong}");
+            assert!(!verifier.matches(&ClientSecret::new(wrong)).unwrap(), "{wrong}");
         }
-        assert!(!of_long.matches(&Secret::new(format!("{long}y"))).unwrap());
-        assert!(!Verifier::of_nobody().matches(&Secret::new("")).unwrap());
+        assert!(!of_long.matches(&ClientSecret::new(format!("{long}y"))).unwrap());
+        assert!(!Verifier::of_nobody().matches(&ClientSecret::new("")).unwrap());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use protocol::RepositoryName;
 
-use super::{Action, Scope};
+use super::{RepositoryAction, TokenScope};
 
 /// Longest scope looked at: a name, a type and actions.
 pub(super) const MAX_SCOPE: usize = 512;
@@ -15,7 +15,7 @@ pub(super) const MAX_SCOPE: usize = 512;
 #[error("unknown scope: write repository:NAME:pull,push,delete or registry:catalog:*")]
 pub struct ScopeError;
 
-impl FromStr for Scope {
+impl FromStr for TokenScope {
     type Err = ScopeError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -29,14 +29,14 @@ impl FromStr for Scope {
             // `repository(class)` is an old form some clients still send.
             "repository" | "repository(plugin)" => {
                 let name: RepositoryName = name.parse().map_err(|_| ScopeError)?;
-                let mut known: Vec<Action> = Vec::new();
+                let mut known: Vec<RepositoryAction> = Vec::new();
                 for word in actions.split(',') {
-                    let asked: &[Action] = match word {
-                        "*" => &[Action::Pull, Action::Push, Action::Delete],
-                        one => match Action::from_word(one) {
-                            Some(Action::Pull) => &[Action::Pull],
-                            Some(Action::Push) => &[Action::Push],
-                            Some(Action::Delete) => &[Action::Delete],
+                    let asked: &[RepositoryAction] = match word {
+                        "*" => &[RepositoryAction::Pull, RepositoryAction::Push, RepositoryAction::Delete],
+                        one => match RepositoryAction::from_word(one) {
+                            Some(RepositoryAction::Pull) => &[RepositoryAction::Pull],
+                            Some(RepositoryAction::Push) => &[RepositoryAction::Push],
+                            Some(RepositoryAction::Delete) => &[RepositoryAction::Delete],
                             None => &[],
                         },
                     };
@@ -51,7 +51,7 @@ impl FromStr for Scope {
     }
 }
 
-impl fmt::Display for Scope {
+impl fmt::Display for TokenScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Catalog => f.write_str("registry:catalog:*"),
@@ -80,11 +80,11 @@ mod tests {
             ("repository:a/b:pull,fly", "repository:a/b:pull"),
             ("registry:catalog:*", "registry:catalog:*"),
         ] {
-            assert_eq!(asked.parse::<Scope>().unwrap().to_string(), read);
+            assert_eq!(asked.parse::<TokenScope>().unwrap().to_string(), read);
         }
         for bad in ["", "repository", "repository:a/b", "repository:A:pull", "registry:other:*", "x:y:z"] {
-            assert!(bad.parse::<Scope>().is_err(), "{bad}");
+            assert!(bad.parse::<TokenScope>().is_err(), "{bad}");
         }
-        assert!(format!("repository:{}:pull", "a".repeat(600)).parse::<Scope>().is_err());
+        assert!(format!("repository:{}:pull", "a".repeat(600)).parse::<TokenScope>().is_err());
     }
 }

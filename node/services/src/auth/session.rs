@@ -11,7 +11,7 @@ use protocol::seam::Entropy;
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::Secret;
+use super::ClientSecret;
 use super::token::Key;
 
 /// Sessions at most; a person with most of them makes room.
@@ -36,7 +36,7 @@ pub(super) struct Sessions {
     key: Key,
 }
 
-fn name_of(id: &Secret) -> [u8; 32] {
+fn name_of(id: &ClientSecret) -> [u8; 32] {
     Sha256::digest(id.reveal().as_bytes()).into()
 }
 
@@ -64,10 +64,10 @@ impl Sessions {
     }
 
     /// Begins a session of a person; gives back what stands in the cookie.
-    pub(super) fn begin(&self, user: u32, generation: u64, entropy: &dyn Entropy, now: Duration) -> Secret {
+    pub(super) fn begin(&self, user: u32, generation: u64, entropy: &dyn Entropy, now: Duration) -> ClientSecret {
         let mut bytes = [0; 32];
         entropy.fill(&mut bytes);
-        let id = Secret::new(hex(&bytes));
+        let id = ClientSecret::new(hex(&bytes));
         let mut table = self.table();
         if table.values().filter(|session| session.user == user).count() >= MOST_OF_ONE {
             end_oldest(&mut table, user);
@@ -83,7 +83,7 @@ impl Sessions {
     }
 
     /// The person of a session and the generation of the account when it began, if it is not over; it is used now.
-    pub(super) fn find(&self, id: &Secret, idle: Duration, now: Duration) -> Option<(u32, u64)> {
+    pub(super) fn find(&self, id: &ClientSecret, idle: Duration, now: Duration) -> Option<(u32, u64)> {
         let (name, mut table) = (name_of(id), self.table());
         let session = table.get_mut(&name)?;
         let is_over = now.saturating_sub(session.used) >= idle || now.saturating_sub(session.made) >= LONGEST;
@@ -96,17 +96,17 @@ impl Sessions {
     }
 
     /// Ends a session.
-    pub(super) fn end(&self, id: &Secret) {
+    pub(super) fn end(&self, id: &ClientSecret) {
         self.table().remove(&name_of(id));
     }
 
     /// What has to stand beside the cookie when something is changed.
-    pub(super) fn second_token(&self, id: &Secret) -> String {
+    pub(super) fn second_token(&self, id: &ClientSecret) -> String {
         hex(&self.key.mac(&[b"csrf ", id.reveal().as_bytes()].concat()))
     }
 
     /// Whether this stands there.
-    pub(super) fn is_second_token(&self, id: &Secret, shown: &str) -> bool {
+    pub(super) fn is_second_token(&self, id: &ClientSecret, shown: &str) -> bool {
         self.second_token(id).as_bytes().ct_eq(shown.as_bytes()).into()
     }
 }
@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(sessions.find(&id, IDLE, at(59)), Some((7, 3)));
         assert_eq!(sessions.find(&id, IDLE, at(118)), Some((7, 3)));
         assert_eq!(sessions.find(&id, IDLE, at(178)), None, "unused for a minute");
-        assert_eq!(sessions.find(&Secret::new("guess"), IDLE, at(0)), None);
+        assert_eq!(sessions.find(&ClientSecret::new("guess"), IDLE, at(0)), None);
         let id = sessions.begin(7, 3, &RealEntropy, at(0));
         assert_eq!(sessions.find(&id, LONGEST * 2, LONGEST), None);
         let id = sessions.begin(7, 3, &RealEntropy, at(0));

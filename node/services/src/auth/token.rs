@@ -15,7 +15,7 @@ use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 
-use super::Scope;
+use super::TokenScope;
 
 /// Longest token looked at.
 pub(super) const MAX_LEN: usize = 16 * 1024;
@@ -37,7 +37,7 @@ pub(super) struct Claims {
     pub(super) expires: Timestamp,
     /// What it is limited to.
     #[serde(rename = "scp", with = "scopes_as_text")]
-    pub(super) scopes: Arc<[Scope]>,
+    pub(super) scopes: Arc<[TokenScope]>,
 }
 
 mod scopes_as_text {
@@ -45,13 +45,13 @@ mod scopes_as_text {
 
     use std::sync::Arc;
 
-    use super::Scope;
+    use super::TokenScope;
 
-    pub(super) fn serialize<S: Serializer>(scopes: &[Scope], serializer: S) -> Result<S::Ok, S::Error> {
+    pub(super) fn serialize<S: Serializer>(scopes: &[TokenScope], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(scopes.iter().map(ToString::to_string))
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<[Scope]>, D::Error> {
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<[TokenScope]>, D::Error> {
         let texts: Vec<String> = Vec::deserialize(deserializer)?;
         texts.iter().map(|text| text.parse().map_err(serde::de::Error::custom)).collect()
     }
@@ -170,7 +170,7 @@ mod tests {
             account: Some("admin".into()),
             generation: 3,
             expires: Timestamp(99),
-            scopes: [r"repository:a/b:pull,push".parse().unwrap(), Scope::Catalog].into(),
+            scopes: [r"repository:a/b:pull,push".parse().unwrap(), TokenScope::Catalog].into(),
         }
     }
 

@@ -12,24 +12,24 @@ use std::sync::Arc;
 use protocol::Timestamp;
 use protocol::record::governed::{Particulars, ParticularsKey, Robot, RobotRights};
 use protocol::record::value::Value;
-use protocol::record::{Kind, ScopeId};
+use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 
-use super::book::Book;
-use super::draft::Draft;
+use super::book::DirectorySnapshot;
+use super::draft::DirectoryDraft;
 
 /// What records say of accounts, each by itself.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accounts {
     /// The accounts' own records, of the whole mesh.
-    own: BTreeMap<(Kind, Arc<str>), Value>,
-    particulars: BTreeMap<(Kind, Arc<str>), Particulars>,
+    own: BTreeMap<(RecordKind, Arc<str>), Value>,
+    particulars: BTreeMap<(RecordKind, Arc<str>), Particulars>,
     /// By robot and project.
     rights: BTreeMap<(Arc<str>, ScopeId), RobotRights>,
     /// The same pairs, by project.
     robots_in: BTreeSet<(ScopeId, Arc<str>)>,
     /// Those to be put together again.
-    changed: BTreeSet<(Kind, Arc<str>)>,
+    changed: BTreeSet<(RecordKind, Arc<str>)>,
 }
 
 /// The texts of an account that are no matter of every site, each under its name.
@@ -73,7 +73,7 @@ fn is_of(rights: &RobotRights, robot: &Robot) -> bool {
 
 impl Accounts {
     /// Takes in what is in force of an account's own record.
-    pub(super) fn take_own(&mut self, kind: Kind, name: Arc<str>, value: Option<Value>) {
+    pub(super) fn take_own(&mut self, kind: RecordKind, name: Arc<str>, value: Option<Value>) {
         let key = (kind, name);
         self.changed.insert(key.clone());
         match value {
@@ -83,7 +83,7 @@ impl Accounts {
     }
 
     /// Takes in texts about an account.
-    pub(super) fn take_particulars(&mut self, kind: Kind, name: Arc<str>, value: Option<Value>) {
+    pub(super) fn take_particulars(&mut self, kind: RecordKind, name: Arc<str>, value: Option<Value>) {
         let key = (kind, name);
         self.changed.insert(key.clone());
         match value {
@@ -94,7 +94,7 @@ impl Accounts {
 
     /// Takes in what a robot may do in a project.
     pub(super) fn take_rights(&mut self, scope: ScopeId, name: Arc<str>, value: Option<Value>) {
-        self.changed.insert((Kind::ROBOT, Arc::clone(&name)));
+        self.changed.insert((RecordKind::ROBOT, Arc::clone(&name)));
         if let Some(Value::RobotRights(is)) = value {
             self.robots_in.insert((scope, Arc::clone(&name)));
             self.rights.insert((name, scope), is);
@@ -107,18 +107,18 @@ impl Accounts {
     /// Notes that a project was opened, closed, or means something else.
     pub(super) fn project_changed(&mut self, scope: ScopeId) {
         let from = self.robots_in.range((scope, Arc::from(""))..);
-        let robots = from.take_while(|(of, _)| *of == scope).map(|(_, name)| (Kind::ROBOT, Arc::clone(name)));
+        let robots = from.take_while(|(of, _)| *of == scope).map(|(_, name)| (RecordKind::ROBOT, Arc::clone(name)));
         self.changed.extend(robots);
     }
 
     /// The accounts that something came of since this was asked last.
-    pub(super) fn changed(&mut self) -> BTreeSet<(Kind, Arc<str>)> {
+    pub(super) fn changed(&mut self) -> BTreeSet<(RecordKind, Arc<str>)> {
         std::mem::take(&mut self.changed)
     }
 
     /// What an account's own record says.
     #[cfg(test)]
-    pub(super) fn own(&self, kind: Kind, name: &str) -> Option<&Value> {
+    pub(super) fn own(&self, kind: RecordKind, name: &str) -> Option<&Value> {
         self.own.get(&(kind, name.into()))
     }
 
@@ -129,9 +129,9 @@ impl Accounts {
     }
 }
 
-impl Book {
+impl DirectorySnapshot {
     /// All that is known here of an account of the whole mesh, as one.
-    pub(super) fn account(&self, kind: Kind, name: &Arc<str>) -> Option<Value> {
+    pub(super) fn account(&self, kind: RecordKind, name: &Arc<str>) -> Option<Value> {
         let key = (kind, Arc::clone(name));
         let mut value = self.accounts.own.get(&key)?.clone();
         let made = created(&value);
@@ -159,7 +159,7 @@ impl Book {
     }
 }
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     /// Says apart what is no matter of every site; gives back what is.
     pub(super) fn say_apart(&mut self, topic: &Topic, value: &Value) -> Value {
         let mut value = value.clone();
@@ -200,7 +200,7 @@ impl Draft<'_> {
                 wanted.entry(project.scope).or_default().insert(permission.to_owned());
             }
         }
-        let before = self.book.account(Kind::ROBOT, name);
+        let before = self.book.account(RecordKind::ROBOT, name);
         let before = before.as_ref().and_then(|value| if let Value::Robot(robot) = value { Some(robot) } else { None });
         // What it had in projects that were deleted comes back with them, unless it was given something else since.
         if let Some(before) = before.filter(|before| before.permissions.iter().eq(merged(&own, &named))) {
@@ -215,12 +215,12 @@ impl Draft<'_> {
         let (id, created) = (robot.id, robot.created);
         let known: BTreeMap<ScopeId, &RobotRights> = self.book.accounts.rights_of(name).collect();
         for scope in known.keys().filter(|scope| !wanted.contains_key(scope)) {
-            self.delete(Self::topic(*scope, Kind::ROBOT_RIGHTS, name));
+            self.delete(Self::topic(*scope, RecordKind::ROBOT_RIGHTS, name));
         }
         for (scope, permissions) in wanted {
             let now = RobotRights { robot: id, created, permissions };
             if known.get(&scope) != Some(&&now) {
-                self.put(Self::topic(scope, Kind::ROBOT_RIGHTS, name), &Value::RobotRights(now));
+                self.put(Self::topic(scope, RecordKind::ROBOT_RIGHTS, name), &Value::RobotRights(now));
             }
         }
     }
@@ -231,22 +231,22 @@ impl Draft<'_> {
         if self.book.accounts.particulars.contains_key(&(topic.kind, Arc::clone(&name))) {
             self.delete(self.particulars_topic(topic.kind, &name));
         }
-        if topic.kind == Kind::ROBOT {
+        if topic.kind == RecordKind::ROBOT {
             let scopes: Vec<ScopeId> = self.book.accounts.rights_of(&name).map(|(scope, _)| scope).collect();
-            scopes.into_iter().for_each(|scope| self.delete(Self::topic(scope, Kind::ROBOT_RIGHTS, &name)));
+            scopes.into_iter().for_each(|scope| self.delete(Self::topic(scope, RecordKind::ROBOT_RIGHTS, &name)));
         }
     }
 
     /// The name of the account of the whole mesh that a topic is the own record of.
     fn account_of(&self, topic: &Topic) -> Option<Arc<str>> {
-        let is_one = matches!(topic.kind, Kind::USER | Kind::GROUP | Kind::ROBOT | Kind::ROLE);
+        let is_one = matches!(topic.kind, RecordKind::USER | RecordKind::GROUP | RecordKind::ROBOT | RecordKind::ROLE);
         let name = std::str::from_utf8(topic.key.as_bytes()).ok()?;
         (is_one && topic.scope == self.book.mesh_wide()).then(|| name.into())
     }
 
-    fn particulars_topic(&self, of: Kind, name: &str) -> Topic {
+    fn particulars_topic(&self, of: RecordKind, name: &str) -> Topic {
         let key = ParticularsKey { of, name: name.to_owned() }.to_key();
-        Topic { scope: self.book.personal(), kind: Kind::PARTICULARS, key }
+        Topic { scope: self.book.personal(), kind: RecordKind::PARTICULARS, key }
     }
 }
 

@@ -5,25 +5,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::record::governed::{
-    Configured, CustomRole, Entity, Group, Label, LabelledKey, Member, MemberKey, ParticularsKey, Quota, Robot, User,
+    CustomRole, Entity, Group, Label, LabelAssignmentKey, Member, MemberKey, ParticularsKey, Quota, Robot,
+    SettingValue, User,
 };
-use protocol::record::value::{Life, Project, Value};
-use protocol::record::{Kind, MeshId, ScopeId};
+use protocol::record::value::{ProjectLife, ProjectValue, Value};
+use protocol::record::{MeshId, RecordKind, ScopeId};
 use protocol::trust::IdBlock;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName};
 
 use super::apart::Accounts;
 use super::draft::IdOf;
-use super::entry::{GroupEntry, Named, Placed, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
+use super::entry::{GroupEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, ScopedValue, UserEntry};
 use super::labelled::Labelled;
 use super::login_at::Logins;
 use super::people::USER_ADMIN;
-use super::proxied::Proxied;
+use super::proxied::ProxySettings;
 use super::register::{Numbered, Register};
 use super::stored::ItemsById;
 use super::upstreams::Upstreams;
-use storage::meta::Entry;
+use storage::meta::TopicEntry;
 
 /// The kind of upstream where images of one component are in a folder of their own.
 const DOCKER_HUB: &str = "docker-hub";
@@ -54,7 +55,7 @@ impl std::fmt::Display for Contested {
 
 /// Everything that is in force.
 #[derive(Clone, Debug)]
-pub struct Book {
+pub struct DirectorySnapshot {
     mesh: MeshId,
     /// From which this site gives out ids.
     block: IdBlock,
@@ -64,19 +65,19 @@ pub struct Book {
     pub(super) project_ids: Register<ScopeId, ProjectEntry>,
     scopes: BTreeMap<ScopeId, ProjectName>,
     pub(super) accounts: Accounts,
-    pub(super) users: Register<Arc<str>, Named<User>>,
+    pub(super) users: Register<Arc<str>, NamedValue<User>>,
     /// The names of people by their lower case.
     spellings: BTreeMap<String, BTreeSet<Arc<str>>>,
-    pub(super) groups: Register<Arc<str>, Named<Group>>,
+    pub(super) groups: Register<Arc<str>, NamedValue<Group>>,
     /// The groups that name a person, by name.
     groups_of: BTreeMap<u32, BTreeSet<Arc<str>>>,
-    pub(super) roles: Register<Arc<str>, Named<CustomRole>>,
+    pub(super) roles: Register<Arc<str>, NamedValue<CustomRole>>,
     members: BTreeMap<ScopeId, BTreeMap<MemberKey, Arc<Member>>>,
-    pub(super) robots: Register<RobotKey, Placed<Named<Robot>>>,
+    pub(super) robots: Register<RobotKey, ScopedValue<NamedValue<Robot>>>,
     items: ItemsById,
     labelled: Labelled,
     quotas: BTreeMap<ScopeId, Quota>,
-    configuration: BTreeMap<Arc<str>, Configured>,
+    configuration: BTreeMap<Arc<str>, SettingValue>,
     pub(super) logins: Logins,
     upstreams: Upstreams,
 }
@@ -87,7 +88,7 @@ pub fn only_alike<'a, T>(name: &str, all: impl Iterator<Item = &'a T>, name_of: 
     alike.next().filter(|_| alike.next().is_none())
 }
 
-impl Book {
+impl DirectorySnapshot {
     /// An empty book of a lone node's mesh.
     #[must_use]
     pub fn new(mesh: MeshId) -> Self {
@@ -127,7 +128,7 @@ impl Book {
     pub(crate) fn of(mesh: MeshId, entries: impl IntoIterator<Item = (Topic, Value)>) -> Self {
         let mut book = Self::new(mesh);
         let numbered = entries.into_iter().zip(1..);
-        numbered.for_each(|((topic, value), at)| book.take(Entry { at, topic, value: Some(value) }));
+        numbered.for_each(|((topic, value), at)| book.take(TopicEntry { at, topic, value: Some(value) }));
         book
     }
 
@@ -176,12 +177,12 @@ impl Book {
 
     /// Takes an entry in.
     #[cfg(any(test, feature = "testing"))]
-    pub(super) fn take(&mut self, entry: Entry) {
+    pub(super) fn take(&mut self, entry: TopicEntry) {
         self.take_all([entry]);
     }
 
     /// Takes entries in. An account is put together once, however many of them speak of it.
-    pub(super) fn take_all(&mut self, entries: impl IntoIterator<Item = Entry>) {
+    pub(super) fn take_all(&mut self, entries: impl IntoIterator<Item = TopicEntry>) {
         entries.into_iter().for_each(|entry| self.take_one(entry));
         for (kind, name) in self.accounts.changed() {
             self.take_account(kind, &name);
@@ -190,45 +191,49 @@ impl Book {
 
     /// Takes an entry in, but for what accounts come to. One that stands where its kind has no say is left out: whoever
     /// administers a project must not make people or roles of it.
-    fn take_one(&mut self, entry: Entry) {
+    fn take_one(&mut self, entry: TopicEntry) {
         self.last = self.last.max(entry.at);
         let Topic { scope, kind, key } = entry.topic;
         let is_mesh_wide = scope == self.mesh_wide();
         let name: Option<Arc<str>> = std::str::from_utf8(key.as_bytes()).ok().map(Into::into);
         let place = (!is_mesh_wide).then_some(scope);
         match (kind, name) {
-            (Kind::PROJECT, _) if !is_mesh_wide => self.take_project(scope, entry.value),
-            (Kind::USER | Kind::GROUP | Kind::ROLE | Kind::ROBOT, Some(name)) if is_mesh_wide => {
+            (RecordKind::PROJECT, _) if !is_mesh_wide => self.take_project(scope, entry.value),
+            (RecordKind::USER | RecordKind::GROUP | RecordKind::ROLE | RecordKind::ROBOT, Some(name))
+                if is_mesh_wide =>
+            {
                 self.accounts.take_own(kind, name, entry.value);
             }
-            (Kind::PARTICULARS, _) if scope == self.personal() => {
+            (RecordKind::PARTICULARS, _) if scope == self.personal() => {
                 if let Some(ParticularsKey { of, name }) = ParticularsKey::read(&key) {
                     self.accounts.take_particulars(of, name.into(), entry.value);
                 }
             }
-            (Kind::ROBOT_RIGHTS, Some(name)) if !is_mesh_wide => self.accounts.take_rights(scope, name, entry.value),
-            (Kind::CONFIGURATION, Some(name)) if is_mesh_wide => match (Logins::whose(&name), entry.value) {
+            (RecordKind::ROBOT_RIGHTS, Some(name)) if !is_mesh_wide => {
+                self.accounts.take_rights(scope, name, entry.value)
+            }
+            (RecordKind::CONFIGURATION, Some(name)) if is_mesh_wide => match (Logins::whose(&name), entry.value) {
                 (Some(user), said) => self.logins.take(user, said),
                 (None, Some(Value::Configured(is))) => drop(self.configuration.insert(name, is)),
                 (None, _) => drop(self.configuration.remove(&name)),
             },
-            (Kind::UPSTREAM, Some(key)) if is_mesh_wide => {
+            (RecordKind::UPSTREAM, Some(key)) if is_mesh_wide => {
                 self.upstreams.take(&key, entry.value.clone());
                 self.take_item(kind, None, &key, entry.value);
             }
-            (Kind::ROBOT, Some(name)) => self.take_robot(place, name, entry.value),
-            (Kind::LABELLED, _) if !is_mesh_wide => {
+            (RecordKind::ROBOT, Some(name)) => self.take_robot(place, name, entry.value),
+            (RecordKind::LABELLED, _) if !is_mesh_wide => {
                 let is_on = matches!(entry.value, Some(Value::Labelled(_)));
                 // A key speaks of repositories of the project whose scope it stands in; another's is not found by it.
-                if let Some(key) = LabelledKey::read(&key) {
+                if let Some(key) = LabelAssignmentKey::read(&key) {
                     self.labelled.take(scope, key, is_on);
                 }
             }
-            (Kind::QUOTA, _) if !is_mesh_wide => match entry.value {
+            (RecordKind::QUOTA, _) if !is_mesh_wide => match entry.value {
                 Some(Value::Quota(is)) => drop(self.quotas.insert(scope, is)),
                 _ => drop(self.quotas.remove(&scope)),
             },
-            (Kind::MEMBER, _) if !is_mesh_wide => {
+            (RecordKind::MEMBER, _) if !is_mesh_wide => {
                 let Some(key) = MemberKey::read(&key) else { return };
                 match entry.value {
                     Some(Value::Member(is)) => {
@@ -246,19 +251,19 @@ impl Book {
                 }
             }
             // Misplaced records of these kinds must not use up ids.
-            (Kind::ROLE | Kind::UPSTREAM, _) | (_, None) => {}
+            (RecordKind::ROLE | RecordKind::UPSTREAM, _) | (_, None) => {}
             (_, Some(key)) => self.take_item(kind, place, &key, entry.value),
         }
     }
 
     /// Takes in what all that is known here of an account comes to.
-    fn take_account(&mut self, kind: Kind, name: &Arc<str>) {
+    fn take_account(&mut self, kind: RecordKind, name: &Arc<str>) {
         let value = self.account(kind, name);
         match kind {
-            Kind::USER => self.take_user(name, value),
-            Kind::GROUP => self.take_group(name, value),
-            Kind::ROLE => self.take_role(name, value),
-            Kind::ROBOT => self.take_robot(None, Arc::clone(name), value),
+            RecordKind::USER => self.take_user(name, value),
+            RecordKind::GROUP => self.take_group(name, value),
+            RecordKind::ROLE => self.take_role(name, value),
+            RecordKind::ROBOT => self.take_robot(None, Arc::clone(name), value),
             _ => {}
         }
     }
@@ -278,13 +283,13 @@ impl Book {
         {
             self.projects.remove(&name);
         }
-        let Some(Value::Project(Project { name, nonce, life: Life::Open(settings) })) = value else {
+        let Some(Value::Project(ProjectValue { name, nonce, life: ProjectLife::Open(settings) })) = value else {
             self.project_ids.take(&scope, None);
             return None;
         };
         self.given_out(IdOf::Project, settings.id);
         self.scopes.insert(scope, name.clone());
-        let proxied = Proxied::of(&settings).map(Arc::new);
+        let proxied = ProxySettings::of(&settings).map(Arc::new);
         let entry = Arc::new(ProjectEntry { name: name.clone(), scope, nonce, settings, proxied });
         self.project_ids.take(&scope, Some(Arc::clone(&entry)));
         self.projects.insert(name, entry).map(|before| before.scope)
@@ -299,13 +304,13 @@ impl Book {
         if spellings.is_empty() {
             self.spellings.remove(&name.to_ascii_lowercase());
         }
-        self.users.take(name, entry.map(|is| Arc::new(Named { name: Arc::clone(name), is })));
+        self.users.take(name, entry.map(|is| Arc::new(NamedValue { name: Arc::clone(name), is })));
     }
 
     fn take_group(&mut self, name: &Arc<str>, value: Option<Value>) {
         let entry = if let Some(Value::Group(is)) = value { Some(is) } else { None };
         let entry = entry.inspect(|is| self.given_out(IdOf::Group, is.id));
-        let entry = entry.map(|is| Arc::new(Named { name: Arc::clone(name), is }));
+        let entry = entry.map(|is| Arc::new(NamedValue { name: Arc::clone(name), is }));
         if let Some(old) = self.groups.take(name, entry.clone()) {
             for user in &old.is.members {
                 if let Some(groups) = self.groups_of.get_mut(user) {
@@ -323,18 +328,18 @@ impl Book {
 
     fn take_role(&mut self, name: &Arc<str>, value: Option<Value>) {
         let entry = if let Some(Value::Role(is)) = value { Some(is) } else { None };
-        let entry = entry.inspect(|is| self.given_out(IdOf::Item(Kind::ROLE), is.id));
-        self.roles.take(name, entry.map(|is| Arc::new(Named { name: Arc::clone(name), is })));
+        let entry = entry.inspect(|is| self.given_out(IdOf::Item(RecordKind::ROLE), is.id));
+        self.roles.take(name, entry.map(|is| Arc::new(NamedValue { name: Arc::clone(name), is })));
     }
 
     fn take_robot(&mut self, scope: Option<ScopeId>, name: Arc<str>, value: Option<Value>) {
         let entry = if let Some(Value::Robot(is)) = value { Some(is) } else { None };
         let entry = entry.inspect(|is| self.given_out(IdOf::Robot, is.id));
-        let entry = entry.map(|is| Arc::new(Placed { scope, is: Named { name: Arc::clone(&name), is } }));
+        let entry = entry.map(|is| Arc::new(ScopedValue { scope, is: NamedValue { name: Arc::clone(&name), is } }));
         self.robots.take(&(scope, name), entry);
     }
 
-    fn take_item(&mut self, kind: Kind, scope: Option<ScopeId>, key: &str, value: Option<Value>) {
+    fn take_item(&mut self, kind: RecordKind, scope: Option<ScopeId>, key: &str, value: Option<Value>) {
         if let Some(id) = self.items.take(kind, scope, key, value) {
             self.given_out(IdOf::Item(kind), id);
         }
@@ -552,7 +557,7 @@ impl Book {
             register.contested().map(whose)
         }
         let place = |scope: &ScopeId| self.scopes.get(scope).map_or_else(|| "?".into(), ToString::to_string);
-        let robot = |robot: &Placed<Named<Robot>>| match &robot.scope {
+        let robot = |robot: &ScopedValue<NamedValue<Robot>>| match &robot.scope {
             Some(scope) => format!("{}+{}", place(scope), robot.is.name),
             None => robot.is.name.to_string(),
         };
@@ -560,7 +565,7 @@ impl Book {
             .chain(each(IdOf::User, &self.users, |user| user.name.to_string()))
             .chain(each(IdOf::Group, &self.groups, |group| group.name.to_string()))
             .chain(each(IdOf::Robot, &self.robots, robot))
-            .chain(each(IdOf::Item(Kind::ROLE), &self.roles, |role| role.name.to_string()))
+            .chain(each(IdOf::Item(RecordKind::ROLE), &self.roles, |role| role.name.to_string()))
             .collect()
     }
 
@@ -571,10 +576,10 @@ impl Book {
     }
 
     /// A label that can be used in a project: one of the system, or its own.
-    pub(super) fn label(&self, project: ScopeId, id: u32) -> Option<Placed<&Label>> {
+    pub(super) fn label(&self, project: ScopeId, id: u32) -> Option<ScopedValue<&Label>> {
         [None, Some(project)].into_iter().find_map(|scope| {
-            let Value::Label(is) = self.items.get(Kind::LABEL, scope, id)? else { return None };
-            (is.id == id).then_some(Placed { scope, is })
+            let Value::Label(is) = self.items.get(RecordKind::LABEL, scope, id)? else { return None };
+            (is.id == id).then_some(ScopedValue { scope, is })
         })
     }
 
@@ -585,7 +590,7 @@ impl Book {
     }
 
     /// The labels on a manifest that are there and may be on it, by id: those of its project and of the whole mesh.
-    pub fn labels_on(&self, repository: &RepositoryName, digest: &Digest) -> impl Iterator<Item = Placed<&Label>> {
+    pub fn labels_on(&self, repository: &RepositoryName, digest: &Digest) -> impl Iterator<Item = ScopedValue<&Label>> {
         let scope = self.project(&repository.project()).map(|project| project.scope);
         let ids = scope.into_iter().flat_map(move |scope| self.labelled.on(scope, repository, digest));
         ids.filter_map(move |id| self.label(scope?, id))

@@ -8,13 +8,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::record::Kind;
+use protocol::record::RecordKind;
 use protocol::record::governed::{CustomRole, Entity, Group, Robot, User};
-use protocol::record::value::{Life, Project, Settings, Value};
+use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, Value};
 use protocol::view::Topic;
 
-use super::book::Book;
-use super::draft::{Draft, IdOf, Told};
+use super::book::DirectorySnapshot;
+use super::draft::{DirectoryDraft, IdOf, Told};
 use super::people::{self, USER_ADMIN};
 use super::register::{Numbered, Register};
 use super::{Directory, DirectoryError, TRIES};
@@ -24,15 +24,15 @@ use storage::meta::GovernedKind;
 const AT_ONCE: usize = 100;
 
 /// Kinds that are settled.
-const KINDS: [IdOf; 5] = [IdOf::Project, IdOf::User, IdOf::Group, IdOf::Robot, IdOf::Item(Kind::ROLE)];
+const KINDS: [IdOf; 5] = [IdOf::Project, IdOf::User, IdOf::Group, IdOf::Robot, IdOf::Item(RecordKind::ROLE)];
 
 /// Contested ids of this site's block, and who has them, the earliest first.
-fn ours<K: Ord + Clone, T: Numbered>(book: &Book, register: &Register<K, T>) -> Vec<(u32, Vec<Arc<T>>)> {
+fn ours<K: Ord + Clone, T: Numbered>(book: &DirectorySnapshot, register: &Register<K, T>) -> Vec<(u32, Vec<Arc<T>>)> {
     let ours = register.contested().filter(|(id, _)| book.block().contains(*id)).take(AT_ONCE);
     ours.map(|(id, things)| (id, things.into_iter().cloned().collect())).collect()
 }
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     /// Settles contested ids of this site's block; gives back how many.
     pub(super) fn settle(&mut self, of: IdOf) -> Result<usize, DirectoryError> {
         match of {
@@ -40,7 +40,7 @@ impl Draft<'_> {
             IdOf::User => self.settle_users(),
             IdOf::Group => self.settle_groups(),
             IdOf::Robot => self.settle_robots(),
-            IdOf::Item(Kind::ROLE) => self.settle_roles(),
+            IdOf::Item(RecordKind::ROLE) => self.settle_roles(),
             // The first has rights over nothing, the others have their ids for keys.
             IdOf::Member | IdOf::Item(_) => Ok(0),
         }
@@ -55,7 +55,7 @@ impl Draft<'_> {
                 let (id, generation) = (self.id(IdOf::User)?, user.is.generation + 1);
                 let is = User { id, generation, updated: self.now, ..user.is.clone() };
                 self.tell(&people::told(&user.name, Some(&user.is), Some(&is)));
-                self.put(self.mesh_wide(Kind::USER, &user.name), &Value::User(is));
+                self.put(self.mesh_wide(RecordKind::USER, &user.name), &Value::User(is));
             }
             self.end_memberships(Entity::User(*old));
             for group in self.book.groups_naming(*old) {
@@ -84,10 +84,10 @@ impl Draft<'_> {
     fn settle_roles(&mut self) -> Result<usize, DirectoryError> {
         let contested = ours(self.book, &self.book.roles);
         for role in contested.iter().flat_map(|(_, roles)| roles) {
-            let is = CustomRole { id: self.id(IdOf::Item(Kind::ROLE))?, updated: self.now, ..role.is.clone() };
+            let is = CustomRole { id: self.id(IdOf::Item(RecordKind::ROLE))?, updated: self.now, ..role.is.clone() };
             let (name, before) = (&*role.name, Some(&role.is));
             self.tell(&Told { kind: GovernedKind::Role, name, project: None, before, after: Some(&is) });
-            self.put(self.mesh_wide(Kind::ROLE, name), &Value::Role(is));
+            self.put(self.mesh_wide(RecordKind::ROLE, name), &Value::Role(is));
         }
         Ok(contested.len())
     }
@@ -107,11 +107,11 @@ impl Draft<'_> {
     fn settle_projects(&mut self) -> Result<usize, DirectoryError> {
         let contested = ours(self.book, &self.book.project_ids);
         for project in contested.iter().flat_map(|(_, projects)| projects.iter().skip(1)) {
-            let is = Settings { id: self.id(IdOf::Project)?, updated: self.now, ..project.settings.clone() };
+            let is = ProjectSettings { id: self.id(IdOf::Project)?, updated: self.now, ..project.settings.clone() };
             let (name, before) = (project.name.as_str(), Some(&project.settings));
             let (kind, told) = (GovernedKind::Project, Some(&project.name));
             self.tell(&Told { kind, name, project: told, before, after: Some(&is) });
-            let value = Project { name: project.name.clone(), nonce: project.nonce, life: Life::Open(is) };
+            let value = ProjectValue { name: project.name.clone(), nonce: project.nonce, life: ProjectLife::Open(is) };
             self.put(Topic::project(project.scope), &Value::Project(value));
         }
         Ok(contested.len())
@@ -126,7 +126,8 @@ impl Directory {
     /// [`DirectoryError`].
     pub async fn settle_ids(self: &Arc<Self>) -> Result<usize, DirectoryError> {
         let mut settled = 0;
-        let is_ours = |book: &Book| book.contested().iter().any(|contested| book.block().contains(contested.id));
+        let is_ours =
+            |book: &DirectorySnapshot| book.contested().iter().any(|contested| book.block().contains(contested.id));
         if !self.read(is_ours) {
             return Ok(0);
         }
@@ -167,8 +168,8 @@ mod tests {
 
     impl House {
         /// Another site says this.
-        fn hear(&self, kind: Kind, name: &str, value: Value) {
-            let topic = self.directory.read(|book| Draft::new(book, Timestamp(5)).mesh_wide(kind, name));
+        fn hear(&self, kind: RecordKind, name: &str, value: Value) {
+            let topic = self.directory.read(|book| DirectoryDraft::new(book, Timestamp(5)).mesh_wide(kind, name));
             self.directory.hear(topic, value);
         }
 
@@ -192,9 +193,9 @@ mod tests {
         assert_eq!((ann, ben), (2, 3 * IdBlock::SIZE));
         // What one hears of the other, or of a site that keeps to no block, is nothing to go on from.
         for (name, id) in [("ben", ben), ("eve", u32::MAX)] {
-            hamburg.hear(Kind::USER, name, user(id, 9));
+            hamburg.hear(RecordKind::USER, name, user(id, 9));
         }
-        oslo.hear(Kind::USER, "ann", user(ann, 9));
+        oslo.hear(RecordKind::USER, "ann", user(ann, 9));
         assert_eq!(hamburg.person("cid").await.unwrap(), 3);
         assert_eq!(oslo.person("dan").await.unwrap(), ben + 1);
         let role = oslo.change(|draft| draft.put_role("looker", ["repository:pull".into()].into(), "")).await;
@@ -214,16 +215,17 @@ mod tests {
         assert_eq!(house.rights(ann).len(), 2);
         // A group of the same id: whom the membership means is not known, so it means nobody.
         let created = Timestamp(9);
-        house.hear(Kind::GROUP, "gang", Value::Group(Group { id: crew, created, ..Group::default() }));
+        house.hear(RecordKind::GROUP, "gang", Value::Group(Group { id: crew, created, ..Group::default() }));
         assert_eq!(house.rights(ann), [member(Entity::User(ann))]);
-        house.hear(Kind::USER, "eve", user(ann, 9));
+        house.hear(RecordKind::USER, "eve", user(ann, 9));
         assert_eq!(house.rights(ann), []);
         let (there, eve) = (house.id_of("ann"), house.id_of("eve"));
         assert_eq!((there, eve), (Some(ann), None), "the later is nobody");
         let profile = Profile { email: "eve@example.org".into(), ..Profile::default() };
         let taken = house.change(|draft| draft.create_user("eve", &profile, false, vec![])).await;
         assert!(matches!(taken, Err(DirectoryError::Exists(_))), "and her name is not free");
-        let shown: Vec<_> = house.directory.read(Book::contested).iter().map(ToString::to_string).collect();
+        let shown: Vec<_> =
+            house.directory.read(DirectorySnapshot::contested).iter().map(ToString::to_string).collect();
         assert_eq!(shown, [format!("user {ann}: ann, eve"), format!("group {crew}: crew, gang")]);
     }
 
@@ -241,15 +243,19 @@ mod tests {
         let robot = house.robot("ci").await;
         let secret = house.directory.read(|book| book.robot_by_id(robot).unwrap().is.is.secret);
         for (name, id) in [("eve", ann), ("zed", root)] {
-            house.hear(Kind::USER, name, user(id, 9));
+            house.hear(RecordKind::USER, name, user(id, 9));
         }
         let created = Timestamp(9);
-        house.hear(Kind::GROUP, "gang", Value::Group(Group { id: crew, created, ..Group::default() }));
-        house.hear(Kind::ROLE, "wrecker", Value::Role(CustomRole { id: looker, created, ..CustomRole::default() }));
-        house.hear(Kind::ROBOT, "spy", Value::Robot(Robot { id: robot, created, ..Robot::default() }));
+        house.hear(RecordKind::GROUP, "gang", Value::Group(Group { id: crew, created, ..Group::default() }));
+        house.hear(
+            RecordKind::ROLE,
+            "wrecker",
+            Value::Role(CustomRole { id: looker, created, ..CustomRole::default() }),
+        );
+        house.hear(RecordKind::ROBOT, "spy", Value::Robot(Robot { id: robot, created, ..Robot::default() }));
         assert!(house.directory.read(|book| book.role_by_id(looker).is_none()));
         assert_eq!(house.directory.settle_ids().await.unwrap(), 5);
-        assert_eq!(house.directory.read(Book::contested), []);
+        assert_eq!(house.directory.read(DirectorySnapshot::contested), []);
         let ids: BTreeSet<_> = ["root", "ann", "eve", "zed"].map(|name| house.id_of(name).unwrap()).into();
         assert_eq!((ids.len(), ids.contains(&ann), house.id_of("root")), (4, false, Some(root)));
         assert_eq!(house.rights(house.id_of("ann").unwrap()), [], "what was the id's is nobody's");
@@ -271,9 +277,9 @@ mod tests {
     async fn a_site_settles_no_id_of_another_block() {
         let house = House::of_block(of_block(1)).await;
         for name in ["ann", "eve"] {
-            house.hear(Kind::USER, name, user(7, 9));
+            house.hear(RecordKind::USER, name, user(7, 9));
         }
         assert_eq!(house.directory.settle_ids().await.unwrap(), 0);
-        assert_eq!(house.directory.read(Book::contested).len(), 1);
+        assert_eq!(house.directory.read(DirectorySnapshot::contested).len(), 1);
     }
 }

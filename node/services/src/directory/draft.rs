@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use protocol::record::value::Value;
-use protocol::record::{Kind, RecordKey, ScopeId};
+use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{ProjectName, Timestamp};
 use serde::Serialize;
 
 use super::DirectoryError;
-use super::book::Book;
-use storage::meta::{Act, Amend, Governed, GovernedKind, Operation, What, Write, is_governed};
+use super::book::DirectorySnapshot;
+use storage::meta::{Act, Amendment, EventDetail, GovernedChange, GovernedKind, Operation, Write, is_governed};
 
 /// Things with an id. Each kind counts for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,15 +23,15 @@ pub enum IdOf {
     Member,
     Robot,
     /// An item of a governed kind.
-    Item(Kind),
+    Item(RecordKind),
 }
 
 impl IdOf {
     /// Every kind that may have ids.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let own = [Self::Project, Self::User, Self::Group, Self::Member, Self::Robot];
-        let is_item = move |kind: &Kind| is_governed(*kind) && own.iter().all(|of| of.kind() != *kind);
-        own.into_iter().chain(Kind::ALL.iter().copied().filter(is_item).map(Self::Item))
+        let is_item = move |kind: &RecordKind| is_governed(*kind) && own.iter().all(|of| of.kind() != *kind);
+        own.into_iter().chain(RecordKind::ALL.iter().copied().filter(is_item).map(Self::Item))
     }
 
     /// The name of the local value that holds the last id this node gave out.
@@ -41,34 +41,34 @@ impl IdOf {
 
     /// The kind of the records that have these ids.
     #[must_use]
-    pub const fn kind(self) -> Kind {
+    pub const fn kind(self) -> RecordKind {
         match self {
-            Self::Project => Kind::PROJECT,
-            Self::User => Kind::USER,
-            Self::Group => Kind::GROUP,
-            Self::Member => Kind::MEMBER,
-            Self::Robot => Kind::ROBOT,
+            Self::Project => RecordKind::PROJECT,
+            Self::User => RecordKind::USER,
+            Self::Group => RecordKind::GROUP,
+            Self::Member => RecordKind::MEMBER,
+            Self::Robot => RecordKind::ROBOT,
             Self::Item(kind) => kind,
         }
     }
 
     /// Ids up to this one are built in.
     fn floor(self) -> u32 {
-        if self.kind() == Kind::ROLE { super::BUILT_IN } else { 0 }
+        if self.kind() == RecordKind::ROLE { super::BUILT_IN } else { 0 }
     }
 }
 
 /// A change while it is decided.
 #[derive(Debug)]
-pub struct Draft<'b> {
+pub struct DirectoryDraft<'b> {
     /// What is in force.
-    pub(crate) book: &'b Book,
+    pub(crate) book: &'b DirectorySnapshot,
     /// Now.
     pub now: Timestamp,
     writes: Vec<Write>,
     local: BTreeMap<String, Option<Vec<u8>>>,
     given: BTreeMap<IdOf, u32>,
-    tell: Vec<What>,
+    tell: Vec<EventDetail>,
 }
 
 /// What something was and is, for the audit trail.
@@ -81,20 +81,20 @@ pub(super) struct Told<'a, T> {
     pub(super) after: Option<&'a T>,
 }
 
-impl<'b> Draft<'b> {
-    pub(super) const fn new(book: &'b Book, now: Timestamp) -> Self {
+impl<'b> DirectoryDraft<'b> {
+    pub(super) const fn new(book: &'b DirectorySnapshot, now: Timestamp) -> Self {
         Self { book, now, writes: Vec::new(), local: BTreeMap::new(), given: BTreeMap::new(), tell: Vec::new() }
     }
 
     /// The change; `None` when nothing is to be done.
-    pub(super) fn amend(self, due: Timestamp, act: Act) -> Option<Amend> {
+    pub(super) fn amend(self, due: Timestamp, act: Act) -> Option<Amendment> {
         if self.writes.is_empty() && self.local.is_empty() {
             return None;
         }
         let mut local: Vec<_> = self.local.into_iter().collect();
         let ids = self.given.iter().map(|(of, last)| (of.local(), postcard::to_stdvec(last).ok()));
         local.extend(ids);
-        Some(Amend { at: self.book.last(), writes: self.writes, local, tell: self.tell, due, act })
+        Some(Amendment { at: self.book.last(), writes: self.writes, local, tell: self.tell, due, act })
     }
 
     /// A new id, of this site's block: other sites have blocks of their own, so no two give out the same.
@@ -109,11 +109,11 @@ impl<'b> Draft<'b> {
     }
 
     /// A topic of the whole mesh.
-    pub(super) fn mesh_wide(&self, kind: Kind, name: &str) -> Topic {
+    pub(super) fn mesh_wide(&self, kind: RecordKind, name: &str) -> Topic {
         Self::topic(self.book.mesh_wide(), kind, name)
     }
 
-    pub(super) fn topic(scope: ScopeId, kind: Kind, name: &str) -> Topic {
+    pub(super) fn topic(scope: ScopeId, kind: RecordKind, name: &str) -> Topic {
         Topic { scope, kind, key: RecordKey::named(name) }
     }
 
@@ -146,7 +146,7 @@ impl<'b> Draft<'b> {
             (Some(_), Some(_)) => Operation::Update,
             (Some(_), None) => Operation::Delete,
         };
-        self.tell.push(What::Governed(Box::new(Governed {
+        self.tell.push(EventDetail::Governed(Box::new(GovernedChange {
             kind: told.kind,
             operation,
             name: told.name.to_owned(),

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use protocol::record::ScopeId;
 use protocol::record::governed::{CustomRole, Group, Label, Robot, User};
-use protocol::record::value::Settings;
+use protocol::record::value::ProjectSettings;
 use protocol::{ProjectName, Timestamp};
 use sha2::{Digest as _, Sha256};
 
-use super::proxied::Proxied;
+use super::proxied::ProxySettings;
 use super::register::Numbered;
 
 /// An open project.
@@ -21,25 +21,25 @@ pub struct ProjectEntry {
     /// What opens the binding of its name.
     pub nonce: [u8; 16],
     /// How it is set.
-    pub settings: Settings,
+    pub settings: ProjectSettings,
     /// How it stands for other registries, read from its settings once; `None`: it stands for itself.
-    pub proxied: Option<Arc<Proxied>>,
+    pub proxied: Option<Arc<ProxySettings>>,
 }
 
 /// A person.
-pub type UserEntry = Arc<Named<User>>;
+pub type UserEntry = Arc<NamedValue<User>>;
 /// A group.
-pub type GroupEntry = Arc<Named<Group>>;
+pub type GroupEntry = Arc<NamedValue<Group>>;
 /// A role that someone named.
-pub type RoleEntry = Arc<Named<CustomRole>>;
+pub type RoleEntry = Arc<NamedValue<CustomRole>>;
 /// A robot.
-pub type RobotEntry = Arc<Placed<Named<Robot>>>;
+pub type RobotEntry = Arc<ScopedValue<NamedValue<Robot>>>;
 /// A label.
-pub type LabelEntry = Placed<Label>;
+pub type LabelEntry = ScopedValue<Label>;
 
 /// Something and its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Named<T> {
+pub struct NamedValue<T> {
     /// The name.
     pub name: Arc<str>,
     /// What is in force of it.
@@ -48,14 +48,14 @@ pub struct Named<T> {
 
 /// Something that belongs to a project, or to all.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placed<T> {
+pub struct ScopedValue<T> {
     /// The project's scope; `None`: the whole mesh.
     pub scope: Option<ScopeId>,
     /// What is there.
     pub is: T,
 }
 
-impl Named<User> {
+impl NamedValue<User> {
     /// Names this account in this generation, whatever others have its id: what was logged in stands as long as this
     /// stays the same.
     #[must_use]
@@ -67,7 +67,7 @@ impl Named<User> {
     }
 }
 
-impl Placed<Named<Robot>> {
+impl ScopedValue<NamedValue<Robot>> {
     /// Names this robot in this generation, whatever others have its id.
     #[must_use]
     pub fn stamp(&self) -> u64 {
@@ -97,7 +97,7 @@ impl Numbered for ProjectEntry {
 
 macro_rules! numbered {
     ($($of:ty),*) => {$(
-        impl Numbered for Named<$of> {
+        impl Numbered for NamedValue<$of> {
             fn id(&self) -> u32 {
                 self.is.id
             }
@@ -111,7 +111,7 @@ macro_rules! numbered {
 
 numbered!(User, Group, CustomRole, Robot);
 
-impl<T> Numbered for Placed<T>
+impl<T> Numbered for ScopedValue<T>
 where
     T: Numbered,
 {

@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::record::governed::{Labelled as Word, LabelledKey};
+use protocol::record::governed::{LabelAssignment, LabelAssignmentKey};
 use protocol::record::value::Value;
-use protocol::record::{Kind, ScopeId};
+use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{Digest, RepositoryName};
 
 use super::DirectoryError;
-use super::draft::{Draft, Told};
+use super::draft::{DirectoryDraft, Told};
 use storage::meta::GovernedKind;
 
 /// Most labels on one manifest.
@@ -31,8 +31,8 @@ struct Labels {
 }
 
 impl Labelled {
-    pub(super) fn take(&mut self, scope: ScopeId, key: LabelledKey, is_on: bool) {
-        let LabelledKey { repository, digest, label } = key;
+    pub(super) fn take(&mut self, scope: ScopeId, key: LabelAssignmentKey, is_on: bool) {
+        let LabelAssignmentKey { repository, digest, label } = key;
         let labels = self.on.entry(scope).or_default();
         if is_on {
             let new = labels.of.entry(repository).or_default().entry(digest).or_default().insert(label);
@@ -73,7 +73,7 @@ impl Labelled {
     }
 
     /// Where a label is in the scopes that are `open`: at most `most` places of it.
-    fn places(&self, label: u32, open: impl Fn(&ScopeId) -> bool, most: usize) -> Vec<(ScopeId, LabelledKey)> {
+    fn places(&self, label: u32, open: impl Fn(&ScopeId) -> bool, most: usize) -> Vec<(ScopeId, LabelAssignmentKey)> {
         let all = self
             .on
             .iter()
@@ -81,13 +81,15 @@ impl Labelled {
             .flat_map(|(scope, labels)| labels.of.iter().map(move |of| (scope, of)));
         let all = all.flat_map(|(scope, (repository, digests))| {
             let with = digests.iter().filter(|(_, ids)| ids.contains(&label));
-            with.map(|(digest, _)| (*scope, LabelledKey { repository: repository.clone(), digest: *digest, label }))
+            with.map(|(digest, _)| {
+                (*scope, LabelAssignmentKey { repository: repository.clone(), digest: *digest, label })
+            })
         });
         all.take(most).collect()
     }
 }
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     /// Puts a label on a manifest. That the manifest is there is the caller's to know.
     ///
     /// # Errors
@@ -114,7 +116,7 @@ impl Draft<'_> {
             )));
         }
         self.tell_labelled(repository, digest, (None, Some(&name)));
-        self.put(topic, &Value::Labelled(Word { at: self.now }));
+        self.put(topic, &Value::Labelled(LabelAssignment { at: self.now }));
         Ok(())
     }
 
@@ -141,8 +143,8 @@ impl Draft<'_> {
     pub fn forget_labels_of(&mut self, repository: &RepositoryName, digest: &Digest) {
         let Some(scope) = self.book.project(&repository.project()).map(|project| project.scope) else { return };
         for label in self.book.labelled().on(scope, repository, digest) {
-            let key = LabelledKey { repository: repository.clone(), digest: *digest, label };
-            self.delete(Topic { scope, kind: Kind::LABELLED, key: key.to_key() });
+            let key = LabelAssignmentKey { repository: repository.clone(), digest: *digest, label };
+            self.delete(Topic { scope, kind: RecordKind::LABELLED, key: key.to_key() });
         }
     }
 
@@ -154,7 +156,7 @@ impl Draft<'_> {
             self.book.labelled().places(label, open, most)
         };
         for (scope, key) in &places {
-            self.delete(Topic { scope: *scope, kind: Kind::LABELLED, key: key.to_key() });
+            self.delete(Topic { scope: *scope, kind: RecordKind::LABELLED, key: key.to_key() });
         }
         places.len()
     }
@@ -167,8 +169,8 @@ impl Draft<'_> {
     ) -> Result<(Topic, String), DirectoryError> {
         let project = self.book.project(&repository.project()).ok_or(DirectoryError::Absent("project"))?;
         let found = self.book.label(project.scope, label).ok_or(DirectoryError::Absent("label"))?;
-        let key = LabelledKey { repository: repository.clone(), digest: *digest, label };
-        Ok((Topic { scope: project.scope, kind: Kind::LABELLED, key: key.to_key() }, found.is.name.clone()))
+        let key = LabelAssignmentKey { repository: repository.clone(), digest: *digest, label };
+        Ok((Topic { scope: project.scope, kind: RecordKind::LABELLED, key: key.to_key() }, found.is.name.clone()))
     }
 
     fn tell_labelled(
@@ -190,11 +192,15 @@ mod tests {
     #[test]
     fn what_is_taken_off_leaves_nothing_behind() {
         let (scope, mut labelled) = (ScopeId([1; 32]), Labelled::default());
-        let key = |label| LabelledKey { repository: "shop/till".parse().unwrap(), digest: Digest::sha256(b"x"), label };
+        let key = |label| LabelAssignmentKey {
+            repository: "shop/till".parse().unwrap(),
+            digest: Digest::sha256(b"x"),
+            label,
+        };
         for label in [1, 2, 2] {
             labelled.take(scope, key(label), true);
         }
-        let LabelledKey { repository, digest, .. } = key(0);
+        let LabelAssignmentKey { repository, digest, .. } = key(0);
         assert_eq!(labelled.on(scope, &repository, &digest).collect::<Vec<_>>(), [1, 2]);
         assert_eq!(
             (labelled.on[&scope].count, labelled.places(2, |_| true, 9).len(), labelled.places(2, |_| true, 0).len()),

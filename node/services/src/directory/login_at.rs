@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::Timestamp;
-use protocol::record::Kind;
-use protocol::record::governed::Configured;
+use protocol::record::RecordKind;
+use protocol::record::governed::SettingValue;
 use protocol::record::value::Value;
 use protocol::view::Topic;
 use serde::{Deserialize, Serialize};
 
-use super::book::Book;
-use super::draft::{Draft, Told};
+use super::book::DirectorySnapshot;
+use super::draft::{DirectoryDraft, Told};
 use super::{DirectoryError, UserEntry};
 use storage::meta::GovernedKind;
 
@@ -30,14 +30,14 @@ const MAX_WORD: usize = 63;
 
 /// Some sites: by their names, and by labels they have, `NAME=VALUE`. A site is one of them when any of this is true of
 /// it.
-pub type Sites = BTreeSet<String>;
+pub type SiteSelector = BTreeSet<String>;
 
 /// What is said of a person.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct LoginAt {
     /// When the account was made: a name may have been another's before.
     created: Timestamp,
-    sites: Sites,
+    sites: SiteSelector,
 }
 
 /// What is said of people, by their names; `None`: something that this version can't read.
@@ -52,7 +52,7 @@ impl Logins {
 
     /// Takes in what is in force of a person.
     pub(super) fn take(&mut self, name: &str, value: Option<Value>) {
-        let Some(Value::Configured(Configured { value })) = value else {
+        let Some(Value::Configured(SettingValue { value })) = value else {
             self.0.remove(name);
             return;
         };
@@ -61,11 +61,11 @@ impl Logins {
     }
 }
 
-impl Book {
+impl DirectorySnapshot {
     /// The sites at which a person logs in; `None`: nothing is said of it, so it follows from their roles.
     #[must_use]
-    pub fn login_at(&self, user: &UserEntry) -> Option<&Sites> {
-        static NOWHERE: Sites = Sites::new();
+    pub fn login_at(&self, user: &UserEntry) -> Option<&SiteSelector> {
+        static NOWHERE: SiteSelector = SiteSelector::new();
         match self.logins.0.get(&user.name)? {
             Some(said) => Some(&said.sites).filter(|_| said.created == user.is.created),
             // The stricter, until this site has the version that knows.
@@ -74,22 +74,22 @@ impl Book {
     }
 
     /// The people of whom it is said where they log in.
-    pub(super) fn told_where(&self) -> impl Iterator<Item = (&UserEntry, &Sites)> {
+    pub(super) fn told_where(&self) -> impl Iterator<Item = (&UserEntry, &SiteSelector)> {
         let users = self.logins.0.keys().filter_map(|name| self.user(name));
         users.filter_map(|user| Some((user, self.login_at(user)?)))
     }
 }
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     /// Says at which sites a person logs in, beside those that administer the mesh; with none, it follows from their
     /// roles again. Unless there are only more of them than before, all log-ins end: some may have been elsewhere.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Absent`].
-    pub fn set_login_at(&mut self, id: u32, sites: &Sites) -> Result<(), DirectoryError> {
+    pub fn set_login_at(&mut self, id: u32, sites: &SiteSelector) -> Result<(), DirectoryError> {
         #[derive(Serialize)]
         struct Shown<'a> {
-            login_at: Option<&'a Sites>,
+            login_at: Option<&'a SiteSelector>,
         }
         check(sites)?;
         let user = self.book.user_by_id(id).ok_or(DirectoryError::Absent("user"))?;
@@ -104,7 +104,7 @@ impl Draft<'_> {
             Some(sites) => {
                 let said = LoginAt { created: user.is.created, sites: sites.clone() };
                 let value = serde_json::json!(said).to_string();
-                self.put(self.login_topic(name), &Value::Configured(Configured { value }));
+                self.put(self.login_topic(name), &Value::Configured(SettingValue { value }));
             }
             None => self.delete(self.login_topic(name)),
         }
@@ -122,11 +122,11 @@ impl Draft<'_> {
     }
 
     fn login_topic(&self, name: &str) -> Topic {
-        self.mesh_wide(Kind::CONFIGURATION, &format!("{PREFIX}{name}"))
+        self.mesh_wide(RecordKind::CONFIGURATION, &format!("{PREFIX}{name}"))
     }
 }
 
-fn check(sites: &Sites) -> Result<(), DirectoryError> {
+fn check(sites: &SiteSelector) -> Result<(), DirectoryError> {
     let is_word = |text: &str| {
         (1..=MAX_WORD).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c))
     };

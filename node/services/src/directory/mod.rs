@@ -1,9 +1,9 @@
 //! The governed objects: projects, users, groups, robots, roles, members, labels, quotas and settings.
 //!
 //! Records are the source of truth, and the store keeps each object's current state as an entry. The [`Directory`]
-//! holds all entries in memory in one [`Book`], so a permission check reads no disk. A change is computed from the book
-//! ([`Draft`]), committed only if nothing changed meanwhile, and applied to the book before the caller gets the result:
-//! once disabling an account has succeeded, the account can't log in.
+//! holds all entries in memory in one [`DirectorySnapshot`], so a permission check reads no disk. A change is computed
+//! from the book ([`DirectoryDraft`]), committed only if nothing changed meanwhile, and applied to the book before the
+//! caller gets the result: once disabling an account has succeeded, the account can't log in.
 
 mod apart;
 mod book;
@@ -35,31 +35,31 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use protocol::ProjectName;
 use protocol::record::governed::Metadata;
-use protocol::record::{Action, MeshId, RecordId, ScopeId};
+use protocol::record::{GrantAction, MeshId, RecordId, ScopeId};
 use protocol::seam::Entropy;
 use protocol::trust::IdBlock;
 
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 use storage::Store;
-use storage::meta::{Act, Amend, Amended, MetaError, MetaStore, Via};
+use storage::meta::{Act, ActorOrigin, AmendOutcome, Amendment, MetaError, MetaStore};
 
-pub use book::{Book, Contested, only_alike};
-pub use draft::{Draft, IdOf};
-pub use entry::{GroupEntry, LabelEntry, Named, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
+pub use book::{Contested, DirectorySnapshot, only_alike};
+pub use draft::{DirectoryDraft, IdOf};
+pub use entry::{GroupEntry, LabelEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
-pub use login_at::Sites;
+pub use login_at::SiteSelector;
 use people::verifier_name;
 pub use people::{Profile, USER_ADMIN, may_name_a_person};
-pub use presets::{KINDS, PRESETS, Preset};
-pub use projects::{MERGE, NewProject, ProjectChange};
-pub use proxied::{Freshness, OF_PROXIES, Proxied, UPSTREAMS, kept_upstreams};
-pub use robots::{MAX_PERMISSIONS, NewRobot, RobotChange};
+pub use presets::{KINDS, PRESETS, PublicRegistry};
+pub use projects::{MERGE, NewProjectEntry, ProjectChange};
+pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
+pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};
 pub(crate) use stored::stored_by_id;
 pub use stored::{ItemsById, StoredItem};
-pub use taken_over::{BUILT_IN, Before, TakenOver};
+pub use taken_over::{BUILT_IN, DirectoryBeforeJoin, TakeoverReport};
 pub use upstreams::{UpstreamEntry, Upstreams, answers_at, namespace_of, origin};
-pub use verifiers::{Account, MayHold};
+pub use verifiers::{Account, VerifierHolder};
 pub(crate) use wording::Wording;
 pub use wording::is_hidden;
 
@@ -110,10 +110,10 @@ pub struct Directory {
     store: Arc<Store>,
     /// Readers take a reference and release the lock. A change copies the book while one of them still reads it, so a long
     /// list delays neither changes nor the requests behind them.
-    book: RwLock<Arc<Book>>,
+    book: RwLock<Arc<DirectorySnapshot>>,
     /// One change at a time: they would only make each other decide again.
     turn: tokio::sync::Mutex<()>,
-    scope: Scope,
+    scope: TaskScope,
 }
 
 impl Directory {
@@ -122,15 +122,15 @@ impl Directory {
     ///
     /// # Errors
     /// [`MetaError`].
-    pub async fn open(store: Arc<Store>, scope: Scope) -> Result<Arc<Self>, MetaError> {
+    pub async fn open(store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let block = store.meta().membership().ids();
         Self::giving(block, store, scope).await
     }
 
     /// The same at a site that gives out ids of this block.
-    async fn giving(block: IdBlock, store: Arc<Store>, scope: Scope) -> Result<Arc<Self>, MetaError> {
+    async fn giving(block: IdBlock, store: Arc<Store>, scope: TaskScope) -> Result<Arc<Self>, MetaError> {
         let mesh = MeshId::of(&store.meta().membership().root);
-        let mut book = Book::new(mesh).giving(block);
+        let mut book = DirectorySnapshot::new(mesh).giving(block);
         for of in IdOf::all() {
             if let Some(bytes) = store.meta().local(of.local()).await? {
                 book.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
@@ -144,12 +144,12 @@ impl Directory {
 
     /// Reads the directory without a filter.
     #[cfg(any(test, feature = "testing"))]
-    pub fn read_in_test<T>(&self, ask: impl FnOnce(&Book) -> T) -> T {
+    pub fn read_in_test<T>(&self, ask: impl FnOnce(&DirectorySnapshot) -> T) -> T {
         self.read(ask)
     }
 
     /// Looks something up. `ask` must not wait. The HTTP server reads through `policy::VisibleDirectory` instead.
-    pub(crate) fn read<T>(&self, ask: impl FnOnce(&Book) -> T) -> T {
+    pub(crate) fn read<T>(&self, ask: impl FnOnce(&DirectorySnapshot) -> T) -> T {
         let book = Arc::clone(&self.book.read().unwrap_or_else(PoisonError::into_inner));
         ask(&book)
     }
@@ -160,7 +160,7 @@ impl Directory {
     /// [`MetaError`].
     pub async fn refresh(&self) -> Result<(), MetaError> {
         loop {
-            let last = self.read(Book::last);
+            let last = self.read(DirectorySnapshot::last);
             let entries = self.store.meta().entries(last, PAGE).await?;
             let more = entries.len() == PAGE;
             if !entries.is_empty() {
@@ -184,7 +184,7 @@ impl Directory {
     pub async fn change<T, E: From<DirectoryError>>(
         self: &Arc<Self>,
         act: &Act,
-        decide: impl Fn(&mut Draft<'_>) -> Result<T, E>,
+        decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
         if !self.may_govern() {
             return Err(DirectoryError::NotHere.into());
@@ -196,12 +196,12 @@ impl Directory {
     async fn settle<T, E: From<DirectoryError>>(
         self: &Arc<Self>,
         act: &Act,
-        decide: impl Fn(&mut Draft<'_>) -> Result<T, E>,
+        decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
         let _turn = self.turn.lock().await;
         for _ in 0..TRIES {
             let (value, amend) = self.read(|book| {
-                let mut draft = Draft::new(book, act.at);
+                let mut draft = DirectoryDraft::new(book, act.at);
                 let value = decide(&mut draft)?;
                 Ok::<_, E>((value, draft.amend(self.store.due(), act.clone())))
             })?;
@@ -210,10 +210,10 @@ impl Directory {
             let amended = self.scope.run("change the directory", async move { this.amend(amend).await }).await;
             let amended = amended.unwrap_or_else(|lost| Err(MetaError::Engine(lost.to_string())));
             match amended.map_err(|error| E::from(error.into()))? {
-                Amended::Done => return Ok(value),
-                Amended::Stale => {}
-                Amended::Full(repositories) => return Err(DirectoryError::Full(repositories).into()),
-                Amended::Unknown => return Err(DirectoryError::Absent("project").into()),
+                AmendOutcome::Done => return Ok(value),
+                AmendOutcome::Stale => {}
+                AmendOutcome::Full(repositories) => return Err(DirectoryError::Full(repositories).into()),
+                AmendOutcome::Unknown => return Err(DirectoryError::Absent("project").into()),
             }
         }
         Err(DirectoryError::Contended.into())
@@ -223,15 +223,15 @@ impl Directory {
     fn may_govern(&self) -> bool {
         let meta = self.store.meta();
         let (trust, own) = (meta.trust(), meta.membership().grant);
-        own == RecordId::NONE || trust.allows(&own, Action::Administer, &ScopeId::mesh_wide(trust.mesh()), None)
+        own == RecordId::NONE || trust.allows(&own, GrantAction::Administer, &ScopeId::mesh_wide(trust.mesh()), None)
     }
 
     /// What `decide` would say now, and nothing is changed: for what should be refused before it costs something.
     ///
     /// # Errors
     /// What `decide` says.
-    pub fn consider<T, E>(&self, decide: impl FnOnce(&mut Draft<'_>) -> Result<T, E>) -> Result<T, E> {
-        self.read(|book| decide(&mut Draft::new(book, self.store.now())))
+    pub fn consider<T, E>(&self, decide: impl FnOnce(&mut DirectoryDraft<'_>) -> Result<T, E>) -> Result<T, E> {
+        self.read(|book| decide(&mut DirectoryDraft::new(book, self.store.now())))
     }
 
     /// Sees to it that the project is there that holds names of one component and that anyone may pull from.
@@ -247,7 +247,7 @@ impl Directory {
         let mut nonce = [0; 16];
         entropy.fill(&mut nonce);
         let metadata = Metadata::new();
-        let new = NewProject { name, public: true, sparse: false, metadata, owner: None, quota: None, nonce };
+        let new = NewProjectEntry { name, public: true, sparse: false, metadata, owner: None, quota: None, nonce };
         match self.change(&act, |draft| draft.create_project(&new)).await {
             Ok(_) | Err(DirectoryError::Exists(_)) => Ok(()),
             Err(error) => Err(error),
@@ -256,15 +256,15 @@ impl Directory {
 
     /// What the node does by itself.
     fn own_act(&self, request: &str) -> Act {
-        Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: Via::default() }
+        Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: ActorOrigin::default() }
     }
 
     /// What a node governed, with a key for each of its projects to be made elsewhere: for what joins with what it has.
     ///
     /// # Errors
     /// [`MetaError`].
-    pub async fn before(meta: &dyn MetaStore, entropy: &dyn Entropy) -> Result<Before, MetaError> {
-        let mut book = Book::new(MeshId::of(&meta.membership().root));
+    pub async fn before(meta: &dyn MetaStore, entropy: &dyn Entropy) -> Result<DirectoryBeforeJoin, MetaError> {
+        let mut book = DirectorySnapshot::new(MeshId::of(&meta.membership().root));
         loop {
             let entries = meta.entries(book.last(), PAGE).await?;
             let more = entries.len() == PAGE;
@@ -285,7 +285,7 @@ impl Directory {
             (project.name.clone(), nonce)
         };
         let nonces = book.projects().map(nonce).collect();
-        Ok(Before { book, verifiers, nonces })
+        Ok(DirectoryBeforeJoin { book, verifiers, nonces })
     }
 
     /// Where the records are.
@@ -300,13 +300,13 @@ impl Directory {
         let mut shared = self.book.write().unwrap_or_else(PoisonError::into_inner);
         let book = Arc::make_mut(&mut shared);
         let at = book.last();
-        book.take(storage::meta::Entry { at, topic, value: Some(value) });
+        book.take(storage::meta::TopicEntry { at, topic, value: Some(value) });
     }
 
-    async fn amend(&self, amend: Amend) -> Result<Amended, MetaError> {
+    async fn amend(&self, amend: Amendment) -> Result<AmendOutcome, MetaError> {
         let ids = amend.local.clone();
         let amended = self.store.meta().amend(amend).await?;
-        if amended == Amended::Done {
+        if amended == AmendOutcome::Done {
             let mut shared = self.book.write().unwrap_or_else(PoisonError::into_inner);
             let book = Arc::make_mut(&mut shared);
             for of in IdOf::all() {

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use protocol::ProjectName;
-use protocol::record::Kind;
+use protocol::record::RecordKind;
 use protocol::record::governed::{Entity, Group, Member, MemberKey, User, commitment};
 use protocol::record::value::Value;
 
 use super::DirectoryError;
-use super::book::Book;
-use super::draft::{Draft, IdOf, Told};
-use super::entry::{Named, ProjectEntry, UserEntry};
+use super::book::DirectorySnapshot;
+use super::draft::{DirectoryDraft, IdOf, Told};
+use super::entry::{NamedValue, ProjectEntry, UserEntry};
 use super::names;
 use storage::meta::GovernedKind;
 
@@ -104,7 +104,7 @@ fn check_profile(profile: &Profile, is_email_wanted: bool) -> Result<(), Directo
     Ok(())
 }
 
-impl Book {
+impl DirectorySnapshot {
     fn user_or(&self, id: u32) -> Result<&UserEntry, DirectoryError> {
         self.user_by_id(id).ok_or(DirectoryError::Absent("user"))
     }
@@ -115,7 +115,7 @@ impl Book {
     }
 }
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     /// Makes a person's account; gives back its id. `verifier`: how this node checks the password.
     ///
     /// # Errors
@@ -163,7 +163,7 @@ impl Draft<'_> {
         };
         self.tell(&told(name, None, Some(&user)));
         self.keep(verifier_name(name, &user), Some(verifier));
-        self.put(self.mesh_wide(Kind::USER, name), &Value::User(user));
+        self.put(self.mesh_wide(RecordKind::USER, name), &Value::User(user));
         Ok(id)
     }
 
@@ -177,7 +177,7 @@ impl Draft<'_> {
         }
         user.updated = self.now;
         self.tell(&told(&old.name, Some(&old.is), Some(&user)));
-        self.put(self.mesh_wide(Kind::USER, &old.name), &Value::User(user));
+        self.put(self.mesh_wide(RecordKind::USER, &old.name), &Value::User(user));
         Ok(())
     }
 
@@ -253,7 +253,7 @@ impl Draft<'_> {
         }
         let user = self.book.user_or(id)?;
         self.tell(&told(&user.name, Some(&user.is), None));
-        self.delete(self.mesh_wide(Kind::USER, &user.name));
+        self.delete(self.mesh_wide(RecordKind::USER, &user.name));
         self.keep(verifier_name(&user.name, &user.is), None);
         self.forget_login_at(&user.name);
         self.end_memberships(Entity::User(id));
@@ -271,7 +271,11 @@ impl Draft<'_> {
         for project in projects {
             let theirs = self.book.members(&project.scope).filter(|(key, _)| key.entity == entity);
             for (key, _) in theirs {
-                self.delete(protocol::view::Topic { scope: project.scope, kind: Kind::MEMBER, key: key.to_key() });
+                self.delete(protocol::view::Topic {
+                    scope: project.scope,
+                    kind: RecordKind::MEMBER,
+                    key: key.to_key(),
+                });
             }
         }
     }
@@ -298,7 +302,7 @@ impl Draft<'_> {
 
     pub(super) fn put_group(&mut self, name: &str, before: Option<&Group>, group: Group) {
         self.tell(&Told { kind: GovernedKind::Group, name, project: None, before, after: Some(&group) });
-        self.put(self.mesh_wide(Kind::GROUP, name), &Value::Group(group));
+        self.put(self.mesh_wide(RecordKind::GROUP, name), &Value::Group(group));
     }
 
     /// Gives a group another name.
@@ -314,7 +318,7 @@ impl Draft<'_> {
         if self.book.is_group_said(name) {
             return Err(DirectoryError::Exists(format!("group {name}")));
         }
-        self.delete(self.mesh_wide(Kind::GROUP, &old.name));
+        self.delete(self.mesh_wide(RecordKind::GROUP, &old.name));
         self.put_group(name, Some(&old.is), Group { updated: self.now, ..old.is.clone() });
         Ok(())
     }
@@ -345,7 +349,7 @@ impl Draft<'_> {
         let group = self.book.group_by_id(id).ok_or(DirectoryError::Absent("group"))?;
         let before = Some(&group.is);
         self.tell(&Told { kind: GovernedKind::Group, name: &group.name, project: None, before, after: None });
-        self.delete(self.mesh_wide(Kind::GROUP, &group.name));
+        self.delete(self.mesh_wide(RecordKind::GROUP, &group.name));
         self.end_memberships(Entity::Group(id));
         Ok(())
     }
@@ -419,7 +423,7 @@ impl Draft<'_> {
         let told =
             Told { kind: GovernedKind::Member, name, project: Some(&project.name), before, after: after.as_ref() };
         self.tell(&told);
-        let topic = protocol::view::Topic { scope: project.scope, kind: Kind::MEMBER, key: key.to_key() };
+        let topic = protocol::view::Topic { scope: project.scope, kind: RecordKind::MEMBER, key: key.to_key() };
         match after {
             Some(member) => self.put(topic, &Value::Member(member)),
             None => self.delete(topic),
@@ -474,7 +478,7 @@ pub(super) fn check_pattern(pattern: &str) -> Result<(), DirectoryError> {
     Ok(())
 }
 
-impl Named<User> {
+impl NamedValue<User> {
     /// Whether this is the administrator every node has.
     #[must_use]
     pub const fn is_built_in(&self) -> bool {

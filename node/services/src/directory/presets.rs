@@ -26,7 +26,7 @@ pub const KINDS: [(&str, &str); 20] = [
 
 /// A public registry that need not be described.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Preset {
+pub struct PublicRegistry {
     /// What it is called by default.
     pub name: &'static str,
     /// Its kind, one of [`KINDS`].
@@ -45,12 +45,12 @@ const fn preset(
     url: &'static str,
     realms: &'static [&'static str],
     about: &'static str,
-) -> Preset {
-    Preset { name, kind, url, realms, about }
+) -> PublicRegistry {
+    PublicRegistry { name, kind, url, realms, about }
 }
 
 /// The public registries.
-pub const PRESETS: [Preset; 10] = [
+pub const PRESETS: [PublicRegistry; 10] = [
     preset("dockerhub", "docker-hub", "https://hub.docker.com", &["auth.docker.io"], "Docker Hub (docker.io)"),
     preset("ghcr", "github-ghcr", "https://ghcr.io", &[], "GitHub (ghcr.io)"),
     preset("quay", "quay", "https://quay.io", &[], "Quay (quay.io)"),

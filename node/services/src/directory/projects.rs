@@ -2,12 +2,12 @@
 
 use protocol::ProjectName;
 use protocol::record::governed::{Entity, Member, MemberKey, Metadata, Quota};
-use protocol::record::value::{Life, Project, Settings, TagMode, Value};
-use protocol::record::{Kind, RecordKey, ScopeId};
+use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, TagMode, Value};
+use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 
 use super::DirectoryError;
-use super::draft::{Draft, IdOf, Told};
+use super::draft::{DirectoryDraft, IdOf, Told};
 use super::entry::ProjectEntry;
 use super::proxied;
 use storage::meta::{GovernedKind, Write};
@@ -26,7 +26,7 @@ pub const MERGE: &str = "merge";
 
 /// A project someone wants.
 #[derive(Clone, Debug)]
-pub struct NewProject {
+pub struct NewProjectEntry {
     /// Its name.
     pub name: ProjectName,
     /// Whether anyone may pull.
@@ -56,7 +56,7 @@ pub struct ProjectChange {
     pub metadata: Vec<(String, Option<String>)>,
 }
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     fn project_or(&self, name: &ProjectName) -> Result<&std::sync::Arc<ProjectEntry>, DirectoryError> {
         self.book.project(name).ok_or(DirectoryError::Absent("project"))
     }
@@ -65,7 +65,7 @@ impl Draft<'_> {
     ///
     /// # Errors
     /// [`DirectoryError::Exists`], [`DirectoryError::Invalid`].
-    pub fn create_project(&mut self, new: &NewProject) -> Result<u32, DirectoryError> {
+    pub fn create_project(&mut self, new: &NewProjectEntry) -> Result<u32, DirectoryError> {
         if self.book.project(&new.name).is_some() {
             return Err(DirectoryError::Exists(format!("project {}", new.name)));
         }
@@ -73,22 +73,22 @@ impl Draft<'_> {
         proxied::check(self.book, None, &new.metadata)?;
         let owner = new.owner.and_then(|id| self.book.user_by_id(id));
         let id = self.id(IdOf::Project)?;
-        let settings = Settings {
+        let settings = ProjectSettings {
             id,
             owner: owner.map_or("admin", |owner| &owner.name).to_owned(),
             metadata: new.metadata.clone(),
-            ..Settings::new(self.now, new.public, new.sparse)
+            ..ProjectSettings::new(self.now, new.public, new.sparse)
         };
         let scope = ScopeId::project(self.book.mesh(), &new.name, &new.nonce);
         let (name, project) = (new.name.as_str(), Some(&new.name));
         self.tell(&Told { kind: GovernedKind::Project, name, project, before: None, after: Some(&settings) });
-        let value = Project { name: new.name.clone(), nonce: new.nonce, life: Life::Open(settings) };
+        let value = ProjectValue { name: new.name.clone(), nonce: new.nonce, life: ProjectLife::Open(settings) };
         self.put(Topic::project(scope), &Value::Project(value));
         if let Some(owner) = owner {
             let key = MemberKey { entity: Entity::User(owner.is.id), repositories: None };
             let id = self.id(IdOf::Member)?;
             let member = Member { id, roles: [PROJECT_ADMIN].into(), created: self.now, updated: self.now };
-            self.put(Topic { scope, kind: Kind::MEMBER, key: key.to_key() }, &Value::Member(member));
+            self.put(Topic { scope, kind: RecordKind::MEMBER, key: key.to_key() }, &Value::Member(member));
         }
         if let Some(bytes) = new.quota {
             self.put(quota_topic(scope), &Value::Quota(Quota { updated: self.now, ..bytes }));
@@ -127,7 +127,7 @@ impl Draft<'_> {
         settings.updated = self.now;
         let (before, after) = (Some(&old.settings), Some(&settings));
         self.tell(&Told { kind: GovernedKind::Project, name: name.as_str(), project: Some(name), before, after });
-        let value = Project { name: name.clone(), nonce: old.nonce, life: Life::Open(settings) };
+        let value = ProjectValue { name: name.clone(), nonce: old.nonce, life: ProjectLife::Open(settings) };
         self.put(Topic::project(old.scope), &Value::Project(value));
         Ok(())
     }
@@ -153,7 +153,7 @@ impl Draft<'_> {
         if self.book.project(name).is_some() {
             return Err(DirectoryError::Exists(format!("project {name}")));
         }
-        let after: Option<&Settings> = None;
+        let after: Option<&ProjectSettings> = None;
         self.tell(&Told { kind: GovernedKind::Project, name: name.as_str(), project: Some(name), before: None, after });
         self.write(Write::Reopen(name.clone()));
         Ok(())
@@ -161,7 +161,7 @@ impl Draft<'_> {
 }
 
 pub(super) fn quota_topic(scope: ScopeId) -> Topic {
-    Topic { scope, kind: Kind::QUOTA, key: RecordKey::single() }
+    Topic { scope, kind: RecordKind::QUOTA, key: RecordKey::single() }
 }
 
 fn check_metadata(metadata: &Metadata) -> Result<(), DirectoryError> {

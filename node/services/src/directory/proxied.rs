@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use protocol::Tag;
 use protocol::record::governed::Metadata;
-use protocol::record::value::Settings;
+use protocol::record::value::ProjectSettings;
 
 use super::DirectoryError;
-use super::book::Book;
+use super::book::DirectorySnapshot;
 use super::expression::Expression;
 use super::people::check_pattern;
 use ground::config::{ByteSize, Period};
@@ -101,7 +101,7 @@ impl fmt::Display for Freshness {
 
 /// How a project stands for other registries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Proxied {
+pub struct ProxySettings {
     /// Which, by id, in the order in which they are asked.
     pub upstreams: Vec<u32>,
     /// When they are asked again.
@@ -135,10 +135,10 @@ fn words(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-impl Proxied {
+impl ProxySettings {
     /// How a project is set; `None` when it stands for itself.
     #[must_use]
-    pub fn of(settings: &Settings) -> Option<Self> {
+    pub fn of(settings: &ProjectSettings) -> Option<Self> {
         let upstreams = Self::upstreams_of(settings);
         if upstreams.is_empty() {
             return None;
@@ -167,7 +167,7 @@ impl Proxied {
 
     /// The upstreams a project takes from, by id, in their order.
     #[must_use]
-    pub fn upstreams_of(settings: &Settings) -> Vec<u32> {
+    pub fn upstreams_of(settings: &ProjectSettings) -> Vec<u32> {
         settings.metadata.get(UPSTREAMS).map(|text| ids(text)).unwrap_or_default()
     }
 
@@ -262,7 +262,11 @@ fn check_filter(metadata: &Metadata) -> Result<(), DirectoryError> {
 }
 
 /// Whether a project may be set so, with the upstreams there are. Those it had `before` may be gone meanwhile.
-pub(super) fn check(book: &Book, before: Option<&Metadata>, metadata: &Metadata) -> Result<(), DirectoryError> {
+pub(super) fn check(
+    book: &DirectorySnapshot,
+    before: Option<&Metadata>,
+    metadata: &Metadata,
+) -> Result<(), DirectoryError> {
     let invalid = |text: String| Err(DirectoryError::Invalid(text));
     let Some(text) = metadata.get(UPSTREAMS) else {
         return match OF_PROXIES.iter().find(|name| metadata.contains_key(**name)) {
@@ -293,8 +297,8 @@ mod tests {
 
     #[test]
     fn what_is_set_is_kept_in_one_spelling_and_read_back() {
-        let mut settings = Settings::new(Timestamp(1), false, false);
-        assert_eq!(Proxied::of(&settings), None);
+        let mut settings = ProjectSettings::new(Timestamp(1), false, false);
+        assert_eq!(ProxySettings::of(&settings), None);
         settings.metadata.insert(UPSTREAMS.into(), "3,1".into());
         for (name, value, kept) in [
             (FRESHNESS, "ttl=600s", "ttl=10m"),
@@ -305,14 +309,14 @@ mod tests {
             (PINS, "library/nginx:1.*, **:stable", "library/nginx:1.*,**:stable"),
             (BYTES, "1024MiB", "1GiB"),
         ] {
-            let normal = Proxied::normal(name, value).unwrap();
+            let normal = ProxySettings::normal(name, value).unwrap();
             assert_eq!(normal, kept);
-            assert_eq!(Proxied::normal(name, &normal).unwrap(), kept);
+            assert_eq!(ProxySettings::normal(name, &normal).unwrap(), kept);
             settings.metadata.insert(name.into(), normal);
         }
         settings.metadata.insert(SPEED.into(), "80".into());
         settings.metadata.insert(CONNECTIONS.into(), "-1".into());
-        let proxied = Proxied::of(&settings).unwrap();
+        let proxied = ProxySettings::of(&settings).unwrap();
         assert_eq!((proxied.upstreams, proxied.freshness), (vec![3, 1], Freshness::Ttl(Duration::from_secs(600))));
         assert_eq!((proxied.allow.len(), proxied.platforms.len(), proxied.bytes), (2, 2, Some(1 << 30)));
         assert_eq!((proxied.speed, proxied.connections, proxied.referrers), (Some(10_000), None, true));
@@ -333,12 +337,15 @@ mod tests {
         ] {
             assert_eq!(check_filter(&set(kind, pattern)).is_ok(), is_good, "{kind} {pattern}");
         }
-        let mut settings = Settings::new(Timestamp(1), false, false);
+        let mut settings = ProjectSettings::new(Timestamp(1), false, false);
         settings.metadata = set(REGEX, "library/(nginx|redis)");
-        let proxied = Proxied::of(&settings).unwrap();
+        let proxied = ProxySettings::of(&settings).unwrap();
         assert!(proxied.allow.is_empty() && proxied.expression.unwrap().matches("library/redis"));
         settings.metadata = set(REGEX, "(");
-        assert!(!Proxied::of(&settings).unwrap().expression.unwrap().matches("("), "what can't be read takes nothing");
+        assert!(
+            !ProxySettings::of(&settings).unwrap().expression.unwrap().matches("("),
+            "what can't be read takes nothing"
+        );
     }
 
     #[test]
@@ -355,7 +362,7 @@ mod tests {
             (BYTES, "0B"),
             (UPSTREAMS, "1"),
         ] {
-            assert!(matches!(Proxied::normal(name, value), Err(DirectoryError::Invalid(_))), "{name}={value}");
+            assert!(matches!(ProxySettings::normal(name, value), Err(DirectoryError::Invalid(_))), "{name}={value}");
         }
     }
 }

@@ -4,12 +4,12 @@
 use protocol::ProjectName;
 use protocol::record::governed::Robot;
 use protocol::record::value::Value;
-use protocol::record::{Kind, ScopeId};
+use protocol::record::{RecordKind, ScopeId};
 use protocol::{Timestamp, view::Topic};
 
 use super::DirectoryError;
-use super::book::Book;
-use super::draft::{Draft, IdOf, Told};
+use super::book::DirectorySnapshot;
+use super::draft::{DirectoryDraft, IdOf, Told};
 use super::entry::RobotEntry;
 use super::wording::{Wording, visible};
 use storage::meta::GovernedKind;
@@ -23,7 +23,7 @@ const DAY: u64 = 24 * 60 * 60 * 1000;
 
 /// A robot someone wants.
 #[derive(Clone, Debug)]
-pub struct NewRobot {
+pub struct NewRobotEntry {
     /// Its name, without prefix and project.
     pub name: String,
     /// The project it belongs to; `None`: the system.
@@ -57,7 +57,7 @@ pub struct RobotChange {
     pub secret: Option<[u8; 32]>,
 }
 
-impl Book {
+impl DirectorySnapshot {
     fn robot_or(&self, id: u32) -> Result<&RobotEntry, DirectoryError> {
         self.robot_by_id(id).ok_or(DirectoryError::Absent("robot"))
     }
@@ -94,12 +94,12 @@ fn expires(created: Timestamp, days: Option<u32>) -> Option<Timestamp> {
     days.map(|days| Timestamp(created.0.saturating_add(u64::from(days).saturating_mul(DAY))))
 }
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     /// Makes a robot; gives back its id.
     ///
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`]: the project.
-    pub fn create_robot(&mut self, new: &NewRobot) -> Result<u32, DirectoryError> {
+    pub fn create_robot(&mut self, new: &NewRobotEntry) -> Result<u32, DirectoryError> {
         check_name(&new.name)?;
         check_permissions(&new.permissions)?;
         check(new.days, &new.description)?;
@@ -144,7 +144,7 @@ impl Draft<'_> {
         let project = scope.and_then(|scope| self.book.project_of(&scope)).map(|project| project.name.clone());
         let (kind, after_told) = (GovernedKind::Robot, after.as_ref());
         self.tell(&Told { kind, name, project: project.as_ref(), before, after: after_told });
-        let topic: Topic = Self::topic(scope.unwrap_or_else(|| self.book.mesh_wide()), Kind::ROBOT, name);
+        let topic: Topic = Self::topic(scope.unwrap_or_else(|| self.book.mesh_wide()), RecordKind::ROBOT, name);
         match after {
             Some(robot) => self.put(topic, &Value::Robot(robot)),
             None => self.delete(topic),
@@ -195,7 +195,7 @@ impl Draft<'_> {
             let mut left = now.clone();
             left.permissions.retain(|held| !held.starts_with(&namespace));
             self.tell(&Told { kind: GovernedKind::Robot, name, project: None, before, after: Some(&left) });
-            self.put(self.mesh_wide(Kind::ROBOT, name), &Value::Robot(now));
+            self.put(self.mesh_wide(RecordKind::ROBOT, name), &Value::Robot(now));
         }
     }
 

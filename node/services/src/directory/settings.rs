@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use protocol::record::Kind;
-use protocol::record::governed::Configured;
+use protocol::record::RecordKind;
+use protocol::record::governed::SettingValue;
 use protocol::record::value::Value;
 
 use super::DirectoryError;
-use super::draft::{Draft, Told};
+use super::draft::{DirectoryDraft, Told};
 use storage::meta::GovernedKind;
 
 /// Most bytes of a setting.
 const MAX_SETTING: usize = 16 * 1024;
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     /// Sets something for the whole mesh, as JSON. That it may be set so is the caller's to know.
     ///
     /// # Errors
@@ -30,8 +30,8 @@ impl Draft<'_> {
             let (kind, before) = (GovernedKind::Configuration, Some(before.unwrap_or_default()));
             self.tell(&Told { kind, name, project: None, before: before.as_ref(), after: Some(&value.as_str()) });
             self.put(
-                self.mesh_wide(Kind::CONFIGURATION, name),
-                &Value::Configured(Configured { value: value.clone() }),
+                self.mesh_wide(RecordKind::CONFIGURATION, name),
+                &Value::Configured(SettingValue { value: value.clone() }),
             );
         }
         Ok(())

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 
 use protocol::Timestamp;
 use protocol::record::value::Value;
-use protocol::record::{Kind, RecordKey, ScopeId};
+use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 
 use super::DirectoryError;
-use super::book::Book;
-use super::draft::{Draft, IdOf, Told};
+use super::book::DirectorySnapshot;
+use super::draft::{DirectoryDraft, IdOf, Told};
 use storage::meta::GovernedKind;
 use storage::secrets::SecretWrite;
 
 /// An item of a governed kind. Wherever a scope is given, it is a project's, and `None` means the whole system.
 pub trait StoredItem: Clone + Default + PartialEq + Send + Sync + 'static {
     /// The kind of its record.
-    const KIND: Kind;
+    const KIND: RecordKind;
 
     /// Its id in the API.
     fn id(&self) -> u32;
@@ -26,10 +26,10 @@ pub trait StoredItem: Clone + Default + PartialEq + Send + Sync + 'static {
     fn name(&self) -> &str;
 
     /// The items in a scope.
-    fn all(book: &Book, scope: Option<ScopeId>) -> Vec<Self>;
+    fn all(book: &DirectorySnapshot, scope: Option<ScopeId>) -> Vec<Self>;
 
     /// One item in a scope.
-    fn get(book: &Book, scope: Option<ScopeId>, id: u32) -> Option<Self>;
+    fn get(book: &DirectorySnapshot, scope: Option<ScopeId>, id: u32) -> Option<Self>;
 
     /// Sets the time of the last change, and the id and creation time of a new item.
     fn stamp(&mut self, new_id: Option<u32>, now: Timestamp);
@@ -51,11 +51,11 @@ macro_rules! stored_by_id {
     ($value:ident, $kind:ident) => {
         const _: () = {
             use protocol::record::value::Value;
-            use protocol::record::{Kind, RecordKey, ScopeId};
-            use $crate::directory::{Book, StoredItem};
+            use protocol::record::{RecordKey, RecordKind, ScopeId};
+            use $crate::directory::{DirectorySnapshot, StoredItem};
 
             impl StoredItem for $value {
-                const KIND: Kind = Kind::$kind;
+                const KIND: RecordKind = RecordKind::$kind;
 
                 fn id(&self) -> u32 {
                     self.id
@@ -65,12 +65,12 @@ macro_rules! stored_by_id {
                     &self.name
                 }
 
-                fn all(book: &Book, scope: Option<ScopeId>) -> Vec<Self> {
-                    book.items().ids(Kind::$kind, scope).filter_map(|id| Self::get(book, scope, id)).collect()
+                fn all(book: &DirectorySnapshot, scope: Option<ScopeId>) -> Vec<Self> {
+                    book.items().ids(RecordKind::$kind, scope).filter_map(|id| Self::get(book, scope, id)).collect()
                 }
 
-                fn get(book: &Book, scope: Option<ScopeId>, id: u32) -> Option<Self> {
-                    let Value::$value(item) = book.items().get(Kind::$kind, scope, id)? else { return None };
+                fn get(book: &DirectorySnapshot, scope: Option<ScopeId>, id: u32) -> Option<Self> {
+                    let Value::$value(item) = book.items().get(RecordKind::$kind, scope, id)? else { return None };
                     // A value that claims another id than its key is ignored.
                     (item.id == id).then(|| item.clone())
                 }
@@ -98,11 +98,17 @@ pub(crate) use stored_by_id;
 
 /// The values of all kinds whose record key is an id. The book needs no code for a new kind of this sort.
 #[derive(Clone, Debug, Default)]
-pub struct ItemsById(BTreeMap<(Option<ScopeId>, Kind, u32), Value>);
+pub struct ItemsById(BTreeMap<(Option<ScopeId>, RecordKind, u32), Value>);
 
 impl ItemsById {
     /// Stores or removes a value. Returns the id of a value that was stored.
-    pub(super) fn take(&mut self, kind: Kind, scope: Option<ScopeId>, key: &str, value: Option<Value>) -> Option<u32> {
+    pub(super) fn take(
+        &mut self,
+        kind: RecordKind,
+        scope: Option<ScopeId>,
+        key: &str,
+        value: Option<Value>,
+    ) -> Option<u32> {
         let id = key.parse::<u32>().ok().filter(|id| id.to_string() == key)?;
         self.0.remove(&(scope, kind, id));
         self.0.insert((scope, kind, id), value?);
@@ -111,22 +117,22 @@ impl ItemsById {
 
     /// One value.
     #[must_use]
-    pub fn get(&self, kind: Kind, scope: Option<ScopeId>, id: u32) -> Option<&Value> {
+    pub fn get(&self, kind: RecordKind, scope: Option<ScopeId>, id: u32) -> Option<&Value> {
         self.0.get(&(scope, kind, id))
     }
 
     /// The ids of a kind in a scope, ascending.
-    pub fn ids(&self, kind: Kind, scope: Option<ScopeId>) -> impl Iterator<Item = u32> {
+    pub fn ids(&self, kind: RecordKind, scope: Option<ScopeId>) -> impl Iterator<Item = u32> {
         self.0.range((scope, kind, 0)..=(scope, kind, u32::MAX)).map(|((_, _, id), _)| *id)
     }
 
     /// The scopes that have this id, the system first. Only a faulty site causes more than one.
-    pub fn scopes_of(&self, kind: Kind, id: u32) -> impl Iterator<Item = Option<ScopeId>> {
+    pub fn scopes_of(&self, kind: RecordKind, id: u32) -> impl Iterator<Item = Option<ScopeId>> {
         self.0.keys().filter(move |key| (key.1, key.2) == (kind, id)).map(|(scope, _, _)| *scope)
     }
 }
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     /// Writes an item and its audit event, without checking the rules of its kind. Without `old` it gets a new id.
     ///
     /// # Errors

@@ -9,15 +9,15 @@ use std::sync::Arc;
 
 use protocol::ProjectName;
 use protocol::record::governed::{
-    CustomRole, Entity, Group, Label, Labelled, LabelledKey, Member, MemberKey, Robot, User,
+    CustomRole, Entity, Group, Label, LabelAssignment, LabelAssignmentKey, Member, MemberKey, Robot, User,
 };
-use protocol::record::value::{Life, Project, Settings, Value};
-use protocol::record::{Kind, ScopeId};
+use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, Value};
+use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 use serde::{Deserialize, Serialize};
 
-use super::book::Book;
-use super::draft::{Draft, IdOf, Told};
+use super::book::DirectorySnapshot;
+use super::draft::{DirectoryDraft, IdOf, Told};
 use super::entry::ProjectEntry;
 use super::people::{self, USER_ADMIN, verifier_name};
 use super::projects::{MERGE, quota_topic};
@@ -34,9 +34,9 @@ const MOST: usize = 1000;
 
 /// What was, before this node joined.
 #[derive(Debug)]
-pub struct Before {
+pub struct DirectoryBeforeJoin {
     /// What was in force.
-    pub book: Book,
+    pub book: DirectorySnapshot,
     /// How passwords were checked, by name of the person.
     pub verifiers: BTreeMap<Arc<str>, Vec<u8>>,
     /// Random: what opens the binding of each project's new name.
@@ -45,7 +45,7 @@ pub struct Before {
 
 /// What came of taking it over.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TakenOver {
+pub struct TakeoverReport {
     /// What was left out and why, a line each.
     pub left: Vec<String>,
     /// The projects that were made for it: with the people of before, and nobody else.
@@ -75,23 +75,23 @@ impl Ids {
 }
 
 impl Directory {
-    /// What came of [`Draft::take_over`]; `None`: it was not done.
+    /// What came of [`DirectoryDraft::take_over`]; `None`: it was not done.
     ///
     /// # Errors
     /// [`MetaError`].
-    pub async fn taken_over(&self) -> Result<Option<TakenOver>, MetaError> {
+    pub async fn taken_over(&self) -> Result<Option<TakeoverReport>, MetaError> {
         let kept = self.store.meta().local(TAKEN.into()).await?;
         kept.map(|kept| postcard::from_bytes(&kept).map_err(|_| damaged(TAKEN))).transpose()
     }
 }
 
-impl Draft<'_> {
+impl DirectoryDraft<'_> {
     /// Says here what was in force there, as far as the mesh has nothing of that name. [`Directory::taken_over`] knows afterwards
     /// what came of it.
     ///
     /// # Errors
     /// [`DirectoryError::Refused`] when this site has no ids left.
-    pub fn take_over(&mut self, before: &Before) -> Result<TakenOver, DirectoryError> {
+    pub fn take_over(&mut self, before: &DirectoryBeforeJoin) -> Result<TakeoverReport, DirectoryError> {
         let (mut ids, mut left, mut made) = (Ids::default(), Vec::new(), BTreeSet::new());
         self.take_over_people(before, &mut ids, &mut left)?;
         self.take_over_groups(&before.book, &mut ids, &mut left)?;
@@ -120,14 +120,14 @@ impl Draft<'_> {
         }));
         left.extend(items_left(&before.book, None));
         left.truncate(MOST);
-        let taken = TakenOver { left, made };
+        let taken = TakeoverReport { left, made };
         self.keep(TAKEN.into(), postcard::to_stdvec(&taken).ok());
         Ok(taken)
     }
 
     fn take_over_people(
         &mut self,
-        before: &Before,
+        before: &DirectoryBeforeJoin,
         ids: &mut Ids,
         left: &mut Vec<String>,
     ) -> Result<(), DirectoryError> {
@@ -154,13 +154,18 @@ impl Draft<'_> {
             if let Some(verifier) = before.verifiers.get(&user.name) {
                 self.keep(verifier_name(&user.name, &is), Some(verifier.clone()));
             }
-            self.put(self.mesh_wide(Kind::USER, &user.name), &Value::User(is));
+            self.put(self.mesh_wide(RecordKind::USER, &user.name), &Value::User(is));
             ids.users.insert(user.is.id, id);
         }
         Ok(())
     }
 
-    fn take_over_groups(&mut self, before: &Book, ids: &mut Ids, left: &mut Vec<String>) -> Result<(), DirectoryError> {
+    fn take_over_groups(
+        &mut self,
+        before: &DirectorySnapshot,
+        ids: &mut Ids,
+        left: &mut Vec<String>,
+    ) -> Result<(), DirectoryError> {
         for group in before.groups() {
             if self.book.is_group_said(&group.name) {
                 left.push(format!(
@@ -177,7 +182,12 @@ impl Draft<'_> {
         Ok(())
     }
 
-    fn take_over_roles(&mut self, before: &Book, ids: &mut Ids, left: &mut Vec<String>) -> Result<(), DirectoryError> {
+    fn take_over_roles(
+        &mut self,
+        before: &DirectorySnapshot,
+        ids: &mut Ids,
+        left: &mut Vec<String>,
+    ) -> Result<(), DirectoryError> {
         for role in before.roles() {
             let id = match self.book.role(&role.name) {
                 Some(known) if known.is.permissions == role.is.permissions => known.is.id,
@@ -189,11 +199,11 @@ impl Draft<'_> {
                     continue;
                 }
                 None => {
-                    let id = self.id(IdOf::Item(Kind::ROLE))?;
+                    let id = self.id(IdOf::Item(RecordKind::ROLE))?;
                     let is = CustomRole { id, updated: self.now, ..role.is.clone() };
                     let (name, after) = (&*role.name, Some(&is));
                     self.tell(&Told { kind: GovernedKind::Role, name, project: None, before: None, after });
-                    self.put(self.mesh_wide(Kind::ROLE, name), &Value::Role(is));
+                    self.put(self.mesh_wide(RecordKind::ROLE, name), &Value::Role(is));
                     id
                 }
             };
@@ -204,7 +214,7 @@ impl Draft<'_> {
 
     fn take_over_project(
         &mut self,
-        before: &Book,
+        before: &DirectorySnapshot,
         old: &ProjectEntry,
         nonce: [u8; 16],
         ids: &Ids,
@@ -215,16 +225,16 @@ impl Draft<'_> {
         // Made now: of two projects of one name the mesh means the earlier, and a site that was away may know one.
         let mut metadata = old.settings.metadata.clone();
         metadata.remove(MERGE);
-        let settings = Settings {
+        let settings = ProjectSettings {
             id: self.id(IdOf::Project)?,
             owner: owner.map_or("admin", |owner| &owner.name).to_owned(),
             metadata,
-            ..Settings::new(now, old.settings.public, old.settings.sparse)
+            ..ProjectSettings::new(now, old.settings.public, old.settings.sparse)
         };
         let scope = ScopeId::project(self.book.mesh(), name, &nonce);
         let (project, after) = (Some(name), Some(&settings));
         self.tell(&Told { kind: GovernedKind::Project, name: name.as_str(), project, before: None, after });
-        let value = Project { name: name.clone(), nonce, life: Life::Open(settings) };
+        let value = ProjectValue { name: name.clone(), nonce, life: ProjectLife::Open(settings) };
         self.put(Topic::project(scope), &Value::Project(value));
         if let Some(quota) = before.quota(&old.scope) {
             self.put(quota_topic(scope), &Value::Quota(quota));
@@ -233,7 +243,7 @@ impl Draft<'_> {
             let (Some(entity), Some(roles)) = (ids.entity(key.entity), ids.roles(&member.roles)) else { continue };
             let key = MemberKey { entity, repositories: key.repositories.clone() };
             let is = Member { id: self.id(IdOf::Member)?, roles, created: member.created, updated: now };
-            self.put(Topic { scope, kind: Kind::MEMBER, key: key.to_key() }, &Value::Member(is));
+            self.put(Topic { scope, kind: RecordKind::MEMBER, key: key.to_key() }, &Value::Member(is));
         }
         self.take_over_robots(before, old, scope, left)?;
         self.take_over_labels(before, old, scope)?;
@@ -244,7 +254,7 @@ impl Draft<'_> {
     /// Robots of a project, with the secrets they have; what they may do elsewhere is left out.
     fn take_over_robots(
         &mut self,
-        before: &Book,
+        before: &DirectorySnapshot,
         old: &ProjectEntry,
         scope: ScopeId,
         left: &mut Vec<String>,
@@ -263,18 +273,24 @@ impl Draft<'_> {
     }
 
     /// Labels of a project, and which manifests have them.
-    fn take_over_labels(&mut self, before: &Book, old: &ProjectEntry, scope: ScopeId) -> Result<(), DirectoryError> {
+    fn take_over_labels(
+        &mut self,
+        before: &DirectorySnapshot,
+        old: &ProjectEntry,
+        scope: ScopeId,
+    ) -> Result<(), DirectoryError> {
         let mut labels = BTreeMap::new();
-        for label in before.items().ids(Kind::LABEL, Some(old.scope)).filter_map(|id| before.label(old.scope, id)) {
-            let is = Label { id: self.id(IdOf::Item(Kind::LABEL))?, updated: self.now, ..label.is.clone() };
+        for label in before.items().ids(RecordKind::LABEL, Some(old.scope)).filter_map(|id| before.label(old.scope, id))
+        {
+            let is = Label { id: self.id(IdOf::Item(RecordKind::LABEL))?, updated: self.now, ..label.is.clone() };
             labels.insert(label.is.id, is.id);
-            self.put(Self::topic(scope, Kind::LABEL, &is.id.to_string()), &Value::Label(is));
+            self.put(Self::topic(scope, RecordKind::LABEL, &is.id.to_string()), &Value::Label(is));
         }
         for (repository, digest, label) in before.labelled().all(&old.scope) {
             let Some(label) = labels.get(&label).copied() else { continue };
-            let key = LabelledKey { repository: repository.clone(), digest: *digest, label };
-            let topic = Topic { scope, kind: Kind::LABELLED, key: key.to_key() };
-            self.put(topic, &Value::Labelled(Labelled { at: self.now }));
+            let key = LabelAssignmentKey { repository: repository.clone(), digest: *digest, label };
+            let topic = Topic { scope, kind: RecordKind::LABELLED, key: key.to_key() };
+            self.put(topic, &Value::Labelled(LabelAssignment { at: self.now }));
         }
         Ok(())
     }
@@ -282,17 +298,21 @@ impl Draft<'_> {
 
 /// One line for each governed kind with items in a project, or in the system, that are not taken over.
 /// Labels and upstreams are not listed: a line keeps the migration open until an administrator ends it.
-fn items_left(before: &Book, project: Option<&ProjectEntry>) -> Vec<String> {
+fn items_left(before: &DirectorySnapshot, project: Option<&ProjectEntry>) -> Vec<String> {
     let place = project.map_or_else(|| "system".to_owned(), |project| format!("project {}", project.name));
-    let line = |kind: &Kind| {
+    let line = |kind: &RecordKind| {
         let count = before.items().ids(*kind, project.map(|project| project.scope)).count();
         (count > 0).then(|| format!("{place}: {count} of kind {kind} not taken over: create them again if needed"))
     };
-    Kind::ALL.iter().filter(|kind| !matches!(**kind, Kind::LABEL | Kind::UPSTREAM)).filter_map(line).collect()
+    RecordKind::ALL
+        .iter()
+        .filter(|kind| !matches!(**kind, RecordKind::LABEL | RecordKind::UPSTREAM))
+        .filter_map(line)
+        .collect()
 }
 
 /// Who had rights in a project that the mesh has already, and has none there; `None`: nobody.
-fn strangers(before: &Book, old: &ProjectEntry) -> Option<String> {
+fn strangers(before: &DirectorySnapshot, old: &ProjectEntry) -> Option<String> {
     let members = before.members(&old.scope).filter(|(key, _)| key.entity != Entity::User(USER_ADMIN)).count();
     let robots = before.robots().filter(|robot| robot.scope == Some(old.scope)).map(|robot| &*robot.is.name);
     let robots = robots.collect::<Vec<_>>().join(", ");
@@ -313,13 +333,13 @@ fn strangers(before: &Book, old: &ProjectEntry) -> Option<String> {
 mod tests {
     use protocol::trust::IdBlock;
 
-    use super::super::NewRobot;
+    use super::super::NewRobotEntry;
     use super::super::tests::{House, member};
     use super::*;
     use ground::world::RealEntropy;
 
     /// A shop: ann works in the project `till`, ben administers it and the node, a robot pulls there and in another.
-    async fn shop() -> Before {
+    async fn shop() -> DirectoryBeforeJoin {
         let shop = House::new().await;
         shop.person("root").await.unwrap();
         let (ann, ben) = (shop.person("ann").await.unwrap(), shop.person("ben").await.unwrap());
@@ -330,7 +350,7 @@ mod tests {
         for (who, role) in [(ann, looker), (ben, 1)] {
             shop.change(|draft| draft.add_member(&till, &member(Entity::User(who)), role)).await.unwrap();
         }
-        let new = NewRobot {
+        let new = NewRobotEntry {
             name: "ci".into(),
             project: Some(till.clone()),
             permissions: vec!["till repository:pull".into(), "shop repository:pull".into()],

@@ -3,19 +3,19 @@
 use proptest::prelude::*;
 use protocol::record::governed::{Entity, Label, MemberKey, Quota, Robot, User};
 use protocol::record::value::Value;
-use protocol::record::{Kind, RecordKey, ScopeId};
+use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{ProjectName, Timestamp};
 
 use super::*;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 use ground::world::RealDisk;
 use ground::world::scratch::Scratch;
 use storage::Health;
 use storage::blobs::memory::MemoryBlobs;
 use storage::meta::memory::MemoryMeta;
 use storage::meta::redb::{OpenRedb, RedbMeta};
-use storage::meta::{Entry, MetaStore, Write, tests_author};
+use storage::meta::{MetaStore, TopicEntry, Write, tests_author};
 use storage::uploads::testing::Yard;
 
 /// A directory over an engine that forgets.
@@ -32,12 +32,12 @@ impl House {
 
     async fn over(meta: Arc<dyn MetaStore>) -> Self {
         let (store, yard) = Self::store(meta);
-        Self { directory: Directory::open(Arc::clone(&store), Scope::new()).await.unwrap(), store, _yard: yard }
+        Self { directory: Directory::open(Arc::clone(&store), TaskScope::new()).await.unwrap(), store, _yard: yard }
     }
 
     pub(super) async fn of_block(block: IdBlock) -> Self {
         let (store, yard) = Self::store(Arc::new(MemoryMeta::default()));
-        let directory = Directory::giving(block, Arc::clone(&store), Scope::new()).await.unwrap();
+        let directory = Directory::giving(block, Arc::clone(&store), TaskScope::new()).await.unwrap();
         Self { directory, store, _yard: yard }
     }
 
@@ -48,7 +48,7 @@ impl House {
     }
 
     pub(super) async fn robot(&self, name: &str) -> u32 {
-        let new = NewRobot {
+        let new = NewRobotEntry {
             name: name.into(),
             project: None,
             permissions: vec!["* repository:pull".into()],
@@ -62,12 +62,12 @@ impl House {
     }
 
     async fn again(&self) -> Arc<Directory> {
-        Directory::open(Arc::clone(&self.store), Scope::new()).await.unwrap()
+        Directory::open(Arc::clone(&self.store), TaskScope::new()).await.unwrap()
     }
 
     pub(super) async fn change<T>(
         &self,
-        decide: impl Fn(&mut Draft<'_>) -> Result<T, DirectoryError>,
+        decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, DirectoryError>,
     ) -> Result<T, DirectoryError> {
         self.directory.change(&act(), decide).await
     }
@@ -85,12 +85,12 @@ impl House {
 }
 
 fn act() -> Act {
-    Act { actor: "test".into(), at: Timestamp(5), request: "r".into(), via: Via::default() }
+    Act { actor: "test".into(), at: Timestamp(5), request: "r".into(), via: ActorOrigin::default() }
 }
 
-fn new_project(name: &str, nonce: u8) -> NewProject {
+fn new_project(name: &str, nonce: u8) -> NewProjectEntry {
     let (name, metadata, nonce) = (name.parse().unwrap(), Metadata::new(), [nonce; 16]);
-    NewProject { name, public: false, sparse: false, metadata, owner: None, quota: None, nonce }
+    NewProjectEntry { name, public: false, sparse: false, metadata, owner: None, quota: None, nonce }
 }
 
 pub(super) fn member(entity: Entity) -> MemberKey {
@@ -164,7 +164,7 @@ async fn memberships_die_with_whom_they_are_of() {
 async fn a_robot_of_the_system_may_nothing_in_a_later_project_of_that_name() {
     let house = House::new().await;
     let (shop, bank) = (house.project("shop").await, house.project("bank").await);
-    let new = NewRobot {
+    let new = NewRobotEntry {
         name: "ci".into(),
         project: None,
         permissions: [&shop, &bank].map(|project| format!("{project} repository:pull")).into(),
@@ -218,7 +218,8 @@ async fn what_a_robot_may_in_a_deleted_project_comes_back_with_it_unless_it_was_
     // Nor does a later robot of the name have what this one had, also where its end was said by an earlier version.
     give(&["shop repository:pull"]).await;
     let later = Robot { id: 77, created: Timestamp(9), ..Robot::default() };
-    let topic = house.directory.read(|book| Draft::new(book, Timestamp(9)).mesh_wide(Kind::ROBOT, "ferry"));
+    let topic =
+        house.directory.read(|book| DirectoryDraft::new(book, Timestamp(9)).mesh_wide(RecordKind::ROBOT, "ferry"));
     house.directory.hear(topic, Value::Robot(later));
     assert_eq!(holds(), [""; 0]);
 }
@@ -230,23 +231,23 @@ async fn what_an_earlier_version_said_in_one_record_counts_until_it_is_changed_h
     let ann = house.person("ann").await.unwrap();
     house.project("shop").await;
     let email = || house.directory.read(|book| book.user("ann").unwrap().is.email.clone());
-    let own = || house.directory.read(|book| format!("{:?}", book.accounts.own(Kind::USER, "ann")));
+    let own = || house.directory.read(|book| format!("{:?}", book.accounts.own(RecordKind::USER, "ann")));
     assert!(email() == "ann@example.org" && !own().contains("ann@example.org"), "{}", own());
-    let topic = |kind, name| house.directory.read(|book| Draft::new(book, Timestamp(9)).mesh_wide(kind, name));
+    let topic = |kind, name| house.directory.read(|book| DirectoryDraft::new(book, Timestamp(9)).mesh_wide(kind, name));
     let old = house.directory.read(|book| book.user("ann").unwrap().is.clone());
-    house.directory.hear(topic(Kind::USER, "ann"), Value::User(User { email: "ann@old.example".into(), ..old }));
+    house.directory.hear(topic(RecordKind::USER, "ann"), Value::User(User { email: "ann@old.example".into(), ..old }));
     assert_eq!(email(), "ann@old.example");
     house.change(|draft| draft.set_disabled(ann, true)).await.unwrap();
     assert!(email() == "ann@old.example" && !own().contains("old.example"), "{}", own());
 
     let permissions = vec!["/ user:list".into(), "shop tag:list".into()];
     let old = Robot { id: 9, permissions: permissions.clone(), ..Robot::default() };
-    house.directory.hear(topic(Kind::ROBOT, "ferry"), Value::Robot(old));
+    house.directory.hear(topic(RecordKind::ROBOT, "ferry"), Value::Robot(old));
     let off = RobotChange { disabled: Some(true), ..RobotChange::default() };
     house.change(|draft| draft.change_robot(9, &off)).await.unwrap();
     house.directory.read(|book| {
         assert_eq!(book.robot_by_id(9).unwrap().is.is.permissions, permissions);
-        let own = format!("{:?}", book.accounts.own(Kind::ROBOT, "ferry"));
+        let own = format!("{:?}", book.accounts.own(RecordKind::ROBOT, "ferry"));
         assert!(own.contains("user:list") && !own.contains("shop"), "{own}");
     });
 }
@@ -273,23 +274,23 @@ async fn what_must_end_log_ins_raises_the_generation() {
 #[test]
 fn a_person_said_in_a_projects_scope_is_nobody() {
     let mesh = MeshId::of(&tests_author().key());
-    let mut book = Book::new(mesh);
+    let mut book = DirectorySnapshot::new(mesh);
     let scope = ScopeId::project(&mesh, &"shop".parse().unwrap(), &[7; 16]);
     let value = Value::User(User { id: 9, administrator: true, ..User::default() });
     for (at, scope, there) in [(1, scope, false), (2, book.mesh_wide(), true)] {
-        let topic = Topic { scope, kind: Kind::USER, key: RecordKey::named("eve") };
-        book.take(Entry { at, topic, value: Some(value.clone()) });
+        let topic = Topic { scope, kind: RecordKind::USER, key: RecordKey::named("eve") };
+        book.take(TopicEntry { at, topic, value: Some(value.clone()) });
         assert_eq!((book.user("eve").is_some(), book.user_by_id(9).is_some()), (there, there));
     }
 }
 
 #[test]
 fn of_two_accounts_with_one_id_the_end_of_one_leaves_the_other() {
-    let mut book = Book::new(MeshId::of(&tests_author().key()));
+    let mut book = DirectorySnapshot::new(MeshId::of(&tests_author().key()));
     let said = |at, name, value: Option<User>| {
         let scope = ScopeId::mesh_wide(&MeshId::of(&tests_author().key()));
-        let topic = Topic { scope, kind: Kind::USER, key: RecordKey::named(name) };
-        Entry { at, topic, value: value.map(Value::User) }
+        let topic = Topic { scope, kind: RecordKind::USER, key: RecordKey::named(name) };
+        TopicEntry { at, topic, value: value.map(Value::User) }
     };
     let user = || Some(User { id: 9, ..User::default() });
     for entry in [said(1, "ann", user()), said(2, "ben", user()), said(3, "ann", None)] {
@@ -300,11 +301,11 @@ fn of_two_accounts_with_one_id_the_end_of_one_leaves_the_other() {
 
 #[test]
 fn when_no_id_is_left_nothing_is_made() {
-    let mut book = Book::new(MeshId::of(&tests_author().key()));
+    let mut book = DirectorySnapshot::new(MeshId::of(&tests_author().key()));
     book.given_out(IdOf::User, u32::MAX);
     book.given_out(IdOf::User, IdBlock::SIZE - 1);
     let profile = Profile { email: "ann@example.org".into(), ..Profile::default() };
-    let made = Draft::new(&book, Timestamp(5)).create_user("ann", &profile, false, vec![]);
+    let made = DirectoryDraft::new(&book, Timestamp(5)).create_user("ann", &profile, false, vec![]);
     assert!(matches!(made, Err(DirectoryError::Refused(_))), "{made:?}");
 }
 
@@ -328,10 +329,17 @@ async fn a_change_decided_on_an_old_book_is_decided_again() {
         other.consider(|draft| draft.create_user("ben", &profile, false, vec![]));
     assert!(considered.is_ok() && other.read(|book| book.user("ben").is_none()), "asked, not done");
     // Nothing but a Write of the store changes it.
-    let topic = Topic { scope: other.read(Book::mesh_wide), kind: Kind::USER, key: RecordKey::named("ann") };
-    let amend =
-        Amend { at: 0, writes: vec![Write::Delete(topic)], local: vec![], tell: vec![], due: Timestamp(9), act: act() };
-    assert_eq!(MetaStore::amend(house.store.meta(), amend).await.unwrap(), Amended::Stale);
+    let topic =
+        Topic { scope: other.read(DirectorySnapshot::mesh_wide), kind: RecordKind::USER, key: RecordKey::named("ann") };
+    let amend = Amendment {
+        at: 0,
+        writes: vec![Write::Delete(topic)],
+        local: vec![],
+        tell: vec![],
+        due: Timestamp(9),
+        act: act(),
+    };
+    assert_eq!(MetaStore::amend(house.store.meta(), amend).await.unwrap(), AmendOutcome::Stale);
 }
 
 #[derive(Clone, Debug)]
@@ -408,7 +416,7 @@ impl House {
                 self.change(|draft| draft.undelete_project(&name)).await
             }
             Step::Robot(n, project) => {
-                let new = NewRobot {
+                let new = NewRobotEntry {
                     name: format!("r{n}"),
                     project: None,
                     permissions: vec!["* tag:list".into(), format!("shop{project} repository:pull")],
@@ -432,7 +440,7 @@ impl House {
 }
 
 /// The engine that keeps, on a disk of its own.
-fn open_redb(dir: &Scratch, scope: &Scope) -> Arc<dyn MetaStore> {
+fn open_redb(dir: &Scratch, scope: &TaskScope) -> Arc<dyn MetaStore> {
     let meta = RedbMeta::open(OpenRedb {
         fs: Arc::new(RealDisk),
         path: dir.path("meta.redb"),
@@ -454,7 +462,7 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
     let dir = Scratch::new();
     let mut before: Option<String> = None;
     for start in 0..3_u8 {
-        let scope = Scope::new();
+        let scope = TaskScope::new();
         let house = House::over(open_redb(&dir, &scope)).await;
         if let Some(before) = &before {
             assert_eq!(text(&house.directory), *before, "start {start}");
@@ -477,7 +485,7 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
             Ok(())
         });
         set.await.unwrap();
-        let robot = |name: &str, project: Option<&ProjectName>| NewRobot {
+        let robot = |name: &str, project: Option<&ProjectName>| NewRobotEntry {
             name: format!("{name}{start}"),
             project: project.cloned(),
             permissions: vec![format!("{shop} repository:pull"), format!("{bank} repository:push")],
@@ -507,7 +515,7 @@ async fn a_node_that_starts_again_has_the_book_of_before() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_that_change_at_once_each_is_done_whole_or_told_to_try_again() {
-    let (dir, scope) = (Scratch::new(), Scope::new());
+    let (dir, scope) = (Scratch::new(), TaskScope::new());
     let house = House::over(open_redb(&dir, &scope)).await;
     let others = [house.again().await, house.again().await];
     let work = |side: usize| {
@@ -540,7 +548,7 @@ async fn of_two_that_change_at_once_each_is_done_whole_or_told_to_try_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_others_are_always_faster_than_is_given_up() {
-    let (dir, scope) = (Scratch::new(), Scope::new());
+    let (dir, scope) = (Scratch::new(), TaskScope::new());
     let house = House::over(open_redb(&dir, &scope)).await;
     let slow = house.again().await;
     let tries = std::sync::atomic::AtomicUsize::new(0);
@@ -588,7 +596,7 @@ async fn the_end_of_an_account_tells_of_its_groups_and_long_lists_are_told_of_by
     let told = async || {
         let events = house.store.meta().outbox(1000).await.unwrap();
         let told = events.into_iter().filter_map(|event| {
-            if let storage::meta::What::Governed(governed) = event.what { Some(*governed) } else { None }
+            if let storage::meta::EventDetail::Governed(governed) = event.what { Some(*governed) } else { None }
         });
         told.collect::<Vec<_>>()
     };
@@ -618,7 +626,7 @@ async fn the_end_of_an_account_tells_of_its_groups_and_long_lists_are_told_of_by
 /// The site `shop` in `region=north`: it administers nothing and may hold what it is told.
 struct Shop(Vec<ScopeId>);
 
-impl MayHold for Shop {
+impl VerifierHolder for Shop {
     fn is_in(&self) -> bool {
         true
     }
@@ -631,7 +639,7 @@ impl MayHold for Shop {
         self.0.contains(scope)
     }
 
-    fn is_one_of(&self, sites: &Sites) -> bool {
+    fn is_one_of(&self, sites: &SiteSelector) -> bool {
         sites.contains("shop") || sites.contains("region=north")
     }
 }
@@ -639,7 +647,7 @@ impl MayHold for Shop {
 /// The same site once it is in no mesh any more: its grant lapsed, or it has left.
 struct Alone;
 
-impl MayHold for Alone {
+impl VerifierHolder for Alone {
     fn is_in(&self) -> bool {
         false
     }
@@ -652,12 +660,12 @@ impl MayHold for Alone {
         false
     }
 
-    fn is_one_of(&self, _: &Sites) -> bool {
+    fn is_one_of(&self, _: &SiteSelector) -> bool {
         false
     }
 }
 
-fn sites(names: &[&str]) -> Sites {
+fn sites(names: &[&str]) -> SiteSelector {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
@@ -668,7 +676,7 @@ async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() 
     let act = act();
     for name in ["admin", "ann", "ben"] {
         let profile = Profile { email: format!("{name}@shop.example"), ..Profile::default() };
-        let make = |draft: &mut Draft<'_>| draft.create_user(name, &profile, name == "admin", name.into());
+        let make = |draft: &mut DirectoryDraft<'_>| draft.create_user(name, &profile, name == "admin", name.into());
         directory.change(&act, make).await.unwrap();
     }
     let team = new_project("team", 1);
@@ -694,7 +702,7 @@ async fn a_password_is_known_where_its_person_belongs_and_none_can_be_planted() 
     assert_eq!(directory.verifiers(&asked).await.unwrap(), [None, Some(b"ann".to_vec()), None]);
     directory.change(&act, |draft| draft.set_verifier(id("ann"), b"new".to_vec())).await.unwrap();
     let is = account("ann");
-    let forget = |draft: &mut Draft<'_>| {
+    let forget = |draft: &mut DirectoryDraft<'_>| {
         let user = draft.book.user("ann").unwrap();
         draft.keep(verifier_name("ann", &user.is), None);
         Ok::<_, DirectoryError>(())
@@ -790,8 +798,8 @@ async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
     house.change(|draft| draft.set_login_at(ann, &sites(&["shop"]))).await.unwrap();
     let first = house.directory.read(|book| book.user("ann").cloned()).unwrap();
     let topic = Topic {
-        scope: house.directory.read(Book::mesh_wide),
-        kind: Kind::CONFIGURATION,
+        scope: house.directory.read(DirectorySnapshot::mesh_wide),
+        kind: RecordKind::CONFIGURATION,
         key: RecordKey::named("login_at/ann"),
     };
     let said = house.directory.store.meta().entries(0, 1000).await.unwrap();
@@ -801,14 +809,14 @@ async fn what_was_said_of_one_account_is_not_said_of_the_next_of_that_name() {
 
     // A site of an earlier version deletes the account alone; and one that is made anew is another one.
     house.directory.hear(topic.clone(), said);
-    let next = Arc::new(Named { name: "ann".into(), is: User { created: Timestamp(6), ..first.is.clone() } });
+    let next = Arc::new(NamedValue { name: "ann".into(), is: User { created: Timestamp(6), ..first.is.clone() } });
     assert_eq!(house.directory.read(|book| book.login_at(&first).cloned()), Some(sites(&["shop"])));
     assert_eq!(house.directory.read(|book| book.login_at(&next).cloned()), None);
 
     // What only a later version can read keeps the password where everybody's is.
-    let later = protocol::record::governed::Configured { value: "{\"but\":\"not at sea\"}".into() };
+    let later = protocol::record::governed::SettingValue { value: "{\"but\":\"not at sea\"}".into() };
     house.directory.hear(topic, Value::Configured(later));
-    assert_eq!(house.directory.read(|book| book.login_at(&next).cloned()), Some(Sites::new()));
+    assert_eq!(house.directory.read(|book| book.login_at(&next).cloned()), Some(SiteSelector::new()));
 }
 
 #[tokio::test]
@@ -816,7 +824,7 @@ async fn a_long_read_does_not_delay_a_change() {
     let house = House::new().await;
     let (directory, (end, ended)) = (Arc::clone(&house.directory), std::sync::mpsc::channel());
     let (begin, begun) = tokio::sync::oneshot::channel();
-    let scope = Scope::new();
+    let scope = TaskScope::new();
     let reading = scope.run_blocking("read", move || {
         directory.read(|book| {
             begin.send(()).unwrap();

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use http::Uri;
 use protocol::record::governed::Upstream;
 use protocol::record::value::Value;
-use protocol::record::{Action, RecordId};
+use protocol::record::{GrantAction, RecordId};
 use protocol::view::Topic;
 
-use super::book::Book;
+use super::book::DirectorySnapshot;
 use super::{Directory, DirectoryError, TRIES};
-use storage::meta::{Act, Amend, Amended, Write};
+use storage::meta::{Act, AmendOutcome, Amendment, Write};
 
 /// Hosts that all mean Docker Hub, which answers at none of them but [`DOCKER_HUB`].
 const DOCKER_HUBS: [&str; 5] =
@@ -107,14 +107,14 @@ impl Directory {
     pub async fn observe(self: &Arc<Self>, topic: Topic, value: &Value, act: Act) -> Result<(), DirectoryError> {
         let meta = self.store.meta();
         let (trust, own) = (meta.trust(), meta.membership().grant);
-        if own != RecordId::NONE && !trust.allows(&own, Action::Observe, &topic.scope, None) {
+        if own != RecordId::NONE && !trust.allows(&own, GrantAction::Observe, &topic.scope, None) {
             return Ok(());
         }
         for _ in 0..TRIES {
             let writes = vec![Write::Put(topic.clone(), value.encode())];
-            let (at, due) = (self.read(Book::last), self.store.due());
-            let amend = Amend { at, writes, local: Vec::new(), tell: Vec::new(), due, act: act.clone() };
-            if self.amend(amend).await? != Amended::Stale {
+            let (at, due) = (self.read(DirectorySnapshot::last), self.store.due());
+            let amend = Amendment { at, writes, local: Vec::new(), tell: Vec::new(), due, act: act.clone() };
+            if self.amend(amend).await? != AmendOutcome::Stale {
                 return Ok(());
             }
         }

@@ -13,7 +13,7 @@ use protocol::record::governed::{Entity, commitment};
 use serde::{Deserialize, Serialize};
 
 use super::people::{VERIFIER, verifier_name};
-use super::{Book, Directory, DirectoryError, Sites, UserEntry};
+use super::{Directory, DirectoryError, DirectorySnapshot, SiteSelector, UserEntry};
 use storage::meta::MetaError;
 
 /// A person's account as sites speak of it when they speak of its password.
@@ -33,13 +33,13 @@ impl Account {
     }
 
     /// The person, as long as this is their account and their password.
-    fn find<'b>(&self, book: &'b Book) -> Option<&'b UserEntry> {
+    fn find<'b>(&self, book: &'b DirectorySnapshot) -> Option<&'b UserEntry> {
         book.user(&self.name).filter(|user| user.is.created == self.created && user.is.verifier == Some(self.said))
     }
 }
 
 /// What a site is and may do, as far as it decides who logs in there.
-pub trait MayHold {
+pub trait VerifierHolder {
     /// Whether it is in the mesh at present.
     fn is_in(&self) -> bool;
 
@@ -50,14 +50,14 @@ pub trait MayHold {
     fn holds(&self, scope: &ScopeId) -> bool;
 
     /// Whether it is one of these.
-    fn is_one_of(&self, sites: &Sites) -> bool;
+    fn is_one_of(&self, sites: &SiteSelector) -> bool;
 }
 
-impl Book {
+impl DirectorySnapshot {
     /// The people who may log in at a site, by where their verifiers are kept: everybody at one that administers the mesh,
     /// for what people do elsewhere is proven there; at any other those who are to log in there, as far as that is said of
     /// them, and of all others those with a role in a project that it may hold, but nobody who administers the system.
-    pub(super) fn logs_in_at(&self, site: &impl MayHold) -> BTreeMap<String, UserEntry> {
+    pub(super) fn logs_in_at(&self, site: &impl VerifierHolder) -> BTreeMap<String, UserEntry> {
         let named = |user: &UserEntry| (verifier_name(&user.name, &user.is), Arc::clone(user));
         if site.administers() {
             return self.users().map(named).collect();
@@ -81,7 +81,7 @@ impl Book {
 
     /// Whether a person may log in at a site.
     #[must_use]
-    pub fn may_log_in_at(&self, site: &impl MayHold, user: &UserEntry) -> bool {
+    pub fn may_log_in_at(&self, site: &impl VerifierHolder, user: &UserEntry) -> bool {
         !site.is_in() || self.logs_in_at(site).contains_key(&verifier_name(&user.name, &user.is))
     }
 }
@@ -93,7 +93,10 @@ impl Directory {
     ///
     /// # Errors
     /// [`DirectoryError`].
-    pub async fn lacking(self: &Arc<Self>, here: &(impl MayHold + Sync)) -> Result<Vec<Account>, DirectoryError> {
+    pub async fn lacking(
+        self: &Arc<Self>,
+        here: &(impl VerifierHolder + Sync),
+    ) -> Result<Vec<Account>, DirectoryError> {
         if !here.is_in() {
             return Ok(Vec::new());
         }
@@ -118,7 +121,7 @@ impl Directory {
 
     /// Those of `asked` whose people may log in at a site.
     #[must_use]
-    pub fn known_at(&self, site: &impl MayHold, asked: &[Account]) -> BTreeSet<Account> {
+    pub fn known_at(&self, site: &impl VerifierHolder, asked: &[Account]) -> BTreeSet<Account> {
         self.read(|book| {
             let there = book.logs_in_at(site);
             let is_there = |user: &UserEntry| there.contains_key(&verifier_name(&user.name, &user.is));

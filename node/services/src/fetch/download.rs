@@ -11,12 +11,12 @@ use protocol::seam::File;
 use protocol::tree::GROUP;
 use tokio::sync::{mpsc, watch};
 
-use super::source::{Opened, Pieces, Source, SourceError, Wanted};
-use super::{FetchError, Ground, Inner};
+use super::source::{ContentSource, ContentStream, Pieces, SourceError, WantedContent};
+use super::{FetchBasis, FetchError, Inner};
 use storage::blobs::OpenBlob;
-use storage::meta::{Act, Via};
+use storage::meta::{Act, ActorOrigin};
 use storage::store::StoreError;
-use storage::uploads::{Begin, Staged, UploadError, Writer};
+use storage::uploads::{NewUpload, StagedBlob, StagingError, Writer};
 
 /// Most bytes fetched again after the process was killed.
 const SAVED_EVERY: u64 = 1 << 20;
@@ -70,7 +70,12 @@ struct Desk {
 
 impl Inner {
     /// Runs a download to its end, and tells all who follow.
-    pub(super) async fn download(&self, wanted: &Wanted, sources: &[Arc<dyn Source>], tell: &watch::Sender<State>) {
+    pub(super) async fn download(
+        &self,
+        wanted: &WantedContent,
+        sources: &[Arc<dyn ContentSource>],
+        tell: &watch::Sender<State>,
+    ) {
         let outcome = self.bring(wanted, sources, tell).await;
         let state = match outcome {
             Ok(blob) => State::Here(blob),
@@ -91,8 +96,8 @@ impl Inner {
 
     async fn bring(
         &self,
-        wanted: &Wanted,
-        sources: &[Arc<dyn Source>],
+        wanted: &WantedContent,
+        sources: &[Arc<dyn ContentSource>],
         tell: &watch::Sender<State>,
     ) -> Result<OpenBlob, FetchError> {
         let Ok(_place) = self.places(&wanted.ground).acquire().await else { return Err(FetchError::Absent) };
@@ -122,7 +127,7 @@ impl Inner {
                 self.keep(wanted, staged).await?;
                 Ok(blob)
             }
-            Err(UploadError::DigestMismatch { actual, .. }) => {
+            Err(StagingError::DigestMismatch { actual, .. }) => {
                 sources.iter().for_each(|source| source.misled(wanted));
                 // Of no use to a later download.
                 self.parts.store.uploads().cancel(&id).await?;
@@ -133,7 +138,7 @@ impl Inner {
     }
 
     /// The blob, when the download before this one ended after somebody had looked for it in vain, and before he came here.
-    async fn ended(&self, wanted: &Wanted) -> Result<Option<OpenBlob>, FetchError> {
+    async fn ended(&self, wanted: &WantedContent) -> Result<Option<OpenBlob>, FetchError> {
         let store = &self.parts.store;
         let named = store.meta().scope(&wanted.repository.project()).await.map_err(StoreError::from)?;
         if wanted.project.is_some() && wanted.project != named {
@@ -145,7 +150,7 @@ impl Inner {
     }
 
     /// The session an earlier download left, or a new one.
-    async fn desk(&self, wanted: &Wanted) -> Result<Desk, FetchError> {
+    async fn desk(&self, wanted: &WantedContent) -> Result<Desk, FetchError> {
         let uploads = self.parts.store.uploads();
         loop {
             let mut writer = uploads.take_up(begin(wanted)).await?.saved_every(SAVED_EVERY);
@@ -153,7 +158,7 @@ impl Inner {
             match writer.share().await {
                 Ok(file) => return Ok(Desk { writer, file }),
                 // What a crash left was not whole: the session is gone, and the next one is another.
-                Err(UploadError::Unknown) if had > 0 => {}
+                Err(StagingError::Unknown) if had > 0 => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -163,8 +168,8 @@ impl Inner {
     async fn fill(
         &self,
         desk: &mut Desk,
-        wanted: &Wanted,
-        sources: &[Arc<dyn Source>],
+        wanted: &WantedContent,
+        sources: &[Arc<dyn ContentSource>],
         tell: &watch::Sender<State>,
     ) -> Result<(), FetchError> {
         let mut why = FetchError::Absent;
@@ -198,11 +203,11 @@ impl Inner {
     async fn take(
         &self,
         desk: &mut Desk,
-        wanted: &Wanted,
-        opened: Opened,
+        wanted: &WantedContent,
+        opened: ContentStream,
         tell: &watch::Sender<State>,
     ) -> Result<Result<(), SourceError>, FetchError> {
-        let Opened { size, at, pieces } = opened;
+        let ContentStream { size, at, pieces } = opened;
         let from = desk.writer.info().offset;
         let known = wanted.size.or_else(|| match &*tell.borrow() {
             State::Coming { blob, .. } => Some(blob.size),
@@ -272,13 +277,13 @@ impl Inner {
     }
 
     /// Makes it a blob of every repository that wants it.
-    async fn keep(&self, wanted: &Wanted, staged: Staged) -> Result<(), FetchError> {
+    async fn keep(&self, wanted: &WantedContent, staged: StagedBlob) -> Result<(), FetchError> {
         self.parts.store.commit_fetched(staged, (&wanted.repository, wanted.project), self.act()).await?;
         self.hand_round(wanted).await
     }
 
     /// Makes a blob that one repository has part of the others that want it, and ends the download.
-    async fn hand_round(&self, wanted: &Wanted) -> Result<(), FetchError> {
+    async fn hand_round(&self, wanted: &WantedContent) -> Result<(), FetchError> {
         let key = (wanted.ground.clone(), wanted.digest);
         let mut done = (wanted.repository.clone(), wanted.project);
         loop {
@@ -301,21 +306,26 @@ impl Inner {
     }
 
     pub(super) fn act(&self) -> Act {
-        Act { actor: "portolan".into(), at: self.parts.clock.now(), request: "fetch".into(), via: Via::default() }
+        Act {
+            actor: "portolan".into(),
+            at: self.parts.clock.now(),
+            request: "fetch".into(),
+            via: ActorOrigin::default(),
+        }
     }
 }
 
 /// A principal of its own for each download: NUL stands in nobody's name.
-fn begin(wanted: &Wanted) -> Begin {
-    let Wanted { repository, digest, ground, .. } = wanted;
-    Begin { principal: owner(ground, digest).into(), repository: repository.clone(), algorithm: digest.algorithm() }
+fn begin(wanted: &WantedContent) -> NewUpload {
+    let WantedContent { repository, digest, ground, .. } = wanted;
+    NewUpload { principal: owner(ground, digest).into(), repository: repository.clone(), algorithm: digest.algorithm() }
 }
 
-fn owner(ground: &Ground, digest: &Digest) -> String {
+fn owner(ground: &FetchBasis, digest: &Digest) -> String {
     match ground {
-        Ground::Project(scope) => format!("\0fetch of {digest} for project {}", blake3::Hash::from_bytes(scope.0)),
-        Ground::Repository(scope, name) => format!("\0fetch of {digest} for {name} of project {scope}"),
-        Ground::Upstream(name) => format!("\0fetch of {digest} from {name}"),
+        FetchBasis::Project(scope) => format!("\0fetch of {digest} for project {}", blake3::Hash::from_bytes(scope.0)),
+        FetchBasis::Repository(scope, name) => format!("\0fetch of {digest} for {name} of project {scope}"),
+        FetchBasis::Upstream(name) => format!("\0fetch of {digest} from {name}"),
     }
 }
 

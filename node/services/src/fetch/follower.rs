@@ -12,14 +12,14 @@ use storage::blobs::OpenBlob;
 
 /// A blob while it comes. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Follower {
+pub struct DownloadReader {
     state: watch::Receiver<State>,
     size: u64,
     /// The file its bytes are in, once there is one.
     file: Option<Arc<dyn File>>,
 }
 
-impl Follower {
+impl DownloadReader {
     /// Waits until the length is known and there is a file to read.
     pub(super) async fn begin(mut state: watch::Receiver<State>) -> Result<Self, FetchError> {
         loop {
@@ -48,7 +48,7 @@ impl Follower {
         self.size
     }
 
-    /// The file its bytes are in, up to where [`Follower::beyond`] said.
+    /// The file its bytes are in, up to where [`DownloadReader::beyond`] said.
     #[must_use]
     pub const fn file(&self) -> Option<&Arc<dyn File>> {
         self.file.as_ref()

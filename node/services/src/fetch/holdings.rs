@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use protocol::holdings::Holding;
+use protocol::holdings::HoldingState;
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName};
 
 use super::Fetch;
-use storage::meta::{ArtifactOrder, Listing, MetaError, Page, Slice};
+use storage::meta::{ArtifactOrder, Listing, ListingRange, MetaError, Page};
 
 /// Between two looks at what was touched.
 const GATHER: Duration = Duration::from_secs(2);
@@ -73,7 +73,7 @@ impl Fetch {
         loop {
             let Listing { items, more } = meta.repositories(page).await?;
             for repository in &items {
-                let mut slice = Slice { offset: 0, limit: PAGE };
+                let mut slice = ListingRange { offset: 0, limit: PAGE };
                 while let Some(shown) = meta.artifacts(repository, ArtifactOrder::Digest, slice).await? {
                     for artifact in &shown.items {
                         self.tell(repository, artifact.digest, told).await?;
@@ -116,7 +116,7 @@ impl Fetch {
     }
 
     /// How an image is here; one of which only the manifest is, is no better than none.
-    async fn holding(&self, repository: &RepositoryName, image: Digest) -> Result<Option<Holding>, MetaError> {
+    async fn holding(&self, repository: &RepositoryName, image: Digest) -> Result<Option<HoldingState>, MetaError> {
         let meta = self.0.parts.store.meta();
         if meta.manifest(repository, &Reference::Digest(image)).await?.is_none() {
             return Ok(None);
@@ -129,9 +129,9 @@ impl Fetch {
             }
         }
         Ok(match (here, absent) {
-            (_, 0) => Some(Holding::Complete),
+            (_, 0) => Some(HoldingState::Complete),
             (0 | 1, _) => None,
-            (_, _) => Some(Holding::InProgress),
+            (_, _) => Some(HoldingState::InProgress),
         })
     }
 }

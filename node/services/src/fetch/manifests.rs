@@ -14,8 +14,8 @@ use protocol::tree::GROUP;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
 use tokio::sync::mpsc;
 
-use super::source::{Opened, Source, SourceError, Wanted};
-use super::{Fetch, FetchError, Ground};
+use super::source::{ContentSource, ContentStream, SourceError, WantedContent};
+use super::{Fetch, FetchBasis, FetchError};
 use storage::meta::PublishManifest;
 use storage::store::StoreError;
 
@@ -58,14 +58,14 @@ impl Fetch {
         if !said.has_record {
             return Ok(false);
         }
-        let wanted = Wanted {
+        let wanted = WantedContent {
             repository: repository.clone(),
             project: Some(scope),
             digest: *digest,
             size: said.size,
             root: said.root,
             image: Some(*digest),
-            ground: Ground::Project(scope),
+            ground: FetchBasis::Project(scope),
         };
         let bytes = match whole(&*peers, &wanted).await {
             Ok(bytes) => bytes,
@@ -189,8 +189,8 @@ impl Fetch {
 }
 
 /// All of a manifest, in memory.
-async fn whole(source: &dyn Source, wanted: &Wanted) -> Result<Bytes, SourceError> {
-    let Opened { size, mut pieces, .. } = source.open(wanted, 0).await?;
+async fn whole(source: &dyn ContentSource, wanted: &WantedContent) -> Result<Bytes, SourceError> {
+    let ContentStream { size, mut pieces, .. } = source.open(wanted, 0).await?;
     let size = usize::try_from(size).unwrap_or(usize::MAX);
     if size > MAX_BYTES {
         return Err(SourceError::Broken(format!("a manifest of {size} bytes is too large")));

@@ -1,8 +1,8 @@
 //! Fetches content that is not stored at this node.
 //!
 //! A caller joins the running download of a blob, or starts one ([`Fetch::blob`]). The bytes go to an upload session
-//! and to every [`Follower`], each at its own pace. Once the digest is verified, the blob is linked into every
-//! repository that asked for it. A [`Source`] supplies the bytes: other sites (`peers`) or upstream registries
+//! and to every [`DownloadReader`], each at its own pace. Once the digest is verified, the blob is linked into every
+//! repository that asked for it. A [`ContentSource`] supplies the bytes: other sites (`peers`) or upstream registries
 //! (`proxy`). Manifests are small and are fetched whole (`manifests`). `holdings` tells other sites which images are
 //! stored here.
 //!
@@ -30,14 +30,14 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::directory::Directory;
 use crate::mesh::Site;
-use ground::workers::{Lost, Scope};
+use ground::workers::{LostTask, TaskScope};
 use storage::Store;
 use storage::locks::DigestLocks;
 use storage::store::StoreError;
-use storage::uploads::UploadError;
+use storage::uploads::StagingError;
 
-pub use follower::Follower;
-pub use source::{Answer, Ground, Opened, Pieces, Source, SourceError, Wanted};
+pub use follower::DownloadReader;
+pub use source::{ContentSource, ContentStream, FetchBasis, Pieces, SourceError, SourceFuture, WantedContent};
 
 /// Downloads at the same time, from other sites and as many from registries outside: who waits for one kind is not in the
 /// way of the other. Each takes about a MiB of memory; those above wait.
@@ -69,8 +69,8 @@ pub enum FetchError {
     Unkept(String),
 }
 
-impl From<UploadError> for FetchError {
-    fn from(error: UploadError) -> Self {
+impl From<StagingError> for FetchError {
+    fn from(error: StagingError) -> Self {
         Self::Unkept(error.to_string())
     }
 }
@@ -81,8 +81,8 @@ impl From<StoreError> for FetchError {
     }
 }
 
-impl From<Lost> for FetchError {
-    fn from(lost: Lost) -> Self {
+impl From<LostTask> for FetchError {
+    fn from(lost: LostTask) -> Self {
         Self::Unkept(lost.to_string())
     }
 }
@@ -97,7 +97,7 @@ pub struct OpenFetch {
     /// The way to other sites.
     pub site: Arc<Site>,
     /// Where downloads run.
-    pub scope: Scope,
+    pub scope: TaskScope,
     /// Time.
     pub clock: Arc<dyn Clock>,
 }
@@ -119,7 +119,7 @@ struct Inner {
 }
 
 /// Which download: two of one digest have nothing to do with each other when their grounds differ.
-type Key = (Ground, Digest);
+type Key = (FetchBasis, Digest);
 
 /// A repository that is to have a blob, and the scope of its project when that is known.
 type Whose = (RepositoryName, Option<ScopeId>);
@@ -151,26 +151,30 @@ impl Fetch {
     ///
     /// # Errors
     /// [`FetchError`], when it is clear before its first byte that none will come, or none did in time.
-    pub async fn blob(&self, wanted: Wanted, sources: Vec<Arc<dyn Source>>) -> Result<Follower, FetchError> {
+    pub async fn blob(
+        &self,
+        wanted: WantedContent,
+        sources: Vec<Arc<dyn ContentSource>>,
+    ) -> Result<DownloadReader, FetchError> {
         let begins = match &wanted.ground {
-            Ground::Project(_) | Ground::Repository(..) => BEGINS,
-            Ground::Upstream(_) => BEGINS_OUTSIDE,
+            FetchBasis::Project(_) | FetchBasis::Repository(..) => BEGINS,
+            FetchBasis::Upstream(_) => BEGINS_OUTSIDE,
         };
         // Of another site it is soon known whether it has it, and then a refusal says more than a body that ends too early.
-        let size = wanted.size.filter(|_| matches!(wanted.ground, Ground::Upstream(_)));
+        let size = wanted.size.filter(|_| matches!(wanted.ground, FetchBasis::Upstream(_)));
         let clock = &self.0.parts.clock;
         let state = self.join(wanted, sources);
         let (early, late) = (clock.sleep(EARLY), clock.sleep(begins));
         tokio::select! {
             biased;
-            follower = Follower::begin(state.clone()) => follower,
+            follower = DownloadReader::begin(state.clone()) => follower,
             // Clients wait for bytes much longer than for the head of an answer.
-            () = early, if size.is_some() => Ok(Follower::early(state, size.unwrap_or_default())),
+            () = early, if size.is_some() => Ok(DownloadReader::early(state, size.unwrap_or_default())),
             () = late => Err(FetchError::Unreachable(format!("no data arrived within {} s", begins.as_secs()))),
         }
     }
 
-    fn join(&self, wanted: Wanted, sources: Vec<Arc<dyn Source>>) -> watch::Receiver<download::State> {
+    fn join(&self, wanted: WantedContent, sources: Vec<Arc<dyn ContentSource>>) -> watch::Receiver<download::State> {
         let key = (wanted.ground.clone(), wanted.digest);
         let mut downloads = self.0.downloads();
         // One whose task was lost has nobody to end it.
@@ -203,10 +207,10 @@ impl Fetch {
 }
 
 impl Inner {
-    const fn places(&self, ground: &Ground) -> &Semaphore {
+    const fn places(&self, ground: &FetchBasis) -> &Semaphore {
         match ground {
-            Ground::Project(_) | Ground::Repository(..) => &self.places,
-            Ground::Upstream(_) => &self.places_outside,
+            FetchBasis::Project(_) | FetchBasis::Repository(..) => &self.places,
+            FetchBasis::Upstream(_) => &self.places_outside,
         }
     }
 

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mesh::exchange::{self, Answered, Fault, Incoming, MAX_RANGE, Request};
+use mesh::exchange::{self, MAX_RANGE, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream};
 use mesh::link::Link;
-use mesh::member::{Member, SiteSeen};
+use mesh::member::{MeshMember, SitePresence};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
@@ -19,8 +19,8 @@ use protocol::tree::GROUP;
 use protocol::{Digest, RepositoryName};
 use tokio::sync::mpsc;
 
-use super::source::{Answer, Opened, Pieces, Source, SourceError, Wanted};
-use super::{Fetch, Ground};
+use super::source::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
+use super::{Fetch, FetchBasis};
 use crate::mesh::blobs::repository_scope;
 use crate::mesh::some;
 
@@ -67,7 +67,7 @@ impl Shunned {
 #[derive(Debug)]
 pub(super) struct Peers {
     fetch: Fetch,
-    member: Arc<Member>,
+    member: Arc<MeshMember>,
     /// Who gave bytes of the download at hand.
     gave: Mutex<Vec<NodeKey>>,
 }
@@ -76,7 +76,7 @@ pub(super) struct Peers {
 struct Found {
     peer: NodeKey,
     link: Link,
-    incoming: Box<Incoming>,
+    incoming: Box<PeerBlobStream>,
 }
 
 impl Fetch {
@@ -90,13 +90,13 @@ impl Fetch {
     async fn away(&self, scope: &ScopeId) -> Option<String> {
         let site = &self.0.parts.site;
         let (picture, roster) = (site.member()?.picture().await?, site.records().present());
-        let is_away = |seen: &&SiteSeen| !seen.fresh && seen.link.is_none() && roster.may_hold(&seen.key, scope);
+        let is_away = |seen: &&SitePresence| !seen.fresh && seen.link.is_none() && roster.may_hold(&seen.key, scope);
         let away: Vec<String> = picture.sites.iter().filter(is_away).map(|seen| site.name_of(&seen.key)).collect();
         (!away.is_empty()).then(|| some(away.iter().map(String::as_str)))
     }
 
     /// Other sites, when this one takes part in a mesh.
-    pub(super) fn peers(&self) -> Option<Arc<dyn Source>> {
+    pub(super) fn peers(&self) -> Option<Arc<dyn ContentSource>> {
         let member = Arc::clone(self.0.parts.site.member()?);
         Some(Arc::new(Peers { fetch: self.clone(), member, gave: Mutex::default() }))
     }
@@ -109,7 +109,7 @@ impl Peers {
 
     async fn look_for(
         &self,
-        wanted: &Wanted,
+        wanted: &WantedContent,
         (scope, asked_as): (ScopeId, ScopeId),
         from: u64,
     ) -> Result<Found, SourceError> {
@@ -118,7 +118,7 @@ impl Peers {
         let mut candidates = self.member.candidates(scope, likely).await;
         candidates.retain(|peer| !self.fetch.0.shunned.has(peer, now));
         candidates.truncate(ASKED);
-        let request = Request {
+        let request = PeerBlobRequest {
             scope: asked_as,
             digest: wanted.digest,
             size: wanted.size,
@@ -166,7 +166,7 @@ impl Peers {
     }
 
     /// Asks one site, for as long as anybody waits.
-    fn ask_one(&self, peer: NodeKey, request: Request, tell: mpsc::Sender<Result<Found, SourceError>>) {
+    fn ask_one(&self, peer: NodeKey, request: PeerBlobRequest, tell: mpsc::Sender<Result<Found, SourceError>>) {
         let (fetch, member) = (self.fetch.clone(), Arc::clone(&self.member));
         self.fetch.0.parts.scope.spawn("question for a blob", async move {
             let asked = async {
@@ -208,18 +208,20 @@ impl Peers {
 impl Fetch {
     /// Asks a peer for a part. One that has the blob under another root than is claimed gives it under its own: the digest
     /// decides in the end.
-    async fn ask(&self, link: &Link, mut request: Request) -> Result<Box<Incoming>, SourceError> {
+    async fn ask(&self, link: &Link, mut request: PeerBlobRequest) -> Result<Box<PeerBlobStream>, SourceError> {
         loop {
             match exchange::ask(link, &request).await {
-                Ok(Answered::Here(incoming)) => return Ok(incoming),
-                Ok(Answered::OtherRoot) if request.root.is_some() => request.root = None,
-                Ok(Answered::NotHere | Answered::OtherRoot) => return Err(SourceError::Absent("a site".into())),
+                Ok(PeerBlobAnswer::Here(incoming)) => return Ok(incoming),
+                Ok(PeerBlobAnswer::OtherRoot) if request.root.is_some() => request.root = None,
+                Ok(PeerBlobAnswer::NotHere | PeerBlobAnswer::OtherRoot) => {
+                    return Err(SourceError::Absent("a site".into()));
+                }
                 Err(fault) => return Err(self.failed(link.peer(), &fault)),
             }
         }
     }
 
-    fn failed(&self, peer: NodeKey, fault: &Fault) -> SourceError {
+    fn failed(&self, peer: NodeKey, fault: &PeerBlobError) -> SourceError {
         if fault.is_lie() {
             tracing::warn!(?peer, %fault, "a site sent invalid data and is skipped for a while");
             self.0.shunned.add(peer, self.0.parts.clock.monotonic());
@@ -228,19 +230,19 @@ impl Fetch {
     }
 }
 
-impl Source for Peers {
-    fn open<'a>(&'a self, wanted: &'a Wanted, from: u64) -> Answer<'a, Opened> {
+impl ContentSource for Peers {
+    fn open<'a>(&'a self, wanted: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream> {
         Box::pin(async move {
             let (project, scope) = match &wanted.ground {
-                Ground::Project(project) => (*project, *project),
-                Ground::Repository(project, name) => (*project, repository_scope(project, name)),
-                Ground::Upstream(_) => return Err(SourceError::Absent("the mesh".into())),
+                FetchBasis::Project(project) => (*project, *project),
+                FetchBasis::Repository(project, name) => (*project, repository_scope(project, name)),
+                FetchBasis::Upstream(_) => return Err(SourceError::Absent("the mesh".into())),
             };
             let Found { peer, link, incoming } = self.look_for(wanted, (project, scope), from).await?;
             tracing::debug!(?peer, digest = %wanted.digest, from, "a blob comes from another site");
             self.gave.lock().unwrap_or_else(PoisonError::into_inner).push(peer);
             let (size, root, at) = (incoming.size(), incoming.root(), from - from % GROUP as u64);
-            let request = Request {
+            let request = PeerBlobRequest {
                 scope,
                 digest: wanted.digest,
                 size: Some(size),
@@ -249,11 +251,11 @@ impl Source for Peers {
                 length: MAX_RANGE,
             };
             let pieces = FromPeer { fetch: self.fetch.clone(), link, request, incoming };
-            Ok(Opened { size, at, pieces: Box::new(pieces) })
+            Ok(ContentStream { size, at, pieces: Box::new(pieces) })
         })
     }
 
-    fn misled(&self, wanted: &Wanted) {
+    fn misled(&self, wanted: &WantedContent) {
         // Its pieces were those of the root it named, and the whole was another blob: one of them lied.
         let now = self.clock().monotonic();
         for peer in self.gave.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
@@ -267,12 +269,12 @@ impl Source for Peers {
 struct FromPeer {
     fetch: Fetch,
     link: Link,
-    request: Request,
-    incoming: Box<Incoming>,
+    request: PeerBlobRequest,
+    incoming: Box<PeerBlobStream>,
 }
 
 impl Pieces for FromPeer {
-    fn next(&mut self) -> Answer<'_, Option<Bytes>> {
+    fn next(&mut self) -> SourceFuture<'_, Option<Bytes>> {
         Box::pin(async move {
             let size = self.incoming.size();
             loop {

@@ -10,12 +10,12 @@ use protocol::record::ScopeId;
 use protocol::{ContentRoot, Digest, RepositoryName};
 
 /// An answer on its way.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, SourceError>> + Send + 'a>>;
+pub type SourceFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, SourceError>> + Send + 'a>>;
 
 /// By whose word a repository has a blob. Two that want one digest share a download only when it is the same: else a
 /// digest that somebody only knows, written into a manifest of his own, would bring him the bytes that others are fetching.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Ground {
+pub enum FetchBasis {
     /// A project of the mesh.
     Project(ScopeId),
     /// One repository of a project: no record shows that the manifest's author had the blob, so it is given only by a site
@@ -27,7 +27,7 @@ pub enum Ground {
 
 /// Content that is not here and is to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct WantedContent {
     /// The repository it will be part of.
     pub repository: RepositoryName,
     /// The scope of its project: where the name is another's by the time it came, it is not kept. `None`: whichever has the name.
@@ -41,7 +41,7 @@ pub struct Wanted {
     /// The image it is part of: who has that is likely to have this.
     pub image: Option<Digest>,
     /// By whose word.
-    pub ground: Ground,
+    pub ground: FetchBasis,
 }
 
 /// Why a source did not give what was wanted, or not all of it.
@@ -59,7 +59,7 @@ pub enum SourceError {
 }
 
 /// Content that comes.
-pub struct Opened {
+pub struct ContentStream {
     /// The length of the whole.
     pub size: u64,
     /// Where in the whole the bytes begin: at or before the place asked for.
@@ -68,9 +68,9 @@ pub struct Opened {
     pub pieces: Box<dyn Pieces>,
 }
 
-impl Debug for Opened {
+impl Debug for ContentStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Opened").field("size", &self.size).field("at", &self.at).finish_non_exhaustive()
+        f.debug_struct("ContentStream").field("size", &self.size).field("at", &self.at).finish_non_exhaustive()
     }
 }
 
@@ -78,14 +78,14 @@ impl Debug for Opened {
 pub trait Pieces: Send + 'static {
     /// The next ones; `None` when the source has no more. Whoever gives them sees to it that this ends in time. It may be
     /// dropped while it waits, and is then not asked again.
-    fn next(&mut self) -> Answer<'_, Option<Bytes>>;
+    fn next(&mut self) -> SourceFuture<'_, Option<Bytes>>;
 }
 
 /// Somewhere content may come from.
-pub trait Source: Debug + Send + Sync + 'static {
+pub trait ContentSource: Debug + Send + Sync + 'static {
     /// Asks for content from this byte on. Ends in time by itself.
-    fn open<'a>(&'a self, wanted: &'a Wanted, from: u64) -> Answer<'a, Opened>;
+    fn open<'a>(&'a self, wanted: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream>;
 
     /// What came of it did not have the digest: whoever gave it is to be believed less.
-    fn misled(&self, wanted: &Wanted);
+    fn misled(&self, wanted: &WantedContent);
 }

@@ -13,13 +13,13 @@ use tokio::sync::Notify;
 use super::*;
 use crate::mesh::OpenSite;
 use crate::mesh::certificates::Certificates;
-use crate::mesh::records::Records;
+use crate::mesh::records::SiteRecords;
 use ground::world::faulty::Call;
 use ground::world::{RealClock, RealDisk, RealEntropy};
 use storage::blobs::memory::MemoryBlobs;
-use storage::identity::Papers;
+use storage::identity::IdentityFiles;
 use storage::meta::memory::MemoryMeta;
-use storage::meta::{Act, Project};
+use storage::meta::{Act, StoredProject};
 use storage::uploads::testing::{Yard, content};
 
 /// What a source does once it was asked.
@@ -44,7 +44,7 @@ struct Scripted {
 struct Playing(VecDeque<Step>);
 
 impl Pieces for Playing {
-    fn next(&mut self) -> Answer<'_, Option<Bytes>> {
+    fn next(&mut self) -> SourceFuture<'_, Option<Bytes>> {
         Box::pin(async move {
             loop {
                 match self.0.front().cloned() {
@@ -73,8 +73,8 @@ impl Scripted {
     }
 }
 
-impl Source for Scripted {
-    fn open<'a>(&'a self, _: &'a Wanted, from: u64) -> Answer<'a, Opened> {
+impl ContentSource for Scripted {
+    fn open<'a>(&'a self, _: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream> {
         self.asked.lock().unwrap().push(from);
         let script = self.scripts.lock().unwrap().pop_front();
         Box::pin(async move {
@@ -84,11 +84,11 @@ impl Source for Scripted {
                     *bytes = bytes.slice(from as usize..);
                 }
             }
-            Ok(Opened { size: self.size, at: from, pieces: Box::new(Playing(script.into())) })
+            Ok(ContentStream { size: self.size, at: from, pieces: Box::new(Playing(script.into())) })
         })
     }
 
-    fn misled(&self, _: &Wanted) {
+    fn misled(&self, _: &WantedContent) {
         self.blamed.fetch_add(1, Ordering::SeqCst);
     }
 }
@@ -113,14 +113,14 @@ pub(crate) async fn place_over(yard: Yard, store: Arc<Store>) -> Place {
     let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
     let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() };
     for name in ["a", "b"] {
-        let project = Project { name: name.parse().unwrap(), public: true, sparse: true, created: Timestamp(1) };
+        let project = StoredProject { name: name.parse().unwrap(), public: true, sparse: true, created: Timestamp(1) };
         assert!(store.meta().create_project(project, act.clone()).await.unwrap());
     }
     let directory = Directory::open(Arc::clone(&store), yard.scope.clone()).await.unwrap();
-    let records = Records::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&clock)).await.unwrap();
+    let records = SiteRecords::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&clock)).await.unwrap();
     let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
-    let papers = Papers { fs: Arc::new(RealDisk), data: yard.dir.root().into(), entropy: Arc::clone(&entropy) };
-    let (time, kept) = (Arc::new(ground::world::Corrected::new(Arc::clone(&clock))), Arc::clone(&store));
+    let papers = IdentityFiles { fs: Arc::new(RealDisk), data: yard.dir.root().into(), entropy: Arc::clone(&entropy) };
+    let (time, kept) = (Arc::new(ground::world::CorrectedClock::new(Arc::clone(&clock))), Arc::clone(&store));
     let certificates =
         Certificates::open(papers.clone(), Vec::new(), None, Arc::clone(&clock), Arc::clone(&entropy)).unwrap();
     let advertised = Vec::new();
@@ -131,15 +131,15 @@ pub(crate) async fn place_over(yard: Yard, store: Arc<Store>) -> Place {
     Place { fetch, store, directory, yard }
 }
 
-fn wanted(repository: &str, bytes: &[u8], ground: u8) -> Wanted {
-    Wanted {
+fn wanted(repository: &str, bytes: &[u8], ground: u8) -> WantedContent {
+    WantedContent {
         repository: repository.parse().unwrap(),
         project: None,
         digest: Digest::sha256(bytes),
         size: Some(bytes.len() as u64),
         root: None,
         image: None,
-        ground: Ground::Project(ScopeId([ground; 32])),
+        ground: FetchBasis::Project(ScopeId([ground; 32])),
     }
 }
 
@@ -147,18 +147,18 @@ fn give(bytes: &[u8]) -> Step {
     Step::Give(Bytes::copy_from_slice(bytes))
 }
 
-fn sources(of: &[&Arc<Scripted>]) -> Vec<Arc<dyn Source>> {
-    of.iter().map(|source| Arc::clone(source) as Arc<dyn Source>).collect()
+fn sources(of: &[&Arc<Scripted>]) -> Vec<Arc<dyn ContentSource>> {
+    of.iter().map(|source| Arc::clone(source) as Arc<dyn ContentSource>).collect()
 }
 
 /// All a reader gets, once it is kept too.
-async fn read(follower: Follower) -> Result<Vec<u8>, FetchError> {
+async fn read(follower: DownloadReader) -> Result<Vec<u8>, FetchError> {
     let all = follow(follower.clone()).await?;
     follower.whole().await.map(|_| all)
 }
 
 /// All a reader gets.
-async fn follow(mut follower: Follower) -> Result<Vec<u8>, FetchError> {
+async fn follow(mut follower: DownloadReader) -> Result<Vec<u8>, FetchError> {
     let mut all = vec![0; follower.size() as usize];
     let mut at = 0;
     while at < follower.size() {
@@ -178,7 +178,7 @@ async fn many_read_one_download_while_it_comes() {
     let begin = || place.fetch.blob(wanted("a/x", &bytes, 1), sources(&[&source]));
     let mut early = begin().await.unwrap();
     assert_eq!(early.beyond(0).await.unwrap(), 3 * GROUP as u64, "what is there can be read");
-    let others: Vec<Follower> = vec![begin().await.unwrap(), begin().await.unwrap()];
+    let others: Vec<DownloadReader> = vec![begin().await.unwrap(), begin().await.unwrap()];
     let elsewhere = place.fetch.blob(wanted("b/y", &bytes, 1), sources(&[&source])).await.unwrap();
     go.notify_one();
     for follower in others.into_iter().chain([early, elsewhere]) {
@@ -321,7 +321,7 @@ async fn who_knows_the_length_can_follow_before_there_is_anything() {
     let bytes = content(3 * GROUP);
     let source = Scripted::new(bytes.len(), [vec![give(&bytes)]]);
     let state = place.fetch.join(wanted("a/x", &bytes, 1), sources(&[&source]));
-    let follower = Follower::early(state, bytes.len() as u64);
+    let follower = DownloadReader::early(state, bytes.len() as u64);
     assert!(follower.file().is_none());
     assert_eq!(read(follower).await.unwrap(), bytes);
 }

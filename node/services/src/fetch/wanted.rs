@@ -7,7 +7,7 @@ use protocol::record::value::Value;
 use protocol::view::Topic;
 use protocol::{ContentRoot, Digest, Manifest, MediaType, Reference, RepositoryName};
 
-use super::{Fetch, FetchError, Follower, Ground, Source, Wanted};
+use super::{ContentSource, DownloadReader, Fetch, FetchBasis, FetchError, WantedContent};
 use storage::store::StoreError;
 
 /// What the records say of a manifest.
@@ -55,7 +55,11 @@ impl Fetch {
     ///
     /// # Errors
     /// [`FetchError::Unkept`] when the store can't be read.
-    pub async fn wanted(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<Wanted>, FetchError> {
+    pub async fn wanted(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<WantedContent>, FetchError> {
         if self.0.parts.site.member().is_none() {
             return Ok(None);
         }
@@ -72,20 +76,20 @@ impl Fetch {
         let is_public =
             self.0.parts.directory.read(|book| book.project_of(&scope).is_some_and(|it| it.settings.public));
         let ground = if root.is_some() || is_public {
-            Ground::Project(scope)
+            FetchBasis::Project(scope)
         } else {
-            Ground::Repository(scope, repository.clone())
+            FetchBasis::Repository(scope, repository.clone())
         };
         let (repository, digest) = (repository.clone(), *digest);
-        Ok(Some(Wanted { repository, project: Some(scope), digest, size, root, image: Some(image), ground }))
+        Ok(Some(WantedContent { repository, project: Some(scope), digest, size, root, image: Some(image), ground }))
     }
 
     /// Obtains such a blob from other sites.
     ///
     /// # Errors
     /// [`FetchError`].
-    pub async fn from_sites(&self, wanted: Wanted) -> Result<Follower, FetchError> {
-        let sources: Vec<Arc<dyn Source>> = self.peers().into_iter().collect();
+    pub async fn from_sites(&self, wanted: WantedContent) -> Result<DownloadReader, FetchError> {
+        let sources: Vec<Arc<dyn ContentSource>> = self.peers().into_iter().collect();
         self.blob(wanted, sources).await
     }
 }

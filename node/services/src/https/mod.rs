@@ -12,7 +12,7 @@ pub use validity::validity_of;
 pub use wire::https::{CertificateProblem as Problem, CertificateStatus as Status, CertificateValidity as Validity};
 
 /// Provides the certificate that clients see.
-pub trait Source: ResolvesServerCert {
+pub trait CertificateSource: ResolvesServerCert {
     /// The state of the certificate now.
     fn status(&self) -> Status;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 use protocol::Timestamp;
 use protocol::seam::Clock;
 use storage::meta::Act;
@@ -35,11 +35,17 @@ pub(super) struct Shared {
     pub(super) reports: watch::Sender<Option<JobOutcome>>,
     pub(super) clock: Arc<dyn Clock>,
     job: watch::Sender<StoredJob>,
-    scope: Scope,
+    scope: TaskScope,
 }
 
 impl JobHandle {
-    pub(super) fn new(job: StoredJob, rules: JobRules, is_durable: bool, clock: Arc<dyn Clock>, scope: Scope) -> Self {
+    pub(super) fn new(
+        job: StoredJob,
+        rules: JobRules,
+        is_durable: bool,
+        clock: Arc<dyn Clock>,
+        scope: TaskScope,
+    ) -> Self {
         let (job, reports) = (watch::Sender::new(job), watch::Sender::new(None));
         Self(Arc::new(Shared {
             rules,

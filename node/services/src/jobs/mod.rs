@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ground::workers::{Lost, Scope};
+use ground::workers::{LostTask, TaskScope};
 use protocol::Timestamp;
 use protocol::seam::Clock;
 use serde::de::DeserializeOwned;
@@ -59,7 +59,7 @@ pub enum JobError {
     Meta(#[from] MetaError),
     /// The task panicked.
     #[error(transparent)]
-    Lost(#[from] Lost),
+    Lost(#[from] LostTask),
 }
 
 /// Why a caller who waited for a job got no result.
@@ -83,7 +83,7 @@ pub struct Jobs<H> {
     writing: tokio::sync::Mutex<()>,
     store: Arc<Store>,
     clock: Arc<dyn Clock>,
-    scope: Scope,
+    scope: TaskScope,
 }
 
 #[derive(Debug, Default)]
@@ -112,7 +112,7 @@ impl State {
 impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     /// No jobs and no schedules yet: [`Jobs::open`] brings the stored ones. Jobs run in `scope`.
     #[must_use]
-    pub fn new(kinds: Vec<JobKindEntry<H>>, store: Arc<Store>, clock: Arc<dyn Clock>, scope: Scope) -> Arc<Self> {
+    pub fn new(kinds: Vec<JobKindEntry<H>>, store: Arc<Store>, clock: Arc<dyn Clock>, scope: TaskScope) -> Arc<Self> {
         let state = Mutex::new(State { checked: clock.monotonic(), ..State::default() });
         Arc::new(Self { kinds, state, writing: tokio::sync::Mutex::default(), store, clock, scope })
     }

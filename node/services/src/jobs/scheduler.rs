@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::Timestamp;
 use protocol::seam::Clock;
-use storage::meta::{Act, Via};
+use storage::meta::{Act, ActorOrigin};
 use wire::jobs::{JobParameters, JobSchedule, JobTrigger};
 
 use super::stored::{PREFIX, schedule_key};
@@ -120,7 +120,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             actor: "portolan".into(),
             at: self.clock.now(),
             request: kind.rules.name.into(),
-            via: Via::default(),
+            via: ActorOrigin::default(),
         };
         match self.admit(kind.rules, parameters, trigger, act) {
             Ok(job) => self.spawn(kind, host, job),

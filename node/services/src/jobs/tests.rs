@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use storage::blobs::memory::MemoryBlobs;
 use storage::meta::memory::MemoryMeta;
-use storage::meta::{Act, Via};
+use storage::meta::{Act, ActorOrigin};
 use storage::uploads::testing::Yard;
 use wire::jobs::JobRequest;
 use wire::jobs::JobState::{self, Failed, Running, Stopped, Succeeded, Waiting};
@@ -67,7 +67,7 @@ struct Bench {
 }
 
 fn act() -> Act {
-    Act { actor: "ann".into(), at: Timestamp(1), request: "r".into(), via: Via::default() }
+    Act { actor: "ann".into(), at: Timestamp(1), request: "r".into(), via: ActorOrigin::default() }
 }
 
 impl Bench {
@@ -75,7 +75,7 @@ impl Bench {
         let (yard, meta, host) = (Yard::new(), Arc::new(MemoryMeta::default()), Host::default());
         let clock: Arc<dyn Clock> = Arc::new(yard.clock.clone());
         let store = yard.store(Arc::<MemoryMeta>::clone(&meta), Arc::new(MemoryBlobs::new(Arc::clone(&clock))));
-        let jobs = Jobs::new(vec![JobKindEntry::of::<Probe>()], store, clock, Scope::new());
+        let jobs = Jobs::new(vec![JobKindEntry::of::<Probe>()], store, clock, TaskScope::new());
         jobs.open(&host, &Config::default(), rows).await.unwrap();
         Self { jobs, host, meta, yard }
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::link::Exchange;
-use mesh::member::Member;
+use mesh::member::MeshMember;
 use mesh::ports::RecordStore as _;
 use protocol::canonical;
 use protocol::identity::NodeKey;
@@ -19,7 +19,7 @@ use protocol::seam::Clock;
 
 use super::roster::SiteRoster;
 use super::site::Site;
-use crate::directory::{Account, Book, Directory, DirectoryError, MayHold, Sites};
+use crate::directory::{Account, Directory, DirectoryError, DirectorySnapshot, SiteSelector, VerifierHolder};
 
 /// What an exchange about passwords begins with.
 pub const HEAD: &[u8] = b"verifiers/1";
@@ -52,7 +52,7 @@ const LOOK: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct At<'r>(pub &'r SiteRoster, pub NodeKey);
 
-impl MayHold for At<'_> {
+impl VerifierHolder for At<'_> {
     fn is_in(&self) -> bool {
         self.0.place(&self.1).is_some()
     }
@@ -65,7 +65,7 @@ impl MayHold for At<'_> {
         self.0.may_hold(&self.1, scope)
     }
 
-    fn is_one_of(&self, sites: &Sites) -> bool {
+    fn is_one_of(&self, sites: &SiteSelector) -> bool {
         self.0.is_one_of(&self.1, sites)
     }
 }
@@ -81,7 +81,7 @@ impl Site {
 
     /// Whether a person logs in here.
     #[must_use]
-    pub fn takes_log_in(&self, book: &Book, user: u32) -> bool {
+    pub fn takes_log_in(&self, book: &DirectorySnapshot, user: u32) -> bool {
         let roster = self.records().present();
         book.user_by_id(user).is_some_and(|user| book.may_log_in_at(&At(&roster, roster.me()), user))
     }
@@ -108,7 +108,7 @@ impl Accounts {
         let (mut looked, mut lacking, mut again, mut round) = (None, 0, AGAIN.0, 0);
         loop {
             let roster = self.site.records().present();
-            let last = self.directory.read(Book::last);
+            let last = self.directory.read(DirectorySnapshot::last);
             let is_same = |(was, then): &(Arc<SiteRoster>, u64)| Arc::ptr_eq(was, &roster) && *then == last;
             let is_old = looked.as_ref().is_some_and(is_same);
             if !is_old || lacking > 0 {
@@ -192,7 +192,7 @@ impl Accounts {
     }
 }
 
-async fn ask(member: &Member, peer: NodeKey, asked: &[Account]) -> io::Result<Vec<(Account, Vec<u8>)>> {
+async fn ask(member: &MeshMember, peer: NodeKey, asked: &[Account]) -> io::Result<Vec<(Account, Vec<u8>)>> {
     let (mut send, mut recv) = member.open(peer, HEAD).await?;
     recv.allow(2 * MAX_ANSWER as u64);
     send.send(canonical::encode(&asked.to_vec()).into()).await.map_err(io::Error::other)?;

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mesh::ports::{Answer, BlobRights, BlobSource, Held};
+use mesh::ports::{BlobInfo, BlobRights, BlobSource, PortFuture};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
@@ -12,7 +12,7 @@ use protocol::tree::{GROUP, outboard_len};
 use protocol::{Digest, RepositoryName};
 
 use super::site::Site;
-use ground::workers::{Scope, breathe};
+use ground::workers::{TaskScope, breathe};
 use storage::Store;
 use storage::blobs::OpenBlob;
 
@@ -33,7 +33,7 @@ pub struct SiteBlobs {
     /// Who may have what.
     pub site: Arc<Site>,
     /// Where reads run that wait for the disk.
-    pub scope: Scope,
+    pub scope: TaskScope,
 }
 
 impl SiteBlobs {
@@ -58,19 +58,19 @@ impl SiteBlobs {
 }
 
 impl BlobSource for SiteBlobs {
-    fn held<'a>(&'a self, digest: &'a Digest) -> Answer<'a, Option<Held>> {
+    fn held<'a>(&'a self, digest: &'a Digest) -> PortFuture<'a, Option<BlobInfo>> {
         Box::pin(async move {
             let row = self.store.meta().held(digest).await.map_err(io::Error::other)?;
             let row = row.filter(|row| row.quarantined.is_none());
-            Ok(row.map(|row| Held { size: row.size, root: row.root }))
+            Ok(row.map(|row| BlobInfo { size: row.size, root: row.root }))
         })
     }
 
-    fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> Answer<'a, Bytes> {
+    fn read<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {
         Box::pin(async move { self.part(self.store.open(digest).map_err(io::Error::other)?, offset, limit).await })
     }
 
-    fn read_tree<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> Answer<'a, Bytes> {
+    fn read_tree<'a>(&'a self, digest: &'a Digest, offset: u64, limit: usize) -> PortFuture<'a, Bytes> {
         Box::pin(async move {
             let open = self.store.open_tree(digest).map_err(io::Error::other)?;
             let blob = self.store.open(digest).map_err(io::Error::other)?;
@@ -83,7 +83,7 @@ impl BlobSource for SiteBlobs {
 }
 
 impl BlobRights for SiteBlobs {
-    fn may_give<'a>(&'a self, peer: &'a NodeKey, scope: &'a ScopeId, digest: &'a Digest) -> Answer<'a, bool> {
+    fn may_give<'a>(&'a self, peer: &'a NodeKey, scope: &'a ScopeId, digest: &'a Digest) -> PortFuture<'a, bool> {
         Box::pin(async move {
             let (roster, meta) = (self.site.records().present(), self.store.meta());
             if roster.may_hold(peer, scope) && self.site.is_in(scope, digest).await.map_err(io::Error::other)? {

@@ -23,7 +23,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
-use ground::config::Host;
+use ground::config::HostPattern;
 
 /// Days the CA of a mesh lasts: nothing follows it, so it outlives the machines.
 const CA_DAYS: u64 = 25 * 365;
@@ -95,7 +95,7 @@ pub struct Kept {
 pub struct Authority {
     key: KeyPair,
     certified: Certified,
-    names: Vec<Host>,
+    names: Vec<HostPattern>,
 }
 
 /// What clients are shown.
@@ -106,7 +106,7 @@ pub struct Shown {
     /// When the next is due.
     pub due: Timestamp,
     /// Names that were wanted and are not in it: others may vouch for these.
-    pub left_out: Vec<Host>,
+    pub left_out: Vec<HostPattern>,
 }
 
 /// A public key of another site.
@@ -151,7 +151,7 @@ pub fn names_of<'a>(site: &str, labels: impl IntoIterator<Item = (&'a String, &'
         .filter(|(name, _)| *name == "https" || name.starts_with("https."))
         .map(|(_, value)| value.as_str());
     let own = Some(site).filter(|site| site.contains('.'));
-    let names = OWN.into_iter().chain(own).chain(labelled).filter_map(|text| text.parse::<Host>().ok());
+    let names = OWN.into_iter().chain(own).chain(labelled).filter_map(|text| text.parse::<HostPattern>().ok());
     let mut names: Vec<String> = names.map(|host| host.to_string()).collect();
     names.sort_unstable();
     names.dedup();
@@ -179,7 +179,7 @@ impl Authority {
     /// # Errors
     /// [`NotCertified::Malformed`].
     pub fn take_up(key: KeyPair, certified: Certified) -> Result<Self, NotCertified> {
-        let names: Result<Vec<Host>, _> = certified.names.iter().map(|name| name.parse()).collect();
+        let names: Result<Vec<HostPattern>, _> = certified.names.iter().map(|name| name.parse()).collect();
         let is_small = |certificate: &Vec<u8>| certificate.len() <= MAX_CERTIFICATE;
         if !(1..=MAX_CHAIN).contains(&certified.chain.len()) || !certified.chain.iter().all(is_small) {
             return Err(NotCertified::Malformed);
@@ -234,10 +234,12 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         if !names.is_empty() {
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-            let bounds: Result<Vec<Host>, _> = names.iter().map(|name| name.parse()).collect();
-            let bound = |host: Host| match host {
-                Host::Name(name) => GeneralSubtree::DnsName(name),
-                Host::Address(address, bits) => GeneralSubtree::IpAddress(CidrSubnet::from_addr_prefix(address, bits)),
+            let bounds: Result<Vec<HostPattern>, _> = names.iter().map(|name| name.parse()).collect();
+            let bound = |host: HostPattern| match host {
+                HostPattern::Name(name) => GeneralSubtree::DnsName(name),
+                HostPattern::Address(address, bits) => {
+                    GeneralSubtree::IpAddress(CidrSubnet::from_addr_prefix(address, bits))
+                }
             };
             let permitted_subtrees = bounds.map_err(|_| NotCertified::Malformed)?.into_iter().map(bound).collect();
             params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
@@ -253,22 +255,22 @@ impl Authority {
     /// [`NotCertified`].
     pub fn show(
         &self,
-        wanted: &[Host],
+        wanted: &[HostPattern],
         now: Timestamp,
         entropy: &dyn Entropy,
         provider: &CryptoProvider,
     ) -> Result<Shown, NotCertified> {
-        let may = |host: &&Host| self.names.is_empty() || self.names.iter().any(|bound| bound.covers(host));
-        let (mut names, left_out): (Vec<&Host>, Vec<&Host>) = wanted.iter().partition(may);
-        let own = ["localhost", "127.0.0.1", "::1"].map(|text| text.parse::<Host>());
+        let may = |host: &&HostPattern| self.names.is_empty() || self.names.iter().any(|bound| bound.covers(host));
+        let (mut names, left_out): (Vec<&HostPattern>, Vec<&HostPattern>) = wanted.iter().partition(may);
+        let own = ["localhost", "127.0.0.1", "::1"].map(|text| text.parse::<HostPattern>());
         names.extend(own.iter().flatten().filter(|host| !wanted.contains(host)));
         let until = later(now, SHOWN_DAYS).min(self.certified.until);
         let subject = names.first().map(ToString::to_string).unwrap_or_default();
         let mut params = dated(&subject, now, until, entropy)?;
         for name in names {
             params.subject_alt_names.push(match name {
-                Host::Name(name) => SanType::DnsName(name.as_str().try_into()?),
-                Host::Address(address, _) => SanType::IpAddress(*address),
+                HostPattern::Name(name) => SanType::DnsName(name.as_str().try_into()?),
+                HostPattern::Address(address, _) => SanType::IpAddress(*address),
             });
         }
         params.is_ca = IsCa::ExplicitNoCa;
@@ -378,7 +380,7 @@ mod tests {
     }
 
     fn shown(by: &Authority, wanted: &str, at: Timestamp) -> Shown {
-        by.show(&Host::list(wanted).unwrap(), at, &RealEntropy, &default_provider()).unwrap()
+        by.show(&HostPattern::list(wanted).unwrap(), at, &RealEntropy, &default_provider()).unwrap()
     }
 
     /// Whether a client that trusts the mesh and nothing else believes this is the host.
@@ -398,7 +400,7 @@ mod tests {
         let shop =
             certified(&mesh, "shop", &["localhost", "127.0.0.0/8", "::1", "shop.example.org", "10.0.2.0/24"], |_| {});
         let first = shown(&shop, "registry.shop.example.org,10.0.2.5,bank.example", NOW);
-        assert_eq!(first.left_out, Host::list("bank.example").unwrap());
+        assert_eq!(first.left_out, HostPattern::list("bank.example").unwrap());
         for host in ["registry.shop.example.org", "10.0.2.5", "localhost", "127.0.0.1"] {
             believed(&mesh, &first, host, NOW).unwrap();
         }

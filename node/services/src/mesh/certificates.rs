@@ -13,15 +13,15 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::ca::{Authority, Certified, NotCertified, Shown};
-use crate::https::{Source, Status, validity_of};
-use ground::config::Host;
-use storage::identity::{IdentityError, Papers};
+use crate::https::{CertificateSource, Status, validity_of};
+use ground::config::HostPattern;
+use storage::identity::{IdentityError, IdentityFiles};
 
 /// See the module.
 #[derive(Debug)]
 pub struct Certificates {
-    wanted: Vec<Host>,
-    papers: Papers,
+    wanted: Vec<HostPattern>,
+    papers: IdentityFiles,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     provider: CryptoProvider,
@@ -40,8 +40,8 @@ impl Certificates {
     /// # Errors
     /// [`IdentityError`].
     pub fn open(
-        papers: Papers,
-        wanted: Vec<Host>,
+        papers: IdentityFiles,
+        wanted: Vec<HostPattern>,
         begins: Option<MeshId>,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
@@ -117,7 +117,7 @@ impl Certificates {
     }
 }
 
-impl Source for Certificates {
+impl CertificateSource for Certificates {
     fn own_root(&self) -> Option<String> {
         self.authority().map(|authority| authority.root())
     }

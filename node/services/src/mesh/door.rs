@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use mesh::hello::{Door, Verdict};
-use mesh::ports::{Answer, RecordStore as _};
+use mesh::hello::{Door, HelloVerdict};
+use mesh::ports::{PortFuture, RecordStore as _};
 use protocol::identity::NodeKey;
-use protocol::record::{Held, MeshId};
+use protocol::record::{MeshId, StoredRecord};
 use protocol::seam::Clock;
 use protocol::trust::Handshake;
 
-use super::records::Records;
+use super::records::SiteRecords;
 use storage::Store;
 
 /// See the module.
@@ -18,7 +18,7 @@ pub struct SiteDoor {
     /// What is known.
     pub store: Arc<Store>,
     /// The same, and the roster made of it.
-    pub records: Arc<Records>,
+    pub records: Arc<SiteRecords>,
     /// Time.
     pub clock: Arc<dyn Clock>,
 }
@@ -28,11 +28,11 @@ impl Door for SiteDoor {
         MeshId::of(&self.store.meta().membership().root)
     }
 
-    fn chain(&self) -> Vec<Held> {
+    fn chain(&self) -> Vec<StoredRecord> {
         self.store.meta().membership().chain.clone()
     }
 
-    fn judge(&self, peer: NodeKey, chain: Vec<Held>) -> Answer<'_, Verdict> {
+    fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
         Box::pin(async move {
             let meta = self.store.meta();
             let trust = meta.trust();
@@ -44,9 +44,9 @@ impl Door for SiteDoor {
                 }
             }
             Ok(match meta.trust().handshake(&peer, self.clock.now(), false) {
-                Handshake::Full(grant) => Verdict::Full(grant),
-                Handshake::RenewOnly => Verdict::RenewOnly,
-                Handshake::Refused => Verdict::Refused("the peer has no valid grant"),
+                Handshake::Full(grant) => HelloVerdict::Full(grant),
+                Handshake::RenewOnly => HelloVerdict::RenewOnly,
+                Handshake::Refused => HelloVerdict::Refused("the peer has no valid grant"),
             })
         })
     }

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use mesh::join::Secret;
+use mesh::join::InvitationSecret;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::RecordId;
-use protocol::trust::Over;
+use protocol::trust::RightExtent;
 use serde::{Deserialize, Serialize};
 
 /// Most keys at a time.
@@ -51,8 +51,8 @@ pub struct Key {
     /// Facts about all sites that come by it.
     pub labels: BTreeMap<String, String>,
     /// Which projects they are for.
-    pub over: Vec<Over>,
-    /// [`Secret::hash`] of what shows it.
+    pub over: Vec<RightExtent>,
+    /// [`InvitationSecret::hash`] of what shows it.
     pub secret: [u8; 32],
     /// Until when it is good.
     pub expires: Timestamp,
@@ -74,7 +74,7 @@ pub struct Machine {
     /// What is said of it.
     pub labels: BTreeMap<String, String>,
     /// Which projects it is for.
-    pub over: Vec<Over>,
+    pub over: Vec<RightExtent>,
     /// What its site is to be called, once it is approved.
     pub site: Option<String>,
     /// The grant it got.
@@ -120,7 +120,7 @@ impl Enrolment {
     }
 
     /// A machine asks.
-    pub fn hear(&mut self, secret: &Secret, node: NodeKey, from: Option<IpAddr>, now: Timestamp) -> Heard {
+    pub fn hear(&mut self, secret: &InvitationSecret, node: NodeKey, from: Option<IpAddr>, now: Timestamp) -> Heard {
         self.tidy(now);
         let hash = secret.hash();
         let key = self.keys.iter().find(|key| key.secret == hash);
@@ -164,7 +164,7 @@ impl Enrolment {
 mod tests {
     use super::*;
 
-    const SECRET: Secret = Secret([3; 32]);
+    const SECRET: InvitationSecret = InvitationSecret([3; 32]);
     const NOW: Timestamp = Timestamp(1_000_000_000);
 
     fn node(n: u16) -> NodeKey {
@@ -174,7 +174,7 @@ mod tests {
     }
 
     fn enrolment() -> Enrolment {
-        let (labels, over) = (BTreeMap::new(), vec![Over::Everything]);
+        let (labels, over) = (BTreeMap::new(), vec![RightExtent::Everything]);
         let expires = NOW.plus(Duration::from_secs(3600));
         let key = Key { name: "vans".into(), labels, over, secret: SECRET.hash(), expires };
         let mut enrolment = Enrolment::default();
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn a_machine_waits_until_its_fingerprint_is_approved() {
         let mut enrolment = enrolment();
-        assert_eq!(enrolment.hear(&Secret([4; 32]), node(1), None, NOW), Heard::Unknown);
+        assert_eq!(enrolment.hear(&InvitationSecret([4; 32]), node(1), None, NOW), Heard::Unknown);
         assert_eq!(enrolment.hear(&SECRET, node(1), None, NOW), Heard::Waits(true));
         assert_eq!(enrolment.hear(&SECRET, node(1), None, NOW), Heard::Waits(false), "nothing is written for it");
         assert_eq!(enrolment.hear(&SECRET, node(2), None, NOW), Heard::Waits(true));

@@ -42,14 +42,14 @@ const TRIED: usize = 4;
 
 /// Who asks, as the site says it that hands a request on.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Asker {
+pub enum ForwardedIdentity {
     /// What was shown for a password or a secret, as in `Authorization`: for the other site to check by itself.
     Shown(String),
     /// The site's own word, which counts when it administers the mesh.
-    Said(Said),
+    Said(VouchedPrincipal),
 }
 
-impl fmt::Debug for Asker {
+impl fmt::Debug for ForwardedIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Shown(_) => f.write_str("Shown([secret])"),
@@ -60,7 +60,7 @@ impl fmt::Debug for Asker {
 
 /// Whom a site says it found out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Said {
+pub enum VouchedPrincipal {
     /// Who sits at its machine.
     Operator,
     /// A person: the id, and what names the account in its generation.
@@ -71,11 +71,11 @@ pub enum Said {
 
 /// A request on its way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Asked {
+pub struct ForwardedRequest {
     /// The id under which both sites tell of it.
     pub request: String,
     /// Who asks.
-    pub asker: Asker,
+    pub asker: ForwardedIdentity,
     /// `GET` and so on.
     pub method: String,
     /// Path and query.
@@ -88,7 +88,7 @@ pub struct Asked {
 
 /// What came of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Answered {
+pub struct ForwardedResponse {
     /// The status.
     pub status: u16,
     /// Headers that say something about it.
@@ -109,17 +109,17 @@ pub struct Caller {
 }
 
 /// An answer on its way.
-pub type Answering<'a> = Pin<Box<dyn Future<Output = Answered> + std::marker::Send + 'a>>;
+pub type ForwardFuture<'a> = Pin<Box<dyn Future<Output = ForwardedResponse> + std::marker::Send + 'a>>;
 
 /// What answers requests that other sites hand on.
 pub trait Administration: fmt::Debug + std::marker::Send + Sync + 'static {
     /// Answers one. Never fails: what goes wrong is an answer, too.
-    fn answer(&self, caller: Caller, asked: Asked) -> Answering<'_>;
+    fn answer(&self, caller: Caller, asked: ForwardedRequest) -> ForwardFuture<'_>;
 }
 
 /// Why a request was not answered by another site.
 #[derive(Debug, thiserror::Error)]
-pub enum NotForwarded {
+pub enum ForwardError {
     /// There is no such site.
     #[error("no site is called {0:?}: `portolan mesh sites` shows them")]
     NoSite(String),
@@ -181,8 +181,12 @@ impl Site {
     /// Has an authority answer a request, within so long.
     ///
     /// # Errors
-    /// [`NotForwarded`].
-    pub async fn ask_authority(&self, asked: &Asked, within: Duration) -> Result<Answered, NotForwarded> {
+    /// [`ForwardError`].
+    pub async fn ask_authority(
+        &self,
+        asked: &ForwardedRequest,
+        within: Duration,
+    ) -> Result<ForwardedResponse, ForwardError> {
         let roster = self.records().present();
         let authorities = self.neighbours(|node| roster.administers(node)).await;
         self.ask_one_of(&authorities, "a site that administers the mesh", asked, within).await
@@ -191,8 +195,13 @@ impl Site {
     /// Has a site answer a request, within so long.
     ///
     /// # Errors
-    /// [`NotForwarded`].
-    pub async fn ask_site(&self, node: NodeKey, asked: &Asked, within: Duration) -> Result<Answered, NotForwarded> {
+    /// [`ForwardError`].
+    pub async fn ask_site(
+        &self,
+        node: NodeKey,
+        asked: &ForwardedRequest,
+        within: Duration,
+    ) -> Result<ForwardedResponse, ForwardError> {
         let name = format!("the site {}", self.caller(node).site);
         self.ask_one_of(&[node], &name, asked, within).await
     }
@@ -201,13 +210,13 @@ impl Site {
         &self,
         nodes: &[NodeKey],
         who: &str,
-        asked: &Asked,
+        asked: &ForwardedRequest,
         within: Duration,
-    ) -> Result<Answered, NotForwarded> {
-        let member = self.member().ok_or(NotForwarded::Alone)?;
+    ) -> Result<ForwardedResponse, ForwardError> {
+        let member = self.member().ok_or(ForwardError::Alone)?;
         let request = Bytes::from(canonical::encode(asked));
         if request.len() > MAX_REQUEST {
-            return Err(NotForwarded::TooLong);
+            return Err(ForwardError::TooLong);
         }
         let clock = self.clock();
         for node in nodes.iter().take(TRIED) {
@@ -235,14 +244,14 @@ impl Site {
             return answered.map_err(|error| {
                 tracing::warn!(?node, %error, request = asked.request,
                     "a site accepted a forwarded request but did not answer");
-                NotForwarded::Lost(self.caller(*node).site)
+                ForwardError::Lost(self.caller(*node).site)
             });
         }
-        Err(NotForwarded::Unreachable(who.to_owned()))
+        Err(ForwardError::Unreachable(who.to_owned()))
     }
 }
 
-async fn exchange(mut send: Send, mut recv: Recv, request: Bytes) -> io::Result<Answered> {
+async fn exchange(mut send: Send, mut recv: Recv, request: Bytes) -> io::Result<ForwardedResponse> {
     send.send(request).await.map_err(io::Error::other)?;
     send.finish().await.map_err(io::Error::other)?;
     let beginning = recv.next_within(MAX_BEGINNING).await.map_err(io::Error::other)?;
@@ -255,7 +264,7 @@ async fn exchange(mut send: Send, mut recv: Recv, request: Bytes) -> io::Result<
         }
         body.extend_from_slice(&piece);
     }
-    Ok(Answered { status, headers, body: body.into() })
+    Ok(ForwardedResponse { status, headers, body: body.into() })
 }
 
 /// Serves a request that a peer hands on.
@@ -267,9 +276,10 @@ pub(super) async fn serve(administration: &dyn Administration, caller: Caller, e
     recv.allow(2 * MAX_REQUEST as u64);
     send.send(Bytes::from_static(&[1])).await.map_err(io::Error::other)?;
     let request = recv.next_within(MAX_REQUEST).await.map_err(io::Error::other)?;
-    let asked =
-        request.and_then(|request| canonical::decode::<Asked>(&request).ok()).ok_or(io::ErrorKind::InvalidData)?;
-    let Answered { status, headers, mut body } = administration.answer(caller, asked).await;
+    let asked = request
+        .and_then(|request| canonical::decode::<ForwardedRequest>(&request).ok())
+        .ok_or(io::ErrorKind::InvalidData)?;
+    let ForwardedResponse { status, headers, mut body } = administration.answer(caller, asked).await;
     send.send(canonical::encode(&(status, headers)).into()).await.map_err(io::Error::other)?;
     while !body.is_empty() {
         let piece = body.split_to(body.len().min(PIECE));

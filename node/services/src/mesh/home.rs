@@ -15,7 +15,7 @@ use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName, RepositoryName, Tag, canonical};
 use serde::{Deserialize, Serialize};
 
-use super::forward::NotForwarded;
+use super::forward::ForwardError;
 use super::site::Site;
 
 /// What such an exchange begins with.
@@ -29,7 +29,7 @@ const ANSWER: Duration = Duration::from_secs(120);
 
 /// Tags that somebody wants to name a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tagging {
+pub struct HomeTagRequest {
     /// The id under which both sites tell of it.
     pub request: String,
     /// Who wants it.
@@ -44,7 +44,7 @@ pub struct Tagging {
     pub are_new: bool,
 }
 
-impl Tagging {
+impl HomeTagRequest {
     /// Says which project is meant: at its home the name may be another's by now. It stands behind the id of the request, which
     /// homes of an earlier version tell of as it is.
     #[must_use]
@@ -65,7 +65,7 @@ impl Tagging {
 
 /// What the home says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+pub enum HomeVerdict {
     /// They name it, durably.
     Done,
     /// The manifest, or what it names, is not there yet: it is on its way, or will be asked for again.
@@ -77,7 +77,7 @@ pub enum Verdict {
 }
 
 /// An answer on its way.
-pub type Deciding<'a> = Pin<Box<dyn Future<Output = Verdict> + Send + 'a>>;
+pub type HomeVerdictFuture<'a> = Pin<Box<dyn Future<Output = HomeVerdict> + Send + 'a>>;
 
 /// What commits tags here that other sites want.
 pub trait Home: fmt::Debug + Send + Sync + 'static {
@@ -85,18 +85,18 @@ pub trait Home: fmt::Debug + Send + Sync + 'static {
     fn scope(&self, project: &ProjectName) -> Option<ScopeId>;
 
     /// Commits them in the project of this scope, or says why not.
-    fn tag(&self, project: ScopeId, tagging: Tagging) -> Deciding<'_>;
+    fn tag(&self, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_>;
 }
 
 impl Site {
     /// Has the home of a project commit tags.
     ///
     /// # Errors
-    /// [`NotForwarded`].
-    pub async fn tag_at(&self, home: &str, tagging: &Tagging) -> Result<Verdict, NotForwarded> {
-        let away = || NotForwarded::Unreachable(format!("the site {home}"));
+    /// [`ForwardError`].
+    pub async fn tag_at(&self, home: &str, tagging: &HomeTagRequest) -> Result<HomeVerdict, ForwardError> {
+        let away = || ForwardError::Unreachable(format!("the site {home}"));
         let node = self.node_let_in(home).ok_or_else(away)?;
-        let member = self.member().ok_or(NotForwarded::Alone)?;
+        let member = self.member().ok_or(ForwardError::Alone)?;
         let asked = async {
             let (mut send, mut recv) = member.open(node, HEAD).await?;
             recv.allow(2 * MAX_WORD as u64);
@@ -105,7 +105,7 @@ impl Site {
             let word = recv.next_within(MAX_WORD).await.map_err(io::Error::other)?;
             canonical::decode(&word.ok_or(io::ErrorKind::UnexpectedEof)?).map_err(io::Error::other)
         };
-        let answer: io::Result<Verdict> = tokio::select! {
+        let answer: io::Result<HomeVerdict> = tokio::select! {
             answer = asked => answer,
             () = self.clock().sleep(ANSWER) => Err(io::ErrorKind::TimedOut.into()),
         };
@@ -127,7 +127,7 @@ pub(super) async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, exchange:
     recv.allow(2 * MAX_WORD as u64);
     let word = recv.next_within(MAX_WORD).await.map_err(io::Error::other)?;
     let mut tagging =
-        word.and_then(|word| canonical::decode::<Tagging>(&word).ok()).ok_or(io::ErrorKind::InvalidData)?;
+        word.and_then(|word| canonical::decode::<HomeTagRequest>(&word).ok()).ok_or(io::ErrorKind::InvalidData)?;
     let (name, meant) = (tagging.repository.project(), tagging.take_project());
     let may = home
         .scope(&name)
@@ -135,7 +135,7 @@ pub(super) async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, exchange:
         .filter(|scope| site.records().present().may_tag(&peer, scope, &name));
     let verdict = match may {
         Some(project) => home.tag(project, tagging).await,
-        None => Verdict::Refused(
+        None => HomeVerdict::Refused(
             "the name now belongs to a different project, or the forwarding site may not tag in this project".into(),
         ),
     };
@@ -152,8 +152,14 @@ mod tests {
         let digest = Digest::sha256(b"x");
         for request in ["r-1", "", "a@b"] {
             let (repository, tags) = ("shop/app".parse().unwrap(), vec!["v1".parse().unwrap()]);
-            let tagging =
-                Tagging { request: request.into(), actor: "ann".into(), repository, digest, tags, are_new: false };
+            let tagging = HomeTagRequest {
+                request: request.into(),
+                actor: "ann".into(),
+                repository,
+                digest,
+                tags,
+                are_new: false,
+            };
             let mut sent = tagging.clone().within(&ScopeId([7; 32]));
             assert_eq!(sent.take_project(), Some(ScopeId([7; 32]).to_string()));
             assert_eq!(sent, tagging);

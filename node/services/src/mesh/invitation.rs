@@ -6,11 +6,11 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use mesh::endpoint::Address;
-use mesh::join::Secret;
+use mesh::endpoint::PeerAddress;
+use mesh::join::InvitationSecret;
 use protocol::identity::NodeKey;
 use protocol::record::RecordId;
-use protocol::trust::Over;
+use protocol::trust::RightExtent;
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};
 
@@ -25,15 +25,15 @@ pub const MAX_ADDRESSES: usize = 8;
 
 /// What the machine that joins is given: where to go, whom to believe, what to show there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Token {
+pub struct InvitationToken {
     /// The key all trust of the mesh begins at.
     pub root: NodeKey,
     /// The node that invites.
     pub inviter: NodeKey,
     /// Where it is.
-    pub addresses: Vec<Address>,
+    pub addresses: Vec<PeerAddress>,
     /// What shows the invitation.
-    pub secret: Secret,
+    pub secret: InvitationSecret,
     /// Until when it is good.
     pub expires: Timestamp,
 }
@@ -43,22 +43,27 @@ pub struct Token {
 #[error(
     "this is not an invitation: expected one line that begins with {PREFIX:?}, as printed by `portolan mesh invite`"
 )]
-pub struct NoToken;
+pub struct InvitationTokenError;
 
-impl fmt::Display for Token {
+impl fmt::Display for InvitationToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}{}", BASE64.encode(canonical::encode(self)))
     }
 }
 
-impl FromStr for Token {
-    type Err = NoToken;
+impl FromStr for InvitationToken {
+    type Err = InvitationTokenError;
 
-    fn from_str(text: &str) -> Result<Self, NoToken> {
+    fn from_str(text: &str) -> Result<Self, InvitationTokenError> {
         let text = text.trim();
-        let rest = text.strip_prefix(PREFIX).filter(|_| text.len() <= MAX_TOKEN).ok_or(NoToken)?;
-        let token: Self = canonical::decode(&BASE64.decode(rest).map_err(|_| NoToken)?).map_err(|_| NoToken)?;
-        if token.addresses.is_empty() || token.addresses.len() > MAX_ADDRESSES { Err(NoToken) } else { Ok(token) }
+        let rest = text.strip_prefix(PREFIX).filter(|_| text.len() <= MAX_TOKEN).ok_or(InvitationTokenError)?;
+        let token: Self = canonical::decode(&BASE64.decode(rest).map_err(|_| InvitationTokenError)?)
+            .map_err(|_| InvitationTokenError)?;
+        if token.addresses.is_empty() || token.addresses.len() > MAX_ADDRESSES {
+            Err(InvitationTokenError)
+        } else {
+            Ok(token)
+        }
     }
 }
 
@@ -70,10 +75,10 @@ pub struct Invitation {
     /// Facts about the site.
     pub labels: BTreeMap<String, String>,
     /// Which projects it is for.
-    pub over: Vec<Over>,
+    pub over: Vec<RightExtent>,
     /// Whether it is to take others in and administer.
     pub authority: bool,
-    /// [`Secret::hash`] of what shows it.
+    /// [`InvitationSecret::hash`] of what shows it.
     pub secret: [u8; 32],
     /// Until when it is good.
     pub expires: Timestamp,
@@ -103,7 +108,7 @@ const IS_IN_TIME: Condition = |invitation, shown| invitation.used.is_some() || s
 
 /// Which of the invitations a newcomer shows, if it is good for this machine now.
 #[must_use]
-pub fn shown(invitations: &[Invitation], secret: &Secret, by: &NodeKey, now: Timestamp) -> Option<usize> {
+pub fn shown(invitations: &[Invitation], secret: &InvitationSecret, by: &NodeKey, now: Timestamp) -> Option<usize> {
     let showing = Showing { secret: secret.hash(), by: *by, now };
     judged(invitations, &showing, &[IS_KNOWN, IS_FREE, IS_IN_TIME])
 }
@@ -116,12 +121,12 @@ fn judged(invitations: &[Invitation], showing: &Showing, conditions: &[Condition
 mod tests {
     use super::*;
 
-    fn token() -> Token {
-        Token {
+    fn token() -> InvitationToken {
+        InvitationToken {
             root: NodeKey([1; 32]),
             inviter: NodeKey([2; 32]),
             addresses: vec!["quic:10.0.0.1:7420".parse().unwrap(), "tcp:10.0.0.1:7420".parse().unwrap()],
-            secret: Secret([3; 32]),
+            secret: InvitationSecret([3; 32]),
             expires: Timestamp(5000),
         }
     }
@@ -132,19 +137,19 @@ mod tests {
         assert!(text.len() < 300, "{text}");
         assert_eq!(format!(" {text}\n").parse(), Ok(token()));
         let long = format!("{text}{}", "A".repeat(MAX_TOKEN));
-        let nowhere = Token { addresses: Vec::new(), ..token() }.to_string();
+        let nowhere = InvitationToken { addresses: Vec::new(), ..token() }.to_string();
         for bad in ["", "portolan-join-1.", &text[1..], &text[..text.len() - 2], &long, &nowhere] {
-            assert_eq!(bad.parse::<Token>(), Err(NoToken), "{bad}");
+            assert_eq!(bad.parse::<InvitationToken>(), Err(InvitationTokenError), "{bad}");
         }
     }
 
     #[test]
     fn an_invitation_is_good_once_for_one_machine_until_it_expires() {
-        let secret = Secret([3; 32]);
+        let secret = InvitationSecret([3; 32]);
         let invitation = Invitation {
             site: "shop-1".into(),
             labels: BTreeMap::new(),
-            over: vec![Over::Everything],
+            over: vec![RightExtent::Everything],
             authority: false,
             secret: secret.hash(),
             expires: Timestamp(5000),
@@ -152,7 +157,7 @@ mod tests {
         };
         let (one, two) = (NodeKey([8; 32]), NodeKey([9; 32]));
         let used = Invitation { used: Some((one, RecordId([1; 32]))), ..invitation.clone() };
-        let at = |invitation: &Invitation, secret: &Secret, by: &NodeKey, now| {
+        let at = |invitation: &Invitation, secret: &InvitationSecret, by: &NodeKey, now| {
             shown(std::slice::from_ref(invitation), secret, by, Timestamp(now)).is_some()
         };
         assert!(at(&invitation, &secret, &one, 4000));
@@ -160,7 +165,7 @@ mod tests {
         // Each attempt, what it fails for, and that nothing else is in its way.
         let attempts = [
             ("expired", &invitation, secret, one, 5001, [IS_KNOWN, IS_FREE]),
-            ("guessed", &invitation, Secret([4; 32]), one, 4000, [IS_FREE, IS_IN_TIME]),
+            ("guessed", &invitation, InvitationSecret([4; 32]), one, 4000, [IS_FREE, IS_IN_TIME]),
             ("stolen and used again", &used, secret, two, 4000, [IS_KNOWN, IS_IN_TIME]),
         ];
         for (what, invitation, secret, by, now, others) in attempts {
@@ -175,20 +180,22 @@ mod tests {
         let invitation = |site: &str, secret: u8| Invitation {
             site: site.into(),
             labels: BTreeMap::new(),
-            over: vec![Over::Everything],
+            over: vec![RightExtent::Everything],
             authority: false,
-            secret: Secret([secret; 32]).hash(),
+            secret: InvitationSecret([secret; 32]).hash(),
             expires: Timestamp(5000),
             used: None,
         };
         let (here, elsewhere) = ([invitation("shop-1", 1), invitation("shop-2", 2)], [invitation("ship", 3)]);
         let by = NodeKey([8; 32]);
-        let at = |invitations: &[Invitation], secret: u8| shown(invitations, &Secret([secret; 32]), &by, Timestamp(1));
+        let at = |invitations: &[Invitation], secret: u8| {
+            shown(invitations, &InvitationSecret([secret; 32]), &by, Timestamp(1))
+        };
         assert_eq!(at(&here, 2), Some(1), "whoever shows it becomes the site it was written for, and no other");
         assert_eq!((at(&elsewhere, 2), at(&here, 3)), (None, None));
-        let showing = Showing { secret: Secret([2; 32]).hash(), by, now: Timestamp(1) };
+        let showing = Showing { secret: InvitationSecret([2; 32]).hash(), by, now: Timestamp(1) };
         assert_eq!(judged(&elsewhere, &showing, &[IS_FREE, IS_IN_TIME]), Some(0), "were secrets not compared");
         // What is kept of it opens nothing either.
-        assert_eq!(shown(&here, &Secret(here[0].secret), &by, Timestamp(1)), None);
+        assert_eq!(shown(&here, &InvitationSecret(here[0].secret), &by, Timestamp(1)), None);
     }
 }

@@ -28,10 +28,10 @@ pub mod services;
 pub mod site;
 mod tries;
 
-pub use site::ending::{Ending, Written};
-pub use site::enrolment::Enrol;
+pub use site::ending::{SiteEndReason, SiteRecordCounts};
+pub use site::enrolment::NewEnrolmentKey;
 pub use site::renewal::Labels;
 pub use site::rooted::RootAct;
 pub use site::shown::some;
 pub use site::shown::taken_out;
-pub use site::{Invite, MeshError, OpenSite, Site};
+pub use site::{MeshError, OpenSite, Site, SiteToInvite};

@@ -6,13 +6,13 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use mesh::ports::{Answer, Memory, RecordStore, Stored, TakenIn};
+use mesh::ports::{IntakeOutcome, PortFuture, RecordInfo, RecordStore, SavedPeers};
 use protocol::ProjectName;
-use protocol::broadcast::Sheet;
-use protocol::record::{Held, RecordId, ScopeId};
+use protocol::broadcast::EncodedRecord;
+use protocol::record::{RecordId, ScopeId, StoredRecord};
 use protocol::roster::Roster;
 use protocol::seam::Clock;
-use protocol::trust::Trust;
+use protocol::trust::MeshTrust;
 use tokio::sync::watch;
 
 use super::roster::SiteRoster;
@@ -28,7 +28,7 @@ const LOOK: Duration = Duration::from_secs(600);
 
 /// See the module.
 #[derive(Debug)]
-pub struct Records {
+pub struct SiteRecords {
     store: Arc<Store>,
     directory: Arc<Directory>,
     clock: Arc<dyn Clock>,
@@ -41,7 +41,7 @@ fn io(error: MetaError) -> std::io::Error {
     std::io::Error::other(error)
 }
 
-impl Records {
+impl SiteRecords {
     /// The records of a store.
     ///
     /// # Errors
@@ -113,12 +113,12 @@ impl Records {
 
     /// Who may say what.
     #[must_use]
-    pub fn trust(&self) -> Arc<Trust> {
+    pub fn trust(&self) -> Arc<MeshTrust> {
         self.store.meta().trust()
     }
 }
 
-impl RecordStore for Records {
+impl RecordStore for SiteRecords {
     fn roster(&self) -> Arc<dyn Roster + Send + Sync> {
         self.present()
     }
@@ -127,37 +127,37 @@ impl RecordStore for Records {
         self.changes.subscribe()
     }
 
-    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<Stored>, u64)> {
+    fn kept(&self, after: u64, limit: usize) -> PortFuture<'_, (Vec<RecordInfo>, u64)> {
         Box::pin(async move {
             let (held, last) = self.store.meta().kept(after, limit).await.map_err(io)?;
-            Ok((held.iter().map(Stored::of).collect(), last))
+            Ok((held.iter().map(RecordInfo::of).collect(), last))
         })
     }
 
-    fn sheets(&self, records: Vec<RecordId>) -> Answer<'_, Vec<Sheet>> {
+    fn sheets(&self, records: Vec<RecordId>) -> PortFuture<'_, Vec<EncodedRecord>> {
         Box::pin(async move {
             let held = self.store.meta().held_records(records).await.map_err(io)?;
-            Ok(held.iter().map(Sheet::of).collect())
+            Ok(held.iter().map(EncodedRecord::of).collect())
         })
     }
 
-    fn take_in(&self, heard: Vec<Held>) -> Answer<'_, TakenIn> {
+    fn take_in(&self, heard: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
         Box::pin(async move {
             let taken = self.store.meta().take_in(heard, self.store.due()).await.map_err(io)?;
             self.directory.refresh().await.map_err(io)?;
             self.renew(false).await;
-            Ok(TakenIn { taken: taken.taken, strangers: taken.strangers })
+            Ok(IntakeOutcome { taken: taken.taken, strangers: taken.strangers })
         })
     }
 
-    fn remember(&self, memory: Memory) -> Answer<'_, ()> {
+    fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()> {
         Box::pin(async move {
             let bytes = postcard::to_allocvec(&memory).map_err(std::io::Error::other)?;
             self.store.meta().put_setting(MEMORY, bytes).await.map_err(io)
         })
     }
 
-    fn recall(&self) -> Answer<'_, Memory> {
+    fn recall(&self) -> PortFuture<'_, SavedPeers> {
         Box::pin(async move {
             let bytes = self.store.meta().setting(MEMORY).await.map_err(io)?;
             // Of a version that wrote it otherwise: it is only a memory.

@@ -8,12 +8,12 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use protocol::broadcast::Sheet;
+use protocol::broadcast::EncodedRecord;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::record::value::Value;
-use protocol::record::{Held, Incarnation, Kind, Malformed, MeshId, Parcel, ScopeId};
+use protocol::record::{Incarnation, MalformedRecord, MeshId, RecordKind, ScopeId, StoredRecord, UnverifiedRecord};
 use protocol::seam::Entropy;
-use protocol::trust::{Revocation, Target, Verdict, Word};
+use protocol::trust::{Revocation, RevocationVerdict, RootStatement, Target};
 use protocol::{Timestamp, canonical};
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ pub const MAX_TEXT: usize = 1024 * 1024;
 
 /// Text that is neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoWords {
+pub enum RootTextError {
     /// No request.
     #[error("this is not a root request: expected the line printed by `portolan mesh root request`")]
     Request,
@@ -44,26 +44,26 @@ pub enum NoWords {
 
 /// What the root is asked to say.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Request {
+pub struct UnsignedRootStatements {
     /// The root.
     pub root: NodeKey,
     /// When it was asked, by the clock of the site that asks: an offline machine may have none.
     pub at: Timestamp,
     /// The words.
-    pub words: Vec<Word>,
+    pub words: Vec<RootStatement>,
 }
 
 /// What the root has said.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Signed(pub Vec<Sheet>);
+pub struct SignedRootStatements(pub Vec<EncodedRecord>);
 
-impl fmt::Display for Request {
+impl fmt::Display for UnsignedRootStatements {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{ASKED}{}", BASE64.encode(canonical::encode(self)))
     }
 }
 
-impl fmt::Display for Signed {
+impl fmt::Display for SignedRootStatements {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{SIGNED}{}", BASE64.encode(canonical::encode(self)))
     }
@@ -74,25 +74,25 @@ fn bytes(text: &str, prefix: &str) -> Option<Vec<u8>> {
     BASE64.decode(text.strip_prefix(prefix).filter(|_| text.len() <= MAX_TEXT)?).ok()
 }
 
-impl FromStr for Request {
-    type Err = NoWords;
+impl FromStr for UnsignedRootStatements {
+    type Err = RootTextError;
 
-    fn from_str(text: &str) -> Result<Self, NoWords> {
-        let bytes = bytes(text, ASKED).ok_or(NoWords::Request)?;
-        canonical::decode(&bytes).map_err(|_| NoWords::Request)
+    fn from_str(text: &str) -> Result<Self, RootTextError> {
+        let bytes = bytes(text, ASKED).ok_or(RootTextError::Request)?;
+        canonical::decode(&bytes).map_err(|_| RootTextError::Request)
     }
 }
 
-impl FromStr for Signed {
-    type Err = NoWords;
+impl FromStr for SignedRootStatements {
+    type Err = RootTextError;
 
-    fn from_str(text: &str) -> Result<Self, NoWords> {
-        let bytes = bytes(text, SIGNED).ok_or(NoWords::Signed)?;
-        canonical::decode(&bytes).map_err(|_| NoWords::Signed)
+    fn from_str(text: &str) -> Result<Self, RootTextError> {
+        let bytes = bytes(text, SIGNED).ok_or(RootTextError::Signed)?;
+        canonical::decode(&bytes).map_err(|_| RootTextError::Signed)
     }
 }
 
-impl Request {
+impl UnsignedRootStatements {
     /// What is asked for, a line each.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
@@ -102,48 +102,50 @@ impl Request {
     /// Says it all, as the root.
     ///
     /// # Errors
-    /// [`NoWords::Root`]; [`NoWords::Request`] when something in it can't be said.
-    pub fn sign(self, root: &NodeSecret, entropy: &dyn Entropy) -> Result<Signed, NoWords> {
+    /// [`RootTextError::Root`]; [`RootTextError::Request`] when something in it can't be said.
+    pub fn sign(self, root: &NodeSecret, entropy: &dyn Entropy) -> Result<SignedRootStatements, RootTextError> {
         if root.key() != self.root {
-            return Err(NoWords::Root);
+            return Err(RootTextError::Root);
         }
         let said = self.words.into_iter().map(|word| {
             let mut life = [0; 8];
             entropy.fill(&mut life);
             word.by_root(root, Incarnation(u64::from_le_bytes(life)), self.at)
         });
-        let said: Vec<Held> = said.collect::<Result<_, Malformed>>().map_err(|_| NoWords::Request)?;
-        Ok(Signed(said.iter().map(Sheet::of).collect()))
+        let said: Vec<StoredRecord> =
+            said.collect::<Result<_, MalformedRecord>>().map_err(|_| RootTextError::Request)?;
+        Ok(SignedRootStatements(said.iter().map(EncodedRecord::of).collect()))
     }
 }
 
-impl Signed {
+impl SignedRootStatements {
     /// The records, when each is the word of this root about who is in its mesh.
     ///
     /// # Errors
-    /// [`NoWords`].
-    pub fn open(self, root: &NodeKey) -> Result<Vec<Held>, NoWords> {
+    /// [`RootTextError`].
+    pub fn open(self, root: &NodeKey) -> Result<Vec<StoredRecord>, RootTextError> {
         let scope = ScopeId::trust(&MeshId::of(root));
-        let read = |Sheet { record, value }| {
-            let record = Parcel::parse(record).ok()?.open().ok()?;
+        let read = |EncodedRecord { record, value }| {
+            let record = UnverifiedRecord::parse(record).ok()?.open().ok()?;
             record.check_value(value.as_deref()).ok()?;
-            Some(Held { record, value: Some(value?.into()) })
+            Some(StoredRecord { record, value: Some(value?.into()) })
         };
-        let held: Vec<Held> = self.0.into_iter().map(read).collect::<Option<_>>().ok_or(NoWords::Signed)?;
-        let is_its = |held: &Held| held.record.author() == *root && held.record.scope() == scope;
-        if held.is_empty() || !held.iter().all(is_its) { Err(NoWords::Root) } else { Ok(held) }
+        let held: Vec<StoredRecord> =
+            self.0.into_iter().map(read).collect::<Option<_>>().ok_or(RootTextError::Signed)?;
+        let is_its = |held: &StoredRecord| held.record.author() == *root && held.record.scope() == scope;
+        if held.is_empty() || !held.iter().all(is_its) { Err(RootTextError::Root) } else { Ok(held) }
     }
 }
 
 /// What was said, a line each.
 #[must_use]
-pub fn lines(said: &[Held]) -> Vec<String> {
-    let read = |held: &Held| Some(line(held.record.body()?.kind, held.value.as_deref()?));
+pub fn lines(said: &[StoredRecord]) -> Vec<String> {
+    let read = |held: &StoredRecord| Some(line(held.record.body()?.kind, held.value.as_deref()?));
     said.iter().filter_map(read).collect()
 }
 
 /// What a word says, as read from its bytes.
-fn line(kind: Kind, value: &[u8]) -> String {
+fn line(kind: RecordKind, value: &[u8]) -> String {
     match Value::read(kind, value) {
         Ok(Value::Grant(grant)) => {
             let rights: Vec<String> = grant.rights.iter().map(|right| format!("{:?}", right.action)).collect();
@@ -161,9 +163,9 @@ fn line(kind: Kind, value: &[u8]) -> String {
                 Target::Grant(grant) => format!("the grant {grant}"),
             };
             let how = match verdict {
-                Verdict::Retired { .. } => "is retired: its records stay valid".to_owned(),
-                Verdict::Narrowed { .. } => "ends, and only some of its records stay valid".to_owned(),
-                Verdict::Compromised(verdict) => {
+                RevocationVerdict::Retired { .. } => "is retired: its records stay valid".to_owned(),
+                RevocationVerdict::Narrowed { .. } => "ends, and only some of its records stay valid".to_owned(),
+                RevocationVerdict::Compromised(verdict) => {
                     format!("is compromised since {}: only its endorsed records stay valid", day(verdict.since))
                 }
             };
@@ -183,25 +185,25 @@ fn day(at: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
-    use protocol::trust::{Grant, Handshake, Suspension, Trust};
+    use protocol::trust::{Grant, Handshake, MeshTrust, Suspension};
 
     use super::*;
     use ground::world::RealEntropy;
 
     const NOW: Timestamp = Timestamp(1_795_000_000_000);
 
-    fn request(root: &NodeSecret) -> (Request, NodeKey) {
+    fn request(root: &NodeSecret) -> (UnsignedRootStatements, NodeKey) {
         let node = NodeSecret::from_seed([2; 32]).key();
         let grant = Grant::of_first_site(node, "harbour".into(), NOW);
-        let words = vec![Word::grant(&grant, Vec::new())];
-        (Request { root: root.key(), at: NOW, words }, node)
+        let words = vec![RootStatement::grant(&grant, Vec::new())];
+        (UnsignedRootStatements { root: root.key(), at: NOW, words }, node)
     }
 
     #[test]
     fn what_the_root_signs_is_shown_travels_as_text_and_counts() {
         let root = NodeSecret::from_seed([1; 32]);
         let (request, node) = request(&root);
-        let carried: Request = format!("{request}\n").parse().unwrap();
+        let carried: UnsignedRootStatements = format!("{request}\n").parse().unwrap();
         assert_eq!(carried, request);
         let lines = carried.lines();
         assert!(
@@ -209,36 +211,36 @@ mod tests {
             "{lines:?}"
         );
         let signed = carried.sign(&root, &RealEntropy).unwrap().to_string();
-        let held = signed.parse::<Signed>().unwrap().open(&root.key()).unwrap();
-        assert!(matches!(Trust::evaluate(root.key(), &held).handshake(&node, NOW, false), Handshake::Full(_)));
+        let held = signed.parse::<SignedRootStatements>().unwrap().open(&root.key()).unwrap();
+        assert!(matches!(MeshTrust::evaluate(root.key(), &held).handshake(&node, NOW, false), Handshake::Full(_)));
         assert_eq!(super::lines(&held), request.lines());
-        assert_eq!(signed.parse::<Request>(), Err(NoWords::Request));
+        assert_eq!(signed.parse::<UnsignedRootStatements>(), Err(RootTextError::Request));
     }
 
     #[test]
     fn another_roots_word_and_a_changed_one_are_refused() {
         let (root, other) = (NodeSecret::from_seed([1; 32]), NodeSecret::from_seed([3; 32]));
         let (request, _) = request(&root);
-        assert_eq!(request.clone().sign(&other, &RealEntropy), Err(NoWords::Root));
+        assert_eq!(request.clone().sign(&other, &RealEntropy), Err(RootTextError::Root));
         let signed = request.sign(&root, &RealEntropy).unwrap();
-        assert_eq!(signed.clone().open(&other.key()).unwrap_err(), NoWords::Root);
+        assert_eq!(signed.clone().open(&other.key()).unwrap_err(), RootTextError::Root);
         let mut changed = signed.clone();
         *changed.0[0].value.as_mut().unwrap().last_mut().unwrap() ^= 1;
-        assert_eq!(changed.open(&root.key()).unwrap_err(), NoWords::Signed);
-        assert_eq!(Signed(Vec::new()).open(&root.key()).unwrap_err(), NoWords::Root);
+        assert_eq!(changed.open(&root.key()).unwrap_err(), RootTextError::Signed);
+        assert_eq!(SignedRootStatements(Vec::new()).open(&root.key()).unwrap_err(), RootTextError::Root);
     }
 
     #[test]
     fn each_act_is_told_in_words() {
         let node = NodeKey([7; 32]);
         let lifted = canonical::encode(&Suspension { node, lifted: true, last: Vec::new() });
-        assert!(line(Kind::SUSPENSION, &lifted).ends_with("is no longer suspended"));
-        let verdict = Verdict::Retired { farewell: None };
+        assert!(line(RecordKind::SUSPENSION, &lifted).ends_with("is no longer suspended"));
+        let verdict = RevocationVerdict::Retired { farewell: None };
         let retired = canonical::encode(&Revocation { target: Target::Node(node), verdict });
         assert_eq!(
-            line(Kind::REVOCATION, &retired),
+            line(RecordKind::REVOCATION, &retired),
             "the node 0707-0707-0707-0707-0707 is retired: its records stay valid"
         );
-        assert!(line(Kind::GRANT, b"?").starts_with("a kind of record"));
+        assert!(line(RecordKind::GRANT, b"?").starts_with("a kind of record"));
     }
 }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
-use protocol::record::{Action, Held, RecordId, ScopeId};
-use protocol::roster::{Audience, Place, Roster};
-use protocol::trust::{Handshake, Over, Right, Trust};
+use protocol::record::{GrantAction, RecordId, ScopeId, StoredRecord};
+use protocol::roster::{Audience, Roster, SitePlacement};
+use protocol::trust::{GrantRight, Handshake, MeshTrust, RightExtent};
 use protocol::{ProjectName, Timestamp};
 
 /// Most narrow audiences told apart; scopes of others are slower to spread, and nothing worse.
@@ -25,7 +25,7 @@ type Classes = Arc<[bool]>;
 /// A site that would be let in.
 #[derive(Debug)]
 struct Site {
-    place: Place,
+    place: SitePlacement,
     /// By which it would be let in.
     grant: RecordId,
     /// Which class of rights it has.
@@ -36,7 +36,7 @@ struct Site {
 #[derive(Debug)]
 pub struct SiteRoster {
     me: NodeKey,
-    trust: Arc<Trust>,
+    trust: Arc<MeshTrust>,
     keys: Vec<NodeKey>,
     sites: BTreeMap<NodeKey, Site>,
     /// A grant of each class: what it may hold, all of the class may.
@@ -51,20 +51,20 @@ pub struct SiteRoster {
 impl SiteRoster {
     /// The roster as `me` sees it: by this trust, at this time, with these projects.
     #[must_use]
-    pub fn new(me: NodeKey, trust: Arc<Trust>, scopes: &[(ProjectName, ScopeId)], now: Timestamp) -> Self {
+    pub fn new(me: NodeKey, trust: Arc<MeshTrust>, scopes: &[(ProjectName, ScopeId)], now: Timestamp) -> Self {
         let mut sites = BTreeMap::new();
-        let mut classes: BTreeMap<Vec<Vec<Right>>, (usize, Vec<RecordId>)> = BTreeMap::new();
+        let mut classes: BTreeMap<Vec<Vec<GrantRight>>, (usize, Vec<RecordId>)> = BTreeMap::new();
         for key in trust.nodes() {
             let Handshake::Full(grant) = trust.handshake(&key, now, false) else { continue };
             let Some(said) = trust.grant(&grant) else { continue };
             let label = |name: &str| said.labels.get(name).map(|text| Arc::from(text.as_str()));
-            let place = Place {
+            let place = SitePlacement {
                 region: label("region").unwrap_or_else(|| Arc::from("")),
                 uplink: label("uplink"),
                 is_authority: said
                     .rights
                     .iter()
-                    .any(|right| right.action == Action::Issue && right.over == Over::Everything),
+                    .any(|right| right.action == GrantAction::Issue && right.over == RightExtent::Everything),
                 is_metered: said.labels.get("metered").is_some_and(|text| text == "true"),
             };
             let next = classes.len();
@@ -100,8 +100,9 @@ impl SiteRoster {
         let personal = ScopeId::personal(self.trust.mesh());
         let projects = scopes.iter().map(|(name, scope)| (Some(name), scope));
         for (name, scope) in projects.chain([(None, &personal)]) {
-            let may =
-                |grants: &Vec<RecordId>| grants.iter().any(|grant| self.trust.allows(grant, Action::Hold, scope, name));
+            let may = |grants: &Vec<RecordId>| {
+                grants.iter().any(|grant| self.trust.allows(grant, GrantAction::Hold, scope, name))
+            };
             let allowed: Classes = self.classes.iter().map(may).collect();
             let is_mine = mine.and_then(|class| allowed.get(class)).copied().unwrap_or(false);
             let (allowed, audience) = match known.get(&allowed) {
@@ -138,7 +139,7 @@ impl SiteRoster {
 
     /// Whether this is still the roster of that trust and those projects.
     #[must_use]
-    pub fn is_of(&self, trust: &Arc<Trust>, scopes: usize) -> bool {
+    pub fn is_of(&self, trust: &Arc<MeshTrust>, scopes: usize) -> bool {
         Arc::ptr_eq(&self.trust, trust) && self.names.len() == scopes
     }
 
@@ -151,7 +152,7 @@ impl SiteRoster {
     /// Whether what a site says about the whole mesh counts.
     #[must_use]
     pub fn administers(&self, site: &NodeKey) -> bool {
-        self.may(site, Action::Administer, &ScopeId::mesh_wide(self.trust.mesh()), None)
+        self.may(site, GrantAction::Administer, &ScopeId::mesh_wide(self.trust.mesh()), None)
     }
 
     /// Whether a site is one of these: by its name, or by a label it has, `NAME=VALUE`.
@@ -167,22 +168,22 @@ impl SiteRoster {
     /// Whether a site may write tags of the project that has this scope and this name.
     #[must_use]
     pub fn may_tag(&self, site: &NodeKey, scope: &ScopeId, project: &ProjectName) -> bool {
-        self.may(site, Action::Tag, scope, Some(project))
+        self.may(site, GrantAction::Tag, scope, Some(project))
     }
 
     /// Whether a site may hold whatever project there is.
     #[must_use]
     pub fn holds_all(&self, site: &NodeKey) -> bool {
-        self.may(site, Action::Hold, &NO_PROJECT, None)
+        self.may(site, GrantAction::Hold, &NO_PROJECT, None)
     }
 
     /// Whether a site may hold a project of this name: the one that has it now, by its scope, or one that is still to come.
     #[must_use]
     pub fn would_hold(&self, site: &NodeKey, scope: Option<&ScopeId>, name: &ProjectName) -> bool {
-        self.may(site, Action::Hold, scope.unwrap_or(&NO_PROJECT), Some(name))
+        self.may(site, GrantAction::Hold, scope.unwrap_or(&NO_PROJECT), Some(name))
     }
 
-    fn may(&self, site: &NodeKey, action: Action, scope: &ScopeId, name: Option<&ProjectName>) -> bool {
+    fn may(&self, site: &NodeKey, action: GrantAction, scope: &ScopeId, name: Option<&ProjectName>) -> bool {
         let grants = self.sites.get(site).and_then(|site| self.classes.get(site.class));
         grants.is_some_and(|grants| grants.iter().any(|grant| self.trust.allows(grant, action, scope, name)))
     }
@@ -199,7 +200,7 @@ impl Roster for SiteRoster {
         self.me
     }
 
-    fn place(&self, site: &NodeKey) -> Option<Place> {
+    fn place(&self, site: &NodeKey) -> Option<SitePlacement> {
         self.sites.get(site).map(|site| site.place.clone())
     }
 
@@ -232,23 +233,23 @@ impl Roster for SiteRoster {
             None => {
                 *site == self.me
                     || self.classes.get(of.class).is_some_and(|grants| {
-                        grants.iter().any(|grant| self.trust.allows(grant, Action::Hold, scope, None))
+                        grants.iter().any(|grant| self.trust.allows(grant, GrantAction::Hold, scope, None))
                     })
             }
         }
     }
 
-    fn takes(&self, held: &Held) -> Option<bool> {
+    fn takes(&self, held: &StoredRecord) -> Option<bool> {
         let (scope, mesh) = (held.record.scope(), self.trust.mesh());
         let is_known =
             scope == ScopeId::trust(mesh) || scope == ScopeId::mesh_wide(mesh) || self.allowed.contains_key(&scope);
-        if is_known || self.may(&self.me, Action::Hold, &scope, None) {
+        if is_known || self.may(&self.me, GrantAction::Hold, &scope, None) {
             return Some(self.may_hold(&self.me, &scope));
         }
         let kind = held.record.body().map(|body| body.kind)?;
         let Ok(Value::Project(project)) = Value::read(kind, held.value.as_deref()?) else { return None };
         let is_bound = ScopeId::project(mesh, &project.name, &project.nonce) == scope;
-        Some(is_bound && self.may(&self.me, Action::Hold, &scope, Some(&project.name)))
+        Some(is_bound && self.may(&self.me, GrantAction::Hold, &scope, Some(&project.name)))
     }
 }
 
@@ -256,8 +257,8 @@ impl Roster for SiteRoster {
 mod tests {
     use protocol::canonical;
     use protocol::identity::NodeSecret;
-    use protocol::record::value::{Life, Project};
-    use protocol::record::{Draft, HybridTime, Incarnation, Kind, MeshId, Position, RecordKey};
+    use protocol::record::value::{ProjectLife, ProjectValue};
+    use protocol::record::{HybridTime, Incarnation, MeshId, Position, RecordDraft, RecordKey, RecordKind};
     use protocol::trust::Grant;
 
     use super::*;
@@ -266,19 +267,20 @@ mod tests {
         NodeSecret::from_seed([n; 32]).key()
     }
 
-    fn trust(grants: &[Grant]) -> Arc<Trust> {
+    fn trust(grants: &[Grant]) -> Arc<MeshTrust> {
         let root = NodeSecret::from_seed([99; 32]);
         let held: Vec<_> = (1..)
             .zip(grants)
             .map(|(life, grant)| grant.by_root(&root, Incarnation(life), Timestamp(1000), Vec::new()).unwrap())
             .collect();
-        Arc::new(Trust::evaluate(root.key(), &held))
+        Arc::new(MeshTrust::evaluate(root.key(), &held))
     }
 
-    fn grant(n: u8, over: &[Over]) -> Grant {
+    fn grant(n: u8, over: &[RightExtent]) -> Grant {
         let mut grant = Grant::of_first_site(key(n), format!("site-{n}"), Timestamp(1000));
         if !over.is_empty() {
-            grant.rights = over.iter().map(|over| Right { action: Action::Hold, over: over.clone() }).collect();
+            grant.rights =
+                over.iter().map(|over| GrantRight { action: GrantAction::Hold, over: over.clone() }).collect();
         }
         grant
     }
@@ -286,13 +288,13 @@ mod tests {
     #[test]
     fn each_site_may_hold_what_its_grant_says_and_all_the_words_on_trust() {
         let secret = ScopeId([7; 32]);
-        let shop = |pattern: &str| Over::Projects(pattern.into());
+        let shop = |pattern: &str| RightExtent::Projects(pattern.into());
         let mut narrow = grant(3, &[shop("shop*")]);
         narrow.labels.insert("region".into(), "north".into());
         narrow.labels.insert("metered".into(), "true".into());
         let mut late = grant(5, &[]);
         late.not_after = Timestamp(1500);
-        let trust = trust(&[grant(1, &[]), grant(2, &[]), narrow, grant(4, &[Over::Scope(secret)]), late]);
+        let trust = trust(&[grant(1, &[]), grant(2, &[]), narrow, grant(4, &[RightExtent::Scope(secret)]), late]);
         let scope = |n: u8| ScopeId([n; 32]);
         let scopes: Vec<(ProjectName, ScopeId)> = vec![
             ("shop-a".parse().unwrap(), scope(1)),
@@ -338,17 +340,17 @@ mod tests {
 
     #[test]
     fn a_site_for_some_projects_takes_no_others_by_whatever_scope_they_come() {
-        let trust = trust(&[grant(1, &[]), grant(3, &[Over::Projects("shop*".into())])]);
+        let trust = trust(&[grant(1, &[]), grant(3, &[RightExtent::Projects("shop*".into())])]);
         let secret = NodeSecret::from_seed([1; 32]);
-        let said = |name: &str, nonce: u8, kind: Kind| {
-            let project = Project {
+        let said = |name: &str, nonce: u8, kind: RecordKind| {
+            let project = ProjectValue {
                 name: name.parse().unwrap(),
                 nonce: [nonce; 16],
-                life: Life::Closed { seen: 0, fingerprint: [0; 32] },
+                life: ProjectLife::Closed { seen: 0, fingerprint: [0; 32] },
             };
             let scope = ScopeId::project(trust.mesh(), &project.name, &[7; 16]);
             let value = canonical::encode(&project);
-            let draft = Draft {
+            let draft = RecordDraft {
                 scope,
                 time: HybridTime::at(Timestamp(1000)),
                 kind,
@@ -359,13 +361,13 @@ mod tests {
                 actor: "ann",
                 prev: Vec::new(),
             };
-            Held { record: draft.sign(&secret).unwrap(), value: Some(value.clone().into()) }
+            StoredRecord { record: draft.sign(&secret).unwrap(), value: Some(value.clone().into()) }
         };
         let at = |me: u8| SiteRoster::new(key(me), Arc::clone(&trust), &[], Timestamp(2000));
-        let (shop, plant) = (said("shop-a", 7, Kind::PROJECT), said("plant", 7, Kind::PROJECT));
+        let (shop, plant) = (said("shop-a", 7, RecordKind::PROJECT), said("plant", 7, RecordKind::PROJECT));
         assert_eq!((at(3).takes(&shop), at(3).takes(&plant)), (Some(true), Some(false)));
-        assert_eq!(at(3).takes(&said("shop-a", 8, Kind::PROJECT)), Some(false), "another's name borrowed");
-        assert_eq!(at(3).takes(&said("shop-a", 7, Kind::TAG)), None, "its project has no name here yet");
-        assert_eq!(at(1).takes(&said("plant", 7, Kind::TAG)), Some(true), "a site for all of them need not know");
+        assert_eq!(at(3).takes(&said("shop-a", 8, RecordKind::PROJECT)), Some(false), "another's name borrowed");
+        assert_eq!(at(3).takes(&said("shop-a", 7, RecordKind::TAG)), None, "its project has no name here yet");
+        assert_eq!(at(1).takes(&said("plant", 7, RecordKind::TAG)), Some(true), "a site for all of them need not know");
     }
 }

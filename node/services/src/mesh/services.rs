@@ -5,7 +5,7 @@ use std::io::Error;
 use std::sync::Arc;
 
 use mesh::link::{Exchange, Link};
-use mesh::ports::{Answer, Services, Terms};
+use mesh::ports::{PeerTerms, PortFuture, Services};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Digest, presence};
@@ -16,7 +16,7 @@ use super::home::{self, Home};
 use super::site::{Site, certify, leaving, ping, time};
 
 /// How this node is doing, asked each second.
-pub type Condition = Arc<dyn Fn() -> presence::Fields + Send + Sync>;
+pub type Condition = Arc<dyn Fn() -> presence::PresenceFields + Send + Sync>;
 
 /// See the module.
 pub struct SiteServices {
@@ -45,8 +45,8 @@ impl fmt::Debug for SiteServices {
 
 /// Exchanges by their heads. Each has a file of its own; a site whose grant has lapsed gets its next one, and no other.
 impl Services for SiteServices {
-    fn serve(&self, peer: NodeKey, terms: Terms, exchange: Exchange) -> Answer<'_, ()> {
-        if let Some(more) = self.site.exchanges().filter(|_| terms == Terms::Full) {
+    fn serve(&self, peer: NodeKey, terms: PeerTerms, exchange: Exchange) -> PortFuture<'_, ()> {
+        if let Some(more) = self.site.exchanges().filter(|_| terms == PeerTerms::Full) {
             if exchange.head == accounts::HEAD {
                 return Box::pin(async move { more.accounts.serve(peer, exchange).await });
             }
@@ -61,10 +61,10 @@ impl Services for SiteServices {
         Box::pin(async move {
             match (&*exchange.head, terms) {
                 (mesh::renew::HEAD, _) => self.site.renew_peer(peer, exchange).await.map_err(Error::other),
-                (ping::HEAD, Terms::Full) => ping::answer(exchange).await.map_err(Error::other),
-                (certify::HEAD, Terms::Full) => self.site.certify_peer(peer, exchange).await.map_err(Error::other),
-                (time::HEAD, Terms::Full) => self.site.tell_the_time(exchange).await.map_err(Error::other),
-                (leaving::HEAD, Terms::Full) => self.site.take_leave(peer, exchange).await.map_err(Error::other),
+                (ping::HEAD, PeerTerms::Full) => ping::answer(exchange).await.map_err(Error::other),
+                (certify::HEAD, PeerTerms::Full) => self.site.certify_peer(peer, exchange).await.map_err(Error::other),
+                (time::HEAD, PeerTerms::Full) => self.site.tell_the_time(exchange).await.map_err(Error::other),
+                (leaving::HEAD, PeerTerms::Full) => self.site.take_leave(peer, exchange).await.map_err(Error::other),
                 // Dropped, the peer sees that nobody serves that here: a newer version of it may ask for more.
                 (head, _) => {
                     tracing::debug!(?peer, head = %head.escape_ascii(), "a peer asks for a service it can't have here");
@@ -74,22 +74,22 @@ impl Services for SiteServices {
         })
     }
 
-    fn welcome(&self, link: Link) -> Answer<'_, ()> {
+    fn welcome(&self, link: Link) -> PortFuture<'_, ()> {
         Box::pin(async move { self.site.welcome(link).await.map_err(Error::other) })
     }
 
-    fn lapsed(&self, link: Link) -> Answer<'_, ()> {
+    fn lapsed(&self, link: Link) -> PortFuture<'_, ()> {
         Box::pin(async move {
             self.site.lapsed(link).await;
             Ok(())
         })
     }
 
-    fn fields(&self) -> presence::Fields {
+    fn fields(&self) -> presence::PresenceFields {
         (self.condition)()
     }
 
-    fn has<'a>(&'a self, scope: &'a ScopeId, digests: &'a [Digest]) -> Answer<'a, Vec<bool>> {
+    fn has<'a>(&'a self, scope: &'a ScopeId, digests: &'a [Digest]) -> PortFuture<'a, Vec<bool>> {
         Box::pin(async move { self.site.has(scope, digests).await.map_err(Error::other) })
     }
 }

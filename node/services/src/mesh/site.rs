@@ -26,27 +26,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
-use mesh::endpoint::Address;
-use mesh::member::Member;
+use mesh::endpoint::PeerAddress;
+use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
-use protocol::record::{Action, Kind, RecordId, RecordKey, ScopeId, ValueLayout as _};
+use protocol::record::{GrantAction, RecordId, RecordKey, RecordKind, ScopeId, ValueLayout as _};
 use protocol::seam::{Clock, Entropy};
-use protocol::trust::{Grant, Over, Trust};
+use protocol::trust::{Grant, MeshTrust, RightExtent};
 use protocol::view::Topic;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use super::certificates::Certificates;
-use super::records::Records;
+use super::records::SiteRecords;
 use super::services::Exchanges;
 use super::tries::Tries;
-use ground::world::Corrected;
+use ground::world::CorrectedClock;
 use storage::Store;
-use storage::identity::{IdentityError, Papers};
-use storage::meta::{Act, Governed, GovernedKind, MetaError, Operation, Via, What};
+use storage::identity::{IdentityError, IdentityFiles};
+use storage::meta::{Act, ActorOrigin, EventDetail, GovernedChange, GovernedKind, MetaError, Operation};
 
-pub use inviting::Invite;
 use inviting::MAX_INVITATIONS;
+pub use inviting::SiteToInvite;
 
 /// Fewest characters by which a site is meant that is named by its key.
 const MIN_KEY: usize = 8;
@@ -117,38 +117,38 @@ pub struct OpenSite {
     /// What is kept.
     pub store: Arc<Store>,
     /// The records as the mesh sees them, and the roster.
-    pub records: Arc<Records>,
+    pub records: Arc<SiteRecords>,
     /// Who this node is.
-    pub papers: Papers,
+    pub papers: IdentityFiles,
     /// Time, which others may put right.
-    pub time: Arc<Corrected>,
+    pub time: Arc<CorrectedClock>,
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
     /// What it shows clients.
     pub certificates: Arc<Certificates>,
     /// Where others are told to find this node.
-    pub advertised: Vec<Address>,
+    pub advertised: Vec<PeerAddress>,
 }
 
 /// See the module.
 #[derive(Debug)]
 pub struct Site {
     store: Arc<Store>,
-    records: Arc<Records>,
-    papers: Papers,
+    records: Arc<SiteRecords>,
+    papers: IdentityFiles,
     clock: Arc<dyn Clock>,
     /// The same clock, to put it right.
-    time: Arc<Corrected>,
+    time: Arc<CorrectedClock>,
     /// What others say when the machine's own is ahead.
     ahead: time::Ahead,
     entropy: Arc<dyn Entropy>,
     certificates: Arc<Certificates>,
-    advertised: Vec<Address>,
+    advertised: Vec<PeerAddress>,
     /// What this site's name means now, if it has one.
-    named: Mutex<Vec<Address>>,
-    member: OnceLock<Arc<Member>>,
+    named: Mutex<Vec<PeerAddress>>,
+    member: OnceLock<Arc<MeshMember>>,
     /// The source of the main listener's certificate, if it has TLS.
-    https: OnceLock<Arc<dyn crate::https::Source>>,
+    https: OnceLock<Arc<dyn crate::https::CertificateSource>>,
     /// Why it takes no part, though it should.
     kept_out: Mutex<Option<String>>,
     /// What the node does for others; it holds this site itself.
@@ -170,7 +170,7 @@ impl Site {
     #[must_use]
     pub fn new(parts: OpenSite) -> Arc<Self> {
         let OpenSite { store, records, papers, time, entropy, certificates, advertised } = parts;
-        let clock = Arc::<Corrected>::clone(&time);
+        let clock = Arc::<CorrectedClock>::clone(&time);
         // A box without a battery clock begins in 1970: the grants it lives by were written since.
         if let Some(moment) = store.meta().trust().passed(&store.meta().membership().grant) {
             time.has_passed(moment);
@@ -209,7 +209,7 @@ impl Site {
     }
 
     /// The node takes part from now on.
-    pub fn takes_part(&self, member: Arc<Member>) {
+    pub fn takes_part(&self, member: Arc<MeshMember>) {
         drop(self.member.set(member));
     }
 
@@ -226,17 +226,17 @@ impl Site {
 
     /// The running member, if the node takes part.
     #[must_use]
-    pub fn member(&self) -> Option<&Arc<Member>> {
+    pub fn member(&self) -> Option<&Arc<MeshMember>> {
         self.member.get()
     }
 
-    fn running(&self) -> Result<&Arc<Member>, MeshError> {
+    fn running(&self) -> Result<&Arc<MeshMember>, MeshError> {
         self.member.get().ok_or(MeshError::NoEndpoint)
     }
 
     /// The records of this site and the roster.
     #[must_use]
-    pub const fn records(&self) -> &Arc<Records> {
+    pub const fn records(&self) -> &Arc<SiteRecords> {
         &self.records
     }
 
@@ -247,7 +247,7 @@ impl Site {
     }
 
     /// Names the source of the certificate that this site serves, for its status.
-    pub fn serves_https(&self, source: Arc<dyn crate::https::Source>) {
+    pub fn serves_https(&self, source: Arc<dyn crate::https::CertificateSource>) {
         let _ = self.https.set(source);
     }
 
@@ -273,7 +273,7 @@ impl Site {
     fn is_authority(&self) -> Result<RecordId, MeshError> {
         let trust = self.records.trust();
         let own = self.store.meta().membership().grant;
-        if trust.allows(&own, Action::Issue, &ScopeId::trust(trust.mesh()), None) {
+        if trust.allows(&own, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None) {
             Ok(own)
         } else {
             Err(MeshError::NotAllowed)
@@ -294,7 +294,7 @@ impl Site {
     }
 
     /// The node of a site, by its name or the beginning of its key. One that is in goes before those that were.
-    fn node_of(&self, trust: &Trust, site: &str) -> Result<NodeKey, MeshError> {
+    fn node_of(&self, trust: &MeshTrust, site: &str) -> Result<NodeKey, MeshError> {
         let is_key = |node: &NodeKey| site.len() >= MIN_KEY && node.to_string().starts_with(site);
         let named = names(trust).into_iter().filter(|(node, name)| name == site || is_key(node)).map(|(node, _)| node);
         let (mut there, gone): (Vec<NodeKey>, Vec<NodeKey>) = named.partition(|node| trust.lasting(node).is_some());
@@ -308,12 +308,12 @@ impl Site {
         there.pop().or_else(|| gone.into_iter().next()).ok_or_else(|| MeshError::NoSite(site.into()))
     }
 
-    fn named(&self) -> std::sync::MutexGuard<'_, Vec<Address>> {
+    fn named(&self) -> std::sync::MutexGuard<'_, Vec<PeerAddress>> {
         self.named.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The name of this site means this now; nothing, when that can't be found out: then what it meant last counts.
-    fn is_named(&self, at: Vec<Address>) {
+    fn is_named(&self, at: Vec<PeerAddress>) {
         if !at.is_empty() {
             *self.named() = at;
         }
@@ -321,10 +321,10 @@ impl Site {
 
     /// What a grant says of projects: all sites read it, also those that are not for them. So one that is private is named by its
     /// scope, which says nothing to others.
-    fn veiled(&self, over: &[Over]) -> Vec<Over> {
-        let veil = |one: &Over| match one {
-            Over::Projects(name) => self.records.private(name).map_or_else(|| one.clone(), Over::Scope),
-            Over::Everything | Over::Scope(_) => one.clone(),
+    fn veiled(&self, over: &[RightExtent]) -> Vec<RightExtent> {
+        let veil = |one: &RightExtent| match one {
+            RightExtent::Projects(name) => self.records.private(name).map_or_else(|| one.clone(), RightExtent::Scope),
+            RightExtent::Everything | RightExtent::Scope(_) => one.clone(),
         };
         over.iter().map(veil).collect()
     }
@@ -334,17 +334,17 @@ impl Site {
         let request = if operation == Operation::Create { "join" } else { "renew" };
         let after = json!({ "node": grant.node.to_string(), "labels": grant.labels, "grant_ends": grant.not_after.0 });
         let told = told(operation, &grant.site, Some(after));
-        let (topic, value) = (self.topic(Kind::GRANT, &grant.node), grant.to_bytes());
+        let (topic, value) = (self.topic(RecordKind::GRANT, &grant.node), grant.to_bytes());
         Ok(self.store.meta().testify(topic, Some(value), self.store.due(), self.own_act(request), Some(told)).await?)
     }
 
     /// What is said of a node in the trust scope.
-    fn topic(&self, kind: Kind, node: &NodeKey) -> Topic {
+    fn topic(&self, kind: RecordKind, node: &NodeKey) -> Topic {
         Topic { scope: ScopeId::trust(self.records.trust().mesh()), kind, key: RecordKey::hash(&node.0) }
     }
 
     fn own_act(&self, request: &str) -> Act {
-        Act { actor: "portolan".into(), at: self.clock.now(), request: request.into(), via: Via::default() }
+        Act { actor: "portolan".into(), at: self.clock.now(), request: request.into(), via: ActorOrigin::default() }
     }
 
     fn random(&self) -> u64 {
@@ -377,21 +377,21 @@ impl Site {
 }
 
 /// What each node's site is called, by its newest grant.
-pub(super) fn names(trust: &Trust) -> BTreeMap<NodeKey, String> {
+pub(super) fn names(trust: &MeshTrust) -> BTreeMap<NodeKey, String> {
     trust.nodes().filter_map(|node| Some((node, newest(trust, &node)?.site.clone()))).collect()
 }
 
 /// The names of sites that are in. Those of others are free again: whatever takes a site's place is called as it was.
-fn taken(trust: &Trust) -> BTreeSet<String> {
+fn taken(trust: &MeshTrust) -> BTreeSet<String> {
     names(trust).into_iter().filter(|(node, _)| trust.lasting(node).is_some()).map(|(_, name)| name).collect()
 }
 
-fn newest<'a>(trust: &'a Trust, node: &NodeKey) -> Option<&'a Grant> {
+fn newest<'a>(trust: &'a MeshTrust, node: &NodeKey) -> Option<&'a Grant> {
     trust.grants_of(node).filter_map(|id| trust.grant(&id)).max_by_key(|grant| (grant.not_after, grant.serial))
 }
 
 /// An event about a site.
-fn told(operation: Operation, site: &str, after: Option<Value>) -> What {
+fn told(operation: Operation, site: &str, after: Option<Value>) -> EventDetail {
     let (kind, name, after) = (GovernedKind::Site, site.to_owned(), after.map(|after| after.to_string()));
-    What::Governed(Box::new(Governed { kind, operation, name, project: None, before: None, after }))
+    EventDetail::Governed(Box::new(GovernedChange { kind, operation, name, project: None, before: None, after }))
 }

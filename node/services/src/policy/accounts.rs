@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::gate::{Denied, Gate, denied};
+use super::gate::{AccessDenial, Gate, denied};
 use super::permission::{Permission, Resource, Verb};
-use super::rights::{self, On};
+use super::rights::{self, AccessTarget};
 use super::{CreateUser, PersonPermit, ProjectKey, RobotPermit};
-use crate::auth::{Kind, Principal};
-use crate::directory::{Book, ProjectEntry, RobotEntry};
+use crate::auth::{Principal, PrincipalKind};
+use crate::directory::{DirectorySnapshot, ProjectEntry, RobotEntry};
 
 const CREATE_USER: Permission = Permission::new(Resource::User, Verb::Create);
 
@@ -16,12 +16,14 @@ impl Gate {
     /// may register themselves.
     ///
     /// # Errors
-    /// [`Denied`].
-    pub fn permit_create_user(&self, principal: &Principal) -> Result<CreateUser, Denied> {
+    /// [`AccessDenial`].
+    pub fn permit_create_user(&self, principal: &Principal) -> Result<CreateUser, AccessDenial> {
         let registers = || self.directory.read(|book| book.configured_flag("self_registration").unwrap_or_default());
         let may = match principal.kind() {
-            Kind::Anonymous => registers(),
-            Kind::User(_) | Kind::Robot(_) | Kind::Operator => self.may(principal, CREATE_USER, On::System),
+            PrincipalKind::Anonymous => registers(),
+            PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator => {
+                self.may(principal, CREATE_USER, AccessTarget::System)
+            }
         };
         if may && principal.scope_allows_administration() {
             return Ok(CreateUser { actor: principal.actor() });
@@ -34,24 +36,24 @@ impl Gate {
     /// make its holder that person, only the first two have it.
     ///
     /// # Errors
-    /// [`Denied`], the same whether the account is there or not.
+    /// [`AccessDenial`], the same whether the account is there or not.
     pub fn permit_person(
         &self,
         principal: &Principal,
         user: u32,
         permission: Option<Permission>,
-    ) -> Result<PersonPermit, Denied> {
+    ) -> Result<PersonPermit, AccessDenial> {
         if principal.is_anonymous() || !principal.scope_allows_administration() {
-            return Err(Denied::Challenge);
+            return Err(AccessDenial::Challenge);
         }
-        let own = principal.kind() == Kind::User(user);
-        let holds = || permission.is_some_and(|permission| self.may(principal, permission, On::System));
+        let own = principal.kind() == PrincipalKind::User(user);
+        let holds = || permission.is_some_and(|permission| self.may(principal, permission, AccessTarget::System));
         // Else a program that looks after accounts could take an administrator's, or enable one again.
         let is_above = || self.directory.read(|book| book.user_by_id(user).is_some_and(|user| user.is.administrator));
         if own || self.is_administrator(principal) || (holds() && !is_above()) {
             return Ok(PersonPermit { actor: principal.actor(), user, own });
         }
-        Err(Denied::Forbidden)
+        Err(AccessDenial::Forbidden)
     }
 
     /// A permit for something with the robots of a project, or of the system.
@@ -63,25 +65,30 @@ impl Gate {
         principal: &Principal,
         action: Verb,
         project: Option<&ProjectKey>,
-    ) -> Result<RobotPermit, Denied> {
-        self.permit_robots_of(principal, action, project.map(|key| move |book: &Book| key.find(book).cloned()))
+    ) -> Result<RobotPermit, AccessDenial> {
+        self.permit_robots_of(
+            principal,
+            action,
+            project.map(|key| move |book: &DirectorySnapshot| key.find(book).cloned()),
+        )
     }
 
     /// A robot, with a permit to do something with it.
     ///
     /// # Errors
-    /// [`Denied::Absent`] when there is no such robot or the caller may not see it; else as [`Gate::permit_robots`].
+    /// [`AccessDenial::Absent`] when there is no such robot or the caller may not see it; else as
+    /// [`Gate::permit_robots`].
     pub fn permit_robot(
         &self,
         principal: &Principal,
         action: Verb,
         id: u32,
-    ) -> Result<(RobotPermit, RobotEntry), Denied> {
-        let robot = self.directory.read(|book| book.robot_by_id(id).cloned()).ok_or(Denied::Absent)?;
-        let find = robot.scope.map(|scope| move |book: &Book| book.project_of(&scope).cloned());
+    ) -> Result<(RobotPermit, RobotEntry), AccessDenial> {
+        let robot = self.directory.read(|book| book.robot_by_id(id).cloned()).ok_or(AccessDenial::Absent)?;
+        let find = robot.scope.map(|scope| move |book: &DirectorySnapshot| book.project_of(&scope).cloned());
         match self.permit_robots_of(principal, action, find) {
-            Err(Denied::Forbidden) if self.permit_robots_of(principal, Verb::Read, find).is_err() => {
-                Err(Denied::Absent)
+            Err(AccessDenial::Forbidden) if self.permit_robots_of(principal, Verb::Read, find).is_err() => {
+                Err(AccessDenial::Absent)
             }
             permit => Ok((permit?, robot)),
         }
@@ -91,8 +98,8 @@ impl Gate {
         &self,
         principal: &Principal,
         action: Verb,
-        find: Option<impl FnOnce(&Book) -> Option<Arc<ProjectEntry>>>,
-    ) -> Result<RobotPermit, Denied> {
+        find: Option<impl FnOnce(&DirectorySnapshot) -> Option<Arc<ProjectEntry>>>,
+    ) -> Result<RobotPermit, AccessDenial> {
         let permission = Permission::new(Resource::Robot, action);
         let holder = principal.kind();
         match find {
@@ -113,9 +120,10 @@ impl Gate {
         const CREATE: Permission = Permission::new(Resource::Robot, Verb::Create);
         let kind = principal.kind();
         self.directory.read(|book| {
-            let of_system = rights::allows(book, kind, CREATE, On::System);
-            let of_any =
-                || book.projects().any(|project| rights::allows(book, kind, CREATE, On::Project(&project.name)));
+            let of_system = rights::allows(book, kind, CREATE, AccessTarget::System);
+            let of_any = || {
+                book.projects().any(|project| rights::allows(book, kind, CREATE, AccessTarget::Project(&project.name)))
+            };
             (of_system, of_system || of_any())
         })
     }

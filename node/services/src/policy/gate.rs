@@ -5,17 +5,17 @@ use std::sync::Arc;
 use protocol::{ProjectName, RepositoryName};
 
 use super::permission::{Permission, Resource, Verb};
-use super::rights::{self, On};
-use super::{AdminPermit, CatalogPermit, CreateProject, Permit, ProjectPermit, Right, Sight, SystemPermit};
-use crate::auth::{Action, Kind, Principal, Scope};
+use super::rights::{self, AccessTarget};
+use super::{AdminPermit, CatalogPermit, CreateProject, Permit, ProjectPermit, RepositoryRight, Sight, SystemPermit};
+use crate::auth::{Principal, PrincipalKind, RepositoryAction, TokenScope};
 use crate::directory::{Directory, ProjectEntry};
 
 /// Why there is no permit.
 ///
 /// On the way of registry clients it does not say whether something exists: to one who may not read, absent and forbidden
-/// are the same. On the way of administration [`Denied::Absent`] is said of both.
+/// are the same. On the way of administration [`AccessDenial::Absent`] is said of both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Denied {
+pub enum AccessDenial {
     /// Another credential may help: nothing was shown, or a token without this scope.
     #[error("log in with an account that may do this")]
     Challenge,
@@ -32,11 +32,11 @@ pub const MAX_SCOPES: usize = 64;
 
 /// The permission that an action of a registry client stands for.
 #[must_use]
-pub const fn permission_of(action: Action) -> Permission {
+pub const fn permission_of(action: RepositoryAction) -> Permission {
     match action {
-        Action::Pull => Permission::new(Resource::Repository, Verb::Pull),
-        Action::Push => Permission::new(Resource::Repository, Verb::Push),
-        Action::Delete => Permission::new(Resource::Artifact, Verb::Delete),
+        RepositoryAction::Pull => Permission::new(Resource::Repository, Verb::Pull),
+        RepositoryAction::Push => Permission::new(Resource::Repository, Verb::Push),
+        RepositoryAction::Delete => Permission::new(Resource::Artifact, Verb::Delete),
     }
 }
 
@@ -56,8 +56,12 @@ impl Gate {
     /// A permit for `R` in `repository`.
     ///
     /// # Errors
-    /// [`Denied`], the same whether the repository exists or not.
-    pub fn permit<R: Right>(&self, principal: &Principal, repository: &RepositoryName) -> Result<Permit<R>, Denied> {
+    /// [`AccessDenial`], the same whether the repository exists or not.
+    pub fn permit<R: RepositoryRight>(
+        &self,
+        principal: &Principal,
+        repository: &RepositoryName,
+    ) -> Result<Permit<R>, AccessDenial> {
         if self.allows(principal, R::ACTION, repository) && principal.scope_allows(R::ACTION, repository) {
             let project = self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
             return Ok(Permit::new(principal, repository, project));
@@ -68,20 +72,20 @@ impl Gate {
     /// Whether the account behind `principal` has the right, whatever credential was shown. The token service asks
     /// this, so that a token never holds a right its bearer had not.
     #[must_use]
-    pub fn allows(&self, principal: &Principal, action: Action, repository: &RepositoryName) -> bool {
+    pub fn allows(&self, principal: &Principal, action: RepositoryAction, repository: &RepositoryName) -> bool {
         let is_others = || self.directory.read(|book| book.stands_for_others(&repository.project()));
-        (action != Action::Push || !is_others())
-            && self.may(principal, permission_of(action), On::Repository(repository))
+        (action != RepositoryAction::Push || !is_others())
+            && self.may(principal, permission_of(action), AccessTarget::Repository(repository))
     }
 
     /// Whether the account behind `principal` has a permission, whatever credential was shown.
     #[must_use]
-    pub fn may(&self, principal: &Principal, permission: Permission, on: On<'_>) -> bool {
+    pub fn may(&self, principal: &Principal, permission: Permission, on: AccessTarget<'_>) -> bool {
         self.directory.read(|book| {
-            let allows = |on: On<'_>| rights::allows(book, principal.kind(), permission, on);
-            let names = if let On::Repository(name) = on { book.both_names(name) } else { None };
+            let allows = |on: AccessTarget<'_>| rights::allows(book, principal.kind(), permission, on);
+            let names = if let AccessTarget::Repository(name) = on { book.both_names(name) } else { None };
             // A grant on either name is one on the repository.
-            allows(on) || names.is_some_and(|names| names.iter().any(|name| allows(On::Repository(name))))
+            allows(on) || names.is_some_and(|names| names.iter().any(|name| allows(AccessTarget::Repository(name))))
         })
     }
 
@@ -89,7 +93,7 @@ impl Gate {
     #[must_use]
     pub const fn sight(&self, principal: &Principal) -> Sight {
         let all = principal.scope_allows_administration();
-        Sight::of(if all { principal.kind() } else { Kind::Anonymous })
+        Sight::of(if all { principal.kind() } else { PrincipalKind::Anonymous })
     }
 
     /// Whether the account behind `principal` administers the system, and shows a credential that says all it may.
@@ -102,15 +106,15 @@ impl Gate {
     /// What of `asked` the account behind `principal` has a right to: the scopes of its token. Every repository asked
     /// for is named, also with no action.
     #[must_use]
-    pub fn grant(&self, principal: &Principal, asked: &[Scope]) -> Vec<Scope> {
+    pub fn grant(&self, principal: &Principal, asked: &[TokenScope]) -> Vec<TokenScope> {
         let mut granted = Vec::new();
         for scope in asked.iter().take(MAX_SCOPES) {
             match scope {
-                Scope::Catalog => granted.extend(self.permit_catalog(principal).ok().map(|_| Scope::Catalog)),
-                Scope::Repository { name, actions } => {
+                TokenScope::Catalog => granted.extend(self.permit_catalog(principal).ok().map(|_| TokenScope::Catalog)),
+                TokenScope::Repository { name, actions } => {
                     let allowed = actions.iter().copied().filter(|action| self.allows(principal, *action, name));
                     // Also with no action left: the token then says that this was asked for and refused.
-                    granted.push(Scope::Repository { name: name.clone(), actions: allowed.collect() });
+                    granted.push(TokenScope::Repository { name: name.clone(), actions: allowed.collect() });
                 }
             }
         }
@@ -120,21 +124,25 @@ impl Gate {
     /// A permit to read the catalog: anyone who logged in, limited to what they may pull.
     ///
     /// # Errors
-    /// [`Denied::Challenge`] for the anonymous and for tokens without the scope.
-    pub fn permit_catalog(&self, principal: &Principal) -> Result<CatalogPermit, Denied> {
+    /// [`AccessDenial::Challenge`] for the anonymous and for tokens without the scope.
+    pub fn permit_catalog(&self, principal: &Principal) -> Result<CatalogPermit, AccessDenial> {
         match principal.kind() {
-            Kind::User(_) | Kind::Robot(_) | Kind::Operator if principal.scope_allows_catalog() => {
+            PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator
+                if principal.scope_allows_catalog() =>
+            {
                 Ok(CatalogPermit { sight: Sight::of(principal.kind()) })
             }
-            Kind::User(_) | Kind::Robot(_) | Kind::Operator | Kind::Anonymous => Err(denied(principal)),
+            PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator | PrincipalKind::Anonymous => {
+                Err(denied(principal))
+            }
         }
     }
 
     /// A permit to administer this node.
     ///
     /// # Errors
-    /// [`Denied`] for everyone but administrators, and for tokens.
-    pub fn permit_administration(&self, principal: &Principal) -> Result<AdminPermit, Denied> {
+    /// [`AccessDenial`] for everyone but administrators, and for tokens.
+    pub fn permit_administration(&self, principal: &Principal) -> Result<AdminPermit, AccessDenial> {
         if self.is_administrator(principal) {
             return Ok(AdminPermit { actor: principal.actor(), holder: principal.kind() });
         }
@@ -144,17 +152,19 @@ impl Gate {
     /// A permit to make projects: for administrators, robots with the permission, and people where all may.
     ///
     /// # Errors
-    /// [`Denied`].
-    pub fn permit_create_project(&self, principal: &Principal) -> Result<CreateProject, Denied> {
+    /// [`AccessDenial`].
+    pub fn permit_create_project(&self, principal: &Principal) -> Result<CreateProject, AccessDenial> {
         const CREATE: Permission = Permission::new(Resource::Project, Verb::Create);
         let everyone = || {
             let set = self.directory.read(|book| book.configured_text("project_creation_restriction"));
             set.is_none_or(|set| set == "everyone")
         };
         let (may, owner) = match principal.kind() {
-            Kind::User(id) => (self.is_administrator(principal) || everyone(), Some(id)),
-            Kind::Robot(_) | Kind::Operator => (self.may(principal, CREATE, On::System), None),
-            Kind::Anonymous => (false, None),
+            PrincipalKind::User(id) => (self.is_administrator(principal) || everyone(), Some(id)),
+            PrincipalKind::Robot(_) | PrincipalKind::Operator => {
+                (self.may(principal, CREATE, AccessTarget::System), None)
+            }
+            PrincipalKind::Anonymous => (false, None),
         };
         if may && principal.scope_allows_administration() {
             return Ok(CreateProject { actor: principal.actor(), owner });
@@ -165,9 +175,9 @@ impl Gate {
     /// A permit for something with the whole system.
     ///
     /// # Errors
-    /// [`Denied`] for those who lack it, and for tokens of registry clients.
-    pub fn permit_system(&self, principal: &Principal, permission: Permission) -> Result<SystemPermit, Denied> {
-        if principal.scope_allows_administration() && self.may(principal, permission, On::System) {
+    /// [`AccessDenial`] for those who lack it, and for tokens of registry clients.
+    pub fn permit_system(&self, principal: &Principal, permission: Permission) -> Result<SystemPermit, AccessDenial> {
+        if principal.scope_allows_administration() && self.may(principal, permission, AccessTarget::System) {
             return Ok(SystemPermit { actor: principal.actor(), holder: principal.kind(), permission });
         }
         Err(denied(principal))
@@ -176,14 +186,14 @@ impl Gate {
     /// A permit for something in a project.
     ///
     /// # Errors
-    /// [`Denied::Absent`]: no such project, or this user may not see it. [`Denied::Challenge`]: the same for anonymous
-    /// callers. [`Denied::Forbidden`]: the project is visible, but the action is not permitted.
+    /// [`AccessDenial::Absent`]: no such project, or this user may not see it. [`AccessDenial::Challenge`]: the same
+    /// for anonymous callers. [`AccessDenial::Forbidden`]: the project is visible, but the action is not permitted.
     pub fn permit_project(
         &self,
         principal: &Principal,
         permission: Permission,
         key: &super::ProjectKey,
-    ) -> Result<ProjectPermit, Denied> {
+    ) -> Result<ProjectPermit, AccessDenial> {
         self.permit_found_project(principal, permission, |book| key.find(book).cloned())
     }
 
@@ -191,22 +201,23 @@ impl Gate {
         &self,
         principal: &Principal,
         permission: Permission,
-        find: impl FnOnce(&crate::directory::Book) -> Option<Arc<ProjectEntry>>,
-    ) -> Result<ProjectPermit, Denied> {
+        find: impl FnOnce(&crate::directory::DirectorySnapshot) -> Option<Arc<ProjectEntry>>,
+    ) -> Result<ProjectPermit, AccessDenial> {
         if !principal.scope_allows_administration() {
-            return Err(Denied::Challenge);
+            return Err(AccessDenial::Challenge);
         }
         self.directory.read(|book| {
-            let may =
-                |permission, name: &ProjectName| rights::allows(book, principal.kind(), permission, On::Project(name));
+            let may = |permission, name: &ProjectName| {
+                rights::allows(book, principal.kind(), permission, AccessTarget::Project(name))
+            };
             match find(book) {
                 Some(project) if may(permission, &project.name) => {
                     let (actor, holder) = (principal.actor(), principal.kind());
                     Ok(ProjectPermit { actor, holder, permission, project, within: None })
                 }
-                _ if principal.is_anonymous() => Err(Denied::Challenge),
-                Some(project) if rights::knows_of(book, principal.kind(), &project) => Err(Denied::Forbidden),
-                Some(_) | None => Err(Denied::Absent),
+                _ if principal.is_anonymous() => Err(AccessDenial::Challenge),
+                Some(project) if rights::knows_of(book, principal.kind(), &project) => Err(AccessDenial::Forbidden),
+                Some(_) | None => Err(AccessDenial::Absent),
             }
         })
     }
@@ -220,23 +231,27 @@ impl Gate {
         principal: &Principal,
         permission: Permission,
         repository: &RepositoryName,
-    ) -> Result<ProjectPermit, Denied> {
-        if principal.scope_allows_administration() && self.may(principal, permission, On::Repository(repository)) {
+    ) -> Result<ProjectPermit, AccessDenial> {
+        if principal.scope_allows_administration()
+            && self.may(principal, permission, AccessTarget::Repository(repository))
+        {
             let project = self.directory.read(|book| book.project(&repository.project()).cloned());
             let (actor, holder) = (principal.actor(), principal.kind());
             let within = Some(repository.clone());
             let permit = |project| ProjectPermit { actor, holder, permission, project, within };
-            return project.map(permit).ok_or(Denied::Absent);
+            return project.map(permit).ok_or(AccessDenial::Absent);
         }
         self.permit_found_project(principal, permission, |book| book.project(&repository.project()).cloned())
     }
 }
 
-pub(super) fn denied(principal: &Principal) -> Denied {
+pub(super) fn denied(principal: &Principal) -> AccessDenial {
     match principal.kind() {
-        Kind::Anonymous => Denied::Challenge,
+        PrincipalKind::Anonymous => AccessDenial::Challenge,
         // A token that lacks the scope: the client should ask for another.
-        Kind::User(_) | Kind::Robot(_) | Kind::Operator if !principal.is_interactive() => Denied::Challenge,
-        Kind::User(_) | Kind::Robot(_) | Kind::Operator => Denied::Forbidden,
+        PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator if !principal.is_interactive() => {
+            AccessDenial::Challenge
+        }
+        PrincipalKind::User(_) | PrincipalKind::Robot(_) | PrincipalKind::Operator => AccessDenial::Forbidden,
     }
 }

@@ -18,40 +18,40 @@ use std::sync::Arc;
 use protocol::record::ScopeId;
 use protocol::{ProjectName, RepositoryName};
 
-use crate::auth::{Action, Actor, Kind, Principal};
-use crate::directory::{Book, ProjectEntry};
+use crate::auth::{Actor, Principal, PrincipalKind, RepositoryAction};
+use crate::directory::{DirectorySnapshot, ProjectEntry};
 
-pub use gate::{Denied, Gate, MAX_SCOPES, permission_of};
+pub use gate::{AccessDenial, Gate, MAX_SCOPES, permission_of};
 pub use permission::{Permission, Resource, Verb};
-pub use rights::{Because, On};
-pub use sight::{Parts, Seen, Sight};
+pub use rights::{AccessTarget, Because};
+pub use sight::{Parts, Sight, VisibleRepositories};
 pub use visible::{ProjectKey, VisibleDirectory};
 pub use why::{Explanation, Step};
 
 /// A right a permit can prove over a repository.
-pub trait Right: Send + Sync + 'static {
+pub trait RepositoryRight: Send + Sync + 'static {
     /// The action it stands for.
-    const ACTION: Action;
+    const ACTION: RepositoryAction;
 }
 
 /// The right to pull.
 #[derive(Debug)]
-pub struct Pull;
+pub struct PullRight;
 /// The right to push.
 #[derive(Debug)]
-pub struct Push;
+pub struct PushRight;
 /// The right to delete.
 #[derive(Debug)]
-pub struct Delete;
+pub struct DeleteRight;
 
-impl Right for Pull {
-    const ACTION: Action = Action::Pull;
+impl RepositoryRight for PullRight {
+    const ACTION: RepositoryAction = RepositoryAction::Pull;
 }
-impl Right for Push {
-    const ACTION: Action = Action::Push;
+impl RepositoryRight for PushRight {
+    const ACTION: RepositoryAction = RepositoryAction::Push;
 }
-impl Right for Delete {
-    const ACTION: Action = Action::Delete;
+impl RepositoryRight for DeleteRight {
+    const ACTION: RepositoryAction = RepositoryAction::Delete;
 }
 
 /// Proof that someone may do `R` in `repository`.
@@ -63,7 +63,7 @@ pub struct Permit<R> {
     right: PhantomData<fn() -> R>,
 }
 
-impl<R: Right> Permit<R> {
+impl<R: RepositoryRight> Permit<R> {
     fn new(principal: &Principal, repository: &RepositoryName, project: Option<ScopeId>) -> Self {
         Self { actor: principal.actor(), repository: repository.clone(), project, right: PhantomData }
     }
@@ -120,13 +120,13 @@ impl CatalogPermit {
 #[derive(Debug)]
 pub struct AdminPermit {
     actor: Actor,
-    holder: Kind,
+    holder: PrincipalKind,
 }
 
 impl AdminPermit {
     /// Whether what it proves is so by another book.
     #[must_use]
-    pub fn holds_in(&self, book: &Book) -> bool {
+    pub fn holds_in(&self, book: &DirectorySnapshot) -> bool {
         rights::is_administrator(book, self.holder)
     }
 }
@@ -150,14 +150,14 @@ impl CreateProject {
 #[derive(Debug)]
 pub struct SystemPermit {
     actor: Actor,
-    holder: Kind,
+    holder: PrincipalKind,
     permission: Permission,
 }
 
 impl SystemPermit {
     /// The account that holds it.
     #[must_use]
-    pub const fn holder(&self) -> Kind {
+    pub const fn holder(&self) -> PrincipalKind {
         self.holder
     }
 
@@ -172,7 +172,7 @@ impl SystemPermit {
 #[derive(Debug)]
 pub struct ProjectPermit {
     actor: Actor,
-    holder: Kind,
+    holder: PrincipalKind,
     permission: Permission,
     project: Arc<ProjectEntry>,
     within: Option<RepositoryName>,
@@ -181,7 +181,7 @@ pub struct ProjectPermit {
 impl ProjectPermit {
     /// The account that holds it.
     #[must_use]
-    pub const fn holder(&self) -> Kind {
+    pub const fn holder(&self) -> PrincipalKind {
         self.holder
     }
 
@@ -202,14 +202,14 @@ impl ProjectPermit {
     /// Whether what it proves is so by another book: the project is still there, which one made later under its name is
     /// not, and the holder may still do this in it.
     #[must_use]
-    pub fn holds_in(&self, book: &Book) -> bool {
-        let on = self.within.as_ref().map_or(On::Project(&self.project.name), On::Repository);
+    pub fn holds_in(&self, book: &DirectorySnapshot) -> bool {
+        let on = self.within.as_ref().map_or(AccessTarget::Project(&self.project.name), AccessTarget::Repository);
         self.is_of_open(book) && rights::allows(book, self.holder, self.permission, on)
     }
 
     /// Whether its project is still there.
     #[must_use]
-    pub fn is_of_open(&self, book: &Book) -> bool {
+    pub fn is_of_open(&self, book: &DirectorySnapshot) -> bool {
         book.project_of(&self.project.scope).is_some()
     }
 
@@ -258,14 +258,14 @@ impl PersonPermit {
 #[derive(Debug)]
 pub struct RobotPermit {
     actor: Actor,
-    holder: Kind,
+    holder: PrincipalKind,
     within: Option<ProjectPermit>,
 }
 
 impl RobotPermit {
     /// What kind of being holds it: what it gives to robots must be its own.
     #[must_use]
-    pub const fn holder(&self) -> Kind {
+    pub const fn holder(&self) -> PrincipalKind {
         self.holder
     }
 

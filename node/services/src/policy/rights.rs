@@ -11,12 +11,12 @@ use protocol::{ProjectName, RepositoryName};
 
 use super::permission::{Permission, Resource};
 use super::roles::{PROJECT_ADMIN, PROJECT_VOCABULARY, PUBLIC_PROJECT, role_name, role_permissions};
-use crate::auth::Kind;
-use crate::directory::{Book, ProjectEntry, RobotEntry};
+use crate::auth::PrincipalKind;
+use crate::directory::{DirectorySnapshot, ProjectEntry, RobotEntry};
 
 /// What someone wants to do something with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum On<'a> {
+pub enum AccessTarget<'a> {
     /// The whole system.
     System,
     /// A project.
@@ -25,7 +25,7 @@ pub enum On<'a> {
     Repository(&'a RepositoryName),
 }
 
-impl On<'_> {
+impl AccessTarget<'_> {
     pub(crate) fn project(self) -> Option<ProjectName> {
         match self {
             Self::System => None,
@@ -63,7 +63,12 @@ pub fn robot_permission(namespace: &str, permission: Permission) -> String {
 
 /// Why `who` may do this; `None`: they may not.
 #[must_use]
-pub fn because(book: &Book, who: Kind, permission: Permission, on: On<'_>) -> Option<Because> {
+pub fn because(
+    book: &DirectorySnapshot,
+    who: PrincipalKind,
+    permission: Permission,
+    on: AccessTarget<'_>,
+) -> Option<Because> {
     if is_shut_out(book, who) {
         return None;
     }
@@ -78,44 +83,49 @@ pub fn because(book: &Book, who: Kind, permission: Permission, on: On<'_>) -> Op
 
 /// Why `who` may do this by a right of their own, which everyone's is not.
 #[must_use]
-pub fn own(book: &Book, who: Kind, permission: Permission, on: On<'_>) -> Option<Because> {
+pub fn own(
+    book: &DirectorySnapshot,
+    who: PrincipalKind,
+    permission: Permission,
+    on: AccessTarget<'_>,
+) -> Option<Because> {
     if is_shut_out(book, who) {
         return None;
     }
     match who {
-        Kind::Operator => Some(Because::Operator),
-        Kind::Anonymous => None,
-        Kind::User(_) if is_administrator(book, who) => Some(Because::Administrator),
-        Kind::User(id) => {
+        PrincipalKind::Operator => Some(Because::Operator),
+        PrincipalKind::Anonymous => None,
+        PrincipalKind::User(_) if is_administrator(book, who) => Some(Because::Administrator),
+        PrincipalKind::User(id) => {
             let project = on.project()?;
             by_membership(book, id, book.project(&project)?, permission, on)
         }
-        Kind::Robot(id) => by_robot(book, book.robot_by_id(id)?, permission, on),
+        PrincipalKind::Robot(id) => by_robot(book, book.robot_by_id(id)?, permission, on),
     }
 }
 
 /// Whether there is no such account, or it is shut out.
-fn is_shut_out(book: &Book, who: Kind) -> bool {
+fn is_shut_out(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
     match who {
-        Kind::User(id) => book.user_by_id(id).is_none_or(|user| user.is.disabled),
-        Kind::Robot(id) => book.robot_by_id(id).is_none_or(|robot| robot.is.is.disabled),
-        Kind::Anonymous | Kind::Operator => false,
+        PrincipalKind::User(id) => book.user_by_id(id).is_none_or(|user| user.is.disabled),
+        PrincipalKind::Robot(id) => book.robot_by_id(id).is_none_or(|robot| robot.is.is.disabled),
+        PrincipalKind::Anonymous | PrincipalKind::Operator => false,
     }
 }
 
 /// Whether `who` may give a robot a permission over a namespace of its record: one may give what one has oneself, and
 /// what everyone may do in a public project is nobody's to give.
 #[must_use]
-pub fn may_hand_on(book: &Book, who: Kind, permission: Permission, namespace: &str) -> bool {
+pub fn may_hand_on(book: &DirectorySnapshot, who: PrincipalKind, permission: Permission, namespace: &str) -> bool {
     const READ_METADATA: Permission = Permission::new(Resource::Metadata, super::Verb::Read);
     const LIST_METADATA: Permission = Permission::new(Resource::Metadata, super::Verb::List);
     if is_administrator(book, who) {
         return true;
     }
     if namespace == SYSTEM {
-        return own(book, who, permission, On::System).is_some();
+        return own(book, who, permission, AccessTarget::System).is_some();
     }
-    if let Kind::Robot(id) = who
+    if let PrincipalKind::Robot(id) = who
         && namespace == EVERYWHERE
     {
         let everywhere = robot_permission(EVERYWHERE, permission);
@@ -123,24 +133,24 @@ pub fn may_hand_on(book: &Book, who: Kind, permission: Permission, namespace: &s
         return robot.is_some_and(|robot| robot.is.is.permissions.binary_search(&everywhere).is_ok());
     }
     let Ok(project) = namespace.parse::<ProjectName>() else { return false };
-    let has = |permission| own(book, who, permission, On::Project(&project)).is_some();
+    let has = |permission| own(book, who, permission, AccessTarget::Project(&project)).is_some();
     // No role has a word for listing what it may read one by one.
-    has(permission) || (permission == LIST_METADATA && matches!(who, Kind::User(_)) && has(READ_METADATA))
+    has(permission) || (permission == LIST_METADATA && matches!(who, PrincipalKind::User(_)) && has(READ_METADATA))
 }
 
 /// Whether `who` may do this.
 #[must_use]
-pub fn allows(book: &Book, who: Kind, permission: Permission, on: On<'_>) -> bool {
+pub fn allows(book: &DirectorySnapshot, who: PrincipalKind, permission: Permission, on: AccessTarget<'_>) -> bool {
     because(book, who, permission, on).is_some()
 }
 
 /// Whether `who` administers the system.
 #[must_use]
-pub fn is_administrator(book: &Book, who: Kind) -> bool {
+pub fn is_administrator(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
     match who {
-        Kind::Operator => true,
-        Kind::User(id) => book.user_by_id(id).is_some_and(|user| user.is.administrator && !user.is.disabled),
-        Kind::Anonymous | Kind::Robot(_) => false,
+        PrincipalKind::Operator => true,
+        PrincipalKind::User(id) => book.user_by_id(id).is_some_and(|user| user.is.administrator && !user.is.disabled),
+        PrincipalKind::Anonymous | PrincipalKind::Robot(_) => false,
     }
 }
 
@@ -149,11 +159,11 @@ fn is_open_to_all(project: &ProjectEntry, permission: Permission) -> bool {
 }
 
 fn by_membership(
-    book: &Book,
+    book: &DirectorySnapshot,
     user: u32,
     project: &Arc<ProjectEntry>,
     permission: Permission,
-    on: On<'_>,
+    on: AccessTarget<'_>,
 ) -> Option<Because> {
     let mut memberships = book.memberships(&project.scope, user);
     let (key, _) =
@@ -162,13 +172,13 @@ fn by_membership(
 }
 
 /// Whether a membership speaks of what is asked about.
-pub(super) fn covers(key: &MemberKey, permission: Permission, on: On<'_>) -> bool {
+pub(super) fn covers(key: &MemberKey, permission: Permission, on: AccessTarget<'_>) -> bool {
     let Some(pattern) = &key.repositories else { return true };
     match on {
-        On::System => false,
+        AccessTarget::System => false,
         // Who may do something in part of a project may know of it, and of nothing else in it.
-        On::Project(_) => permission == Permission::new(Resource::Project, super::Verb::Read),
-        On::Repository(name) => is_of_content(permission) && matches(pattern, name.path()),
+        AccessTarget::Project(_) => permission == Permission::new(Resource::Project, super::Verb::Read),
+        AccessTarget::Repository(name) => is_of_content(permission) && matches(pattern, name.path()),
     }
 }
 
@@ -188,13 +198,13 @@ pub(super) const fn is_of_content(permission: Permission) -> bool {
 }
 
 /// Whether each role of a membership allows it. One without a role, or whose role was deleted, allows nothing.
-pub(super) fn permits(book: &Book, member: &Member, permission: Permission) -> bool {
+pub(super) fn permits(book: &DirectorySnapshot, member: &Member, permission: Permission) -> bool {
     !member.roles.is_empty() && member.roles.iter().all(|role| role_allows(book, *role, permission))
 }
 
 /// Whether a role, built in or named by someone, allows it.
 #[must_use]
-pub fn role_allows(book: &Book, role: u32, permission: Permission) -> bool {
+pub fn role_allows(book: &DirectorySnapshot, role: u32, permission: Permission) -> bool {
     if role_name(role).is_some() {
         return role_permissions(role).contains(&permission);
     }
@@ -204,11 +214,11 @@ pub fn role_allows(book: &Book, role: u32, permission: Permission) -> bool {
 /// Whether `who` may give someone this role in a project: who administers it may give any, others what they may do
 /// themselves. What no robot can hold is asked of a robot by what stands beside it (`has_in_kind`).
 #[must_use]
-pub fn may_appoint(book: &Book, who: Kind, role: u32, project: &ProjectName) -> bool {
+pub fn may_appoint(book: &DirectorySnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
     // Not what everybody may do in a public project: the role stays when the project becomes private.
-    let holds = |permission| own(book, who, permission, On::Project(project)).is_some();
+    let holds = |permission| own(book, who, permission, AccessTarget::Project(project)).is_some();
     has_all_of(book, role, |permission| {
-        holds(permission) || (matches!(who, Kind::Robot(_)) && has_in_kind(permission, &holds))
+        holds(permission) || (matches!(who, PrincipalKind::Robot(_)) && has_in_kind(permission, &holds))
     })
 }
 
@@ -236,12 +246,12 @@ fn has_in_kind(permission: Permission, holds: &impl Fn(Permission) -> bool) -> b
 /// Whether `who` may have people join a group: as they may add each of them to every project in which the group has a role,
 /// with that role.
 #[must_use]
-pub fn may_fill(book: &Book, who: Kind, group: u32) -> bool {
+pub fn may_fill(book: &DirectorySnapshot, who: PrincipalKind, group: u32) -> bool {
     const ADD: Permission = Permission::new(Resource::Member, super::Verb::Create);
     book.projects().all(|project| {
         let mut of_group = book.members(&project.scope).filter(|(key, _)| key.entity == Entity::Group(group));
         of_group.all(|(_, member)| {
-            allows(book, who, ADD, On::Project(&project.name))
+            allows(book, who, ADD, AccessTarget::Project(&project.name))
                 && member.roles.iter().all(|role| may_appoint(book, who, *role, &project.name))
         })
     })
@@ -249,19 +259,19 @@ pub fn may_fill(book: &Book, who: Kind, group: u32) -> bool {
 
 /// Whether `who` may know that a project is there: they may see it, or do anything at all in it.
 #[must_use]
-pub fn knows_of(book: &Book, who: Kind, project: &ProjectEntry) -> bool {
+pub fn knows_of(book: &DirectorySnapshot, who: PrincipalKind, project: &ProjectEntry) -> bool {
     let see = Permission::new(Resource::Project, super::Verb::Read);
     let has_any = || match who {
-        Kind::Anonymous | Kind::Operator => false,
-        Kind::User(id) => book.memberships(&project.scope, id).any(|(_, member)| !member.roles.is_empty()),
-        Kind::Robot(id) => book.robot_by_id(id).is_some_and(|robot| is_given_in(book, robot, &project.name)),
+        PrincipalKind::Anonymous | PrincipalKind::Operator => false,
+        PrincipalKind::User(id) => book.memberships(&project.scope, id).any(|(_, member)| !member.roles.is_empty()),
+        PrincipalKind::Robot(id) => book.robot_by_id(id).is_some_and(|robot| is_given_in(book, robot, &project.name)),
     };
-    allows(book, who, see, On::Project(&project.name)) || (!is_shut_out(book, who) && has_any())
+    allows(book, who, see, AccessTarget::Project(&project.name)) || (!is_shut_out(book, who) && has_any())
 }
 
 /// Whether a robot is of a project, or was given something there.
 #[must_use]
-pub fn is_given_in(book: &Book, robot: &RobotEntry, project: &ProjectName) -> bool {
+pub fn is_given_in(book: &DirectorySnapshot, robot: &RobotEntry, project: &ProjectName) -> bool {
     match robot.scope {
         Some(scope) => book.project_of(&scope).is_some_and(|own| own.name == *project),
         None => {
@@ -274,13 +284,15 @@ pub fn is_given_in(book: &Book, robot: &RobotEntry, project: &ProjectName) -> bo
 /// Whether `who` may change or take what someone has by this role in a project: as [`may_appoint`], but what no robot can
 /// hold is not asked of a robot.
 #[must_use]
-pub fn may_unseat(book: &Book, who: Kind, role: u32, project: &ProjectName) -> bool {
-    let is_beyond = |permission| matches!(who, Kind::Robot(_)) && !PROJECT_VOCABULARY.contains(&permission);
-    has_all_of(book, role, |permission| is_beyond(permission) || allows(book, who, permission, On::Project(project)))
+pub fn may_unseat(book: &DirectorySnapshot, who: PrincipalKind, role: u32, project: &ProjectName) -> bool {
+    let is_beyond = |permission| matches!(who, PrincipalKind::Robot(_)) && !PROJECT_VOCABULARY.contains(&permission);
+    has_all_of(book, role, |permission| {
+        is_beyond(permission) || allows(book, who, permission, AccessTarget::Project(project))
+    })
 }
 
 /// Whether someone has all that a role has, or all that who administers a project has.
-fn has_all_of(book: &Book, role: u32, may: impl Fn(Permission) -> bool) -> bool {
+fn has_all_of(book: &DirectorySnapshot, role: u32, may: impl Fn(Permission) -> bool) -> bool {
     if role_permissions(PROJECT_ADMIN).iter().all(|permission| may(*permission)) {
         return true;
     }
@@ -292,7 +304,12 @@ fn has_all_of(book: &Book, role: u32, may: impl Fn(Permission) -> bool) -> bool 
     book.role_by_id(role).is_some_and(|custom| custom.is.permissions.iter().all(held))
 }
 
-fn by_robot(book: &Book, robot: &RobotEntry, permission: Permission, on: On<'_>) -> Option<Because> {
+fn by_robot(
+    book: &DirectorySnapshot,
+    robot: &RobotEntry,
+    permission: Permission,
+    on: AccessTarget<'_>,
+) -> Option<Because> {
     let project = on.project();
     // A project's robot is nobody elsewhere, whatever its record says.
     if let Some(scope) = robot.scope {

@@ -1,19 +1,19 @@
 //! What someone may see. Whatever lists, counts, searches, sorts or names things takes a [`Sight`] and asks it; nothing but
 //! the gate and a permit makes one.
 //!
-//! Of many repositories that is decided once for a whole list, not for each of its rows: [`Seen`] holds what was decided,
-//! for as long as the list takes to make. One who sees nothing is a case of its own there, which no list can take for one
-//! whom nothing is kept from.
+//! Of many repositories that is decided once for a whole list, not for each of its rows: [`VisibleRepositories`] holds
+//! what was decided, for as long as the list takes to make. One who sees nothing is a case of its own there, which no
+//! list can take for one whom nothing is kept from.
 
 use std::collections::{BTreeSet, HashMap};
 
 use protocol::{ProjectName, RepositoryName};
 
 use super::permission::{Permission, Resource, Verb};
-use super::rights::{self, Because, On};
-use crate::auth::Kind;
-use crate::directory::{Book, ProjectEntry};
-use storage::meta::Wanted;
+use super::rights::{self, AccessTarget, Because};
+use crate::auth::PrincipalKind;
+use crate::directory::{DirectorySnapshot, ProjectEntry};
+use storage::meta::RepositoryFilter;
 
 /// To know of a project.
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
@@ -21,44 +21,44 @@ const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 /// What someone may see.
 #[derive(Clone, Copy, Debug)]
 pub struct Sight {
-    holder: Kind,
+    holder: PrincipalKind,
 }
 
 impl Sight {
-    pub(super) const fn of(holder: Kind) -> Self {
+    pub(super) const fn of(holder: PrincipalKind) -> Self {
         Self { holder }
     }
 
     /// Whose it is.
     #[must_use]
-    pub const fn holder(&self) -> Kind {
+    pub const fn holder(&self) -> PrincipalKind {
         self.holder
     }
 
     /// Whether everything there is may be seen.
     #[must_use]
-    pub fn sees_all(&self, book: &Book) -> bool {
+    pub fn sees_all(&self, book: &DirectorySnapshot) -> bool {
         rights::is_administrator(book, self.holder)
     }
 
     /// Whether a project may be known of.
     #[must_use]
-    pub fn sees(&self, book: &Book, project: &ProjectName) -> bool {
+    pub fn sees(&self, book: &DirectorySnapshot, project: &ProjectName) -> bool {
         self.has(book, SEE_PROJECT, project)
     }
 
     /// Whether something of a whole project may be seen, by the permission it takes.
     #[must_use]
-    pub fn has(&self, book: &Book, permission: Permission, project: &ProjectName) -> bool {
-        rights::allows(book, self.holder, permission, On::Project(project))
+    pub fn has(&self, book: &DirectorySnapshot, permission: Permission, project: &ProjectName) -> bool {
+        rights::allows(book, self.holder, permission, AccessTarget::Project(project))
     }
 
     /// Whether a project may be known of as a whole, with how much is in it; not by a right over some of its repositories.
     #[must_use]
-    pub fn sees_whole(&self, book: &Book, project: &ProjectEntry) -> bool {
-        match (rights::because(book, self.holder, SEE_PROJECT, On::Project(&project.name)), self.holder) {
+    pub fn sees_whole(&self, book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+        match (rights::because(book, self.holder, SEE_PROJECT, AccessTarget::Project(&project.name)), self.holder) {
             (None, _) => false,
-            (Some(Because::Member(_)), Kind::User(id)) => book
+            (Some(Because::Member(_)), PrincipalKind::User(id)) => book
                 .memberships(&project.scope, id)
                 .any(|(key, member)| key.repositories.is_none() && rights::permits(book, member, SEE_PROJECT)),
             (Some(_), _) => true,
@@ -67,9 +67,14 @@ impl Sight {
 
     /// The repositories, of one project or of all, that may be seen by `permission`.
     #[must_use]
-    pub fn repositories(&self, book: &Book, permission: Permission, project: Option<&ProjectName>) -> Seen {
+    pub fn repositories(
+        &self,
+        book: &DirectorySnapshot,
+        permission: Permission,
+        project: Option<&ProjectName>,
+    ) -> VisibleRepositories {
         if project.is_none() && self.sees_all(book) {
-            return Seen::Everything;
+            return VisibleRepositories::Everything;
         }
         let mut parts = HashMap::new();
         let mut look = |name: &ProjectName| {
@@ -88,13 +93,13 @@ impl Sight {
             Some(name) => look(name),
             None => book.projects().for_each(|project| look(&project.name)),
         }
-        if parts.is_empty() { Seen::Nothing } else { Seen::Parts(Parts(parts)) }
+        if parts.is_empty() { VisibleRepositories::Nothing } else { VisibleRepositories::Parts(Parts(parts)) }
     }
 }
 
 /// The repositories someone has a permission for: what [`rights::allows`] says of each of them.
 #[derive(Clone, Debug)]
-pub enum Seen {
+pub enum VisibleRepositories {
     /// None, whatever there is.
     Nothing,
     /// Those of some projects.
@@ -115,7 +120,7 @@ enum Part {
     Matching(Vec<String>),
 }
 
-impl Seen {
+impl VisibleRepositories {
     /// Whether it is nothing at all, whatever repositories there are.
     #[must_use]
     pub const fn is_nothing(&self) -> bool {
@@ -154,7 +159,7 @@ impl Parts {
     }
 }
 
-impl Wanted for Seen {
+impl RepositoryFilter for VisibleRepositories {
     fn wants(&self, repository: &str) -> bool {
         match self {
             Self::Nothing => false,
@@ -165,8 +170,8 @@ impl Wanted for Seen {
 }
 
 /// The parts of a project in which a person has a permission.
-fn patterns(book: &Book, who: Kind, permission: Permission, name: &ProjectName) -> Vec<String> {
-    let (Kind::User(id), Some(project)) = (who, book.project(name)) else { return Vec::new() };
+fn patterns(book: &DirectorySnapshot, who: PrincipalKind, permission: Permission, name: &ProjectName) -> Vec<String> {
+    let (PrincipalKind::User(id), Some(project)) = (who, book.project(name)) else { return Vec::new() };
     if !rights::is_of_content(permission) || book.user_by_id(id).is_none_or(|user| user.is.disabled) {
         return Vec::new();
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use protocol::{Digest, ProjectName, RepositoryName};
 
-use super::rights::{self, On};
-use super::{CreateProject, Gate, Permission, PersonPermit, RobotPermit, Seen, Sight, SystemPermit};
-use crate::auth::{self, Kind, Principal};
-use crate::directory::{Book, GroupEntry, ProjectEntry, RobotEntry, USER_ADMIN, UserEntry};
+use super::rights::{self, AccessTarget};
+use super::{CreateProject, Gate, Permission, PersonPermit, RobotPermit, Sight, SystemPermit, VisibleRepositories};
+use crate::auth::{self, Principal, PrincipalKind};
+use crate::directory::{DirectorySnapshot, GroupEntry, ProjectEntry, RobotEntry, USER_ADMIN, UserEntry};
 
 /// A project as a request names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum ProjectKey {
 }
 
 impl ProjectKey {
-    pub(crate) fn find<'b>(&self, book: &'b Book) -> Option<&'b Arc<ProjectEntry>> {
+    pub(crate) fn find<'b>(&self, book: &'b DirectorySnapshot) -> Option<&'b Arc<ProjectEntry>> {
         match self {
             Self::Id(id) => book.project_by_id(u32::try_from(*id).ok()?),
             Self::Name(name) => book.project(&name.parse().ok()?),
@@ -32,7 +32,7 @@ impl ProjectKey {
 /// See the module.
 #[derive(Clone, Copy)]
 pub struct VisibleDirectory<'b> {
-    pub(crate) book: &'b Book,
+    pub(crate) book: &'b DirectorySnapshot,
     pub(crate) sight: Sight,
 }
 
@@ -71,22 +71,22 @@ impl<'b> VisibleDirectory<'b> {
     }
 
     /// The repositories of a project in which the caller has a permission.
-    pub fn repositories(self, permission: Permission, project: &ProjectName) -> Seen {
+    pub fn repositories(self, permission: Permission, project: &ProjectName) -> VisibleRepositories {
         self.sight.repositories(self.book, permission, Some(project))
     }
 
     /// The ids of the labels on an artifact, if the caller has `permission` in its repository.
     pub fn label_ids(self, permission: Permission, repository: &RepositoryName, digest: &Digest) -> Vec<u32> {
-        let may = rights::allows(self.book, self.sight.holder(), permission, On::Repository(repository));
+        let may = rights::allows(self.book, self.sight.holder(), permission, AccessTarget::Repository(repository));
         self.book.labels_on(repository, digest).filter(|_| may).map(|label| label.is.id).collect()
     }
 
     /// The caller's own account. The machine's operator acts as the first administrator.
     pub fn own_account(self) -> Option<&'b UserEntry> {
         match self.sight.holder() {
-            Kind::User(id) => self.book.user_by_id(id),
-            Kind::Operator => self.book.user_by_id(USER_ADMIN),
-            Kind::Anonymous | Kind::Robot(_) => None,
+            PrincipalKind::User(id) => self.book.user_by_id(id),
+            PrincipalKind::Operator => self.book.user_by_id(USER_ADMIN),
+            PrincipalKind::Anonymous | PrincipalKind::Robot(_) => None,
         }
     }
 
@@ -154,6 +154,6 @@ impl<'b> VisibleDirectory<'b> {
     }
 
     fn is_account(self) -> bool {
-        self.sight.holder() != Kind::Anonymous
+        self.sight.holder() != PrincipalKind::Anonymous
     }
 }

@@ -4,12 +4,12 @@
 use protocol::record::governed::{Entity, Member, MemberKey};
 use protocol::{ProjectName, Timestamp};
 
-use super::On;
+use super::AccessTarget;
 use super::permission::{Permission, Resource, Verb};
 use super::rights::{self, Because};
 use super::roles::role_name;
-use crate::auth::{Kind, full_name, robot_prefix};
-use crate::directory::{Book, ProjectEntry};
+use crate::auth::{PrincipalKind, full_name, robot_prefix};
+use crate::directory::{DirectorySnapshot, ProjectEntry};
 
 /// One fact.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,18 +48,18 @@ const MAX_TOLD: usize = 50;
 
 /// The account of a name: `None` when there is none. `anonymous` is who shows nothing.
 #[must_use]
-pub fn account(book: &Book, name: &str) -> Option<Kind> {
+pub fn account(book: &DirectorySnapshot, name: &str) -> Option<PrincipalKind> {
     if name == "anonymous" {
-        return Some(Kind::Anonymous);
+        return Some(PrincipalKind::Anonymous);
     }
     let robot = name.strip_prefix(&robot_prefix(book)).and_then(|rest| book.robot_of(rest));
-    let robot = robot.map(|robot| Kind::Robot(robot.is.is.id));
-    robot.or_else(|| book.person_called(name).map(|user| Kind::User(user.is.id)))
+    let robot = robot.map(|robot| PrincipalKind::Robot(robot.is.is.id));
+    robot.or_else(|| book.person_called(name).map(|user| PrincipalKind::User(user.is.id)))
 }
 
 /// To whom it is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listener {
+pub enum ExplanationAudience {
     /// The account itself: a project it may not see is told of as an absent one.
     Oneself,
     /// One who looks after the project that is asked about: of what is elsewhere nothing is told.
@@ -70,21 +70,23 @@ pub enum Listener {
 
 /// As [`account`], for one who looks after a project alone: robots that have nothing to do with it are as absent ones.
 #[must_use]
-pub fn account_in(book: &Book, name: &str, project: &ProjectName) -> Option<Kind> {
+pub fn account_in(book: &DirectorySnapshot, name: &str, project: &ProjectName) -> Option<PrincipalKind> {
     account(book, name).filter(|who| match who {
-        Kind::Robot(id) => book.robot_by_id(*id).is_some_and(|robot| rights::is_given_in(book, robot, project)),
-        Kind::Anonymous | Kind::User(_) | Kind::Operator => true,
+        PrincipalKind::Robot(id) => {
+            book.robot_by_id(*id).is_some_and(|robot| rights::is_given_in(book, robot, project))
+        }
+        PrincipalKind::Anonymous | PrincipalKind::User(_) | PrincipalKind::Operator => true,
     })
 }
 
 /// Why an account, as [`account`] found it, may or may not do something at `now`.
 #[must_use]
 pub fn explain(
-    book: &Book,
+    book: &DirectorySnapshot,
     now: Timestamp,
-    (name, who): (&str, Option<Kind>),
-    asked: (Permission, On<'_>),
-    listener: Listener,
+    (name, who): (&str, Option<PrincipalKind>),
+    asked: (Permission, AccessTarget<'_>),
+    listener: ExplanationAudience,
 ) -> Explanation {
     let mut told = Vec::new();
     let mut tell = |rule, outcome: String| told.push(Step { rule, outcome });
@@ -104,7 +106,9 @@ pub fn explain(
     let entry = project.as_ref().and_then(|name| book.project(name));
     let sees = |entry: &ProjectEntry| {
         let see = Permission::new(Resource::Project, Verb::Read);
-        listener != Listener::Oneself || allowed || rights::allows(book, who, see, On::Project(&entry.name))
+        listener != ExplanationAudience::Oneself
+            || allowed
+            || rights::allows(book, who, see, AccessTarget::Project(&entry.name))
     };
     match (&project, entry.filter(|entry| sees(entry))) {
         (Some(name), None) => {
@@ -113,7 +117,7 @@ pub fn explain(
         (Some(name), Some(entry)) => tell_project(book, who, name, entry, asked, &mut tell),
         (None, _) => {}
     }
-    if is_in && matches!(who, Kind::Robot(_)) {
+    if is_in && matches!(who, PrincipalKind::Robot(_)) {
         tell_robot(book, who, asked, listener, &mut tell);
     }
     let outcome = match rights::because(book, who, permission, on).filter(|_| is_in) {
@@ -128,24 +132,29 @@ pub fn explain(
 }
 
 /// Whether the account can log in at all.
-fn tell_account(book: &Book, now: Timestamp, who: Kind, tell: &mut impl FnMut(&'static str, String)) -> bool {
+fn tell_account(
+    book: &DirectorySnapshot,
+    now: Timestamp,
+    who: PrincipalKind,
+    tell: &mut impl FnMut(&'static str, String),
+) -> bool {
     match who {
-        Kind::Anonymous => {
+        PrincipalKind::Anonymous => {
             tell("account", "anonymous (not logged in)".into());
             true
         }
-        Kind::Operator => {
+        PrincipalKind::Operator => {
             tell("account", "the operator of this machine".into());
             true
         }
-        Kind::User(id) => {
+        PrincipalKind::User(id) => {
             let Some(user) = book.user_by_id(id) else { return false };
             let state = if user.is.disabled { "is disabled" } else { "can log in" };
             let power = if user.is.administrator { ", and administers the system" } else { "" };
             tell("account", format!("{} {state}{power}", user.name));
             !user.is.disabled
         }
-        Kind::Robot(id) => {
+        PrincipalKind::Robot(id) => {
             let Some(robot) = book.robot_by_id(id) else { return false };
             let is_over = robot.is.is.expires.is_some_and(|until| until <= now);
             let state = match (robot.is.is.disabled, is_over) {
@@ -160,16 +169,16 @@ fn tell_account(book: &Book, now: Timestamp, who: Kind, tell: &mut impl FnMut(&'
 }
 
 fn tell_project(
-    book: &Book,
-    who: Kind,
+    book: &DirectorySnapshot,
+    who: PrincipalKind,
     name: &ProjectName,
     entry: &ProjectEntry,
-    (permission, on): (Permission, On<'_>),
+    (permission, on): (Permission, AccessTarget<'_>),
     tell: &mut impl FnMut(&'static str, String),
 ) {
     let public = if entry.settings.public { "public: everyone may read it" } else { "private" };
     tell("project", format!("{name} is {public}"));
-    let Kind::User(id) = who else { return };
+    let PrincipalKind::User(id) = who else { return };
     let mut memberships = book.memberships(&entry.scope, id).peekable();
     if memberships.peek().is_none() {
         tell("membership", format!("neither the account nor any of its groups is a member of {name}"));
@@ -185,13 +194,13 @@ fn tell_project(
 }
 
 fn tell_robot(
-    book: &Book,
-    who: Kind,
-    (permission, on): (Permission, On<'_>),
-    listener: Listener,
+    book: &DirectorySnapshot,
+    who: PrincipalKind,
+    (permission, on): (Permission, AccessTarget<'_>),
+    listener: ExplanationAudience,
     tell: &mut impl FnMut(&'static str, String),
 ) {
-    let Kind::Robot(id) = who else { return };
+    let PrincipalKind::Robot(id) = who else { return };
     let Some(robot) = book.robot_by_id(id) else { return };
     let wanted = permission.to_string();
     let mut of_it = robot.is.is.permissions.iter().filter_map(|held| held.split_once(' '));
@@ -199,14 +208,16 @@ fn tell_robot(
     // What the record of a project's robot says of other projects counts nowhere.
     let outcome = match (is_given, rights::own(book, who, permission, on).is_some()) {
         (_, true) => format!("the robot has {permission} here"),
-        (_, false) if listener == Listener::OfProject => format!("the robot does not have {permission} here"),
+        (_, false) if listener == ExplanationAudience::OfProject => {
+            format!("the robot does not have {permission} here")
+        }
         (false, false) => format!("{permission} is not among the robot's permissions"),
         (true, false) => format!("the robot has {permission} elsewhere, not here"),
     };
     tell("robot", outcome);
 }
 
-fn membership(book: &Book, key: &MemberKey) -> String {
+fn membership(book: &DirectorySnapshot, key: &MemberKey) -> String {
     let who = match key.entity {
         Entity::User(_) => "own membership".to_owned(),
         Entity::Group(id) => {
@@ -219,7 +230,7 @@ fn membership(book: &Book, key: &MemberKey) -> String {
     }
 }
 
-fn roles(book: &Book, member: &Member) -> String {
+fn roles(book: &DirectorySnapshot, member: &Member) -> String {
     let name = |role: &u32| match (role_name(*role), book.role_by_id(*role)) {
         (Some(name), _) => name.to_owned(),
         (None, Some(role)) => role.name.to_string(),
@@ -229,7 +240,7 @@ fn roles(book: &Book, member: &Member) -> String {
     format!("role {}", names.join(" and "))
 }
 
-fn reason(book: &Book, entry: Option<&std::sync::Arc<ProjectEntry>>, because: &Because) -> String {
+fn reason(book: &DirectorySnapshot, entry: Option<&std::sync::Arc<ProjectEntry>>, because: &Because) -> String {
     match because {
         Because::Operator => "the operator of this machine may do everything".into(),
         Because::Administrator => "an administrator of the system may do everything".into(),
@@ -243,17 +254,17 @@ fn reason(book: &Book, entry: Option<&std::sync::Arc<ProjectEntry>>, because: &B
     }
 }
 
-fn advice(who: Kind, is_in: bool, permission: Permission, project: Option<&ProjectName>) -> String {
+fn advice(who: PrincipalKind, is_in: bool, permission: Permission, project: Option<&ProjectName>) -> String {
     let place = project.map_or_else(|| "the system".to_owned(), |name| format!("project {name}"));
     match who {
-        Kind::Anonymous => "log in with an account that has this permission".into(),
-        Kind::User(_) if !is_in => "ask an administrator of the system to enable this account".into(),
-        Kind::Robot(_) if !is_in => "enable the robot, or extend its duration".into(),
-        Kind::Robot(_) => format!("give the robot {permission} in {place}, or use another robot"),
-        Kind::User(_) | Kind::Operator if project.is_some() => {
+        PrincipalKind::Anonymous => "log in with an account that has this permission".into(),
+        PrincipalKind::User(_) if !is_in => "ask an administrator of the system to enable this account".into(),
+        PrincipalKind::Robot(_) if !is_in => "enable the robot, or extend its duration".into(),
+        PrincipalKind::Robot(_) => format!("give the robot {permission} in {place}, or use another robot"),
+        PrincipalKind::User(_) | PrincipalKind::Operator if project.is_some() => {
             format!("ask an administrator of {place} for a role that has {permission}")
         }
-        Kind::User(_) | Kind::Operator => "only administrators of the system may do this".into(),
+        PrincipalKind::User(_) | PrincipalKind::Operator => "only administrators of the system may do this".into(),
     }
 }
 

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use protocol::RepositoryName;
 use protocol::record::governed::{CustomRole, Group, MemberKey, Robot, User};
-use protocol::record::value::{Life, Project, Settings, Value};
-use protocol::record::{Kind as RecordKind, MeshId, RecordKey, ScopeId};
+use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, Value};
+use protocol::record::{MeshId, RecordKey, RecordKind, ScopeId};
 use protocol::view::Topic;
 
 use super::super::rights::{EVERYWHERE, SYSTEM, robot_permission};
@@ -56,8 +56,8 @@ fn words(permissions: &[Permission]) -> BTreeSet<String> {
 
 fn project() -> impl Strategy<Value = (Topic, Value)> {
     (select(&PROJECTS[..]), any::<bool>()).prop_map(|(project, public)| {
-        let settings = Settings { id: 1 + project.len() as u32, ..Settings::new(NOW, public, false) };
-        let value = Project { name: name(project), nonce: [7; 16], life: Life::Open(settings) };
+        let settings = ProjectSettings { id: 1 + project.len() as u32, ..ProjectSettings::new(NOW, public, false) };
+        let value = ProjectValue { name: name(project), nonce: [7; 16], life: ProjectLife::Open(settings) };
         (Topic::project(scope(project)), Value::Project(value))
     })
 }
@@ -117,29 +117,43 @@ fn some<T: Strategy<Value = (Topic, Value)>>(of: T, most: usize) -> impl Strateg
     prop::collection::vec(of, 0..most)
 }
 
-fn book() -> impl Strategy<Value = Book> {
+fn book() -> impl Strategy<Value = DirectorySnapshot> {
     (some(project(), 5), some(person(), 6), some(group(), 4), some(role(), 4), some(member(), 12), some(robot(), 6))
-        .prop_map(|(a, b, c, d, e, f)| Book::of(mesh(), [a, b, c, d, e, f].concat()))
+        .prop_map(|(a, b, c, d, e, f)| DirectorySnapshot::of(mesh(), [a, b, c, d, e, f].concat()))
 }
 
-fn everyone() -> impl Iterator<Item = Kind> {
-    let people = (0..6).map(Kind::User);
-    [Kind::Anonymous, Kind::Operator].into_iter().chain(people).chain((0..7).map(Kind::Robot))
+fn everyone() -> impl Iterator<Item = PrincipalKind> {
+    let people = (0..6).map(PrincipalKind::User);
+    [PrincipalKind::Anonymous, PrincipalKind::Operator]
+        .into_iter()
+        .chain(people)
+        .chain((0..7).map(PrincipalKind::Robot))
 }
 
 /// Whether the account can log in, as [`crate::auth`] has it.
-fn logs_in(book: &Book, who: Kind) -> bool {
+fn logs_in(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
     match who {
-        Kind::Anonymous | Kind::Operator => true,
-        Kind::User(id) => book.user_by_id(id).is_some_and(|user| !user.is.disabled),
-        Kind::Robot(id) => book
+        PrincipalKind::Anonymous | PrincipalKind::Operator => true,
+        PrincipalKind::User(id) => book.user_by_id(id).is_some_and(|user| !user.is.disabled),
+        PrincipalKind::Robot(id) => book
             .robot_by_id(id)
             .is_some_and(|robot| !robot.is.is.disabled && robot.is.is.expires.is_none_or(|until| until > NOW)),
     }
 }
 
-fn told(book: &Book, who: Kind, asked: (Permission, On<'_>), sees_all: bool) -> Explanation {
-    explain(book, NOW, ("someone", Some(who)), asked, if sees_all { Listener::OfSystem } else { Listener::Oneself })
+fn told(
+    book: &DirectorySnapshot,
+    who: PrincipalKind,
+    asked: (Permission, AccessTarget<'_>),
+    sees_all: bool,
+) -> Explanation {
+    explain(
+        book,
+        NOW,
+        ("someone", Some(who)),
+        asked,
+        if sees_all { ExplanationAudience::OfSystem } else { ExplanationAudience::Oneself },
+    )
 }
 
 fn facts<'e>(explanation: &'e Explanation, rule: &'e str) -> impl Iterator<Item = &'e str> {
@@ -147,7 +161,12 @@ fn facts<'e>(explanation: &'e Explanation, rule: &'e str) -> impl Iterator<Item 
 }
 
 /// What is told fits what is decided, and its parts fit each other.
-fn agrees(book: &Book, who: Kind, permission: Permission, on: On<'_>) -> Result<(), TestCaseError> {
+fn agrees(
+    book: &DirectorySnapshot,
+    who: PrincipalKind,
+    permission: Permission,
+    on: AccessTarget<'_>,
+) -> Result<(), TestCaseError> {
     let (full, narrow) = (told(book, who, (permission, on), true), told(book, who, (permission, on), false));
     let is_in = logs_in(book, who);
     let may = is_in && rights::allows(book, who, permission, on);
@@ -185,9 +204,9 @@ proptest! {
             .iter()
             .flat_map(|project| ["app", "team/app"].map(|path| format!("{project}/{path}").parse().unwrap()))
             .collect();
-        let on: Vec<On<'_>> = std::iter::once(On::System)
-            .chain(projects.iter().map(On::Project))
-            .chain(repositories.iter().map(On::Repository))
+        let on: Vec<AccessTarget<'_>> = std::iter::once(AccessTarget::System)
+            .chain(projects.iter().map(AccessTarget::Project))
+            .chain(repositories.iter().map(AccessTarget::Repository))
             .collect();
         for who in everyone() {
             for permission in ASKED.into_iter().chain([Permission::new(resource, verb)]) {
@@ -207,12 +226,12 @@ proptest! {
         };
         for (who, project) in everyone().flat_map(|who| PROJECTS.map(|project| (who, project))) {
             let (there, gone) = (name(project), name(GHOST));
-            let may = |permission| rights::allows(&book, who, permission, On::Project(&there));
+            let may = |permission| rights::allows(&book, who, permission, AccessTarget::Project(&there));
             // What its own record says a robot knows anyway.
-            if may(see) || may(permission) || matches!(who, Kind::Robot(_)) {
+            if may(see) || may(permission) || matches!(who, PrincipalKind::Robot(_)) {
                 continue;
             }
-            let of = |name: &ProjectName| told(&book, who, (permission, On::Project(name)), false);
+            let of = |name: &ProjectName| told(&book, who, (permission, AccessTarget::Project(name)), false);
             prop_assert_eq!(said(of(&there), project), said(of(&gone), GHOST), "{:?} {}", who, project);
         }
     }
@@ -220,15 +239,15 @@ proptest! {
     #[test]
     fn names_lead_to_the_accounts_they_are_of(book in book()) {
         for user in book.users() {
-            prop_assert_eq!(account(&book, &user.name), Some(Kind::User(user.is.id)));
+            prop_assert_eq!(account(&book, &user.name), Some(PrincipalKind::User(user.is.id)));
         }
         for robot in book.robots() {
-            prop_assert_eq!(account(&book, &full_name(&book, robot)), Some(Kind::Robot(robot.is.is.id)));
+            prop_assert_eq!(account(&book, &full_name(&book, robot)), Some(PrincipalKind::Robot(robot.is.is.id)));
         }
         for nobody in ["", "nobody", "robot$", "robot$nobody", "robot$shop+nobody", "robot$+", "p1 "] {
             prop_assert_eq!(account(&book, nobody), None);
         }
-        let nobody = explain(&book, NOW, ("nobody", None), (ASKED[0], On::System), Listener::OfSystem);
+        let nobody = explain(&book, NOW, ("nobody", None), (ASKED[0], AccessTarget::System), ExplanationAudience::OfSystem);
         prop_assert!(!nobody.allowed && nobody.steps[0].outcome.contains("no account nobody"));
     }
 }

@@ -10,11 +10,11 @@ use http::{HeaderMap, Method};
 
 use super::Inner;
 use super::dial::hostile;
-use super::error::{Fault, Stage, UpstreamError};
+use super::error::{Stage, UpstreamError, UpstreamViolation};
 use super::guard::Guard;
 use super::health::{Allowance, Closed, retry_after};
 use super::name::RemoteName;
-use super::place::Place;
+use super::place::RemoteUrl;
 use super::pool::{Answer, Question, Size, late};
 use super::tokens::Tokens;
 
@@ -106,7 +106,7 @@ impl Inner {
                 answer.leave().await;
                 Ok(None)
             }
-            status => Err(answer.fault(Fault::Status(status))),
+            status => Err(answer.fault(UpstreamViolation::Status(status))),
         }
     }
 
@@ -145,7 +145,7 @@ impl Inner {
             Some(repository) => (format!("repository:{repository}:pull"), format!("/v2/{repository}/{}", ask.path)),
             None => (REGISTRY.to_owned(), format!("/v2/{}", ask.path)),
         };
-        let mut place = Place::new(self.terms.origin.clone(), path);
+        let mut place = RemoteUrl::new(self.terms.origin.clone(), path);
         let mut authorization = self.tokens.authorization(&self.pool, &scope, None).await?;
         let (mut trail, mut at_home, mut challenged, mut visiting) = (Vec::new(), true, false, false);
         loop {
@@ -178,7 +178,7 @@ impl Inner {
                     };
                     // Nothing to show, or nothing new.
                     if next.is_none() || next == authorization {
-                        return denied.and(Err(hostile(&place.origin, Fault::Status(401))));
+                        return denied.and(Err(hostile(&place.origin, UpstreamViolation::Status(401))));
                     }
                     authorization = next;
                 }
@@ -188,7 +188,7 @@ impl Inner {
                     authorization = self.tokens.visiting(&self.pool, &place, &answer.head.headers).await?;
                     answer.leave().await;
                     if authorization.is_none() {
-                        return denied.and(Err(hostile(&place.origin, Fault::Status(401))));
+                        return denied.and(Err(hostile(&place.origin, UpstreamViolation::Status(401))));
                     }
                 }
                 301 | 302 | 303 | 307 | 308 => {
@@ -208,13 +208,18 @@ impl Inner {
     }
 
     /// Where a redirect leads, if it may.
-    pub(super) fn redirected(&self, answer: &Answer, from: &Place, trail: &[Place]) -> Result<Place, UpstreamError> {
-        let location = answer.header(LOCATION.as_str())?.ok_or_else(|| answer.fault(Fault::Redirect))?;
+    pub(super) fn redirected(
+        &self,
+        answer: &Answer,
+        from: &RemoteUrl,
+        trail: &[RemoteUrl],
+    ) -> Result<RemoteUrl, UpstreamError> {
+        let location = answer.header(LOCATION.as_str())?.ok_or_else(|| answer.fault(UpstreamViolation::Redirect))?;
         let next = from.follow(location).map_err(|fault| answer.fault(fault))?;
         let breach = [
-            (Guard::Hops, trail.len() >= MAX_HOPS || next == *from || trail.contains(&next), Fault::Hops),
-            (Guard::Downgrade, from.origin.is_secure() && !next.origin.is_secure(), Fault::Downgrade),
-            (Guard::Traversal, next.climbs(), Fault::Traversal),
+            (Guard::Hops, trail.len() >= MAX_HOPS || next == *from || trail.contains(&next), UpstreamViolation::Hops),
+            (Guard::Downgrade, from.origin.is_secure() && !next.origin.is_secure(), UpstreamViolation::Downgrade),
+            (Guard::Traversal, next.climbs(), UpstreamViolation::Traversal),
         ];
         match breach.into_iter().find(|(guard, breached, _)| *breached && self.guards.has(*guard)) {
             Some((_, _, fault)) => Err(answer.fault(fault)),
@@ -244,7 +249,7 @@ impl Inner {
     }
 
     /// Waits for this request's turn within the limit of requests; who would wait too long is told so at once.
-    async fn keep_pace(&self, to: &Place) -> Result<(), UpstreamError> {
+    async fn keep_pace(&self, to: &RemoteUrl) -> Result<(), UpstreamError> {
         let (now, longest) = (self.seams.clock.monotonic(), self.terms.patience.turn);
         let wait = self.requests.lock().unwrap_or_else(PoisonError::into_inner).take_within(now, 1, longest);
         let wait = wait.ok_or_else(|| late(&to.origin, Stage::Turn, longest))?;

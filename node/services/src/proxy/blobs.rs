@@ -1,5 +1,5 @@
-//! Blobs of an upstream, as they come. [`Incoming`] owns the connection a blob comes over, and ends it when it is dropped
-//! early.
+//! Blobs of an upstream, as they come. [`UpstreamBlobStream`] owns the connection a blob comes over, and ends it when
+//! it is dropped early.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -9,19 +9,19 @@ use http::header::{CONTENT_LENGTH, CONTENT_RANGE, RANGE};
 use http::{HeaderMap, HeaderValue, Method};
 use protocol::Digest;
 
-use super::Upstream;
+use super::UpstreamClient;
 use super::ask::Ask;
-use super::error::{Fault, Stage, UpstreamError};
+use super::error::{Stage, UpstreamError, UpstreamViolation};
 use super::guard::Guard;
 use super::name::RemoteName;
 use super::pool::{Answer, Body, Size, late};
-use super::terms::Patience;
+use super::terms::UpstreamTimeouts;
 use super::within::within;
 
-impl Upstream {
-    /// The bytes of a blob, from `from` on where the upstream can do that: [`Incoming::offset`] says where they begin.
-    /// `known`: its length by the manifest that names it, which counts where the upstream says none. `None`: there is no such
-    /// blob. Nobody has held the bytes against the digest yet.
+impl UpstreamClient {
+    /// The bytes of a blob, from `from` on where the upstream can do that: [`UpstreamBlobStream::offset`] says where
+    /// they begin. `known`: its length by the manifest that names it, which counts where the upstream says none.
+    /// `None`: there is no such blob. Nobody has held the bytes against the digest yet.
     ///
     /// # Errors
     /// [`UpstreamError`].
@@ -31,7 +31,7 @@ impl Upstream {
         digest: &Digest,
         known: Option<u64>,
         from: u64,
-    ) -> Result<Option<Incoming>, UpstreamError> {
+    ) -> Result<Option<UpstreamBlobStream>, UpstreamError> {
         let path = format!("blobs/{digest}");
         let mut offset = from;
         let (answer, size) = loop {
@@ -52,7 +52,7 @@ impl Upstream {
                     answer.leave().await;
                     return Ok(None);
                 }
-                status if offset == 0 => return Err(answer.fault(Fault::Status(status))),
+                status if offset == 0 => return Err(answer.fault(UpstreamViolation::Status(status))),
                 status => {
                     let size = self.part(&answer, known, offset).filter(|_| status == 206);
                     if size.is_some() {
@@ -67,13 +67,13 @@ impl Upstream {
         };
         let size = match size {
             Some(size) => size,
-            None => self.size(repository, &path).await?.ok_or_else(|| answer.fault(Fault::NoLength))?,
+            None => self.size(repository, &path).await?.ok_or_else(|| answer.fault(UpstreamViolation::NoLength))?,
         };
         answer.plain()?;
         if size > self.0.terms.limits.blob {
-            return Err(answer.fault(Fault::TooLarge(self.0.terms.limits.blob)));
+            return Err(answer.fault(UpstreamViolation::TooLarge(self.0.terms.limits.blob)));
         }
-        Ok(Some(Incoming {
+        Ok(Some(UpstreamBlobStream {
             body: answer.body,
             upstream: self.clone(),
             size,
@@ -134,9 +134,9 @@ fn content_range(text: &str) -> Option<(u64, u64, Option<u64>)> {
 }
 
 /// A blob on its way.
-pub struct Incoming {
+pub struct UpstreamBlobStream {
     body: Body,
-    upstream: Upstream,
+    upstream: UpstreamClient,
     size: u64,
     offset: u64,
     at: u64,
@@ -147,7 +147,7 @@ pub struct Incoming {
     brought: u64,
 }
 
-impl Incoming {
+impl UpstreamBlobStream {
     /// The size of the whole blob in bytes, as the upstream says it.
     #[must_use]
     pub const fn size(&self) -> u64 {
@@ -160,7 +160,8 @@ impl Incoming {
         self.offset
     }
 
-    /// The next bytes; `None` at the end, which comes exactly at [`Incoming::size`]. Who stops waiting loses nothing.
+    /// The next bytes; `None` at the end, which comes exactly at [`UpstreamBlobStream::size`]. Who stops waiting loses
+    /// nothing.
     ///
     /// # Errors
     /// [`UpstreamError`]: what came before is still what came, and can be gone on from.
@@ -181,7 +182,7 @@ impl Incoming {
         self.waited += now.saturating_sub(began);
         let wrong = |found| UpstreamError::Hostile {
             host: origin.host().into(),
-            fault: Fault::Length { expected: self.size, found },
+            fault: UpstreamViolation::Length { expected: self.size, found },
         };
         let Some(bytes) = next else {
             let short = guards.has(Guard::Length) && self.at < self.size;
@@ -192,7 +193,7 @@ impl Incoming {
             return Err(wrong(self.size + 1));
         }
         self.brought += bytes.len() as u64;
-        if self.waited >= Patience::WINDOW {
+        if self.waited >= UpstreamTimeouts::WINDOW {
             if guards.has(Guard::Drip) && self.brought < patience.slowest * self.waited.as_secs() {
                 return Err(late(&origin, Stage::Speed, self.waited));
             }
@@ -204,9 +205,9 @@ impl Incoming {
     }
 }
 
-impl std::fmt::Debug for Incoming {
+impl std::fmt::Debug for UpstreamBlobStream {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Incoming({} of {} from {})", self.at, self.size, self.body.origin)
+        write!(f, "UpstreamBlobStream({} of {} from {})", self.at, self.size, self.body.origin)
     }
 }
 

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use http::{HeaderMap, Method};
 use serde::Deserialize;
 
-use super::Upstream;
+use super::UpstreamClient;
 use super::ask::Ask;
 use super::dial::hostile;
-use super::error::{Fault, UpstreamError};
+use super::error::{UpstreamError, UpstreamViolation};
 use super::name::RemoteName;
 use super::pool::Size;
 use super::tags::Trail;
@@ -50,7 +50,7 @@ struct Page {
     repositories: Option<Vec<String>>,
 }
 
-impl Upstream {
+impl UpstreamClient {
     /// All repositories the registry lists. `None`: it has no such list.
     ///
     /// # Errors
@@ -71,10 +71,10 @@ impl Upstream {
             let (next, origin) = (trail.next(&answer)?, answer.origin().clone());
             let page = answer.whole(MAX_PAGE).await?;
             let page: Page = serde_json::from_slice(&page)
-                .map_err(|_| hostile(&origin, Fault::Unreadable("list of repositories")))?;
+                .map_err(|_| hostile(&origin, UpstreamViolation::Unreadable("list of repositories")))?;
             page.repositories.iter().flatten().for_each(|name| catalog.add(name));
             if catalog.repositories.len() > MOST {
-                return Err(hostile(&origin, Fault::Pages));
+                return Err(hostile(&origin, UpstreamViolation::Pages));
             }
             match next {
                 Some(next) => query = next,

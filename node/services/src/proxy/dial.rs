@@ -15,10 +15,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::block::{AddressBlock, is_open};
-use super::error::{Fault, Stage, UpstreamError};
+use super::error::{Stage, UpstreamError, UpstreamViolation};
 use super::guard::{Guard, Guards};
-use super::place::Origin;
-use super::terms::{Patience, Terms, Through};
+use super::place::RemoteOrigin;
+use super::terms::{OutboundProxy, UpstreamTerms, UpstreamTimeouts};
 use super::within::within;
 use ground::world::Network;
 
@@ -40,15 +40,15 @@ pub(super) struct Dial {
     open: Vec<AddressBlock>,
     /// The upstream's own origin, when a certificate has to prove it. It may be in a private network: a name that is turned to
     /// another machine there fails the handshake, and no request is sent.
-    proven: Option<Origin>,
-    through: Option<Through>,
-    patience: Patience,
+    proven: Option<RemoteOrigin>,
+    through: Option<OutboundProxy>,
+    patience: UpstreamTimeouts,
     guards: Guards,
 }
 
 impl Dial {
     pub(super) fn new(
-        terms: &Terms,
+        terms: &UpstreamTerms,
         network: Arc<dyn Network>,
         clock: Arc<dyn Clock>,
         guards: Guards,
@@ -67,12 +67,12 @@ impl Dial {
     }
 
     /// A connection to this origin, TLS included.
-    pub(super) async fn connect(&self, to: &Origin) -> Result<Box<dyn Stream>, UpstreamError> {
+    pub(super) async fn connect(&self, to: &RemoteOrigin) -> Result<Box<dyn Stream>, UpstreamError> {
         let limit = self.patience.connect;
         within(&*self.clock, to, Stage::Connect, limit, Box::pin(self.reach(to))).await?
     }
 
-    async fn reach(&self, to: &Origin) -> Result<Box<dyn Stream>, UpstreamError> {
+    async fn reach(&self, to: &RemoteOrigin) -> Result<Box<dyn Stream>, UpstreamError> {
         let stream: Box<dyn Stream> = match self.through.as_ref().filter(|proxy| !is_excepted(to, &proxy.except)) {
             Some(proxy) => self.tunnel(to, proxy).await?,
             None if self.proven.as_ref() == Some(to) => {
@@ -83,7 +83,7 @@ impl Dial {
         if to.is_secure() { self.secured(to, stream).await } else { Ok(stream) }
     }
 
-    async fn secured(&self, to: &Origin, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, UpstreamError> {
+    async fn secured(&self, to: &RemoteOrigin, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, UpstreamError> {
         let invalid = |error| io::Error::new(io::ErrorKind::InvalidInput, error);
         let name = ServerName::try_from(to.host().to_owned()).map_err(|error| unreachable(to, invalid(error)))?;
         let secured = self.tls.connect(name, stream).await.map_err(|error| {
@@ -98,7 +98,7 @@ impl Dial {
     }
 
     /// Connects to one of the addresses of a name that may be connected to.
-    async fn socket(&self, to: &Origin, open: &[AddressBlock]) -> Result<TcpStream, UpstreamError> {
+    async fn socket(&self, to: &RemoteOrigin, open: &[AddressBlock]) -> Result<TcpStream, UpstreamError> {
         let found = match to.address() {
             Some(address) => vec![address],
             None => self.network.resolve(to.host()).await.map_err(|error| unreachable(to, error))?,
@@ -106,7 +106,7 @@ impl Dial {
         let allowed = |address: &&IpAddr| !self.guards.has(Guard::Address) || is_open(**address, open);
         let addresses: Vec<IpAddr> = found.iter().filter(allowed).take(MAX_ADDRESSES).copied().collect();
         if let (true, Some(closed)) = (addresses.is_empty(), found.first()) {
-            return Err(hostile(to, Fault::Address(*closed)));
+            return Err(hostile(to, UpstreamViolation::Address(*closed)));
         }
         // One that swallows everything must not use up the time of those behind it.
         let share = self.patience.connect / u32::try_from(addresses.len() + 1).unwrap_or(1);
@@ -123,12 +123,12 @@ impl Dial {
     }
 
     /// A way through a proxy, which resolves the name itself. An address is looked at all the same.
-    async fn tunnel(&self, to: &Origin, proxy: &Through) -> Result<Box<dyn Stream>, UpstreamError> {
+    async fn tunnel(&self, to: &RemoteOrigin, proxy: &OutboundProxy) -> Result<Box<dyn Stream>, UpstreamError> {
         if let Some(address) = to.address()
             && self.guards.has(Guard::Address)
             && !is_open(address, &self.open)
         {
-            return Err(hostile(to, Fault::Address(address)));
+            return Err(hostile(to, UpstreamViolation::Address(address)));
         }
         // The proxy is the operator's own, wherever it stands.
         let everywhere = [IpAddr::from([0; 4]), IpAddr::from([0; 16])].map(AddressBlock::all);
@@ -142,7 +142,7 @@ impl Dial {
 }
 
 /// Asks a proxy for a way to `to` (RFC 9110 section 9.3.6).
-async fn connect_through(stream: &mut Box<dyn Stream>, to: &Origin, proxy: &Through) -> io::Result<()> {
+async fn connect_through(stream: &mut Box<dyn Stream>, to: &RemoteOrigin, proxy: &OutboundProxy) -> io::Result<()> {
     let target = to.with_port();
     let login = proxy.login.as_ref().map_or_else(String::new, |(name, password)| {
         let pair = BASE64_STANDARD.encode(format!("{name}:{}", password.reveal()));
@@ -170,7 +170,7 @@ async fn connect_through(stream: &mut Box<dyn Stream>, to: &Origin, proxy: &Thro
 }
 
 /// Whether a host is reached without the proxy.
-fn is_excepted(to: &Origin, except: &[String]) -> bool {
+fn is_excepted(to: &RemoteOrigin, except: &[String]) -> bool {
     except.iter().map(|entry| entry.trim().to_ascii_lowercase()).any(|entry| {
         let name = entry.trim_start_matches('*').trim_start_matches('.');
         let below = |host: &str| host.strip_suffix(name).is_some_and(|front| front.is_empty() || front.ends_with('.'));
@@ -182,11 +182,11 @@ fn is_excepted(to: &Origin, except: &[String]) -> bool {
     })
 }
 
-pub(super) fn unreachable(to: &Origin, error: io::Error) -> UpstreamError {
+pub(super) fn unreachable(to: &RemoteOrigin, error: io::Error) -> UpstreamError {
     UpstreamError::Unreachable { host: to.host().into(), source: Arc::new(error) }
 }
 
-pub(super) fn hostile(at: &Origin, fault: Fault) -> UpstreamError {
+pub(super) fn hostile(at: &RemoteOrigin, fault: UpstreamViolation) -> UpstreamError {
     UpstreamError::Hostile { host: at.host().into(), fault }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::Digest;
-use protocol::manifest::ManifestError;
+use protocol::manifest::ManifestParseError;
 
 /// What was waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum Stage {
 
 /// What an upstream did that it may not do. Most are broken proxies, some are attacks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum UpstreamViolation {
     /// Tokens are to be asked for somewhere nobody allowed.
     #[error(
         "its token service is at {0}, which is not allowed: if you trust that host, add it to the upstream's \
@@ -74,7 +74,7 @@ pub enum Fault {
     TooLarge(u64),
     /// No manifest this registry stores.
     #[error("it sent an invalid manifest: {0}")]
-    Manifest(ManifestError),
+    Manifest(ManifestParseError),
     /// Packed, though nobody asked for it.
     #[error("the answer is encoded as {0}, which was not asked for")]
     Encoding(String),
@@ -190,7 +190,7 @@ pub enum UpstreamError {
         /// Who.
         host: Arc<str>,
         /// What it did.
-        fault: Fault,
+        fault: UpstreamViolation,
     },
 }
 
@@ -247,7 +247,7 @@ impl UpstreamError {
 
     /// What the upstream did that it may not do, if that is the reason.
     #[must_use]
-    pub const fn fault(&self) -> Option<&Fault> {
+    pub const fn fault(&self) -> Option<&UpstreamViolation> {
         if let Self::Hostile { fault, .. } = self { Some(fault) } else { None }
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use protocol::seam::Clock;
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 /// How long a helper may take.
 const TIME: Duration = Duration::from_secs(30);
@@ -19,7 +19,7 @@ const TIME: Duration = Duration::from_secs(30);
 const MAX_OUTPUT: u64 = 64 * 1024;
 
 /// What a helper says about `server`; or, for people, why there is nothing.
-pub(super) async fn get(program: &Path, server: &str, clock: &dyn Clock, scope: &Scope) -> Result<Vec<u8>, String> {
+pub(super) async fn get(program: &Path, server: &str, clock: &dyn Clock, scope: &TaskScope) -> Result<Vec<u8>, String> {
     let leash = Leash::default();
     let (program, server, held) = (program.to_owned(), server.to_owned(), Arc::clone(&leash.0));
     let shown = program.display().to_string();
@@ -110,7 +110,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_helper_is_asked_for_one_registry() {
-        let (dir, scope) = (Scratch::new(), Scope::new());
+        let (dir, scope) = (Scratch::new(), TaskScope::new());
         let program = script(&dir, "read server; echo \"$1 $server\"");
         assert_eq!(soon(get(&program, "registry.test", &Hand::new(), &scope)).await.unwrap(), b"get registry.test\n");
         let gone = soon(get(&dir.path("none"), "registry.test", &Hand::new(), &scope)).await;
@@ -119,7 +119,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_helper_that_says_too_much_or_nothing_is_ended() {
-        let (dir, scope, clock) = (Scratch::new(), Scope::new(), Hand::new());
+        let (dir, scope, clock) = (Scratch::new(), TaskScope::new(), Hand::new());
         let endless = script(&dir, "while :; do echo yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy; done");
         assert!(soon(get(&endless, "registry.test", &clock, &scope)).await.unwrap_err().contains("more than"));
         // What it started holds its output open, too.

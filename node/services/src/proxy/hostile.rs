@@ -141,13 +141,13 @@ impl Entropy for Zeros {
 pub(crate) struct Evil {
     pub(crate) clock: Hand,
     town: Town,
-    scope: Scope,
+    scope: TaskScope,
     asked: Arc<Mutex<Vec<Asked>>>,
 }
 
 impl Evil {
     pub(crate) async fn new(play: impl Fn(&Asked) -> Vec<Act> + Send + Sync + 'static) -> Self {
-        let (play, scope, asked): (Play, _, _) = (Arc::new(play), Scope::new(), Arc::default());
+        let (play, scope, asked): (Play, _, _) = (Arc::new(play), TaskScope::new(), Arc::default());
         let plain = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let secure = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let town =
@@ -162,22 +162,22 @@ impl Evil {
         Arc::new(self.town.clone())
     }
 
-    fn upstream(&self, guards: Guards) -> Upstream {
+    fn upstream(&self, guards: Guards) -> UpstreamClient {
         self.with(guards, |_| {})
     }
 
-    fn with(&self, guards: Guards, change: impl FnOnce(&mut Terms)) -> Upstream {
-        let mut terms = Terms::new("http://registry.test".parse().unwrap());
+    fn with(&self, guards: Guards, change: impl FnOnce(&mut UpstreamTerms)) -> UpstreamClient {
+        let mut terms = UpstreamTerms::new("http://registry.test".parse().unwrap());
         terms.patience.tries = 1;
         change(&mut terms);
-        let seams = Seams {
+        let seams = UpstreamSeams {
             clock: Arc::new(self.clock.clone()),
             entropy: Arc::new(Zeros),
             fs: Arc::new(RealDisk),
             network: Arc::new(self.town.clone()),
             scope: self.scope.clone(),
         };
-        Upstream::guarded(terms, seams, guards).unwrap()
+        UpstreamClient::guarded(terms, seams, guards).unwrap()
     }
 
     pub(crate) fn asked(&self) -> Vec<Asked> {
@@ -194,7 +194,7 @@ async fn listen(
     tls: Option<TlsAcceptor>,
     play: Play,
     asked: Arc<Mutex<Vec<Asked>>>,
-    scope: Scope,
+    scope: TaskScope,
 ) {
     loop {
         let (stream, _) = listener.accept().await.unwrap();
@@ -280,7 +280,7 @@ fn latest() -> Reference {
 }
 
 /// The bytes of a manifest, or why there are none.
-async fn pulled(upstream: &Upstream, reference: &Reference) -> Result<Here, UpstreamError> {
+async fn pulled(upstream: &UpstreamClient, reference: &Reference) -> Result<VerifiedManifest, UpstreamError> {
     match soon(upstream.manifest(&repository(), reference, None)).await? {
         ManifestAnswer::Here(here) => Ok(here),
         other @ (ManifestAnswer::NotModified | ManifestAnswer::Absent) => panic!("{other:?}"),
@@ -288,12 +288,12 @@ async fn pulled(upstream: &Upstream, reference: &Reference) -> Result<Here, Upst
 }
 
 /// What an upstream is found out to have done.
-fn fault<T: fmt::Debug>(outcome: Result<T, UpstreamError>) -> Fault {
+fn fault<T: fmt::Debug>(outcome: Result<T, UpstreamError>) -> UpstreamViolation {
     outcome.unwrap_err().fault().expect("a fault").clone()
 }
 
 /// All of a blob.
-async fn all(mut incoming: Incoming) -> Result<Vec<u8>, UpstreamError> {
+async fn all(mut incoming: UpstreamBlobStream) -> Result<Vec<u8>, UpstreamError> {
     let mut all = Vec::new();
     while let Some(bytes) = soon(incoming.next()).await? {
         all.extend_from_slice(&bytes);

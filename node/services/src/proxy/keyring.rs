@@ -17,10 +17,10 @@ use tokio::sync::Mutex;
 use super::error::UpstreamError;
 use super::guard::{Guard, Guards};
 use super::helper;
-use super::place::Origin;
-use super::preset::Preset;
-use super::terms::{Credentials, Login, Secret, Terms};
-use ground::workers::Scope;
+use super::place::RemoteOrigin;
+use super::preset::RegistryVendor;
+use super::terms::{Login, UpstreamCredentials, UpstreamSecret, UpstreamTerms};
+use ground::workers::TaskScope;
 
 /// Largest file of credentials.
 const MAX_FILE: u64 = 256 * 1024;
@@ -35,15 +35,15 @@ const TOKEN: &str = "<token>";
 
 /// Where the login of one upstream is kept.
 pub(super) struct Keyring {
-    source: Credentials,
-    origin: Origin,
-    given_for: Option<Origin>,
+    source: UpstreamCredentials,
+    origin: RemoteOrigin,
+    given_for: Option<RemoteOrigin>,
     /// Hosts beside its own that give out tokens for it, in lower case.
     realms: Vec<String>,
     guards: Guards,
     fs: Arc<dyn FileSystem>,
     clock: Arc<dyn Clock>,
-    scope: Scope,
+    scope: TaskScope,
     last: Mutex<Option<(Duration, Option<Login>)>>,
 }
 
@@ -63,20 +63,20 @@ enum Named {
 
 impl Keyring {
     pub(super) fn new(
-        terms: &Terms,
+        terms: &UpstreamTerms,
         guards: Guards,
         fs: Arc<dyn FileSystem>,
         clock: Arc<dyn Clock>,
-        scope: Scope,
+        scope: TaskScope,
     ) -> Self {
-        let Terms { credentials, origin, given_for, realms, .. } = terms.clone();
+        let UpstreamTerms { credentials, origin, given_for, realms, .. } = terms.clone();
         let realms = realms.iter().map(|realm| realm.to_ascii_lowercase()).collect();
         Self { source: credentials, origin, given_for, realms, guards, fs, clock, scope, last: Mutex::default() }
     }
 
     /// Whether a place may hear who this node is: the registry, its host at another port, a host that was allowed to give out
     /// tokens for it. Never in the clear what was meant for TLS.
-    pub(super) fn is_for(&self, place: &Origin) -> bool {
+    pub(super) fn is_for(&self, place: &RemoteOrigin) -> bool {
         let with_port = place.with_port();
         // A realm without a port stands for every port of its host.
         let bracketed = with_port.rsplit_once(':').map_or("", |(host, _)| host);
@@ -87,20 +87,20 @@ impl Keyring {
     }
 
     /// Whether a place is asked in the clear though the registry is not.
-    pub(super) fn is_downgrade(&self, place: &Origin) -> bool {
+    pub(super) fn is_downgrade(&self, place: &RemoteOrigin) -> bool {
         self.guards.has(Guard::Downgrade) && self.origin.is_secure() && !place.is_secure()
     }
 
     /// The login to show at a place now; `refused` when the one before was not taken. `None`: anonymous.
-    pub(super) async fn login(&self, place: &Origin, refused: bool) -> Result<Option<Login>, UpstreamError> {
+    pub(super) async fn login(&self, place: &RemoteOrigin, refused: bool) -> Result<Option<Login>, UpstreamError> {
         if !self.is_for(place) {
             return Ok(None);
         }
         let (usual, after_refusal) = match &self.source {
-            Credentials::Anonymous => return Ok(None),
-            Credentials::Fixed(login) => return Ok(Some(login.clone())),
-            Credentials::File(_) => (FILE_TIME, Duration::ZERO),
-            Credentials::Helper(_) => (HELPER_TIME, REFUSED_TIME),
+            UpstreamCredentials::Anonymous => return Ok(None),
+            UpstreamCredentials::Fixed(login) => return Ok(Some(login.clone())),
+            UpstreamCredentials::File(_) => (FILE_TIME, Duration::ZERO),
+            UpstreamCredentials::Helper(_) => (HELPER_TIME, REFUSED_TIME),
         };
         let time = if refused { after_refusal } else { usual };
         // Held while it is read: who comes meanwhile gets the same.
@@ -112,9 +112,9 @@ impl Keyring {
             return Ok(login.clone());
         }
         let read = match &self.source {
-            Credentials::File(path) => self.file(path.clone()).await,
-            Credentials::Helper(program) => self.helper(program).await,
-            Credentials::Anonymous | Credentials::Fixed(_) => Ok(None),
+            UpstreamCredentials::File(path) => self.file(path.clone()).await,
+            UpstreamCredentials::Helper(program) => self.helper(program).await,
+            UpstreamCredentials::Anonymous | UpstreamCredentials::Fixed(_) => Ok(None),
         };
         let read = read.and_then(|found| found.map(|found| self.meant(found)).transpose());
         let login = read.map_err(|cause| UpstreamError::Credentials { host: self.origin.host().into(), cause })?;
@@ -144,7 +144,7 @@ impl Keyring {
     }
 
     async fn helper(&self, program: &Path) -> Result<Found, String> {
-        let asked = if Preset::of_namespace(self.origin.host()) == Some(Preset::DockerHub) {
+        let asked = if RegistryVendor::of_namespace(self.origin.host()) == Some(RegistryVendor::DockerHub) {
             "https://index.docker.io/v1/".to_owned()
         } else {
             self.origin.authority()
@@ -171,9 +171,9 @@ struct Said {
 
 fn login(name: String, secret: String) -> Login {
     if name == TOKEN {
-        Login::Identity(Secret::new(secret))
+        Login::Identity(UpstreamSecret::new(secret))
     } else {
-        Login::Password { name, secret: Secret::new(secret) }
+        Login::Password { name, secret: UpstreamSecret::new(secret) }
     }
 }
 
@@ -199,20 +199,20 @@ struct DockerConfig {
 
 #[derive(Deserialize)]
 struct Entry {
-    auth: Option<Secret>,
+    auth: Option<UpstreamSecret>,
     username: Option<String>,
-    password: Option<Secret>,
-    identitytoken: Option<Secret>,
+    password: Option<UpstreamSecret>,
+    identitytoken: Option<UpstreamSecret>,
 }
 
-impl<'de> Deserialize<'de> for Secret {
+impl<'de> Deserialize<'de> for UpstreamSecret {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer).map(Self::new)
     }
 }
 
 /// The login for `origin` in a file of either form; `None` when it has none for it.
-fn parse(text: &str, origin: &Origin) -> Result<Found, &'static str> {
+fn parse(text: &str, origin: &RemoteOrigin) -> Result<Found, &'static str> {
     let text = text.trim();
     if !text.starts_with('{') {
         let (url, pair) = match text.split_once('\n') {
@@ -220,7 +220,7 @@ fn parse(text: &str, origin: &Origin) -> Result<Found, &'static str> {
             Some(_) | None => (None, text),
         };
         let (name, secret) = pair.split_once(':').ok_or("it holds neither NAME:PASSWORD nor a Docker config.json")?;
-        let named = match url.map(str::parse::<Origin>) {
+        let named = match url.map(str::parse::<RemoteOrigin>) {
             None => Named::No,
             Some(Ok(named)) if named.is_secure() == origin.is_secure() && is_for(&named.authority(), origin) => {
                 Named::Whole
@@ -248,9 +248,9 @@ fn parse(text: &str, origin: &Origin) -> Result<Found, &'static str> {
 }
 
 /// Whether a key of `auths` means this registry: some are URLs, and Docker Hub goes by several names.
-fn is_for(key: &str, origin: &Origin) -> bool {
+fn is_for(key: &str, origin: &RemoteOrigin) -> bool {
     let host = key.split_once("://").map_or(key, |(_, rest)| rest).split('/').next().unwrap_or_default();
-    let hub = |host: &str| Preset::of_namespace(host) == Some(Preset::DockerHub);
+    let hub = |host: &str| RegistryVendor::of_namespace(host) == Some(RegistryVendor::DockerHub);
     host.eq_ignore_ascii_case(&origin.authority()) || (hub(host) && hub(origin.host()))
 }
 
@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     fn password(name: &str, secret: &str, named: Named) -> Found {
-        Some((Login::Password { name: name.into(), secret: Secret::new(secret) }, named))
+        Some((Login::Password { name: name.into(), secret: UpstreamSecret::new(secret) }, named))
     }
 
     #[test]
@@ -270,7 +270,7 @@ mod tests {
         for elsewhere in ["http://a.test\nann:pw", "https://a.test:5000\nann:pw", "https://a b\nann:pw"] {
             assert!(at("a.test", elsewhere).is_err(), "{elsewhere}");
         }
-        assert_eq!(at("a.test", "<token>:t"), Ok(Some((Login::Identity(Secret::new("t")), Named::No))));
+        assert_eq!(at("a.test", "<token>:t"), Ok(Some((Login::Identity(UpstreamSecret::new("t")), Named::No))));
         let config = r#"{"auths": {
             "https://index.docker.io/v1/": {"auth": "YW5uOnB3"},
             "a.test:5000": {"username": "bob", "password": "x", "auth": ""},
@@ -280,7 +280,7 @@ mod tests {
         assert_eq!(at("registry-1.docker.io", config), Ok(password("ann", "pw", Named::Host)));
         assert_eq!(at("a.test:5000", config), Ok(password("bob", "x", Named::Host)));
         assert_eq!(at("a.test", config), Ok(None), "another port is another registry");
-        assert_eq!(at("b.test", config), Ok(Some((Login::Identity(Secret::new("t")), Named::Host))));
+        assert_eq!(at("b.test", config), Ok(Some((Login::Identity(UpstreamSecret::new("t")), Named::Host))));
         assert_eq!(at("c.test", config), Ok(None), "a credential store has it");
         assert!(at("c.test", "{").is_err() && at("c.test", "").is_err());
         let shown = format!("{:?}", password("ann", "hidden", Named::No));

@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 
 use super::ask::Ask;
 use super::dial::hostile;
-use super::error::{Fault, UpstreamError};
+use super::error::{UpstreamError, UpstreamViolation};
 use super::guard::{Guard, Guards};
 use super::name::RemoteName;
-use super::place::Origin;
+use super::place::RemoteOrigin;
 use super::pool::{Answer, Size};
-use super::{Inner, Upstream};
+use super::{Inner, UpstreamClient};
 
 /// Longest validator that is kept.
 const MAX_VALIDATOR: usize = 256;
@@ -71,7 +71,7 @@ pub struct Described {
 
 /// A manifest that was held against its digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Here {
+pub struct VerifiedManifest {
     /// Its exact bytes, no more than [`MAX_BYTES`].
     pub bytes: Bytes,
     /// Their digest.
@@ -88,12 +88,12 @@ pub enum ManifestAnswer {
     /// It is still the one that is known.
     NotModified,
     /// This is it.
-    Here(Here),
+    Here(VerifiedManifest),
     /// There is none.
     Absent,
 }
 
-impl Upstream {
+impl UpstreamClient {
     /// What a reference stands for, without the bytes: one cheap request, as a rule. `None`: there is no such manifest.
     ///
     /// # Errors
@@ -112,7 +112,7 @@ impl Upstream {
             404 => Some(None),
             // Some know no HEAD.
             405 | 501 => None,
-            status => return Err(answer.fault(Fault::Status(status))),
+            status => return Err(answer.fault(UpstreamViolation::Status(status))),
         };
         answer.leave().await;
         if let Some(described) = described {
@@ -120,7 +120,7 @@ impl Upstream {
         }
         // Whoever does not say what it is has to show it.
         Ok(match self.manifest(repository, reference, None).await? {
-            ManifestAnswer::Here(Here { bytes, digest, media_type, validators }) => {
+            ManifestAnswer::Here(VerifiedManifest { bytes, digest, media_type, validators }) => {
                 Some(Described { digest, media_type, size: bytes.len() as u64, validators })
             }
             ManifestAnswer::Absent | ManifestAnswer::NotModified => None,
@@ -153,7 +153,7 @@ impl Upstream {
                 answer.leave().await;
                 Ok(ManifestAnswer::Absent)
             }
-            status => Err(answer.fault(Fault::Status(status))),
+            status => Err(answer.fault(UpstreamViolation::Status(status))),
         }
     }
 }
@@ -168,7 +168,7 @@ fn described(answer: &Answer, reference: &Reference) -> Result<Option<Described>
     let size = answer.header(CONTENT_LENGTH.as_str())?.and_then(|text| text.parse().ok());
     let (Some(digest), Some(media_type), Some(size)) = (digest, media_type, size) else { return Ok(None) };
     if size > MAX_BYTES as u64 {
-        return Err(answer.fault(Fault::TooLarge(MAX_BYTES as u64)));
+        return Err(answer.fault(UpstreamViolation::TooLarge(MAX_BYTES as u64)));
     }
     Ok(Some(Described { digest, media_type, size, validators: Validators::read(&answer.head.headers) }))
 }
@@ -176,13 +176,13 @@ fn described(answer: &Answer, reference: &Reference) -> Result<Option<Described>
 /// The digest the upstream says.
 fn claimed(answer: &Answer) -> Result<Option<Digest>, UpstreamError> {
     let Some(text) = answer.header(DIGEST)? else { return Ok(None) };
-    text.parse().map(Some).map_err(|_| answer.fault(Fault::Unreadable(DIGEST)))
+    text.parse().map(Some).map_err(|_| answer.fault(UpstreamViolation::Unreadable(DIGEST)))
 }
 
 impl Inner {
-    async fn here(&self, answer: Answer, reference: &Reference) -> Result<Here, UpstreamError> {
+    async fn here(&self, answer: Answer, reference: &Reference) -> Result<VerifiedManifest, UpstreamError> {
         let said = answer.header(CONTENT_TYPE.as_str())?.map(MediaType::from_header).transpose();
-        let said = said.map_err(|_| answer.fault(Fault::Unreadable("content-type")))?;
+        let said = said.map_err(|_| answer.fault(UpstreamViolation::Unreadable("content-type")))?;
         let expected = match reference {
             Reference::Digest(digest) => Some((Guard::Digest, *digest)),
             Reference::Tag(_) => claimed(&answer)?.map(|digest| (Guard::Claim, digest)),
@@ -197,13 +197,13 @@ impl Inner {
             let judged = self.seams.scope.run_blocking("manifest of an upstream", judge).await;
             judged.map_err(|lost| UpstreamError::Terms(lost.to_string()))??
         };
-        Ok(Here { bytes, digest, media_type, validators })
+        Ok(VerifiedManifest { bytes, digest, media_type, validators })
     }
 }
 
 /// The digest of a manifest and what it is, when it is what it should be.
 fn judge(
-    origin: &Origin,
+    origin: &RemoteOrigin,
     body: &[u8],
     expected: Option<(Guard, Digest)>,
     said: Option<&MediaType>,
@@ -217,12 +217,12 @@ fn judge(
         && expected != found
         && guards.has(guard)
     {
-        return Err(hostile(origin, Fault::Digest { expected, found }));
+        return Err(hostile(origin, UpstreamViolation::Digest { expected, found }));
     }
     let kind = match (Manifest::parse(body, said), said) {
         (Ok(manifest), _) => manifest.kind().media_type(),
         (Err(_), Some(said)) if !guards.has(Guard::Kind) => said.clone(),
-        (Err(error), _) => return Err(hostile(origin, Fault::Manifest(error))),
+        (Err(error), _) => return Err(hostile(origin, UpstreamViolation::Manifest(error))),
     };
     Ok((found, kind))
 }

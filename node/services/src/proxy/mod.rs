@@ -1,4 +1,4 @@
-//! Registries outside the mesh: [`Upstream`] asks one of them for manifests, blobs and lists.
+//! Registries outside the mesh: [`UpstreamClient`] asks one of them for manifests, blobs and lists.
 //!
 //! Responses are untrusted. Manifests are checked against their digest here; blobs are checked by `fetch`, which sees
 //! all their bytes. Every wait has a timeout and every response a size limit. Nothing is kept on disk: connections,
@@ -43,22 +43,25 @@ use std::time::Duration;
 
 use protocol::seam::{Clock, Entropy, FileSystem};
 
-pub use blobs::Incoming;
+pub use blobs::UpstreamBlobStream;
 pub use block::{AddressBlock, BlockError};
 pub use catalog::Catalog;
-pub use error::{Fault, Stage, UpstreamError};
+pub use error::{Stage, UpstreamError, UpstreamViolation};
 pub use health::Allowance;
 pub(crate) use keyring::read_credentials;
-pub use manifests::{Described, Here, ManifestAnswer, Validators};
+pub use manifests::{Described, ManifestAnswer, Validators, VerifiedManifest};
 pub use name::RemoteName;
-pub use pace::Pace;
-pub use place::{Origin, OriginError};
-pub use preset::{Preset, PresetError};
+pub use pace::UpstreamThrottle;
+pub use place::{RemoteOrigin, RemoteOriginError};
+pub use preset::{PresetError, RegistryVendor};
 pub use tags::Page;
-pub use terms::{ClientCertificate, Credentials, Limits, Login, Patience, Secret, Terms, Through, Trust};
+pub use terms::{
+    ClientCertificate, Limits, Login, OutboundProxy, Trust, UpstreamCredentials, UpstreamSecret, UpstreamTerms,
+    UpstreamTimeouts,
+};
 
 use dial::Dial;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 use ground::world::Network;
 use guard::Guards;
 use health::Health;
@@ -68,7 +71,7 @@ use tokens::Tokens;
 
 /// What an upstream needs of the world.
 #[derive(Clone, Debug)]
-pub struct Seams {
+pub struct UpstreamSeams {
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// Randomness, for pauses that are not everybody's.
@@ -78,30 +81,30 @@ pub struct Seams {
     /// Names and connections.
     pub network: Arc<dyn Network>,
     /// The owner of its tasks.
-    pub scope: Scope,
+    pub scope: TaskScope,
 }
 
 /// One registry outside the mesh. Clones are the same upstream: they share connections, tokens and limits.
 #[derive(Clone)]
-pub struct Upstream(Arc<Inner>);
+pub struct UpstreamClient(Arc<Inner>);
 
 struct Inner {
-    terms: Terms,
-    seams: Seams,
+    terms: UpstreamTerms,
+    seams: UpstreamSeams,
     guards: Guards,
     pool: Arc<Pool>,
     tokens: Tokens,
     health: Mutex<Health>,
     allowance: Mutex<Option<Allowance>>,
-    requests: Mutex<Pace>,
-    bytes: Mutex<Pace>,
+    requests: Mutex<UpstreamThrottle>,
+    bytes: Mutex<UpstreamThrottle>,
     failures: AtomicU64,
     last_error: Mutex<Option<UpstreamError>>,
 }
 
 /// How an upstream does and what it cost so far: for metrics and for people.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct UpstreamStatistics {
     /// Requests sent, those for tokens included.
     pub requests: u64,
     /// Bytes of bodies that came.
@@ -120,16 +123,16 @@ pub struct Standing {
     pub waited: Duration,
 }
 
-impl Upstream {
+impl UpstreamClient {
     /// An upstream under these terms. Nothing is connected to yet; the system's certificates are read.
     ///
     /// # Errors
     /// [`UpstreamError::Terms`] when the certificates of the terms can't be used.
-    pub fn new(terms: Terms, seams: Seams) -> Result<Self, UpstreamError> {
+    pub fn new(terms: UpstreamTerms, seams: UpstreamSeams) -> Result<Self, UpstreamError> {
         Self::guarded(terms, seams, Guards::default())
     }
 
-    fn guarded(terms: Terms, seams: Seams, guards: Guards) -> Result<Self, UpstreamError> {
+    fn guarded(terms: UpstreamTerms, seams: UpstreamSeams, guards: Guards) -> Result<Self, UpstreamError> {
         let (clock, scope) = (Arc::clone(&seams.clock), seams.scope.clone());
         let dial = Dial::new(&terms, Arc::clone(&seams.network), Arc::clone(&clock), guards)?;
         let pool = Pool::new(dial, Arc::clone(&clock), (&terms.limits, terms.patience), guards, scope.clone());
@@ -139,8 +142,8 @@ impl Upstream {
             pool,
             health: Mutex::default(),
             allowance: Mutex::default(),
-            requests: Mutex::new(Pace::new(terms.limits.requests_per_minute, Duration::from_secs(60))),
-            bytes: Mutex::new(Pace::new(terms.limits.bytes_per_second, Duration::from_secs(1))),
+            requests: Mutex::new(UpstreamThrottle::new(terms.limits.requests_per_minute, Duration::from_secs(60))),
+            bytes: Mutex::new(UpstreamThrottle::new(terms.limits.bytes_per_second, Duration::from_secs(1))),
             failures: AtomicU64::default(),
             last_error: Mutex::default(),
             terms,
@@ -157,16 +160,16 @@ impl Upstream {
 
     /// The terms it was made with.
     #[must_use]
-    pub fn terms(&self) -> &Terms {
+    pub fn terms(&self) -> &UpstreamTerms {
         &self.0.terms
     }
 
     /// How it does.
     #[must_use]
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> UpstreamStatistics {
         let inner = &*self.0;
         let health = *inner.health.lock().unwrap_or_else(PoisonError::into_inner);
-        Standing {
+        UpstreamStatistics {
             requests: inner.pool.requests.load(Ordering::Relaxed),
             bytes: inner.pool.bytes.load(Ordering::Relaxed),
             failures: inner.failures.load(Ordering::Relaxed),
@@ -179,8 +182,8 @@ impl Upstream {
     }
 }
 
-impl fmt::Debug for Upstream {
+impl fmt::Debug for UpstreamClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Upstream({})", self.0.terms.origin)
+        write!(f, "UpstreamClient({})", self.0.terms.origin)
     }
 }

@@ -7,14 +7,14 @@ const BURST: Duration = Duration::from_secs(1);
 
 /// A pace that is kept by waiting: whatever is taken is paid for by who takes it and by those who come next, in this order.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct UpstreamThrottle {
     most: u64,
     period: Duration,
     // Monotonic time at which all that was taken is paid for.
     paid: Duration,
 }
 
-impl Pace {
+impl UpstreamThrottle {
     /// No more than `most` in each `period`; zero means no limit.
     #[must_use]
     pub const fn new(most: u64, period: Duration) -> Self {
@@ -36,7 +36,7 @@ impl Pace {
         self.paid.saturating_sub(now)
     }
 
-    /// As [`Pace::take`], unless one would have to wait longer than this: then nothing is taken.
+    /// As [`UpstreamThrottle::take`], unless one would have to wait longer than this: then nothing is taken.
     pub fn take_within(&mut self, now: Duration, count: u64, longest: Duration) -> Option<Duration> {
         let mut next = *self;
         let wait = next.take(now, count);
@@ -57,13 +57,13 @@ mod tests {
 
     #[test]
     fn without_a_limit_nobody_waits() {
-        assert_eq!(Pace::new(0, SECOND).take(Duration::ZERO, u64::MAX), Duration::ZERO);
+        assert_eq!(UpstreamThrottle::new(0, SECOND).take(Duration::ZERO, u64::MAX), Duration::ZERO);
     }
 
     #[test]
     fn a_slow_pace_lets_the_first_go_at_once_and_nobody_queues_for_ever() {
         // Six a minute.
-        let (mut pace, now) = (Pace::new(6, SECOND * 60), SECOND * 1000);
+        let (mut pace, now) = (UpstreamThrottle::new(6, SECOND * 60), SECOND * 1000);
         let waits: Vec<Option<u64>> =
             (0..5).map(|_| pace.take_within(now, 1, SECOND * 30).map(|wait| wait.as_secs())).collect();
         assert_eq!(waits, [Some(0), Some(10), Some(20), Some(30), None]);
@@ -73,7 +73,7 @@ mod tests {
     proptest! {
         #[test]
         fn who_waits_as_told_keeps_the_pace(per_second in 1u64..100_000, takes in proptest::collection::vec((1u64..5_000, 0u64..2_000), 1..200)) {
-            let (mut pace, mut now, mut taken) = (Pace::new(per_second, SECOND), Duration::from_secs(100), 0);
+            let (mut pace, mut now, mut taken) = (UpstreamThrottle::new(per_second, SECOND), Duration::from_secs(100), 0);
             let start = now;
             for (count, pause) in takes {
                 now += pace.take(now, count);

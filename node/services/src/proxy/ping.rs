@@ -5,9 +5,9 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, Method};
 use serde::de::IgnoredAny;
 
-use super::Upstream;
-use super::error::{Fault, UpstreamError};
-use super::place::Place;
+use super::UpstreamClient;
+use super::error::{UpstreamError, UpstreamViolation};
+use super::place::RemoteUrl;
 use super::pool::{Answer, Question, Size};
 
 /// Most bytes that are read of the answer.
@@ -19,7 +19,7 @@ async fn check_registry(answer: Answer) -> Result<(), UpstreamError> {
         answer.leave().await;
         return Ok(());
     }
-    let page = answer.fault(Fault::Page);
+    let page = answer.fault(UpstreamViolation::Page);
     let kind = answer.header(CONTENT_TYPE.as_str())?.unwrap_or_default();
     if kind.trim_start().to_ascii_lowercase().starts_with("text/html") {
         return Err(page);
@@ -28,7 +28,7 @@ async fn check_registry(answer: Answer) -> Result<(), UpstreamError> {
     if body.trim_ascii().is_empty() || serde_json::from_slice::<IgnoredAny>(&body).is_ok() { Ok(()) } else { Err(page) }
 }
 
-impl Upstream {
+impl UpstreamClient {
     /// Asks what every registry answers to who may come in at all. Who has no login there is content with a registry that wants
     /// one: many give nobody a token that is for nothing, and content to everybody.
     ///
@@ -36,7 +36,7 @@ impl Upstream {
     /// [`UpstreamError`].
     pub async fn ping(&self) -> Result<(), UpstreamError> {
         let inner = &*self.0;
-        let mut place = Place::new(inner.terms.origin.clone(), "/v2/".into());
+        let mut place = RemoteUrl::new(inner.terms.origin.clone(), "/v2/".into());
         let (mut shown, mut trail, mut is_asked) = (None, Vec::new(), false);
         loop {
             let headers = HeaderMap::from_iter(shown.take().map(|shown| (AUTHORIZATION, shown)));
@@ -65,7 +65,7 @@ impl Upstream {
                     }
                 }
                 401 | 403 => {}
-                _ => return Err(answer.fault(Fault::Status(status))),
+                _ => return Err(answer.fault(UpstreamViolation::Status(status))),
             }
             return Err(UpstreamError::Denied { host: inner.terms.origin.host().into(), status });
         }

@@ -1,5 +1,5 @@
-//! Where requests go: [`Origin`] (scheme, host, port), [`Place`] (an origin and a path), and where a redirect leads from
-//! there. Pure: what a name resolves to is looked at when it is connected to.
+//! Where requests go: [`RemoteOrigin`] (scheme, host, port), [`RemoteUrl`] (an origin and a path), and where a redirect
+//! leads from there. Pure: what a name resolves to is looked at when it is connected to.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,14 +9,14 @@ use std::sync::Arc;
 use http::Uri;
 use http::uri::Scheme;
 
-use super::error::Fault;
+use super::error::UpstreamViolation;
 
 /// Longest address that is followed. Signed links to object stores have about a thousand characters.
 const MAX_LOCATION: usize = 8192;
 
 /// A scheme, a host and a port: what credentials are for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Origin {
+pub struct RemoteOrigin {
     secure: bool,
     // In lower case, IPv6 without brackets.
     host: Arc<str>,
@@ -26,9 +26,9 @@ pub struct Origin {
 /// The text is no address of a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a registry address must be https://HOST, http://HOST or HOST, with an optional :PORT and no path")]
-pub struct OriginError;
+pub struct RemoteOriginError;
 
-impl Origin {
+impl RemoteOrigin {
     /// Whether TLS is spoken there.
     #[must_use]
     pub const fn is_secure(&self) -> bool {
@@ -96,26 +96,26 @@ fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
-impl FromStr for Origin {
-    type Err = OriginError;
+impl FromStr for RemoteOrigin {
+    type Err = RemoteOriginError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let whole = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
-        let uri: Uri = whole.parse().map_err(|_| OriginError)?;
+        let uri: Uri = whole.parse().map_err(|_| RemoteOriginError)?;
         if !matches!(uri.path(), "" | "/") || uri.query().is_some() || text.contains('#') {
-            return Err(OriginError);
+            return Err(RemoteOriginError);
         }
-        Self::of(&uri).ok_or(OriginError)
+        Self::of(&uri).ok_or(RemoteOriginError)
     }
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for RemoteOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}", if self.secure { "https" } else { "http" }, self.authority())
     }
 }
 
-impl fmt::Debug for Origin {
+impl fmt::Debug for RemoteOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -123,14 +123,14 @@ impl fmt::Debug for Origin {
 
 /// What one request is for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub(super) origin: Origin,
+pub(super) struct RemoteUrl {
+    pub(super) origin: RemoteOrigin,
     /// Path and query, from the first slash on.
     pub(super) path: String,
 }
 
-impl Place {
-    pub(super) const fn new(origin: Origin, path: String) -> Self {
+impl RemoteUrl {
+    pub(super) const fn new(origin: RemoteOrigin, path: String) -> Self {
         Self { origin, path }
     }
 
@@ -142,11 +142,11 @@ impl Place {
         let uri: Uri = text.parse().ok()?;
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-        Some(Self::new(Origin::of(&uri)?, path))
+        Some(Self::new(RemoteOrigin::of(&uri)?, path))
     }
 
     /// Where `location` leads from here (RFC 3986 section 5.2, without dot segments: those are nobody's to send).
-    pub(super) fn follow(&self, location: &str) -> Result<Self, Fault> {
+    pub(super) fn follow(&self, location: &str) -> Result<Self, UpstreamViolation> {
         let location = location.split('#').next().unwrap_or_default();
         let absolute = if location.starts_with("//") {
             format!("{}:{location}", if self.origin.secure { "https" } else { "http" })
@@ -158,11 +158,11 @@ impl Place {
                 Some('/') => "",
                 Some('?') => path,
                 Some(_) => path.rfind('/').map_or("/", |at| &path[..=at]),
-                None => return Err(Fault::Redirect),
+                None => return Err(UpstreamViolation::Redirect),
             };
             format!("{}{base}{location}", self.origin)
         };
-        Self::parse(&absolute).ok_or(Fault::Redirect)
+        Self::parse(&absolute).ok_or(UpstreamViolation::Redirect)
     }
 
     /// Whether the path climbs, however that is written.
@@ -181,7 +181,7 @@ fn has_scheme(location: &str) -> bool {
     end.is_some_and(|at| at > 0 && location[at..].starts_with(':'))
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for RemoteUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The query of a signed link is a credential.
         write!(f, "{}{}", self.origin, self.path.split('?').next().unwrap_or_default())
@@ -207,8 +207,8 @@ mod tests {
 
     use super::*;
 
-    fn place(text: &str) -> Place {
-        Place::parse(text).unwrap()
+    fn place(text: &str) -> RemoteUrl {
+        RemoteUrl::parse(text).unwrap()
     }
 
     #[test]
@@ -221,7 +221,7 @@ mod tests {
             ("http://[::1]:5000", "http://[::1]:5000"),
             ("https://registry.test.", "https://registry.test"),
         ] {
-            assert_eq!(text.parse::<Origin>().unwrap().to_string(), shown);
+            assert_eq!(text.parse::<RemoteOrigin>().unwrap().to_string(), shown);
         }
         for bad in [
             "",
@@ -236,7 +236,7 @@ mod tests {
             "a b",
             "a:",
         ] {
-            assert_eq!(bad.parse::<Origin>(), Err(OriginError), "{bad}");
+            assert_eq!(bad.parse::<RemoteOrigin>(), Err(RemoteOriginError), "{bad}");
         }
     }
 
@@ -264,10 +264,10 @@ mod tests {
     #[test]
     fn climbing_is_seen_however_it_is_written() {
         for path in ["/v2/a/../b", "/v2/a/%2e%2E/b", "/a/..%2fb", "/a/%252e%252e/b", "/a/./b", "/..", "/a\\..\\b"] {
-            assert!(Place::new("a".parse().unwrap(), path.into()).climbs(), "{path}");
+            assert!(RemoteUrl::new("a".parse().unwrap(), path.into()).climbs(), "{path}");
         }
         for path in ["/v2/a..b/c", "/a.b/...", "/a?b=/../c", "/.a/b."] {
-            assert!(!Place::new("a".parse().unwrap(), path.into()).climbs(), "{path}");
+            assert!(!RemoteUrl::new("a".parse().unwrap(), path.into()).climbs(), "{path}");
         }
     }
 

@@ -16,12 +16,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::connection::Connection;
 use super::dial::{Dial, hostile};
-use super::error::{Fault, Stage, UpstreamError};
+use super::error::{Stage, UpstreamError, UpstreamViolation};
 use super::guard::{Guard, Guards};
-use super::place::{Origin, Place};
-use super::terms::{Limits, Patience};
+use super::place::{RemoteOrigin, RemoteUrl};
+use super::terms::{Limits, UpstreamTimeouts};
 use super::within::within;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 /// Most idle connections, all origins together, and how long they are kept.
 const MAX_IDLE: usize = 8;
@@ -53,13 +53,13 @@ pub(super) struct Question {
 pub(super) struct Pool {
     dial: Dial,
     clock: Arc<dyn Clock>,
-    patience: Patience,
+    patience: UpstreamTimeouts,
     guards: Guards,
     all: usize,
     small: Arc<Semaphore>,
     large: Arc<Semaphore>,
-    idle: Mutex<BTreeMap<Origin, Vec<Connection>>>,
-    scope: Scope,
+    idle: Mutex<BTreeMap<RemoteOrigin, Vec<Connection>>>,
+    scope: TaskScope,
     pub(super) requests: AtomicU64,
     pub(super) bytes: AtomicU64,
     pub(super) waits: AtomicU64,
@@ -77,7 +77,7 @@ pub(super) struct Answer {
 pub(super) struct Body {
     incoming: Incoming,
     connection: Option<Connection>,
-    pub(super) origin: Origin,
+    pub(super) origin: RemoteOrigin,
     pool: Arc<Pool>,
     _turn: OwnedSemaphorePermit,
 }
@@ -86,9 +86,9 @@ impl Pool {
     pub(super) fn new(
         dial: Dial,
         clock: Arc<dyn Clock>,
-        (limits, patience): (&Limits, Patience),
+        (limits, patience): (&Limits, UpstreamTimeouts),
         guards: Guards,
-        scope: Scope,
+        scope: TaskScope,
     ) -> Arc<Self> {
         let all = limits.connections.clamp(2, 1024);
         let small = (all / 4).max(1);
@@ -110,12 +110,12 @@ impl Pool {
     }
 
     /// Sends a question to a place and gives back the head of the answer.
-    pub(super) async fn ask(self: &Arc<Self>, to: &Place, question: &Question) -> Result<Answer, UpstreamError> {
+    pub(super) async fn ask(self: &Arc<Self>, to: &RemoteUrl, question: &Question) -> Result<Answer, UpstreamError> {
         let turn = self.turn(to, question.size).await?;
         let request = request(to, question)?;
         let limit = match question.size {
             Size::Small => self.patience.answer,
-            Size::Large => self.patience.answer.max(Patience::FIRST),
+            Size::Large => self.patience.answer.max(UpstreamTimeouts::FIRST),
         };
         while let Some(mut connection) = self.rested(&to.origin) {
             if !connection.is_fresh().await {
@@ -134,10 +134,10 @@ impl Pool {
     }
 
     /// Waits for one of the connections: who came first goes first.
-    async fn turn(&self, to: &Place, size: Size) -> Result<OwnedSemaphorePermit, UpstreamError> {
+    async fn turn(&self, to: &RemoteUrl, size: Size) -> Result<OwnedSemaphorePermit, UpstreamError> {
         let (turns, limit) = match size {
             Size::Small => (&self.small, self.patience.turn),
-            Size::Large => (&self.large, self.patience.turn.max(Patience::QUEUE)),
+            Size::Large => (&self.large, self.patience.turn.max(UpstreamTimeouts::QUEUE)),
         };
         if let Ok(turn) = Arc::clone(turns).try_acquire_owned() {
             return Ok(turn);
@@ -162,7 +162,7 @@ impl Pool {
 
     async fn answered(
         &self,
-        to: &Place,
+        to: &RemoteUrl,
         connection: &mut Connection,
         request: Request<Full<Bytes>>,
         limit: Duration,
@@ -178,7 +178,7 @@ impl Pool {
 
     fn begun(
         self: &Arc<Self>,
-        to: &Place,
+        to: &RemoteUrl,
         turn: OwnedSemaphorePermit,
         connection: Connection,
         answer: http::Response<Incoming>,
@@ -189,7 +189,7 @@ impl Pool {
     }
 
     /// An idle connection there, the one used last.
-    fn rested(&self, origin: &Origin) -> Option<Connection> {
+    fn rested(&self, origin: &RemoteOrigin) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let connection = idle.get_mut(origin).and_then(Vec::pop);
         idle.retain(|_, there| !there.is_empty());
@@ -197,7 +197,7 @@ impl Pool {
     }
 
     /// Keeps a connection for the next request, and sees to it that it does not stay for ever.
-    fn rest(self: &Arc<Self>, origin: &Origin, mut connection: Connection) {
+    fn rest(self: &Arc<Self>, origin: &RemoteOrigin, mut connection: Connection) {
         connection.used = self.clock.monotonic();
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         if idle.values().map(Vec::len).sum::<usize>() >= MAX_IDLE {
@@ -223,7 +223,7 @@ impl Pool {
     }
 }
 
-async fn sweep(pool: Weak<Pool>, scope: Scope) {
+async fn sweep(pool: Weak<Pool>, scope: TaskScope) {
     while let Some(pause) = pool.upgrade().map(|pool| pool.clock.sleep(IDLE_TIME)) {
         tokio::select! {
             () = pause => {}
@@ -235,20 +235,21 @@ async fn sweep(pool: Weak<Pool>, scope: Scope) {
     }
 }
 
-fn request(to: &Place, question: &Question) -> Result<Request<Full<Bytes>>, UpstreamError> {
-    let unspeakable = |_| hostile(&to.origin, Fault::Redirect);
+fn request(to: &RemoteUrl, question: &Question) -> Result<Request<Full<Bytes>>, UpstreamError> {
+    let unspeakable = |_| hostile(&to.origin, UpstreamViolation::Redirect);
     let mut request = Request::new(Full::new(question.body.clone()));
     *request.method_mut() = question.method.clone();
     *request.uri_mut() = to.path.parse().map_err(unspeakable)?;
     *request.headers_mut() = question.headers.clone();
-    let host = HeaderValue::try_from(to.origin.authority()).map_err(|_| hostile(&to.origin, Fault::Redirect))?;
+    let host =
+        HeaderValue::try_from(to.origin.authority()).map_err(|_| hostile(&to.origin, UpstreamViolation::Redirect))?;
     request.headers_mut().insert(HOST, host);
     request.headers_mut().insert(USER_AGENT, AGENT);
     request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     Ok(request)
 }
 
-pub(super) fn late(who: &Origin, stage: Stage, limit: Duration) -> UpstreamError {
+pub(super) fn late(who: &RemoteOrigin, stage: Stage, limit: Duration) -> UpstreamError {
     UpstreamError::Late { host: who.host().into(), stage, limit }
 }
 
@@ -288,7 +289,7 @@ impl Body {
 
 impl Answer {
     /// Where it came from.
-    pub(super) const fn origin(&self) -> &Origin {
+    pub(super) const fn origin(&self) -> &RemoteOrigin {
         &self.body.origin
     }
 
@@ -296,7 +297,7 @@ impl Answer {
         self.head.status
     }
 
-    pub(super) fn fault(&self, fault: Fault) -> UpstreamError {
+    pub(super) fn fault(&self, fault: UpstreamViolation) -> UpstreamError {
         hostile(self.origin(), fault)
     }
 
@@ -305,9 +306,9 @@ impl Answer {
         let mut values = self.head.headers.get_all(name).iter();
         let Some(first) = values.next() else { return Ok(None) };
         if self.body.pool.guards.has(Guard::Twice) && values.any(|value| value != first) {
-            return Err(self.fault(Fault::Twice(name)));
+            return Err(self.fault(UpstreamViolation::Twice(name)));
         }
-        first.to_str().map(Some).map_err(|_| self.fault(Fault::Unreadable(name)))
+        first.to_str().map(Some).map_err(|_| self.fault(UpstreamViolation::Unreadable(name)))
     }
 
     /// Refuses what is packed: nobody asked for it, and it may be a bomb.
@@ -315,7 +316,7 @@ impl Answer {
         match self.header(CONTENT_ENCODING.as_str())? {
             None | Some("" | "identity") => Ok(()),
             Some(_) if !self.body.pool.guards.has(Guard::Encoding) => Ok(()),
-            Some(other) => Err(self.fault(Fault::Encoding(other.chars().take(40).collect()))),
+            Some(other) => Err(self.fault(UpstreamViolation::Encoding(other.chars().take(40).collect()))),
         }
     }
 
@@ -324,7 +325,7 @@ impl Answer {
         self.plain()?;
         let pool = Arc::clone(&self.body.pool);
         let limit = if pool.guards.has(Guard::Size) { limit } else { u64::MAX };
-        let too_large = self.fault(Fault::TooLarge(limit));
+        let too_large = self.fault(UpstreamViolation::TooLarge(limit));
         if self.body.length().is_some_and(|length| length > limit) {
             return Err(too_large);
         }

@@ -5,12 +5,12 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::place::Origin;
-use super::terms::Terms;
+use super::place::RemoteOrigin;
+use super::terms::UpstreamTerms;
 
 /// A kind of registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Preset {
+pub enum RegistryVendor {
     /// Any registry that follows the specification.
     Registry,
     /// Docker Hub.
@@ -49,10 +49,10 @@ pub enum PresetError {
     Unknown,
     /// One of many: say which.
     #[error("registries of the kind {0} have no default address: specify one")]
-    NoAddress(Preset),
+    NoAddress(RegistryVendor),
 }
 
-impl Preset {
+impl RegistryVendor {
     /// Every preset.
     pub const ALL: [Self; 14] = [
         Self::Registry,
@@ -138,9 +138,9 @@ impl Preset {
     ///
     /// # Errors
     /// [`PresetError::NoAddress`] for a kind that is found at many hosts, when none is given.
-    pub fn terms(self, origin: Option<Origin>) -> Result<Terms, PresetError> {
+    pub fn terms(self, origin: Option<RemoteOrigin>) -> Result<UpstreamTerms, PresetError> {
         let usual = || self.host().and_then(|host| host.parse().ok());
-        let mut terms = Terms::new(origin.or_else(usual).ok_or(PresetError::NoAddress(self))?);
+        let mut terms = UpstreamTerms::new(origin.or_else(usual).ok_or(PresetError::NoAddress(self))?);
         match self {
             Self::DockerHub => {
                 terms.library = true;
@@ -163,7 +163,7 @@ impl Preset {
     }
 }
 
-impl FromStr for Preset {
+impl FromStr for RegistryVendor {
     type Err = PresetError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -171,7 +171,7 @@ impl FromStr for Preset {
     }
 }
 
-impl fmt::Display for Preset {
+impl fmt::Display for RegistryVendor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
@@ -183,32 +183,32 @@ mod tests {
 
     #[test]
     fn each_preset_is_found_by_its_name_and_those_with_a_host_need_nothing_more() {
-        for preset in Preset::ALL {
+        for preset in RegistryVendor::ALL {
             assert_eq!(preset.as_str().parse(), Ok(preset));
             let terms = preset.terms(None);
             match preset.host() {
                 Some(host) => assert_eq!(terms.unwrap().origin.to_string(), format!("https://{host}")),
                 None => assert_eq!(terms, Err(PresetError::NoAddress(preset))),
             }
-            let own: Origin = "http://registry.test:5000".parse().unwrap();
+            let own: RemoteOrigin = "http://registry.test:5000".parse().unwrap();
             assert_eq!(preset.terms(Some(own.clone())).unwrap().origin, own);
         }
-        assert_eq!("nexus".parse::<Preset>(), Err(PresetError::Unknown));
+        assert_eq!("nexus".parse::<RegistryVendor>(), Err(PresetError::Unknown));
     }
 
     #[test]
     fn hosts_tell_their_kind() {
         for (host, kind) in [
-            ("docker.io", Some(Preset::DockerHub)),
-            ("registry-1.docker.io", Some(Preset::DockerHub)),
-            ("registry.k8s.io", Some(Preset::Kubernetes)),
-            ("123.dkr.ecr.eu-west-1.amazonaws.com", Some(Preset::Ecr)),
-            ("europe-docker.pkg.dev", Some(Preset::Gar)),
-            ("eu.gcr.io", Some(Preset::Gcr)),
-            ("ours.azurecr.io", Some(Preset::Acr)),
+            ("docker.io", Some(RegistryVendor::DockerHub)),
+            ("registry-1.docker.io", Some(RegistryVendor::DockerHub)),
+            ("registry.k8s.io", Some(RegistryVendor::Kubernetes)),
+            ("123.dkr.ecr.eu-west-1.amazonaws.com", Some(RegistryVendor::Ecr)),
+            ("europe-docker.pkg.dev", Some(RegistryVendor::Gar)),
+            ("eu.gcr.io", Some(RegistryVendor::Gcr)),
+            ("ours.azurecr.io", Some(RegistryVendor::Acr)),
             ("azurecr.io.elsewhere.test", None),
         ] {
-            assert_eq!(Preset::of_host(host), kind, "{host}");
+            assert_eq!(RegistryVendor::of_host(host), kind, "{host}");
         }
     }
 }

@@ -10,10 +10,10 @@ use protocol::media_type::OCI_INDEX;
 use protocol::{Descriptor, Digest, Manifest, MediaType, Reference};
 use serde::de::IgnoredAny;
 
-use super::Upstream;
+use super::UpstreamClient;
 use super::ask::Ask;
 use super::dial::hostile;
-use super::error::{Fault, UpstreamError};
+use super::error::{UpstreamError, UpstreamViolation};
 use super::manifests::ManifestAnswer;
 use super::name::RemoteName;
 use super::place::encode;
@@ -31,7 +31,7 @@ fn is_list(body: &[u8], said: Option<&MediaType>) -> bool {
     }
 }
 
-impl Upstream {
+impl UpstreamClient {
     /// The manifests that name `digest` as their subject, of one kind of artifact when one is named.
     ///
     /// # Errors
@@ -88,11 +88,11 @@ impl Upstream {
             if listed.is_empty() && !is_list(&page, said.as_ref()) {
                 return Ok(None);
             }
-            let index =
-                Manifest::parse(&page, said.as_ref()).map_err(|fault| hostile(&origin, Fault::Manifest(fault)))?;
+            let index = Manifest::parse(&page, said.as_ref())
+                .map_err(|fault| hostile(&origin, UpstreamViolation::Manifest(fault)))?;
             listed.extend_from_slice(index.children());
             if listed.len() > MAX_DESCRIPTORS {
-                return Err(hostile(&origin, Fault::Pages));
+                return Err(hostile(&origin, UpstreamViolation::Pages));
             }
             match next {
                 Some(next) => query = next,
@@ -105,13 +105,14 @@ impl Upstream {
         let origin = &self.0.terms.origin;
         let hash: String = digest.hex().chars().take(64).collect();
         let tag = format!("{}-{hash}", digest.algorithm());
-        let tag = tag.parse().map(Reference::Tag).map_err(|_| hostile(origin, Fault::Unreadable("digest")))?;
+        let tag =
+            tag.parse().map(Reference::Tag).map_err(|_| hostile(origin, UpstreamViolation::Unreadable("digest")))?;
         let ManifestAnswer::Here(index) = self.manifest(repository, &tag, None).await? else { return Ok(Vec::new()) };
         // Some registries take the tag for another way to write the digest.
         if index.digest == *digest {
             return Ok(Vec::new());
         }
         let index = Manifest::parse(&index.bytes, Some(&index.media_type));
-        Ok(index.map_err(|fault| hostile(origin, Fault::Manifest(fault)))?.children().to_vec())
+        Ok(index.map_err(|fault| hostile(origin, UpstreamViolation::Manifest(fault)))?.children().to_vec())
     }
 }

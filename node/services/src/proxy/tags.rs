@@ -10,10 +10,10 @@ use http::{HeaderMap, Method};
 use protocol::Tag;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::Upstream;
+use super::UpstreamClient;
 use super::ask::Ask;
 use super::dial::hostile;
-use super::error::{Fault, UpstreamError};
+use super::error::{UpstreamError, UpstreamViolation};
 use super::guard::{Guard, Guards};
 use super::name::RemoteName;
 use super::place::encode;
@@ -39,7 +39,7 @@ pub struct Page {
     pub more: bool,
 }
 
-impl Upstream {
+impl UpstreamClient {
     /// The next `n` tags after `last` (the first ones without it), no more than 10,000. `None`: no such repository.
     ///
     /// # Errors
@@ -91,7 +91,7 @@ impl Upstream {
                     answer.leave().await;
                     return Ok(None);
                 }
-                status => return Err(answer.fault(Fault::Status(status))),
+                status => return Err(answer.fault(UpstreamViolation::Status(status))),
             }
             let (next, origin) = (trail.next(&answer)?, answer.origin().clone());
             let page = answer.whole(MAX_PAGE).await?;
@@ -100,7 +100,7 @@ impl Upstream {
                 (found, read)
             });
             let (so_far, read) = read.await.map_err(|lost| UpstreamError::Terms(lost.to_string()))?;
-            read.map_err(|_| hostile(&origin, Fault::Unreadable("list of tags")))?;
+            read.map_err(|_| hostile(&origin, UpstreamViolation::Unreadable("list of tags")))?;
             found = so_far;
             let enough = found.in_order && found.tags.len() > found.n;
             match next {
@@ -133,20 +133,24 @@ impl Trail {
         let mut found: Option<&str> = None;
         // Links may be spread over several headers; two different next pages are a fault.
         for header in answer.head.headers.get_all(LINK) {
-            let header = header.to_str().map_err(|_| answer.fault(Fault::Unreadable("link")))?;
+            let header = header.to_str().map_err(|_| answer.fault(UpstreamViolation::Unreadable("link")))?;
             if let Some(next) = next_link(header)
                 && *found.get_or_insert(next) != next
                 && self.guards.has(Guard::Twice)
             {
-                return Err(answer.fault(Fault::Twice("link")));
+                return Err(answer.fault(UpstreamViolation::Twice("link")));
             }
         }
         let Some(next) = found else { return Ok(None) };
         let query = next.split('#').next().and_then(|link| link.split_once('?')).map(|(_, query)| query.to_owned());
         let query = query.filter(|query| query.len() <= MAX_QUERY && query.bytes().all(|byte| byte.is_ascii_graphic()));
-        let query = query.ok_or_else(|| answer.fault(Fault::Unreadable("link")))?;
+        let query = query.ok_or_else(|| answer.fault(UpstreamViolation::Unreadable("link")))?;
         let goes_on = self.seen.len() < self.most && self.seen.insert(query.clone());
-        if goes_on || !self.guards.has(Guard::Pages) { Ok(Some(query)) } else { Err(answer.fault(Fault::Pages)) }
+        if goes_on || !self.guards.has(Guard::Pages) {
+            Ok(Some(query))
+        } else {
+            Err(answer.fault(UpstreamViolation::Pages))
+        }
     }
 }
 

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::block::AddressBlock;
-use super::place::Origin;
+use super::place::RemoteOrigin;
 
-/// A password, token or key. Shown by nothing but [`Secret::reveal`].
+/// A password, token or key. Shown by nothing but [`UpstreamSecret::reveal`].
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret(Arc<str>);
+pub struct UpstreamSecret(Arc<str>);
 
-impl Secret {
+impl UpstreamSecret {
     /// Takes a secret in.
     #[must_use]
     pub fn new(text: impl Into<Arc<str>>) -> Self {
@@ -26,7 +26,7 @@ impl Secret {
     }
 }
 
-impl fmt::Debug for Secret {
+impl fmt::Debug for UpstreamSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[secret]")
     }
@@ -40,15 +40,15 @@ pub enum Login {
         /// The name.
         name: String,
         /// The password.
-        secret: Secret,
+        secret: UpstreamSecret,
     },
     /// An identity token, which the registry's token service takes instead (OAuth2's refresh token).
-    Identity(Secret),
+    Identity(UpstreamSecret),
 }
 
 /// Where the login of an upstream comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Credentials {
+pub enum UpstreamCredentials {
     /// Nowhere: what everybody may have.
     #[default]
     Anonymous,
@@ -67,7 +67,7 @@ pub struct ClientCertificate {
     /// The certificate and what is between it and its authority, PEM.
     pub chain: Vec<u8>,
     /// Its key, PEM.
-    pub key: Secret,
+    pub key: UpstreamSecret,
 }
 
 /// Which certificates of an upstream are believed.
@@ -83,11 +83,11 @@ pub struct Trust {
 
 /// An HTTP proxy on the way out. Names are resolved by it, so it decides what a name may lead to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Through {
+pub struct OutboundProxy {
     /// The proxy.
-    pub origin: Origin,
+    pub origin: RemoteOrigin,
     /// Name and password there.
-    pub login: Option<(String, Secret)>,
+    pub login: Option<(String, UpstreamSecret)>,
     /// Hosts that are reached without it, as `no_proxy` lists them: names (with all below them), addresses, blocks, `*`.
     pub except: Vec<String>,
 }
@@ -113,8 +113,9 @@ impl Default for Limits {
 
 /// How long this node waits for an upstream, stage by stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Patience {
-    /// For a free connection, or for the next request within the limit, by what is small; [`Patience::QUEUE`] for blobs.
+pub struct UpstreamTimeouts {
+    /// For a free connection, or for the next request within the limit, by what is small; [`UpstreamTimeouts::QUEUE`]
+    /// for blobs.
     pub turn: Duration,
     /// Until a connection stands, TLS included.
     pub connect: Duration,
@@ -124,7 +125,7 @@ pub struct Patience {
     pub small: Duration,
     /// For the next bytes of a blob.
     pub stall: Duration,
-    /// Bytes a second that a blob has to bring, taken over [`Patience::WINDOW`].
+    /// Bytes a second that a blob has to bring, taken over [`UpstreamTimeouts::WINDOW`].
     pub slowest: u64,
     /// Longest wait between two tries, whatever the upstream asks for.
     pub pause: Duration,
@@ -132,7 +133,7 @@ pub struct Patience {
     pub tries: u32,
 }
 
-impl Patience {
+impl UpstreamTimeouts {
     /// Over how long the speed of a body is judged.
     pub const WINDOW: Duration = Duration::from_secs(60);
 
@@ -144,7 +145,7 @@ impl Patience {
     pub const FIRST: Duration = Duration::from_secs(300);
 }
 
-impl Default for Patience {
+impl Default for UpstreamTimeouts {
     fn default() -> Self {
         Self {
             turn: Duration::from_secs(30),
@@ -159,19 +160,19 @@ impl Default for Patience {
     }
 }
 
-/// One upstream, as configured. [`super::Preset`] knows the terms of the registries everybody uses.
+/// One upstream, as configured. [`super::RegistryVendor`] knows the terms of the registries everybody uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Terms {
+pub struct UpstreamTerms {
     /// The registry.
-    pub origin: Origin,
+    pub origin: RemoteOrigin,
     /// Whether a name of one component stands for one of `library`, as at Docker Hub.
     pub library: bool,
     /// Whether its lists of tags are in an order of its own, so that `last` means something else there.
     pub own_order: bool,
     /// Who this node is there.
-    pub credentials: Credentials,
+    pub credentials: UpstreamCredentials,
     /// For which registry a file or a helper was put there that does not name one itself; `None`: for none that is known.
-    pub given_for: Option<Origin>,
+    pub given_for: Option<RemoteOrigin>,
     /// Hosts that may give out tokens for it, beside its own.
     pub realms: Vec<String>,
     /// Addresses it may lead to though they are not public.
@@ -179,29 +180,29 @@ pub struct Terms {
     /// Which certificates are believed.
     pub trust: Trust,
     /// The proxy on the way.
-    pub through: Option<Through>,
+    pub through: Option<OutboundProxy>,
     /// How much is asked of it.
     pub limits: Limits,
     /// How long it is waited for.
-    pub patience: Patience,
+    pub patience: UpstreamTimeouts,
 }
 
-impl Terms {
+impl UpstreamTerms {
     /// The plain terms of a registry: anonymous, on public addresses, with certificates the system believes.
     #[must_use]
-    pub fn new(origin: Origin) -> Self {
+    pub fn new(origin: RemoteOrigin) -> Self {
         Self {
             origin,
             library: false,
             own_order: false,
-            credentials: Credentials::default(),
+            credentials: UpstreamCredentials::default(),
             given_for: None,
             realms: Vec::new(),
             open: Vec::new(),
             trust: Trust::default(),
             through: None,
             limits: Limits::default(),
-            patience: Patience::default(),
+            patience: UpstreamTimeouts::default(),
         }
     }
 }

@@ -18,11 +18,11 @@ use serde::Deserialize;
 
 use super::challenge::Challenge;
 use super::dial::hostile;
-use super::error::{Fault, UpstreamError};
+use super::error::{UpstreamError, UpstreamViolation};
 use super::guard::{Guard, Guards};
 use super::health::retry_after;
 use super::keyring::Keyring;
-use super::place::{Origin, Place, encode};
+use super::place::{RemoteOrigin, RemoteUrl, encode};
 use super::pool::{Answer, Pool, Question, Size};
 use super::terms::Login;
 
@@ -50,7 +50,7 @@ const READING: [&str; 2] = ["pull", "metadata_read"];
 #[derive(Debug)]
 enum Scheme {
     Basic,
-    Bearer { realm: Place, service: Option<String>, scope: Option<String> },
+    Bearer { realm: RemoteUrl, service: Option<String>, scope: Option<String> },
 }
 
 #[derive(Debug)]
@@ -91,18 +91,18 @@ type Kept = Arc<tokio::sync::Mutex<Option<Known>>>;
 
 /// The tokens for one upstream.
 pub(super) struct Tokens {
-    origin: Origin,
+    origin: RemoteOrigin,
     keyring: Keyring,
     clock: Arc<dyn Clock>,
     guards: Guards,
     scheme: Mutex<Option<Arc<Scheme>>>,
     kept: Mutex<BTreeMap<String, Kept>>,
     /// The token service that wants fewer requests.
-    limited: Mutex<Option<(Origin, Refusal)>>,
+    limited: Mutex<Option<(RemoteOrigin, Refusal)>>,
 }
 
 impl Tokens {
-    pub(super) fn new(origin: Origin, keyring: Keyring, clock: Arc<dyn Clock>, guards: Guards) -> Self {
+    pub(super) fn new(origin: RemoteOrigin, keyring: Keyring, clock: Arc<dyn Clock>, guards: Guards) -> Self {
         let (scheme, kept, limited) = (Mutex::default(), Mutex::default(), Mutex::default());
         Self { origin, keyring, clock, guards, scheme, kept, limited }
     }
@@ -217,13 +217,13 @@ impl Tokens {
     pub(super) async fn visiting(
         &self,
         pool: &Arc<Pool>,
-        place: &Place,
+        place: &RemoteUrl,
         headers: &HeaderMap,
     ) -> Result<Option<HeaderValue>, UpstreamError> {
         let Some(Challenge::Bearer { realm, service, .. }) = Challenge::read(headers) else { return Ok(None) };
-        let Some(realm) = Place::parse(&realm) else { return Ok(None) };
+        let Some(realm) = RemoteUrl::parse(&realm) else { return Ok(None) };
         if self.guards.has(Guard::Downgrade) && place.origin.is_secure() && !realm.origin.is_secure() {
-            return Err(hostile(&place.origin, Fault::Downgrade));
+            return Err(hostile(&place.origin, UpstreamViolation::Downgrade));
         }
         let repository = place.path.strip_prefix("/v2/").and_then(|path| {
             let ends =
@@ -236,15 +236,16 @@ impl Tokens {
     }
 
     /// The place tokens are asked for at, when it is one this upstream may send us to.
-    fn realm(&self, text: &str) -> Result<Place, UpstreamError> {
-        let realm = Place::parse(text).ok_or_else(|| hostile(&self.origin, Fault::Unreadable("realm")))?;
+    fn realm(&self, text: &str) -> Result<RemoteUrl, UpstreamError> {
+        let realm =
+            RemoteUrl::parse(text).ok_or_else(|| hostile(&self.origin, UpstreamViolation::Unreadable("realm")))?;
         if self.keyring.is_for(&realm.origin) {
             return Ok(realm);
         }
         let fault = if self.keyring.is_downgrade(&realm.origin) {
-            Fault::Downgrade
+            UpstreamViolation::Downgrade
         } else {
-            Fault::Realm(realm.origin.host().chars().take(255).collect())
+            UpstreamViolation::Realm(realm.origin.host().chars().take(255).collect())
         };
         Err(hostile(&self.origin, fault))
     }
@@ -253,13 +254,13 @@ impl Tokens {
     async fn ask(
         &self,
         pool: &Arc<Pool>,
-        realm: &Place,
+        realm: &RemoteUrl,
         service: Option<&str>,
         scope: &str,
         login: Option<&Login>,
     ) -> Result<Token, UpstreamError> {
         let since = self.clock.monotonic();
-        let is_limited = |(at, refusal): &(Origin, Refusal)| {
+        let is_limited = |(at, refusal): &(RemoteOrigin, Refusal)| {
             if *at == realm.origin { refusal.of(login, since) } else { None }
         };
         if let Some(why) = self.limited.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(is_limited) {
@@ -278,7 +279,7 @@ impl Tokens {
     async fn asked(
         &self,
         pool: &Arc<Pool>,
-        realm: &Place,
+        realm: &RemoteUrl,
         service: Option<&str>,
         scope: &str,
         login: Option<&Login>,
@@ -319,11 +320,11 @@ impl Tokens {
             return Err(self.refused(&answer));
         }
         let origin = answer.origin().clone();
-        let unreadable = || hostile(&origin, Fault::Unreadable("token"));
+        let unreadable = || hostile(&origin, UpstreamViolation::Unreadable("token"));
         let said: Said = serde_json::from_slice(&answer.whole(MAX_ANSWER).await?).map_err(|_| unreadable())?;
         let token = said.token.or(said.access_token).filter(|token| !token.is_empty()).ok_or_else(unreadable)?;
         if self.guards.has(Guard::Token) && token.len() > MAX_TOKEN {
-            return Err(hostile(&origin, Fault::Token));
+            return Err(hostile(&origin, UpstreamViolation::Token));
         }
         let mut header = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| unreadable())?;
         header.set_sensitive(true);
@@ -344,7 +345,7 @@ impl Tokens {
             429 => UpstreamError::Limited { host, after },
             503 if after.is_some() => UpstreamError::Limited { host, after },
             500..=599 => UpstreamError::Failing { host, status },
-            _ => hostile(answer.origin(), Fault::Status(status)),
+            _ => hostile(answer.origin(), UpstreamViolation::Status(status)),
         }
     }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use protocol::seam::Clock;
 
 use super::error::{Stage, UpstreamError};
-use super::place::Origin;
+use super::place::RemoteOrigin;
 
 /// What `work` gives, if that is within `limit`.
 pub(super) async fn within<T>(
     clock: &dyn Clock,
-    who: &Origin,
+    who: &RemoteOrigin,
     stage: Stage,
     limit: Duration,
     work: impl Future<Output = T>,

@@ -9,15 +9,15 @@ use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 use super::describe::{self, Described, Room};
 use super::mirror::Image;
 use super::shelf::{MAX_PAGE, part, proven};
-use super::{Fault, ManifestError, Registry, ShelfError, cached};
+use super::{InternalFault, ManifestError, Registry, ShelfError, cached};
 use crate::directory::LabelEntry;
 use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
 use ground::workers::breathe;
 use storage::meta::{
-    ArtifactOrder, ArtifactView, DeletedManifest, DeletedTag, Page, PublishManifest, RepositoryKey, RepositoryView,
-    Shown, Slice, StoredManifest, TagView,
+    ArtifactOrder, ArtifactView, CountedPage, DeletedManifest, DeletedTag, ListingRange, Page, PublishManifest,
+    RepositoryKey, RepositoryView, StoredManifest, TagView,
 };
-use storage::store::Small;
+use storage::store::SmallBlobRead;
 
 /// To see artifacts in a list.
 pub const LIST_ARTIFACTS: Permission = Permission::new(Resource::Artifact, Verb::List);
@@ -41,7 +41,7 @@ const MAX_DEPTH: usize = 4;
 
 /// What of an artifact is to be shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct With {
+pub struct ArtifactExtras {
     /// Its tags.
     pub tags: bool,
     /// Its labels.
@@ -102,13 +102,13 @@ impl Registry {
         name: &RepositoryName,
         page: u64,
         size: usize,
-    ) -> Result<Shown<Candidate>, ShelfError> {
+    ) -> Result<CountedPage<Candidate>, ShelfError> {
         proven(permit, LIST_ARTIFACTS, name)?;
         let repository = Arc::new(self.repository_view(name).await?);
         let cached = self.cached_artifacts(name, false).await?;
-        let slice = if cached.is_empty() { part(page, size) } else { Slice { offset: 0, limit: MAX_LOOKED } };
+        let slice = if cached.is_empty() { part(page, size) } else { ListingRange { offset: 0, limit: MAX_LOOKED } };
         let shown = self.listed_artifacts(name, slice).await?;
-        let Shown { items, total } = match shown {
+        let CountedPage { items, total } = match shown {
             Some(shown) if cached.is_empty() => shown,
             None if cached.is_empty() => return Err(ShelfError::UnknownRepository),
             // What was pushed before the project stood for others comes last.
@@ -118,7 +118,7 @@ impl Registry {
             }
         };
         let candidate = |view| Candidate { view, repository: Arc::clone(&repository), tags: Vec::new(), types: None };
-        Ok(Shown { items: items.into_iter().map(candidate).collect(), total })
+        Ok(CountedPage { items: items.into_iter().map(candidate).collect(), total })
     }
 
     /// All artifacts of a repository, the one pushed last first, to be chosen from.
@@ -157,9 +157,10 @@ impl Registry {
             projects: Some(Arc::new([permit.name().clone()].into())),
             wanted: Some(Arc::new(seen)),
             by: RepositoryKey::Name,
-            ..storage::meta::FindRepositories::containing(String::new(), Slice { offset: 0, limit: MAX_LOOKED })
+            ..storage::meta::FindRepositories::containing(String::new(), ListingRange { offset: 0, limit: MAX_LOOKED })
         };
-        let Shown { items, total } = self.store.meta().find_repositories(find).await.map_err(Fault::from)?;
+        let CountedPage { items, total } =
+            self.store.meta().find_repositories(find).await.map_err(InternalFault::from)?;
         if total > items.len() as u64 {
             return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
         }
@@ -177,14 +178,14 @@ impl Registry {
         found: &mut Vec<Candidate>,
     ) -> Result<(), ShelfError> {
         let (meta, name) = (self.store.meta(), &repository.name);
-        let room = Slice { offset: 0, limit: MAX_LOOKED - found.len() };
+        let room = ListingRange { offset: 0, limit: MAX_LOOKED - found.len() };
         let shown = if survey.all {
-            meta.artifacts(name, ArtifactOrder::Digest, room).await.map_err(Fault::from)?
+            meta.artifacts(name, ArtifactOrder::Digest, room).await.map_err(InternalFault::from)?
         } else {
             self.listed_artifacts(name, room).await?
         };
         // It may have gone since it was seen.
-        let Shown { items: mut views, total } = shown.unwrap_or(Shown { items: Vec::new(), total: 0 });
+        let CountedPage { items: mut views, total } = shown.unwrap_or(CountedPage { items: Vec::new(), total: 0 });
         views.extend(self.cached_artifacts(name, survey.all).await?);
         if total > views.len() as u64 || views.len() > room.limit {
             return Err(ShelfError::TooMany { what: "artifacts", most: MAX_LOOKED });
@@ -203,8 +204,8 @@ impl Registry {
     }
 
     pub(super) async fn tags_by_digest(&self, name: &RepositoryName) -> Result<HashMap<Digest, Vec<Tag>>, ShelfError> {
-        let all = Slice { offset: 0, limit: MAX_LOOKED };
-        let shown = self.store.meta().shown_tags(name, all).await.map_err(Fault::from)?;
+        let all = ListingRange { offset: 0, limit: MAX_LOOKED };
+        let shown = self.store.meta().shown_tags(name, all).await.map_err(InternalFault::from)?;
         let mut tags: HashMap<_, Vec<_>> = HashMap::new();
         for image in self.images(name) {
             tags.insert(image.digest, image.tags);
@@ -228,12 +229,12 @@ impl Registry {
     /// when a page would be too long.
     ///
     /// # Errors
-    /// [`Fault`].
+    /// [`InternalFault`].
     pub async fn details(
         &self,
         permit: &ProjectPermit,
         candidates: Vec<Candidate>,
-        with: With,
+        with: ArtifactExtras,
     ) -> Result<Vec<Artifact>, ShelfError> {
         let mut room = Room::default();
         let mut artifacts = Vec::with_capacity(candidates.len());
@@ -260,7 +261,7 @@ impl Registry {
         permit: &ProjectPermit,
         name: &RepositoryName,
         reference: &Reference,
-        with: With,
+        with: ArtifactExtras,
     ) -> Result<Artifact, ShelfError> {
         proven(permit, READ_ARTIFACT, name)?;
         let view = self.look_up(name, reference).await?;
@@ -273,7 +274,7 @@ impl Registry {
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<ArtifactView, ShelfError> {
-        let found = self.store.meta().artifact(name, reference).await.map_err(Fault::from)?;
+        let found = self.store.meta().artifact(name, reference).await.map_err(InternalFault::from)?;
         found.ok_or(ShelfError::UnknownArtifact)
     }
 
@@ -281,13 +282,13 @@ impl Registry {
         &self,
         view: ArtifactView,
         repository: Arc<RepositoryView>,
-        with: With,
+        with: ArtifactExtras,
         (room, cached): (&mut Room, &[Image]),
     ) -> Result<Artifact, ShelfError> {
         let (meta, name) = (self.store.meta(), &repository.name);
         let (mut tags, mut accessories) = (Vec::new(), Vec::new());
         if with.tags {
-            tags = meta.tags_of(name, &view.digest, room.tags()).await.map_err(Fault::from)?;
+            tags = meta.tags_of(name, &view.digest, room.tags()).await.map_err(InternalFault::from)?;
             room.has_tags(tags.len());
             tags.extend(cached.iter().filter(|image| image.digest == view.digest).flat_map(cached::tags));
         }
@@ -312,7 +313,7 @@ impl Registry {
             described = Described::read(&stored);
             self.add_config(name, &mut described, room).await?;
             for child in described.children.iter_mut().filter(|_| room.takes_child()) {
-                let view = meta.artifact(name, &Reference::Digest(child.digest)).await.map_err(Fault::from)?;
+                let view = meta.artifact(name, &Reference::Digest(child.digest)).await.map_err(InternalFault::from)?;
                 child.id = view.map_or(0, |view| view.id);
             }
         }
@@ -342,14 +343,15 @@ impl Registry {
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<bytes::Bytes>, ShelfError> {
-        let row = self.store.meta().blob(name, digest).await.map_err(Fault::from)?;
+        let row = self.store.meta().blob(name, digest).await.map_err(InternalFault::from)?;
         if row.is_none_or(|row| row.quarantined.is_some()) {
             return Ok(None);
         }
-        let read = self.store.read_small(digest, describe::MAX_CONFIG, &self.scope).await.map_err(Fault::from)?;
+        let read =
+            self.store.read_small(digest, describe::MAX_CONFIG, &self.scope).await.map_err(InternalFault::from)?;
         Ok(match read {
-            Small::Whole(bytes) => Some(bytes),
-            Small::TooLarge | Small::Damaged | Small::Absent => None,
+            SmallBlobRead::Whole(bytes) => Some(bytes),
+            SmallBlobRead::TooLarge | SmallBlobRead::Damaged | SmallBlobRead::Absent => None,
         })
     }
 
@@ -403,22 +405,22 @@ impl Registry {
         name: &RepositoryName,
         subject: &Reference,
         page: Option<(u64, usize)>,
-    ) -> Result<(ArtifactView, Shown<ArtifactView>), ShelfError> {
+    ) -> Result<(ArtifactView, CountedPage<ArtifactView>), ShelfError> {
         proven(permit, LIST_ACCESSORIES, name)?;
         let subject = self.look_up(name, subject).await?;
         let own = self.about(name, &subject.digest, MAX_ACCESSORIES).await?;
         let mut others = self.attached_accessories(name, &subject.digest).await?;
         others.extend(self.cached_accessories(name, &subject.digest, &self.images(name)).await?);
         let total = own.len() + others.len();
-        let all = Slice { offset: 0, limit: total };
-        let Slice { offset, limit } = page.map_or(all, |(number, size)| part(number, size));
+        let all = ListingRange { offset: 0, limit: total };
+        let ListingRange { offset, limit } = page.map_or(all, |(number, size)| part(number, size));
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         let shown = own.get(offset..).unwrap_or_default();
         let shown = &shown[..limit.min(shown.len())];
         let mut items = self.views(name, shown).await?;
         // What is attached by a tag, or cached, comes last.
         items.extend(others.into_iter().skip(offset.saturating_sub(own.len())).take(limit - shown.len()));
-        Ok((subject, Shown { items, total: total as u64 }))
+        Ok((subject, CountedPage { items, total: total as u64 }))
     }
 
     /// The digests of what speaks about a manifest, pushed here.
@@ -431,7 +433,7 @@ impl Registry {
         let (mut about, mut after) = (Vec::new(), None);
         loop {
             let page = Page { after, limit: most - about.len() };
-            let listing = self.store.meta().referring(name, subject, page).await.map_err(Fault::from)?;
+            let listing = self.store.meta().referring(name, subject, page).await.map_err(InternalFault::from)?;
             after = listing.items.last().map(ToString::to_string);
             about.extend(listing.items);
             if !listing.more || after.is_none() || about.len() >= most {
@@ -445,7 +447,9 @@ impl Registry {
         let mut views = Vec::with_capacity(digests.len());
         for digest in digests {
             // It may have gone since its digest was read.
-            views.extend(self.store.meta().artifact(name, &Reference::Digest(*digest)).await.map_err(Fault::from)?);
+            views.extend(
+                self.store.meta().artifact(name, &Reference::Digest(*digest)).await.map_err(InternalFault::from)?,
+            );
             breathe().await;
         }
         Ok(views)
@@ -464,7 +468,8 @@ impl Registry {
         proven(permit, LIST_TAGS, name)?;
         let artifact = self.look_up(name, reference).await?;
         let repository = Arc::new(self.repository_view(name).await?);
-        let mut tags = self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).await.map_err(Fault::from)?;
+        let mut tags =
+            self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).await.map_err(InternalFault::from)?;
         tags.extend(self.images(name).iter().filter(|image| image.digest == artifact.digest).flat_map(cached::tags));
         Ok((repository, artifact, tags))
     }
@@ -483,7 +488,7 @@ impl Registry {
     ) -> Result<(), ShelfError> {
         proven(permit, CREATE_TAG, name)?;
         self.is_own(name)?;
-        let stored = self.store.meta().manifest(name, reference).await.map_err(Fault::from)?;
+        let stored = self.store.meta().manifest(name, reference).await.map_err(InternalFault::from)?;
         let stored = stored.ok_or(ShelfError::UnknownArtifact)?;
         // Of two who ask at once one makes it: whether it is there is found by the transaction that writes it.
         match self.publish_stored(permit, name, stored, (vec![tag], true), request).await {
@@ -547,7 +552,7 @@ impl Registry {
         }
         let act = self.act(permit.actor(), request);
         self.store.make_room();
-        match self.store.meta().delete_tag(name, tag, self.store.due(), act).await.map_err(Fault::from)? {
+        match self.store.meta().delete_tag(name, tag, self.store.due(), act).await.map_err(InternalFault::from)? {
             DeletedTag::Done(_) => Ok(()),
             DeletedTag::Absent => Err(ShelfError::UnknownTag),
             DeletedTag::NotHome(site) => Err(ShelfError::NotHome(site)),
@@ -574,7 +579,7 @@ impl Registry {
             }
             found => found?,
         };
-        if let Some(index) = self.store.meta().named_by(name, &root.digest).await.map_err(Fault::from)? {
+        if let Some(index) = self.store.meta().named_by(name, &root.digest).await.map_err(InternalFault::from)? {
             return Err(ShelfError::Needed(index));
         }
         self.store.make_room();
@@ -583,7 +588,7 @@ impl Registry {
             let goes_along = if depth < MAX_DEPTH { self.goes_along(name, &digest).await? } else { Vec::new() };
             let act = self.act(permit.actor(), request);
             let gone = self.store.meta().delete_manifest(name, &digest, self.store.due(), act.clone()).await;
-            let gone = gone.map_err(Fault::from)?;
+            let gone = gone.map_err(InternalFault::from)?;
             if matches!(gone, DeletedManifest::Done { .. }) {
                 self.forget_labels(name, &digest, &act).await;
             }
@@ -605,7 +610,7 @@ impl Registry {
     async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ShelfError> {
         let mut goes = self.about(name, digest, MAX_ACCESSORIES).await?;
         for child in self.children(name, digest).await? {
-            if self.store.meta().tags_of(name, &child, 1).await.map_err(Fault::from)?.is_empty() {
+            if self.store.meta().tags_of(name, &child, 1).await.map_err(InternalFault::from)?.is_empty() {
                 goes.push(child);
             }
         }

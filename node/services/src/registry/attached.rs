@@ -7,9 +7,9 @@ use protocol::{Digest, Reference, RepositoryName, Tag};
 
 use super::artifacts::MAX_LOOKED;
 use super::describe::COSIGN_SIGNATURE;
-use super::{Fault, Registry};
+use super::{InternalFault, Registry};
 use ground::workers::breathe;
-use storage::meta::{Act, ArtifactOrder, ArtifactView, DeletedTag, Page, Shown, Slice};
+use storage::meta::{Act, ArtifactOrder, ArtifactView, CountedPage, DeletedTag, ListingRange, Page};
 
 const PREFIX: &str = "sha256-";
 const SIGNATURE: &str = ".sig";
@@ -31,7 +31,7 @@ impl Registry {
         &self,
         name: &RepositoryName,
         subject: &Digest,
-    ) -> Result<Vec<(Tag, ArtifactView)>, Fault> {
+    ) -> Result<Vec<(Tag, ArtifactView)>, InternalFault> {
         let (stem, mut attached) = (subject.to_string().replace(':', "-"), Vec::new());
         for suffix in SUFFIXES {
             // A SHA-512 digest is too long for a tag.
@@ -43,7 +43,12 @@ impl Registry {
     }
 
     /// Whether an attached manifest is shown below `subject`. One that has another tag, or a `subject` field, is shown there.
-    async fn is_accessory(&self, name: &RepositoryName, subject: &Digest, view: &ArtifactView) -> Result<bool, Fault> {
+    async fn is_accessory(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+        view: &ArtifactView,
+    ) -> Result<bool, InternalFault> {
         Ok(view.digest != *subject
             && view.subject.is_none()
             && self.store.meta().tags_of(name, &view.digest, 2).await?.len() == 1)
@@ -54,7 +59,7 @@ impl Registry {
         &self,
         name: &RepositoryName,
         subject: &Digest,
-    ) -> Result<Vec<ArtifactView>, Fault> {
+    ) -> Result<Vec<ArtifactView>, InternalFault> {
         let mut accessories = Vec::new();
         for (tag, mut view) in self.attached(name, subject).await? {
             if self.is_accessory(name, subject, &view).await? {
@@ -69,7 +74,7 @@ impl Registry {
     }
 
     /// All attached accessories of a repository, among its first [`MAX_LOOKED`] tags of that form.
-    async fn all_attached_accessories(&self, name: &RepositoryName) -> Result<HashSet<Digest>, Fault> {
+    async fn all_attached_accessories(&self, name: &RepositoryName) -> Result<HashSet<Digest>, InternalFault> {
         let (meta, mut found) = (self.store.meta(), HashSet::new());
         let mut after = PREFIX.to_owned();
         for _ in 0..MAX_LOOKED.div_ceil(PAGE) {
@@ -96,8 +101,8 @@ impl Registry {
     pub(super) async fn listed_artifacts(
         &self,
         name: &RepositoryName,
-        slice: Slice,
-    ) -> Result<Option<Shown<ArtifactView>>, Fault> {
+        slice: ListingRange,
+    ) -> Result<Option<CountedPage<ArtifactView>>, InternalFault> {
         let (meta, hidden) = (self.store.meta(), self.all_attached_accessories(name).await?);
         if hidden.is_empty() {
             return Ok(meta.artifacts(name, ArtifactOrder::Newest, slice).await?);
@@ -106,15 +111,15 @@ impl Registry {
         let mut skip = usize::try_from(slice.offset).unwrap_or(usize::MAX);
         let limit = skip.saturating_add(slice.limit).saturating_add(hidden.len()).min(MAX_LOOKED);
         loop {
-            let read = meta.artifacts(name, ArtifactOrder::Newest, Slice { offset, limit }).await?;
-            let Some(Shown { items: mut read, total }) = read else { return Ok(None) };
+            let read = meta.artifacts(name, ArtifactOrder::Newest, ListingRange { offset, limit }).await?;
+            let Some(CountedPage { items: mut read, total }) = read else { return Ok(None) };
             offset += limit as u64;
             read.retain(|view| !hidden.contains(&view.digest));
             let (skipped, room) = (skip.min(read.len()), slice.limit - items.len());
             skip -= skipped;
             items.extend(read.into_iter().skip(skipped).take(room));
             if items.len() == slice.limit || offset >= total {
-                return Ok(Some(Shown { items, total: total.saturating_sub(hidden.len() as u64) }));
+                return Ok(Some(CountedPage { items, total: total.saturating_sub(hidden.len() as u64) }));
             }
             breathe().await;
         }
@@ -126,7 +131,7 @@ impl Registry {
         name: &RepositoryName,
         deleted: &Digest,
         act: &Act,
-    ) -> Result<Vec<Digest>, Fault> {
+    ) -> Result<Vec<Digest>, InternalFault> {
         let (meta, mut untagged) = (self.store.meta(), Vec::new());
         for (tag, view) in self.attached(name, deleted).await? {
             let outcome = meta.delete_tag(name, &tag, self.store.due(), act.clone()).await?;

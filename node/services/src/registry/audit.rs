@@ -8,8 +8,10 @@ use serde_json::json;
 
 use super::Registry;
 use crate::auth::Actor;
-use crate::policy::{Permission, Permit, ProjectPermit, Pull, Resource as Of, Sight, SystemPermit, Verb};
-use storage::audit::{AuditError, Draft, EventType, Filter, Found, Order, Resource, Told};
+use crate::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Sight, SystemPermit, Verb};
+use storage::audit::{
+    AuditDraft, AuditError, AuditEvent, AuditFilter, AuditOrder, AuditPage, AuditResource, EventType,
+};
 use storage::meta::{Credential, Operation};
 
 /// Longest name of someone who only said who they are, in characters.
@@ -17,11 +19,11 @@ const CLAIMED: usize = 255;
 
 /// Which entries, in which order.
 #[derive(Clone, Debug, Default)]
-pub struct Asked {
+pub struct AuditQuery {
     /// The filter. Its project list is replaced by the projects that the caller may see.
-    pub filter: Filter,
+    pub filter: AuditFilter,
     /// Which first.
-    pub order: Order,
+    pub order: AuditOrder,
     /// How many are left out at the beginning.
     pub offset: u64,
     /// Most entries.
@@ -33,16 +35,16 @@ impl Registry {
     ///
     /// # Errors
     /// [`AuditError`].
-    pub async fn acts(&self, _permit: &SystemPermit, asked: Asked) -> Result<Found, AuditError> {
-        let Asked { filter, order, offset, limit } = asked;
-        self.upkeep.audit().page(Filter { projects: None, ..filter }, order, offset, limit).await
+    pub async fn acts(&self, _permit: &SystemPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
+        let AuditQuery { filter, order, offset, limit } = asked;
+        self.upkeep.audit().page(AuditFilter { projects: None, ..filter }, order, offset, limit).await
     }
 
     /// Entries of one project.
     ///
     /// # Errors
     /// [`AuditError`].
-    pub async fn acts_in(&self, permit: &ProjectPermit, asked: Asked) -> Result<Found, AuditError> {
+    pub async fn acts_in(&self, permit: &ProjectPermit, asked: AuditQuery) -> Result<AuditPage, AuditError> {
         self.acts_of(vec![permit.project().scope], asked).await
     }
 
@@ -50,8 +52,8 @@ impl Registry {
     ///
     /// # Errors
     /// [`AuditError`].
-    pub async fn acts_seen(&self, sight: &Sight, asked: Asked) -> Result<Found, AuditError> {
-        const LIST: Permission = Permission::new(Of::Log, Verb::List);
+    pub async fn acts_seen(&self, sight: &Sight, asked: AuditQuery) -> Result<AuditPage, AuditError> {
+        const LIST: Permission = Permission::new(Resource::Log, Verb::List);
         let projects = self.directory.read(|book| {
             book.projects()
                 .filter(|project| sight.has(book, LIST, &project.name))
@@ -59,19 +61,19 @@ impl Registry {
                 .collect::<Vec<_>>()
         });
         if projects.is_empty() {
-            return Ok(Found { complete: true, ..Found::default() });
+            return Ok(AuditPage { complete: true, ..AuditPage::default() });
         }
         self.acts_of(projects, asked).await
     }
 
-    async fn acts_of(&self, projects: Vec<ScopeId>, asked: Asked) -> Result<Found, AuditError> {
-        let Asked { filter, order, offset, limit } = asked;
-        self.upkeep.audit().page(Filter { projects: Some(projects), ..filter }, order, offset, limit).await
+    async fn acts_of(&self, projects: Vec<ScopeId>, asked: AuditQuery) -> Result<AuditPage, AuditError> {
+        let AuditQuery { filter, order, offset, limit } = asked;
+        self.upkeep.audit().page(AuditFilter { projects: Some(projects), ..filter }, order, offset, limit).await
     }
 
     /// What an account does is written each time; what anybody can do without one is counted.
-    pub(super) fn note(&self, actor: &Actor, request: &Arc<str>, told: Told) {
-        let draft = Draft { act: self.act(actor, request), told };
+    pub(super) fn note(&self, actor: &Actor, request: &Arc<str>, told: AuditEvent) {
+        let draft = AuditDraft { act: self.act(actor, request), told };
         if actor.via.credential == Credential::None {
             self.audit_sink().note_repeated(draft);
         } else {
@@ -81,7 +83,7 @@ impl Registry {
 
     /// Notes that someone came in: by a password, for a token or a session of a browser.
     pub fn note_login(&self, actor: &Actor, request: &Arc<str>) {
-        let told = Told::done(Operation::Login, Resource::User, actor.name.as_ref());
+        let told = AuditEvent::done(Operation::Login, AuditResource::User, actor.name.as_ref());
         self.note(actor, request, told);
     }
 
@@ -89,20 +91,20 @@ impl Registry {
     /// and again.
     pub fn note_failed_login(&self, name: &str, actor: &Actor, request: &Arc<str>) {
         let name: Arc<str> = name.chars().take(CLAIMED).collect::<String>().into();
-        let told = Told::done(Operation::Login, Resource::User, name.as_ref()).refused("UNAUTHORIZED");
+        let told = AuditEvent::done(Operation::Login, AuditResource::User, name.as_ref()).refused("UNAUTHORIZED");
         let act = self.act(&Actor { name, via: actor.via }, request);
-        self.audit_sink().note_repeated(Draft { act, told });
+        self.audit_sink().note_repeated(AuditDraft { act, told });
     }
 
     /// Notes that someone left: ended a session of a browser.
     pub fn note_logout(&self, actor: &Actor, request: &Arc<str>) {
-        let told = Told::done(Operation::Logout, Resource::User, actor.name.as_ref());
+        let told = AuditEvent::done(Operation::Logout, AuditResource::User, actor.name.as_ref());
         self.note(actor, request, told);
     }
 
     /// Notes that someone got a manifest.
-    pub fn note_pull(&self, permit: &Permit<Pull>, reference: &Reference, digest: &Digest, request: &Arc<str>) {
-        if !self.audit_sink().writes(EventType { operation: Operation::Pull, kind: Resource::Artifact }) {
+    pub fn note_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest, request: &Arc<str>) {
+        if !self.audit_sink().writes(EventType { operation: Operation::Pull, kind: AuditResource::Artifact }) {
             return;
         }
         let repository = permit.repository();
@@ -110,9 +112,9 @@ impl Registry {
             Reference::Tag(tag) => format!("{repository}:{tag}"),
             Reference::Digest(digest) => format!("{repository}:{digest}"),
         };
-        let told = Told::done(Operation::Pull, Resource::Artifact, name);
+        let told = AuditEvent::done(Operation::Pull, AuditResource::Artifact, name);
         let told = self.told_in(repository, told);
-        let told = Told { after: Some(json!({ "digest": digest })), ..told };
+        let told = AuditEvent { after: Some(json!({ "digest": digest })), ..told };
         self.note(permit.actor(), request, told);
     }
 
@@ -125,17 +127,17 @@ impl Registry {
         freed: u64,
         request: &Arc<str>,
     ) {
-        if !self.audit_sink().writes(EventType { operation: Operation::Delete, kind: Resource::Artifact }) {
+        if !self.audit_sink().writes(EventType { operation: Operation::Delete, kind: AuditResource::Artifact }) {
             return;
         }
-        let told = Told::done(Operation::Delete, Resource::Artifact, format!("{repository}:{image}"));
+        let told = AuditEvent::done(Operation::Delete, AuditResource::Artifact, format!("{repository}:{image}"));
         let told = self.told_in(repository, told);
-        let told = Told { before: Some(json!({ "cached": true, "freed_bytes": freed })), ..told };
+        let told = AuditEvent { before: Some(json!({ "cached": true, "freed_bytes": freed })), ..told };
         self.note(actor, request, told);
     }
 
     /// The same, told of the project that has the name now; of none when there is no such project.
-    fn told_in(&self, repository: &RepositoryName, told: Told) -> Told {
+    fn told_in(&self, repository: &RepositoryName, told: AuditEvent) -> AuditEvent {
         let name = repository.project();
         match self.directory.read(|book| book.project(&name).map(|project| project.scope)) {
             Some(scope) => told.within(name, Some(scope)),
@@ -146,20 +148,20 @@ impl Registry {
     /// Notes a change that was asked for at another site than the one that makes it, and `how` it travelled.
     pub fn note_travelled(
         &self,
-        (operation, kind): (Operation, Resource),
+        (operation, kind): (Operation, AuditResource),
         path: &str,
         (how, status): (serde_json::Value, u16),
         actor: &Actor,
         request: &Arc<str>,
     ) {
-        let told = Told { after: Some(how), ..Told::done(operation, kind, path) };
+        let told = AuditEvent { after: Some(how), ..AuditEvent::done(operation, kind, path) };
         self.note(actor, request, if status < 400 { told } else { told.refused(&status.to_string()) });
     }
 
     /// Notes that something that would change something was refused.
-    pub fn note_refusal(&self, refusal: Refusal<'_>, actor: &Actor, request: &Arc<str>) {
-        let Refusal { operation, kind, path, repository, route, code } = refusal;
-        let mut told = Told::done(operation, kind, path).refused(code);
+    pub fn note_refusal(&self, refusal: RefusedRequest<'_>, actor: &Actor, request: &Arc<str>) {
+        let RefusedRequest { operation, kind, path, repository, route, code } = refusal;
+        let mut told = AuditEvent::done(operation, kind, path).refused(code);
         told.after = Some(json!({ "route": route }));
         // Of a project that is there: its administrators are to know; names anyone may make up are no lists of the index.
         if let Some(repository) = repository {
@@ -171,11 +173,11 @@ impl Registry {
 
 /// Something that was refused.
 #[derive(Clone, Copy, Debug)]
-pub struct Refusal<'a> {
+pub struct RefusedRequest<'a> {
     /// What would have been done.
     pub operation: Operation,
     /// With what kind of thing.
-    pub kind: Resource,
+    pub kind: AuditResource,
     /// Where.
     pub path: &'a str,
     /// The repository of a registry client's request.

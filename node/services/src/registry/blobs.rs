@@ -3,9 +3,9 @@
 use protocol::{Digest, RepositoryName};
 
 use super::mirror::MirrorError;
-use super::{Fault, Registry};
-use crate::fetch::{FetchError, Follower};
-use crate::policy::{Delete, Permit, Pull, Push};
+use super::{InternalFault, Registry};
+use crate::fetch::{DownloadReader, FetchError};
+use crate::policy::{DeleteRight, Permit, PullRight, PushRight};
 use storage::blobs::OpenBlob;
 use storage::meta::{BlobRow, UnlinkedBlob};
 
@@ -35,7 +35,7 @@ pub enum BlobError {
     Mirror(#[from] MirrorError),
     /// Not the client's fault.
     #[error(transparent)]
-    Fault(#[from] Fault),
+    Fault(#[from] InternalFault),
 }
 
 /// A blob, checked to be part of the repository.
@@ -49,11 +49,11 @@ pub struct Blob {
 
 /// A blob to be read.
 #[derive(Clone, Debug)]
-pub enum Readable {
+pub enum ReadableBlob {
     /// It is here.
     Here(OpenBlob),
     /// It comes from elsewhere, and can be read along.
-    Coming(Follower),
+    Coming(DownloadReader),
 }
 
 impl Registry {
@@ -61,7 +61,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`BlobError`].
-    pub async fn blob(&self, permit: &Permit<Pull>, digest: &Digest) -> Result<Blob, BlobError> {
+    pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_patterns(permit.repository(), digest).await?;
         match self.blob_here(permit.repository(), digest).await {
             Err(BlobError::Unknown | BlobError::Damaged) => {}
@@ -89,7 +89,7 @@ impl Registry {
     }
 
     async fn blob_here(&self, repository: &RepositoryName, digest: &Digest) -> Result<Blob, BlobError> {
-        let row = self.store.meta().blob(repository, digest).await.map_err(Fault::from)?;
+        let row = self.store.meta().blob(repository, digest).await.map_err(InternalFault::from)?;
         Self::usable(digest, row)
     }
 
@@ -97,12 +97,12 @@ impl Registry {
     ///
     /// # Errors
     /// [`BlobError`].
-    pub async fn read_blob(&self, permit: &Permit<Pull>, digest: &Digest) -> Result<Readable, BlobError> {
+    pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
         if let Some(place) = self.mirror.place(permit.repository()) {
             return self.mirrored_blob(&place, digest).await;
         }
         let why = match self.open_blob(permit, digest).await {
-            Ok(open) => return Ok(Readable::Here(open)),
+            Ok(open) => return Ok(ReadableBlob::Here(open)),
             Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
             Err(error) => return Err(error),
         };
@@ -111,7 +111,7 @@ impl Registry {
             Err(why @ FetchError::Unreachable(_)) if Box::pin(self.fetch.misses_a_site(permit.repository())).await => {
                 Err(BlobError::SiteAway(why))
             }
-            coming => Ok(Readable::Coming(coming?)),
+            coming => Ok(ReadableBlob::Coming(coming?)),
         }
     }
 
@@ -120,9 +120,9 @@ impl Registry {
     ///
     /// # Errors
     /// [`BlobError`].
-    pub async fn blob_for_push(&self, permit: &Permit<Push>, digest: &Digest) -> Result<Blob, BlobError> {
+    pub async fn blob_for_push(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_patterns(permit.repository(), digest).await?;
-        let row = self.store.hold(permit.repository(), digest).await.map_err(Fault::from)?;
+        let row = self.store.hold(permit.repository(), digest).await.map_err(InternalFault::from)?;
         Self::usable(digest, row)
     }
 
@@ -130,7 +130,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`BlobError`].
-    pub async fn open_blob(&self, permit: &Permit<Pull>, digest: &Digest) -> Result<OpenBlob, BlobError> {
+    pub async fn open_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<OpenBlob, BlobError> {
         self.open_blob_of(permit.repository(), digest).await
     }
 
@@ -142,7 +142,7 @@ impl Registry {
         // Once more when it was collected, or pushed again, between the two looks.
         for _ in 0..2 {
             let blob = self.blob_here(repository, digest).await?;
-            let found = self.store.open(digest).map_err(Fault::from)?;
+            let found = self.store.open(digest).map_err(InternalFault::from)?;
             match found {
                 Some(open) if open.size == blob.size => return Ok(open),
                 Some(_) | None => {}
@@ -164,7 +164,7 @@ impl Registry {
             return Ok(true);
         }
         let work = async move { store.take_out_if_not_whole(&digest).await };
-        Ok(self.scope.run("take out blob", work).await.map_err(Fault::from)?.map_err(Fault::from)?)
+        Ok(self.scope.run("take out blob", work).await.map_err(InternalFault::from)?.map_err(InternalFault::from)?)
     }
 
     fn usable(digest: &Digest, row: Option<BlobRow>) -> Result<Blob, BlobError> {
@@ -181,7 +181,7 @@ impl Registry {
     /// [`BlobError`].
     pub async fn delete_blob(
         &self,
-        permit: &Permit<Delete>,
+        permit: &Permit<DeleteRight>,
         digest: &Digest,
         request: &std::sync::Arc<str>,
     ) -> Result<(), BlobError> {
@@ -189,7 +189,7 @@ impl Registry {
         self.store.make_room();
         let due = self.store.due();
         let outcome =
-            self.store.meta().unlink_blob(permit.repository(), digest, due, act).await.map_err(Fault::from)?;
+            self.store.meta().unlink_blob(permit.repository(), digest, due, act).await.map_err(InternalFault::from)?;
         match outcome {
             UnlinkedBlob::Done => Ok(()),
             UnlinkedBlob::Absent => Err(BlobError::Unknown),

@@ -9,11 +9,12 @@ use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::artifacts::MAX_LOOKED;
 use super::mirror::Image;
-use super::{Fault, ManifestError, Registry, Repositories, ShelfError};
+use super::{InternalFault, ManifestError, Registry, RepositoryQuery, ShelfError};
 use crate::auth::Actor;
-use crate::policy::Seen;
+use crate::policy::VisibleRepositories;
 use storage::meta::{
-    ArtifactView, FindRepositories, MAX_ID, RepositoryKey, RepositoryView, Shown, Slice, StoredManifest, TagView,
+    ArtifactView, CountedPage, FindRepositories, ListingRange, MAX_ID, RepositoryKey, RepositoryView, StoredManifest,
+    TagView,
 };
 
 /// Most images of one repository that are read for a list: those that came last.
@@ -103,15 +104,15 @@ impl Registry {
     /// A page of the repositories of a project that stands for others; `None`: it does not.
     pub(super) async fn cached_repositories(
         &self,
-        seen: &Seen,
+        seen: &VisibleRepositories,
         project: &ProjectName,
-        asked: &Repositories,
-        slice: Slice,
-    ) -> Result<Option<Shown<RepositoryView>>, Fault> {
+        asked: &RepositoryQuery,
+        slice: ListingRange,
+    ) -> Result<Option<CountedPage<RepositoryView>>, InternalFault> {
         if !self.stands_for_others(project) {
             return Ok(None);
         }
-        let all = Slice { offset: 0, limit: MAX_LOOKED };
+        let all = ListingRange { offset: 0, limit: MAX_LOOKED };
         let find = FindRepositories {
             projects: Some(Arc::new([project.clone()].into())),
             ..FindRepositories::containing(String::new(), all)
@@ -205,7 +206,7 @@ impl Registry {
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<StoredManifest>, ShelfError> {
-        if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(Fault::from)? {
+        if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(InternalFault::from)? {
             return Ok(Some(own));
         }
         let images = self.images(name);
@@ -233,7 +234,7 @@ impl Registry {
         let (mirror, repository) = (self.mirror.clone(), name.clone());
         let work = async move { mirror.let_go(&repository, image.as_ref()).await };
         // It goes on when the client hangs up meanwhile.
-        let freed = self.scope.run("delete from a cache", work).await.map_err(Fault::from)?;
+        let freed = self.scope.run("delete from a cache", work).await.map_err(InternalFault::from)?;
         let Some(freed) = freed? else { return Ok(false) };
         if let Some(image) = &image {
             // That a repository was deleted the store tells.
@@ -252,7 +253,7 @@ fn named<'a>(images: &'a [Image], reference: &Reference) -> Option<&'a Image> {
 }
 
 /// A part of what is in memory.
-pub(super) fn page<T>(all: Vec<T>, slice: Slice) -> Shown<T> {
+pub(super) fn page<T>(all: Vec<T>, slice: ListingRange) -> CountedPage<T> {
     let (total, offset) = (all.len() as u64, usize::try_from(slice.offset).unwrap_or(usize::MAX));
-    Shown { items: all.into_iter().skip(offset).take(slice.limit).collect(), total }
+    CountedPage { items: all.into_iter().skip(offset).take(slice.limit).collect(), total }
 }

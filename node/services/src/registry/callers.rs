@@ -5,10 +5,10 @@ use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 
 use super::Registry;
-use crate::auth::{Kind, Principal};
-use crate::directory::Book;
-use crate::policy::why::{self, Listener};
-use crate::policy::{Denied, Explanation, On, Permission, ProjectKey, Resource, Verb, rights};
+use crate::auth::{Principal, PrincipalKind};
+use crate::directory::DirectorySnapshot;
+use crate::policy::why::{self, ExplanationAudience};
+use crate::policy::{AccessDenial, AccessTarget, Explanation, Permission, ProjectKey, Resource, Verb, rights};
 
 impl Registry {
     /// The share of costly work that a robot uses. Anybody can create a project with robots, so these use the share of its
@@ -40,42 +40,42 @@ impl Registry {
 
     /// A number that grows with each change of the directory.
     pub fn directory_version(&self) -> u64 {
-        self.directory.read(Book::last)
+        self.directory.read(DirectorySnapshot::last)
     }
 
     /// Explains why the account `name` has or lacks a permission, in as much detail as the caller may know.
     ///
     /// # Errors
-    /// [`Denied::Forbidden`] when the caller asks about another account and may not add members to the project.
+    /// [`AccessDenial::Forbidden`] when the caller asks about another account and may not add members to the project.
     pub fn explain_right(
         &self,
         caller: &Principal,
         name: &str,
         permission: Permission,
-        on: On<'_>,
-    ) -> Result<Explanation, Denied> {
+        on: AccessTarget<'_>,
+    ) -> Result<Explanation, AccessDenial> {
         const ADD_MEMBERS: Permission = Permission::new(Resource::Member, Verb::Create);
-        let project = on.project().filter(|_| caller.scope_allows_administration()).ok_or(Denied::Forbidden)?;
+        let project = on.project().filter(|_| caller.scope_allows_administration()).ok_or(AccessDenial::Forbidden)?;
         let is_own = *name == **caller.name();
         self.directory.read(|book| {
             let listener = if rights::is_administrator(book, caller.kind()) {
-                Listener::OfSystem
-            } else if rights::allows(book, caller.kind(), ADD_MEMBERS, On::Project(&project)) {
-                Listener::OfProject
+                ExplanationAudience::OfSystem
+            } else if rights::allows(book, caller.kind(), ADD_MEMBERS, AccessTarget::Project(&project)) {
+                ExplanationAudience::OfProject
             } else if is_own {
-                Listener::Oneself
+                ExplanationAudience::Oneself
             } else {
-                return Err(Denied::Forbidden);
+                return Err(AccessDenial::Forbidden);
             };
             let kind = match listener {
                 _ if is_own => Some(caller.kind()),
-                Listener::OfSystem => why::account(book, name),
-                Listener::OfProject | Listener::Oneself => why::account_in(book, name, &project),
+                ExplanationAudience::OfSystem => why::account(book, name),
+                ExplanationAudience::OfProject | ExplanationAudience::Oneself => why::account_in(book, name, &project),
             };
             let found = why::explain(book, self.now(), (name, kind), (permission, on), listener);
             let logs_in_here = match kind {
-                Some(Kind::User(id)) => is_own || self.site().takes_log_in(book, id),
-                Some(Kind::Anonymous | Kind::Robot(_) | Kind::Operator) | None => true,
+                Some(PrincipalKind::User(id)) => is_own || self.site().takes_log_in(book, id),
+                Some(PrincipalKind::Anonymous | PrincipalKind::Robot(_) | PrincipalKind::Operator) | None => true,
             };
             Ok(if logs_in_here { found } else { found.elsewhere(name) })
         })

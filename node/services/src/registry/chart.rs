@@ -10,9 +10,9 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::describe::Described;
-use super::{Fault, Registry, ShelfError};
+use super::{InternalFault, Registry, ShelfError};
 use crate::policy::ProjectPermit;
-use storage::store::Small;
+use storage::store::SmallBlobRead;
 
 /// The layer that is a chart's archive.
 const LAYER: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip";
@@ -98,19 +98,22 @@ impl Registry {
         let body: Body = serde_json::from_slice(&stored.bytes).unwrap_or_default();
         let layer = body.layers.into_iter().find(|layer| layer.media_type == LAYER);
         let layer = layer.ok_or(ShelfError::Unreadable("it has no archive"))?;
-        let row = self.store.meta().blob(name, &layer.digest).await.map_err(Fault::from)?;
+        let row = self.store.meta().blob(name, &layer.digest).await.map_err(InternalFault::from)?;
         if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, &layer.digest).await.is_err() {
             return Err(ShelfError::Unreadable("its archive is not here"));
         }
         // Whoever waits here holds nothing.
         let _turn = self.unpacking.acquire().await.map_err(|_| ShelfError::Unreadable("this node is stopping"))?;
-        let archive = match self.store.read_small(&layer.digest, MAX_ARCHIVE, &self.scope).await.map_err(Fault::from)? {
-            Small::Whole(archive) => archive,
-            Small::TooLarge => return Err(ShelfError::Unreadable("its archive is larger than 4 MiB")),
-            Small::Damaged | Small::Absent => return Err(ShelfError::Unreadable("its archive can't be read")),
-        };
+        let archive =
+            match self.store.read_small(&layer.digest, MAX_ARCHIVE, &self.scope).await.map_err(InternalFault::from)? {
+                SmallBlobRead::Whole(archive) => archive,
+                SmallBlobRead::TooLarge => return Err(ShelfError::Unreadable("its archive is larger than 4 MiB")),
+                SmallBlobRead::Damaged | SmallBlobRead::Absent => {
+                    return Err(ShelfError::Unreadable("its archive can't be read"));
+                }
+            };
         let work = move || Ok::<_, ShelfError>(file(&archive, part.name()));
-        let found = self.scope.run_blocking("unpack a chart", work).await.map_err(Fault::from)??;
+        let found = self.scope.run_blocking("unpack a chart", work).await.map_err(InternalFault::from)??;
         found.map(|file| file.unwrap_or_default().into()).map_err(|error| {
             tracing::debug!(%name, %error, "a chart can't be unpacked");
             ShelfError::Unreadable("its archive is damaged or too large to unpack")

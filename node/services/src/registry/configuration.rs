@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::Registry;
-use crate::directory::{Book, DirectoryError};
+use crate::directory::{DirectoryError, DirectorySnapshot};
 use crate::policy::SystemPermit;
 use storage::audit::EventType;
 
@@ -188,7 +188,7 @@ impl Default {
 }
 
 impl Item {
-    fn value(&self, book: &Book, token_minutes: i64) -> Value {
+    fn value(&self, book: &DirectorySnapshot, token_minutes: i64) -> Value {
         let unset = || if self.name == TOKEN_MINUTES { json!(token_minutes) } else { self.default.value() };
         match self.range {
             Range::Fixed => unset(),
@@ -260,7 +260,7 @@ fn is_empty(value: &Value) -> bool {
 
 /// What is to be stored of what someone wants set: only what changes.
 fn decide(
-    book: &Book,
+    book: &DirectorySnapshot,
     token_minutes: i64,
     wanted: &BTreeMap<String, Value>,
 ) -> Result<BTreeMap<String, String>, ConfigurationError> {
@@ -354,11 +354,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::directory::Book;
+    use crate::directory::DirectorySnapshot;
 
-    fn book() -> Book {
+    fn book() -> DirectorySnapshot {
         let author = storage::meta::tests_author();
-        Book::new(protocol::record::MeshId::of(&author.key()))
+        DirectorySnapshot::new(protocol::record::MeshId::of(&author.key()))
     }
 
     fn set(name: &str, value: Value) -> Result<BTreeMap<String, String>, String> {

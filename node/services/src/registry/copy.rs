@@ -8,7 +8,7 @@ use protocol::{Digest, Reference, RepositoryName, Tag};
 
 use super::artifacts::parse;
 use super::shelf::proven;
-use super::{Fault, Registry, ShelfError};
+use super::{InternalFault, Registry, ShelfError};
 use crate::policy::{Permission, ProjectPermit, Resource, Verb};
 use storage::meta::{MountBlob, StoredManifest};
 
@@ -24,7 +24,7 @@ const MAX_ACCESSORIES: usize = 1000;
 
 /// What is to be copied, and whence.
 #[derive(Debug)]
-pub struct Source<'a> {
+pub struct CopySource<'a> {
     /// Proof that it may be pulled there.
     pub permit: &'a ProjectPermit,
     /// Where it is.
@@ -44,7 +44,7 @@ impl Registry {
         &self,
         permit: &ProjectPermit,
         to: &RepositoryName,
-        source: Source<'_>,
+        source: CopySource<'_>,
         request: &Arc<str>,
     ) -> Result<(), ShelfError> {
         proven(permit, CREATE, to)?;
@@ -57,7 +57,8 @@ impl Registry {
         }
         let mut tags = HashMap::from([(root.digest, self.tags_for(to, &source, &root.digest).await?)]);
         for digest in self.in_order(from, to, root.digest, &mut tags).await? {
-            let found = self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(Fault::from)?;
+            let found =
+                self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
             let stored = found.ok_or(ShelfError::UnknownArtifact)?;
             let tags = tags.remove(&digest).unwrap_or_default();
             self.copy_blobs(permit, from, to, &stored, request).await?;
@@ -67,7 +68,12 @@ impl Registry {
     }
 
     /// The tags of an artifact that go along with it.
-    async fn tags_for(&self, to: &RepositoryName, source: &Source<'_>, root: &Digest) -> Result<Vec<Tag>, ShelfError> {
+    async fn tags_for(
+        &self,
+        to: &RepositoryName,
+        source: &CopySource<'_>,
+        root: &Digest,
+    ) -> Result<Vec<Tag>, ShelfError> {
         let mut tags = self.tags_by_digest(source.repository).await?.remove(root).unwrap_or_default();
         let there = self.tags_by_digest(to).await?;
         let is_free = |tag: &Tag| !there.iter().any(|(digest, tags)| digest != root && tags.contains(tag));
@@ -102,7 +108,8 @@ impl Registry {
             if seen.len() > MAX_COPIED {
                 return Err(ShelfError::TooMany { what: "manifests", most: MAX_COPIED });
             }
-            let found = self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(Fault::from)?;
+            let found =
+                self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
             // A sparse index names children that are not here; publishing says whether it may.
             let Some(stored) = found else { continue };
             steps.extend(self.about(from, &digest, MAX_ACCESSORIES).await?.into_iter().map(Step::Look));
@@ -135,7 +142,7 @@ impl Registry {
             let (from, to) = (from.clone(), to.clone());
             let act = self.act(permit.actor(), request);
             let mount = MountBlob { from, to, digest, lease: self.store.lease_end(), act };
-            self.store.meta().mount_blob(mount).await.map_err(Fault::from)?;
+            self.store.meta().mount_blob(mount).await.map_err(InternalFault::from)?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::exchange::{MAX_ASKED, have};
-use mesh::member::Member;
+use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use wire::images::{ImageHolder, ImageHolders};
 
 use super::shelf::proven;
-use super::{Fault, Registry, ShelfError};
+use super::{InternalFault, Registry, ShelfError};
 use crate::mesh::some;
 use crate::policy::{AdminPermit, Permission, ProjectPermit};
 use ground::workers::breathe;
@@ -72,11 +72,11 @@ impl Registry {
         let (this, scope, proof) = (self.clone(), permit.project().scope, proven(permit, permission, &name));
         async move {
             proof?;
-            let found = this.store.meta().manifest(&name, &reference).await.map_err(Fault::from)?;
+            let found = this.store.meta().manifest(&name, &reference).await.map_err(InternalFault::from)?;
             let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
             let parts = this.parts_of(&name, digest).await?.into_iter().collect();
             // The name may have gone to another project while this waited for its turn.
-            let is_same = this.store.meta().scope(&name.project()).await.map_err(Fault::from)? == Some(scope);
+            let is_same = this.store.meta().scope(&name.project()).await.map_err(InternalFault::from)? == Some(scope);
             is_same.then_some(ImageParts { scope, digest, parts }).ok_or(ShelfError::UnknownArtifact)
         }
     }
@@ -101,7 +101,7 @@ impl Registry {
     /// [`ShelfError`].
     pub async fn why_from_sites(&self, image: &ImageParts, names_sites: bool) -> Result<String, ShelfError> {
         let parts = &image.parts;
-        let had = self.mesh.has(&image.scope, parts).await.map_err(Fault::from)?;
+        let had = self.mesh.has(&image.scope, parts).await.map_err(InternalFault::from)?;
         let missing = had.iter().filter(|had| !**had).count();
         if missing == 0 {
             return Ok("the complete image is here: no other site is asked".into());
@@ -130,7 +130,7 @@ impl Registry {
     /// [`ShelfError`].
     pub async fn holders(&self, image: &ImageParts) -> Result<ImageHolders, ShelfError> {
         let ImageParts { scope, digest, parts } = image.clone();
-        let here = self.mesh.has(&scope, &parts).await.map_err(Fault::from)?;
+        let here = self.mesh.has(&scope, &parts).await.map_err(InternalFault::from)?;
         let mut sites = vec![holder(self.mesh.name(), Some(Parts::of(&parts, &here, &digest)), None)];
         let roster = self.mesh.records().present();
         let peers = self.mesh.neighbours(|node| roster.may_hold(node, &scope)).await;
@@ -179,7 +179,8 @@ impl Registry {
             if looked > MAX_MANIFESTS {
                 return Err(ShelfError::TooMany { what: "manifests", most: MAX_MANIFESTS });
             }
-            let found = self.store.meta().manifest(name, &Reference::Digest(manifest)).await.map_err(Fault::from)?;
+            let found =
+                self.store.meta().manifest(name, &Reference::Digest(manifest)).await.map_err(InternalFault::from)?;
             let Some(found) = found else { continue };
             let Ok(parsed) = Manifest::parse(&found.bytes, Some(&found.media_type)) else { continue };
             parts.extend(parsed.required_blobs().map(|blob| blob.digest));
@@ -197,7 +198,13 @@ fn holder(site: String, has: Option<Parts>, seen: Option<u64>) -> ImageHolder {
 }
 
 /// What a site has of it; `None` when it does not say.
-async fn what_of(member: &Member, peer: NodeKey, scope: ScopeId, parts: &[Digest], image: &Digest) -> Option<Parts> {
+async fn what_of(
+    member: &MeshMember,
+    peer: NodeKey,
+    scope: ScopeId,
+    parts: &[Digest],
+    image: &Digest,
+) -> Option<Parts> {
     let link = member.link(peer).await.ok()?;
     let mut had = Vec::with_capacity(parts.len());
     for few in parts.chunks(MAX_ASKED) {

@@ -7,10 +7,10 @@ use protocol::record::ScopeId;
 use protocol::{Manifest, ProjectName, Reference};
 
 use super::manifests::ManifestError;
-use super::{Fault, Registry};
-use crate::mesh::forward::NotForwarded;
-use crate::mesh::home::{Deciding, Home, Tagging, Verdict};
-use storage::meta::{Act, Credential, PublishManifest, Via};
+use super::{InternalFault, Registry};
+use crate::mesh::forward::ForwardError;
+use crate::mesh::home::{Home, HomeTagRequest, HomeVerdict, HomeVerdictFuture};
+use storage::meta::{Act, ActorOrigin, Credential, PublishManifest};
 
 /// How long the home may need to hear of what it is to tag, and to get it.
 const COMING: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ const HEARD: Duration = Duration::from_secs(5);
 impl Registry {
     /// Keeps a manifest here without its tags, and has the home of its project commit them.
     pub(super) async fn publish_at(&self, home: String, publish: PublishManifest) -> Result<(), ManifestError> {
-        let tagging = Tagging {
+        let tagging = HomeTagRequest {
             request: publish.act.request.to_string(),
             actor: publish.act.actor.to_string(),
             repository: publish.repository.clone(),
@@ -40,17 +40,17 @@ impl Registry {
         let until = self.clock.monotonic() + COMING;
         loop {
             match self.mesh.tag_at(&home, &tagging).await {
-                Ok(Verdict::Done) => break,
-                Ok(Verdict::Exists(tag)) => return Err(ManifestError::TagExists(tag)),
-                Ok(Verdict::Refused(why)) => return Err(ManifestError::RefusedAtHome(home, why)),
-                Ok(Verdict::NotYet) if self.clock.monotonic() < until => self.clock.sleep(AGAIN).await,
-                Ok(Verdict::NotYet) => return Err(ManifestError::HomeAway(home)),
+                Ok(HomeVerdict::Done) => break,
+                Ok(HomeVerdict::Exists(tag)) => return Err(ManifestError::TagExists(tag)),
+                Ok(HomeVerdict::Refused(why)) => return Err(ManifestError::RefusedAtHome(home, why)),
+                Ok(HomeVerdict::NotYet) if self.clock.monotonic() < until => self.clock.sleep(AGAIN).await,
+                Ok(HomeVerdict::NotYet) => return Err(ManifestError::HomeAway(home)),
                 Err(
-                    NotForwarded::Unreachable(_)
-                    | NotForwarded::Alone
-                    | NotForwarded::NoSite(_)
-                    | NotForwarded::Lost(_)
-                    | NotForwarded::TooLong,
+                    ForwardError::Unreachable(_)
+                    | ForwardError::Alone
+                    | ForwardError::NoSite(_)
+                    | ForwardError::Lost(_)
+                    | ForwardError::TooLong,
                 ) => return Err(ManifestError::HomeAway(home)),
             }
         }
@@ -61,11 +61,12 @@ impl Registry {
     }
 
     /// Ready when the tags name here what they name at the home.
-    async fn hears_of(&self, tagging: &Tagging) -> Result<(), ManifestError> {
+    async fn hears_of(&self, tagging: &HomeTagRequest) -> Result<(), ManifestError> {
         for tag in &tagging.tags {
             let reference = Reference::Tag(tag.clone());
             loop {
-                let named = self.store.meta().manifest(&tagging.repository, &reference).await.map_err(Fault::from)?;
+                let named =
+                    self.store.meta().manifest(&tagging.repository, &reference).await.map_err(InternalFault::from)?;
                 if named.is_some_and(|named| named.digest == tagging.digest) {
                     break;
                 }
@@ -75,17 +76,18 @@ impl Registry {
         Ok(())
     }
 
-    async fn tag_here(&self, scope: ScopeId, tagging: Tagging) -> Result<Verdict, ManifestError> {
-        let Tagging { request, actor, repository, digest, tags, are_new } = tagging;
+    async fn tag_here(&self, scope: ScopeId, tagging: HomeTagRequest) -> Result<HomeVerdict, ManifestError> {
+        let HomeTagRequest { request, actor, repository, digest, tags, are_new } = tagging;
         if !self.fetch.manifest(&repository, &digest).await? {
-            return Ok(Verdict::NotYet);
+            return Ok(HomeVerdict::NotYet);
         }
-        let found = self.store.meta().manifest(&repository, &Reference::Digest(digest)).await.map_err(Fault::from)?;
-        let Some(found) = found else { return Ok(Verdict::NotYet) };
+        let found =
+            self.store.meta().manifest(&repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
+        let Some(found) = found else { return Ok(HomeVerdict::NotYet) };
         let parsed = Manifest::parse(&found.bytes, Some(&found.media_type))?;
-        let project = self.store.meta().project(&repository.project()).await.map_err(Fault::from)?;
+        let project = self.store.meta().project(&repository.project()).await.map_err(InternalFault::from)?;
         let project = project.ok_or(ManifestError::NoProject)?;
-        let via = Via { credential: Credential::Site, address: None };
+        let via = ActorOrigin { credential: Credential::Site, address: None };
         let act = Act { actor: actor.into(), at: self.clock.now(), request: request.into(), via };
         let publish = PublishManifest::of(&repository, digest, &parsed, found.bytes, self.store.due(), act);
         let (sparse, quota) = (project.sparse, self.quota_of(&project.name));
@@ -97,9 +99,9 @@ impl Registry {
             published = self.publish_here(publish).await;
         }
         match published {
-            Ok(()) => Ok(Verdict::Done),
-            Err(ManifestError::Missing { .. }) => Ok(Verdict::NotYet),
-            Err(ManifestError::TagExists(tag)) => Ok(Verdict::Exists(tag)),
+            Ok(()) => Ok(HomeVerdict::Done),
+            Err(ManifestError::Missing { .. }) => Ok(HomeVerdict::NotYet),
+            Err(ManifestError::TagExists(tag)) => Ok(HomeVerdict::Exists(tag)),
             Err(error) => Err(error),
         }
     }
@@ -110,21 +112,21 @@ impl Home for Registry {
         self.directory.read(|book| book.project(project).map(|project| project.scope))
     }
 
-    fn tag(&self, project: ScopeId, tagging: Tagging) -> Deciding<'_> {
+    fn tag(&self, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_> {
         Box::pin(async move {
             if self.is_leaving() {
-                return Verdict::NotYet;
+                return HomeVerdict::NotYet;
             }
             self.tag_here(project, tagging).await.unwrap_or_else(|error| match error {
                 // It is on its way, or will be.
                 ManifestError::Fetch(why) => {
                     tracing::info!(%why, "the manifest that another site wants to tag has not arrived yet");
-                    Verdict::NotYet
+                    HomeVerdict::NotYet
                 }
                 // What happened is for this site's log.
                 ManifestError::Fault(fault) => {
                     tracing::error!(error = %fault, "tags of another site could not be committed");
-                    Verdict::Refused("the home site's store failed".into())
+                    HomeVerdict::Refused("the home site's store failed".into())
                 }
                 ManifestError::Unknown
                 | ManifestError::Invalid(_)
@@ -139,7 +141,7 @@ impl Home for Registry {
                 | ManifestError::TagExists(_)
                 | ManifestError::TooManyTags { .. }
                 | ManifestError::TooManyChildren
-                | ManifestError::OverQuota { .. } => Verdict::Refused(error.to_string()),
+                | ManifestError::OverQuota { .. } => HomeVerdict::Refused(error.to_string()),
             })
         })
     }

@@ -7,7 +7,7 @@ use protocol::{Digest, Reference, RepositoryName};
 use super::projects::still;
 use super::shelf::proven;
 use super::{Registry, ShelfError};
-use crate::directory::{DirectoryError, Draft};
+use crate::directory::{DirectoryDraft, DirectoryError};
 use crate::policy::{Permission, ProjectPermit, Resource, Verb};
 use storage::meta::Act;
 
@@ -29,7 +29,7 @@ impl Registry {
         proven(permit, PUT_ON, repository)?;
         let digest = self.resolve(repository, reference).await?.digest;
         let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
             draft.put_label_on(repository, &digest, label)
         };
@@ -50,7 +50,7 @@ impl Registry {
         proven(permit, TAKE_OFF, repository)?;
         let digest = self.resolve(repository, reference).await?.digest;
         let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
             draft.take_label_off(repository, &digest, label)
         };
@@ -64,7 +64,7 @@ impl Registry {
         if !has_any {
             return;
         }
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             draft.forget_labels_of(repository, digest);
             Ok::<_, DirectoryError>(())
         };

@@ -8,19 +8,19 @@ use protocol::record::governed::Metadata;
 use protocol::seam::Clock;
 
 use super::jobs::{GcJob, ScrubJob, kinds};
-use super::{Fault, Registry};
+use super::{InternalFault, Registry};
 use crate::jobs::Jobs;
 use crate::policy::AdminPermit;
 use ground::telemetry::Metrics;
-use ground::workers::Scope;
-use storage::audit::{Audit, AuditError, AuditSink, Verified};
+use ground::workers::TaskScope;
+use storage::audit::{Audit, AuditChainReport, AuditError, AuditSink};
 use storage::room::Room;
 use storage::snapshots::Snapshots;
 use storage::store::StoreError;
 use storage::{Store, room};
 
 pub use storage::scrub::ScrubReport;
-pub use storage::store::{Coming, GcReport, Haste};
+pub use storage::store::{Coming, GcMode, GcReport};
 pub use wire::node::{DiskStatus, LastRun, NodeStatus as Status};
 
 fn disk_status(room: room::RoomStatus) -> DiskStatus {
@@ -44,7 +44,7 @@ pub struct UpkeepParts {
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// Where runs go on when whoever asked hangs up.
-    pub scope: Scope,
+    pub scope: TaskScope,
     /// The data directory, for people.
     pub data: String,
 }
@@ -133,9 +133,9 @@ impl Registry {
     /// A node at a glance.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, Fault> {
-        let contested = self.directory.read(crate::directory::Book::contested);
+    /// [`InternalFault`].
+    pub async fn status(&self, _permit: &AdminPermit) -> Result<Status, InternalFault> {
+        let contested = self.directory.read(crate::directory::DirectorySnapshot::contested);
         let contested_ids = contested.iter().map(ToString::to_string).collect();
         let (shown, made_twice) = (self.mesh.shown().await, self.twins.waiting());
         let taken_out = crate::mesh::taken_out(&shown);
@@ -165,7 +165,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`AuditError`]; a broken chain is a finding.
-    pub async fn verify_audit(&self, _permit: &AdminPermit) -> Result<Verified, AuditError> {
+    pub async fn verify_audit(&self, _permit: &AdminPermit) -> Result<AuditChainReport, AuditError> {
         self.upkeep.audit().verify().await
     }
 }

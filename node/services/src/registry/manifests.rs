@@ -7,10 +7,10 @@ use protocol::record::value::MAX_CHILDREN;
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag, manifest};
 
 use super::mirror::MirrorError;
-use super::{Fault, Registry};
+use super::{InternalFault, Registry};
 use crate::fetch::FetchError;
-use crate::policy::{self, Delete, Permit, Pull};
-use storage::meta::{DeletedManifest, PublishManifest, Published, StoredManifest};
+use crate::policy::{self, DeleteRight, Permit, PullRight};
+use storage::meta::{DeletedManifest, PublishManifest, PublishOutcome, StoredManifest};
 use storage::store::StoreError;
 
 /// Most tags one push may set.
@@ -24,7 +24,7 @@ pub enum ManifestError {
     Unknown,
     /// The body is none we store.
     #[error(transparent)]
-    Invalid(#[from] manifest::ManifestError),
+    Invalid(#[from] manifest::ManifestParseError),
     /// The body does not hash to the digest in the URL.
     #[error("the body has the digest {actual}, not {expected}")]
     DigestMismatch {
@@ -99,7 +99,7 @@ pub enum ManifestError {
     Mirror(#[from] MirrorError),
     /// Not the client's fault.
     #[error(transparent)]
-    Fault(#[from] Fault),
+    Fault(#[from] InternalFault),
 }
 
 impl From<StoreError> for ManifestError {
@@ -110,7 +110,7 @@ impl From<StoreError> for ManifestError {
 
 /// A manifest someone pushes.
 #[derive(Clone, Debug)]
-pub struct Push {
+pub struct ManifestPush {
     /// By which name: the digest it must have, or a tag.
     pub reference: Reference,
     /// More tags that shall name it (`?tag=`).
@@ -123,7 +123,7 @@ pub struct Push {
 
 /// A manifest that is now part of the repository, durable.
 #[derive(Clone, Debug)]
-pub struct Pushed {
+pub struct PushedManifest {
     /// Its digest.
     pub digest: Digest,
     /// The manifest it speaks about.
@@ -148,25 +148,25 @@ impl Registry {
     /// [`ManifestError::Unknown`].
     pub async fn manifest(
         &self,
-        permit: &Permit<Pull>,
+        permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<StoredManifest, ManifestError> {
         let (meta, repository) = (self.store.meta(), permit.repository());
-        if let Some(found) = meta.manifest(repository, reference).await.map_err(Fault::from)? {
+        if let Some(found) = meta.manifest(repository, reference).await.map_err(InternalFault::from)? {
             return Ok(found);
         }
         // Its record may be faster than its bytes.
-        let absent = meta.absent_manifest(repository, reference).await.map_err(Fault::from)?;
+        let absent = meta.absent_manifest(repository, reference).await.map_err(InternalFault::from)?;
         let digest = absent.ok_or(ManifestError::Unknown)?;
         if !self.fetch.manifest(repository, &digest).await? {
             return Err(ManifestError::Unknown);
         }
-        let found = meta.manifest(repository, &Reference::Digest(digest)).await.map_err(Fault::from)?;
+        let found = meta.manifest(repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
         found.ok_or(ManifestError::Unknown)
     }
 
     /// Counts a pull: the manifest was given, and not by its name alone.
-    pub fn count_pull(&self, permit: &Permit<Pull>, reference: &Reference, digest: &Digest) {
+    pub fn count_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
         self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
     }
 
@@ -177,10 +177,10 @@ impl Registry {
     /// [`ManifestError`]; then nothing was written.
     pub async fn push_manifest(
         &self,
-        permit: &Permit<policy::Push>,
-        push: Push,
+        permit: &Permit<policy::PushRight>,
+        push: ManifestPush,
         request: &Arc<str>,
-    ) -> Result<Pushed, ManifestError> {
+    ) -> Result<PushedManifest, ManifestError> {
         let parsed = Manifest::parse(&push.body, push.media_type.as_ref())?;
         let (digest, tags) = Self::name(&push)?;
         let act = self.act(permit.actor(), request);
@@ -205,7 +205,7 @@ impl Registry {
             published => published?,
         }
         self.fetch.touch(permit.repository(), &digest);
-        Ok(Pushed { digest, subject, tags })
+        Ok(PushedManifest { digest, subject, tags })
     }
 
     /// Brings what a manifest names and another site has; whether all of it is here since.
@@ -239,22 +239,22 @@ impl Registry {
     pub(super) async fn publish_here(&self, publish: PublishManifest) -> Result<(), ManifestError> {
         let store = Arc::clone(&self.store);
         let published = self.scope.run("publish manifest", async move { store.publish(publish).await }).await;
-        match published.map_err(Fault::from)?? {
-            Published::Done { .. } => Ok(()),
-            Published::Missing { blobs, children } => Err(ManifestError::Missing { blobs, children }),
-            Published::WrongSize { digest, claimed, actual } => {
+        match published.map_err(InternalFault::from)?? {
+            PublishOutcome::Done { .. } => Ok(()),
+            PublishOutcome::Missing { blobs, children } => Err(ManifestError::Missing { blobs, children }),
+            PublishOutcome::WrongSize { digest, claimed, actual } => {
                 Err(ManifestError::WrongSize { digest, claimed, actual })
             }
-            Published::NoProject => Err(ManifestError::NoProject),
-            Published::NotHome(site) => Err(ManifestError::NotHome(site)),
-            Published::TooManyChildren => Err(ManifestError::TooManyChildren),
-            Published::TagExists(tag) => Err(ManifestError::TagExists(tag)),
-            Published::OverQuota { used, adds, limit } => Err(ManifestError::OverQuota { used, adds, limit }),
+            PublishOutcome::NoProject => Err(ManifestError::NoProject),
+            PublishOutcome::NotHome(site) => Err(ManifestError::NotHome(site)),
+            PublishOutcome::TooManyChildren => Err(ManifestError::TooManyChildren),
+            PublishOutcome::TagExists(tag) => Err(ManifestError::TagExists(tag)),
+            PublishOutcome::OverQuota { used, adds, limit } => Err(ManifestError::OverQuota { used, adds, limit }),
         }
     }
 
     /// The digest the body must have, and every tag of the push once.
-    fn name(push: &Push) -> Result<(Digest, Vec<Tag>), ManifestError> {
+    fn name(push: &ManifestPush) -> Result<(Digest, Vec<Tag>), ManifestError> {
         let mut tags = push.tags.clone();
         let digest = match &push.reference {
             Reference::Digest(expected) => {
@@ -283,7 +283,7 @@ impl Registry {
     /// [`ManifestError::Unknown`].
     pub async fn delete_manifest(
         &self,
-        permit: &Permit<Delete>,
+        permit: &Permit<DeleteRight>,
         digest: &Digest,
         request: &Arc<str>,
     ) -> Result<Deleted, ManifestError> {
@@ -295,7 +295,7 @@ impl Registry {
             .meta()
             .delete_manifest(permit.repository(), digest, due, act.clone())
             .await
-            .map_err(Fault::from)?;
+            .map_err(InternalFault::from)?;
         match outcome {
             DeletedManifest::Done { tags, kept_by } => {
                 self.forget_labels(permit.repository(), digest, &act).await;

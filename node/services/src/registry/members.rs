@@ -8,13 +8,13 @@ use protocol::record::governed::{Entity, Member, MemberKey};
 
 use super::Registry;
 use super::projects::still;
-use crate::directory::{Book, DirectoryError, Draft};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot};
 use crate::policy::roles::{ROLES, role_name, role_permissions};
 use crate::policy::{Permission, ProjectPermit, rights};
 
 /// A membership as it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Membership {
+pub struct ProjectMembership {
     /// Its id.
     pub id: u32,
     /// Who.
@@ -35,7 +35,7 @@ pub struct Membership {
 
 /// Whom to make a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum MemberSelector {
     /// A person by id.
     User(u32),
     /// A person by name.
@@ -48,8 +48,8 @@ pub enum Who {
     GroupOf(String),
 }
 
-impl Who {
-    fn find(&self, book: &Book) -> Result<Entity, DirectoryError> {
+impl MemberSelector {
+    fn find(&self, book: &DirectorySnapshot) -> Result<Entity, DirectoryError> {
         let absent = |what: &str, id: &u32| DirectoryError::Invalid(format!("there is no {what} {id}"));
         match self {
             Self::User(id) => book.user_by_id(*id).map(|_| Entity::User(*id)).ok_or_else(|| absent("user", id)),
@@ -75,7 +75,7 @@ pub(super) fn place(role: u32) -> usize {
 
 /// The roles a person has in a project, the strongest first.
 #[must_use]
-pub(super) fn roles_of(book: &Book, project: &protocol::record::ScopeId, user: u32) -> Vec<u32> {
+pub(super) fn roles_of(book: &DirectorySnapshot, project: &protocol::record::ScopeId, user: u32) -> Vec<u32> {
     let whole = book.memberships(project, user).filter(|(key, _)| key.repositories.is_none());
     let mut roles: Vec<u32> = whole.filter_map(|(_, member)| weakest(member)).collect();
     roles.sort_unstable_by_key(|role| (place(*role), *role));
@@ -88,7 +88,7 @@ pub(super) fn weakest(member: &Member) -> Option<u32> {
     member.roles.iter().copied().max_by_key(|role| (place(*role), *role))
 }
 
-fn shown(book: &Book, key: &MemberKey, member: &Member) -> Option<Membership> {
+fn shown(book: &DirectorySnapshot, key: &MemberKey, member: &Member) -> Option<ProjectMembership> {
     let name = match key.entity {
         Entity::User(id) => book.user_by_id(id).map(|user| &user.name),
         Entity::Group(id) => book.group_by_id(id).map(|group| &group.name),
@@ -98,7 +98,7 @@ fn shown(book: &Book, key: &MemberKey, member: &Member) -> Option<Membership> {
     let role_name = role_name(role).map(Into::into).or_else(|| custom.map(|custom| Arc::clone(&custom.name)));
     let read = |text: &String| text.split_once(':').and_then(|(what, verb)| Permission::from_words(what, verb));
     let named = custom.into_iter().flat_map(|custom| &custom.is.permissions).filter_map(read);
-    Some(Membership {
+    Some(ProjectMembership {
         id: member.id,
         entity: key.entity,
         // An account that is gone leaves nothing; one that another site deleted may, for a moment.
@@ -112,7 +112,7 @@ fn shown(book: &Book, key: &MemberKey, member: &Member) -> Option<Membership> {
 }
 
 /// Whether a role is there and may be given by the holder of the permit.
-fn check_role(draft: &Draft<'_>, permit: &ProjectPermit, role: u32) -> Result<(), DirectoryError> {
+fn check_role(draft: &DirectoryDraft<'_>, permit: &ProjectPermit, role: u32) -> Result<(), DirectoryError> {
     if role_name(role).is_none() && draft.book.role_by_id(role).is_none() {
         return Err(DirectoryError::Invalid(format!("there is no role {role}")));
     }
@@ -125,7 +125,7 @@ fn check_role(draft: &Draft<'_>, permit: &ProjectPermit, role: u32) -> Result<()
 }
 
 /// Whether the holder of the permit may change or end a membership: nobody takes from others what they could not give.
-fn check_held(draft: &Draft<'_>, permit: &ProjectPermit, id: u32) -> Result<(), DirectoryError> {
+fn check_held(draft: &DirectoryDraft<'_>, permit: &ProjectPermit, id: u32) -> Result<(), DirectoryError> {
     let Some((_, member)) = draft.book.member_by_id(&permit.project().scope, id) else { return Ok(()) };
     let may = |role: &u32| rights::may_unseat(draft.book, permit.holder(), *role, permit.name());
     if member.roles.iter().all(may) {
@@ -137,7 +137,12 @@ fn check_held(draft: &Draft<'_>, permit: &ProjectPermit, id: u32) -> Result<(), 
 }
 
 /// The membership `id` of a project if it is of the kind that was asked for.
-fn find(book: &Book, permit: &ProjectPermit, id: u32, limited: bool) -> Result<Membership, DirectoryError> {
+fn find(
+    book: &DirectorySnapshot,
+    permit: &ProjectPermit,
+    id: u32,
+    limited: bool,
+) -> Result<ProjectMembership, DirectoryError> {
     let found = book.member_by_id(&permit.project().scope, id);
     let found = found.filter(|(key, _)| key.repositories.is_some() == limited);
     found.and_then(|(key, member)| shown(book, key, member)).ok_or(DirectoryError::Absent("member"))
@@ -146,7 +151,7 @@ fn find(book: &Book, permit: &ProjectPermit, id: u32, limited: bool) -> Result<M
 impl Registry {
     /// The members of a project, or (`limited`) who has a right over some repositories, by name.
     #[must_use]
-    pub fn memberships(&self, permit: &ProjectPermit, limited: bool) -> Vec<Membership> {
+    pub fn memberships(&self, permit: &ProjectPermit, limited: bool) -> Vec<ProjectMembership> {
         let mut all: Vec<_> = self.directory.read(|book| {
             let members = book.members(&permit.project().scope);
             let members = members.filter(|(key, _)| key.repositories.is_some() == limited);
@@ -160,7 +165,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`DirectoryError::Absent`].
-    pub fn membership(&self, permit: &ProjectPermit, id: u32) -> Result<Membership, DirectoryError> {
+    pub fn membership(&self, permit: &ProjectPermit, id: u32) -> Result<ProjectMembership, DirectoryError> {
         self.directory.read(|book| find(book, permit, id, false))
     }
 
@@ -172,13 +177,13 @@ impl Registry {
     pub async fn add_member(
         &self,
         permit: &ProjectPermit,
-        who: &Who,
+        who: &MemberSelector,
         repositories: Option<String>,
         role: u32,
         request: &Arc<str>,
     ) -> Result<u32, DirectoryError> {
         let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
             let key = MemberKey { entity: who.find(draft.book)?, repositories: repositories.clone() };
             let id = draft.add_member(permit.name(), &key, role)?;
@@ -200,7 +205,7 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<(), DirectoryError> {
         let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
             find(draft.book, permit, id, false)?;
             check_held(draft, permit, id)?;
@@ -222,7 +227,7 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<(), DirectoryError> {
         let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
             find(draft.book, permit, id, limited)?;
             check_held(draft, permit, id)?;

@@ -13,11 +13,11 @@ use wire::sites::{MeshOverview, SitePing};
 
 use super::Registry;
 use crate::auth::full_name;
-use crate::directory::Book;
-use crate::mesh::root::{Request, Signed};
-use crate::mesh::{Ending, Enrol, Invite, Labels, MeshError, RootAct, Site, Written};
+use crate::directory::DirectorySnapshot;
+use crate::mesh::root::{SignedRootStatements, UnsignedRootStatements};
+use crate::mesh::{Labels, MeshError, NewEnrolmentKey, RootAct, Site, SiteEndReason, SiteRecordCounts, SiteToInvite};
 use crate::policy::AdminPermit;
-use storage::audit::{Draft, Resource, Told};
+use storage::audit::{AuditDraft, AuditEvent, AuditResource};
 use storage::meta::Operation;
 
 /// Most names of a list of secrets.
@@ -45,7 +45,12 @@ impl Registry {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn invite(&self, permit: &AdminPermit, invite: Invite, request: &Arc<str>) -> Result<String, MeshError> {
+    pub async fn invite(
+        &self,
+        permit: &AdminPermit,
+        invite: SiteToInvite,
+        request: &Arc<str>,
+    ) -> Result<String, MeshError> {
         let (site, terms) = audited(&invite);
         let token = self.mesh.invite(invite).await?;
         self.note_site(permit, &site, terms, request);
@@ -59,7 +64,7 @@ impl Registry {
     pub async fn invite_all(
         &self,
         permit: &AdminPermit,
-        invites: Vec<Invite>,
+        invites: Vec<SiteToInvite>,
         request: &Arc<str>,
     ) -> Result<Vec<(String, String)>, MeshError> {
         let entries: Vec<_> = invites.iter().map(audited).collect();
@@ -74,7 +79,12 @@ impl Registry {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn enrol(&self, permit: &AdminPermit, enrol: Enrol, request: &Arc<str>) -> Result<String, MeshError> {
+    pub async fn enrol(
+        &self,
+        permit: &AdminPermit,
+        enrol: NewEnrolmentKey,
+        request: &Arc<str>,
+    ) -> Result<String, MeshError> {
         let (name, terms) = (enrol.name.clone(), json!({ "enrolment_key": { "projects": enrol.projects } }));
         let token = self.mesh.enrol(enrol).await?;
         self.note_site(permit, &name, terms, request);
@@ -134,7 +144,7 @@ impl Registry {
         &self,
         permit: &AdminPermit,
         site: &str,
-        ending: Ending,
+        ending: SiteEndReason,
         request: &Arc<str>,
     ) -> Result<RemovedSite, MeshError> {
         // As long as it is in the roster.
@@ -142,8 +152,8 @@ impl Registry {
         let ended = self.mesh.end(site, ending, self.act(permit.actor(), request)).await?;
         self.hear_of_accounts().await;
         let rotate = match ending {
-            Ending::Retired => SecretsToRotate::default(),
-            Ending::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had)),
+            SiteEndReason::Retired => SecretsToRotate::default(),
+            SiteEndReason::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had)),
         };
         Ok(RemovedSite { rotate, ..ended })
     }
@@ -159,7 +169,7 @@ impl Registry {
         since: Timestamp,
     ) -> Result<RemovalPreview, MeshError> {
         let (written, issued) = self.mesh.would_void(site, since).await?;
-        let mut by_project: BTreeMap<Option<String>, Written> = BTreeMap::new();
+        let mut by_project: BTreeMap<Option<String>, SiteRecordCounts> = BTreeMap::new();
         self.directory.read(|book| {
             for (scope, some) in &written {
                 let count =
@@ -169,7 +179,7 @@ impl Registry {
         });
         let written = by_project
             .into_iter()
-            .map(|(project, Written { stands, void })| AffectedRecords { project, stands, void })
+            .map(|(project, SiteRecordCounts { stands, void })| AffectedRecords { project, stands, void })
             .collect();
         Ok(RemovalPreview { written, issued })
     }
@@ -226,7 +236,7 @@ impl Registry {
         what: RootAct,
         site: &str,
         request: &Arc<str>,
-    ) -> Result<Request, MeshError> {
+    ) -> Result<UnsignedRootStatements, MeshError> {
         self.mesh.request(what, site, self.act(permit.actor(), request)).await
     }
 
@@ -237,7 +247,7 @@ impl Registry {
     pub async fn hear_root(
         &self,
         permit: &AdminPermit,
-        signed: Signed,
+        signed: SignedRootStatements,
         request: &Arc<str>,
     ) -> Result<Vec<String>, MeshError> {
         let said = self.mesh.hear_root(signed).await?;
@@ -247,18 +257,18 @@ impl Registry {
 
     /// Notes what is no record of this site's own.
     fn note_site(&self, permit: &AdminPermit, name: &str, after: serde_json::Value, request: &Arc<str>) {
-        let told = Told { after: Some(after), ..Told::done(Operation::Update, Resource::Site, name) };
-        self.audit_sink().note(Draft { act: self.act(permit.actor(), request), told });
+        let told = AuditEvent { after: Some(after), ..AuditEvent::done(Operation::Update, AuditResource::Site, name) };
+        self.audit_sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
     }
 }
 
 /// The site and the terms of an invitation, for the audit log.
-fn audited(invite: &Invite) -> (String, serde_json::Value) {
+fn audited(invite: &SiteToInvite) -> (String, serde_json::Value) {
     (invite.site.clone(), json!({ "invited": { "authority": invite.authority, "projects": invite.projects } }))
 }
 
 /// Whose secrets a site may know that had these projects.
-fn to_rotate(book: &Book, had: &BTreeSet<ScopeId>) -> SecretsToRotate {
+fn to_rotate(book: &DirectorySnapshot, had: &BTreeSet<ScopeId>) -> SecretsToRotate {
     let robots = book.robots().filter(|robot| robot.scope.is_none_or(|scope| had.contains(&scope)));
     let members: BTreeSet<u32> = had
         .iter()

@@ -7,11 +7,11 @@
 use std::sync::Arc;
 
 use protocol::record::governed::Metadata;
-use protocol::record::value::{Settings, TagMode};
+use protocol::record::value::{ProjectSettings, TagMode};
 
 use super::Registry;
 use super::projects::still;
-use crate::directory::{DirectoryError, Draft, ProjectChange, Proxied};
+use crate::directory::{DirectoryDraft, DirectoryError, ProjectChange, ProxySettings};
 use crate::policy::ProjectPermit;
 
 /// Whether anyone may pull.
@@ -128,7 +128,7 @@ pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
         }
         Holds::Number => number().map(|number| number.to_string()),
         Holds::Count => number().filter(|number| *number > 0 || *number == -1).map(|number| number.to_string()),
-        Holds::OfProxy => return Proxied::normal(name, value),
+        Holds::OfProxy => return ProxySettings::normal(name, value),
         Holds::Site => {
             let good = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
             ((1..=63).contains(&value.len()) && value.chars().all(good)).then(|| value.to_owned())
@@ -139,7 +139,7 @@ pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
 
 /// Everything that is set, by name.
 #[must_use]
-pub fn all(settings: &Settings) -> Metadata {
+pub fn all(settings: &ProjectSettings) -> Metadata {
     let known = |(name, _): &(&String, &String)| NAMES.iter().any(|(known, ..)| known == name);
     let mut all: Metadata =
         settings.metadata.iter().filter(known).map(|(name, value)| (name.clone(), value.clone())).collect();
@@ -192,7 +192,7 @@ impl Registry {
         change.set(name, Some(value))?;
         self.check_home(&change)?;
         let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
             let project = draft.book.project(permit.name()).ok_or(DirectoryError::Absent("project"))?;
             if all(&project.settings).contains_key(name) {
@@ -216,7 +216,7 @@ impl Registry {
     ) -> Result<(), DirectoryError> {
         self.check_home(&change)?;
         let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
             change.check_obeyed(draft.book.project(permit.name()).map(|project| &project.settings.metadata))?;
             draft.change_project(permit.name(), &change)
@@ -291,7 +291,7 @@ mod tests {
     #[test]
     fn each_name_has_a_reader_or_can_not_be_switched_on() {
         for (name, holds, obeyed) in NAMES {
-            let mut settings = Settings::new(protocol::Timestamp(1), false, false);
+            let mut settings = ProjectSettings::new(protocol::Timestamp(1), false, false);
             match obeyed {
                 Obeyed::No(_) => {
                     let on = Metadata::from([(name.to_owned(), "true".to_owned())]);
@@ -310,9 +310,9 @@ mod tests {
                     let (_, value) = SET.iter().find(|(known, _)| *known == name).expect("a value, and who reads it");
                     settings.metadata.insert(crate::directory::UPSTREAMS.into(), "1".into());
                     settings.metadata.insert("proxy_cache_filter_pattern".into(), "a".into());
-                    let before = Proxied::of(&settings);
+                    let before = ProxySettings::of(&settings);
                     settings.metadata.insert(name.into(), normal(name, value).unwrap());
-                    assert_ne!(Proxied::of(&settings), before, "{name} changes nothing");
+                    assert_ne!(ProxySettings::of(&settings), before, "{name} changes nothing");
                 }
             }
         }
@@ -333,7 +333,7 @@ mod tests {
 
     #[test]
     fn what_is_kept_beside_the_names_is_neither_shown_nor_changed_by_them() {
-        let mut settings = Settings::new(protocol::Timestamp(1), false, false);
+        let mut settings = ProjectSettings::new(protocol::Timestamp(1), false, false);
         settings.metadata.insert(ALLOWLIST.to_owned(), "{}".to_owned());
         assert_eq!(all(&settings), Metadata::from([("public".to_owned(), "false".to_owned())]));
         let mut change = ProjectChange::default();

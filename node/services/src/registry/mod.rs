@@ -52,40 +52,40 @@ use crate::auth::Actor;
 use crate::directory::{Directory, DirectoryError};
 use crate::fetch::Fetch;
 use crate::mesh::Site;
-use ground::config::Create;
-use ground::workers::{Lost, Scope};
+use ground::config::ProjectCreation;
+use ground::workers::{LostTask, TaskScope};
 use storage::Store;
-use storage::meta::{Act, MetaError, Project};
+use storage::meta::{Act, MetaError, StoredProject};
 use storage::store::StoreError;
 
 use self::migration::Migration;
 use self::mirror::Mirror;
 use self::pulls::PullLog;
-use self::twins::Twins;
+use self::twins::TwinProjects;
 
-pub use artifacts::{Artifact, Candidate, LIST_ARTIFACTS, MAX_LOOKED, READ_ARTIFACT, Survey, With};
-pub use audit::{Asked, Refusal};
-pub use blobs::{Blob, BlobError, Readable};
+pub use artifacts::{Artifact, ArtifactExtras, Candidate, LIST_ARTIFACTS, MAX_LOOKED, READ_ARTIFACT, Survey};
+pub use audit::{AuditQuery, RefusedRequest};
+pub use blobs::{Blob, BlobError, ReadableBlob};
 pub use chart::ChartPart;
 #[cfg(any(test, feature = "testing"))]
 pub use configuration::configuration_items;
 pub use configuration::{ConfigurationError, Configured};
-pub use copy::{PULL, Source};
+pub use copy::{CopySource, PULL};
 pub use describe::{Child, Described, Platform, accessory_kind};
 pub use maintenance::Upkeep;
-pub use manifests::{ManifestError, Push, Pushed};
-pub use members::{Membership, Who};
-pub use people::{Asker, NewPassword, NewPerson, PeopleError};
-pub use projects::{AboutProject, NewProject};
-pub use proxied::{StandIn, WhyPull};
+pub use manifests::{ManifestError, ManifestPush, PushedManifest};
+pub use members::{MemberSelector, ProjectMembership};
+pub use people::{NewPassword, NewPerson, PeopleError, RequestOrigin};
+pub use projects::{NewProject, ProjectDetails};
+pub use proxied::{MirrorProject, WhyPull};
 pub use records::RecordsError;
 pub use referrers::Referrers;
-pub use robots::{Gift, NewRobot, RobotWish, creator, gifts_of};
-pub use shelf::{LIST_REPOSITORIES, MAX_DESCRIPTION, Repositories, ShelfError};
+pub use robots::{NewRobot, RequestedPermission, RobotWish, creator, gifts_of};
+pub use shelf::{LIST_REPOSITORIES, MAX_DESCRIPTION, RepositoryQuery, ShelfError};
 pub use statistics::Statistics;
 pub use tags::TagError;
 pub use undelete::Undeleted;
-pub use uploads::{Mounted, Received, UploadError};
+pub use uploads::{MountOutcome, ReceivedBlob, UploadError};
 
 pub use storage::blobs::OpenBlob;
 pub use storage::meta::{Listing, Page, Referrer, StoredManifest};
@@ -93,16 +93,16 @@ pub use storage::uploads::{SessionInfo, UploadId, Writer};
 
 /// Why something failed that is nobody's fault but ours, or the disk's.
 #[derive(Debug, thiserror::Error)]
-pub enum Fault {
+pub enum InternalFault {
     /// The store.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The task that carried the work.
     #[error(transparent)]
-    Lost(#[from] Lost),
+    Lost(#[from] LostTask),
 }
 
-impl From<MetaError> for Fault {
+impl From<MetaError> for InternalFault {
     fn from(error: MetaError) -> Self {
         Self::Store(error.into())
     }
@@ -110,9 +110,9 @@ impl From<MetaError> for Fault {
 
 /// What may be set about a registry's rules.
 #[derive(Clone, Copy, Debug)]
-pub struct Rules {
+pub struct RegistryRules {
     /// How projects come to be.
-    pub create: Create,
+    pub create: ProjectCreation,
     /// Most items a page has.
     pub page: usize,
 }
@@ -125,13 +125,13 @@ pub struct OpenRegistry {
     /// Who and what is governed.
     pub directory: Arc<Directory>,
     /// Where its work runs.
-    pub scope: Scope,
+    pub scope: TaskScope,
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
     /// What may be set.
-    pub rules: Rules,
+    pub rules: RegistryRules,
     /// What runs now and then.
     pub upkeep: Arc<Upkeep>,
     /// This site among others.
@@ -143,7 +143,7 @@ pub struct OpenRegistry {
     /// What this node had before it joined, when not all of it is in the mesh yet.
     pub migration: Option<Arc<Migration>>,
     /// Projects that were made twice.
-    pub twins: Arc<Twins>,
+    pub twins: Arc<TwinProjects>,
 }
 
 /// The registry of one node. Cheap to clone.
@@ -151,16 +151,16 @@ pub struct OpenRegistry {
 pub struct Registry {
     store: Arc<Store>,
     directory: Arc<Directory>,
-    scope: Scope,
+    scope: TaskScope,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-    rules: Rules,
+    rules: RegistryRules,
     upkeep: Arc<Upkeep>,
     mesh: Arc<Site>,
     fetch: Fetch,
     mirror: Mirror,
     migration: Option<Arc<Migration>>,
-    twins: Arc<Twins>,
+    twins: Arc<TwinProjects>,
     pulls: Arc<PullLog>,
     unpacking: Arc<tokio::sync::Semaphore>,
 }
@@ -210,8 +210,8 @@ impl Registry {
     /// Notes the pulls that were counted since the last time: to be called now and then, and before the store closes.
     ///
     /// # Errors
-    /// [`Fault`]; what could not be noted is tried again with the next.
-    pub async fn note_pulls(&self) -> Result<(), Fault> {
+    /// [`InternalFault`]; what could not be noted is tried again with the next.
+    pub async fn note_pulls(&self) -> Result<(), InternalFault> {
         Ok(self.pulls.flush(self.store.meta()).await?)
     }
 
@@ -237,11 +237,11 @@ impl Registry {
     }
 
     /// The project a push goes to: made, private, when it is missing and the rules let a push make it.
-    async fn project_for_push(&self, name: &ProjectName, act: &Act) -> Result<Option<Project>, Fault> {
+    async fn project_for_push(&self, name: &ProjectName, act: &Act) -> Result<Option<StoredProject>, InternalFault> {
         if let Some(project) = self.store.meta().project(name).await? {
             return Ok(Some(project));
         }
-        if self.rules.create == Create::Explicit {
+        if self.rules.create == ProjectCreation::Explicit {
             return Ok(None);
         }
         let made = self.make_project(act, NewProject::named(name.clone()), None).await;

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::Registry;
-use crate::auth::{AuthError, Authenticator, Secret, WeakPassword, check_rules};
-use crate::directory::{DirectoryError, Profile, Sites};
+use crate::auth::{AuthError, Authenticator, ClientSecret, WeakPassword, check_rules};
+use crate::directory::{DirectoryError, Profile, SiteSelector};
 use crate::policy::{AdminPermit, CreateUser, PersonPermit, SystemPermit, rights};
 
 /// Most characters of a comment, as Harbor has it.
@@ -51,21 +51,21 @@ pub struct NewPerson {
     /// What is known of the person.
     pub profile: Profile,
     /// The password.
-    pub password: Secret,
+    pub password: ClientSecret,
 }
 
 /// A password someone wants.
 #[derive(Clone, Debug)]
 pub struct NewPassword {
     /// The current password; required when users change their own.
-    pub old: Option<Secret>,
+    pub old: Option<ClientSecret>,
     /// The new password.
-    pub new: Secret,
+    pub new: ClientSecret,
 }
 
 /// Where a request came from, and its id.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker<'a> {
+pub struct RequestOrigin<'a> {
     /// The authenticator that checks passwords.
     pub auth: &'a Authenticator,
     /// Whose share of the places where passwords are checked it takes.
@@ -93,7 +93,7 @@ impl Registry {
         &self,
         permit: &CreateUser,
         new: &NewPerson,
-        asker: Asker<'_>,
+        asker: RequestOrigin<'_>,
     ) -> Result<u32, PeopleError> {
         check_profile(&new.profile)?;
         check_rules(&new.password)?;
@@ -157,7 +157,7 @@ impl Registry {
         &self,
         permit: &AdminPermit,
         user: u32,
-        sites: &Sites,
+        sites: &SiteSelector,
         request: &Arc<str>,
     ) -> Result<(), DirectoryError> {
         let act = self.act(permit.actor(), request);
@@ -191,11 +191,12 @@ impl Registry {
         &self,
         permit: &PersonPermit,
         password: &NewPassword,
-        asker: Asker<'_>,
+        asker: RequestOrigin<'_>,
     ) -> Result<(), PeopleError> {
         let (user, NewPassword { old, new }) = (permit.user(), password);
         check_rules(new)?;
-        let generation = |book: &crate::directory::Book| book.user_by_id(user).map(|user| user.is.generation);
+        let generation =
+            |book: &crate::directory::DirectorySnapshot| book.user_by_id(user).map(|user| user.is.generation);
         let before = self.directory.read(generation).ok_or(DirectoryError::Absent("user"))?;
         if permit.is_own() {
             let old = old.as_ref().ok_or(PeopleError::WrongPassword)?;

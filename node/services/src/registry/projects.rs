@@ -6,9 +6,9 @@ use std::sync::Arc;
 use protocol::ProjectName;
 use protocol::record::governed::{Metadata, Quota};
 
-use super::{Fault, Registry, members};
-use crate::auth::Kind;
-use crate::directory::{self, Book, DirectoryError, ProjectEntry, Proxied};
+use super::{InternalFault, Registry, members};
+use crate::auth::PrincipalKind;
+use crate::directory::{self, DirectoryError, DirectorySnapshot, ProjectEntry, ProxySettings};
 use crate::policy::{AdminPermit, CreateProject, ProjectPermit, Sight, VisibleDirectory, rights};
 use storage::meta::Act;
 
@@ -32,7 +32,7 @@ pub struct NewProject {
 
 /// What there is to know of a project beside its settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AboutProject {
+pub struct ProjectDetails {
     /// The id of its owner, when the account is still there.
     pub owner: Option<u32>,
     /// The roles of the one who asks, the strongest first.
@@ -46,7 +46,7 @@ pub struct AboutProject {
 }
 
 /// Checks the permit again before writing: rights may have changed while the client sent the body.
-pub(super) fn still(book: &Book, permit: &ProjectPermit) -> Result<(), DirectoryError> {
+pub(super) fn still(book: &DirectorySnapshot, permit: &ProjectPermit) -> Result<(), DirectoryError> {
     if permit.holds_in(book) {
         Ok(())
     } else if permit.is_of_open(book) {
@@ -57,13 +57,13 @@ pub(super) fn still(book: &Book, permit: &ProjectPermit) -> Result<(), Directory
 }
 
 /// As [`still`], of who administers the system.
-pub(super) fn still_administers(book: &Book, permit: &AdminPermit) -> Result<(), DirectoryError> {
+pub(super) fn still_administers(book: &DirectorySnapshot, permit: &AdminPermit) -> Result<(), DirectoryError> {
     if permit.holds_in(book) { Ok(()) } else { Err(not_any_more()) }
 }
 
 /// Whether a person may have one more project.
-fn has_room(book: &Book, owner: Option<u32>) -> Result<(), DirectoryError> {
-    let owner = owner.filter(|id| !rights::is_administrator(book, Kind::User(*id)));
+fn has_room(book: &DirectorySnapshot, owner: Option<u32>) -> Result<(), DirectoryError> {
+    let owner = owner.filter(|id| !rights::is_administrator(book, PrincipalKind::User(*id)));
     let Some(owner) = owner.and_then(|id| book.user_by_id(id)) else { return Ok(()) };
     let is_theirs = |project: &&Arc<ProjectEntry>| book.owner_of(project).is_some_and(|is| is.is.id == owner.is.id);
     if book.projects().filter(is_theirs).count() < MAX_OWNED {
@@ -99,7 +99,7 @@ impl Registry {
         self.entropy.fill(&mut nonce);
         let quota = new.quota.map(|bytes| Quota { bytes, ..Quota::default() });
         let NewProject { name, public, sparse, metadata, .. } = new;
-        let asked = directory::NewProject { name: name.clone(), public, sparse, metadata, owner, quota, nonce };
+        let asked = directory::NewProjectEntry { name: name.clone(), public, sparse, metadata, owner, quota, nonce };
         let make = self.directory.change(act, |draft| {
             has_room(draft.book, owner)?;
             draft.create_project(&asked)
@@ -173,21 +173,21 @@ impl Registry {
     /// What there is to know of a project beside its settings.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub async fn about_project(&self, sight: &Sight, project: &ProjectEntry) -> Result<AboutProject, Fault> {
+    /// [`InternalFault`].
+    pub async fn about_project(&self, sight: &Sight, project: &ProjectEntry) -> Result<ProjectDetails, InternalFault> {
         let repositories = self.count_repositories(sight, project).await?;
-        Ok(self.directory.read(|book| AboutProject {
+        Ok(self.directory.read(|book| ProjectDetails {
             owner: book.owner_of(project).map(|owner| owner.is.id),
             roles: match sight.holder() {
-                Kind::User(id) => members::roles_of(book, &project.scope, id),
-                Kind::Anonymous | Kind::Robot(_) | Kind::Operator => Vec::new(),
+                PrincipalKind::User(id) => members::roles_of(book, &project.scope, id),
+                PrincipalKind::Anonymous | PrincipalKind::Robot(_) | PrincipalKind::Operator => Vec::new(),
             },
             repositories,
-            upstreams: Proxied::upstreams_of(&project.settings)
+            upstreams: ProxySettings::upstreams_of(&project.settings)
                 .into_iter()
                 .filter_map(|id| Some((id, book.upstreams().get(id)?.name.clone())))
                 .collect(),
-            mirror_of: Proxied::upstreams_of(&project.settings)
+            mirror_of: ProxySettings::upstreams_of(&project.settings)
                 .first()
                 .and_then(|id| book.upstreams().get(*id))
                 .filter(|upstream| upstream.open && project.settings.public)

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use protocol::{Digest, Manifest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 
-use super::blobs::{Blob, BlobError, Readable};
+use super::blobs::{Blob, BlobError, ReadableBlob};
 use super::manifests::ManifestError;
-use super::mirror::{MirrorError, Piece, Place, Plan, Prefetched, Served};
-use super::{Fault, Listing, Page, Referrer, Registry, TagError};
-use crate::directory::{ProjectEntry, Proxied};
+use super::mirror::{MirrorError, Piece, Plan, Prefetched, ProxiedRepository, Served};
+use super::{InternalFault, Listing, Page, Referrer, Registry, TagError};
+use crate::directory::{ProjectEntry, ProxySettings};
 use crate::fetch::FetchError;
 use crate::jobs::JobHandle;
-use crate::policy::{Permit, ProjectPermit, Pull};
+use crate::policy::{Permit, ProjectPermit, PullRight};
 use ground::workers::breathe;
 
 /// Most manifests of one image that are fetched ahead from other sites.
@@ -19,7 +19,7 @@ const MAX_MANIFESTS: usize = 1000;
 
 /// A project that stands for a registry, to who names that registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StandIn {
+pub struct MirrorProject {
     /// The project.
     pub project: ProjectName,
     /// Whether those without an account are given what it has.
@@ -40,16 +40,16 @@ pub struct WhyPull {
 impl Registry {
     /// The projects that stand for the registry runtimes call so: those that ask it first and were made first before others.
     #[must_use]
-    pub fn stand_ins(&self, ns: &str) -> Vec<StandIn> {
+    pub fn stand_ins(&self, ns: &str) -> Vec<MirrorProject> {
         self.directory.read(|book| {
             let Some(upstream) = book.upstreams().meant_by(ns) else { return Vec::new() };
             let stands = book.projects().filter_map(|project| {
-                let at = Proxied::upstreams_of(&project.settings).iter().position(|id| *id == upstream.id)?;
+                let at = ProxySettings::upstreams_of(&project.settings).iter().position(|id| *id == upstream.id)?;
                 Some(((at, project.settings.id), project))
             });
             let mut stands: Vec<_> = stands.collect();
             stands.sort_unstable_by_key(|(rank, _)| *rank);
-            let stand_in = |project: &ProjectEntry| StandIn {
+            let stand_in = |project: &ProjectEntry| MirrorProject {
                 project: project.name.clone(),
                 open: upstream.open && project.settings.public,
             };
@@ -63,7 +63,7 @@ impl Registry {
     /// [`ManifestError`].
     pub async fn read_manifest(
         &self,
-        permit: &Permit<Pull>,
+        permit: &Permit<PullRight>,
         reference: &Reference,
         head: bool,
     ) -> Result<Served, ManifestError> {
@@ -73,7 +73,7 @@ impl Registry {
         };
         // What was pushed before the project stood for others is its own.
         for name in place.repositories() {
-            if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(Fault::from)? {
+            if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(InternalFault::from)? {
                 return Ok(own.into());
             }
         }
@@ -81,31 +81,35 @@ impl Registry {
     }
 
     /// Refuses a blob of a repository that the project's patterns exclude, unless a manifest that was pushed here needs it.
-    pub(super) async fn check_taken(&self, place: &Place, digest: &Digest) -> Result<(), BlobError> {
+    pub(super) async fn check_taken(&self, place: &ProxiedRepository, digest: &Digest) -> Result<(), BlobError> {
         let Err(excluded) = place.taken() else { return Ok(()) };
         for name in place.repositories() {
-            if self.store.meta().pinned_by(name, digest).await.map_err(Fault::from)?.is_some() {
+            if self.store.meta().pinned_by(name, digest).await.map_err(InternalFault::from)?.is_some() {
                 return Ok(());
             }
         }
         Err(excluded.into())
     }
 
-    pub(super) async fn mirrored_blob(&self, place: &Place, digest: &Digest) -> Result<Readable, BlobError> {
+    pub(super) async fn mirrored_blob(
+        &self,
+        place: &ProxiedRepository,
+        digest: &Digest,
+    ) -> Result<ReadableBlob, BlobError> {
         self.check_taken(place, digest).await?;
         for name in place.repositories() {
             match self.open_blob_of(name, digest).await {
                 Ok(open) => {
                     self.mirror.hit(place, digest, open.size);
-                    return Ok(Readable::Here(open));
+                    return Ok(ReadableBlob::Here(open));
                 }
                 Err(BlobError::Unknown | BlobError::Damaged) => {}
                 Err(error) => return Err(error),
             }
         }
         match self.mirror.blob(place, digest).await {
-            Ok(Piece::Linked) => Ok(Readable::Here(self.open_blob_of(&place.repository, digest).await?)),
-            Ok(Piece::Coming(follower)) => Ok(Readable::Coming(follower)),
+            Ok(Piece::Linked) => Ok(ReadableBlob::Here(self.open_blob_of(&place.repository, digest).await?)),
+            Ok(Piece::Coming(follower)) => Ok(ReadableBlob::Coming(follower)),
             Err(error) => Err(error.into()),
         }
     }
@@ -166,20 +170,22 @@ impl Registry {
         let (mut seen, mut waiting) = (BTreeSet::new(), vec![reference]);
         while let Some(reference) = waiting.pop() {
             breathe().await;
-            let absent = meta.absent_manifest(repository, &reference).await.map_err(Fault::from)?;
+            let absent = meta.absent_manifest(repository, &reference).await.map_err(InternalFault::from)?;
             if let Some(digest) = absent
                 && !self.fetch.manifest(repository, &digest).await?
             {
                 return Err(FetchError::Absent.into());
             }
-            let Some(stored) = meta.manifest(repository, &reference).await.map_err(Fault::from)? else { continue };
+            let Some(stored) = meta.manifest(repository, &reference).await.map_err(InternalFault::from)? else {
+                continue;
+            };
             let Ok(manifest) = Manifest::parse(&stored.bytes, Some(&stored.media_type)) else { continue };
             fetched.manifests += 1;
             let blobs: BTreeSet<Digest> = manifest.required_blobs().map(|blob| blob.digest).collect();
             for digest in &blobs {
                 job.progress(fetched.blobs + fetched.here, None, "blobs");
                 breathe().await;
-                let row = meta.blob(repository, digest).await.map_err(Fault::from)?;
+                let row = meta.blob(repository, digest).await.map_err(InternalFault::from)?;
                 if row.is_some_and(|row| row.quarantined.is_none()) {
                     fetched.here += 1;
                     continue;
@@ -208,7 +214,8 @@ impl Registry {
         repository: &RepositoryName,
         tag: &Tag,
     ) -> Result<WhyPull, ManifestError> {
-        let own = self.store.meta().manifest(repository, &Reference::Tag(tag.clone())).await.map_err(Fault::from)?;
+        let own =
+            self.store.meta().manifest(repository, &Reference::Tag(tag.clone())).await.map_err(InternalFault::from)?;
         let Some(place) = self.mirror.place(repository).filter(|_| own.is_none()) else {
             return own
                 .map(|_| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 
 use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 
-use storage::meta::{MetaError, MetaStore, Pulled};
+use storage::meta::{ManifestPulls, MetaError, MetaStore};
 
 /// Most different things counted between two batches: some megabytes.
 const MAX_COUNTED: usize = 16_384;
@@ -64,12 +64,13 @@ impl PullLog {
             tracing::warn!(dropped, "some pulls were not counted: too many different manifests were pulled at once");
         }
         let counted = std::mem::take(&mut *self.counted.lock().unwrap_or_else(PoisonError::into_inner));
-        let pulled = |((repository, digest, tag), (count, last))| Pulled { repository, digest, tag, count, last };
-        let mut waiting: Vec<Pulled> = counted.into_iter().map(pulled).collect();
+        let pulled =
+            |((repository, digest, tag), (count, last))| ManifestPulls { repository, digest, tag, count, last };
+        let mut waiting: Vec<ManifestPulls> = counted.into_iter().map(pulled).collect();
         while !waiting.is_empty() {
             let batch = waiting.split_off(waiting.len().saturating_sub(BATCH));
             if let Err(error) = meta.note_pulls(batch.clone()).await {
-                for Pulled { repository, digest, tag, count, last } in waiting.into_iter().chain(batch) {
+                for ManifestPulls { repository, digest, tag, count, last } in waiting.into_iter().chain(batch) {
                     self.add((repository, digest, tag), count, last);
                 }
                 return Err(error);
@@ -83,7 +84,7 @@ impl PullLog {
 mod tests {
     use super::*;
     use storage::meta::memory::MemoryMeta;
-    use storage::meta::{Act, Project, PublishManifest, Published};
+    use storage::meta::{Act, PublishManifest, PublishOutcome, StoredProject};
 
     fn repository() -> RepositoryName {
         "p/a".parse().unwrap()
@@ -92,13 +93,13 @@ mod tests {
     async fn with_manifest() -> (MemoryMeta, Digest) {
         let (meta, at) = (MemoryMeta::default(), Timestamp(1));
         let act = Act { actor: "tester".into(), at, request: "r".into(), via: Default::default() };
-        let project = Project { name: repository().project(), public: true, sparse: false, created: at };
+        let project = StoredProject { name: repository().project(), public: true, sparse: false, created: at };
         meta.create_project(project, act.clone()).await.unwrap();
         let body = br#"{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]}"#;
         let (digest, parsed) = (Digest::sha256(body), protocol::Manifest::parse(body, None).unwrap());
         let publish = PublishManifest::of(&repository(), digest, &parsed, body[..].into(), at, act);
         let publish = PublishManifest { tags: vec!["t".parse().unwrap()], ..publish };
-        assert_eq!(meta.publish_manifest(publish).await.unwrap(), Published::Done { created: true });
+        assert_eq!(meta.publish_manifest(publish).await.unwrap(), PublishOutcome::Done { created: true });
         (meta, digest)
     }
 

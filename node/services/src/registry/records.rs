@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::record::{Held, RecordId};
+use protocol::record::{RecordId, StoredRecord};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Tag, manifest};
 use wire::history::{HistoryEntry, OpenConflict};
 
-use super::{Fault, ManifestError, Registry};
+use super::{InternalFault, ManifestError, Registry};
 use crate::policy::AdminPermit;
 use storage::meta::{
-    Act, Choice, ChooseHead, Chosen, Conflict, DecideTag, Decided, MetaError, PublishManifest, TagVersion, called,
+    Act, Choice, ChooseHead, ChooseHeadOutcome, Conflict, DecideTag, DecideTagOutcome, MetaError, PublishManifest,
+    TagVersion, called,
 };
-use storage::store::Small;
+use storage::store::SmallBlobRead;
 
 /// Most versions, or conflicts, in one answer.
 const MOST: usize = 1000;
@@ -45,7 +46,7 @@ pub enum RecordsError {
     Refused(ManifestError),
     /// Not the client's fault.
     #[error(transparent)]
-    Fault(#[from] Fault),
+    Fault(#[from] InternalFault),
 }
 
 impl From<ManifestError> for RecordsError {
@@ -81,12 +82,12 @@ fn version_entry(version: &TagVersion) -> HistoryEntry {
     HistoryEntry { digest: *digest, actor: actor.as_ref().to_owned(), at: *at, record: record.to_string() }
 }
 
-fn head_entry(held: &Held) -> HistoryEntry {
+fn head_entry(held: &StoredRecord) -> HistoryEntry {
     TagVersion::read(held).map_or_else(|_| other_entry(held), |version| version_entry(&version))
 }
 
 /// A version of something else than a tag.
-fn other_entry(held: &Held) -> HistoryEntry {
+fn other_entry(held: &StoredRecord) -> HistoryEntry {
     let record = &held.record;
     let actor = record.body().map(|body| body.actor.clone()).unwrap_or_default();
     HistoryEntry { digest: None, actor, at: record.time().moment(), record: record.id().to_string() }
@@ -123,8 +124,8 @@ impl Registry {
     /// Conflicts nobody has settled.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, Fault> {
+    /// [`InternalFault`].
+    pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalFault> {
         Ok(self.store.meta().conflicts(MOST).await?.iter().map(open_conflict).collect())
     }
 
@@ -145,7 +146,7 @@ impl Registry {
         let decide = DecideTag { repository, tag, choice, due, act };
         let mut decided = self.store.meta().decide_tag(decide.clone()).await?;
         // The tag went with its image: both come back.
-        if let (Decided::ManifestGone(digest), Choice::Last) = (&decided, &decide.choice) {
+        if let (DecideTagOutcome::ManifestGone(digest), Choice::Last) = (&decided, &decide.choice) {
             match Box::pin(self.undelete_manifest(permit, &decide.repository, digest, request)).await {
                 Ok(()) => decided = self.store.meta().decide_tag(decide).await?,
                 Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
@@ -153,12 +154,12 @@ impl Registry {
             }
         }
         match decided {
-            Decided::Done(digest) => Ok(digest),
-            Decided::Unknown => Err(RecordsError::Unknown),
-            Decided::Settled => Err(RecordsError::Settled),
-            Decided::NoHead => Err(RecordsError::NoHead),
-            Decided::ManifestGone(digest) => Err(RecordsError::ManifestGone(digest)),
-            Decided::NotHome(site) => Err(RecordsError::Refused(ManifestError::NotHome(site))),
+            DecideTagOutcome::Done(digest) => Ok(digest),
+            DecideTagOutcome::Unknown => Err(RecordsError::Unknown),
+            DecideTagOutcome::Settled => Err(RecordsError::Settled),
+            DecideTagOutcome::NoHead => Err(RecordsError::NoHead),
+            DecideTagOutcome::ManifestGone(digest) => Err(RecordsError::ManifestGone(digest)),
+            DecideTagOutcome::NotHome(site) => Err(RecordsError::Refused(ManifestError::NotHome(site))),
         }
     }
 
@@ -174,13 +175,13 @@ impl Registry {
     ) -> Result<(), RecordsError> {
         let (act, due) = (self.act(permit.actor(), request), self.store.due());
         match self.store.meta().choose_head(ChooseHead { record, due, act }).await? {
-            Chosen::Done => {
+            ChooseHeadOutcome::Done => {
                 self.hear_of_accounts().await;
                 Ok(())
             }
-            Chosen::Unknown => Err(RecordsError::Unknown),
-            Chosen::Settled => Err(RecordsError::Settled),
-            Chosen::Tag(repository, tag) => Err(RecordsError::NeedsDigest(repository, tag)),
+            ChooseHeadOutcome::Unknown => Err(RecordsError::Unknown),
+            ChooseHeadOutcome::Settled => Err(RecordsError::Settled),
+            ChooseHeadOutcome::Tag(repository, tag) => Err(RecordsError::NeedsDigest(repository, tag)),
         }
     }
 
@@ -221,7 +222,7 @@ impl Registry {
             let is_here = meta.manifest(repository, &Reference::Digest(*digest)).await?.is_some();
             return Err(if is_here { RecordsError::Settled } else { RecordsError::Unknown });
         };
-        self.store.take_from_trash(repository, digest, &act, &self.scope).await.map_err(Fault::from)?;
+        self.store.take_from_trash(repository, digest, &act, &self.scope).await.map_err(InternalFault::from)?;
         let body = self.bytes_of(digest).await?.ok_or(RecordsError::BytesGone)?;
         let parsed = Manifest::parse(&body, Some(&media_type)).map_err(ManifestError::from)?;
         for child in parsed.children().iter().filter(|_| levels > 0) {
@@ -235,10 +236,10 @@ impl Registry {
     }
 
     /// The bytes of a manifest nobody may hold any more; `None` when they are gone, or not what their name says.
-    async fn bytes_of(&self, digest: &Digest) -> Result<Option<Bytes>, Fault> {
+    async fn bytes_of(&self, digest: &Digest) -> Result<Option<Bytes>, InternalFault> {
         Ok(match self.store.read_small(digest, manifest::MAX_BYTES as u64, &self.scope).await? {
-            Small::Whole(bytes) => Some(bytes),
-            Small::TooLarge | Small::Damaged | Small::Absent => None,
+            SmallBlobRead::Whole(bytes) => Some(bytes),
+            SmallBlobRead::TooLarge | SmallBlobRead::Damaged | SmallBlobRead::Absent => None,
         })
     }
 }

@@ -2,8 +2,8 @@
 
 use protocol::{Digest, MediaType, RepositoryName};
 
-use super::{Fault, ManifestError, Registry};
-use crate::policy::{Permit, Pull};
+use super::{InternalFault, ManifestError, Registry};
+use crate::policy::{Permit, PullRight};
 use storage::meta::{Listing, Page, Referrer};
 
 /// A page of referrers.
@@ -25,8 +25,8 @@ impl Registry {
     /// Whether anything that was pushed here speaks about a manifest: of most nothing does.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub async fn is_spoken_about(&self, permit: &Permit<Pull>, subject: &Digest) -> Result<bool, Fault> {
+    /// [`InternalFault`].
+    pub async fn is_spoken_about(&self, permit: &Permit<PullRight>, subject: &Digest) -> Result<bool, InternalFault> {
         let first = Page { after: None, limit: 1 };
         Ok(!self.store.meta().referring(permit.repository(), subject, first).await?.items.is_empty())
     }
@@ -37,7 +37,7 @@ impl Registry {
     /// [`ManifestError`], when another registry can't be asked.
     pub async fn referrers(
         &self,
-        permit: &Permit<Pull>,
+        permit: &Permit<PullRight>,
         subject: &Digest,
         artifact_type: Option<&MediaType>,
         after: Option<String>,
@@ -49,7 +49,7 @@ impl Registry {
             Some(listing) => listing?,
             None => {
                 let own = self.store.meta().referrers(repository, subject, artifact_type, page).await;
-                own.map_err(Fault::from)?
+                own.map_err(InternalFault::from)?
             }
         };
         Ok(Referrers { listing, filtered: artifact_type.is_some() })

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::identity::NodeSecret;
-use protocol::record::value::{TagMode, Tagged, Value};
-use protocol::record::{Draft, Held, HybridTime, Incarnation, Kind, Position, ValueLayout as _};
+use protocol::record::value::{TagMode, TagValue, Value};
+use protocol::record::{HybridTime, Incarnation, Position, RecordDraft, RecordKind, StoredRecord, ValueLayout as _};
 use protocol::view::Topic;
 
 use crate::directory::ProjectEntry;
@@ -35,9 +35,9 @@ impl Voice<'_> {
     pub(super) async fn repeat(
         &self,
         project: &ProjectEntry,
-        records: &[&Held],
+        records: &[&StoredRecord],
         actor: impl Fn(&str) -> String,
-    ) -> Result<Vec<Held>, MetaError> {
+    ) -> Result<Vec<StoredRecord>, MetaError> {
         let Some(first) = records.first() else { return Ok(Vec::new()) };
         let grant = self.into.membership().grant;
         // A life of its own for these records, and another each time: less may be left to say after a crash.
@@ -45,11 +45,11 @@ impl Voice<'_> {
         seed.extend(self.now.0.to_le_bytes());
         let [a, b, c, d, e, f, g, h, ..] = blake3::derive_key("portolan said again 1", &seed);
         let incarnation = Incarnation(u64::from_le_bytes([a, b, c, d, e, f, g, h]));
-        let mut said: Vec<Held> = Vec::new();
+        let mut said: Vec<StoredRecord> = Vec::new();
         for held in records {
             let Some((topic, value)) = self.anew(project, held).await? else { continue };
             let Some(body) = held.record.body() else { continue };
-            let draft = Draft {
+            let draft = RecordDraft {
                 scope: topic.scope,
                 time: held.record.time().min(HybridTime::at(self.now)),
                 kind: topic.kind,
@@ -63,15 +63,15 @@ impl Voice<'_> {
             let record = draft.sign(self.secret);
             let record =
                 record.map_err(|error| MetaError::Damaged(format!("a record can't be signed again: {error}")))?;
-            said.push(Held { record, value: Some(Arc::from(value)) });
+            said.push(StoredRecord { record, value: Some(Arc::from(value)) });
         }
         Ok(said)
     }
 
     /// What a record says in another project; `None`: nothing that is not said there, or what counts no more.
-    async fn anew(&self, project: &ProjectEntry, held: &Held) -> Result<Option<(Topic, Vec<u8>)>, MetaError> {
+    async fn anew(&self, project: &ProjectEntry, held: &StoredRecord) -> Result<Option<(Topic, Vec<u8>)>, MetaError> {
         let Some(old) = Topic::of(&held.record) else { return Ok(None) };
-        if !matches!(old.kind, Kind::MANIFEST | Kind::TAG) {
+        if !matches!(old.kind, RecordKind::MANIFEST | RecordKind::TAG) {
             return Ok(None);
         }
         let heads = self.from.heads(&old).await?;
@@ -84,7 +84,7 @@ impl Voice<'_> {
                 let is_there = there.iter().any(|head| head.value.is_some());
                 Ok((!is_there && !self.was_said(&there, held).await?).then(|| (topic, value.to_vec())))
             }
-            Ok(Value::Tagged(Tagged { digest: Some(digest), .. })) => {
+            Ok(Value::Tagged(TagValue { digest: Some(digest), .. })) => {
                 let Some((repository, tag)) = topic.key.as_tag() else { return Ok(None) };
                 let names_one = there.iter().any(|head| TagVersion::read(head).is_ok_and(|head| head.digest.is_some()));
                 if !there.is_empty() {
@@ -96,7 +96,7 @@ impl Voice<'_> {
                     }
                 }
                 let home = matches!(project.settings.mode, TagMode::Home(_));
-                let tagged = Tagged { digest: Some(digest), epoch: project.settings.epoch, home };
+                let tagged = TagValue { digest: Some(digest), epoch: project.settings.epoch, home };
                 Ok(Some((topic, tagged.to_bytes())))
             }
             _ => Ok(None),
@@ -104,10 +104,10 @@ impl Voice<'_> {
     }
 
     /// Whether this node said a record again before, and somebody deleted what it said: these are the heads.
-    async fn was_said(&self, heads: &[Held], held: &Held) -> Result<bool, MetaError> {
+    async fn was_said(&self, heads: &[StoredRecord], held: &StoredRecord) -> Result<bool, MetaError> {
         let deleted = heads.iter().filter_map(|head| head.record.body()).flat_map(|body| body.prev.clone()).collect();
         let (me, time) = (self.secret.key(), held.record.time());
-        let is_it = |was: &Held| was.record.author() == me && was.record.time() == time;
+        let is_it = |was: &StoredRecord| was.record.author() == me && was.record.time() == time;
         Ok(self.into.held_records(deleted).await?.iter().any(is_it))
     }
 }

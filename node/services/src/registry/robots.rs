@@ -10,15 +10,15 @@ use protocol::record::ScopeId;
 
 use super::Registry;
 use super::projects::still;
-use crate::auth::{Authenticator, Kind, Secret, full_name};
-use crate::directory::{self, Book, DirectoryError, RobotChange, RobotEntry};
-use crate::policy::rights::{EVERYWHERE, On, SYSTEM, allows, may_hand_on, robot_permission};
+use crate::auth::{Authenticator, ClientSecret, PrincipalKind, full_name};
+use crate::directory::{self, DirectoryError, DirectorySnapshot, RobotChange, RobotEntry};
+use crate::policy::rights::{AccessTarget, EVERYWHERE, SYSTEM, allows, may_hand_on, robot_permission};
 use crate::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
 use crate::policy::{Permission, Resource, RobotPermit, Sight, Verb};
 
 /// Something a robot shall be able to do, at a place of its record: `/`, `*`, or a project's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Gift {
+pub struct RequestedPermission {
     /// The place.
     pub namespace: String,
     /// What.
@@ -31,7 +31,7 @@ pub struct NewRobot {
     /// Its name, without prefix and project.
     pub name: String,
     /// What it shall be able to do.
-    pub gifts: Vec<Gift>,
+    pub gifts: Vec<RequestedPermission>,
     /// How many days it lives; `None`: for ever.
     pub days: Option<u32>,
     /// Free text.
@@ -44,7 +44,7 @@ pub struct NewRobot {
 #[derive(Clone, Debug, Default)]
 pub struct RobotWish {
     /// What it shall be able to do; `None`: as before.
-    pub gifts: Option<Vec<Gift>>,
+    pub gifts: Option<Vec<RequestedPermission>>,
     /// How many days it lives.
     pub days: Option<Option<u32>>,
     /// Free text.
@@ -54,31 +54,31 @@ pub struct RobotWish {
 }
 
 /// How a record names the account that made a robot: by its id, which is nobody else's ever.
-fn creator_word(kind: Kind) -> String {
+fn creator_word(kind: PrincipalKind) -> String {
     match kind {
-        Kind::User(id) => format!("u{id}"),
-        Kind::Robot(id) => format!("r{id}"),
+        PrincipalKind::User(id) => format!("u{id}"),
+        PrincipalKind::Robot(id) => format!("r{id}"),
         // The operator acts for the administrator; nobody who did not log in makes robots.
-        Kind::Operator | Kind::Anonymous => format!("u{}", directory::USER_ADMIN),
+        PrincipalKind::Operator | PrincipalKind::Anonymous => format!("u{}", directory::USER_ADMIN),
     }
 }
 
 /// The account that made a robot, by a letter for its kind and its id.
 #[must_use]
-pub fn creator(robot: &RobotEntry) -> Option<Kind> {
+pub fn creator(robot: &RobotEntry) -> Option<PrincipalKind> {
     let (kind, id) = robot.is.is.creator.split_at_checked(1)?;
     let id = id.parse().ok()?;
     match kind {
-        "u" => Some(Kind::User(id)),
-        "r" => Some(Kind::Robot(id)),
+        "u" => Some(PrincipalKind::User(id)),
+        "r" => Some(PrincipalKind::Robot(id)),
         _ => None,
     }
 }
 
 /// Whether a robot of `project`, or of the system, can be given this.
-fn check_gifts(project: Option<&ProjectName>, gifts: &[Gift]) -> Result<(), DirectoryError> {
+fn check_gifts(project: Option<&ProjectName>, gifts: &[RequestedPermission]) -> Result<(), DirectoryError> {
     let invalid = |text: String| Err(DirectoryError::Invalid(text));
-    for Gift { namespace, permission } in gifts {
+    for RequestedPermission { namespace, permission } in gifts {
         let vocabulary = if namespace == SYSTEM { SYSTEM_VOCABULARY } else { PROJECT_VOCABULARY };
         if !vocabulary.contains(permission) {
             return invalid(format!("a robot can't be given {permission} at that level: see /permissions"));
@@ -91,8 +91,12 @@ fn check_gifts(project: Option<&ProjectName>, gifts: &[Gift]) -> Result<(), Dire
 }
 
 /// Whether `giver` may give all this, and each project is there.
-fn check_giver<'g>(book: &Book, giver: Kind, gifts: impl IntoIterator<Item = &'g Gift>) -> Result<(), DirectoryError> {
-    for Gift { namespace, permission } in gifts {
+fn check_giver<'g>(
+    book: &DirectorySnapshot,
+    giver: PrincipalKind,
+    gifts: impl IntoIterator<Item = &'g RequestedPermission>,
+) -> Result<(), DirectoryError> {
+    for RequestedPermission { namespace, permission } in gifts {
         if !may_hand_on(book, giver, *permission, namespace) {
             return Err(DirectoryError::Refused(format!(
                 "this account can't grant {permission} in {namespace}, because it does not hold that permission itself"
@@ -108,32 +112,32 @@ fn check_giver<'g>(book: &Book, giver: Kind, gifts: impl IntoIterator<Item = &'g
 
 /// What a robot was given, from its record. What can't be read is no permission to anyone.
 #[must_use]
-pub fn gifts_of(robot: &RobotEntry) -> Vec<Gift> {
+pub fn gifts_of(robot: &RobotEntry) -> Vec<RequestedPermission> {
     let read = |text: &String| {
         let (namespace, permission) = text.split_once(' ')?;
         let (resource, action) = permission.split_once(':')?;
         let permission = Permission::from_words(resource, action)?;
-        Some(Gift { namespace: namespace.to_owned(), permission })
+        Some(RequestedPermission { namespace: namespace.to_owned(), permission })
     };
     robot.is.is.permissions.iter().filter_map(read).collect()
 }
 
-fn record(gifts: &[Gift]) -> Vec<String> {
+fn record(gifts: &[RequestedPermission]) -> Vec<String> {
     gifts.iter().map(|gift| robot_permission(&gift.namespace, gift.permission)).collect()
 }
 
 /// The robot of an id, if the permit is about where it belongs.
-fn robot_of<'b>(book: &'b Book, permit: &RobotPermit, id: u32) -> Result<&'b RobotEntry, DirectoryError> {
+fn robot_of<'b>(book: &'b DirectorySnapshot, permit: &RobotPermit, id: u32) -> Result<&'b RobotEntry, DirectoryError> {
     permit.within().map_or(Ok(()), |within| still(book, within))?;
     let scope = permit.project().map(|project| project.scope);
     book.robot_by_id(id).filter(|robot| robot.scope == scope).ok_or(DirectoryError::Absent("robot"))
 }
 
 /// Whether someone may see a robot in a list.
-fn is_listed(book: &Book, sight: &Sight, robot: &RobotEntry) -> bool {
+fn is_listed(book: &DirectorySnapshot, sight: &Sight, robot: &RobotEntry) -> bool {
     const LIST: Permission = Permission::new(Resource::Robot, Verb::List);
     match robot.scope {
-        None => allows(book, sight.holder(), LIST, On::System),
+        None => allows(book, sight.holder(), LIST, AccessTarget::System),
         Some(scope) => book.project_of(&scope).is_some_and(|project| sight.has(book, LIST, &project.name)),
     }
 }
@@ -142,7 +146,12 @@ impl Registry {
     /// The robots that go on working when an account is gone, of one project or of all: those it made and those that these
     /// made, by their full names, as far as they may be seen. `wants`: those of this scope.
     #[must_use]
-    pub fn robots_made_by(&self, sight: &Sight, maker: Kind, wants: impl Fn(Option<&ScopeId>) -> bool) -> Vec<String> {
+    pub fn robots_made_by(
+        &self,
+        sight: &Sight,
+        maker: PrincipalKind,
+        wants: impl Fn(Option<&ScopeId>) -> bool,
+    ) -> Vec<String> {
         self.directory.read(|book| {
             let mut robots: Vec<_> = book.robots().collect();
             // Who makes a robot was there before it.
@@ -150,7 +159,7 @@ impl Registry {
             let mut makers = std::collections::BTreeSet::new();
             robots.retain(|robot| {
                 let is_theirs = creator(robot)
-                    .is_some_and(|by| by == maker || matches!(by, Kind::Robot(id) if makers.contains(&id)));
+                    .is_some_and(|by| by == maker || matches!(by, PrincipalKind::Robot(id) if makers.contains(&id)));
                 if is_theirs {
                     makers.insert(robot.is.is.id);
                 }
@@ -171,7 +180,7 @@ impl Registry {
         auth: &Authenticator,
         new: NewRobot,
         request: &Arc<str>,
-    ) -> Result<(u32, Secret), DirectoryError> {
+    ) -> Result<(u32, ClientSecret), DirectoryError> {
         let project = permit.project().map(|project| project.name.clone());
         let NewRobot { name, gifts, days, description, disabled } = new;
         check_gifts(project.as_ref(), &gifts)?;
@@ -179,7 +188,7 @@ impl Registry {
         let permissions = record(&gifts);
         let creator = creator_word(permit.holder());
         let asked =
-            directory::NewRobot { name, project, permissions, days, description, disabled, creator, secret: kept };
+            directory::NewRobotEntry { name, project, permissions, days, description, disabled, creator, secret: kept };
         let act = self.act(permit.actor(), request);
         let make = self.directory.change(&act, |draft| {
             permit.within().map_or(Ok(()), |within| still(draft.book, within))?;
@@ -230,7 +239,7 @@ impl Registry {
         auth: &Authenticator,
         (id, chosen): (u32, Option<[u8; 32]>),
         request: &Arc<str>,
-    ) -> Result<Option<Secret>, DirectoryError> {
+    ) -> Result<Option<ClientSecret>, DirectoryError> {
         let (made, kept) = match chosen {
             Some(kept) => (None, kept),
             None => {
@@ -244,7 +253,7 @@ impl Registry {
             let robot = robot_of(draft.book, permit, id)?;
             // Who has its secret is the robot.
             let gifts = gifts_of(robot);
-            gifts.iter().try_for_each(|Gift { namespace, permission }| {
+            gifts.iter().try_for_each(|RequestedPermission { namespace, permission }| {
                 let may = may_hand_on(draft.book, permit.holder(), *permission, namespace);
                 let why = || DirectoryError::Refused("this robot has permissions that this account lacks".into());
                 if may { Ok(()) } else { Err(why()) }

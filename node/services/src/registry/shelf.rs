@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use protocol::{Digest, ProjectName, RepositoryName};
 
-use super::{Fault, MAX_LOOKED, ManifestError, PULL, Registry};
+use super::{InternalFault, MAX_LOOKED, ManifestError, PULL, Registry};
 use crate::directory::{DirectoryError, ProjectEntry};
-use crate::policy::{Permission, ProjectPermit, Resource, Seen, Sight, Verb};
+use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb, VisibleRepositories};
 use storage::meta::{
-    DeletedRepository, FindRepositories, ProjectTotals, RepositoryKey, RepositoryOrder, RepositoryView, Shown, Slice,
-    Wanted, delete_in_steps,
+    CountedPage, DeletedRepository, FindRepositories, ListingRange, ProjectTotals, RepositoryFilter, RepositoryKey,
+    RepositoryOrder, RepositoryView, delete_in_steps,
 };
 
 /// Most bytes of what is said of a repository.
@@ -93,7 +93,7 @@ pub enum ShelfError {
     Unproven(Permission),
     /// Not the client's fault.
     #[error(transparent)]
-    Fault(#[from] Fault),
+    Fault(#[from] InternalFault),
 }
 
 /// Whether a permit proves what is about to be done.
@@ -107,11 +107,11 @@ pub(super) fn proven(
 
 /// Which repositories are asked for, and in what order.
 #[derive(Clone, Debug)]
-pub struct Repositories {
+pub struct RepositoryQuery {
     /// What the name contains.
     pub contains: String,
     /// What else is wanted of the name.
-    pub wanted: Option<Arc<dyn Wanted>>,
+    pub wanted: Option<Arc<dyn RepositoryFilter>>,
     /// A blob they have.
     pub blob: Option<Digest>,
     /// Their order.
@@ -127,11 +127,11 @@ pub struct Repositories {
 /// What a name has to be, and what may be seen.
 #[derive(Debug)]
 struct SeenAndWanted {
-    seen: Seen,
-    wanted: Option<Arc<dyn Wanted>>,
+    seen: VisibleRepositories,
+    wanted: Option<Arc<dyn RepositoryFilter>>,
 }
 
-impl Wanted for SeenAndWanted {
+impl RepositoryFilter for SeenAndWanted {
     fn wants(&self, repository: &str) -> bool {
         self.wanted.as_ref().is_none_or(|wanted| wanted.wants(repository)) && self.seen.wants(repository)
     }
@@ -141,17 +141,17 @@ impl Wanted for SeenAndWanted {
 #[derive(Debug)]
 struct Holding {
     holders: HashSet<RepositoryName>,
-    wanted: Option<Arc<dyn Wanted>>,
+    wanted: Option<Arc<dyn RepositoryFilter>>,
 }
 
-impl Wanted for Holding {
+impl RepositoryFilter for Holding {
     fn wants(&self, repository: &str) -> bool {
         repository.parse().is_ok_and(|name| self.holders.contains(&name))
             && self.wanted.as_ref().is_none_or(|wanted| wanted.wants(repository))
     }
 }
 
-impl Repositories {
+impl RepositoryQuery {
     /// Whether an index has them as they are asked for.
     fn indexed(&self) -> Option<RepositoryOrder> {
         if !self.contains.is_empty() || self.wanted.is_some() || self.blob.is_some() {
@@ -166,9 +166,9 @@ impl Repositories {
 }
 
 /// The part of a listing that a page is; pages begin at 1.
-pub(super) fn part(page: u64, size: usize) -> Slice {
+pub(super) fn part(page: u64, size: usize) -> ListingRange {
     let limit = size.clamp(1, MAX_PAGE);
-    Slice { offset: page.saturating_sub(1).saturating_mul(limit as u64), limit }
+    ListingRange { offset: page.saturating_sub(1).saturating_mul(limit as u64), limit }
 }
 
 impl Registry {
@@ -186,20 +186,20 @@ impl Registry {
     }
 
     pub(super) async fn repository_view(&self, name: &RepositoryName) -> Result<RepositoryView, ShelfError> {
-        let found = self.store.meta().repository(name).await.map_err(Fault::from)?;
+        let found = self.store.meta().repository(name).await.map_err(InternalFault::from)?;
         self.with_cached(name, found).ok_or(ShelfError::UnknownRepository)
     }
 
     /// A page of the repositories that may be seen, of one project or of all.
     ///
     /// # Errors
-    /// [`Fault`].
+    /// [`InternalFault`].
     pub async fn repositories(
         &self,
         sight: &Sight,
         project: Option<&ProjectName>,
-        asked: Repositories,
-    ) -> Result<Shown<RepositoryView>, Fault> {
+        asked: RepositoryQuery,
+    ) -> Result<CountedPage<RepositoryView>, InternalFault> {
         let slice = part(asked.page, asked.size);
         self.some_repositories(sight, project, asked, slice).await
     }
@@ -212,10 +212,10 @@ impl Registry {
         &self,
         sight: &Sight,
         project: Option<&ProjectName>,
-        asked: Repositories,
+        asked: RepositoryQuery,
     ) -> Result<Vec<RepositoryView>, ShelfError> {
-        let all = Slice { offset: 0, limit: MAX_LOOKED };
-        let Shown { items, total } = self.some_repositories(sight, project, asked, all).await?;
+        let all = ListingRange { offset: 0, limit: MAX_LOOKED };
+        let CountedPage { items, total } = self.some_repositories(sight, project, asked, all).await?;
         if total > items.len() as u64 {
             return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
         }
@@ -226,14 +226,14 @@ impl Registry {
         &self,
         sight: &Sight,
         project: Option<&ProjectName>,
-        asked: Repositories,
-        slice: Slice,
-    ) -> Result<Shown<RepositoryView>, Fault> {
+        asked: RepositoryQuery,
+        slice: ListingRange,
+    ) -> Result<CountedPage<RepositoryView>, InternalFault> {
         let seen = self.directory.read(|book| sight.repositories(book, LIST_REPOSITORIES, project));
         let (projects, is_parted) = match &seen {
-            Seen::Nothing => return Ok(Shown { items: Vec::new(), total: 0 }),
-            Seen::Parts(parts) => (Some(Arc::new(parts.projects())), parts.is_parted()),
-            Seen::Everything => (None, false),
+            VisibleRepositories::Nothing => return Ok(CountedPage { items: Vec::new(), total: 0 }),
+            VisibleRepositories::Parts(parts) => (Some(Arc::new(parts.projects())), parts.is_parted()),
+            VisibleRepositories::Everything => (None, false),
         };
         let mut asked = asked;
         if let Some(blob) = &asked.blob {
@@ -253,11 +253,11 @@ impl Registry {
             return Ok(self.store.meta().shown_repositories(project, order, slice).await?);
         }
         // Where whole projects are seen, their names alone decide.
-        let wanted: Option<Arc<dyn Wanted>> = match (is_parted, asked.wanted) {
+        let wanted: Option<Arc<dyn RepositoryFilter>> = match (is_parted, asked.wanted) {
             (false, wanted) => wanted,
             (true, wanted) => Some(Arc::new(SeenAndWanted { seen, wanted })),
         };
-        let Repositories { contains, by, descending, .. } = asked;
+        let RepositoryQuery { contains, by, descending, .. } = asked;
         let find = FindRepositories { contains, projects, wanted, by, descending, slice };
         Ok(self.store.meta().find_repositories(find).await?)
     }
@@ -265,12 +265,12 @@ impl Registry {
     /// How many repositories a project has. Who knows of it by some of them alone is told of those.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub(super) async fn count_repositories(&self, sight: &Sight, project: &ProjectEntry) -> Result<u64, Fault> {
+    /// [`InternalFault`].
+    pub(super) async fn count_repositories(&self, sight: &Sight, project: &ProjectEntry) -> Result<u64, InternalFault> {
         if self.directory.read(|book| sight.sees_whole(book, project)) {
             return Ok(self.store.meta().project_totals(&project.name).await?.repositories);
         }
-        let asked = Repositories {
+        let asked = RepositoryQuery {
             contains: String::new(),
             wanted: None,
             blob: None,
@@ -285,8 +285,8 @@ impl Registry {
     /// What a project has, in figures.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub async fn project_totals(&self, permit: &ProjectPermit) -> Result<ProjectTotals, Fault> {
+    /// [`InternalFault`].
+    pub async fn project_totals(&self, permit: &ProjectPermit) -> Result<ProjectTotals, InternalFault> {
         Ok(self.store.meta().project_totals(permit.name()).await?)
     }
 
@@ -306,7 +306,7 @@ impl Registry {
             return Err(ShelfError::TooLong { found: description.len() });
         }
         let act = self.act(permit.actor(), request);
-        let there = self.store.meta().describe_repository(name, description, act).await.map_err(Fault::from)?;
+        let there = self.store.meta().describe_repository(name, description, act).await.map_err(InternalFault::from)?;
         if there { Ok(()) } else { Err(ShelfError::UnknownRepository) }
     }
 
@@ -333,7 +333,13 @@ impl Registry {
             deleted
         };
         // It goes on when the client hangs up meanwhile.
-        match self.scope.run("delete a repository", work).await.map_err(Fault::from)?.map_err(Fault::from)? {
+        match self
+            .scope
+            .run("delete a repository", work)
+            .await
+            .map_err(InternalFault::from)?
+            .map_err(InternalFault::from)?
+        {
             DeletedRepository::Done | DeletedRepository::More(_) => Ok(()),
             DeletedRepository::Absent if was_cached => Ok(()),
             DeletedRepository::Absent => Err(ShelfError::UnknownRepository),
@@ -348,9 +354,9 @@ mod tests {
 
     #[test]
     fn pages_begin_at_one_and_are_bounded() {
-        assert_eq!(part(1, 10), Slice { offset: 0, limit: 10 });
-        assert_eq!(part(0, 10), Slice { offset: 0, limit: 10 });
-        assert_eq!(part(500, 1000), Slice { offset: 49_900, limit: 100 });
-        assert_eq!(part(u64::MAX, 0), Slice { offset: u64::MAX - 1, limit: 1 });
+        assert_eq!(part(1, 10), ListingRange { offset: 0, limit: 10 });
+        assert_eq!(part(0, 10), ListingRange { offset: 0, limit: 10 });
+        assert_eq!(part(500, 1000), ListingRange { offset: 49_900, limit: 100 });
+        assert_eq!(part(u64::MAX, 0), ListingRange { offset: u64::MAX - 1, limit: 1 });
     }
 }

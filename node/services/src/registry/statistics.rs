@@ -1,6 +1,6 @@
 //! How much there is, of what one may see. No state.
 
-use super::{Fault, Registry};
+use super::{InternalFault, Registry};
 use crate::policy::{Sight, SystemPermit};
 use crate::registry::maintenance::DiskStatus;
 use ground::workers::breathe;
@@ -24,8 +24,8 @@ impl Registry {
     /// The numbers of what may be seen.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub async fn statistics(&self, sight: &Sight) -> Result<Statistics, Fault> {
+    /// [`InternalFault`].
+    pub async fn statistics(&self, sight: &Sight) -> Result<Statistics, InternalFault> {
         let mut found = Statistics::default();
         for project in self.seen_projects(sight, |_, _| true) {
             let (projects, repositories) = match project.settings.public {
@@ -51,8 +51,8 @@ impl Registry {
     /// The disk.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub async fn volumes(&self, _permit: &SystemPermit) -> Result<DiskStatus, Fault> {
+    /// [`InternalFault`].
+    pub async fn volumes(&self, _permit: &SystemPermit) -> Result<DiskStatus, InternalFault> {
         Ok(self.upkeep.status().await?.disk)
     }
 }

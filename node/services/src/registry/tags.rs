@@ -6,8 +6,8 @@ use protocol::{RepositoryName, Tag};
 
 use super::copy::PULL;
 use super::mirror::MirrorError;
-use super::{Fault, Registry};
-use crate::policy::{CatalogPermit, Delete, Permit, Pull, Seen};
+use super::{InternalFault, Registry};
+use crate::policy::{CatalogPermit, DeleteRight, Permit, PullRight, VisibleRepositories};
 use ground::workers::breathe;
 use storage::meta::{DeletedTag, Listing};
 
@@ -31,7 +31,7 @@ pub enum TagError {
     Mirror(#[from] MirrorError),
     /// Not the client's fault.
     #[error(transparent)]
-    Fault(#[from] Fault),
+    Fault(#[from] InternalFault),
 }
 
 impl Registry {
@@ -41,7 +41,7 @@ impl Registry {
     /// [`TagError::UnknownRepository`].
     pub async fn tags(
         &self,
-        permit: &Permit<Pull>,
+        permit: &Permit<PullRight>,
         after: Option<String>,
         limit: Option<usize>,
     ) -> Result<Listing<Tag>, TagError> {
@@ -49,7 +49,7 @@ impl Registry {
         if let Some(tags) = self.mirrored_tags(permit.repository(), &page).await {
             return tags;
         }
-        let tags = self.store.meta().tags(permit.repository(), page).await.map_err(Fault::from)?;
+        let tags = self.store.meta().tags(permit.repository(), page).await.map_err(InternalFault::from)?;
         tags.ok_or(TagError::UnknownRepository)
     }
 
@@ -57,11 +57,16 @@ impl Registry {
     ///
     /// # Errors
     /// [`TagError::Unknown`].
-    pub async fn delete_tag(&self, permit: &Permit<Delete>, tag: &Tag, request: &Arc<str>) -> Result<(), TagError> {
+    pub async fn delete_tag(
+        &self,
+        permit: &Permit<DeleteRight>,
+        tag: &Tag,
+        request: &Arc<str>,
+    ) -> Result<(), TagError> {
         let act = self.act(permit.actor(), request);
         self.store.make_room();
         let due = self.store.due();
-        match self.store.meta().delete_tag(permit.repository(), tag, due, act).await.map_err(Fault::from)? {
+        match self.store.meta().delete_tag(permit.repository(), tag, due, act).await.map_err(InternalFault::from)? {
             DeletedTag::Done(_) => Ok(()),
             DeletedTag::Absent => Err(TagError::Unknown),
             DeletedTag::NotHome(site) => Err(TagError::NotHome(site)),
@@ -71,20 +76,20 @@ impl Registry {
     /// A page of the repositories that the holder of the permit may pull from, in ASCII order.
     ///
     /// # Errors
-    /// [`Fault`].
+    /// [`InternalFault`].
     pub async fn catalog(
         &self,
         permit: &CatalogPermit,
         after: Option<String>,
         limit: Option<usize>,
-    ) -> Result<Listing<RepositoryName>, Fault> {
+    ) -> Result<Listing<RepositoryName>, InternalFault> {
         let mut page = self.page(after, limit);
         let mut seen = Listing { items: Vec::new(), more: false };
         let sight = self.directory.read(|book| permit.sight().repositories(book, PULL, None));
         match sight {
-            Seen::Nothing => return Ok(seen),
-            Seen::Everything => return Ok(self.store.meta().repositories(page).await?),
-            Seen::Parts(_) => {}
+            VisibleRepositories::Nothing => return Ok(seen),
+            VisibleRepositories::Everything => return Ok(self.store.meta().repositories(page).await?),
+            VisibleRepositories::Parts(_) => {}
         }
         let wanted = std::mem::replace(&mut page.limit, LOOKED_AT_ONCE);
         loop {

@@ -10,21 +10,21 @@ use std::time::Duration;
 
 use protocol::identity::NodeSecret;
 use protocol::record::governed::{Entity, Member};
-use protocol::record::value::{Life, Settings, TagMode, Value};
-use protocol::record::{Action, Held, HybridTime, Kind, RecordId, ScopeId};
+use protocol::record::value::{ProjectLife, ProjectSettings, TagMode, Value};
+use protocol::record::{GrantAction, HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
 use protocol::seam::Clock;
-use protocol::trust::Trust;
+use protocol::trust::MeshTrust;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName};
 
 use super::Registry;
 use super::projects::still_administers;
 use super::repeated::Voice;
-use crate::directory::{BUILT_IN, Book, Directory, DirectoryError, MERGE, ProjectChange, ProjectEntry};
+use crate::directory::{BUILT_IN, Directory, DirectoryError, DirectorySnapshot, MERGE, ProjectChange, ProjectEntry};
 use crate::mesh::Site;
 use crate::policy::AdminPermit;
 use storage::Store;
-use storage::meta::{Act, BringOver, MetaError, RecordAt, Via};
+use storage::meta::{Act, ActorOrigin, BringOver, MetaError, RecordAt};
 
 /// Where it is kept which are done.
 const DONE: &str = "twins";
@@ -46,7 +46,7 @@ type Pair = (ScopeId, ScopeId);
 
 /// See the module.
 #[derive(Debug)]
-pub struct Twins {
+pub struct TwinProjects {
     store: Arc<Store>,
     directory: Arc<Directory>,
     site: Arc<Site>,
@@ -56,7 +56,7 @@ pub struct Twins {
     waits: Mutex<BTreeMap<ProjectName, String>>,
 }
 
-impl Twins {
+impl TwinProjects {
     /// Nothing was looked at yet.
     #[must_use]
     pub fn new(
@@ -71,10 +71,10 @@ impl Twins {
 
     /// Sees to them as long as it is polled.
     pub async fn follow(self: Arc<Self>) {
-        let mut seen: Option<(_, Arc<Trust>)> = None;
+        let mut seen: Option<(_, Arc<MeshTrust>)> = None;
         loop {
             // What is said of projects and their people changes the book; what this site may do follows from trust.
-            let (last, trust) = (self.directory.read(Book::last), self.store.meta().trust());
+            let (last, trust) = (self.directory.read(DirectorySnapshot::last), self.store.meta().trust());
             let is_same = seen.as_ref().is_some_and(|(seen, by)| *seen == last && Arc::ptr_eq(by, &trust));
             if !is_same && self.site.member().is_some() && !self.site.is_leaving() {
                 match self.look().await {
@@ -123,14 +123,15 @@ impl Twins {
     }
 
     /// How the project of a scope is set; `None`: nobody made one there that counts, or it was deleted.
-    async fn open(&self, scope: &ScopeId) -> Result<Option<Settings>, MetaError> {
+    async fn open(&self, scope: &ScopeId) -> Result<Option<ProjectSettings>, MetaError> {
         let heads = self.store.meta().heads(&Topic::project(*scope)).await?;
-        let read = |held: &Held| match Value::read(Topic::project(*scope).kind, held.value.as_deref()?) {
+        let read = |held: &StoredRecord| match Value::read(Topic::project(*scope).kind, held.value.as_deref()?) {
             Ok(Value::Project(project)) => Some(project.life),
             _ => None,
         };
-        let lives: Vec<Life> = heads.iter().filter_map(read).collect();
-        let mut open = lives.iter().map(|life| if let Life::Open(settings) = life { Some(settings) } else { None });
+        let lives: Vec<ProjectLife> = heads.iter().filter_map(read).collect();
+        let mut open =
+            lives.iter().map(|life| if let ProjectLife::Open(settings) = life { Some(settings) } else { None });
         let is_open = !lives.is_empty() && open.clone().all(|settings| settings.is_some());
         Ok(open.next().flatten().filter(|_| is_open).cloned())
     }
@@ -140,7 +141,7 @@ impl Twins {
         let meta = self.store.meta();
         let (trust, grant) = (meta.trust(), meta.membership().grant);
         let may = |action| trust.allows(&grant, action, &project.scope, Some(&project.name));
-        if !may(Action::Push) || !may(Action::Tag) {
+        if !may(GrantAction::Push) || !may(GrantAction::Tag) {
             return Some(
                 "this site's pushes to the later project stay hidden until the site may also write to the \
                  earlier project"
@@ -162,10 +163,11 @@ impl Twins {
         let mut after = RecordAt { scope: *scope, time: HybridTime::default(), id: RecordId([0; 32]) };
         loop {
             let page = meta.records(Some(after), PAGE).await?;
-            let there: Vec<&Held> = page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
-            let is_content = |held: &&Held| {
+            let there: Vec<&StoredRecord> =
+                page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
+            let is_content = |held: &&StoredRecord| {
                 let kind = held.record.body().map(|body| body.kind);
-                held.record.author() == me && matches!(kind, Some(Kind::MANIFEST | Kind::TAG))
+                held.record.author() == me && matches!(kind, Some(RecordKind::MANIFEST | RecordKind::TAG))
             };
             if there.iter().any(is_content) {
                 return Ok(true);
@@ -184,8 +186,9 @@ impl Twins {
         let mut count = 0;
         loop {
             let page = meta.records(Some(after), PAGE).await?;
-            let there: Vec<&Held> = page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
-            let own: Vec<&Held> = there.iter().copied().filter(|held| held.record.author() == me).collect();
+            let there: Vec<&StoredRecord> =
+                page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
+            let own: Vec<&StoredRecord> = there.iter().copied().filter(|held| held.record.author() == me).collect();
             let voice = Voice { from: meta, into: meta, secret: &self.secret, now: self.clock.now() };
             let said = voice.repeat(meant, &own, str::to_owned).await?;
             count += said.len();
@@ -199,7 +202,7 @@ impl Twins {
                     actor: "portolan".into(),
                     at: self.clock.now(),
                     request: "project made twice".into(),
-                    via: Via::default(),
+                    via: ActorOrigin::default(),
                 };
                 meta.bring_over(BringOver { repository, digest, from, due, act }).await?;
             }
@@ -225,8 +228,8 @@ impl Twins {
 }
 
 /// The manifest a record speaks about.
-fn manifest_of(held: &Held) -> Option<(RepositoryName, Digest)> {
-    let topic = Topic::of(&held.record).filter(|topic| topic.kind == Kind::MANIFEST)?;
+fn manifest_of(held: &StoredRecord) -> Option<(RepositoryName, Digest)> {
+    let topic = Topic::of(&held.record).filter(|topic| topic.kind == RecordKind::MANIFEST)?;
     topic.key.as_manifest()
 }
 
@@ -246,7 +249,7 @@ impl Registry {
         let metadata = vec![(MERGE.to_owned(), merges.then(|| "true".to_owned()))];
         let change = ProjectChange { metadata, ..ProjectChange::default() };
         let act = self.act(permit.actor(), request);
-        let decide = |draft: &mut crate::directory::Draft<'_>| {
+        let decide = |draft: &mut crate::directory::DirectoryDraft<'_>| {
             still_administers(draft.book, permit)?;
             draft.change_project(name, &change)
         };
@@ -261,7 +264,12 @@ pub(super) fn is_merged(project: &ProjectEntry) -> bool {
 
 /// Why the images of the later project may not be shown in the earlier without anybody's word; `None`: everybody who sees them
 /// there could see them.
-fn withheld(book: &Book, meant: &ProjectEntry, later: &ScopeId, settings: &Settings) -> Option<&'static str> {
+fn withheld(
+    book: &DirectorySnapshot,
+    meant: &ProjectEntry,
+    later: &ScopeId,
+    settings: &ProjectSettings,
+) -> Option<&'static str> {
     if settings.public || is_merged(meant) {
         return None;
     }
@@ -284,7 +292,7 @@ fn withheld(book: &Book, meant: &ProjectEntry, later: &ScopeId, settings: &Setti
 }
 
 /// Whether a project has members other than those, and than who administers the system, or robots of its own.
-pub(super) fn has_others(book: &Book, scope: &ScopeId, expected: impl Fn(Entity) -> bool) -> bool {
+pub(super) fn has_others(book: &DirectorySnapshot, scope: &ScopeId, expected: impl Fn(Entity) -> bool) -> bool {
     let administers = |entity| match entity {
         Entity::User(id) => book.user_by_id(id).is_some_and(|user| user.is.administrator),
         Entity::Group(_) => false,

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
-use protocol::record::{Held, HybridTime, Kind, RecordId};
+use protocol::record::{HybridTime, RecordId, RecordKind, StoredRecord};
 use protocol::view::Topic;
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, manifest};
 
 use super::projects::still_administers;
-use super::{Fault, Registry};
+use super::{InternalFault, Registry};
 use crate::directory::DirectoryError;
 use crate::policy::AdminPermit;
-use storage::meta::{Act, PublishManifest, Published, RecordAt, pushed_as};
-use storage::store::Small;
+use storage::meta::{Act, PublishManifest, PublishOutcome, RecordAt, pushed_as};
+use storage::store::SmallBlobRead;
 
 /// Records read at once.
 const PAGE: usize = 256;
@@ -51,7 +51,8 @@ impl Registry {
         let (this, name) = (self.clone(), name.clone());
         let work = async move { this.bring_back(&name, &act).await };
         // It goes on when the client hangs up meanwhile.
-        let back = self.scope.run("bring a project back", work).await.map_err(Fault::from).and_then(|back| back);
+        let back =
+            self.scope.run("bring a project back", work).await.map_err(InternalFault::from).and_then(|back| back);
         let back = back.map_err(|fault| storage::meta::MetaError::Engine(fault.to_string()))?;
         match opened {
             Err(exists) if back.manifests == 0 => Err(exists),
@@ -59,7 +60,7 @@ impl Registry {
         }
     }
 
-    async fn bring_back(&self, name: &ProjectName, act: &Act) -> Result<Undeleted, Fault> {
+    async fn bring_back(&self, name: &ProjectName, act: &Act) -> Result<Undeleted, InternalFault> {
         let mut back = Undeleted::default();
         let Some(scope) = self.directory.read(|book| book.project(name).map(|project| project.scope)) else {
             return Ok(back);
@@ -91,7 +92,7 @@ impl Registry {
         digest: &Digest,
         topic: &Topic,
         act: &Act,
-    ) -> Result<Option<bool>, Fault> {
+    ) -> Result<Option<bool>, InternalFault> {
         let meta = self.store.meta();
         if meta.manifest(repository, &Reference::Digest(*digest)).await?.is_some() {
             return Ok(None);
@@ -100,20 +101,20 @@ impl Registry {
         let Some(media_type) = live else { return Ok(None) };
         self.store.take_from_trash(repository, digest, act, &self.scope).await?;
         let read = self.store.read_small(digest, manifest::MAX_BYTES as u64, &self.scope).await?;
-        let Small::Whole(body) = read else { return Ok(Some(false)) };
+        let SmallBlobRead::Whole(body) = read else { return Ok(Some(false)) };
         let Ok(parsed) = Manifest::parse(&body, Some(&media_type)) else { return Ok(Some(false)) };
         self.store.make_room();
         let publish = PublishManifest::of(repository, *digest, &parsed, body, self.store.due(), act.clone());
         // The children of an index may come after it. All of it was within its quota when it went.
         let sparse = !publish.children.is_empty();
         let published = self.store.publish(PublishManifest { sparse, ..publish }).await?;
-        Ok(Some(matches!(published, Published::Done { .. })))
+        Ok(Some(matches!(published, PublishOutcome::Done { .. })))
     }
 }
 
 /// What a record of a manifest is about.
-fn manifest_of(held: &Held) -> Option<(RepositoryName, Digest, Topic)> {
-    let topic = Topic::of(&held.record).filter(|topic| topic.kind == Kind::MANIFEST)?;
+fn manifest_of(held: &StoredRecord) -> Option<(RepositoryName, Digest, Topic)> {
+    let topic = Topic::of(&held.record).filter(|topic| topic.kind == RecordKind::MANIFEST)?;
     let (repository, digest) = topic.key.as_manifest()?;
     Some((repository, digest, topic))
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Timestamp};
 
-use super::{Fault, Registry};
+use super::{InternalFault, Registry};
 use ground::workers::breathe;
 use storage::meta::{Act, Page};
 
@@ -21,7 +21,7 @@ const HISTORY: usize = 1000;
 
 /// Which untagged manifests go.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Untagged {
+pub struct UntaggedFilter {
     /// Those that were pushed, and had their last tag, at least so long ago.
     pub older_than: Duration,
     /// Those of this project alone.
@@ -36,14 +36,14 @@ impl Registry {
     /// they name.
     ///
     /// # Errors
-    /// [`Fault`]; what was deleted so far is.
+    /// [`InternalFault`]; what was deleted so far is.
     pub(super) async fn delete_untagged(
         &self,
-        untagged: &Untagged,
+        untagged: &UntaggedFilter,
         dry_run: bool,
         act: &Act,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<u64, Fault> {
+    ) -> Result<u64, InternalFault> {
         let below = untagged.project.as_ref().map(|project| format!("{project}/"));
         let (mut after, mut deleted) = (below.clone(), 0);
         loop {
@@ -69,7 +69,7 @@ impl Registry {
         dry_run: bool,
         act: &Act,
         stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<u64, Fault> {
+    ) -> Result<u64, InternalFault> {
         let (mut along, mut left, mut deleted) = (Along::new(), None, 0);
         loop {
             let (mut after, before) = (None, deleted);
@@ -108,7 +108,7 @@ impl Registry {
     }
 
     /// When tags last moved on from what they named, or were deleted.
-    async fn left_by_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Timestamp>, Fault> {
+    async fn left_by_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Timestamp>, InternalFault> {
         let mut left: BTreeMap<Digest, Timestamp> = BTreeMap::new();
         let mut after = None;
         loop {
@@ -138,7 +138,7 @@ impl Registry {
         (digest, pushed): (&Digest, Timestamp),
         along: &mut Along,
         act: &Act,
-    ) -> Result<bool, Fault> {
+    ) -> Result<bool, InternalFault> {
         let meta = self.store.meta();
         let stored = meta.manifest(repository, &Reference::Digest(*digest)).await?;
         let about = meta.referring(repository, digest, Page { after: None, limit: HISTORY }).await?;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use protocol::{Algorithm, Digest, RepositoryName};
 
-use super::{Fault, Registry};
+use super::{InternalFault, Registry};
 use crate::auth::Principal;
-use crate::policy::{Gate, Permit, Pull, Push};
+use crate::policy::{Gate, Permit, PullRight, PushRight};
 use storage::meta::MountBlob;
 use storage::store::StoreError;
-use storage::uploads::{self as staging, Begin, SessionInfo, UploadId, Writer};
+use storage::uploads::{self as staging, NewUpload, SessionInfo, UploadId, Writer};
 
 /// Most repositories tried as the source of an anonymous mount.
 const MOUNT_SOURCES: usize = 32;
@@ -40,10 +40,10 @@ pub enum UploadError {
     },
     /// The staging area.
     #[error(transparent)]
-    Staging(#[from] staging::UploadError),
+    Staging(#[from] staging::StagingError),
     /// Not the client's fault.
     #[error(transparent)]
-    Fault(#[from] Fault),
+    Fault(#[from] InternalFault),
 }
 
 impl From<StoreError> for UploadError {
@@ -57,16 +57,16 @@ impl From<StoreError> for UploadError {
 
 /// A blob that is now part of the repository, durable.
 #[derive(Clone, Debug)]
-pub struct Received {
+pub struct ReceivedBlob {
     /// Its digest.
     pub digest: Digest,
 }
 
 /// What came of a mount.
 #[derive(Debug)]
-pub enum Mounted {
+pub enum MountOutcome {
     /// The blob is part of the repository.
-    Done(Received),
+    Done(ReceivedBlob),
     /// It could not be mounted, whatever the reason; a session was begun instead.
     Upload(SessionInfo),
 }
@@ -78,7 +78,7 @@ impl Registry {
     /// [`UploadError`].
     pub async fn begin_upload(
         &self,
-        permit: &Permit<Push>,
+        permit: &Permit<PushRight>,
         algorithm: Algorithm,
         request: &Arc<str>,
     ) -> Result<SessionInfo, UploadError> {
@@ -92,7 +92,7 @@ impl Registry {
     /// [`UploadError`].
     pub async fn begin_upload_once(
         &self,
-        permit: &Permit<Push>,
+        permit: &Permit<PushRight>,
         algorithm: Algorithm,
         request: &Arc<str>,
     ) -> Result<Writer, UploadError> {
@@ -100,11 +100,11 @@ impl Registry {
         Ok(self.store.uploads().begin_once(Self::begin(permit, algorithm)).await?)
     }
 
-    fn begin(permit: &Permit<Push>, algorithm: Algorithm) -> Begin {
-        Begin { principal: Arc::clone(&permit.actor().name), repository: permit.repository().clone(), algorithm }
+    fn begin(permit: &Permit<PushRight>, algorithm: Algorithm) -> NewUpload {
+        NewUpload { principal: Arc::clone(&permit.actor().name), repository: permit.repository().clone(), algorithm }
     }
 
-    async fn check_project(&self, permit: &Permit<Push>, request: &Arc<str>) -> Result<(), UploadError> {
+    async fn check_project(&self, permit: &Permit<PushRight>, request: &Arc<str>) -> Result<(), UploadError> {
         let act = self.act(permit.actor(), request);
         match self.project_for_push(&permit.repository().project(), &act).await? {
             Some(_) => Ok(()),
@@ -116,7 +116,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`UploadError::Staging`] with `Unknown` also for a session of someone else or of another repository.
-    pub async fn upload(&self, permit: &Permit<Push>, id: &UploadId) -> Result<SessionInfo, UploadError> {
+    pub async fn upload(&self, permit: &Permit<PushRight>, id: &UploadId) -> Result<SessionInfo, UploadError> {
         Self::owned(permit, self.store.uploads().info(id).await?)
     }
 
@@ -124,17 +124,17 @@ impl Registry {
     ///
     /// # Errors
     /// As [`Registry::upload`]; `Busy` while another request writes to it.
-    pub async fn open_upload(&self, permit: &Permit<Push>, id: &UploadId) -> Result<Writer, UploadError> {
+    pub async fn open_upload(&self, permit: &Permit<PushRight>, id: &UploadId) -> Result<Writer, UploadError> {
         // Whose it is comes first: one who may not know of it is not told that it is busy.
         self.upload(permit, id).await?;
         Ok(self.store.uploads().open(id).await?)
     }
 
-    fn owned(permit: &Permit<Push>, info: SessionInfo) -> Result<SessionInfo, UploadError> {
+    fn owned(permit: &Permit<PushRight>, info: SessionInfo) -> Result<SessionInfo, UploadError> {
         if info.principal == permit.actor().name && info.repository == *permit.repository() {
             Ok(info)
         } else {
-            Err(staging::UploadError::Unknown.into())
+            Err(staging::StagingError::Unknown.into())
         }
     }
 
@@ -142,7 +142,7 @@ impl Registry {
     ///
     /// # Errors
     /// As [`Registry::open_upload`].
-    pub async fn cancel_upload(&self, permit: &Permit<Push>, id: &UploadId) -> Result<(), UploadError> {
+    pub async fn cancel_upload(&self, permit: &Permit<PushRight>, id: &UploadId) -> Result<(), UploadError> {
         self.upload(permit, id).await?;
         Ok(self.store.uploads().cancel(id).await?)
     }
@@ -154,19 +154,19 @@ impl Registry {
     /// [`UploadError`]; on a wrong digest the session stays as it was.
     pub async fn finish_upload(
         &self,
-        permit: &Permit<Push>,
+        permit: &Permit<PushRight>,
         writer: Writer,
         expected: Digest,
         request: &Arc<str>,
-    ) -> Result<Received, UploadError> {
+    ) -> Result<ReceivedBlob, UploadError> {
         let (store, repository, project) = (Arc::clone(&self.store), permit.repository().clone(), permit.project());
         let act = self.act(permit.actor(), request);
         let commit = async move {
             let staged = writer.finish(&expected).await?;
             store.commit_blob(staged, (&repository, project), act).await.map_err(UploadError::from)
         };
-        match self.scope.run("commit blob", commit).await.map_err(Fault::from)?? {
-            true => Ok(Received { digest: expected }),
+        match self.scope.run("commit blob", commit).await.map_err(InternalFault::from)?? {
+            true => Ok(ReceivedBlob { digest: expected }),
             false => Err(UploadError::NoProject),
         }
     }
@@ -178,13 +178,13 @@ impl Registry {
     /// [`UploadError`], as for a new session.
     pub async fn mount(
         &self,
-        permit: &Permit<Push>,
+        permit: &Permit<PushRight>,
         gate: &Gate,
         principal: &Principal,
         digest: &Digest,
         from: Option<&RepositoryName>,
         request: &Arc<str>,
-    ) -> Result<Mounted, UploadError> {
+    ) -> Result<MountOutcome, UploadError> {
         self.check_project(permit, request).await?;
         if let Some(from) = self.mount_source(gate, principal, digest, from).await? {
             let mount = MountBlob {
@@ -194,11 +194,11 @@ impl Registry {
                 lease: self.store.lease_end(),
                 act: self.act(permit.actor(), request),
             };
-            if self.store.meta().mount_blob(mount).await.map_err(Fault::from)?.is_some() {
-                return Ok(Mounted::Done(Received { digest: *digest }));
+            if self.store.meta().mount_blob(mount).await.map_err(InternalFault::from)?.is_some() {
+                return Ok(MountOutcome::Done(ReceivedBlob { digest: *digest }));
             }
         }
-        Ok(Mounted::Upload(self.store.uploads().begin(Self::begin(permit, digest.algorithm())).await?))
+        Ok(MountOutcome::Upload(self.store.uploads().begin(Self::begin(permit, digest.algorithm())).await?))
     }
 
     /// A permit to read the blob where it is. A token's scopes bound it as they bound a pull.
@@ -208,11 +208,11 @@ impl Registry {
         principal: &Principal,
         digest: &Digest,
         from: Option<&RepositoryName>,
-    ) -> Result<Option<Permit<Pull>>, UploadError> {
+    ) -> Result<Option<Permit<PullRight>>, UploadError> {
         // The same look-up is made whether or not `from` may be read: the time it takes tells nothing.
-        let holders = self.store.meta().blob_repositories(digest, MOUNT_SOURCES).await.map_err(Fault::from)?;
+        let holders = self.store.meta().blob_repositories(digest, MOUNT_SOURCES).await.map_err(InternalFault::from)?;
         for repository in from.into_iter().chain(holders.iter().filter(|_| from.is_none())) {
-            if let Ok(allowed) = gate.permit::<Pull>(principal, repository)
+            if let Ok(allowed) = gate.permit::<PullRight>(principal, repository)
                 && self.check_patterns(repository, digest).await.is_ok()
             {
                 return Ok(Some(allowed));

@@ -2,7 +2,7 @@
 
 use super::grants::{Calendar, Running, act, eventually};
 use crate::app::part::is_to_take_part;
-use crate::mesh::Ending;
+use crate::mesh::SiteEndReason;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
@@ -26,7 +26,7 @@ async fn a_site_that_stopped_is_missed_and_one_that_was_taken_out_says_so() {
     })
     .await;
     assert_eq!(first.node.site.levels().await.fresh, 2);
-    first.node.site.end("shop", Ending::Retired, act(&first.world)).await.unwrap();
+    first.node.site.end("shop", SiteEndReason::Retired, act(&first.world)).await.unwrap();
     eventually("the shop says that it is out", async || {
         crate::mesh::taken_out(&shop.node.site.shown().await).is_some()
     })

@@ -9,8 +9,8 @@ use tokio::runtime::Runtime;
 use super::*;
 use storage::backup::{self, BackupError, BackupReport, BackupSource};
 use storage::blobs::files::blob_path;
-use storage::meta::{Act, Project};
-use storage::store::Haste;
+use storage::meta::{Act, StoredProject};
+use storage::store::GcMode;
 
 const DATA: &str = "/data";
 
@@ -19,7 +19,7 @@ struct Original {
     disk: SimDisk,
     clock: Stepped,
     ground: Ground,
-    scope: Scope,
+    scope: TaskScope,
     runtime: Runtime,
 }
 
@@ -42,9 +42,10 @@ impl Original {
         (config.storage.data, config.storage.ballast.0) = (DATA.into(), 0);
         let world = World { fs: disk.file_system(), clock: Arc::new(clock.clone()), ..World::real() };
         let (ground, scope) = runtime.block_on(async {
-            let scope = Scope::new();
+            let scope = TaskScope::new();
             let ground = Ground::open(&config, &world, &scope).unwrap();
-            let project = Project { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
+            let project =
+                StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
             ground.store.meta().create_project(project, act()).await.unwrap();
             (ground, scope)
         });
@@ -64,7 +65,7 @@ impl Original {
     /// No manifest names the blobs, so they all go.
     fn collect_everything(&self) {
         self.clock.step(Duration::from_secs(7 * 86_400));
-        assert!(self.runtime.block_on(self.ground.store.collect_garbage(Haste::Now, || false)).unwrap().freed > 0);
+        assert!(self.runtime.block_on(self.ground.store.collect_garbage(GcMode::Now, || false)).unwrap().freed > 0);
     }
 
     /// `meanwhile` happens between each snapshot and the copying, and hears the snapshot's number.

@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use std::net::UdpSocket;
 use std::sync::atomic::AtomicU64;
 
-use protocol::record::value::Tagged;
-use protocol::record::{Kind, RecordId, RecordKey};
+use protocol::record::value::TagValue;
+use protocol::record::{RecordId, RecordKey, RecordKind};
 use protocol::seam::Sleep;
-use protocol::trust::{Grant, Handshake, IdBlock, Judge as _, Right, Void};
+use protocol::trust::{Grant, GrantRight, Handshake, IdBlock, Judge as _, VoidReason};
 use protocol::view::Topic;
 use protocol::{Timestamp, canonical};
 
 use super::*;
 use crate::mesh::site::renewal::OwnGrant;
-use crate::mesh::{Ending, Invite, MeshError, RootAct};
-use storage::meta::{Act, Via};
+use crate::mesh::{MeshError, RootAct, SiteEndReason, SiteToInvite};
+use storage::meta::{Act, ActorOrigin};
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
@@ -100,7 +100,7 @@ impl Running {
     pub(super) async fn invite(&self, site: &str, authority: bool) -> String {
         let (labels, projects, addresses) = (BTreeMap::new(), Vec::new(), Vec::new());
         let good_for = Duration::from_secs(3600);
-        let invite = Invite { site: site.into(), labels, projects, authority, good_for, addresses };
+        let invite = SiteToInvite { site: site.into(), labels, projects, authority, good_for, addresses };
         self.node.site.invite(invite).await.unwrap().to_string()
     }
 
@@ -131,7 +131,7 @@ impl Running {
     }
 
     async fn make_project(&self, name: &str) {
-        let new = crate::directory::NewProject {
+        let new = crate::directory::NewProjectEntry {
             name: name.parse().unwrap(),
             public: true,
             sparse: false,
@@ -152,7 +152,7 @@ impl Running {
 }
 
 pub(super) fn act(world: &World) -> Act {
-    Act { actor: "test".into(), at: world.clock.now(), request: "r".into(), via: Via::default() }
+    Act { actor: "test".into(), at: world.clock.now(), request: "r".into(), via: ActorOrigin::default() }
 }
 
 /// Waits until something holds; many times what it takes.
@@ -250,7 +250,7 @@ async fn another_authority_renews_when_the_first_is_gone_and_nobody_can_lessen_a
         node: shop.key(),
         site: "shop".into(),
         labels: BTreeMap::new(),
-        rights: Vec::<Right>::new(),
+        rights: Vec::<GrantRight>::new(),
         ids: IdBlock::default(),
         not_before: Timestamp(0),
         not_after: Timestamp(u64::MAX),
@@ -259,7 +259,7 @@ async fn another_authority_renews_when_the_first_is_gone_and_nobody_can_lessen_a
     let meta = hub.node.store.meta();
     let topic = Topic {
         scope: protocol::record::ScopeId::trust(meta.trust().mesh()),
-        kind: Kind::GRANT,
+        kind: RecordKind::GRANT,
         key: RecordKey::hash(&shop.key().0),
     };
     let poor = meta.testify(topic, Some(canonical::encode(&grant)), Timestamp(0), act(&hub.world), None).await.unwrap();
@@ -293,7 +293,7 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     let born = shop.world.clock.now();
     let tags = async |digest: &[u8], at: Timestamp| {
         let topic = Topic::tag(scope, &"app/till".parse().unwrap(), &"1".parse().unwrap());
-        let value = Tagged { digest: Some(protocol::Digest::sha256(digest)), epoch: 0, home: false };
+        let value = TagValue { digest: Some(protocol::Digest::sha256(digest)), epoch: 0, home: false };
         let act = Act { at, ..act(&shop.world) };
         // A thief writes by whatever clock he likes.
         shop.node.store.meta().set_back(at).await.unwrap();
@@ -319,10 +319,10 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     let dated_back = tags(b"the thief's", Timestamp(born.0 - DAY)).await;
     first.node.site.mark_arrival(&mut quiet).await.unwrap();
     assert!(dated_back.record.time() < honest.record.time());
-    first.node.site.end("shop", Ending::Compromised { since: stolen }, act(&first.world)).await.unwrap();
+    first.node.site.end("shop", SiteEndReason::Compromised { since: stolen }, act(&first.world)).await.unwrap();
     let trust = first.node.store.meta().trust();
     assert_eq!(trust.judge(&honest.record, None, None), Ok(()));
-    assert!(matches!(trust.judge(&dated_back.record, None, None), Err(Void::NotEndorsed(_))));
+    assert!(matches!(trust.judge(&dated_back.record, None, None), Err(VoidReason::NotEndorsed(_))));
     shop.stop().await;
     first.stop().await;
 }
@@ -336,7 +336,7 @@ async fn who_may_say_what_of_whom() {
     hub.sees(&founder).await;
     let act = || act(&hub.world);
     // Below the first site the hub has no say over it.
-    let ended = hub.node.site.end(&founder, Ending::Retired, act()).await;
+    let ended = hub.node.site.end(&founder, SiteEndReason::Retired, act()).await;
     assert!(matches!(ended, Err(MeshError::NotBelow(_))), "{ended:?}");
     assert!(matches!(hub.node.site.suspend(&founder, act()).await, Err(MeshError::NotSuspended(_))));
     // The root sets it beside the first.
@@ -350,7 +350,7 @@ async fn who_may_say_what_of_whom() {
     // root about it: else a thief who is first could never be stopped.
     hub.node.site.suspend(&founder, act()).await.unwrap();
     eventually("the suspension", async || !first.node.site.may_issue()).await;
-    let refused = first.node.site.end("hub", Ending::Retired, act()).await;
+    let refused = first.node.site.end("hub", SiteEndReason::Retired, act()).await;
     assert!(matches!(refused, Err(MeshError::Suspended)), "{refused:?}");
     first.node.site.suspend("hub", act()).await.unwrap();
     first.node.site.request(RootAct::Revoke { since: Timestamp(0) }, "hub", act()).await.unwrap();

@@ -7,11 +7,11 @@ use protocol::trust::Grant;
 use super::grants::eventually;
 use super::*;
 use crate::world::faulty::{Call, Faulty};
-use storage::meta::Membership;
+use storage::meta::MeshMembership;
 
 /// Opens it, and gives back the roots of the mesh it is in and of the one it was in.
 async fn roots(config: &Config, world: &World) -> Result<[protocol::identity::NodeKey; 2], ServeError> {
-    let scope = Scope::new();
+    let scope = TaskScope::new();
     let ground = Ground::open(config, world, &scope)?;
     let before = earlier::open(config, world, &ground.engines)?.expect("it was something before");
     let roots = [ground.store.meta().membership().root, before.membership().root];
@@ -23,7 +23,7 @@ async fn roots(config: &Config, world: &World) -> Result<[protocol::identity::No
 /// A node with something in it, about to be in another mesh; the roots of that and of its own.
 async fn decided(config: &Config, world: &World) -> [protocol::identity::NodeKey; 2] {
     let data = &config.storage.data;
-    let scope = Scope::new();
+    let scope = TaskScope::new();
     let ground = Ground::open(config, world, &scope).unwrap();
     ground.snapshots.take(world.clock.now()).await.unwrap();
     let (own, secret) = (ground.store.meta().membership().root, ground.secret.clone());
@@ -36,7 +36,7 @@ async fn decided(config: &Config, world: &World) -> [protocol::identity::NodeKey
     let (root, now) = (NodeSecret::from_seed([9; 32]), world.clock.now());
     let grant = Grant::of_first_site(secret.key(), "shop".into(), now);
     let chain = vec![grant.by_root(&root, Incarnation(1), now, Vec::new()).unwrap()];
-    let membership = Membership::by(root.key(), chain).unwrap();
+    let membership = MeshMembership::by(root.key(), chain).unwrap();
     identity::decide(&*world.fs, data, &world.entropy, &membership, "", false).unwrap();
     [root.key(), own]
 }

@@ -250,18 +250,18 @@ fn unauthorized() -> Error {
     Error::unauthorized(Challenge::administration(), "log in first: this request needs an account")
 }
 
-pub(in crate::http) fn refused(call: &Call, denied: crate::policy::Denied) -> Error {
-    use crate::policy::Denied;
+pub(in crate::http) fn refused(call: &Call, denied: crate::policy::AccessDenial) -> Error {
+    use crate::policy::AccessDenial;
     match denied {
-        Denied::Challenge => unauthorized(),
-        Denied::Forbidden if call.principal.is_anonymous() => unauthorized(),
-        Denied::Forbidden => error::forbidden(),
-        Denied::Absent => error::not_found("project"),
+        AccessDenial::Challenge => unauthorized(),
+        AccessDenial::Forbidden if call.principal.is_anonymous() => unauthorized(),
+        AccessDenial::Forbidden => error::forbidden(),
+        AccessDenial::Absent => error::not_found("project"),
     }
 }
 
 /// As [`refused`], with the name of the permission that is missing.
-fn lacks(call: &Call, denied: crate::policy::Denied, permission: Permission) -> Error {
+fn lacks(call: &Call, denied: crate::policy::AccessDenial, permission: Permission) -> Error {
     match refused(call, denied) {
         error if error.status() == StatusCode::FORBIDDEN => error::forbidden_without(permission),
         error => error,
@@ -269,7 +269,7 @@ fn lacks(call: &Call, denied: crate::policy::Denied, permission: Permission) -> 
 }
 
 /// As [`refused`], of what those decide about who administer the system.
-pub(in crate::http) fn refused_by_system(call: &Call, denied: crate::policy::Denied) -> Error {
+pub(in crate::http) fn refused_by_system(call: &Call, denied: crate::policy::AccessDenial) -> Error {
     match refused(call, denied) {
         error if error.status() == StatusCode::FORBIDDEN => error::forbidden_by_system(),
         error => error,

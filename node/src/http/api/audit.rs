@@ -7,13 +7,15 @@ use super::error;
 use super::model::system::{AuditLog, AuditLogEventType, AuditLogExt};
 use super::model::time as shown;
 use super::paged::Paged;
-use super::q::{Field, Filter as Wanted, ListQuery, Pattern, time};
+use super::q::{Field, Filter, ListQuery, Pattern, time};
 use crate::http::Response;
 use crate::http::error::Error;
-use crate::policy::{Permission, Resource as Of, Verb};
-use crate::registry::Asked;
+use crate::policy::{Permission, Resource, Verb};
+use crate::registry::AuditQuery;
 use protocol::Timestamp;
-use storage::audit::{AuditError, Entry, EventType, Filter, Found, Order, Outcome, Resource, Text};
+use storage::audit::{
+    AuditEntry, AuditError, AuditFilter, AuditOrder, AuditOutcome, AuditPage, AuditResource, EventType, TextMatch,
+};
 use storage::meta::Operation;
 
 pub(super) async fn get_logs(ask: &Ask<'_>) -> Result<Response, Error> {
@@ -38,15 +40,15 @@ pub(super) fn list_audit_log_event_types() -> Result<Response, Error> {
 }
 
 /// Entries of the project of the path.
-async fn in_project<T: serde::Serialize>(ask: &Ask<'_>, show: fn(&Entry) -> T) -> Result<Response, Error> {
+async fn in_project<T: serde::Serialize>(ask: &Ask<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
     let list = ask.list()?;
     let found = ask.call.registry().acts_in(ask.project()?, asked(&list)?).await.map_err(failed)?;
     respond(ask, &list, &found, show)
 }
 
 /// Entries of everything for who may read that, else of the projects whose log one may read.
-async fn everywhere<T: serde::Serialize>(ask: &Ask<'_>, show: fn(&Entry) -> T) -> Result<Response, Error> {
-    const LIST: Permission = Permission::new(Of::AuditLog, Verb::List);
+async fn everywhere<T: serde::Serialize>(ask: &Ask<'_>, show: fn(&AuditEntry) -> T) -> Result<Response, Error> {
+    const LIST: Permission = Permission::new(Resource::AuditLog, Verb::List);
     let list = ask.list()?;
     ask.logged_in()?;
     let registry = ask.call.registry();
@@ -60,25 +62,25 @@ async fn everywhere<T: serde::Serialize>(ask: &Ask<'_>, show: fn(&Entry) -> T) -
 fn respond<T: serde::Serialize>(
     ask: &Ask<'_>,
     list: &ListQuery,
-    found: &Found,
-    show: fn(&Entry) -> T,
+    found: &AuditPage,
+    show: fn(&AuditEntry) -> T,
 ) -> Result<Response, Error> {
     let items = found.entries.iter().map(show).collect();
     Paged { items, total: found.total, page: list.page }.respond(&ask.call.head.uri)
 }
 
 /// As Harbor had it before it told how things ended.
-fn old(entry: &Entry) -> AuditLog {
+fn old(entry: &AuditEntry) -> AuditLog {
     let AuditLogExt { id, username, resource, resource_type, operation, op_time, .. } = new(entry);
     AuditLog { id, username, resource, resource_type, operation, op_time }
 }
 
-fn new(entry: &Entry) -> AuditLogExt {
+fn new(entry: &AuditEntry) -> AuditLogExt {
     let (told, act) = (&entry.told, &entry.act);
     let (operation, kind) = (told.operation.name(), told.kind.name());
     let ending = match &told.outcome {
-        Outcome::Done => String::new(),
-        Outcome::Refused(code) => format!(", refused: {code}"),
+        AuditOutcome::Done => String::new(),
+        AuditOutcome::Refused(code) => format!(", refused: {code}"),
     };
     AuditLogExt {
         id: i64::try_from(entry.seq).unwrap_or(i64::MAX),
@@ -87,7 +89,7 @@ fn new(entry: &Entry) -> AuditLogExt {
         resource_type: kind.into(),
         operation: operation.into(),
         operation_description: format!("{operation} {kind}: {}{ending}", told.resource),
-        operation_result: told.outcome == Outcome::Done,
+        operation_result: told.outcome == AuditOutcome::Done,
         op_time: shown(act.at),
     }
 }
@@ -106,16 +108,16 @@ fn failed(error: AuditError) -> Error {
 }
 
 /// What a list of entries is asked for. Keys that are none of an entry's are passed over.
-fn asked(list: &ListQuery) -> Result<Asked, Error> {
+fn asked(list: &ListQuery) -> Result<AuditQuery, Error> {
     let wanted = &list.filter;
     let (since, until) = times(wanted)?;
-    let filter = Filter {
+    let filter = AuditFilter {
         operations: wanted
             .get("operation")
             .map(|pattern| Operation::ALL.into_iter().filter(|one| pattern.accepts(Field::Text(one.name()))).collect()),
         kinds: wanted
             .get("resource_type")
-            .map(|pattern| Resource::all().filter(|one| pattern.accepts(Field::Text(one.name()))).collect()),
+            .map(|pattern| AuditResource::all().filter(|one| pattern.accepts(Field::Text(one.name()))).collect()),
         resource: text(wanted, "resource")?,
         username: text(wanted, "username")?,
         since,
@@ -130,24 +132,24 @@ fn asked(list: &ListQuery) -> Result<Asked, Error> {
         projects: None,
     };
     let oldest_first = list.sort.first().is_some_and(|by| matches!(&*by.key, "op_time" | "id") && !by.descending);
-    let order = if oldest_first { Order::OldestFirst } else { Order::NewestFirst };
+    let order = if oldest_first { AuditOrder::OldestFirst } else { AuditOrder::NewestFirst };
     let limit = usize::try_from(list.page.size).unwrap_or_default();
-    Ok(Asked { filter, order, offset: list.page.before(), limit })
+    Ok(AuditQuery { filter, order, offset: list.page.before(), limit })
 }
 
-fn text(wanted: &Wanted, key: &str) -> Result<Option<Text>, Error> {
+fn text(wanted: &Filter, key: &str) -> Result<Option<TextMatch>, Error> {
     Ok(match wanted.get(key) {
         None => None,
-        Some(Pattern::Exact(text)) => Some(Text::Exactly(text.clone())),
-        Some(Pattern::Fuzzy(part)) => Some(Text::Contains(part.clone())),
-        Some(Pattern::Any(all)) => Some(Text::OneOf(all.clone())),
+        Some(Pattern::Exact(text)) => Some(TextMatch::Exactly(text.clone())),
+        Some(Pattern::Fuzzy(part)) => Some(TextMatch::Contains(part.clone())),
+        Some(Pattern::Any(all)) => Some(TextMatch::OneOf(all.clone())),
         Some(Pattern::Range(..) | Pattern::All(_)) => {
             return Err(error::bad_request(format!("q: {key} must be a value, ~substring, or {{value1 value2}}")));
         }
     })
 }
 
-fn times(wanted: &Wanted) -> Result<(Option<Timestamp>, Option<Timestamp>), Error> {
+fn times(wanted: &Filter) -> Result<(Option<Timestamp>, Option<Timestamp>), Error> {
     let read = |text: &String| {
         let at = time(text).ok_or_else(|| error::bad_request(format!("q: op_time: {text} is not a valid time")))?;
         Ok::<_, Error>(Timestamp(u64::try_from(at).unwrap_or_default()))

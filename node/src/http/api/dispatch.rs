@@ -11,7 +11,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use super::ask::{Ask, changes};
 use super::route::{Matched, Need};
 use super::{elsewhere, paths};
-use crate::auth::Credentials;
+use crate::auth::ClientCredentials;
 use crate::http::Response;
 use crate::http::body::Receiving;
 use crate::http::call::Call;
@@ -101,7 +101,7 @@ pub(in crate::http) fn guard(call: &Call) -> Result<Option<HeaderValue>, Error> 
     if changes {
         same_origin(call)?;
     }
-    let Ok(Credentials::Session(id)) = call.credentials() else { return Ok(None) };
+    let Ok(ClientCredentials::Session(id)) = call.credentials() else { return Ok(None) };
     let shown = call.header(CSRF).unwrap_or_default();
     if changes && !call.authenticator().is_second_token(&id, shown) {
         let why = "X-Harbor-CSRF-Token is missing or wrong: copy it from the answer to any GET";

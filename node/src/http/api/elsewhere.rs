@@ -25,9 +25,9 @@ use crate::http::error::Error;
 use crate::http::forwarded::{PORTOLAN_SITE, TOLD, Through, repeated};
 use crate::http::query::Query;
 use crate::http::{refusals, surveys};
-use crate::mesh::forward::{Asked, Asker, NotForwarded};
+use crate::mesh::forward::{ForwardError, ForwardedIdentity, ForwardedRequest};
 use crate::mesh::roster::SiteRoster;
-use crate::workers::places::Place;
+use crate::workers::places::WorkSlot;
 
 /// How long an authority may take for a change.
 const CHANGE: Duration = Duration::from_secs(30);
@@ -48,15 +48,15 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
     if call.principal.is_anonymous() || !call.principal.scope_allows_administration() {
         return Err(Error::unauthorized(Challenge::administration(), "log in first: this request needs an account"));
     }
-    let node = here.node_let_in(name).ok_or_else(|| Error::from(NotForwarded::NoSite(name.to_owned())))?;
+    let node = here.node_let_in(name).ok_or_else(|| Error::from(ForwardError::NoSite(name.to_owned())))?;
     let collected = body.collect_short(error::MAX_BODY, "a request").await?;
     // From a site that could have asked by itself it goes no further: no request travels in a circle.
     if call.through().is_some_and(|through| through.caller.administers || !here.administers()) {
-        return Err(Error::from(NotForwarded::NoSite(name.to_owned())));
+        return Err(Error::from(ForwardError::NoSite(name.to_owned())));
     }
     // Nor does one of a site for some projects to another authority, which would answer this site in full: it asks that one itself.
     if partial(call).is_some() && here.records().present().administers(&node) {
-        return Err(Error::from(NotForwarded::NoSite(name.to_owned())));
+        return Err(Error::from(ForwardError::NoSite(name.to_owned())));
     }
     if here.administers() && !here.records().present().administers(&node) {
         may_reach(call, matched, &node)?;
@@ -109,7 +109,7 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
 }
 
 /// Waits until the caller may have one more request under way to another site.
-async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<Place>, Error> {
+async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
     let over_authority = !call.registry().site().administers();
     let place = tokio::time::timeout(CHANGE, call.app.forwards.take(surveys::party(call), site, over_authority)).await;
     place
@@ -119,13 +119,13 @@ async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<Place>, Error> 
 }
 
 /// The request as another site is asked it; `further`: it names the site that is to answer.
-fn asked(call: &Call, body: Bytes, further: bool) -> Result<Asked, Error> {
+fn asked(call: &Call, body: Bytes, further: bool) -> Result<ForwardedRequest, Error> {
     let shown =
         call.header(AUTHORIZATION).filter(|text| text.get(..6).is_some_and(|w| w.eq_ignore_ascii_case("basic ")));
     let asker = if call.registry().site().administers() {
-        call.authenticator().named(&call.principal).map(Asker::Said)
+        call.authenticator().named(&call.principal).map(ForwardedIdentity::Said)
     } else {
-        shown.map(|text| Asker::Shown(text.to_owned()))
+        shown.map(|text| ForwardedIdentity::Shown(text.to_owned()))
     };
     let asker = asker.ok_or_else(|| {
         let why = "this site does not administer the mesh, so other sites do not accept its log-ins: give a user name \
@@ -134,7 +134,7 @@ fn asked(call: &Call, body: Bytes, further: bool) -> Result<Asked, Error> {
     })?;
     let header = |name: &&str| Some(((*name).to_owned(), call.header(*name)?.to_owned()));
     let target = call.head.uri.path_and_query().map_or_else(|| call.path(), |target| target.as_str());
-    Ok(Asked {
+    Ok(ForwardedRequest {
         request: call.id.to_string(),
         asker,
         method: call.method().as_str().to_owned(),
@@ -254,14 +254,14 @@ fn at<'v>(value: &'v Value, place: &str) -> Vec<&'v Value> {
     found
 }
 
-impl From<NotForwarded> for Error {
-    fn from(error: NotForwarded) -> Self {
+impl From<ForwardError> for Error {
+    fn from(error: ForwardError) -> Self {
         let message = error.to_string();
         match error {
-            NotForwarded::NoSite(_) => Self::absent("NOT_FOUND", message),
-            NotForwarded::Unreachable(_) | NotForwarded::Alone => Self::unavailable(10, message),
-            NotForwarded::Lost(_) => Self::new(StatusCode::GATEWAY_TIMEOUT, "UNAVAILABLE", message),
-            NotForwarded::TooLong => Self::new(StatusCode::PAYLOAD_TOO_LARGE, "SIZE_INVALID", message),
+            ForwardError::NoSite(_) => Self::absent("NOT_FOUND", message),
+            ForwardError::Unreachable(_) | ForwardError::Alone => Self::unavailable(10, message),
+            ForwardError::Lost(_) => Self::new(StatusCode::GATEWAY_TIMEOUT, "UNAVAILABLE", message),
+            ForwardError::TooLong => Self::new(StatusCode::PAYLOAD_TOO_LARGE, "SIZE_INVALID", message),
         }
     }
 }

@@ -11,7 +11,8 @@ use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::{Permission, Verb};
 use crate::registry::governed::{
-    Governed, GovernedError, GovernedPermit, ItemProperty, KindAccess, KindSpec, KindVisitor, ListFilters, visit_kinds,
+    GovernedError, GovernedPermit, GovernedResource, ItemProperty, KindAccess, KindSpec, KindVisitor, ListFilters,
+    visit_kinds,
 };
 
 /// The routes of all kinds. Called once, for the table of routes.
@@ -24,7 +25,7 @@ pub(super) fn routes() -> Vec<Route> {
 struct KindTable(Vec<Route>);
 
 impl KindVisitor for KindTable {
-    fn visit<K: Governed>(&mut self) {
+    fn visit<K: GovernedResource>(&mut self) {
         let KindSpec { access, routes, .. } = K::SPEC;
         let (collection, item, tag) = (routes.collection(), routes.path, routes.tag);
         let need = |verb| need(*access, verb);
@@ -129,7 +130,7 @@ fn project_id(permit: &GovernedPermit) -> Option<u32> {
     permit.project().map(|project| project.settings.id)
 }
 
-fn field<'a, K: Governed>(item: &'a K::Item, key: &str) -> Option<Field<'a>> {
+fn field<'a, K: GovernedResource>(item: &'a K::Item, key: &str) -> Option<Field<'a>> {
     Some(match K::property(item, key)? {
         ItemProperty::Text(text) => Field::Text(text),
         ItemProperty::Number(number) => Field::Number(number),
@@ -138,7 +139,7 @@ fn field<'a, K: Governed>(item: &'a K::Item, key: &str) -> Option<Field<'a>> {
     })
 }
 
-async fn list<K: Governed>(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn list<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {
     let (query, registry) = (ask.call.query()?, ask.call.registry());
     let mut filters = ListFilters::new();
     for Param { name, .. } in ask.matched.route.params {
@@ -162,7 +163,7 @@ async fn list<K: Governed>(ask: &Ask<'_>) -> Result<Response, Error> {
     Paged { items: shown, total, page }.respond(&ask.call.head.uri)
 }
 
-async fn create<K: Governed>(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn create<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Error> {
     ask.logged_in()?;
     let change: K::Change = ask.read::<K::Create>().await?.into();
     let permit = place_permit(ask, K::SPEC, Verb::Create, K::requested_scope(&change))?;
@@ -171,13 +172,13 @@ async fn create<K: Governed>(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(ask.created(&format!("{PREFIX}{collection}/{id}")))
 }
 
-async fn get<K: Governed>(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn get<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {
     let (id, permit) = item_permit(ask, K::SPEC, Verb::Read)?;
     let item = ask.call.registry().item::<K>(&permit, id)?;
     Ask::json(&K::show(ask.call.registry(), &item, project_id(&permit)).await?)
 }
 
-async fn update<K: Governed>(ask: &mut Ask<'_>) -> Result<Response, Error> {
+async fn update<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Error> {
     // Checked before the body is read, and again after it: rights may change while it is uploaded.
     item_permit(ask, K::SPEC, Verb::Update)?;
     let change: K::Change = ask.read::<K::Update>().await?.into();
@@ -186,7 +187,7 @@ async fn update<K: Governed>(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-async fn delete<K: Governed>(ask: &Ask<'_>) -> Result<Response, Error> {
+async fn delete<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {
     let (id, permit) = item_permit(ask, K::SPEC, Verb::Delete)?;
     ask.call.registry().delete_item::<K>(&permit, id, &ask.call.id).await?;
     Ok(Ask::done())

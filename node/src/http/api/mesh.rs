@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::endpoint::Address;
+use mesh::endpoint::PeerAddress;
 use wire::membership::{
     ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, LeaveReceipt, LeaveReq,
     RemovalAnswer, RemovalReason, RemoveSiteReq, RootAction, RootActionReq, RootApplied, RootSignedReq,
@@ -14,8 +14,8 @@ use super::ask::Ask;
 use super::error;
 use crate::http::Response;
 use crate::http::error::Error;
-use crate::mesh::root::{MAX_TEXT, Signed};
-use crate::mesh::{Ending, Enrol, Invite, RootAct};
+use crate::mesh::root::{MAX_TEXT, SignedRootStatements};
+use crate::mesh::{NewEnrolmentKey, RootAct, SiteEndReason, SiteToInvite};
 
 /// The default validity of an invitation, in hours.
 const A_DAY: u64 = 24;
@@ -24,13 +24,13 @@ fn hours(asked: Option<u64>) -> Duration {
     Duration::from_secs(asked.unwrap_or(A_DAY).saturating_mul(3600))
 }
 
-fn addresses(texts: &[String]) -> Result<Vec<Address>, Error> {
+fn addresses(texts: &[String]) -> Result<Vec<PeerAddress>, Error> {
     let addresses: Result<_, _> = texts.iter().map(|text| text.parse()).collect();
-    addresses.map_err(|why: mesh::endpoint::NoAddress| error::bad_request(why.to_string()))
+    addresses.map_err(|why: mesh::endpoint::PeerAddressError| error::bad_request(why.to_string()))
 }
 
-fn invite_of(asked: InviteReq) -> Result<Invite, Error> {
-    Ok(Invite {
+fn invite_of(asked: InviteReq) -> Result<SiteToInvite, Error> {
+    Ok(SiteToInvite {
         addresses: addresses(&asked.addresses)?,
         good_for: hours(asked.hours),
         site: asked.site,
@@ -86,7 +86,7 @@ pub(super) async fn invite_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
 
 pub(super) async fn enrol_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked = ask.read::<EnrolReq>().await?;
-    let enrol = Enrol {
+    let enrol = NewEnrolmentKey {
         addresses: addresses(&asked.addresses)?,
         good_for: hours(asked.hours),
         name: asked.name,
@@ -125,8 +125,10 @@ pub(super) async fn end_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
         return Ask::json(&RemovalAnswer::Preview(call.registry().outlook(permit, &site, since).await?));
     }
     let ending = match how {
-        RemovalReason::Retired => Ending::Retired,
-        RemovalReason::Compromised => Ending::Compromised { since: since.unwrap_or_else(|| call.registry().now()) },
+        RemovalReason::Retired => SiteEndReason::Retired,
+        RemovalReason::Compromised => {
+            SiteEndReason::Compromised { since: since.unwrap_or_else(|| call.registry().now()) }
+        }
     };
     Ask::json(&RemovalAnswer::Removed(call.registry().end_site(permit, &site, ending, &call.id).await?))
 }
@@ -162,8 +164,8 @@ pub(super) async fn ask_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
 pub(super) async fn hear_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
     // A signed revocation lists the records that stay valid, so it can exceed the usual body limit.
     let RootSignedReq { signed } = ask.read_within(MAX_TEXT + 1024).await?;
-    let signed: Signed =
-        signed.parse().map_err(|why: crate::mesh::root::NoWords| error::bad_request(why.to_string()))?;
+    let signed: SignedRootStatements =
+        signed.parse().map_err(|why: crate::mesh::root::RootTextError| error::bad_request(why.to_string()))?;
     let (call, permit) = (ask.call, ask.administrator()?);
     let said = call.registry().hear_root(permit, signed, &call.id).await?;
     Ask::json(&RootApplied { said })

@@ -17,8 +17,8 @@ use crate::http::call::Call;
 use crate::http::error::Error;
 use crate::http::query::Query;
 use crate::policy::AdminPermit;
-use crate::registry::maintenance::Haste;
-use crate::registry::untagged::Untagged;
+use crate::registry::maintenance::GcMode;
+use crate::registry::untagged::UntaggedFilter;
 use storage::meta::Choice;
 
 pub(super) async fn get_node_status(ask: &Ask<'_>) -> Result<Response, Error> {
@@ -94,11 +94,11 @@ pub(super) async fn undelete(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 /// How garbage is to be collected, and which untagged manifests first.
-fn garbage(query: &Query<'_>) -> Result<(Haste, Option<Untagged>), Error> {
+fn garbage(query: &Query<'_>) -> Result<(GcMode, Option<UntaggedFilter>), Error> {
     let haste = match (flag(query, "dry_run")?, flag(query, "now")?) {
-        (true, _) => Haste::Dry,
-        (false, true) => Haste::Now,
-        (false, false) => Haste::None,
+        (true, _) => GcMode::Dry,
+        (false, true) => GcMode::Now,
+        (false, false) => GcMode::None,
     };
     let (older_than, project) = (query.one("older_than")?, query.one("project")?);
     if !flag(query, "untagged")? {
@@ -111,7 +111,7 @@ fn garbage(query: &Query<'_>) -> Result<(Haste, Option<Untagged>), Error> {
     let older_than = older_than.map_err(|error| error::bad_request(format!("older_than: {error}")))?;
     let project = project.map(str::parse::<ProjectName>).transpose();
     let project = project.map_err(|error| error::bad_request(format!("project: {error}")))?;
-    Ok((haste, Some(Untagged { older_than: older_than.map_or(Duration::ZERO, |period| period.0), project })))
+    Ok((haste, Some(UntaggedFilter { older_than: older_than.map_or(Duration::ZERO, |period| period.0), project })))
 }
 
 async fn history(call: &Call, permit: &AdminPermit) -> Result<Response, Error> {

@@ -11,13 +11,13 @@ use super::model::{Hidden, time};
 use super::q::{Field, ListQuery, flag, has_piece};
 use super::sorted;
 use super::{elsewhere, error};
-use crate::auth::{Kind, Secret};
+use crate::auth::{ClientSecret, PrincipalKind};
 use crate::directory::{Profile, UserEntry};
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::roles::{PROJECT_VOCABULARY, PUBLIC_PROJECT, ROLES, role_permissions};
 use crate::policy::{Permission, PersonPermit, Resource, Verb};
-use crate::registry::{Asker, NewPassword, NewPerson};
+use crate::registry::{NewPassword, NewPerson, RequestOrigin};
 
 const READ: Permission = Permission::new(Resource::User, Verb::Read);
 const UPDATE: Permission = Permission::new(Resource::User, Verb::Update);
@@ -30,8 +30,11 @@ pub(super) fn get_user(ask: &Ask<'_>) -> Result<Response, Error> {
 pub(super) async fn delete_user(ask: &Ask<'_>) -> Result<Response, Error> {
     let permit = person(ask, Some(DELETE))?;
     ask.call.registry().delete_person(&permit, &ask.call.id).await?;
-    let robots =
-        ask.call.registry().robots_made_by(&ask.sight(), Kind::User(permit.user()), elsewhere::tells(ask.call));
+    let robots = ask.call.registry().robots_made_by(
+        &ask.sight(),
+        PrincipalKind::User(permit.user()),
+        elsewhere::tells(ask.call),
+    );
     Ask::json(&RobotsLeft { robots })
 }
 
@@ -56,12 +59,12 @@ fn found(ask: &Ask<'_>, permit: &PersonPermit) -> Result<UserEntry, Error> {
     user.ok_or_else(|| error::not_found("user"))
 }
 
-fn asker<'a>(ask: &'a Ask<'_>) -> Asker<'a> {
-    Asker { auth: ask.call.authenticator(), party: ask.call.party(), request: &ask.call.id }
+fn asker<'a>(ask: &'a Ask<'_>) -> RequestOrigin<'a> {
+    RequestOrigin { auth: ask.call.authenticator(), party: ask.call.party(), request: &ask.call.id }
 }
 
-fn secret(hidden: Option<Hidden>) -> Secret {
-    Secret::new(hidden.unwrap_or_default().reveal())
+fn secret(hidden: Option<Hidden>) -> ClientSecret {
+    ClientSecret::new(hidden.unwrap_or_default().reveal())
 }
 
 fn shown(ask: &Ask<'_>, user: &UserEntry) -> UserResp {
@@ -221,7 +224,7 @@ pub(super) async fn password(ask: &mut Ask<'_>) -> Result<Response, Error> {
     person(ask, None)?;
     let asked: PasswordReq = ask.read().await?;
     let permit = person(ask, None)?;
-    let old = asked.old_password.map(|old| Secret::new(old.reveal()));
+    let old = asked.old_password.map(|old| ClientSecret::new(old.reveal()));
     let password = NewPassword { old, new: secret(asked.new_password) };
     Box::pin(ask.call.registry().set_password(&permit, &password, asker(ask))).await?;
     Ok(Ask::done())

@@ -11,7 +11,7 @@ use crate::directory::{KINDS, PRESETS};
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::Verb;
-use crate::registry::governed::{Governed, UpstreamKind};
+use crate::registry::governed::{GovernedResource, UpstreamKind};
 
 pub(super) fn list_registry_provider_types() -> Result<Response, Error> {
     Ask::json(&KINDS.map(|(kind, _)| kind))

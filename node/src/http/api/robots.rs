@@ -18,15 +18,15 @@ use super::q::{Field, ListQuery, Pattern};
 use super::route::ProjectKey;
 use super::sorted;
 use super::{elsewhere, error};
-use crate::auth::{Kind, Secret, may_be_robot_secret};
+use crate::auth::{ClientSecret, PrincipalKind, may_be_robot_secret};
 use crate::directory::RobotEntry;
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::policy::VisibleDirectory;
 use crate::policy::rights::{EVERYWHERE, SYSTEM};
 use crate::policy::roles::{PROJECT_VOCABULARY, SYSTEM_VOCABULARY};
-use crate::policy::{Denied, Permission, RobotPermit, Verb};
-use crate::registry::{Gift, NewRobot, PeopleError, RobotWish, creator, gifts_of};
+use crate::policy::{AccessDenial, Permission, RobotPermit, Verb};
+use crate::registry::{NewRobot, PeopleError, RequestedPermission, RobotWish, creator, gifts_of};
 
 pub(super) fn get_robot(ask: &Ask<'_>) -> Result<Response, Error> {
     let (_, robot) = existing(ask, Verb::Read)?;
@@ -35,8 +35,11 @@ pub(super) fn get_robot(ask: &Ask<'_>) -> Result<Response, Error> {
 
 pub(super) async fn delete_robot(ask: &Ask<'_>) -> Result<Response, Error> {
     let (permit, robot) = existing(ask, Verb::Delete)?;
-    let robots =
-        ask.call.registry().robots_made_by(&ask.sight(), Kind::Robot(robot.is.is.id), elsewhere::tells(ask.call));
+    let robots = ask.call.registry().robots_made_by(
+        &ask.sight(),
+        PrincipalKind::Robot(robot.is.is.id),
+        elsewhere::tells(ask.call),
+    );
     ask.call.registry().delete_robot(&permit, robot.is.is.id, &ask.call.id).await?;
     Ask::json(&RobotsLeft { robots })
 }
@@ -54,8 +57,8 @@ fn permit(ask: &Ask<'_>, action: Verb, project: Option<&ProjectKey>) -> Result<R
 fn existing(ask: &Ask<'_>, action: Verb) -> Result<(RobotPermit, RobotEntry), Error> {
     ask.logged_in()?;
     ask.call.gate().permit_robot(ask.principal(), action, id(ask, "robot_id")?).map_err(|denied| match denied {
-        Denied::Absent => error::not_found("robot"),
-        Denied::Challenge | Denied::Forbidden => ask::refused(ask.call, denied),
+        AccessDenial::Absent => error::not_found("robot"),
+        AccessDenial::Challenge | AccessDenial::Forbidden => ask::refused(ask.call, denied),
     })
 }
 
@@ -69,7 +72,7 @@ fn level(robot: &RobotEntry) -> &'static str {
 
 fn shown(directory: VisibleDirectory<'_>, robot: &RobotEntry) -> Robot {
     let mut places: BTreeMap<String, Vec<Access>> = BTreeMap::new();
-    for Gift { namespace, permission } in gifts_of(robot) {
+    for RequestedPermission { namespace, permission } in gifts_of(robot) {
         let word = |text: &str| Some(text.to_owned());
         let (resource, action) = (word(permission.resource.as_str()), word(permission.action.as_str()));
         places.entry(namespace).or_default().push(Access { resource, action, effect: word("allow") });
@@ -79,9 +82,9 @@ fn shown(directory: VisibleDirectory<'_>, robot: &RobotEntry) -> Robot {
         RobotPermission { kind: Some(kind.to_owned()), namespace: Some(namespace), access: Some(access) }
     };
     let (creator_type, creator_ref) = match creator(robot) {
-        Some(Kind::Robot(id)) => ("robot", id.into()),
-        Some(Kind::User(id)) => ("local", id.into()),
-        Some(Kind::Anonymous | Kind::Operator) | None => ("local", 0),
+        Some(PrincipalKind::Robot(id)) => ("robot", id.into()),
+        Some(PrincipalKind::User(id)) => ("local", id.into()),
+        Some(PrincipalKind::Anonymous | PrincipalKind::Operator) | None => ("local", 0),
     };
     Robot {
         id: robot.is.is.id.into(),
@@ -164,7 +167,7 @@ fn field<'r>(row: &'r Row, key: &str) -> Option<Field<'r>> {
 }
 
 /// What is to be given, as the wire has it.
-fn gifts(permissions: &[RobotPermission]) -> Result<Vec<Gift>, Error> {
+fn gifts(permissions: &[RobotPermission]) -> Result<Vec<RequestedPermission>, Error> {
     let mut gifts = Vec::new();
     for RobotPermission { kind, namespace, access } in permissions {
         let namespace = namespace.as_deref().unwrap_or_default();
@@ -187,7 +190,7 @@ fn gifts(permissions: &[RobotPermission]) -> Result<Vec<Gift>, Error> {
             let (resource, action) = (resource.as_deref().unwrap_or_default(), action.as_deref().unwrap_or_default());
             let permission = Permission::from_words(resource, action)
                 .ok_or_else(|| error::bad_request(format!("there is no permission {resource}:{action}")))?;
-            gifts.push(Gift { namespace: namespace.to_owned(), permission });
+            gifts.push(RequestedPermission { namespace: namespace.to_owned(), permission });
         }
     }
     if gifts.is_empty() {
@@ -284,7 +287,7 @@ pub(super) async fn refresh(ask: &mut Ask<'_>) -> Result<Response, Error> {
     existing(ask, Verb::Update)?;
     let asked: RobotSecReq = ask.read().await?;
     let (registry, auth) = (ask.call.registry(), ask.call.authenticator());
-    let chosen = match asked.secret.map(|secret| Secret::new(secret.reveal())) {
+    let chosen = match asked.secret.map(|secret| ClientSecret::new(secret.reveal())) {
         Some(secret) if may_be_robot_secret(&secret) => {
             Some(auth.keep_robot_secret(&secret, ask.call.party()).await.map_err(PeopleError::from)?)
         }

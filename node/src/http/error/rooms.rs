@@ -22,7 +22,9 @@ use crate::http::v2::route::RouteError;
 use crate::mesh::MeshError;
 use crate::proxy::UpstreamError;
 use crate::registry::mirror::MirrorError;
-use crate::registry::{BlobError, Fault, ManifestError, PeopleError, RecordsError, ShelfError, TagError, UploadError};
+use crate::registry::{
+    BlobError, InternalFault, ManifestError, PeopleError, RecordsError, ShelfError, TagError, UploadError,
+};
 use storage::blobs::BlobStoreError;
 use storage::meta::MetaError;
 use storage::store::StoreError;
@@ -185,20 +187,22 @@ impl From<BlobStoreError> for Error {
     }
 }
 
-impl From<staging::UploadError> for Error {
-    fn from(error: staging::UploadError) -> Self {
-        use staging::UploadError as Staging;
+impl From<staging::StagingError> for Error {
+    fn from(error: staging::StagingError) -> Self {
+        use staging::StagingError;
         match &error {
-            Staging::Unknown => Self::absent("BLOB_UPLOAD_UNKNOWN", error.to_string()),
-            Staging::Busy => Self::new(StatusCode::CONFLICT, "BLOB_UPLOAD_INVALID", error.to_string()).retry_after(1),
-            Staging::TooMany { .. } => Self::too_many(10, error.to_string()),
-            Staging::TooLarge { limit } => Self::too_large(*limit, "a blob"),
-            Staging::DigestMismatch { expected, actual } => {
+            StagingError::Unknown => Self::absent("BLOB_UPLOAD_UNKNOWN", error.to_string()),
+            StagingError::Busy => {
+                Self::new(StatusCode::CONFLICT, "BLOB_UPLOAD_INVALID", error.to_string()).retry_after(1)
+            }
+            StagingError::TooMany { .. } => Self::too_many(10, error.to_string()),
+            StagingError::TooLarge { limit } => Self::too_large(*limit, "a blob"),
+            StagingError::DigestMismatch { expected, actual } => {
                 Self::bad("DIGEST_INVALID", error.to_string()).detail(json!({ "expected": expected, "actual": actual }))
             }
-            Staging::Full(cause) => Self::full(cause),
-            Staging::ReadOnly(cause) => Self::read_only(cause),
-            Staging::Io(_) => Self::internal(&error),
+            StagingError::Full(cause) => Self::full(cause),
+            StagingError::ReadOnly(cause) => Self::read_only(cause),
+            StagingError::Io(_) => Self::internal(&error),
         }
     }
 }
@@ -213,11 +217,11 @@ impl From<StoreError> for Error {
     }
 }
 
-impl From<Fault> for Error {
-    fn from(fault: Fault) -> Self {
+impl From<InternalFault> for Error {
+    fn from(fault: InternalFault) -> Self {
         match fault {
-            Fault::Store(error) => error.into(),
-            Fault::Lost(lost) => Self::internal(lost),
+            InternalFault::Store(error) => error.into(),
+            InternalFault::Lost(lost) => Self::internal(lost),
         }
     }
 }
@@ -260,19 +264,19 @@ impl From<FetchError> for Error {
     }
 }
 
-impl From<manifest::ManifestError> for Error {
-    fn from(error: manifest::ManifestError) -> Self {
-        use manifest::ManifestError as Invalid;
+impl From<manifest::ManifestParseError> for Error {
+    fn from(error: manifest::ManifestParseError) -> Self {
+        use manifest::ManifestParseError;
         match &error {
-            Invalid::TooLarge { .. } => Self::too_large(manifest::MAX_BYTES as u64, "a manifest"),
-            Invalid::Json(_)
-            | Invalid::Shape(_)
-            | Invalid::Schema1
-            | Invalid::UnknownType(_)
-            | Invalid::TypeMismatch { .. }
-            | Invalid::NoType
-            | Invalid::Ambiguous
-            | Invalid::TooManyDescriptors { .. } => Self::bad("MANIFEST_INVALID", error.to_string()),
+            ManifestParseError::TooLarge { .. } => Self::too_large(manifest::MAX_BYTES as u64, "a manifest"),
+            ManifestParseError::Json(_)
+            | ManifestParseError::Shape(_)
+            | ManifestParseError::Schema1
+            | ManifestParseError::UnknownType(_)
+            | ManifestParseError::TypeMismatch { .. }
+            | ManifestParseError::NoType
+            | ManifestParseError::Ambiguous
+            | ManifestParseError::TooManyDescriptors { .. } => Self::bad("MANIFEST_INVALID", error.to_string()),
         }
     }
 }
@@ -444,15 +448,15 @@ mod tests {
             (ManifestError::TooManyTags { found: 101 }.into(), 414, "MANIFEST_INVALID"),
             (ManifestError::TooManyChildren.into(), 400, "MANIFEST_INVALID"),
             (ManifestError::OverQuota { used: 9, adds: 2, limit: 10 }.into(), 403, "DENIED"),
-            (manifest::ManifestError::TooLarge { found: 9 }.into(), 413, "SIZE_INVALID"),
+            (manifest::ManifestParseError::TooLarge { found: 9 }.into(), 413, "SIZE_INVALID"),
             (TagError::UnknownRepository.into(), 404, "NAME_UNKNOWN"),
             (TagError::Unknown.into(), 404, "MANIFEST_UNKNOWN"),
             (DirectoryError::Exists("x".into()).into(), 409, "CONFLICT"),
             (RecordsError::Unknown.into(), 404, "MANIFEST_UNKNOWN"),
             (RecordsError::Settled.into(), 409, "CONFLICT"),
             (RecordsError::ManifestGone(d).into(), 409, "CONFLICT"),
-            (staging::UploadError::Unknown.into(), 404, "BLOB_UPLOAD_UNKNOWN"),
-            (staging::UploadError::TooLarge { limit: 1 }.into(), 413, "SIZE_INVALID"),
+            (staging::StagingError::Unknown.into(), 404, "BLOB_UPLOAD_UNKNOWN"),
+            (staging::StagingError::TooLarge { limit: 1 }.into(), 413, "SIZE_INVALID"),
             (DigestError::UnsupportedAlgorithm.into(), 400, "UNSUPPORTED"),
             (DigestError::NotLowerHex.into(), 400, "DIGEST_INVALID"),
         ];
@@ -467,7 +471,7 @@ mod tests {
             (MetaError::Busy.into(), 503, "1"),
             (MetaError::Full.into(), 503, "60"),
             (MetaError::ReadOnly("fsync".into()).into(), 503, "60"),
-            (staging::UploadError::TooMany { limit: 3 }.into(), 429, "10"),
+            (staging::StagingError::TooMany { limit: 3 }.into(), 429, "10"),
             (Error::authentication(AuthError::Busy, Challenge::default()), 429, "1"),
         ];
         for (error, status, after) in table {

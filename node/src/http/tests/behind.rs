@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::{Edge, PASSWORD, basic};
 use crate::config::Config;
-use storage::audit::{Filter, Order};
+use storage::audit::{AuditFilter, AuditOrder};
 
 const HTTPS: [&str; 2] = ["X-Forwarded-Proto: https\r\n", "Forwarded: for=192.0.2.7;proto=\"https\"\r\n"];
 
@@ -58,7 +58,7 @@ async fn the_log_tells_the_client_a_trusted_proxy_names_and_no_other() {
         edge.admin("GET", "/service/token", client, b"").await;
         edge.drain().await;
         let audit = edge.app.parts.registry.upkeep_for_tests().audit().clone();
-        let found = audit.page(Filter::default(), Order::default(), 0, 100).await.unwrap();
+        let found = audit.page(AuditFilter::default(), AuditOrder::default(), 0, 100).await.unwrap();
         let addresses: Vec<_> = found.entries.iter().filter_map(|entry| entry.act.via.address).collect();
         assert_eq!(addresses, [IpAddr::from(want); 2]);
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Edge;
 use super::asking::{PILOT, basic_of, number};
 use super::programs::{made, robot, within};
-use crate::directory::NewProject;
+use crate::directory::NewProjectEntry;
 use crate::policy::Permission;
 use crate::policy::roles::{PROJECT_VOCABULARY, ROLES, role_permissions};
 use storage::meta::Act;
@@ -116,13 +116,21 @@ async fn a_person_has_so_many_projects_and_robots_outlive_who_made_them() {
     let act = Act { actor: "test".into(), at, request: "r".into(), via: Default::default() };
     let directory = edge.app.parts.registry.directory();
     for hundred in 0..10_u8 {
-        let make = |draft: &mut crate::directory::Draft<'_>| {
+        let make = |draft: &mut crate::directory::DirectoryDraft<'_>| {
             (0..100_u8).try_for_each(|one| {
                 let name = format!("p{hundred}-{one}").parse().unwrap();
                 let (metadata, quota, nonce) = (Default::default(), None, [one; 16]);
                 let owner = Some(owner);
                 draft
-                    .create_project(&NewProject { name, public: false, sparse: false, metadata, owner, quota, nonce })
+                    .create_project(&NewProjectEntry {
+                        name,
+                        public: false,
+                        sparse: false,
+                        metadata,
+                        owner,
+                        quota,
+                        nonce,
+                    })
                     .map(drop)
             })
         };

@@ -1,15 +1,15 @@
 //! What holds for every governed kind, shown with the example in its description. The permission matrix and the privacy
 //! tests create their items with the helpers here.
 
-use protocol::record::Kind;
+use protocol::record::RecordKind;
 use schemars::{JsonSchema, schema_for};
 use serde_json::{Value, json};
 
 use super::Edge;
 use super::asking::number;
 use crate::http::api::route::Route;
-use crate::registry::governed::{GOVERNED_KINDS, Governed, KindAccess, KindSpec, KindVisitor, visit_kinds};
-use storage::audit::{EventType, Resource};
+use crate::registry::governed::{GOVERNED_KINDS, GovernedResource, KindAccess, KindSpec, KindVisitor, visit_kinds};
+use storage::audit::{AuditResource, EventType};
 use storage::meta::{GovernedKind, is_governed};
 
 const SECRET: &str = "example-secret";
@@ -59,7 +59,7 @@ impl Edge {
 struct Described(Vec<(&'static KindSpec, Option<&'static str>, Value, Value)>);
 
 impl KindVisitor for Described {
-    fn visit<K: Governed>(&mut self) {
+    fn visit<K: GovernedResource>(&mut self) {
         fn properties<T: JsonSchema>() -> Value {
             schema_for!(T).to_value()["properties"].take()
         }
@@ -94,7 +94,7 @@ fn the_fields_of_commands_are_those_of_requests_and_answers() {
 
 #[test]
 fn every_record_kind_without_code_of_its_own_is_in_the_list() {
-    for kind in Kind::ALL.iter().copied() {
+    for kind in RecordKind::ALL.iter().copied() {
         let is_listed = GOVERNED_KINDS.iter().any(|spec| spec.record == kind);
         let has_own_code = GovernedKind::of(kind) != GovernedKind::Item(kind);
         assert_eq!(is_governed(kind), is_listed || has_own_code, "{kind}");
@@ -129,7 +129,7 @@ async fn an_item_is_created_changed_deleted_and_audited_and_its_secret_shows_now
         assert_eq!(secrets().await, 0, "{noun}");
         assert_ne!(format!("{all}/{}", edge.plant(spec, project).await), path, "an id is used once");
         edge.drain().await;
-        let word = Resource::from(GovernedKind::of(spec.record)).name();
+        let word = AuditResource::from(GovernedKind::of(spec.record)).name();
         let log = edge.order("GET", &format!("/auditlog-exts?q=resource_type%3D{word}"), Value::Null).await.json();
         for operation in ["create", "delete"] {
             let is_it = |line: &Value| line["operation"] == operation && line["resource"] == body["name"];

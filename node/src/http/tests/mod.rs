@@ -35,24 +35,24 @@ use protocol::{Digest, Timestamp};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::{AppState, Parts, Server, Settings};
-use crate::auth::{AuthRules, Authenticator, OpenAuth, Secret};
-use crate::config::{Config, Create, Period};
+use super::{AppState, HttpParts, HttpSettings, Server};
+use crate::auth::{AuthRules, Authenticator, ClientSecret, OpenAuth};
+use crate::config::{Config, Period, ProjectCreation};
 use crate::directory::Directory;
 use crate::fetch::{Fetch, OpenFetch};
 use crate::policy::Gate;
 use crate::registry::maintenance::{Upkeep, UpkeepParts};
-use crate::registry::mirror::{Mirror, OpenMirror, Own};
-use crate::registry::twins::Twins;
-use crate::registry::{OpenRegistry, Registry, Rules};
+use crate::registry::mirror::{LocalUpstreamSettings, Mirror, OpenMirror};
+use crate::registry::twins::TwinProjects;
+use crate::registry::{OpenRegistry, Registry, RegistryRules};
 use crate::telemetry::Metrics;
-use crate::workers::Scope;
+use crate::workers::TaskScope;
 use crate::world::scratch::Scratch;
 use crate::world::{RealClock, RealDisk, RealEntropy, RealNetwork};
 use storage::audit::{Audit, AuditLog, AuditParts};
 use storage::blobs::memory::MemoryBlobs;
 use storage::meta::redb::{OpenRedb, RedbMeta};
-use storage::meta::{Act, MetaStore, Project};
+use storage::meta::{Act, MetaStore, StoredProject};
 use storage::note::Note;
 use storage::snapshots::Snapshots;
 use storage::store::Store;
@@ -65,7 +65,7 @@ const PASSWORD: &str = "Correct horse 1";
 struct Edge {
     address: std::net::SocketAddr,
     app: Arc<AppState>,
-    scope: Scope,
+    scope: TaskScope,
     health: Health,
     fetch: Fetch,
     site: Arc<crate::mesh::Site>,
@@ -82,12 +82,12 @@ fn open_meta(dir: &Scratch, health: &Health) -> RedbMeta {
         sync: false,
         health: health.clone(),
         author: storage::meta::tests_author(),
-        scope: Scope::new(),
+        scope: TaskScope::new(),
     })
     .unwrap()
 }
 
-fn upkeep(store: &Arc<Store>, meta: Arc<RedbMeta>, dir: &Scratch, scope: &Scope) -> Arc<Upkeep> {
+fn upkeep(store: &Arc<Store>, meta: Arc<RedbMeta>, dir: &Scratch, scope: &TaskScope) -> Arc<Upkeep> {
     let (clock, fs): (Arc<dyn Clock>, Arc<dyn FileSystem>) = (Arc::new(RealClock::new()), Arc::new(RealDisk));
     let snapshots = Snapshots { meta, fs: Arc::clone(&fs), dir: dir.path("snapshots"), kept: 3, scope: scope.clone() };
     fs.create_dir_all(&snapshots.dir).unwrap();
@@ -98,7 +98,7 @@ fn upkeep(store: &Arc<Store>, meta: Arc<RedbMeta>, dir: &Scratch, scope: &Scope)
     Upkeep::new(UpkeepParts { store, audit, room, snapshots, scrub_rate: 1 << 30, clock, scope: scope.clone(), data })
 }
 
-fn audit(store: &Arc<Store>, dir: &Scratch, scope: &Scope) -> Arc<Audit> {
+fn audit(store: &Arc<Store>, dir: &Scratch, scope: &TaskScope) -> Arc<Audit> {
     let (fs, dir): (Arc<dyn FileSystem>, _) = (Arc::new(RealDisk), dir.path("audit"));
     let log = AuditLog::open(Arc::clone(&fs), dir.clone(), Health::new()).unwrap();
     let (store, clock, scope) = (Arc::clone(store), Arc::new(RealClock::new()), scope.clone());
@@ -107,7 +107,7 @@ fn audit(store: &Arc<Store>, dir: &Scratch, scope: &Scope) -> Arc<Audit> {
 
 async fn public_project(meta: &dyn MetaStore) {
     let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Default::default() };
-    let project = Project { name: "open".parse().unwrap(), public: true, sparse: false, created: Timestamp(1) };
+    let project = StoredProject { name: "open".parse().unwrap(), public: true, sparse: false, created: Timestamp(1) };
     assert!(meta.create_project(project, act).await.unwrap());
 }
 
@@ -123,7 +123,7 @@ impl Edge {
     /// One whose accounts live by `time`; its connections live by the real one.
     async fn at(mut config: Config, time: Arc<dyn Clock>) -> Self {
         config.http.listen = "127.0.0.1:0".into();
-        let (dir, scope) = (Scratch::new(), Scope::new());
+        let (dir, scope) = (Scratch::new(), TaskScope::new());
         let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
         let yard = Yard::new();
@@ -143,10 +143,10 @@ impl Edge {
             tasks: scope.clone(),
             rules,
         };
-        let (authenticator, _) = Authenticator::open(auth, Some(Secret::new(PASSWORD))).await.unwrap();
+        let (authenticator, _) = Authenticator::open(auth, Some(ClientSecret::new(PASSWORD))).await.unwrap();
         let records =
-            crate::mesh::records::Records::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&clock));
-        let papers = storage::identity::Papers {
+            crate::mesh::records::SiteRecords::open(Arc::clone(&store), Arc::clone(&directory), Arc::clone(&clock));
+        let papers = storage::identity::IdentityFiles {
             fs: Arc::new(RealDisk),
             data: dir.root().into(),
             entropy: Arc::clone(&entropy),
@@ -163,7 +163,7 @@ impl Edge {
             store: Arc::clone(&store),
             records: records.await.unwrap(),
             papers,
-            time: Arc::new(crate::world::Corrected::new(Arc::clone(&clock))),
+            time: Arc::new(crate::world::CorrectedClock::new(Arc::clone(&clock))),
             entropy: Arc::clone(&entropy),
             certificates: Arc::clone(&certificates),
             advertised: Vec::new(),
@@ -184,19 +184,19 @@ impl Edge {
             fs: Arc::new(RealDisk),
             network: Arc::new(RealNetwork),
             scope: scope.clone(),
-            own: Own::default(),
+            own: LocalUpstreamSettings::default(),
             most: None,
             note: Note::at(Arc::new(RealDisk), dir.root(), "caches"),
         });
-        let twins = Twins::new(
+        let twins = TwinProjects::new(
             Arc::clone(&store),
             Arc::clone(&directory),
             Arc::clone(&mesh),
             protocol::identity::NodeSecret::from_seed([1; 32]),
             Arc::clone(&clock),
         );
-        let rules = Rules { create: Create::Push, page: config.limits.page as usize };
-        let app = AppState::new(Parts {
+        let rules = RegistryRules { create: ProjectCreation::Push, page: config.limits.page as usize };
+        let app = AppState::new(HttpParts {
             registry: Registry::new(OpenRegistry {
                 store: Arc::clone(&store),
                 directory: Arc::clone(&directory),
@@ -218,7 +218,7 @@ impl Edge {
             metrics: Arc::new(Metrics::new()),
             clock: Arc::clone(&clock),
             entropy,
-            settings: Settings::new(&config.http, &config.limits),
+            settings: HttpSettings::new(&config.http, &config.limits),
         });
         let server =
             Server::bind(&config.http, &config.limits, Some(&dir.path("s")), clock, certificates).await.unwrap();

@@ -5,19 +5,19 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{Answer, Edge};
-use crate::auth::Secret;
+use crate::auth::ClientSecret;
 use crate::directory::Profile;
-use storage::meta::{Act, Via};
+use storage::meta::{Act, ActorOrigin};
 
 const THEIRS: &str = "Deck-Hand-4711";
 
 impl Edge {
     /// Makes an account that may nothing yet.
     pub(super) async fn person(&self, name: &str) {
-        let verifier = self.app.parts.authenticator.new_verifier(&Secret::new(THEIRS), None).await.unwrap();
+        let verifier = self.app.parts.authenticator.new_verifier(&ClientSecret::new(THEIRS), None).await.unwrap();
         let profile = Profile { email: format!("{name}@example.org"), ..Profile::default() };
         let at = self.app.parts.clock.now();
-        let act = Act { actor: "test".into(), at, request: "test".into(), via: Via::default() };
+        let act = Act { actor: "test".into(), at, request: "test".into(), via: ActorOrigin::default() };
         let directory = self.app.parts.registry.directory();
         directory.change(&act, |draft| draft.create_user(name, &profile, false, verifier.clone())).await.unwrap();
     }
@@ -274,7 +274,7 @@ async fn a_role_is_given_by_who_administers_the_project_or_may_as_much() {
     // A role of the installation's own that may name members, and little else.
     let registry = &edge.app.parts.registry;
     let at = edge.app.parts.clock.now();
-    let act = Act { actor: "test".into(), at, request: "test".into(), via: Via::default() };
+    let act = Act { actor: "test".into(), at, request: "test".into(), via: ActorOrigin::default() };
     let held = ["project:read", "member:create", "member:update", "member:delete", "member:list", "member:read"];
     let permissions: std::collections::BTreeSet<String> = held.iter().map(ToString::to_string).collect();
     let role =
@@ -416,7 +416,7 @@ async fn which_names_are_taken_is_told_to_who_could_find_out_by_making_one() {
     assert_eq!(edge.by("eve", "HEAD", head, &Value::Null).await.status, 200);
     assert_eq!(edge.by("", "HEAD", head, &Value::Null).await.status, 401);
     let at = edge.app.parts.clock.now();
-    let act = Act { actor: "test".into(), at, request: "test".into(), via: Via::default() };
+    let act = Act { actor: "test".into(), at, request: "test".into(), via: ActorOrigin::default() };
     let settings = [("project_creation_restriction".to_owned(), "\"adminonly\"".to_owned())].into();
     edge.app.parts.registry.directory().change(&act, |draft| draft.configure(&settings)).await.unwrap();
     assert_eq!(edge.by("eve", "HEAD", head, &Value::Null).await.status, 404);

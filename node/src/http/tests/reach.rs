@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::identity::NodeSecret;
-use protocol::record::{Held, Incarnation, Kind};
+use protocol::record::{Incarnation, RecordKind, StoredRecord};
 use protocol::roster::Roster as _;
-use protocol::trust::{Grant, IdBlock, Over, Trust};
+use protocol::trust::{Grant, IdBlock, MeshTrust, RightExtent};
 use serde_json::{Value, json};
 
 use super::Edge;
@@ -52,57 +52,60 @@ enum Reach {
 }
 
 /// Each kind has its row. A new one is said in [`say_everything`], with words of its own.
-const TABLE: &[(Kind, Reach)] = &[
-    (Kind::GRANT, Reach::Unsaid("names sites, and private projects by their scope: `mesh::site`")),
-    (Kind::REVOCATION, Reach::Unsaid("has keys, places and scopes alone")),
-    (Kind::ENDORSEMENT, Reach::Unsaid("stands in the scope it is about")),
-    (Kind::SUSPENSION, Reach::Unsaid("has keys and places alone")),
-    (Kind::FAREWELL, Reach::Unsaid("has places alone")),
-    (Kind::CUT, Reach::Unsaid("no version writes it")),
-    (Kind::LEVEL, Reach::Unsaid("has numbers alone")),
-    (Kind::SITE, Reach::Unsaid("no version writes it")),
-    (Kind::USER, Reach::Words(&[("zz-user-name", "memberships and log-ins name people, also offline")])),
-    (Kind::GROUP, Reach::Words(&[("zz-group-name", "memberships name groups")])),
-    (Kind::RULES, Reach::Unsaid("is a number")),
+const TABLE: &[(RecordKind, Reach)] = &[
+    (RecordKind::GRANT, Reach::Unsaid("names sites, and private projects by their scope: `mesh::site`")),
+    (RecordKind::REVOCATION, Reach::Unsaid("has keys, places and scopes alone")),
+    (RecordKind::ENDORSEMENT, Reach::Unsaid("stands in the scope it is about")),
+    (RecordKind::SUSPENSION, Reach::Unsaid("has keys and places alone")),
+    (RecordKind::FAREWELL, Reach::Unsaid("has places alone")),
+    (RecordKind::CUT, Reach::Unsaid("no version writes it")),
+    (RecordKind::LEVEL, Reach::Unsaid("has numbers alone")),
+    (RecordKind::SITE, Reach::Unsaid("no version writes it")),
+    (RecordKind::USER, Reach::Words(&[("zz-user-name", "memberships and log-ins name people, also offline")])),
+    (RecordKind::GROUP, Reach::Words(&[("zz-group-name", "memberships name groups")])),
+    (RecordKind::RULES, Reach::Unsaid("is a number")),
     (
-        Kind::CONFIGURATION,
+        RecordKind::CONFIGURATION,
         Reach::Words(&[
             ("zz-setting", "settings are those of all sites"),
             ("zz-user-name", "each site has to know whether a person logs in there"),
             ("zz-user-site", "each site has to know whether a person logs in there"),
         ]),
     ),
-    (Kind::PROJECT, Reach::Words(&[])),
-    (Kind::MEMBER, Reach::Words(&[])),
-    (Kind::ROBOT, Reach::Words(&[("zz-robot-name", "it logs in at every site that holds a project it works in")])),
-    (Kind::ROLE, Reach::Words(&[("zz-role-name", "a role is for every project")])),
-    (Kind::MANIFEST, Reach::Words(&[])),
-    (Kind::TAG, Reach::Words(&[])),
-    (Kind::DENIAL, Reach::Unsaid("no version writes it")),
-    (Kind::QUOTA, Reach::Words(&[])),
+    (RecordKind::PROJECT, Reach::Words(&[])),
+    (RecordKind::MEMBER, Reach::Words(&[])),
     (
-        Kind::LABEL,
+        RecordKind::ROBOT,
+        Reach::Words(&[("zz-robot-name", "it logs in at every site that holds a project it works in")]),
+    ),
+    (RecordKind::ROLE, Reach::Words(&[("zz-role-name", "a role is for every project")])),
+    (RecordKind::MANIFEST, Reach::Words(&[])),
+    (RecordKind::TAG, Reach::Words(&[])),
+    (RecordKind::DENIAL, Reach::Unsaid("no version writes it")),
+    (RecordKind::QUOTA, Reach::Words(&[])),
+    (
+        RecordKind::LABEL,
         Reach::Words(&[
             ("zz-label-name", "a label for every project is shown with the artifacts of each"),
             ("zz-label-about", "a label for every project is shown with the artifacts of each"),
         ]),
     ),
-    (Kind::VERDICT, Reach::Unsaid("no version writes it")),
-    (Kind::POLICY, Reach::Unsaid("no version writes it")),
+    (RecordKind::VERDICT, Reach::Unsaid("no version writes it")),
+    (RecordKind::POLICY, Reach::Unsaid("no version writes it")),
     (
-        Kind::UPSTREAM,
+        RecordKind::UPSTREAM,
         Reach::Words(&[
             ("zz-registry-name", "whoever holds a project that stands for a registry asks there"),
             ("zz-registry-about", "whoever holds a project that stands for a registry asks there"),
             ("zz-registry-host", "whoever holds a project that stands for a registry asks there"),
         ]),
     ),
-    (Kind::UPSTREAM_TAG, Reach::Unsaid("stands in the scope of its project, as tags do")),
-    (Kind::TRUST_KEY, Reach::Unsaid("no version writes it")),
-    (Kind::WEBHOOK, Reach::Unsaid("no version writes it")),
-    (Kind::LABELLED, Reach::Words(&[])),
-    (Kind::PARTICULARS, Reach::Words(&[])),
-    (Kind::ROBOT_RIGHTS, Reach::Words(&[("zz-robot-name", "it works in a project that the site is for")])),
+    (RecordKind::UPSTREAM_TAG, Reach::Unsaid("stands in the scope of its project, as tags do")),
+    (RecordKind::TRUST_KEY, Reach::Unsaid("no version writes it")),
+    (RecordKind::WEBHOOK, Reach::Unsaid("no version writes it")),
+    (RecordKind::LABELLED, Reach::Words(&[])),
+    (RecordKind::PARTICULARS, Reach::Words(&[])),
+    (RecordKind::ROBOT_RIGHTS, Reach::Words(&[("zz-robot-name", "it works in a project that the site is for")])),
 ];
 
 impl Edge {
@@ -167,17 +170,17 @@ async fn say_everything(edge: &Edge) {
 /// The mesh of the edge, with a site that is for `shop*` alone; gives back that site's roster.
 async fn site_for_shop(edge: &Edge) -> SiteRoster {
     let (root, node) = (NodeSecret::from_seed([7; 32]), NodeSecret::from_seed([8; 32]).key());
-    let (over, at) = ([Over::Projects("shop*".into())], Timestamp(1000));
+    let (over, at) = ([RightExtent::Projects("shop*".into())], Timestamp(1000));
     let grant = Grant::of_invited(node, "shop".into(), BTreeMap::new(), &over, false, IdBlock::default(), at);
     let grant = grant.by_root(&root, Incarnation(1), at, Vec::new()).unwrap();
     let scopes = edge.store().meta().scopes().await.unwrap();
-    let roster = SiteRoster::new(node, Arc::new(Trust::evaluate(root.key(), [&grant])), &scopes, Timestamp(2000));
+    let roster = SiteRoster::new(node, Arc::new(MeshTrust::evaluate(root.key(), [&grant])), &scopes, Timestamp(2000));
     let holds = |name: &str| roster.would_hold(&node, None, &name.parse().unwrap());
     assert!(holds("shop") && !holds(SECRET));
     roster
 }
 
-fn is_in(held: &Held, word: &str) -> bool {
+fn is_in(held: &StoredRecord, word: &str) -> bool {
     let has = |bytes: &[u8]| bytes.windows(word.len()).any(|part| part == word.as_bytes());
     has(held.record.as_bytes()) || held.value.as_deref().is_some_and(has)
 }
@@ -188,7 +191,7 @@ async fn a_site_for_some_projects_reads_of_others_what_the_table_gives_a_reason_
     say_everything(&edge).await;
     let roster = site_for_shop(&edge).await;
     let (records, _) = edge.store().meta().kept(0, 10_000).await.unwrap();
-    let mut found: BTreeMap<Kind, BTreeSet<&str>> = BTreeMap::new();
+    let mut found: BTreeMap<RecordKind, BTreeSet<&str>> = BTreeMap::new();
     for held in &records {
         let words = found.entry(held.record.body().unwrap().kind).or_default();
         if roster.may_hold(&roster.me(), &held.record.scope()) {
@@ -198,7 +201,7 @@ async fn a_site_for_some_projects_reads_of_others_what_the_table_gives_a_reason_
     for word in WORDS.into_iter().chain([SECRET]) {
         assert!(records.iter().any(|held| is_in(held, word)), "{word} is said nowhere, so this shows nothing of it");
     }
-    for kind in Kind::ALL {
+    for kind in RecordKind::ALL {
         let row = TABLE.iter().find(|(of, _)| of == kind).map(|(_, reach)| reach);
         match (row, found.get(kind)) {
             (Some(Reach::Words(told)), Some(found)) => {

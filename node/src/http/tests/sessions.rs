@@ -7,7 +7,7 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Answer, Edge, PASSWORD, basic};
-use crate::config::{Config, Tls};
+use crate::config::{Config, TlsConfig};
 use crate::world::scratch::Scratch;
 
 const FORM: &str = "Content-Type: application/x-www-form-urlencoded\r\n";
@@ -127,7 +127,7 @@ async fn the_cookie_of_a_session_is_secure_over_tls_and_not_over_plain_loopback(
     std::fs::write(&cert, CERTIFICATE).unwrap();
     std::fs::write(&key, KEY).unwrap();
     let mut config = Config::default();
-    config.http.tls = Some(Tls { cert, key });
+    config.http.tls = Some(TlsConfig { cert, key });
     let edge = Edge::with(config).await;
     let form = format!("principal=admin&password={}", PASSWORD.replace(' ', "+"));
     let length = form.len();

@@ -17,7 +17,7 @@ use crate::http::client::Peer;
 use crate::http::error::Error;
 use crate::http::traffic::Traffic;
 use crate::http::{AppState, Origin, Response, Surface, surveys};
-use crate::workers::places::{Full, Party};
+use crate::workers::places::{Party, WorkQueueFull};
 use crate::world::until::until;
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -144,7 +144,7 @@ async fn every_survey_of_the_table_and_no_other_read_is_refused_when_too_many_wa
         let mut taking = Box::pin(edge.app.surveys.take(Party::User(1000 + n / 8)));
         match taking.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             std::task::Poll::Ready(Ok(place)) => taken.push(place),
-            std::task::Poll::Ready(Err(Full)) => break,
+            std::task::Poll::Ready(Err(WorkQueueFull)) => break,
             std::task::Poll::Pending => held.push(taking),
         }
     }

@@ -13,28 +13,28 @@ use super::super::body::{Body, Piece, read_whole};
 use super::super::call::Call;
 use super::super::error::Error;
 use super::{bare, is_known, not_modified, ranges, set_digest};
-use crate::policy::{Delete, Pull, Push};
-use crate::registry::{BlobError, Fault, OpenBlob, Readable};
+use crate::policy::{DeleteRight, PullRight, PushRight};
+use crate::registry::{BlobError, InternalFault, OpenBlob, ReadableBlob};
 use storage::meta::MetaError;
 use storage::store::StoreError;
 
 pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
-    let permit = call.permit::<Pull>(name)?;
+    let permit = call.permit::<PullRight>(name)?;
     let found = call.registry().read_blob(&permit, digest).await.map_err(|error| refusal(call, error))?;
     if is_known(call, digest) {
         return Ok(not_modified(digest, ranges::CACHE));
     }
     let size = match &found {
-        Readable::Here(open) => open.size,
-        Readable::Coming(follower) => follower.size(),
+        ReadableBlob::Here(open) => open.size,
+        ReadableBlob::Coming(follower) => follower.size(),
     };
     let plan = ranges::plan(digest, size, call.header(RANGE), call.header(IF_RANGE), || boundary(call))?;
     let body = match (found, plan.pieces.as_slice()) {
-        (Readable::Here(open), _) => body(call, open, plan.pieces).await?,
-        (Readable::Coming(follower), []) => {
+        (ReadableBlob::Here(open), _) => body(call, open, plan.pieces).await?,
+        (ReadableBlob::Coming(follower), []) => {
             body(call, follower.whole().await.map_err(BlobError::from)?, plan.pieces).await?
         }
-        (Readable::Coming(follower), _) => {
+        (ReadableBlob::Coming(follower), _) => {
             Body::following(follower, plan.pieces, &call.app.blocks, &call.app.parts.scope)
         }
     };
@@ -95,8 +95,8 @@ fn boundary(call: &Call) -> String {
 
 /// One who may push will rely on the answer, so for them the blob is kept a while.
 pub(super) async fn head(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
-    let permit = call.permit::<Pull>(name)?;
-    let blob = match call.may::<Push>(name) {
+    let permit = call.permit::<PullRight>(name)?;
+    let blob = match call.may::<PushRight>(name) {
         Some(push) => match call.registry().blob_for_push(&push, digest).await {
             Err(error) if is_read_only(&error) => call.registry().blob(&permit, digest).await,
             answered => answered,
@@ -114,11 +114,11 @@ pub(super) async fn head(call: &Call, name: &RepositoryName, digest: &Digest) ->
 
 /// On a store that takes no writes nothing can be kept for a push, which can't succeed anyway; reads go on.
 const fn is_read_only(error: &BlobError) -> bool {
-    matches!(error, BlobError::Fault(Fault::Store(StoreError::Meta(MetaError::ReadOnly(_)))))
+    matches!(error, BlobError::Fault(InternalFault::Store(StoreError::Meta(MetaError::ReadOnly(_)))))
 }
 
 pub(super) async fn delete(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
-    let permit = call.permit::<Delete>(name)?;
+    let permit = call.permit::<DeleteRight>(name)?;
     call.registry().delete_blob(&permit, digest, &call.id).await?;
     Ok(bare(StatusCode::ACCEPTED))
 }

@@ -10,8 +10,8 @@ use super::super::call::Call;
 use super::super::error::Error;
 use super::super::{Response, Surface};
 use super::route::Route;
-use crate::auth::Action;
-use crate::registry::StandIn;
+use crate::auth::RepositoryAction;
+use crate::registry::MirrorProject;
 
 const OCI_NAMESPACE: HeaderName = HeaderName::from_static("oci-namespace");
 
@@ -19,7 +19,7 @@ const OCI_NAMESPACE: HeaderName = HeaderName::from_static("oci-namespace");
 #[derive(Debug)]
 pub(super) struct Elsewhere {
     ns: String,
-    projects: Vec<StandIn>,
+    projects: Vec<MirrorProject>,
 }
 
 /// What a request means by `ns`, or by the listener it came in at; `None`: this node's own.
@@ -63,7 +63,7 @@ impl Elsewhere {
         self.projects.iter().find_map(|project| {
             let route = Route::parse(&format!("/v2/{}/{below}", project.project)).ok()?;
             let is_open = project.open || !call.principal.is_anonymous();
-            let may = is_open && call.gate().allows(&call.principal, Action::Pull, route.repository()?);
+            let may = is_open && call.gate().allows(&call.principal, RepositoryAction::Pull, route.repository()?);
             may.then_some(route)
         })
     }

@@ -11,9 +11,9 @@ use super::super::body::{Body, Receiving};
 use super::super::call::Call;
 use super::super::error::Error;
 use super::{bare, is_known, location, not_modified, set, set_digest};
-use crate::policy::{Delete, Pull, Push};
-use crate::registry::mirror::Found;
-use crate::registry::{self, Pushed};
+use crate::policy::{DeleteRight, PullRight, PushRight};
+use crate::registry::mirror::MirroredManifest;
+use crate::registry::{self, PushedManifest};
 
 const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
@@ -23,12 +23,12 @@ const CACHE: &str = "no-cache";
 
 /// `Accept` is not looked at: a registry has one form of a manifest, and refusing it helps nobody.
 pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
-    let permit = call.permit::<Pull>(name)?;
+    let permit = call.permit::<PullRight>(name)?;
     let served = call.registry().read_manifest(&permit, reference, call.is_head()).await?;
     let warning = served.warning.as_deref().and_then(warning);
     let manifest = match served.found {
-        Found::Here(manifest) => manifest,
-        Found::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
+        MirroredManifest::Here(manifest) => manifest,
+        MirroredManifest::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
     };
     if is_known(call, &manifest.digest) {
         return Ok(not_modified(&manifest.digest, CACHE));
@@ -74,7 +74,7 @@ pub(super) async fn put(
     reference: &Reference,
     body: &mut Receiving,
 ) -> Result<Response, Error> {
-    call.permit::<Push>(name)?;
+    call.permit::<PushRight>(name)?;
     let tags = call.query()?.all("tag").map(str::parse).collect::<Result<Vec<Tag>, _>>()?;
     let media_type = content_type(call)?;
     if call.content_length().is_some_and(|length| length > MAX_BYTES as u64) {
@@ -82,13 +82,13 @@ pub(super) async fn put(
     }
     let body = body.collect(MAX_BYTES, "a manifest").await?;
     // Who sends slowly may have lost the right meanwhile, or the project.
-    let permit = call.permit::<Push>(name)?;
-    let push = registry::Push { reference: reference.clone(), tags, media_type, body };
+    let permit = call.permit::<PushRight>(name)?;
+    let push = registry::ManifestPush { reference: reference.clone(), tags, media_type, body };
     let pushed = call.registry().push_manifest(&permit, push, &call.id).await?;
     Ok(created(name, &pushed))
 }
 
-fn created(name: &RepositoryName, pushed: &Pushed) -> Response {
+fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {
     let mut response = bare(StatusCode::CREATED);
     set(&mut response, LOCATION, location::manifest(name, &pushed.digest));
     set_digest(&mut response, &pushed.digest);
@@ -113,7 +113,7 @@ fn content_type(call: &Call) -> Result<Option<MediaType>, Error> {
 }
 
 pub(super) async fn delete(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
-    let permit = call.permit::<Delete>(name)?;
+    let permit = call.permit::<DeleteRight>(name)?;
     let mut response = bare(StatusCode::ACCEPTED);
     match reference {
         Reference::Tag(tag) => call.registry().delete_tag(&permit, tag, &call.id).await?,

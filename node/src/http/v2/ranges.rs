@@ -102,7 +102,7 @@ mod tests {
     use super::super::super::body::Body;
     use super::super::super::body::tests::{MemoryFile, pattern};
     use super::*;
-    use crate::workers::Scope;
+    use crate::workers::TaskScope;
     use http_body_util::BodyExt;
     use proptest::prelude::*;
 
@@ -113,7 +113,7 @@ mod tests {
 
     async fn sent(plan: Plan, bytes: &[u8]) -> Vec<u8> {
         let file = Arc::new(MemoryFile { bytes: bytes.to_vec(), cold: false });
-        let body = Body::file(file, plan.pieces, &Blocks::default(), &Scope::new());
+        let body = Body::file(file, plan.pieces, &Blocks::default(), &TaskScope::new());
         body.collect().await.unwrap().to_bytes().to_vec()
     }
 

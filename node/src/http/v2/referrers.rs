@@ -13,7 +13,7 @@ use super::super::error::Error;
 use super::super::page::{self, Asked};
 use super::super::surveys;
 use super::json as answer;
-use crate::policy::Pull;
+use crate::policy::PullRight;
 use crate::registry::{Listing, Referrer};
 
 const OCI_FILTERS_APPLIED: HeaderName = HeaderName::from_static("oci-filters-applied");
@@ -25,7 +25,7 @@ const MAX_BODY: usize = MAX_BYTES;
 const END: &[u8] = b"]}";
 
 pub(super) async fn get(call: &Call, name: &RepositoryName, subject: &Digest) -> Result<Response, Error> {
-    let (permit, registry) = (call.permit::<Pull>(name)?, call.registry());
+    let (permit, registry) = (call.permit::<PullRight>(name)?, call.registry());
     // To wait for another registry takes time and no work, to find nothing takes neither.
     if registry.asks_for_referrers(name) || !registry.is_spoken_about(&permit, subject).await? {
         return page_of(call, name, subject).await;
@@ -35,7 +35,7 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, subject: &Digest) ->
 }
 
 async fn page_of(call: &Call, name: &RepositoryName, subject: &Digest) -> Result<Response, Error> {
-    let permit = call.permit::<Pull>(name)?;
+    let permit = call.permit::<PullRight>(name)?;
     let query = call.query()?;
     let asked = Asked::read(&query, call.app.parts.settings.page)?;
     // A `+` that a client forgot to encode arrives as a space, which no media type has.

@@ -8,10 +8,10 @@ use super::super::call::Call;
 use super::super::error::Error;
 use super::super::page::{self, Asked};
 use super::json as answer;
-use crate::policy::Pull;
+use crate::policy::PullRight;
 
 pub(super) async fn get(call: &Call, name: &RepositoryName) -> Result<Response, Error> {
-    let permit = call.permit::<Pull>(name)?;
+    let permit = call.permit::<PullRight>(name)?;
     let asked = Asked::read(&call.query()?, call.app.parts.settings.page)?;
     // Also for a page of nothing: whether the repository is there is part of the answer.
     let listing = call.registry().tags(&permit, asked.last.clone(), asked.n).await?;

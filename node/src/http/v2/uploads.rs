@@ -15,9 +15,9 @@ use super::super::challenge::Challenge;
 use super::super::error::Error;
 use super::super::query::Query;
 use super::{bare, location, set, set_digest};
-use crate::auth::Action;
-use crate::policy::{Permit, Push};
-use crate::registry::{Mounted, Received, SessionInfo, UploadError, UploadId, Writer};
+use crate::auth::RepositoryAction;
+use crate::policy::{Permit, PushRight};
+use crate::registry::{MountOutcome, ReceivedBlob, SessionInfo, UploadError, UploadId, Writer};
 
 const DOCKER_UPLOAD_UUID: HeaderName = HeaderName::from_static("docker-upload-uuid");
 
@@ -25,8 +25,8 @@ const DOCKER_UPLOAD_UUID: HeaderName = HeaderName::from_static("docker-upload-uu
 pub(super) async fn post(call: &Call, name: &RepositoryName, body: &mut Receiving) -> Result<Response, Error> {
     let query = call.query()?;
     let from = query.one("from")?.and_then(|text| text.parse().ok());
-    let permit = call.permit_or::<Push>(name, || {
-        let help = Challenge::repository(name, Action::Push);
+    let permit = call.permit_or::<PushRight>(name, || {
+        let help = Challenge::repository(name, RepositoryAction::Push);
         from.as_ref().map_or_else(|| help.clone(), |from| help.clone().and_pull(from))
     })?;
     if let Some(text) = query.one("mount")? {
@@ -46,7 +46,7 @@ pub(super) async fn post(call: &Call, name: &RepositoryName, body: &mut Receivin
     begin(call, &permit, algorithm).await
 }
 
-async fn begin(call: &Call, permit: &Permit<Push>, algorithm: Algorithm) -> Result<Response, Error> {
+async fn begin(call: &Call, permit: &Permit<PushRight>, algorithm: Algorithm) -> Result<Response, Error> {
     let begun = call.registry().begin_upload(permit, algorithm, &call.id).await;
     let session = begun.map_err(|error| Error::upload(error, permit.repository()))?;
     call.app.metrics().uploads_begun.inc();
@@ -55,7 +55,7 @@ async fn begin(call: &Call, permit: &Permit<Push>, algorithm: Algorithm) -> Resu
 
 async fn mount(
     call: &Call,
-    permit: &Permit<Push>,
+    permit: &Permit<PushRight>,
     digest: &Digest,
     from: Option<&RepositoryName>,
 ) -> Result<Response, Error> {
@@ -64,11 +64,11 @@ async fn mount(
     }
     let outcome = call.registry().mount(permit, call.gate(), &call.principal, digest, from, &call.id).await;
     match outcome.map_err(|error| Error::upload(error, permit.repository()))? {
-        Mounted::Done(received) => {
+        MountOutcome::Done(received) => {
             call.app.metrics().mounts.inc();
             Ok(created(permit.repository(), &received))
         }
-        Mounted::Upload(session) => {
+        MountOutcome::Upload(session) => {
             call.app.metrics().uploads_begun.inc();
             Ok(progress(StatusCode::ACCEPTED, &session))
         }
@@ -80,15 +80,20 @@ async fn mount(
 /// get a session, so one who asked and was not granted the source is not sent back for ever.
 fn wider_token_helps(call: &Call, name: &RepositoryName, from: &RepositoryName) -> Result<(), Error> {
     let asked = call.principal.scope_names(from);
-    if asked || !call.gate().allows(&call.principal, Action::Pull, from) {
+    if asked || !call.gate().allows(&call.principal, RepositoryAction::Pull, from) {
         return Ok(());
     }
-    let help = Challenge::repository(name, Action::Push).and_pull(from).insufficient();
+    let help = Challenge::repository(name, RepositoryAction::Push).and_pull(from).insufficient();
     Err(Error::unauthorized(help, "this token does not allow reading the source of the mount: get one that does"))
 }
 
 /// A single POST with the whole blob.
-async fn whole(call: &Call, permit: &Permit<Push>, digest: Digest, body: &mut Receiving) -> Result<Response, Error> {
+async fn whole(
+    call: &Call,
+    permit: &Permit<PushRight>,
+    digest: Digest,
+    body: &mut Receiving,
+) -> Result<Response, Error> {
     let name = permit.repository();
     let begun = call.registry().begin_upload_once(permit, digest.algorithm(), &call.id).await;
     let mut writer = begun.map_err(|error| Error::upload(error, name))?;
@@ -98,7 +103,7 @@ async fn whole(call: &Call, permit: &Permit<Push>, digest: Digest, body: &mut Re
 
 /// How far a session has come.
 pub(super) async fn get(call: &Call, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
-    let permit = call.permit::<Push>(name)?;
+    let permit = call.permit::<PushRight>(name)?;
     let session = call.registry().upload(&permit, id).await.map_err(|error| Error::upload(error, name))?;
     Ok(progress(StatusCode::NO_CONTENT, &session))
 }
@@ -110,7 +115,7 @@ pub(super) async fn patch(
     id: &UploadId,
     body: &mut Receiving,
 ) -> Result<Response, Error> {
-    let permit = call.permit::<Push>(name)?;
+    let permit = call.permit::<PushRight>(name)?;
     let chunk = chunk(call)?;
     let opened = call.registry().open_upload(&permit, id).await;
     let mut writer = opened.map_err(|error| Error::upload(error, name))?;
@@ -131,7 +136,7 @@ pub(super) async fn put(
     id: &UploadId,
     body: &mut Receiving,
 ) -> Result<Response, Error> {
-    let permit = call.permit::<Push>(name)?;
+    let permit = call.permit::<PushRight>(name)?;
     let digest = named_digest(&call.query()?)?;
     let chunk = chunk(call)?;
     let opened = call.registry().open_upload(&permit, id).await;
@@ -145,7 +150,7 @@ pub(super) async fn put(
 /// Gives a session up.
 pub(super) async fn delete(call: &Call, name: &RepositoryName, id: &UploadId) -> Result<Response, Error> {
     // Who began it may end it: the right to push, not the right to delete content.
-    let permit = call.permit::<Push>(name)?;
+    let permit = call.permit::<PushRight>(name)?;
     call.registry().cancel_upload(&permit, id).await.map_err(|error| Error::upload(error, name))?;
     Ok(bare(StatusCode::NO_CONTENT))
 }
@@ -203,14 +208,14 @@ fn wrong_length(claimed: u64, actual: u64, writer: &Writer) -> Error {
 
 async fn finish(call: &Call, name: &RepositoryName, writer: Writer, digest: Digest) -> Result<Response, Error> {
     // Who sends slowly may have lost the right meanwhile, or the project.
-    let permit = call.permit::<Push>(name)?;
+    let permit = call.permit::<PushRight>(name)?;
     let finished = call.registry().finish_upload(&permit, writer, digest, &call.id).await;
     let received = finished.map_err(|error| Error::upload(error, permit.repository()))?;
     call.app.metrics().uploads_finished.inc();
     Ok(created(permit.repository(), &received))
 }
 
-fn created(name: &RepositoryName, received: &Received) -> Response {
+fn created(name: &RepositoryName, received: &ReceivedBlob) -> Response {
     let mut response = bare(StatusCode::CREATED);
     set(&mut response, LOCATION, location::blob(name, &received.digest));
     set_digest(&mut response, &received.digest);

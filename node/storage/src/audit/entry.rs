@@ -11,8 +11,8 @@ use protocol::record::{RecordId, ScopeId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
-use super::words::{EventType, Resource};
-use crate::meta::{Act, Event, Operation, What};
+use super::words::{AuditResource, EventType};
+use crate::meta::{Act, Event, EventDetail, Operation};
 
 /// Longest name of a resource, in characters.
 const NAME: usize = 512;
@@ -87,7 +87,7 @@ impl From<Chain> for String {
 /// How it ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Outcome {
+pub enum AuditOutcome {
     /// It was done.
     Done,
     /// It was refused, with a short code: `DENIED`, `UNAUTHORIZED`.
@@ -96,11 +96,11 @@ pub enum Outcome {
 
 /// What was done to what, and how it ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Told {
+pub struct AuditEvent {
     /// What was done.
     pub operation: Operation,
     /// To what kind of thing.
-    pub kind: Resource,
+    pub kind: AuditResource,
     /// To which.
     pub resource: String,
     /// The project it belongs to.
@@ -110,7 +110,7 @@ pub struct Told {
     #[serde(default, skip_serializing_if = "Option::is_none", with = "scope_as_text")]
     pub scope: Option<ScopeId>,
     /// How it ended.
-    pub outcome: Outcome,
+    pub outcome: AuditOutcome,
     /// What it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<Value>,
@@ -137,10 +137,10 @@ mod scope_as_text {
     }
 }
 
-impl Told {
+impl AuditEvent {
     /// Something done, without values.
     #[must_use]
-    pub fn done(operation: Operation, kind: Resource, resource: impl Into<String>) -> Self {
+    pub fn done(operation: Operation, kind: AuditResource, resource: impl Into<String>) -> Self {
         let resource = short(resource.into());
         Self {
             operation,
@@ -148,7 +148,7 @@ impl Told {
             resource,
             project: None,
             scope: None,
-            outcome: Outcome::Done,
+            outcome: AuditOutcome::Done,
             before: None,
             after: None,
         }
@@ -163,62 +163,64 @@ impl Told {
     /// The same, refused with a short code.
     #[must_use]
     pub fn refused(self, code: &str) -> Self {
-        Self { outcome: Outcome::Refused(short(code.to_owned())), ..self }
+        Self { outcome: AuditOutcome::Refused(short(code.to_owned())), ..self }
     }
 
     /// What an event of the store tells.
     #[must_use]
-    pub fn of(what: &What) -> Self {
+    pub fn of(what: &EventDetail) -> Self {
         let here = |project: &str, told: Self| Self { project: project.parse().ok(), ..told };
         match what {
-            What::ProjectCreated { project, public } => {
-                let told = Self::done(Operation::Create, Resource::Project, project.as_str());
+            EventDetail::ProjectCreated { project, public } => {
+                let told = Self::done(Operation::Create, AuditResource::Project, project.as_str());
                 let told = here(project.as_str(), told);
                 Self { after: Some(serde_json::json!({ "public": public })), ..told }
             }
-            What::ManifestPushed { repository, digest, tags } => {
+            EventDetail::ManifestPushed { repository, digest, tags } => {
                 let name = match tags.first() {
                     Some(tag) => format!("{repository}:{tag}"),
                     None => format!("{repository}:{digest}"),
                 };
-                let told = here(repository.project_str(), Self::done(Operation::Create, Resource::Artifact, name));
+                let told = here(repository.project_str(), Self::done(Operation::Create, AuditResource::Artifact, name));
                 Self { after: bounded(serde_json::json!({ "digest": digest, "tags": tags })), ..told }
             }
-            What::TagDeleted { repository, tag, digest } => {
-                let told = Self::done(Operation::Delete, Resource::Tag, format!("{repository}:{tag}"));
+            EventDetail::TagDeleted { repository, tag, digest } => {
+                let told = Self::done(Operation::Delete, AuditResource::Tag, format!("{repository}:{tag}"));
                 let told = here(repository.project_str(), told);
                 Self { before: Some(serde_json::json!({ "digest": digest })), ..told }
             }
-            What::ManifestDeleted { repository, digest, tags } => {
-                let told = Self::done(Operation::Delete, Resource::Artifact, format!("{repository}:{digest}"));
+            EventDetail::ManifestDeleted { repository, digest, tags } => {
+                let told = Self::done(Operation::Delete, AuditResource::Artifact, format!("{repository}:{digest}"));
                 let told = here(repository.project_str(), told);
                 Self { before: bounded(serde_json::json!({ "tags": tags })), ..told }
             }
-            What::BlobUnlinked { repository, digest } => {
-                let told = Self::done(Operation::Delete, Resource::Blob, format!("{repository}:{digest}"));
+            EventDetail::BlobUnlinked { repository, digest } => {
+                let told = Self::done(Operation::Delete, AuditResource::Blob, format!("{repository}:{digest}"));
                 here(repository.project_str(), told)
             }
-            What::BlobQuarantined { digest } => Self::done(Operation::Quarantine, Resource::Blob, digest.to_string()),
-            What::TagDecided { repository, tag, digest } => {
-                let told = Self::done(Operation::Update, Resource::Tag, format!("{repository}:{tag}"));
+            EventDetail::BlobQuarantined { digest } => {
+                Self::done(Operation::Quarantine, AuditResource::Blob, digest.to_string())
+            }
+            EventDetail::TagDecided { repository, tag, digest } => {
+                let told = Self::done(Operation::Update, AuditResource::Tag, format!("{repository}:{tag}"));
                 let told = here(repository.project_str(), told);
                 Self { after: Some(serde_json::json!({ "digest": digest })), ..told }
             }
-            What::ConflictSettled { about, record } => {
-                let told = Self::done(Operation::Update, Resource::Conflict, about.as_str());
+            EventDetail::ConflictSettled { about, record } => {
+                let told = Self::done(Operation::Update, AuditResource::Conflict, about.as_str());
                 Self { after: Some(serde_json::json!({ "record": record })), ..told }
             }
-            What::RepositoryDescribed { repository } => {
-                let told = Self::done(Operation::Update, Resource::Repository, repository.as_str());
+            EventDetail::RepositoryDescribed { repository } => {
+                let told = Self::done(Operation::Update, AuditResource::Repository, repository.as_str());
                 here(repository.project_str(), told)
             }
-            What::RepositoryDeleted { repository, manifests, tags } => {
-                let told = Self::done(Operation::Delete, Resource::Repository, repository.as_str());
+            EventDetail::RepositoryDeleted { repository, manifests, tags } => {
+                let told = Self::done(Operation::Delete, AuditResource::Repository, repository.as_str());
                 let told = here(repository.project_str(), told);
                 Self { before: Some(serde_json::json!({ "manifests": manifests, "tags": tags })), ..told }
             }
-            What::Governed(governed) => {
-                let kind = Resource::from(governed.kind);
+            EventDetail::Governed(governed) => {
+                let kind = AuditResource::from(governed.kind);
                 let value = |text: &Option<String>| text.as_deref().and_then(|text| shown(kind, text));
                 Self {
                     project: governed.project.clone(),
@@ -239,16 +241,16 @@ impl Told {
 
 /// What is to become an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Draft {
+pub struct AuditDraft {
     /// Who, when, how known, from where, under which request.
     pub act: Act,
     /// What.
-    pub told: Told,
+    pub told: AuditEvent,
 }
 
 /// One line of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct AuditEntry {
     /// Position: 1 or more, grows by one with each entry, never reused.
     pub seq: u64,
     /// In the first entry of a file: what came before it.
@@ -260,7 +262,7 @@ pub struct Entry {
     /// Who, when, how known, from where, under which request.
     pub act: Act,
     /// What.
-    pub told: Told,
+    pub told: AuditEvent,
     /// The value that stands for this line and all before it.
     #[serde(default, skip_serializing)]
     pub chain: Chain,
@@ -295,7 +297,7 @@ pub struct Stone {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Line {
     /// An entry.
-    Entry(Box<Entry>),
+    Entry(Box<AuditEntry>),
     /// A place where entries were.
     Stone(Stone),
 }
@@ -331,18 +333,18 @@ fn end(mut content: Vec<u8>, chain: Chain) -> Vec<u8> {
     content
 }
 
-impl Entry {
+impl AuditEntry {
     /// The entry of a draft, without its chain value.
     #[must_use]
-    pub fn new(seq: u64, event: Option<u64>, draft: Draft) -> Self {
+    pub fn new(seq: u64, event: Option<u64>, draft: AuditDraft) -> Self {
         Self { seq, follows: None, event, act: draft.act, told: draft.told, chain: Chain::default() }
     }
 
     /// The entry of an event of the store.
     #[must_use]
     pub fn of(seq: u64, event: &Event) -> Self {
-        let told = Told { scope: event.scope, ..Told::of(&event.what) };
-        Self::new(seq, Some(event.seq), Draft { act: event.act.clone(), told })
+        let told = AuditEvent { scope: event.scope, ..AuditEvent::of(&event.what) };
+        Self::new(seq, Some(event.seq), AuditDraft { act: event.act.clone(), told })
     }
 
     /// Writes the line and sets the chain value, which follows `before`.
@@ -383,7 +385,7 @@ fn bounded(value: Value) -> Option<Value> {
 }
 
 /// A value as the log may show it. What is no JSON can't be looked into: of kinds that have secrets it is left out.
-fn shown(kind: Resource, text: &str) -> Option<Value> {
+fn shown(kind: AuditResource, text: &str) -> Option<Value> {
     let Ok(mut value) = serde_json::from_str(text) else {
         return if kind.has_secrets() { None } else { bounded(Value::String(text.to_owned())) };
     };
@@ -415,12 +417,12 @@ fn mask(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::{Governed, GovernedKind};
+    use crate::meta::{GovernedChange, GovernedKind};
 
     fn governed(kind: GovernedKind, after: &str) -> Option<Value> {
         let (operation, name) = (Operation::Update, "x".to_owned());
-        let governed = Governed { kind, operation, name, project: None, before: None, after: Some(after.into()) };
-        Told::of(&What::Governed(Box::new(governed))).after
+        let governed = GovernedChange { kind, operation, name, project: None, before: None, after: Some(after.into()) };
+        AuditEvent::of(&EventDetail::Governed(Box::new(governed))).after
     }
 
     #[test]

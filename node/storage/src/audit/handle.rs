@@ -10,16 +10,16 @@ use protocol::Timestamp;
 use protocol::seam::{Clock, FileSystem};
 
 use super::bound;
-use super::index::{AuditIndex, Filter, Found, Order};
+use super::index::{AuditFilter, AuditIndex, AuditOrder, AuditPage};
 use super::log::{AuditLog, HEAD, Head, segments};
 use super::parameters::PurgeParameters;
 use super::purge::{PurgeReport, PurgeRules};
 use super::sink::AuditSink;
-use super::verify::{Verified, verify};
-use super::{AuditError, Entry};
+use super::verify::{AuditChainReport, verify};
+use super::{AuditEntry, AuditError};
 use crate::Store;
 use crate::meta::{Act, MetaStore};
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 /// What the handle is made of.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub struct AuditParts {
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// Where work that waits for the disk runs.
-    pub scope: Scope,
+    pub scope: TaskScope,
 }
 
 /// The audit log. One a node.
@@ -54,7 +54,7 @@ pub struct Audit {
     dir: PathBuf,
     store: Arc<Store>,
     clock: Arc<dyn Clock>,
-    scope: Scope,
+    scope: TaskScope,
 }
 
 impl Audit {
@@ -123,7 +123,13 @@ impl Audit {
     ///
     /// # Errors
     /// [`AuditError`]; also while the index is made.
-    pub async fn page(&self, filter: Filter, order: Order, offset: u64, limit: usize) -> Result<Found, AuditError> {
+    pub async fn page(
+        &self,
+        filter: AuditFilter,
+        order: AuditOrder,
+        offset: u64,
+        limit: usize,
+    ) -> Result<AuditPage, AuditError> {
         let reader = self.index.lock().await.reader()?;
         self.scope.run_blocking("audit page", move || reader.page(&filter, order, offset, limit)).await?
     }
@@ -132,7 +138,7 @@ impl Audit {
     ///
     /// # Errors
     /// As [`Audit::page`].
-    pub async fn entry(&self, seq: u64) -> Result<Option<Entry>, AuditError> {
+    pub async fn entry(&self, seq: u64) -> Result<Option<AuditEntry>, AuditError> {
         let reader = self.index.lock().await.reader()?;
         self.scope.run_blocking("audit entry", move || reader.get(seq)).await?
     }
@@ -141,7 +147,7 @@ impl Audit {
     ///
     /// # Errors
     /// [`AuditError`]; a broken chain is a finding.
-    pub async fn verify(&self) -> Result<Verified, AuditError> {
+    pub async fn verify(&self) -> Result<AuditChainReport, AuditError> {
         let _turn = self.turn.lock().await;
         let (anchor, files) = {
             let _log = self.log.lock().await;

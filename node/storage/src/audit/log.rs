@@ -18,10 +18,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::AuditError;
-use super::entry::{Chain, Draft, Entry, Follows, Line, Told, read, split};
+use super::entry::{AuditDraft, AuditEntry, AuditEvent, Chain, Follows, Line, read, split};
 use super::lines::{LONGEST, Lines, Next};
 use super::sink::AuditSink;
-use super::words::Resource;
+use super::words::AuditResource;
 use crate::health::Health;
 use crate::meta::{Act, MetaStore, Operation};
 
@@ -163,10 +163,10 @@ impl AuditLog {
         loop {
             let events = meta.outbox(BATCH).await?;
             let newest = events.last().map(|event| event.seq);
-            let mut waiting: Vec<Entry> = events
+            let mut waiting: Vec<AuditEntry> = events
                 .iter()
                 .filter(|event| event.seq > self.last)
-                .map(|event| Entry::of(0, event))
+                .map(|event| AuditEntry::of(0, event))
                 .filter(|entry| self.sink.writes(entry.told.event_type()))
                 .collect();
             let notes = self.sink.take(BATCH);
@@ -174,7 +174,7 @@ impl AuditLog {
                 self.anchor(meta).await?;
                 return Ok(moved);
             }
-            waiting.extend(notes.iter().cloned().map(|draft| Entry::new(0, None, draft)));
+            waiting.extend(notes.iter().cloned().map(|draft| AuditEntry::new(0, None, draft)));
             match self.append(waiting) {
                 Ok(new) => moved += new,
                 Err(error) => {
@@ -214,17 +214,17 @@ impl AuditLog {
         };
         if known.seq > self.head.seq || (known.seq == self.head.seq && known.chain != self.head.chain) {
             tracing::error!(known = known.seq, found = self.head.seq, "the audit log was cut or changed");
-            let told = Told {
+            let told = AuditEvent {
                 before: Some(json!({ "known": known, "found": self.head })),
-                ..Told::done(Operation::Break, Resource::Audit, "audit")
+                ..AuditEvent::done(Operation::Break, AuditResource::Audit, "audit")
             };
             self.head.seq = known.seq;
             // Not in the file that ends elsewhere: the gap between the two shows, too.
             self.open = None;
-            self.append(vec![Entry::new(
+            self.append(vec![AuditEntry::new(
                 0,
                 None,
-                Draft { act: of_the_node(self.latest.max(self.sink.latest())), told },
+                AuditDraft { act: of_the_node(self.latest.max(self.sink.latest())), told },
             )])?;
         }
         self.anchored = Some(known);
@@ -246,7 +246,7 @@ impl AuditLog {
     }
 
     /// Numbers, chains, writes and syncs entries; returns how many.
-    pub(super) fn append(&mut self, entries: Vec<Entry>) -> Result<u64, AuditError> {
+    pub(super) fn append(&mut self, entries: Vec<AuditEntry>) -> Result<u64, AuditError> {
         if let Some(fallen) = self.health.read_only() {
             return Err(AuditError::ReadOnly(fallen.cause.clone()));
         }

@@ -8,10 +8,10 @@ use protocol::Timestamp;
 use protocol::record::ScopeId;
 use protocol::seam::{Clock, FileSystem};
 
-use super::entry::{Draft, Entry, Told};
-use super::index::{AuditIndex, Filter, Order, Text};
+use super::entry::{AuditDraft, AuditEntry, AuditEvent};
+use super::index::{AuditFilter, AuditIndex, AuditOrder, TextMatch};
 use super::log::AuditLog;
-use super::words::Resource;
+use super::words::AuditResource;
 use crate::health::Health;
 use crate::meta::{Act, Operation};
 use ground::world::scratch::Scratch;
@@ -29,25 +29,25 @@ fn scope_of(project: &str) -> ScopeId {
     ScopeId(*blake3::hash(project.as_bytes()).as_bytes())
 }
 
-fn entry(n: u64) -> Entry {
+fn entry(n: u64) -> AuditEntry {
     let kinds = [
-        (Operation::Pull, Resource::Artifact),
-        (Operation::Create, Resource::Artifact),
-        (Operation::Login, Resource::User),
+        (Operation::Pull, AuditResource::Artifact),
+        (Operation::Create, AuditResource::Artifact),
+        (Operation::Login, AuditResource::User),
     ];
     let (operation, kind) = kinds[(n % 7 % 3) as usize];
     let project = format!("project-{}", n * 7919 % PROJECTS);
-    let mut told = Told::done(operation, kind, format!("{project}/app:{}", n % 1000));
-    if kind == Resource::Artifact {
+    let mut told = AuditEvent::done(operation, kind, format!("{project}/app:{}", n % 1000));
+    if kind == AuditResource::Artifact {
         told = told.within(project.parse().unwrap(), Some(scope_of(&project)));
     } else if n.is_multiple_of(5) {
         told = told.refused("UNAUTHORIZED");
     }
     let actor = format!("user-{}", n * 104_729 % USERS).into();
-    Entry::new(
+    AuditEntry::new(
         0,
         None,
-        Draft { act: Act { actor, at: Timestamp(n * 1000), request: "r".into(), via: Default::default() }, told },
+        AuditDraft { act: Act { actor, at: Timestamp(n * 1000), request: "r".into(), via: Default::default() }, told },
     )
 }
 
@@ -68,12 +68,12 @@ fn questions_to_a_million_entries() {
     println!("index made in {:?}", clock.monotonic() - begun);
     // All are asked before any fails the test: one look at the figures shows them all.
     let slow = std::cell::RefCell::new(Vec::new());
-    let ask = |what: &str, filter: &dyn Fn(u64) -> Filter, offset: &dyn Fn(u64) -> u64| {
+    let ask = |what: &str, filter: &dyn Fn(u64) -> AuditFilter, offset: &dyn Fn(u64) -> u64| {
         let mut took: Vec<Duration> = Vec::new();
         let mut found = 0;
         for n in 0..ASKED {
             let (filter, offset, begun) = (filter(n), offset(n), clock.monotonic());
-            let page = index.reader().unwrap().page(&filter, Order::NewestFirst, offset, 20).unwrap();
+            let page = index.reader().unwrap().page(&filter, AuditOrder::NewestFirst, offset, 20).unwrap();
             took.push(clock.monotonic() - begun);
             found += page.entries.len();
         }
@@ -86,32 +86,36 @@ fn questions_to_a_million_entries() {
         }
     };
     let first = |_: u64| 0;
-    let all = |_: u64| Filter::default();
+    let all = |_: u64| AuditFilter::default();
     let project = |n: u64| vec![scope_of(&format!("project-{}", n % PROJECTS))];
-    let user = |n: u64| Some(Text::Exactly(format!("user-{}", n % USERS)));
+    let user = |n: u64| Some(TextMatch::Exactly(format!("user-{}", n % USERS)));
     ask("first page", &all, &first);
     ask("any page", &all, &|n| n * 104_729 % (ENTRIES - 20));
-    ask("a project", &|n| Filter { projects: Some(project(n)), ..Filter::default() }, &|n| n % 50 * 20);
-    ask("a user", &|n| Filter { username: user(n), ..Filter::default() }, &|n| n % 50 * 20);
-    let by = |n: u64| Filter { username: user(n), projects: Some(project(n)), ..Filter::default() };
+    ask("a project", &|n| AuditFilter { projects: Some(project(n)), ..AuditFilter::default() }, &|n| n % 50 * 20);
+    ask("a user", &|n| AuditFilter { username: user(n), ..AuditFilter::default() }, &|n| n % 50 * 20);
+    let by = |n: u64| AuditFilter { username: user(n), projects: Some(project(n)), ..AuditFilter::default() };
     ask("a user in a project", &by, &first);
-    let pulls = |_: u64| Filter { operations: Some(vec![Operation::Pull]), ..Filter::default() };
+    let pulls = |_: u64| AuditFilter { operations: Some(vec![Operation::Pull]), ..AuditFilter::default() };
     ask("pulls, any page", &pulls, &|n| n * 7919 % 200_000);
     let hour = |n: u64| {
         let from = n * 104_729 % (ENTRIES - 7200) * 1000;
-        Filter { since: Some(Timestamp(from)), until: Some(Timestamp(from + 3_600_000)), ..Filter::default() }
+        AuditFilter { since: Some(Timestamp(from)), until: Some(Timestamp(from + 3_600_000)), ..AuditFilter::default() }
     };
     ask("an hour", &hour, &first);
-    ask("a user in an hour", &|n| Filter { username: user(n), ..hour(n) }, &first);
-    let part = |n: u64| Filter { username: Some(Text::Contains(format!("er-{}", n % USERS))), ..Filter::default() };
+    ask("a user in an hour", &|n| AuditFilter { username: user(n), ..hour(n) }, &first);
+    let part = |n: u64| AuditFilter {
+        username: Some(TextMatch::Contains(format!("er-{}", n % USERS))),
+        ..AuditFilter::default()
+    };
     ask("part of a user's name", &part, &first);
-    let by_outcome = |succeeded: bool| move |_: u64| Filter { succeeded: Some(succeeded), ..Filter::default() };
+    let by_outcome =
+        |succeeded: bool| move |_: u64| AuditFilter { succeeded: Some(succeeded), ..AuditFilter::default() };
     ask("those that succeeded", &by_outcome(true), &first);
     ask("those that succeeded, any page", &by_outcome(true), &|n| n * 104_729 % (ENTRIES / 2));
     ask("those that were refused, any page", &by_outcome(false), &|n| n * 7919 % (ENTRIES / 100));
     ask(
         "a user's that succeeded",
-        &|n| Filter { succeeded: Some(true), username: user(n), ..Filter::default() },
+        &|n| AuditFilter { succeeded: Some(true), username: user(n), ..AuditFilter::default() },
         &first,
     );
     assert!(slow.borrow().is_empty(), "more than {MOST:?}: {:?}", slow.borrow());

@@ -37,16 +37,16 @@ use std::io;
 
 use super::meta::MetaError;
 
-pub use entry::{Chain, Draft, Entry, Outcome, Told};
+pub use entry::{AuditDraft, AuditEntry, AuditEvent, AuditOutcome, Chain};
 pub use export::export;
 pub use handle::{Audit, AuditParts};
-pub use index::{AuditIndex, Filter, Found, Order, Text};
+pub use index::{AuditFilter, AuditIndex, AuditOrder, AuditPage, TextMatch};
 pub use log::{AuditLog, HEAD, Head};
 pub use parameters::{LONGEST_RETENTION, PurgeParameters};
 pub use purge::{PurgeReport, PurgeRules};
 pub use sink::AuditSink;
-pub use verify::{Verified, verify};
-pub use words::{EventType, Resource};
+pub use verify::{AuditChainReport, verify};
+pub use words::{AuditResource, EventType};
 
 /// Why the audit log could not be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -74,5 +74,5 @@ pub enum AuditError {
     Stopped,
     /// The task that did it ended without an answer.
     #[error(transparent)]
-    Lost(#[from] ground::workers::Lost),
+    Lost(#[from] ground::workers::LostTask),
 }

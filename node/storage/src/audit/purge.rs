@@ -21,10 +21,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::AuditError;
-use super::entry::{Chain, Draft, Entry, Follows, Line, Stone, Told, read, split};
+use super::entry::{AuditDraft, AuditEntry, AuditEvent, Chain, Follows, Line, Stone, read, split};
 use super::lines::{Lines, Next};
 use super::log::{AuditLog, Segment, segments};
-use super::words::{EventType, Resource};
+use super::words::{AuditResource, EventType};
 use crate::meta::{Act, MetaStore, Operation};
 
 /// Most files one purge touches; what is left goes with the next.
@@ -42,7 +42,7 @@ pub struct PurgeRules {
 }
 
 impl PurgeRules {
-    fn take(&self, entry: &Entry) -> bool {
+    fn take(&self, entry: &AuditEntry) -> bool {
         let of = entry.told.event_type();
         entry.act.at < self.before && !of.is_own() && self.types.contains(&of)
     }
@@ -101,8 +101,8 @@ pub(super) fn signed(line: &[u8]) -> Vec<Signed> {
 }
 
 /// What an entry says of files, when it is one about a purge.
-pub(super) fn of_entry(entry: &Entry) -> Vec<Signed> {
-    if entry.told.operation != Operation::Purge || entry.told.kind != Resource::Audit {
+pub(super) fn of_entry(entry: &AuditEntry) -> Vec<Signed> {
+    if entry.told.operation != Operation::Purge || entry.told.kind != AuditResource::Audit {
         return Vec::new();
     }
     let files = entry.told.after.as_ref().and_then(|after| after.get("files"));
@@ -173,17 +173,17 @@ impl AuditLog {
             return Err(AuditError::Stopped);
         }
         self.fs.sync_dir(&self.dir)?;
-        let told = Told {
+        let told = AuditEvent {
             before: Some(json!({
                 "older_than": rules.before,
                 "types": rules.types.iter().map(|of| of.name()).collect::<Vec<_>>(),
                 "purged": report.purged,
             })),
             after: Some(json!({ "files": plan })),
-            ..Told::done(Operation::Purge, Resource::Audit, "audit")
+            ..AuditEvent::done(Operation::Purge, AuditResource::Audit, "audit")
         };
         self.rotate();
-        self.append(vec![Entry::new(0, None, Draft { act, told })])?;
+        self.append(vec![AuditEntry::new(0, None, AuditDraft { act, told })])?;
         self.anchor(meta).await?;
         for signed in &plan {
             let path = self.dir.join(Segment::name(signed.first));

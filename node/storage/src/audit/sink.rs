@@ -15,9 +15,9 @@ use protocol::Timestamp;
 use protocol::record::ScopeId;
 use serde_json::json;
 
-use super::entry::{Draft, Told};
+use super::entry::{AuditDraft, AuditEvent};
 use super::log::of_the_node;
-use super::words::{EventType, Resource};
+use super::words::{AuditResource, EventType};
 use crate::meta::Operation;
 
 /// Most entries that wait; each is at most a few kilobytes.
@@ -35,7 +35,7 @@ pub struct AuditSink(Arc<Mutex<Queue>>);
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: VecDeque<Draft>,
+    waiting: VecDeque<AuditDraft>,
     /// Not written for want of room, and not told yet.
     dropped: u64,
     off: BTreeSet<EventType>,
@@ -61,12 +61,12 @@ struct Repeated {
 /// The last of those that came again, and how many did.
 #[derive(Debug)]
 struct Again {
-    last: Draft,
+    last: AuditDraft,
     count: u64,
 }
 
 impl Again {
-    fn draft(self) -> Option<Draft> {
+    fn draft(self) -> Option<AuditDraft> {
         let Self { mut last, count } = self;
         let mut after = last.told.after.take().filter(serde_json::Value::is_object).unwrap_or_default();
         after["count"] = count.into();
@@ -77,7 +77,7 @@ impl Again {
 
 impl Repeated {
     /// Counts an entry about `subject`; gives it back when it is the first of its kind.
-    fn count(&mut self, subject: Arc<str>, draft: Draft) -> Option<Draft> {
+    fn count(&mut self, subject: Arc<str>, draft: AuditDraft) -> Option<AuditDraft> {
         if self.told.is_empty() {
             self.begun = draft.act.at;
         }
@@ -99,7 +99,7 @@ impl Repeated {
     }
 
     /// The entries with their counts, when the minute is over.
-    fn take_if_over(&mut self, now: Timestamp) -> impl Iterator<Item = Draft> + use<> {
+    fn take_if_over(&mut self, now: Timestamp) -> impl Iterator<Item = AuditDraft> + use<> {
         let Self { told, others, .. } = if self.is_over(now) { std::mem::take(self) } else { Self::default() };
         told.into_values().chain(others).filter_map(Again::draft)
     }
@@ -110,7 +110,7 @@ impl Repeated {
 }
 
 impl Queue {
-    fn note(&mut self, draft: Draft) {
+    fn note(&mut self, draft: AuditDraft) {
         if self.off.contains(&draft.told.event_type()) {
             return;
         }
@@ -139,12 +139,12 @@ impl AuditSink {
     }
 
     /// Has something written, soon. Never waits for the disk.
-    pub fn note(&self, draft: Draft) {
+    pub fn note(&self, draft: AuditDraft) {
         self.queue().note(draft);
     }
 
     /// The same of what may come again and again: see the module.
-    pub fn note_repeated(&self, draft: Draft) {
+    pub fn note_repeated(&self, draft: AuditDraft) {
         let mut queue = self.queue();
         queue.tell_repeated(draft.act.at);
         let first = if draft.told.operation == Operation::Pull {
@@ -198,23 +198,23 @@ impl AuditSink {
     }
 
     /// The oldest that wait; and, when there is room again, how many did not get in.
-    pub(super) fn take(&self, limit: usize) -> Vec<Draft> {
+    pub(super) fn take(&self, limit: usize) -> Vec<AuditDraft> {
         let mut queue = self.queue();
         let count = queue.waiting.len().min(limit);
         let mut taken: Vec<_> = queue.waiting.drain(..count).collect();
         if queue.dropped > 0 && queue.waiting.is_empty() {
             let dropped = std::mem::take(&mut queue.dropped);
-            let told = Told {
+            let told = AuditEvent {
                 after: Some(json!({ "dropped": dropped })),
-                ..Told::done(Operation::Drop, Resource::Audit, "audit")
+                ..AuditEvent::done(Operation::Drop, AuditResource::Audit, "audit")
             };
-            taken.push(Draft { act: of_the_node(queue.latest), told });
+            taken.push(AuditDraft { act: of_the_node(queue.latest), told });
         }
         taken
     }
 
     /// Puts back what could not be written.
-    pub(super) fn give_back(&self, drafts: Vec<Draft>) {
+    pub(super) fn give_back(&self, drafts: Vec<AuditDraft>) {
         let mut queue = self.queue();
         for draft in drafts.into_iter().rev() {
             if draft.told.operation == Operation::Drop {
@@ -230,17 +230,17 @@ impl AuditSink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::{Act, Via};
+    use crate::meta::{Act, ActorOrigin};
 
-    fn wrong(name: &str, from: u8, second: u64) -> Draft {
-        let via = Via { address: Some([192, 0, 2, from].into()), ..Via::default() };
+    fn wrong(name: &str, from: u8, second: u64) -> AuditDraft {
+        let via = ActorOrigin { address: Some([192, 0, 2, from].into()), ..ActorOrigin::default() };
         let act = Act { actor: name.into(), at: Timestamp(second * 1000), request: "r".into(), via };
-        Draft { act, told: Told::done(Operation::Login, Resource::User, name).refused("UNAUTHORIZED") }
+        AuditDraft { act, told: AuditEvent::done(Operation::Login, AuditResource::User, name).refused("UNAUTHORIZED") }
     }
 
     /// Who is told of, and how many were counted.
     fn told(sink: &AuditSink) -> Vec<(String, Option<u64>)> {
-        let count = |draft: &Draft| draft.told.after.as_ref().and_then(|after| after["count"].as_u64());
+        let count = |draft: &AuditDraft| draft.told.after.as_ref().and_then(|after| after["count"].as_u64());
         sink.take(WAITING).iter().map(|draft| (draft.act.actor.to_string(), count(draft))).collect()
     }
 

@@ -18,7 +18,7 @@ use super::*;
 use crate::blobs::memory::MemoryBlobs;
 use crate::health::Health;
 use crate::meta::memory::MemoryMeta;
-use crate::meta::{Act, MetaStore, Operation, Project};
+use crate::meta::{Act, MetaStore, Operation, StoredProject};
 use crate::uploads::testing::Yard;
 use ground::world::faulty::{Call, Faulty};
 use ground::world::scratch::Scratch;
@@ -35,21 +35,22 @@ fn act(actor: &str, at: u64) -> Act {
 }
 
 async fn make(meta: &MemoryMeta, name: &str) {
-    let project = Project { name: name.parse().unwrap(), public: false, sparse: false, created: Timestamp(1) };
+    let project = StoredProject { name: name.parse().unwrap(), public: false, sparse: false, created: Timestamp(1) };
     assert!(meta.create_project(project, act("alice", 1)).await.unwrap());
 }
 
-fn pull(n: u64) -> Draft {
-    let told = Told::done(Operation::Pull, Resource::Artifact, format!("p/a:{n}")).within("p".parse().unwrap(), None);
-    Draft { act: act("bob", n), told }
+fn pull(n: u64) -> AuditDraft {
+    let told = AuditEvent::done(Operation::Pull, AuditResource::Artifact, format!("p/a:{n}"))
+        .within("p".parse().unwrap(), None);
+    AuditDraft { act: act("bob", n), told }
 }
 
-fn login(n: u64) -> Draft {
-    let told = Told::done(Operation::Login, Resource::User, "eve").refused("UNAUTHORIZED");
-    Draft { act: act("eve", n), told }
+fn login(n: u64) -> AuditDraft {
+    let told = AuditEvent::done(Operation::Login, AuditResource::User, "eve").refused("UNAUTHORIZED");
+    AuditDraft { act: act("eve", n), told }
 }
 
-fn everything(fs: &dyn FileSystem, dir: &Path) -> Vec<Vec<Entry>> {
+fn everything(fs: &dyn FileSystem, dir: &Path) -> Vec<Vec<AuditEntry>> {
     let mut files = Vec::new();
     for segment in segments(fs, dir).unwrap() {
         let file = fs.open(&dir.join(Segment::name(segment.first)), protocol::seam::Access::Read).unwrap();
@@ -67,7 +68,7 @@ fn written(dir: &Scratch) -> Vec<Vec<u64>> {
     files.iter().map(|file| file.iter().filter_map(|entry| entry.event).collect()).collect()
 }
 
-async fn look(fs: &Arc<dyn FileSystem>, dir: &Path, meta: &dyn MetaStore) -> Verified {
+async fn look(fs: &Arc<dyn FileSystem>, dir: &Path, meta: &dyn MetaStore) -> AuditChainReport {
     verify_now(fs, dir, anchor(meta).await.unwrap()).unwrap()
 }
 
@@ -294,7 +295,7 @@ fn marks_of_a_purge_that_never_was_are_found() {
         let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
         let whole = bytes_of(&disk, 6);
         let lines: Vec<_> = whole.split_inclusive(|byte| *byte == b'\n').collect();
-        let entry = |line: &[u8]| serde_json::from_slice::<Entry>(line).unwrap();
+        let entry = |line: &[u8]| serde_json::from_slice::<AuditEntry>(line).unwrap();
         let follows = entry::Follows { chain: entry(lines[0]).chain, event: 2 };
         let stone = entry::Stone { purged: 7, to: 7, follows, event: 2, chain: entry(lines[1]).chain };
         put(&*fs, 6, &[lines[0], &stone.line().unwrap(), &lines[2..].concat()].concat());
@@ -341,23 +342,23 @@ async fn entries_are_found_also_after_a_purge_and_by_an_index_made_again() {
     let (fs, dir) = (disk.file_system(), Path::new("/data/audit"));
     let mut index = AuditIndex::new(Arc::clone(&fs), dir.into(), true);
     index.catch_up(log.head().seq).unwrap();
-    let seqs = |index: &AuditIndex, filter: &Filter, order, offset, limit| {
+    let seqs = |index: &AuditIndex, filter: &AuditFilter, order, offset, limit| {
         let found = index.reader().unwrap().page(filter, order, offset, limit).unwrap();
         (found.entries.iter().map(|entry| entry.seq).collect::<Vec<_>>(), found.total, found.complete)
     };
-    let all = Filter::default();
-    assert_eq!(seqs(&index, &all, Order::NewestFirst, 1, 2), (vec![14, 13], 15, true));
-    let pulls = Filter { operations: Some(vec![Operation::Pull]), ..Filter::default() };
-    assert_eq!(seqs(&index, &pulls, Order::OldestFirst, 1, 2), (vec![4, 7], 6, true));
-    let refused = Filter { succeeded: Some(false), since: Some(Timestamp(11)), ..Filter::default() };
-    assert_eq!(seqs(&index, &refused, Order::OldestFirst, 0, 9), (vec![8, 10, 13, 15], 4, true));
+    let all = AuditFilter::default();
+    assert_eq!(seqs(&index, &all, AuditOrder::NewestFirst, 1, 2), (vec![14, 13], 15, true));
+    let pulls = AuditFilter { operations: Some(vec![Operation::Pull]), ..AuditFilter::default() };
+    assert_eq!(seqs(&index, &pulls, AuditOrder::OldestFirst, 1, 2), (vec![4, 7], 6, true));
+    let refused = AuditFilter { succeeded: Some(false), since: Some(Timestamp(11)), ..AuditFilter::default() };
+    assert_eq!(seqs(&index, &refused, AuditOrder::OldestFirst, 0, 9), (vec![8, 10, 13, 15], 4, true));
     log.purge(&rules("pull_artifact", 15), act("root", 99), &meta).await.unwrap();
     index.catch_up(log.head().seq).unwrap();
-    assert_eq!(seqs(&index, &pulls, Order::NewestFirst, 0, 9), (vec![14, 12], 2, true));
+    assert_eq!(seqs(&index, &pulls, AuditOrder::NewestFirst, 0, 9), (vec![14, 12], 2, true));
     fs.remove_file(&dir.join("index.redb")).unwrap();
     let mut again = AuditIndex::new(fs, dir.into(), true);
     again.catch_up(log.head().seq).unwrap();
-    assert_eq!(seqs(&again, &all, Order::OldestFirst, 0, 99), seqs(&index, &all, Order::OldestFirst, 0, 99));
+    assert_eq!(seqs(&again, &all, AuditOrder::OldestFirst, 0, 99), seqs(&index, &all, AuditOrder::OldestFirst, 0, 99));
 }
 
 #[test]
@@ -418,7 +419,7 @@ async fn a_log_that_nobody_bounds_has_a_bound() {
     let (disk, dir, mut files) = (Faulty::default(), Scratch::new(), 0);
     let mut log = open(&disk, &dir);
     for hour in 1..=4_u64 {
-        log.append((0..10).map(|n| Entry::new(0, None, pull(hour * 3_600_000 + n))).collect()).unwrap();
+        log.append((0..10).map(|n| AuditEntry::new(0, None, pull(hour * 3_600_000 + n))).collect()).unwrap();
         log.rotate();
         files += 1;
     }
@@ -443,7 +444,7 @@ async fn a_purge_to_fit_removes_the_oldest_files() {
     let mut log = AuditLog::open(Arc::clone(&fs), dir.clone(), Health::new()).unwrap();
     let now = clock.now().0;
     for hour in 0..3 {
-        log.append(vec![Entry::new(0, None, pull(now + hour * 3_600_000))]).unwrap();
+        log.append(vec![AuditEntry::new(0, None, pull(now + hour * 3_600_000))]).unwrap();
         log.rotate();
     }
     yard.clock.step(Duration::from_secs(4 * 3600));

@@ -19,12 +19,12 @@ use super::entry::{Chain, Line, read, split};
 use super::lines::{Lines, Next};
 use super::log::{Head, Segment};
 use super::purge::{Fate, Signed};
-use super::words::Resource;
+use super::words::AuditResource;
 use crate::meta::Operation;
 
 /// What a walk found.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verified {
+pub struct AuditChainReport {
     /// Files.
     pub files: u64,
     /// Entries.
@@ -65,9 +65,9 @@ pub struct Broken {
     pub why: String,
 }
 
-impl From<Verified> for AuditVerification {
-    fn from(found: Verified) -> Self {
-        let Verified { files, entries, purged, head, begins_after, unfinished, broken } = found;
+impl From<AuditChainReport> for AuditVerification {
+    fn from(found: AuditChainReport) -> Self {
+        let AuditChainReport { files, entries, purged, head, begins_after, unfinished, broken } = found;
         let head = AuditHead { seq: head.seq, chain: head.chain.to_string() };
         let begins_after = begins_after.map(|Cut { seq, chain, by }| AuditCut { seq, chain: chain.to_string(), by });
         let broken = broken.map(|Broken { file, line, seq, why }| AuditBreak { file, line, seq, why });
@@ -93,9 +93,9 @@ pub fn verify(
     dir: &Path,
     segments: &[Segment],
     anchor: Option<Head>,
-) -> Result<Verified, AuditError> {
+) -> Result<AuditChainReport, AuditError> {
     let purges = purges(fs, dir, segments)?;
-    let mut walk = Walk { purges, anchor, event: 0, found: Verified::default() };
+    let mut walk = Walk { purges, anchor, event: 0, found: AuditChainReport::default() };
     for (n, segment) in segments.iter().enumerate() {
         let file = fs.open(&dir.join(Segment::name(segment.first)), Access::Read)?;
         let lines = Lines::new(file, 0, segment.len);
@@ -137,7 +137,7 @@ struct Walk {
     purges: Purges,
     anchor: Option<Head>,
     event: u64,
-    found: Verified,
+    found: AuditChainReport,
 }
 
 impl Walk {
@@ -213,7 +213,7 @@ impl Walk {
                 if before.chain.next(content) != chain {
                     return Err("the line was changed, or does not follow the one before".into());
                 }
-                if entry.told.operation == Operation::Break && entry.told.kind == Resource::Audit {
+                if entry.told.operation == Operation::Break && entry.told.kind == AuditResource::Audit {
                     return Err("the log was found cut or changed when the node started; see `before`".into());
                 }
                 if entry.follows.is_some() != first || entry.seq != before.seq + 1 {
@@ -263,6 +263,6 @@ impl Walk {
 ///
 /// # Errors
 /// As [`verify()`].
-pub fn verify_now(fs: &Arc<dyn FileSystem>, dir: &Path, anchor: Option<Head>) -> Result<Verified, AuditError> {
+pub fn verify_now(fs: &Arc<dyn FileSystem>, dir: &Path, anchor: Option<Head>) -> Result<AuditChainReport, AuditError> {
     verify(&**fs, dir, &super::log::segments(&**fs, dir)?, anchor)
 }

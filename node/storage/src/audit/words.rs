@@ -3,24 +3,24 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use protocol::record::Kind;
+use protocol::record::RecordKind;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::meta::{GovernedKind, Operation, is_governed};
 
 /// The governed kinds that the log calls by the name of their record kind.
-static ITEM_WORDS: LazyLock<BTreeMap<Kind, String>> = LazyLock::new(|| {
-    let is_item = |kind: &Kind| is_governed(*kind) && GovernedKind::of(*kind) == GovernedKind::Item(*kind);
-    Kind::ALL.iter().copied().filter(is_item).map(|kind| (kind, kind.to_string())).collect()
+static ITEM_WORDS: LazyLock<BTreeMap<RecordKind, String>> = LazyLock::new(|| {
+    let is_item = |kind: &RecordKind| is_governed(*kind) && GovernedKind::of(*kind) == GovernedKind::Item(*kind);
+    RecordKind::ALL.iter().copied().filter(is_item).map(|kind| (kind, kind.to_string())).collect()
 });
 
-fn item_kinds() -> impl Iterator<Item = Resource> {
-    ITEM_WORDS.keys().copied().map(Resource::Item)
+fn item_kinds() -> impl Iterator<Item = AuditResource> {
+    ITEM_WORDS.keys().copied().map(AuditResource::Item)
 }
 
 /// A kind of thing, by the name Harbor gives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Resource {
+pub enum AuditResource {
     /// A manifest.
     Artifact,
     /// A tag.
@@ -56,23 +56,23 @@ pub enum Resource {
     /// A registry that content is taken from.
     Registry,
     /// An item of any other governed kind.
-    Item(Kind),
+    Item(RecordKind),
 }
 
-impl Serialize for Resource {
+impl Serialize for AuditResource {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.name())
     }
 }
 
-impl<'de> Deserialize<'de> for Resource {
+impl<'de> Deserialize<'de> for AuditResource {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let name = String::deserialize(deserializer)?;
         Self::all().find(|known| known.name() == name).ok_or_else(|| de::Error::custom(format!("unknown kind {name}")))
     }
 }
 
-impl Resource {
+impl AuditResource {
     const FIXED: [Self; 17] = [
         Self::Artifact,
         Self::Tag,
@@ -129,7 +129,7 @@ impl Resource {
     }
 }
 
-impl From<GovernedKind> for Resource {
+impl From<GovernedKind> for AuditResource {
     fn from(kind: GovernedKind) -> Self {
         match kind {
             GovernedKind::Project => Self::Project,
@@ -189,56 +189,56 @@ pub struct EventType {
     /// What was done.
     pub operation: Operation,
     /// To what.
-    pub kind: Resource,
+    pub kind: AuditResource,
 }
 
 /// The types an operator may switch off or purge: Harbor's, then those of things Harbor logs under none of them.
-const TYPES: [(Operation, Resource); 45] = [
-    (Operation::Create, Resource::Artifact),
-    (Operation::Delete, Resource::Artifact),
-    (Operation::Pull, Resource::Artifact),
-    (Operation::Create, Resource::Project),
-    (Operation::Update, Resource::Project),
-    (Operation::Delete, Resource::Project),
-    (Operation::Delete, Resource::Repository),
-    (Operation::Login, Resource::User),
-    (Operation::Logout, Resource::User),
-    (Operation::Create, Resource::User),
-    (Operation::Delete, Resource::User),
-    (Operation::Update, Resource::User),
-    (Operation::Create, Resource::Robot),
-    (Operation::Delete, Resource::Robot),
-    (Operation::Update, Resource::Configuration),
-    (Operation::Create, Resource::Member),
-    (Operation::Delete, Resource::Member),
-    (Operation::Update, Resource::Member),
-    (Operation::Update, Resource::Robot),
-    (Operation::Update, Resource::Repository),
-    (Operation::Create, Resource::Tag),
-    (Operation::Delete, Resource::Tag),
-    (Operation::Update, Resource::Tag),
-    (Operation::Delete, Resource::Blob),
-    (Operation::Quarantine, Resource::Blob),
-    (Operation::Update, Resource::Conflict),
-    (Operation::Create, Resource::UserGroup),
-    (Operation::Update, Resource::UserGroup),
-    (Operation::Delete, Resource::UserGroup),
-    (Operation::Create, Resource::Role),
-    (Operation::Update, Resource::Role),
-    (Operation::Delete, Resource::Role),
-    (Operation::Create, Resource::Quota),
-    (Operation::Update, Resource::Quota),
-    (Operation::Delete, Resource::Quota),
-    (Operation::Create, Resource::Label),
-    (Operation::Update, Resource::Label),
-    (Operation::Delete, Resource::Label),
-    (Operation::Pull, Resource::Blob),
-    (Operation::Create, Resource::Site),
-    (Operation::Update, Resource::Site),
-    (Operation::Delete, Resource::Site),
-    (Operation::Create, Resource::Registry),
-    (Operation::Update, Resource::Registry),
-    (Operation::Delete, Resource::Registry),
+const TYPES: [(Operation, AuditResource); 45] = [
+    (Operation::Create, AuditResource::Artifact),
+    (Operation::Delete, AuditResource::Artifact),
+    (Operation::Pull, AuditResource::Artifact),
+    (Operation::Create, AuditResource::Project),
+    (Operation::Update, AuditResource::Project),
+    (Operation::Delete, AuditResource::Project),
+    (Operation::Delete, AuditResource::Repository),
+    (Operation::Login, AuditResource::User),
+    (Operation::Logout, AuditResource::User),
+    (Operation::Create, AuditResource::User),
+    (Operation::Delete, AuditResource::User),
+    (Operation::Update, AuditResource::User),
+    (Operation::Create, AuditResource::Robot),
+    (Operation::Delete, AuditResource::Robot),
+    (Operation::Update, AuditResource::Configuration),
+    (Operation::Create, AuditResource::Member),
+    (Operation::Delete, AuditResource::Member),
+    (Operation::Update, AuditResource::Member),
+    (Operation::Update, AuditResource::Robot),
+    (Operation::Update, AuditResource::Repository),
+    (Operation::Create, AuditResource::Tag),
+    (Operation::Delete, AuditResource::Tag),
+    (Operation::Update, AuditResource::Tag),
+    (Operation::Delete, AuditResource::Blob),
+    (Operation::Quarantine, AuditResource::Blob),
+    (Operation::Update, AuditResource::Conflict),
+    (Operation::Create, AuditResource::UserGroup),
+    (Operation::Update, AuditResource::UserGroup),
+    (Operation::Delete, AuditResource::UserGroup),
+    (Operation::Create, AuditResource::Role),
+    (Operation::Update, AuditResource::Role),
+    (Operation::Delete, AuditResource::Role),
+    (Operation::Create, AuditResource::Quota),
+    (Operation::Update, AuditResource::Quota),
+    (Operation::Delete, AuditResource::Quota),
+    (Operation::Create, AuditResource::Label),
+    (Operation::Update, AuditResource::Label),
+    (Operation::Delete, AuditResource::Label),
+    (Operation::Pull, AuditResource::Blob),
+    (Operation::Create, AuditResource::Site),
+    (Operation::Update, AuditResource::Site),
+    (Operation::Delete, AuditResource::Site),
+    (Operation::Create, AuditResource::Registry),
+    (Operation::Update, AuditResource::Registry),
+    (Operation::Delete, AuditResource::Registry),
 ];
 
 impl EventType {
@@ -267,7 +267,7 @@ impl EventType {
     /// Whether it is the log's own word about itself, which nothing switches off or purges.
     #[must_use]
     pub fn is_own(self) -> bool {
-        self.kind == Resource::Audit
+        self.kind == AuditResource::Audit
     }
 }
 
@@ -288,7 +288,7 @@ mod tests {
         assert_eq!(distinct.len(), ours.len());
         assert_eq!(EventType::parse(" Pull_Artifact ").unwrap().operation, Operation::Pull);
         assert_eq!(EventType::parse("purge_audit"), None);
-        for kind in Resource::all() {
+        for kind in AuditResource::all() {
             assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());
         }
         for operation in Operation::ALL {

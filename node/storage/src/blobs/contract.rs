@@ -11,7 +11,7 @@ mod suite {
 
     use crate::blobs::files::FileBlobs;
     use crate::blobs::memory::MemoryBlobs;
-    use crate::blobs::{BlobStore, Staged, Trash};
+    use crate::blobs::{BlobStore, StagedBlob, Trash};
     use crate::uploads::testing::{Yard, content};
 
     fn engines(yard: &Yard) -> Vec<Box<dyn BlobStore>> {
@@ -26,7 +26,7 @@ mod suite {
         vec![Box::new(files.unwrap()), Box::new(MemoryBlobs::new(clock))]
     }
 
-    async fn staged(yard: &Yard, algorithm: Algorithm, bytes: &[u8]) -> Staged {
+    async fn staged(yard: &Yard, algorithm: Algorithm, bytes: &[u8]) -> StagedBlob {
         yard.uploads.stage(Bytes::copy_from_slice(bytes), &Digest::of(algorithm, bytes)).await.unwrap()
     }
 

@@ -22,10 +22,10 @@ use protocol::seam::{Access, Clock, DirEntry, EntryKind, FileSystem};
 use protocol::{Algorithm, Digest, Timestamp};
 
 use super::handles::Handles;
-use super::{Answer, BlobStore, BlobStoreError, Listed, OpenBlob, Staged, Trash};
+use super::{Answer, BlobStore, BlobStoreError, Listed, OpenBlob, StagedBlob, Trash};
 use crate::Health;
 use crate::uploads::is_full;
-use ground::workers::{Lost, Scope};
+use ground::workers::{LostTask, TaskScope};
 
 const FAN_OUT: usize = 256;
 
@@ -40,7 +40,7 @@ struct Inner {
     trash: PathBuf,
     quarantine: PathBuf,
     clock: Arc<dyn Clock>,
-    scope: Scope,
+    scope: TaskScope,
     health: Health,
     /// One for each fan-out directory, in the order of [`Inner::slot`].
     syncs: Vec<DirSync>,
@@ -56,7 +56,7 @@ impl FileBlobs {
         fs: Arc<dyn FileSystem>,
         data: &Path,
         clock: Arc<dyn Clock>,
-        scope: Scope,
+        scope: TaskScope,
         health: Health,
     ) -> io::Result<Self> {
         let (blobs, trash, quarantine) = (data.join("blobs"), data.join("trash"), data.join("quarantine"));
@@ -94,8 +94,8 @@ fn make_fan_out(fs: &dyn FileSystem, parent: &Path) -> io::Result<()> {
     fs.sync_dir(parent)
 }
 
-impl From<Lost> for BlobStoreError {
-    fn from(lost: Lost) -> Self {
+impl From<LostTask> for BlobStoreError {
+    fn from(lost: LostTask) -> Self {
         Self::Io(io::Error::other(lost))
     }
 }
@@ -154,7 +154,7 @@ impl Inner {
         self.health.read_only().map_or(Ok(()), |why| Err(BlobStoreError::ReadOnly(why.cause.clone())))
     }
 
-    fn commit(&self, staged: Staged, replace: bool) -> Result<(), BlobStoreError> {
+    fn commit(&self, staged: StagedBlob, replace: bool) -> Result<(), BlobStoreError> {
         self.check_health()?;
         let digest = *staged.digest();
         let path = self.path(&digest);
@@ -183,7 +183,7 @@ impl Inner {
     }
 
     /// The tree first: a blob with its name has its tree.
-    fn rename(&self, staged: &Staged, path: &Path, replace: bool) -> io::Result<()> {
+    fn rename(&self, staged: &StagedBlob, path: &Path, replace: bool) -> io::Result<()> {
         if let Some(tree) = staged.tree() {
             self.fs.rename(tree, &tree_of(path))?;
         }
@@ -319,7 +319,7 @@ impl Inner {
 }
 
 impl BlobStore for FileBlobs {
-    fn commit(&self, staged: Staged, replace: bool) -> Answer<'_, ()> {
+    fn commit(&self, staged: StagedBlob, replace: bool) -> Answer<'_, ()> {
         Box::pin(self.run("commit blob", move |inner| inner.commit(staged, replace)))
     }
 
@@ -432,7 +432,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::uploads::UploadError;
+    use crate::uploads::StagingError;
     use crate::uploads::testing::{Yard, begin, content};
     use ground::world::faulty::Call;
 
@@ -512,7 +512,7 @@ mod tests {
             }
         };
         let mut second = None;
-        let scope = Scope::new();
+        let scope = TaskScope::new();
         let (tell, told) = std::sync::mpsc::channel();
         sync.run(|| {
             scope
@@ -543,7 +543,7 @@ mod tests {
         assert!(matches!(blobs.commit(waiting, true).await, Err(BlobStoreError::ReadOnly(_))));
         assert!(matches!(blobs.remove(&a.1).await, Err(BlobStoreError::ReadOnly(_))));
         let refused = yard.uploads.begin(begin(Algorithm::Sha256)).await;
-        assert!(matches!(refused, Err(UploadError::ReadOnly(_))));
+        assert!(matches!(refused, Err(StagingError::ReadOnly(_))));
         assert!(blobs.open(&a.1).unwrap().is_some(), "what is here can still be read");
     }
 

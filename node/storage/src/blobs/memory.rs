@@ -10,7 +10,7 @@ use protocol::seam::{Clock, File};
 use protocol::tree::TreeHasher;
 use protocol::{Digest, Timestamp};
 
-use super::{Answer, BlobStore, BlobStoreError, Listed, OpenBlob, Staged, Trash};
+use super::{Answer, BlobStore, BlobStoreError, Listed, OpenBlob, StagedBlob, Trash};
 
 /// A blob store of this process's life.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl MemoryBlobs {
         self.state().trash.retain(|(_, name, _)| name != digest);
     }
 
-    fn take(&self, staged: Staged, replace: bool) -> io::Result<()> {
+    fn take(&self, staged: StagedBlob, replace: bool) -> io::Result<()> {
         let there = self.state().blobs.get(staged.digest()).map(|bytes| bytes.len() as u64);
         if replace || there != Some(staged.size()) {
             let file = staged.open()?;
@@ -65,7 +65,7 @@ impl MemoryBlobs {
 }
 
 impl BlobStore for MemoryBlobs {
-    fn commit(&self, staged: Staged, replace: bool) -> Answer<'_, ()> {
+    fn commit(&self, staged: StagedBlob, replace: bool) -> Answer<'_, ()> {
         Box::pin(async move { Ok(self.take(staged, replace)?) })
     }
 

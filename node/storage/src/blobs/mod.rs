@@ -1,7 +1,7 @@
 //! The contract of the blob engines.
 //!
-//! A blob is immutable and named by its digest. [`BlobStore::commit`] takes only a [`Staged`] file, which exists only
-//! when its bytes were hashed, compared and synced ([`crate::uploads`]): there is no other way in.
+//! A blob is immutable and named by its digest. [`BlobStore::commit`] takes only a [`StagedBlob`] file, which exists
+//! only when its bytes were hashed, compared and synced ([`crate::uploads`]): there is no other way in.
 //!
 //! Engines: [`files`] (the default) and [`memory`]; [`contract`] holds both to what stands here. The caller
 //! ([`crate::Store`]) holds the digest's lock around `commit` and `remove`, so neither races the other.
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use protocol::Digest;
 use protocol::seam::File;
 
-pub use crate::uploads::Staged;
+pub use crate::uploads::StagedBlob;
 
 /// The answer of a blob engine, on its way.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, BlobStoreError>> + Send + 'a>>;
@@ -81,7 +81,7 @@ pub trait BlobStore: Debug + Send + Sync + 'static {
     /// Moves staged bytes to their name; when it returns, name and bytes survive a power cut. `replace` false: bytes
     /// that have the name already, and as many, stay and the staged ones are dropped; true: they give way (they are
     /// damaged, or nobody vouches for them).
-    fn commit(&self, staged: Staged, replace: bool) -> Answer<'_, ()>;
+    fn commit(&self, staged: StagedBlob, replace: bool) -> Answer<'_, ()>;
 
     /// Opens a blob; `None` when there is none of that name. Does not block on the disk beyond the open itself.
     ///

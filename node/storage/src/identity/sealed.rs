@@ -25,7 +25,7 @@ pub const SHORTEST: usize = 12;
 
 /// Why there is no key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotOpened {
+pub enum SealedKeyError {
     /// It is something else.
     #[error("this is not a Portolan root key (sealed or plain), or it is damaged")]
     NoKey,
@@ -43,15 +43,20 @@ pub enum NotOpened {
 /// Seals a root key.
 ///
 /// # Errors
-/// [`NotOpened::Short`], [`NotOpened::Memory`].
-pub fn seal(secret: &NodeSecret, passphrase: &str, entropy: &dyn Entropy) -> Result<String, NotOpened> {
+/// [`SealedKeyError::Short`], [`SealedKeyError::Memory`].
+pub fn seal(secret: &NodeSecret, passphrase: &str, entropy: &dyn Entropy) -> Result<String, SealedKeyError> {
     if passphrase.chars().count() < SHORTEST {
-        return Err(NotOpened::Short);
+        return Err(SealedKeyError::Short);
     }
     seal_at(COST, secret, passphrase, entropy)
 }
 
-fn seal_at(cost: [u32; 3], secret: &NodeSecret, passphrase: &str, entropy: &dyn Entropy) -> Result<String, NotOpened> {
+fn seal_at(
+    cost: [u32; 3],
+    secret: &NodeSecret,
+    passphrase: &str,
+    entropy: &dyn Entropy,
+) -> Result<String, SealedKeyError> {
     let mut salt = [0; 16];
     entropy.fill(&mut salt);
     let [memory, passes, lanes] = cost;
@@ -59,7 +64,7 @@ fn seal_at(cost: [u32; 3], secret: &NodeSecret, passphrase: &str, entropy: &dyn 
     let mut seed = secret.seed().to_vec();
     cipher(cost, &salt, passphrase)?
         .seal_in_place_append_tag(Nonce::assume_unique_for_key([0; 12]), Aad::from(head.as_bytes()), &mut seed)
-        .map_err(|_| NotOpened::Memory)?;
+        .map_err(|_| SealedKeyError::Memory)?;
     Ok(format!("{head}sealed {}\n", digits(&seed)))
 }
 
@@ -72,17 +77,17 @@ pub fn is_sealed(text: &str) -> bool {
 /// The key in a text: one of [`seal`], or the file as it stands in `identity/`, which needs no passphrase.
 ///
 /// # Errors
-/// [`NotOpened`].
-pub fn open(text: &str, passphrase: &str) -> Result<NodeSecret, NotOpened> {
+/// [`SealedKeyError`].
+pub fn open(text: &str, passphrase: &str) -> Result<NodeSecret, SealedKeyError> {
     if !is_sealed(text) {
-        return parse_key(ROOT.heading, text.as_bytes()).ok_or(NotOpened::NoKey);
+        return parse_key(ROOT.heading, text.as_bytes()).ok_or(SealedKeyError::NoKey);
     }
-    let (key, cost, salt, head, mut sealed) = read(text).ok_or(NotOpened::NoKey)?;
+    let (key, cost, salt, head, mut sealed) = read(text).ok_or(SealedKeyError::NoKey)?;
     let opened = cipher(cost, &salt, passphrase)?
         .open_in_place(Nonce::assume_unique_for_key([0; 12]), Aad::from(head.as_bytes()), &mut sealed)
-        .map_err(|_| NotOpened::Passphrase)?;
-    let secret = NodeSecret::from_seed((&*opened).try_into().map_err(|_| NotOpened::NoKey)?);
-    if secret.key() == key { Ok(secret) } else { Err(NotOpened::NoKey) }
+        .map_err(|_| SealedKeyError::Passphrase)?;
+    let secret = NodeSecret::from_seed((&*opened).try_into().map_err(|_| SealedKeyError::NoKey)?);
+    if secret.key() == key { Ok(secret) } else { Err(SealedKeyError::NoKey) }
 }
 
 type Parts<'a> = (NodeKey, [u32; 3], Vec<u8>, &'a str, Vec<u8>);
@@ -101,13 +106,13 @@ fn read(text: &str) -> Option<Parts<'_>> {
     Some((key, cost, salt, head, bytes_of(sealed.strip_prefix("sealed ")?.trim_end())?))
 }
 
-fn cipher([memory, passes, lanes]: [u32; 3], salt: &[u8], passphrase: &str) -> Result<LessSafeKey, NotOpened> {
-    let params = Params::new(memory, passes, lanes, Some(32)).map_err(|_| NotOpened::NoKey)?;
+fn cipher([memory, passes, lanes]: [u32; 3], salt: &[u8], passphrase: &str) -> Result<LessSafeKey, SealedKeyError> {
+    let params = Params::new(memory, passes, lanes, Some(32)).map_err(|_| SealedKeyError::NoKey)?;
     let mut key = [0; 32];
     Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
         .hash_password_into(passphrase.as_bytes(), salt, &mut key)
-        .map_err(|_| NotOpened::Memory)?;
-    Ok(LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &key).map_err(|_| NotOpened::Memory)?))
+        .map_err(|_| SealedKeyError::Memory)?;
+    Ok(LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &key).map_err(|_| SealedKeyError::Memory)?))
 }
 
 #[cfg(test)]
@@ -124,16 +129,16 @@ mod tests {
         let text = seal_at(CHEAP, &secret, "correct horse", &RealEntropy).unwrap();
         assert!(is_sealed(&text) && !text.contains(&digits(&secret.seed())), "{text}");
         assert_eq!(open(&text, "correct horse").unwrap().key(), secret.key());
-        assert_eq!(open(&text, "correct horsf").unwrap_err(), NotOpened::Passphrase);
+        assert_eq!(open(&text, "correct horsf").unwrap_err(), SealedKeyError::Passphrase);
         assert_ne!(seal_at(CHEAP, &secret, "correct horse", &RealEntropy).unwrap(), text, "each has a salt of its own");
         let other = text.replace(&secret.key().to_string(), &NodeSecret::from_seed([6; 32]).key().to_string());
-        assert_eq!(open(&other, "correct horse").unwrap_err(), NotOpened::Passphrase);
+        assert_eq!(open(&other, "correct horse").unwrap_err(), SealedKeyError::Passphrase);
         for cut in (0..text.len() - 1).step_by(9) {
             open(&text[..cut], "correct horse").unwrap_err();
         }
         let dear = text.replace("argon2id 64 ", "argon2id 99999999 ");
-        assert_eq!(open(&dear, "correct horse").unwrap_err(), NotOpened::NoKey, "nobody has us fill the memory");
-        assert_eq!(seal(&secret, "short", &RealEntropy).unwrap_err(), NotOpened::Short);
+        assert_eq!(open(&dear, "correct horse").unwrap_err(), SealedKeyError::NoKey, "nobody has us fill the memory");
+        assert_eq!(seal(&secret, "short", &RealEntropy).unwrap_err(), SealedKeyError::Short);
         assert_eq!(open(&key_text(ROOT.heading, &secret), "").unwrap().key(), secret.key(), "a plain one opens itself");
     }
 }

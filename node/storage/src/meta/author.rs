@@ -8,18 +8,20 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::record::value::{self, BlobClaim, Life, MAX_CHILDREN, Pushed, Settings, TagMode, Tagged};
+use protocol::record::value::{
+    self, BlobClaim, MAX_CHILDREN, ManifestValue, ProjectLife, ProjectSettings, TagMode, TagValue,
+};
 use protocol::record::{
-    Draft, Held, HybridClock, HybridTime, Incarnation, MAX_ACTOR, MAX_PREV, MAX_VALUE, Malformed, MeshId, Position,
-    RaiseBound, Record, RecordId, RecordKey, Records, ScopeId, ValueLayout as _,
+    HybridClock, HybridTime, Incarnation, MAX_ACTOR, MAX_PREV, MAX_VALUE, MalformedRecord, MeshId, Position,
+    RaiseBound, Record, RecordDraft, RecordId, RecordKey, RecordLookup, ScopeId, StoredRecord, ValueLayout as _,
 };
 use protocol::seam::Entropy;
-use protocol::trust::{IdBlock, LevelRefusal, Trust};
-use protocol::view::{Kept, Topic, View};
+use protocol::trust::{IdBlock, LevelRefusal, MeshTrust};
+use protocol::view::{Topic, View, ViewStore};
 use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Act, Project, PublishManifest};
+use super::{Act, PublishManifest, StoredProject};
 
 /// Bytes of a blob's claim: two hashes of up to 64 and 32 bytes, lengths and the like.
 const CLAIM: usize = 64 + 32 + 16;
@@ -29,7 +31,7 @@ const CLAIM: usize = 64 + 32 + 16;
 pub struct Author {
     secret: NodeSecret,
     /// All clones are the same one: who holds an older one writes under the renewed grant, too.
-    membership: Arc<RwLock<Arc<Membership>>>,
+    membership: Arc<RwLock<Arc<MeshMembership>>>,
     /// What its site is called, which a renewed grant leaves as it is; `None` for the root itself.
     site: Option<Arc<str>>,
     entropy: Arc<dyn Entropy>,
@@ -37,19 +39,19 @@ pub struct Author {
 
 /// The mesh a node is in, and by what right.
 #[derive(Clone, Debug)]
-pub struct Membership {
+pub struct MeshMembership {
     /// The key all trust begins at.
     pub root: NodeKey,
     /// The grant it writes under; [`RecordId::NONE`] for the root itself.
     pub grant: RecordId,
     /// The grants that prove it, from the root's downward, its own last.
-    pub chain: Vec<Held>,
+    pub chain: Vec<StoredRecord>,
 }
 
-impl Membership {
+impl MeshMembership {
     /// By a chain of grants; `None` when it is empty.
     #[must_use]
-    pub fn by(root: NodeKey, chain: Vec<Held>) -> Option<Self> {
+    pub fn by(root: NodeKey, chain: Vec<StoredRecord>) -> Option<Self> {
         let grant = chain.last()?.record.id();
         Some(Self { root, grant, chain })
     }
@@ -63,7 +65,7 @@ impl Membership {
     /// What the site is called.
     #[must_use]
     pub fn site(&self) -> Option<String> {
-        Trust::evaluate(self.root, &self.chain).grant(&self.grant).map(|grant| grant.site.clone())
+        MeshTrust::evaluate(self.root, &self.chain).grant(&self.grant).map(|grant| grant.site.clone())
     }
 
     /// The numeric ids this node gives out.
@@ -72,7 +74,7 @@ impl Membership {
         if self.grant == RecordId::NONE {
             return IdBlock::LONE;
         }
-        Trust::evaluate(self.root, &self.chain).ids(&self.grant).own()
+        MeshTrust::evaluate(self.root, &self.chain).ids(&self.grant).own()
     }
 }
 
@@ -101,7 +103,7 @@ pub(super) struct Prepared {
 impl Author {
     /// A member of a mesh.
     #[must_use]
-    pub fn new(secret: NodeSecret, membership: Membership, entropy: Arc<dyn Entropy>) -> Self {
+    pub fn new(secret: NodeSecret, membership: MeshMembership, entropy: Arc<dyn Entropy>) -> Self {
         let site = membership.site().map(Arc::from);
         Self { secret, membership: Arc::new(RwLock::new(Arc::new(membership))), site, entropy }
     }
@@ -109,7 +111,7 @@ impl Author {
     /// The holder of a root key.
     #[must_use]
     pub fn root(secret: NodeSecret, entropy: Arc<dyn Entropy>) -> Self {
-        let membership = Membership { root: secret.key(), grant: RecordId::NONE, chain: Vec::new() };
+        let membership = MeshMembership { root: secret.key(), grant: RecordId::NONE, chain: Vec::new() };
         Self::new(secret, membership, entropy)
     }
 
@@ -127,12 +129,12 @@ impl Author {
 
     /// Where it belongs, as of now.
     #[must_use]
-    pub fn membership(&self) -> Arc<Membership> {
+    pub fn membership(&self) -> Arc<MeshMembership> {
         Arc::clone(&self.membership.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// From now on it writes by another grant of its own. What proves that one is kept already.
-    pub fn adopt(&self, membership: Membership) {
+    pub fn adopt(&self, membership: MeshMembership) {
         *self.membership.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(membership);
     }
 
@@ -173,19 +175,19 @@ impl Author {
     }
 
     /// A project that is about to be made: its scope, and what its record says.
-    pub(super) fn project(&self, project: &Project) -> (ScopeId, Vec<u8>) {
+    pub(super) fn project(&self, project: &StoredProject) -> (ScopeId, Vec<u8>) {
         let nonce = self.random();
-        let settings = Settings::new(project.created, project.public, project.sparse);
-        let value = value::Project { name: project.name.clone(), nonce, life: Life::Open(settings) };
+        let settings = ProjectSettings::new(project.created, project.public, project.sparse);
+        let value = value::ProjectValue { name: project.name.clone(), nonce, life: ProjectLife::Open(settings) };
         (ScopeId::project(&self.mesh(), &project.name, &nonce), value.to_bytes())
     }
 
     /// Checks a new version of `topic` against the level of the mesh, and adds the unknown fields it has to keep.
     pub(super) fn prepare(
         &self,
-        view: &View<impl Kept>,
-        records: &impl Records,
-        trust: &Trust,
+        view: &View<impl ViewStore>,
+        records: &impl RecordLookup,
+        trust: &MeshTrust,
         topic: &Topic,
         value: Option<&[u8]>,
     ) -> Result<Prepared, LevelRefusal> {
@@ -203,7 +205,7 @@ impl Author {
     /// Writes a version of `topic` that follows `heads`; `value` is `None` to delete. The pen moves on.
     ///
     /// # Errors
-    /// [`Malformed`] when it exceeds a limit of the protocol; the pen stays where it was.
+    /// [`MalformedRecord`] when it exceeds a limit of the protocol; the pen stays where it was.
     pub(super) fn write(
         &self,
         pen: &mut Pen,
@@ -211,12 +213,12 @@ impl Author {
         value: Option<&[u8]>,
         heads: &[RecordId],
         act: &Act,
-    ) -> Result<Record, Malformed> {
+    ) -> Result<Record, MalformedRecord> {
         let time = next_time(pen.last, act);
         let seq = pen.seq.saturating_add(1);
         // More are merged in steps: what is not named here stays a head.
         let prev = heads.iter().take(MAX_PREV).copied().collect();
-        let draft = Draft {
+        let draft = RecordDraft {
             scope: topic.scope,
             time,
             kind: topic.kind,
@@ -272,7 +274,7 @@ impl From<u32> for Era {
 /// What a record of a tag says. `None`: it is deleted.
 pub(super) fn tagged(digest: Option<Digest>, era: impl Into<Era>) -> Vec<u8> {
     let Era { epoch, home } = era.into();
-    Tagged { digest, epoch, home }.to_bytes()
+    TagValue { digest, epoch, home }.to_bytes()
 }
 
 /// What a record of a manifest says, with as many of `claims` as fit; `None` when its children alone are too many.
@@ -280,7 +282,7 @@ pub(super) fn pushed(publish: &PublishManifest, claims: impl IntoIterator<Item =
     if publish.children.len() > MAX_CHILDREN {
         return None;
     }
-    let mut pushed = Pushed {
+    let mut pushed = ManifestValue {
         media_type: publish.media_type.clone(),
         size: publish.bytes.len() as u64,
         root: publish.root,
@@ -363,7 +365,7 @@ pub(crate) mod tests {
         let claims: Vec<_> = (0..20_000).map(claim).collect();
         let value = pushed(&publish, claims.clone()).unwrap();
         assert!(value.len() <= MAX_VALUE);
-        let read: Pushed = protocol::canonical::decode(&value).unwrap();
+        let read: ManifestValue = protocol::canonical::decode(&value).unwrap();
         assert!(read.blobs.len() > 500 && read.blobs[..] == claims[..read.blobs.len()]);
         publish.children = (0..MAX_CHILDREN as u64).map(|n| Digest::sha256(&n.to_be_bytes())).collect();
         assert!(pushed(&publish, claims.clone()).is_some_and(|value| value.len() <= MAX_VALUE));

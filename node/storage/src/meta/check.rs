@@ -6,10 +6,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::record::value::{Life, Project, Value};
-use protocol::record::{Held, Kind, RecordId, RecordSet, Records as _, ScopeId};
-use protocol::trust::{Bearing, Trust};
-use protocol::view::{InMemory, Topic, View};
+use protocol::record::value::{ProjectLife, ProjectValue, Value};
+use protocol::record::{RecordId, RecordKind, RecordLookup as _, RecordSet, ScopeId, StoredRecord};
+use protocol::trust::{MeshTrust, TrustImpact};
+use protocol::view::{MemoryViewStore, Topic, View};
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 
 use super::entry::is_governed;
@@ -32,7 +32,7 @@ struct Content {
     scope: ScopeId,
     /// Whether what is in it is held on to.
     kept: bool,
-    project: Option<super::Project>,
+    project: Option<super::StoredProject>,
     tags: BTreeMap<RepositoryName, BTreeMap<Tag, Digest>>,
     /// Manifests that something keeps; those with a version of their own with the type they were pushed under.
     pinned: BTreeMap<(RepositoryName, Digest), Option<MediaType>>,
@@ -41,7 +41,7 @@ struct Content {
 /// What all records together say is there.
 #[derive(Debug, Default)]
 struct Expected {
-    projects: BTreeMap<ProjectName, super::Project>,
+    projects: BTreeMap<ProjectName, super::StoredProject>,
     repositories: BTreeMap<RepositoryName, BTreeMap<Tag, Digest>>,
     manifests: BTreeMap<(LinkOf, Digest), Option<MediaType>>,
     /// The scopes that names mean.
@@ -50,7 +50,7 @@ struct Expected {
 
 struct Checking<'a> {
     meta: &'a dyn MetaStore,
-    trust: Trust,
+    trust: MeshTrust,
     /// Whether all was said in one life of this node, and no other site was ever let in.
     alone: bool,
     contents: BTreeMap<ProjectName, Vec<Content>>,
@@ -65,7 +65,7 @@ struct Checking<'a> {
 /// # Errors
 /// [`MetaError`] when something can't be read.
 pub async fn rows_follow_records(meta: &dyn MetaStore) -> Result<Report, MetaError> {
-    let trust = Trust::evaluate(meta.membership().root, []);
+    let trust = MeshTrust::evaluate(meta.membership().root, []);
     let mut checking = Checking {
         meta,
         trust,
@@ -84,10 +84,10 @@ pub async fn rows_follow_records(meta: &dyn MetaStore) -> Result<Report, MetaErr
     Ok(checking.report)
 }
 
-fn reopens(held: &Held) -> bool {
+fn reopens(held: &StoredRecord) -> bool {
     let said =
         held.record.body().zip(held.value.as_deref()).and_then(|(body, value)| Value::read(body.kind, value).ok());
-    matches!(said, Some(Value::Project(Project { life: Life::Open(settings), .. })) if settings.reopens.is_some())
+    matches!(said, Some(Value::Project(ProjectValue { life: ProjectLife::Open(settings), .. })) if settings.reopens.is_some())
 }
 
 impl Checking<'_> {
@@ -97,19 +97,21 @@ impl Checking<'_> {
         loop {
             let Listing { items, more } = self.meta.records(after, PAGE).await?;
             after = items.last().map(RecordAt::of);
-            let life = |held: &Held| held.record.body().map(|body| (held.record.author(), body.position.incarnation));
+            let life =
+                |held: &StoredRecord| held.record.body().map(|body| (held.record.author(), body.position.incarnation));
             // What let this node in does not make it one of several.
             let membership = self.meta.membership();
-            let own = |held: &Held| membership.chain.iter().any(|known| known.record.id() == held.record.id());
+            let own = |held: &StoredRecord| membership.chain.iter().any(|known| known.record.id() == held.record.id());
             // What a project had may have gone before it was opened again.
             others |= items.iter().any(reopens);
             lives.extend(items.iter().filter(|held| !own(held)).map(life));
-            let is_act = |held: &Held| self.trust.bearing(&held.record, held.value.as_deref()) != Bearing::None;
+            let is_act =
+                |held: &StoredRecord| self.trust.bearing(&held.record, held.value.as_deref()) != TrustImpact::None;
             others |= items.iter().any(|held| is_act(held) && !own(held));
             acts.extend(items.into_iter().filter(is_act));
             if !more {
                 self.alone = !others && lives.len() < 2;
-                self.trust = Trust::evaluate(self.meta.membership().root, &acts);
+                self.trust = MeshTrust::evaluate(self.meta.membership().root, &acts);
                 return Ok(());
             }
         }
@@ -188,7 +190,7 @@ impl Checking<'_> {
         }
     }
 
-    async fn projects(&mut self, expected: &BTreeMap<ProjectName, super::Project>) -> Result<(), MetaError> {
+    async fn projects(&mut self, expected: &BTreeMap<ProjectName, super::StoredProject>) -> Result<(), MetaError> {
         let mut found = BTreeMap::new();
         let mut page = Page { after: None, limit: PAGE };
         loop {
@@ -319,18 +321,20 @@ impl Checking<'_> {
 }
 
 impl Content {
-    fn of(view: &View<InMemory>, records: &RecordSet, name: &ProjectName, scope: ScopeId) -> Self {
+    fn of(view: &View<MemoryViewStore>, records: &RecordSet, name: &ProjectName, scope: ScopeId) -> Self {
         let read = |topic: &Topic, id: &RecordId| Value::read(topic.kind, records.get(id)?.value.as_deref()?).ok();
         let shown = match view.in_force(records, &Topic::project(scope)) {
-            Some(Value::Project(Project { life: Life::Open(settings), .. })) if view.facts(&scope).is_open() => {
+            Some(Value::Project(ProjectValue { life: ProjectLife::Open(settings), .. }))
+                if view.facts(&scope).is_open() =>
+            {
                 let (public, sparse, created) = (settings.public, settings.sparse, settings.created);
-                Some(super::Project { name: name.clone(), public, sparse, created })
+                Some(super::StoredProject { name: name.clone(), public, sparse, created })
             }
             _ => None,
         };
         let kept = view.held_under(records, name).contains(&scope);
         let mut content = Self { scope, kept, project: shown, tags: BTreeMap::new(), pinned: BTreeMap::new() };
-        for (repository, tag) in records.keys(&scope, Kind::TAG).into_iter().filter_map(|key| key.as_tag()) {
+        for (repository, tag) in records.keys(&scope, RecordKind::TAG).into_iter().filter_map(|key| key.as_tag()) {
             let topic = Topic::tag(scope, &repository, &tag);
             if let Some(Value::Tagged(tagged)) = view.topic(&topic).live.and_then(|id| read(&topic, &id)) {
                 content.tags.entry(repository).or_default().extend(tagged.digest.map(|digest| (tag, digest)));

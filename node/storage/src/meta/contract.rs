@@ -24,10 +24,11 @@ use super::memory::MemoryMeta;
 use super::redb::memory_disk::MemoryDisk;
 use super::redb::{OpenRedb, RedbMeta};
 use super::{
-    Act, Candidate, Event, LinkBlob, MetaStore, MountBlob, Needed, Page, Project, PublishManifest, Published, What,
+    Act, Candidate, Event, EventDetail, LinkBlob, MetaStore, MountBlob, Needed, Page, PublishManifest, PublishOutcome,
+    StoredProject,
 };
 use crate::Health;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 /// One `#[tokio::test]` per check and engine.
 macro_rules! checks {
@@ -152,14 +153,14 @@ impl Site {
             sync: true,
             health: Health::new(),
             author: crate::meta::tests_author(),
-            scope: Scope::new(),
+            scope: TaskScope::new(),
         });
         meta.unwrap()
     }
 
     pub(super) async fn project(&self, name: &str) -> bool {
         let name: ProjectName = name.parse().unwrap();
-        let project = Project { name, public: false, sparse: false, created: at(1) };
+        let project = StoredProject { name, public: false, sparse: false, created: at(1) };
         self.meta.create_project(project, act(1)).await.unwrap()
     }
 
@@ -191,13 +192,13 @@ impl Site {
         self.meta.blob(&repository(repo), &blob(name)).await.unwrap().is_some()
     }
 
-    pub(super) async fn publish(&self, publish: PublishManifest) -> Published {
+    pub(super) async fn publish(&self, publish: PublishManifest) -> PublishOutcome {
         self.meta.publish_manifest(publish).await.unwrap()
     }
 
     pub(super) async fn published(&self, publish: PublishManifest) -> Digest {
         let digest = publish.digest;
-        assert!(matches!(self.publish(publish).await, Published::Done { .. }));
+        assert!(matches!(self.publish(publish).await, PublishOutcome::Done { .. }));
         digest
     }
 
@@ -225,14 +226,14 @@ async fn settings_are_kept_and_replaced(site: Site) {
 
 async fn a_project_is_made_once(site: Site) {
     assert!(site.project("p").await);
-    let other = Project { name: "p".parse().unwrap(), public: true, sparse: true, created: at(9) };
+    let other = StoredProject { name: "p".parse().unwrap(), public: true, sparse: true, created: at(9) };
     assert!(!site.meta.create_project(other, act(9)).await.unwrap());
     let kept = site.meta.project(&"p".parse().unwrap()).await.unwrap().unwrap();
     assert_eq!((kept.public, kept.sparse, kept.created), (false, false, at(1)), "the first stays");
     assert_eq!(site.meta.project(&"q".parse().unwrap()).await.unwrap(), None);
     let events = site.events().await;
     assert_eq!(events.len(), 1, "one project, one event");
-    assert_eq!(events[0].what, What::ProjectCreated { project: "p".parse().unwrap(), public: false });
+    assert_eq!(events[0].what, EventDetail::ProjectCreated { project: "p".parse().unwrap(), public: false });
 }
 
 async fn projects_and_repositories_are_paged_in_order(site: Site) {
@@ -240,7 +241,7 @@ async fn projects_and_repositories_are_paged_in_order(site: Site) {
         assert!(site.project(name).await);
         assert!(site.link(&format!("{name}/r"), "x", 50).await);
     }
-    let names = |listing: super::Listing<Project>| {
+    let names = |listing: super::Listing<StoredProject>| {
         (listing.items.iter().map(|p| p.name.to_string()).collect::<Vec<_>>(), listing.more)
     };
     let projects = |want| async { names(site.meta.projects(want).await.unwrap()) };

@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use protocol::identity::NodeKey;
-use protocol::record::{Held, RecordId, ScopeId};
-use protocol::trust::Trust;
+use protocol::record::{RecordId, ScopeId, StoredRecord};
+use protocol::trust::MeshTrust;
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use tokio::sync::watch;
 
 use super::{
-    Act, Amend, Amended, Answer, ArtifactOrder, ArtifactView, BlobRow, BringOver, Candidate, ChooseHead, Chosen,
-    Conflict, Counts, DecideTag, Decided, DeletedManifest, DeletedRepository, DeletedTag, DeletedTo, Entry, Event,
-    FindRepositories, LinkBlob, LinkOf, Listing, Membership, MountBlob, Page, Project, ProjectTotals, PublishManifest,
-    Published, Pulled, RecordAt, Referrer, RepositoryOrder, RepositoryView, Shown, Slice, StoredManifest, TagVersion,
-    TagView, Taken, Topic, UnlinkedBlob, Verdict, Waiting, What,
+    Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, BlobRow, BringOver, Candidate, ChooseHead,
+    ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest, DeletedRepository,
+    DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing, ListingRange,
+    ManifestPulls, MeshMembership, MountBlob, Page, ProjectTotals, PublishManifest, PublishOutcome, RecordAt, Referrer,
+    RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion, TagView, Taken, Topic, TopicEntry,
+    UnlinkedBlob, Verdict, Waiting,
 };
 use crate::sealed::Sealer;
 
@@ -30,13 +31,13 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     fn put_setting(&self, name: &'static str, value: Vec<u8>) -> Answer<'_, ()>;
 
     /// A project.
-    fn project<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, Option<Project>>;
+    fn project<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, Option<StoredProject>>;
 
     /// Makes a project; `false` when one of that name is there, which then stays as it is.
-    fn create_project(&self, project: Project, act: Act) -> Answer<'_, bool>;
+    fn create_project(&self, project: StoredProject, act: Act) -> Answer<'_, bool>;
 
     /// Projects by name.
-    fn projects(&self, page: Page) -> Answer<'_, Listing<Project>>;
+    fn projects(&self, page: Page) -> Answer<'_, Listing<StoredProject>>;
 
     /// Bytes a project uses: of the manifests in its repositories and the blobs that are linked in one and pinned by a
     /// manifest of it, each digest once. What was uploaded and never published does not count.
@@ -136,7 +137,7 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     /// told before what has the wrong length, each digest once. Children stay while the manifest is alive. Refused when it
     /// adds anything to what its project uses and that exceeds the quota; a blob that comes after the (sparse) manifest
     /// that pins it counts from then on, and is not refused.
-    fn publish_manifest(&self, publish: PublishManifest) -> Answer<'_, Published>;
+    fn publish_manifest(&self, publish: PublishManifest) -> Answer<'_, PublishOutcome>;
 
     /// Manifests that are alive by their records and whose bytes are not here, by repository and digest, after one, at
     /// most `limit`.
@@ -268,12 +269,12 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
 
     /// What is in force about who may do what: every topic whose entry changed after `after`, once, in the order of
     /// their last changes, at most `limit`. After 0: all there ever was.
-    fn entries(&self, after: u64, limit: usize) -> Answer<'_, Vec<Entry>>;
+    fn entries(&self, after: u64, limit: usize) -> Answer<'_, Vec<TopicEntry>>;
 
     /// Changes what is in force, when nothing changed since its author looked.
-    fn amend(&self, amend: Amend) -> Answer<'_, Amended>;
+    fn amend(&self, amend: Amendment) -> Answer<'_, AmendOutcome>;
 
-    /// What an [`Amend`] kept for this node alone under a name.
+    /// What an [`Amendment`] kept for this node alone under a name.
     fn local(&self, name: String) -> Answer<'_, Option<Vec<u8>>>;
 
     /// Stores local values in one transaction, without a record. `None` removes a value.
@@ -285,7 +286,7 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     /// Takes in records that others signed, whose signatures the caller has checked, with the values that are here. Those
     /// of authors who never had a grant are left out, and told. What nothing keeps any more by them goes as by
     /// [`MetaStore::delete_manifest`]. Again is no harm, and may bring a value that was missing.
-    fn take_in(&self, heard: Vec<Held>, due: Timestamp) -> Answer<'_, Taken>;
+    fn take_in(&self, heard: Vec<StoredRecord>, due: Timestamp) -> Answer<'_, Taken>;
 
     /// Says something about trust as this node: a record that follows all heads of its topic, weighed at once; without a value
     /// it ends what they say. What is not kept any more by it goes as by [`MetaStore::delete_manifest`]. With an event, if there is
@@ -296,7 +297,7 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
         value: Option<Vec<u8>>,
         due: Timestamp,
         act: Act,
-        tell: Option<What>,
+        tell: Option<EventDetail>,
     ) -> Answer<'_, RecordId>;
 
     /// The same, but following these versions alone: what others said meanwhile stands beside it. `None`, and nothing is said,
@@ -319,10 +320,10 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     fn conflicts(&self, limit: usize) -> Answer<'_, Vec<Conflict>>;
 
     /// Lets a tag name what a person chose, by a record that covers all heads; with the row and an event.
-    fn decide_tag(&self, decide: DecideTag) -> Answer<'_, Decided>;
+    fn decide_tag(&self, decide: DecideTag) -> Answer<'_, DecideTagOutcome>;
 
     /// Settles a conflict about anything but a tag: one of its heads is said again, over all of them; with an event.
-    fn choose_head(&self, choose: ChooseHead) -> Answer<'_, Chosen>;
+    fn choose_head(&self, choose: ChooseHead) -> Answer<'_, ChooseHeadOutcome>;
 
     /// The media type under which a manifest was last pushed that is deleted now; `None`: it is not deleted.
     fn deleted_manifest<'a>(
@@ -332,10 +333,10 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     ) -> Answer<'a, Option<MediaType>>;
 
     /// The mesh this node is in.
-    fn membership(&self) -> Arc<Membership>;
+    fn membership(&self) -> Arc<MeshMembership>;
 
     /// From now on this node writes by another grant of its own, which is kept here and counts.
-    fn adopt(&self, membership: Membership);
+    fn adopt(&self, membership: MeshMembership);
 
     /// Who signs what is said here.
     fn author(&self) -> NodeKey;
@@ -344,7 +345,7 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     fn sealer(&self) -> Sealer;
 
     /// Who may say what, by the acts of trust that are committed.
-    fn trust(&self) -> Arc<Trust>;
+    fn trust(&self) -> Arc<MeshTrust>;
 
     /// Goes on with each commit that changed something.
     fn commits(&self) -> watch::Receiver<u64>;
@@ -352,19 +353,19 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     /// Records in the order in which they came to be kept here, after a place in it (0: from the first), at most `limit`,
     /// and the place of the last of them; the place that was given when there are none. A record is told of once, also
     /// when its value comes later.
-    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<Held>, u64)>;
+    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<StoredRecord>, u64)>;
 
     /// Records by name, in this order; those that are not here are left out.
-    fn held_records(&self, ids: Vec<RecordId>) -> Answer<'_, Vec<Held>>;
+    fn held_records(&self, ids: Vec<RecordId>) -> Answer<'_, Vec<StoredRecord>>;
 
     /// Every scope that is bound to a project's name, with the name; open, closed or void.
     fn scopes(&self) -> Answer<'_, Vec<(ProjectName, ScopeId)>>;
 
     /// Every record here, in the order of [`RecordAt`], after one.
-    fn records(&self, after: Option<RecordAt>, limit: usize) -> Answer<'_, Listing<Held>>;
+    fn records(&self, after: Option<RecordAt>, limit: usize) -> Answer<'_, Listing<StoredRecord>>;
 
     /// The heads of a topic, the live one first, deletes last; none when nothing was said of it.
-    fn heads<'a>(&'a self, topic: &'a Topic) -> Answer<'a, Vec<Held>>;
+    fn heads<'a>(&'a self, topic: &'a Topic) -> Answer<'a, Vec<StoredRecord>>;
 
     /// A repository.
     fn repository<'a>(&'a self, name: &'a RepositoryName) -> Answer<'a, Option<RepositoryView>>;
@@ -393,20 +394,20 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
         &'a self,
         project: Option<&'a ProjectName>,
         order: RepositoryOrder,
-        slice: Slice,
-    ) -> Answer<'a, Shown<RepositoryView>>;
+        slice: ListingRange,
+    ) -> Answer<'a, CountedPage<RepositoryView>>;
 
     /// Repositories looked for. Goes through all names of the projects looked in; reads the rows of what is shown, and of
     /// all that is found when they are ordered by [`super::RepositoryKey::Updated`].
-    fn find_repositories(&self, find: FindRepositories) -> Answer<'_, Shown<RepositoryView>>;
+    fn find_repositories(&self, find: FindRepositories) -> Answer<'_, CountedPage<RepositoryView>>;
 
     /// The artifacts of a repository; `None` when it is not there. Costs what is left out and what is shown.
     fn artifacts<'a>(
         &'a self,
         repository: &'a RepositoryName,
         order: ArtifactOrder,
-        slice: Slice,
-    ) -> Answer<'a, Option<Shown<ArtifactView>>>;
+        slice: ListingRange,
+    ) -> Answer<'a, Option<CountedPage<ArtifactView>>>;
 
     /// The artifact a reference names in a repository.
     fn artifact<'a>(
@@ -424,13 +425,17 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     ) -> Answer<'a, Vec<TagView>>;
 
     /// The tags of a repository by name; `None` when it is not there. Costs what is left out and what is shown.
-    fn shown_tags<'a>(&'a self, repository: &'a RepositoryName, slice: Slice) -> Answer<'a, Option<Shown<TagView>>>;
+    fn shown_tags<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        slice: ListingRange,
+    ) -> Answer<'a, Option<CountedPage<TagView>>>;
 
     /// What a project has, in figures. Costs no scan.
     fn project_totals<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, ProjectTotals>;
 
     /// Adds pulls that were seen; those of what is gone are left out. A time is only ever raised.
-    fn note_pulls(&self, pulls: Vec<Pulled>) -> Answer<'_, ()>;
+    fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> Answer<'_, ()>;
 
     /// Counts for status and metrics. Costs no scan.
     fn counts(&self) -> Answer<'_, Counts>;

@@ -1,20 +1,20 @@
 //! Entries: what is in force about who may do what, as the records say. Owns no state; the engines keep them.
 //!
 //! An engine keeps one entry for each topic of a governed kind, and one for each project that its name means. It
-//! numbers every change of one, so that whoever holds all of them in memory asks for what came since. An [`Amend`] is
-//! decided on what was read at some number and done only if that is still the last: it needs no lock over both.
+//! numbers every change of one, so that whoever holds all of them in memory asks for what came since. An [`Amendment`]
+//! is decided on what was read at some number and done only if that is still the last: it needs no lock over both.
 
 use protocol::ProjectName;
 use protocol::Timestamp;
 use protocol::record::value::Value;
-use protocol::record::{Action, Kind, ScopeId};
+use protocol::record::{GrantAction, RecordKind, ScopeId};
 use protocol::view::Topic;
 
-use super::{Act, What};
+use super::{Act, EventDetail};
 
 /// What is in force of a topic, as of its last change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct TopicEntry {
     /// The number of the change: 1 or more, one more than that of the change before, whatever it was about.
     pub at: u64,
     /// What it is about. A project's is [`Topic::project`] of the scope that its name means.
@@ -23,7 +23,7 @@ pub struct Entry {
     pub value: Option<Value>,
 }
 
-/// One write of an [`Amend`].
+/// One write of an [`Amendment`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     /// Says this of a topic.
@@ -43,7 +43,7 @@ pub enum Write {
 
 /// Intent: change what is in force, all or nothing.
 #[derive(Clone, Debug)]
-pub struct Amend {
+pub struct Amendment {
     /// The number of the last change its author knew of.
     pub at: u64,
     /// What is said.
@@ -52,16 +52,16 @@ pub struct Amend {
     /// out. `None` removes.
     pub local: Vec<(String, Option<Vec<u8>>)>,
     /// What is told of it.
-    pub tell: Vec<What>,
+    pub tell: Vec<EventDetail>,
     /// As in [`super::PublishManifest`].
     pub due: Timestamp,
     /// Who and when.
     pub act: Act,
 }
 
-/// What came of an [`Amend`].
+/// What came of an [`Amendment`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Amended {
+pub enum AmendOutcome {
     /// Done.
     Done,
     /// Something changed since; read again and decide again. Nothing was written.
@@ -75,9 +75,9 @@ pub enum Amended {
 /// Whether a topic of this kind has an entry: administrators write it, and this version can read its value. Projects have
 /// entries by name instead; sites, denials and policies have none.
 #[must_use]
-pub fn is_governed(kind: Kind) -> bool {
-    kind.action() == Some(Action::Administer)
-        && !matches!(kind, Kind::PROJECT | Kind::SITE | Kind::DENIAL | Kind::POLICY)
+pub fn is_governed(kind: RecordKind) -> bool {
+    kind.action() == Some(GrantAction::Administer)
+        && !matches!(kind, RecordKind::PROJECT | RecordKind::SITE | RecordKind::DENIAL | RecordKind::POLICY)
         && !matches!(Value::read(kind, &[]), Ok(Value::Opaque(_)))
 }
 
@@ -93,5 +93,5 @@ pub(super) fn read_key(key: &[u8]) -> Option<Topic> {
     let (kind, rest) = key.split_first_chunk::<2>()?;
     let (scope, key) = rest.split_first_chunk::<32>()?;
     let key = protocol::record::RecordKey::from_bytes(key.to_vec())?;
-    Some(Topic { scope: ScopeId(*scope), kind: Kind(u16::from_be_bytes(*kind)), key })
+    Some(Topic { scope: ScopeId(*scope), kind: RecordKind(u16::from_be_bytes(*kind)), key })
 }

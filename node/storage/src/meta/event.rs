@@ -1,6 +1,6 @@
 //! Events: what happened, in the order of its commit. Owns no state; the engines keep them in their outbox.
 
-use protocol::record::{Kind, ScopeId};
+use protocol::record::{RecordKind, ScopeId};
 use protocol::{Digest, ProjectName, RepositoryName, Tag};
 use serde::{Deserialize, Serialize};
 
@@ -14,12 +14,12 @@ pub struct Event {
     /// Who, when, under which request.
     pub act: Act,
     /// What.
-    pub what: What,
+    pub what: EventDetail,
     /// The scope of its project then: one made again under the name has another. `None`: of no project.
     pub scope: Option<ScopeId>,
 }
 
-impl What {
+impl EventDetail {
     /// The project it belongs to.
     #[must_use]
     pub fn project(&self) -> Option<ProjectName> {
@@ -41,7 +41,7 @@ impl What {
 /// What an [`Event`] tells.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum What {
+pub enum EventDetail {
     /// A project was made.
     ProjectCreated {
         /// Its name.
@@ -105,7 +105,7 @@ pub enum What {
         record: String,
     },
     /// Something about who may do what was made, changed or removed.
-    Governed(Box<Governed>),
+    Governed(Box<GovernedChange>),
     /// A repository got another description.
     RepositoryDescribed {
         /// Which.
@@ -124,7 +124,7 @@ pub enum What {
 
 /// A change to what governs the registry: the store keeps it as it was told, and knows no more of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Governed {
+pub struct GovernedChange {
     /// What kind of thing.
     pub kind: GovernedKind,
     /// What was done to it.
@@ -139,7 +139,7 @@ pub struct Governed {
     pub after: Option<String>,
 }
 
-/// What a [`Governed`] event is about.
+/// What a [`GovernedChange`] event is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GovernedKind {
@@ -170,23 +170,23 @@ pub enum GovernedKind {
     /// A registry that content is taken from.
     Upstream,
     /// An item of any other governed kind.
-    Item(Kind),
+    Item(RecordKind),
 }
 
 impl GovernedKind {
     /// What a change to a record of this kind is reported as. A new kind needs no line here.
     #[must_use]
-    pub const fn of(kind: Kind) -> Self {
+    pub const fn of(kind: RecordKind) -> Self {
         match kind {
-            Kind::USER | Kind::PARTICULARS => Self::User,
-            Kind::GROUP => Self::Group,
-            Kind::MEMBER => Self::Member,
-            Kind::ROBOT | Kind::ROBOT_RIGHTS => Self::Robot,
-            Kind::ROLE => Self::Role,
-            Kind::QUOTA => Self::Quota,
-            Kind::LABEL | Kind::LABELLED => Self::Label,
-            Kind::CONFIGURATION => Self::Configuration,
-            Kind::UPSTREAM => Self::Upstream,
+            RecordKind::USER | RecordKind::PARTICULARS => Self::User,
+            RecordKind::GROUP => Self::Group,
+            RecordKind::MEMBER => Self::Member,
+            RecordKind::ROBOT | RecordKind::ROBOT_RIGHTS => Self::Robot,
+            RecordKind::ROLE => Self::Role,
+            RecordKind::QUOTA => Self::Quota,
+            RecordKind::LABEL | RecordKind::LABELLED => Self::Label,
+            RecordKind::CONFIGURATION => Self::Configuration,
+            RecordKind::UPSTREAM => Self::Upstream,
             _ => Self::Item(kind),
         }
     }

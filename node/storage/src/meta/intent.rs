@@ -146,7 +146,7 @@ impl PublishManifest {
 
 /// What came of [`super::MetaStore::publish_manifest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Published {
+pub enum PublishOutcome {
     /// Written; `created` is false when the same manifest was there already.
     Done {
         /// Whether the repository did not hold it before.
@@ -265,7 +265,7 @@ pub struct ChooseHead {
 
 /// What came of [`super::MetaStore::choose_head`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Chosen {
+pub enum ChooseHeadOutcome {
     /// It alone is a head now, by a record that repeats it.
     Done,
     /// There is no such record, or it can't be read.
@@ -278,7 +278,7 @@ pub enum Chosen {
 
 /// What came of [`super::MetaStore::decide_tag`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decided {
+pub enum DecideTagOutcome {
     /// It names this.
     Done(Digest),
     /// Nothing was ever said of the tag.

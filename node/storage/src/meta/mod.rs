@@ -37,23 +37,24 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol::manifest;
 use protocol::record::value::Value;
-use protocol::record::{Held, HybridTime, Kind, RecordId, ScopeId};
+use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
 use protocol::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 pub use wire::node::{ContentCounts as Counts, LeasedGarbage as Waiting};
 
-pub use author::{Author, Membership};
+pub use author::{Author, MeshMembership};
 pub use engine::MetaStore;
-pub use entry::{Amend, Amended, Entry, Write, is_governed};
-pub use event::{Event, Governed, GovernedKind, Operation, What};
+pub use entry::{AmendOutcome, Amendment, TopicEntry, Write, is_governed};
+pub use event::{Event, EventDetail, GovernedChange, GovernedKind, Operation};
 pub use intent::{
-    BringOver, Choice, ChooseHead, Chosen, DecideTag, Decided, DeletedManifest, DeletedTag, LinkBlob, MountBlob,
-    Needed, PublishManifest, Published, Taken, UnlinkedBlob,
+    BringOver, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
+    LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, Taken, UnlinkedBlob,
 };
 pub use protocol::view::Topic;
 pub use shelf::{
-    ArtifactOrder, ArtifactView, DeletedRepository, DeletedTo, FindRepositories, MAX_ID, ProjectTotals, Pulled,
-    RepositoryKey, RepositoryOrder, RepositoryView, Shown, Slice, TagView, Wanted, delete_in_steps,
+    ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, FindRepositories, ListingRange, MAX_ID,
+    ManifestPulls, ProjectTotals, RepositoryFilter, RepositoryKey, RepositoryOrder, RepositoryView, TagView,
+    delete_in_steps,
 };
 
 #[cfg(any(test, feature = "testing"))]
@@ -95,12 +96,12 @@ pub struct Act {
     /// Request id, to find the log lines.
     pub request: Arc<str>,
     /// How the actor was known.
-    pub via: Via,
+    pub via: ActorOrigin,
 }
 
 /// By what an actor was known, and from where the request came.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Via {
+pub struct ActorOrigin {
     /// What was shown.
     pub credential: Credential,
     /// The client's address; none for the machine's own operator and for what the node does by itself.
@@ -130,7 +131,7 @@ pub enum Credential {
 
 /// A project: the unit of ownership and policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Project {
+pub struct StoredProject {
     /// Its name.
     pub name: ProjectName,
     /// Whether anyone may pull.
@@ -286,7 +287,7 @@ impl TagVersion {
     ///
     /// # Errors
     /// What is wrong with it: it speaks of something else, or its value is not here.
-    pub fn read(held: &Held) -> Result<Self, &'static str> {
+    pub fn read(held: &StoredRecord) -> Result<Self, &'static str> {
         let body = held.record.body().ok_or("the record has a newer format")?;
         let value = held.value.as_deref().map(|value| Value::read(body.kind, value));
         let Some(Ok(Value::Tagged(tagged))) = value else { return Err("the record is not about a tag") };
@@ -296,7 +297,7 @@ impl TagVersion {
 }
 
 /// The media type a manifest was pushed under, when this version of it says one.
-pub fn pushed_as(held: &Held) -> Option<MediaType> {
+pub fn pushed_as(held: &StoredRecord) -> Option<MediaType> {
     match Value::read(held.record.body()?.kind, held.value.as_deref()?) {
         Ok(Value::Pushed(pushed)) => Some(pushed.media_type),
         _ => None,
@@ -317,7 +318,7 @@ pub struct RecordAt {
 impl RecordAt {
     /// Where this one stands.
     #[must_use]
-    pub fn of(held: &Held) -> Self {
+    pub fn of(held: &StoredRecord) -> Self {
         Self { scope: held.record.scope(), time: held.record.time(), id: held.record.id() }
     }
 }
@@ -328,7 +329,7 @@ pub struct Conflict {
     /// What they are about.
     pub topic: Topic,
     /// The versions, the one in force first, at most [`MAX_HEADS`].
-    pub heads: Vec<Held>,
+    pub heads: Vec<StoredRecord>,
     /// How many there are.
     pub count: u64,
 }
@@ -339,7 +340,7 @@ impl Conflict {
     fn is_disputed(&self) -> bool {
         let mut said = self.heads.iter().map(|head| head.record.value());
         let first = said.next();
-        !matches!(self.topic.kind, Kind::MANIFEST | Kind::UPSTREAM_TAG)
+        !matches!(self.topic.kind, RecordKind::MANIFEST | RecordKind::UPSTREAM_TAG)
             && (self.count > self.heads.len() as u64 || said.any(|other| Some(other) != first))
     }
 }
@@ -350,8 +351,8 @@ pub fn called(topic: &Topic) -> String {
     let key = &topic.key;
     let tag = key.as_tag().map(|(repository, tag)| format!("{repository}:{tag}"));
     let manifest = || key.as_manifest().map(|(repository, digest)| format!("{repository}@{digest}"));
-    let tag = tag.filter(|_| topic.kind == Kind::TAG);
-    tag.or_else(|| manifest().filter(|_| topic.kind == Kind::MANIFEST))
+    let tag = tag.filter(|_| topic.kind == RecordKind::TAG);
+    tag.or_else(|| manifest().filter(|_| topic.kind == RecordKind::MANIFEST))
         .unwrap_or_else(|| key.as_bytes().escape_ascii().to_string())
 }
 

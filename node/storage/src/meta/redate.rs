@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use protocol::Timestamp;
-use protocol::record::{Held, HybridTime, Kind, RecordId, ScopeId, ValueLayout as _};
+use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord, ValueLayout as _};
 use protocol::trust::Grant;
 use protocol::view::Topic;
 
@@ -45,28 +45,34 @@ pub async fn redate(meta: &dyn MetaStore, now: Timestamp, due: Timestamp) -> Res
     Ok(again)
 }
 
-async fn say_again(meta: &dyn MetaStore, held: &Held, now: Timestamp, due: Timestamp) -> Result<bool, MetaError> {
+async fn say_again(
+    meta: &dyn MetaStore,
+    held: &StoredRecord,
+    now: Timestamp,
+    due: Timestamp,
+) -> Result<bool, MetaError> {
     let Some(body) = held.record.body() else { return Ok(false) };
     let topic = Topic { scope: held.record.scope(), kind: body.kind, key: body.key.clone() };
     let is_head = meta.heads(&topic).await?.iter().any(|head| head.record.id() == held.record.id());
     // Verdicts name endorsements by their ids: others would be none of theirs. What an upstream said is asked again.
-    if !is_head || matches!(body.kind, Kind::ENDORSEMENT | Kind::FAREWELL | Kind::UPSTREAM_TAG) {
+    if !is_head || matches!(body.kind, RecordKind::ENDORSEMENT | RecordKind::FAREWELL | RecordKind::UPSTREAM_TAG) {
         return Ok(false);
     }
     let mut value = held.value.as_deref().map(<[u8]>::to_vec);
-    if let (Kind::GRANT, Some(Ok((grant, unknown)))) = (body.kind, value.as_deref().map(Grant::decode)) {
+    if let (RecordKind::GRANT, Some(Ok((grant, unknown)))) = (body.kind, value.as_deref().map(Grant::decode)) {
         // Of two that are equal a site keeps the one it has.
         let (serial, not_before) = (grant.serial.saturating_add(1), grant.not_before.min(now));
         value = Some(Grant { serial, not_before, ..grant }.encode_with(unknown));
     }
-    let act = Act { actor: (&*body.actor).into(), at: now, request: "clock".into(), via: super::Via::default() };
+    let act =
+        Act { actor: (&*body.actor).into(), at: now, request: "clock".into(), via: super::ActorOrigin::default() };
     let mut prev = vec![held.record.id()];
     prev.extend(followed(meta, held, now).await?);
     Ok(meta.restate(topic, value, prev, due, act).await?.is_some())
 }
 
 /// What a record of the future follows, by way of others of the future: what other sites have of it.
-async fn followed(meta: &dyn MetaStore, held: &Held, now: Timestamp) -> Result<Vec<RecordId>, MetaError> {
+async fn followed(meta: &dyn MetaStore, held: &StoredRecord, now: Timestamp) -> Result<Vec<RecordId>, MetaError> {
     let (mut seen, mut there, mut open) = (BTreeSet::new(), Vec::new(), vec![held.clone()]);
     while let Some(held) = open.pop() {
         let prev = held.record.body().map(|body| body.prev.clone()).unwrap_or_default();

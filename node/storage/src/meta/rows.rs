@@ -8,7 +8,7 @@ use protocol::{Digest, MediaType, Timestamp};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{BlobRow, Project};
+use super::{BlobRow, StoredProject};
 
 /// The version every row is written in. A later program that writes another still reads this one.
 const VERSION: u8 = 1;
@@ -17,7 +17,7 @@ const VERSION: u8 = 1;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ProjectRow {
     /// What the contract shows of it.
-    pub(super) project: Project,
+    pub(super) project: StoredProject,
     /// Where the records of what is in it stand.
     pub(super) scope: ScopeId,
 }

@@ -15,7 +15,7 @@ pub const MAX_ID: u32 = i32::MAX.unsigned_abs();
 
 /// A part of a listing by place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Slice {
+pub struct ListingRange {
     /// Items left out from the front.
     pub offset: u64,
     /// Most items.
@@ -24,7 +24,7 @@ pub struct Slice {
 
 /// A part of a listing and how long all of it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown<T> {
+pub struct CountedPage<T> {
     /// The items, in order.
     pub items: Vec<T>,
     /// How many the whole listing has.
@@ -66,7 +66,7 @@ pub enum RepositoryOrder {
 }
 
 /// Judges repositories by their names, for a listing that shows only some.
-pub trait Wanted: std::fmt::Debug + Send + Sync {
+pub trait RepositoryFilter: std::fmt::Debug + Send + Sync {
     /// Whether the repository of this name is wanted. Called for each one looked at, so it must be quick.
     fn wants(&self, repository: &str) -> bool;
 }
@@ -90,19 +90,19 @@ pub struct FindRepositories {
     /// The projects looked in; `None`: all.
     pub projects: Option<Arc<BTreeSet<ProjectName>>>,
     /// Which of these are wanted; `None`: all.
-    pub wanted: Option<Arc<dyn Wanted>>,
+    pub wanted: Option<Arc<dyn RepositoryFilter>>,
     /// Their order.
     pub by: RepositoryKey,
     /// The greatest first.
     pub descending: bool,
     /// The part of what is found.
-    pub slice: Slice,
+    pub slice: ListingRange,
 }
 
 impl FindRepositories {
     /// Those whose name contains something, by name.
     #[must_use]
-    pub fn containing(contains: String, slice: Slice) -> Self {
+    pub fn containing(contains: String, slice: ListingRange) -> Self {
         Self { contains, projects: None, wanted: None, by: RepositoryKey::Name, descending: false, slice }
     }
 
@@ -163,7 +163,7 @@ pub struct TagView {
 
 /// Pulls of a manifest that were seen since the last were noted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pulled {
+pub struct ManifestPulls {
     /// Where.
     pub repository: RepositoryName,
     /// What.

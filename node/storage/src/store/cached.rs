@@ -8,8 +8,8 @@ use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::{Store, StoreError};
 use crate::meta::{Act, BlobRow, Candidate, LinkBlob, LinkOf, Verdict};
-use crate::reading::Small;
-use ground::workers::Scope;
+use crate::reading::SmallBlobRead;
+use ground::workers::TaskScope;
 
 impl Store {
     /// Makes small content that was held against its digest part of a repository; `false` when its project is not there.
@@ -32,10 +32,10 @@ impl Store {
     ///
     /// # Errors
     /// [`StoreError`].
-    pub async fn read_whole(&self, digest: &Digest, most: u64, scope: &Scope) -> Result<Option<Bytes>, StoreError> {
+    pub async fn read_whole(&self, digest: &Digest, most: u64, scope: &TaskScope) -> Result<Option<Bytes>, StoreError> {
         Ok(match self.read_small(digest, most, scope).await? {
-            Small::Whole(bytes) => Some(bytes),
-            Small::TooLarge | Small::Damaged | Small::Absent => None,
+            SmallBlobRead::Whole(bytes) => Some(bytes),
+            SmallBlobRead::TooLarge | SmallBlobRead::Damaged | SmallBlobRead::Absent => None,
         })
     }
 
@@ -96,8 +96,8 @@ mod tests {
     use super::*;
     use crate::blobs::memory::MemoryBlobs;
     use crate::meta::memory::MemoryMeta;
-    use crate::meta::{MetaStore as _, Project};
-    use crate::store::Spared;
+    use crate::meta::{MetaStore as _, StoredProject};
+    use crate::store::SparedBlobs;
     use crate::uploads::testing::Yard;
 
     fn act() -> Act {
@@ -113,7 +113,7 @@ mod tests {
         let (yard, meta) = (Yard::new(), Arc::new(MemoryMeta::default()));
         for name in ["hub", "shop"] {
             let name = name.parse().unwrap();
-            let project = Project { name, public: true, sparse: false, created: Timestamp(1) };
+            let project = StoredProject { name, public: true, sparse: false, created: Timestamp(1) };
             assert!(meta.create_project(project, act()).await.unwrap());
         }
         let store = yard.store(meta, Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone()))));
@@ -141,7 +141,8 @@ mod tests {
     async fn bytes_that_rows_are_still_to_come_for_stay_when_a_cache_lets_go() {
         let (yard, meta, earlier) = (Yard::new(), Arc::new(MemoryMeta::default()), Arc::new(MemoryMeta::default()));
         for meta in [&meta, &earlier] {
-            let project = Project { name: "hub".parse().unwrap(), public: true, sparse: false, created: Timestamp(1) };
+            let project =
+                StoredProject { name: "hub".parse().unwrap(), public: true, sparse: false, created: Timestamp(1) };
             assert!(meta.create_project(project, act()).await.unwrap());
         }
         let blobs = Arc::new(MemoryBlobs::new(Arc::new(yard.clock.clone())));
@@ -155,7 +156,7 @@ mod tests {
                 .unwrap()
         );
         let store = yard.store(meta, blobs);
-        store.spare(Spared::RowsOf(earlier));
+        store.spare(SparedBlobs::RowsOf(earlier));
         let hub = (&hub, scope_of(&store, &hub).await);
         for (bytes, freed) in [(known, 0), (other, 8)] {
             let digest = Digest::sha256(&bytes);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::{Digest, Timestamp};
 
-use super::{GcReport, Haste, Store, StoreError};
+use super::{GcMode, GcReport, Store, StoreError};
 use crate::meta::{Candidate, MetaError, Verdict};
 
 /// Candidates looked at between two looks at the clock.
@@ -21,11 +21,11 @@ impl Store {
     /// [`StoreError`]; what was taken so far stays taken. A candidate whose rows are damaged is logged and left.
     pub async fn collect_garbage(
         &self,
-        haste: Haste,
+        haste: GcMode,
         stop: impl Fn() -> bool + Send + Sync,
     ) -> Result<GcReport, StoreError> {
-        let (mut report, dry_run) = (GcReport::default(), haste == Haste::Dry);
-        let in_haste = haste == Haste::Now || (!dry_run && self.is_tight());
+        let (mut report, dry_run) = (GcReport::default(), haste == GcMode::Dry);
+        let in_haste = haste == GcMode::Now || (!dry_run && self.is_tight());
         if !dry_run {
             // First, for on a full disk it may be what lets the run commit at all; at the end its error counts.
             if let Err(error) = self.empty_trash(&mut report, in_haste).await {
@@ -36,7 +36,7 @@ impl Store {
         // What a delete left is no candidate that is due; in haste it is looked at all the same.
         let due = if in_haste { Timestamp(u64::MAX) } else { now };
         // What pushers were told before a restart is not known. Only an administrator's order passes over that.
-        let doubt = in_haste.then_some(if haste == Haste::Now { Duration::ZERO } else { self.leases.exists });
+        let doubt = in_haste.then_some(if haste == GcMode::Now { Duration::ZERO } else { self.leases.exists });
         let mut after = None;
         // A link may be a candidate more than once (its push, a later delete); a real run takes it the first time. As
         // many entries as there is garbage.
@@ -56,8 +56,8 @@ impl Store {
                 }
                 report.examined += 1;
                 let verdict = match haste {
-                    Haste::Dry => self.meta().judge(candidate, now).await.map_err(StoreError::from),
-                    Haste::None | Haste::Now => self.collect_one(candidate, now, doubt).await,
+                    GcMode::Dry => self.meta().judge(candidate, now).await.map_err(StoreError::from),
+                    GcMode::None | GcMode::Now => self.collect_one(candidate, now, doubt).await,
                 };
                 match verdict {
                     Ok(Verdict::Needed) => {}

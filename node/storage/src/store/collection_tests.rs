@@ -11,7 +11,7 @@ use super::*;
 use crate::blobs::memory::MemoryBlobs;
 use crate::meta::memory::MemoryMeta;
 use crate::meta::redb::{OpenRedb, RedbMeta};
-use crate::meta::{Project, PublishManifest, Published};
+use crate::meta::{PublishManifest, PublishOutcome, StoredProject};
 use crate::uploads::testing::Yard;
 use ground::world::scratch::Scratch;
 use ground::world::stepped::Stepped;
@@ -30,7 +30,7 @@ async fn store(yard: &Yard, meta: Arc<dyn MetaStore>) -> Arc<Store> {
 
 async fn store_over(yard: &Yard, meta: Arc<dyn MetaStore>, blobs: MemoryBlobs) -> Arc<Store> {
     let store = yard.store(meta, Arc::new(blobs));
-    let project = Project { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
+    let project = StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
     assert!(store.meta().create_project(project, act()).await.unwrap());
     store
 }
@@ -54,16 +54,16 @@ async fn a_full_disk_gets_its_bytes_back_at_once() {
     let yard = Yard::new();
     let store = store(&yard, Arc::new(MemoryMeta::default())).await;
     garbage(&yard, &store, 1).await;
-    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.freed, report.trash_removed), (1, 0), "with room to spare the trash has its time");
     garbage(&yard, &store, 0).await;
-    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.freed, report.trash_removed, report.trash_bytes), (0, 1, 10));
     garbage(&yard, &store, 2).await;
     yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
-    let report = store.collect_garbage(Haste::Dry, || false).await.unwrap();
+    let report = store.collect_garbage(GcMode::Dry, || false).await.unwrap();
     assert_eq!((report.freed, report.trash_removed), (2, 0), "a dry run takes nothing");
-    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.freed, report.trash_removed, report.trash_bytes), (2, 2, 20));
 }
 
@@ -73,10 +73,10 @@ async fn a_full_disk_gets_bytes_back_that_went_to_the_trash_by_a_clock_that_was_
     ahead.step(Duration::from_secs(10 * 365 * 86_400));
     let store = store_over(&yard, Arc::new(MemoryMeta::default()), MemoryBlobs::new(Arc::new(ahead))).await;
     garbage(&yard, &store, 1).await;
-    assert_eq!(store.collect_garbage(Haste::None, || false).await.unwrap().freed, 1);
+    assert_eq!(store.collect_garbage(GcMode::None, || false).await.unwrap().freed, 1);
     yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
     yard.clock.step(Duration::from_secs(1));
-    assert_eq!(store.collect_garbage(Haste::None, || false).await.unwrap().trash_removed, 1);
+    assert_eq!(store.collect_garbage(GcMode::None, || false).await.unwrap().trash_removed, 1);
 }
 
 /// Pushes an image of one layer; gives its digest.
@@ -97,7 +97,7 @@ async fn image(yard: &Yard, store: &Store, layer: &[u8]) -> Digest {
     let body = format!("{{\"schemaVersion\":2,\"mediaType\":\"{kind}\",\"config\":{config},\"layers\":[{layer}]}}");
     let (digest, parsed) = (Digest::sha256(body.as_bytes()), Manifest::parse(body.as_bytes(), None).unwrap());
     let publish = PublishManifest::of(&repository(), digest, &parsed, body.into(), store.due(), act());
-    assert!(matches!(store.publish(publish).await.unwrap(), Published::Done { .. }));
+    assert!(matches!(store.publish(publish).await.unwrap(), PublishOutcome::Done { .. }));
     digest
 }
 
@@ -105,12 +105,12 @@ async fn image(yard: &Yard, store: &Store, layer: &[u8]) -> Digest {
 async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relies_on_it() {
     let layer = b"a layer of an image";
     for (haste, is_full, is_told, is_gone) in [
-        (Haste::None, false, false, false),
-        (Haste::Now, false, false, true),
-        (Haste::Now, false, true, false),
-        (Haste::None, true, false, true),
-        (Haste::None, true, true, false),
-        (Haste::Dry, true, false, false),
+        (GcMode::None, false, false, false),
+        (GcMode::Now, false, false, true),
+        (GcMode::Now, false, true, false),
+        (GcMode::None, true, false, true),
+        (GcMode::None, true, true, false),
+        (GcMode::Dry, true, false, false),
     ] {
         let yard = Yard::new();
         let store = store(&yard, Arc::new(MemoryMeta::default())).await;
@@ -131,7 +131,7 @@ async fn what_was_deleted_gives_its_room_back_when_it_is_wanted_and_nobody_relie
         assert_eq!(waits.until.is_none(), is_gone, "{case}");
         yard.clock.step(Duration::from_secs(3600));
         yard.disk.set_space(Some(Space { total: 1 << 40, available: 1 << 39 }));
-        store.collect_garbage(Haste::None, || false).await.unwrap();
+        store.collect_garbage(GcMode::None, || false).await.unwrap();
         assert!(store.open(&layer).unwrap().is_none(), "an hour later, by the lease of what exists: {case}");
     }
 }
@@ -144,9 +144,9 @@ async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
         let pushed = image(&yard, &store, b"a layer").await;
         store.meta().delete_manifest(&repository(), &pushed, store.due(), act()).await.unwrap();
         yard.clock.step(Duration::from_secs(3600));
-        assert_eq!(store.collect_garbage(Haste::None, || false).await.unwrap().coming.trash.blobs, 3);
+        assert_eq!(store.collect_garbage(GcMode::None, || false).await.unwrap().coming.trash.blobs, 3);
         if emptied {
-            store.collect_garbage(Haste::Now, || false).await.unwrap();
+            store.collect_garbage(GcMode::Now, || false).await.unwrap();
         }
         store.take_from_trash(&repository(), &pushed, &act(), &yard.scope).await.unwrap();
         let mut back = usize::from(store.open(&pushed).unwrap().is_some());
@@ -163,9 +163,9 @@ async fn a_run_ends_when_asked() {
     let store = store(&yard, Arc::new(MemoryMeta::default())).await;
     garbage(&yard, &store, 5).await;
     let asked = AtomicUsize::new(0);
-    let report = store.collect_garbage(Haste::None, || asked.fetch_add(1, Ordering::SeqCst) == 2).await.unwrap();
+    let report = store.collect_garbage(GcMode::None, || asked.fetch_add(1, Ordering::SeqCst) == 2).await.unwrap();
     assert_eq!((report.examined, report.freed), (2, 2));
-    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!(report.freed, 3, "the next one goes on");
 }
 
@@ -186,8 +186,8 @@ async fn a_damaged_candidate_holds_up_no_other() {
     let store = store(&yard, Arc::new(meta.clone())).await;
     let all = garbage(&yard, &store, 5).await;
     meta.damage_held(&all[1]).await;
-    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.examined, report.freed), (5, 4));
-    let report = store.collect_garbage(Haste::None, || false).await.unwrap();
+    let report = store.collect_garbage(GcMode::None, || false).await.unwrap();
     assert_eq!((report.examined, report.freed), (1, 0), "it stays a candidate");
 }

@@ -8,7 +8,7 @@ use super::{Store, StoreError};
 use crate::blobs::BlobStoreError;
 use crate::meta::{Act, LinkBlob};
 use crate::reading::Reading;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 impl Store {
     /// Gives a deleted manifest, and the blobs it needs, what the trash has of them. That the repository had them is what the
@@ -21,7 +21,7 @@ impl Store {
         repository: &RepositoryName,
         manifest: &Digest,
         act: &Act,
-        scope: &Scope,
+        scope: &TaskScope,
     ) -> Result<(), StoreError> {
         {
             let _lock = self.locks.lock(manifest).await;
@@ -58,7 +58,7 @@ impl Store {
         repository: &RepositoryName,
         claim: &BlobClaim,
         act: &Act,
-        scope: &Scope,
+        scope: &TaskScope,
     ) -> Result<(), StoreError> {
         let BlobClaim { digest, size, root: Some(root) } = *claim else { return Ok(()) };
         let _lock = self.locks.lock(&digest).await;

@@ -6,7 +6,7 @@ use protocol::seam::Space;
 
 use super::*;
 use crate::blobs::memory::MemoryBlobs;
-use crate::meta::Project;
+use crate::meta::StoredProject;
 use crate::meta::memory::MemoryMeta;
 use crate::uploads::UploadId;
 use crate::uploads::testing::{Yard, begin};
@@ -44,7 +44,8 @@ impl Site {
     }
 
     async fn make_project(&self) {
-        let project = Project { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
+        let project =
+            StoredProject { name: repository().project(), public: false, sparse: false, created: Timestamp(0) };
         self.meta.create_project(project, act()).await.unwrap();
     }
 
@@ -68,7 +69,7 @@ async fn what_would_be_refused_leaves_the_session_for_another_try() {
     site.yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
     site.yard.clock.step(Duration::from_secs(1));
     let refused = site.store.commit_blob(staged, (&repository(), None), act()).await;
-    assert!(matches!(refused, Err(StoreError::Uploads(UploadError::Full(_)))), "{refused:?}");
+    assert!(matches!(refused, Err(StoreError::Uploads(StagingError::Full(_)))), "{refused:?}");
     assert!(!site.has_bytes());
     site.yard.disk.set_space(None);
     site.yard.clock.step(Duration::from_secs(1));

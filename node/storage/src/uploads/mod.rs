@@ -5,7 +5,7 @@
 //! checkpoints within a long one, so a session survives kill -9: after a restart it reports the last checkpoint, never
 //! more. A power cut may lose a session; nothing about one is promised across it.
 //!
-//! [`Staged`] is the proof that a file's bytes hash to a digest and are synced: only this room makes one, and
+//! [`StagedBlob`] is the proof that a file's bytes hash to a digest and are synced: only this room makes one, and
 //! [`crate::blobs::BlobStore::commit`] takes nothing else.
 
 mod pace;
@@ -28,11 +28,11 @@ use protocol::seam::{Access, Clock, Entropy, File, FileSystem};
 use protocol::{ContentRoot, Digest};
 
 use super::{Health, Room};
-use ground::workers::{Lost, Scope};
+use ground::workers::{LostTask, TaskScope};
 use pen::Pen;
 use table::{Claim, Claimed, Home, Registered};
 
-pub use session::{Begin, SessionInfo, UploadId, UploadIdError};
+pub use session::{NewUpload, SessionInfo, UploadId, UploadIdError};
 pub use writer::Writer;
 
 /// Bytes that were hashed, compared with the digest asked for, and synced; not yet under their name.
@@ -40,7 +40,7 @@ pub use writer::Writer;
 /// Whoever holds it owns the files. Dropped, it leaves the session it came from as it was before its last request;
 /// without a session it leaves nothing.
 #[derive(Debug)]
-pub struct Staged {
+pub struct StagedBlob {
     path: PathBuf,
     tree: Option<PathBuf>,
     digest: Digest,
@@ -49,7 +49,7 @@ pub struct Staged {
     claim: Claim,
 }
 
-impl Staged {
+impl StagedBlob {
     /// The digest the bytes have.
     #[must_use]
     pub const fn digest(&self) -> &Digest {
@@ -96,7 +96,7 @@ impl Staged {
 
 /// Why bytes could not be taken in.
 #[derive(Debug, thiserror::Error)]
-pub enum UploadError {
+pub enum StagingError {
     /// No such session, or it expired.
     #[error("there is no such upload session; it may have expired: start a new one")]
     Unknown,
@@ -134,7 +134,7 @@ pub enum UploadError {
     Io(#[from] io::Error),
 }
 
-impl UploadError {
+impl StagingError {
     /// What a failed write means for its upload.
     fn disk(error: io::Error) -> Self {
         match error.kind() {
@@ -149,8 +149,8 @@ pub(crate) const fn is_full(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
 
-impl From<Lost> for UploadError {
-    fn from(lost: Lost) -> Self {
+impl From<LostTask> for StagingError {
+    fn from(lost: LostTask) -> Self {
         Self::Io(io::Error::other(lost))
     }
 }
@@ -182,7 +182,7 @@ pub struct OpenUploads {
     /// Where session ids come from.
     pub entropy: Arc<dyn Entropy>,
     /// Owner of the blocking work.
-    pub scope: Scope,
+    pub scope: TaskScope,
     /// Whether the store may be written to.
     pub health: Health,
     /// The gate that closes when the disk fills.
@@ -213,8 +213,8 @@ impl Uploads {
     /// Whether there is room to go on: asked again before bytes leave their session.
     ///
     /// # Errors
-    /// [`UploadError::Full`], [`UploadError::ReadOnly`].
-    pub fn admit(&self) -> Result<(), UploadError> {
+    /// [`StagingError::Full`], [`StagingError::ReadOnly`].
+    pub fn admit(&self) -> Result<(), StagingError> {
         self.0.check_room()
     }
 
@@ -222,8 +222,8 @@ impl Uploads {
     /// gone.
     ///
     /// # Errors
-    /// [`UploadError::TooMany`], [`UploadError::Full`], [`UploadError::ReadOnly`], [`UploadError::Io`].
-    pub async fn begin(&self, begin: Begin) -> Result<SessionInfo, UploadError> {
+    /// [`StagingError::TooMany`], [`StagingError::Full`], [`StagingError::ReadOnly`], [`StagingError::Io`].
+    pub async fn begin(&self, begin: NewUpload) -> Result<SessionInfo, StagingError> {
         let Registered { claim, record, given_up } = self.0.register(begin, false)?;
         let work = move || {
             if let Some(forgotten) = given_up {
@@ -244,7 +244,7 @@ impl Uploads {
     ///
     /// # Errors
     /// As [`Uploads::begin`].
-    pub async fn begin_once(&self, begin: Begin) -> Result<Writer, UploadError> {
+    pub async fn begin_once(&self, begin: NewUpload) -> Result<Writer, StagingError> {
         let Registered { claim, record, given_up } = self.0.register(begin, true)?;
         if let Some(forgotten) = given_up {
             self.discard("give up forgotten upload", forgotten).await?;
@@ -256,7 +256,7 @@ impl Uploads {
     ///
     /// # Errors
     /// As [`Uploads::begin`].
-    pub async fn take_up(&self, begin: Begin) -> Result<Writer, UploadError> {
+    pub async fn take_up(&self, begin: NewUpload) -> Result<Writer, StagingError> {
         while let Some(id) = self.0.furthest(&begin.principal) {
             // Taken or given up meanwhile: the next one, or a new one.
             if let Ok(writer) = self.open(&id).await {
@@ -270,22 +270,22 @@ impl Uploads {
     /// How far a session has come.
     ///
     /// # Errors
-    /// [`UploadError::Unknown`].
+    /// [`StagingError::Unknown`].
     #[expect(clippy::unused_async, reason = "whether it waits for the disk is this room's business")]
-    pub async fn info(&self, id: &UploadId) -> Result<SessionInfo, UploadError> {
+    pub async fn info(&self, id: &UploadId) -> Result<SessionInfo, StagingError> {
         self.0.info(id)
     }
 
     /// Opens a session for writing. When its last writer was dropped in the middle, waits until that one has let go.
     ///
     /// # Errors
-    /// [`UploadError::Unknown`]; [`UploadError::Busy`] while another writer has it.
-    pub async fn open(&self, id: &UploadId) -> Result<Writer, UploadError> {
+    /// [`StagingError::Unknown`]; [`StagingError::Busy`] while another writer has it.
+    pub async fn open(&self, id: &UploadId) -> Result<Writer, StagingError> {
         let (claim, record) = self.claim(id, false).await?;
         Ok(Writer::new(claim, record))
     }
 
-    async fn claim(&self, id: &UploadId, expired: bool) -> Result<(Claim, Arc<record::Record>), UploadError> {
+    async fn claim(&self, id: &UploadId, expired: bool) -> Result<(Claim, Arc<record::Record>), StagingError> {
         loop {
             let mut released = std::pin::pin!(self.0.released.notified());
             // Before the look, so that what ends after it is not missed.
@@ -301,7 +301,7 @@ impl Uploads {
     ///
     /// # Errors
     /// As [`Uploads::open`].
-    pub async fn cancel(&self, id: &UploadId) -> Result<(), UploadError> {
+    pub async fn cancel(&self, id: &UploadId) -> Result<(), StagingError> {
         let (claim, _) = self.claim(id, false).await?;
         self.discard("cancel upload", claim).await
     }
@@ -310,7 +310,7 @@ impl Uploads {
     ///
     /// # Errors
     /// Those of [`Uploads::open`].
-    pub async fn cancel_empty(&self, id: &UploadId) -> Result<(), UploadError> {
+    pub async fn cancel_empty(&self, id: &UploadId) -> Result<(), StagingError> {
         let (claim, record) = self.claim(id, false).await?;
         if record.info.offset > 0 {
             return Ok(());
@@ -318,7 +318,7 @@ impl Uploads {
         self.discard("cancel empty upload", claim).await
     }
 
-    async fn discard(&self, name: &'static str, claim: Claim) -> Result<(), UploadError> {
+    async fn discard(&self, name: &'static str, claim: Claim) -> Result<(), StagingError> {
         let work = move || {
             claim.discard();
             Ok(())
@@ -329,8 +329,8 @@ impl Uploads {
     /// Stages bytes that are in memory already and whose digest the caller computed: checks it again, syncs.
     ///
     /// # Errors
-    /// [`UploadError::DigestMismatch`] and those of the disk.
-    pub async fn stage(&self, bytes: bytes::Bytes, digest: &Digest) -> Result<Staged, UploadError> {
+    /// [`StagingError::DigestMismatch`] and those of the disk.
+    pub async fn stage(&self, bytes: bytes::Bytes, digest: &Digest) -> Result<StagedBlob, StagingError> {
         self.0.check_room()?;
         let (claim, record) = self.0.loose(digest.algorithm())?;
         let digest = *digest;
@@ -345,8 +345,8 @@ impl Uploads {
     /// Gives up sessions that expired; returns how many.
     ///
     /// # Errors
-    /// [`UploadError::Io`] when the work was lost.
-    pub async fn expire(&self) -> Result<u64, UploadError> {
+    /// [`StagingError::Io`] when the work was lost.
+    pub async fn expire(&self) -> Result<u64, StagingError> {
         let mut given_up = 0;
         for id in self.0.expired() {
             // Taken by another call meanwhile: fine as well.

@@ -14,7 +14,7 @@ use super::pace::SyncPace;
 use super::record::{Origin, Record};
 use super::session::SessionInfo;
 use super::table::Claim;
-use super::{Staged, UploadError};
+use super::{StagedBlob, StagingError};
 
 /// Bytes between two hints to write back. Each also asks whether there is still room.
 const WRITEBACK: u64 = 8 << 20;
@@ -45,14 +45,14 @@ pub(super) struct Pen {
 
 impl Pen {
     /// Opens the session's file at its checkpoint; what lies behind that is cut off.
-    pub(super) fn open(mut claim: Claim, record: Arc<Record>) -> Result<Self, UploadError> {
+    pub(super) fn open(mut claim: Claim, record: Arc<Record>) -> Result<Self, StagingError> {
         claim.home.check_health()?;
         claim.touch();
         if record.origin == Origin::Earlier {
             return Self::take_over(claim, record);
         }
         let data =
-            claim.home.fs.open(&claim.home.data_path(&record.info.id), Access::Create).map_err(UploadError::disk)?;
+            claim.home.fs.open(&claim.home.data_path(&record.info.id), Access::Create).map_err(StagingError::disk)?;
         let len = data.len()?;
         if len < record.info.offset {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file of the upload lost bytes").into());
@@ -84,7 +84,7 @@ impl Pen {
     }
 
     /// Takes the saved states up. The tree's is of the last boundary between groups: the rest is read again.
-    fn restore(&mut self) -> Result<(), UploadError> {
+    fn restore(&mut self) -> Result<(), StagingError> {
         let end = self.saved.info.offset;
         if end == 0 {
             return Ok(());
@@ -105,17 +105,17 @@ impl Pen {
 
     /// Takes over a session of an earlier process: its bytes are copied into a file of our own and hashed on the way.
     /// When they are not those the sidecar speaks of, the session is over.
-    fn take_over(claim: Claim, record: Arc<Record>) -> Result<Self, UploadError> {
+    fn take_over(claim: Claim, record: Arc<Record>) -> Result<Self, StagingError> {
         let home = Arc::clone(&claim.home);
         let id = &record.info.id;
         let (path, copy) = (home.data_path(id), home.path(id, "copy"));
         let earlier = home.fs.open(&path, Access::Read)?;
-        let data = home.fs.open(&copy, Access::Create).map_err(UploadError::disk)?;
+        let data = home.fs.open(&copy, Access::Create).map_err(StagingError::disk)?;
         data.set_len(0)?;
         let mut pen = Self::at_start(claim, Arc::clone(&record), data);
         let intact = match read_all(&*earlier, 0, record.info.offset, |bytes| pen.absorb(bytes)) {
             Ok(()) => pen.hash.save() == record.hash,
-            Err(UploadError::Io(error)) if error.kind() == io::ErrorKind::UnexpectedEof => false,
+            Err(StagingError::Io(error)) if error.kind() == io::ErrorKind::UnexpectedEof => false,
             Err(error) => {
                 let _ = home.fs.remove_file(&copy);
                 return Err(error);
@@ -125,9 +125,9 @@ impl Pen {
             tracing::warn!(upload = %id, "an upload lost bytes in a crash and was discarded");
             let _ = home.fs.remove_file(&copy);
             pen.claim.discard();
-            return Err(UploadError::Unknown);
+            return Err(StagingError::Unknown);
         }
-        home.fs.rename(&copy, &path).map_err(UploadError::disk)?;
+        home.fs.rename(&copy, &path).map_err(StagingError::disk)?;
         pen.claim.writes_to(&pen.data);
         // The next writer takes the tree up where the sidecar says it was: its nodes are to be in the file by then.
         pen.write_nodes()?;
@@ -143,7 +143,7 @@ impl Pen {
     }
 
     /// Takes in the next bytes.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), UploadError> {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), StagingError> {
         self.claim.home.check_health()?;
         self.absorb(bytes)?;
         if self.claim.takes_parts() && self.offset - self.saved.info.offset >= self.claim.every() {
@@ -153,7 +153,7 @@ impl Pen {
     }
 
     /// Waits for the disk when the upload is too far ahead of it.
-    pub(super) fn keep_pace(mut self) -> Result<Self, UploadError> {
+    pub(super) fn keep_pace(mut self) -> Result<Self, StagingError> {
         if self.pace.is_due(self.offset) {
             let began = self.claim.home.clock.monotonic();
             if let Err(error) = self.data.sync() {
@@ -164,8 +164,8 @@ impl Pen {
         Ok(self)
     }
 
-    fn absorb(&mut self, bytes: &[u8]) -> Result<(), UploadError> {
-        self.data.write_all_at(bytes, self.offset).map_err(UploadError::disk)?;
+    fn absorb(&mut self, bytes: &[u8]) -> Result<(), StagingError> {
+        self.data.write_all_at(bytes, self.offset).map_err(StagingError::disk)?;
         self.hash.update(bytes);
         self.tree.update(bytes, &mut self.nodes);
         self.offset += bytes.len() as u64;
@@ -180,7 +180,7 @@ impl Pen {
         Ok(())
     }
 
-    fn write_nodes(&mut self) -> Result<(), UploadError> {
+    fn write_nodes(&mut self) -> Result<(), StagingError> {
         if self.nodes.is_empty() {
             return Ok(());
         }
@@ -188,17 +188,17 @@ impl Pen {
             Some(file) => Arc::clone(file),
             None => {
                 let path = self.claim.home.path(&self.saved.info.id, "tree");
-                let file = self.claim.home.fs.open(&path, Access::Create).map_err(UploadError::disk)?;
+                let file = self.claim.home.fs.open(&path, Access::Create).map_err(StagingError::disk)?;
                 Arc::clone(self.tree_file.insert(file))
             }
         };
-        file.write_all_at(&self.nodes, self.nodes_at).map_err(UploadError::disk)?;
+        file.write_all_at(&self.nodes, self.nodes_at).map_err(StagingError::disk)?;
         self.nodes_at += self.nodes.len() as u64;
         self.nodes.clear();
         Ok(())
     }
 
-    fn save(&mut self) -> Result<(), UploadError> {
+    fn save(&mut self) -> Result<(), StagingError> {
         self.write_nodes()?;
         let mut record = (*self.saved).clone();
         record.info.offset = self.offset;
@@ -208,7 +208,7 @@ impl Pen {
         self.put(record)
     }
 
-    fn put(&mut self, record: Record) -> Result<(), UploadError> {
+    fn put(&mut self, record: Record) -> Result<(), StagingError> {
         self.claim.home.write_sidecar(&record, false)?;
         self.saved = Arc::new(record);
         self.claim.update(Arc::clone(&self.saved));
@@ -216,19 +216,19 @@ impl Pen {
     }
 
     /// Ends a request that does not end the session.
-    pub(super) fn checkpoint(mut self) -> Result<SessionInfo, UploadError> {
+    pub(super) fn checkpoint(mut self) -> Result<SessionInfo, StagingError> {
         self = self.keep_pace()?;
         self.save()?;
         Ok(self.saved.info.clone())
     }
 
     /// Ends the session: compares, then syncs.
-    pub(super) fn finish(mut self, expected: &Digest) -> Result<Staged, UploadError> {
+    pub(super) fn finish(mut self, expected: &Digest) -> Result<StagedBlob, StagingError> {
         self.claim.home.check_health()?;
         let actual = self.digest(expected.algorithm())?;
         if actual != *expected {
             self.roll_back()?;
-            return Err(UploadError::DigestMismatch { expected: *expected, actual });
+            return Err(StagingError::DigestMismatch { expected: *expected, actual });
         }
         let tree = std::mem::take(&mut self.tree);
         let root = tree.finish(&mut self.nodes);
@@ -240,11 +240,11 @@ impl Pen {
         let tree = (self.offset > GROUP as u64).then(|| self.claim.home.path(id, "tree"));
         let path = self.claim.home.data_path(id);
         self.claim.wrote();
-        Ok(Staged { path, tree, digest: actual, size: self.offset, root, claim: self.claim })
+        Ok(StagedBlob { path, tree, digest: actual, size: self.offset, root, claim: self.claim })
     }
 
     /// The digest of everything taken in. Another algorithm than the running one costs a second pass.
-    pub(super) fn digest(&self, algorithm: Algorithm) -> Result<Digest, UploadError> {
+    pub(super) fn digest(&self, algorithm: Algorithm) -> Result<Digest, StagingError> {
         if algorithm == self.hash.algorithm() {
             return Ok(self.hash.clone().finish());
         }
@@ -258,7 +258,7 @@ impl Pen {
 
     /// A request that failed changed nothing: a client that sends it again with the right digest must not find its
     /// bytes twice.
-    fn roll_back(&mut self) -> Result<(), UploadError> {
+    fn roll_back(&mut self) -> Result<(), StagingError> {
         if self.claim.is_once() || self.saved.info.offset == self.opened.info.offset {
             return Ok(());
         }
@@ -276,16 +276,16 @@ impl Pen {
         self.data.sync()
     }
 
-    fn sync_failed(self, error: io::Error) -> UploadError {
-        let error = UploadError::disk(error);
-        if matches!(error, UploadError::Full(_)) {
+    fn sync_failed(self, error: io::Error) -> StagingError {
+        let error = StagingError::disk(error);
+        if matches!(error, StagingError::Full(_)) {
             // Blocks were to be found only now, and there are none: this file's problem alone. But never sync it again.
             self.claim.discard();
             return error;
         }
         let cause = format!("syncing an upload failed: {error}");
         self.claim.home.health.fail(cause.as_str());
-        UploadError::ReadOnly(cause)
+        StagingError::ReadOnly(cause)
     }
 }
 
@@ -294,8 +294,8 @@ fn read_all(
     file: &dyn File,
     mut at: u64,
     end: u64,
-    mut take: impl FnMut(&[u8]) -> Result<(), UploadError>,
-) -> Result<(), UploadError> {
+    mut take: impl FnMut(&[u8]) -> Result<(), StagingError>,
+) -> Result<(), StagingError> {
     let len = usize::try_from(end.saturating_sub(at)).unwrap_or(READ).min(READ);
     let mut buf = vec![0; len];
     while at < end {

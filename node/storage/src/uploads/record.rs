@@ -9,7 +9,7 @@ use protocol::tree::TreeState;
 use protocol::{Algorithm, Hasher, RepositoryName, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::session::{Begin, SessionInfo, UploadId};
+use super::session::{NewUpload, SessionInfo, UploadId};
 
 /// Format of the sidecar. Another one is a session of another version of this program: given up.
 const FORMAT: u8 = 1;
@@ -51,8 +51,8 @@ struct Sidecar {
 
 impl Record {
     /// A session of no bytes.
-    pub(super) fn new(id: UploadId, begin: Begin, created: Timestamp, expires: Timestamp) -> Self {
-        let Begin { principal, repository, algorithm } = begin;
+    pub(super) fn new(id: UploadId, begin: NewUpload, created: Timestamp, expires: Timestamp) -> Self {
+        let NewUpload { principal, repository, algorithm } = begin;
         let info = SessionInfo { id, principal, repository, offset: 0, created, expires };
         let hash = Hasher::new(algorithm).save();
         Self { info, algorithm, hash, tree: TreeState { groups: 0, stack: Vec::new() }, origin: Origin::Ours }
@@ -99,7 +99,7 @@ mod tests {
     fn a_sidecar_is_read_back_whole_or_not_at_all() {
         let id: UploadId = "0123456789abcdef0123456789abcdef".parse().unwrap();
         let begin =
-            Begin { principal: "alice".into(), repository: "a/b".parse().unwrap(), algorithm: Algorithm::Sha512 };
+            NewUpload { principal: "alice".into(), repository: "a/b".parse().unwrap(), algorithm: Algorithm::Sha512 };
         let mut record = Record::new(id.clone(), begin, Timestamp(5), Timestamp(9));
         record.info.offset = 70_000;
         record.tree = TreeState { groups: 1, stack: vec![[7; 32]] };

@@ -56,7 +56,7 @@ impl fmt::Debug for UploadId {
 
 /// Who begins a session, and for what.
 #[derive(Clone, Debug)]
-pub struct Begin {
+pub struct NewUpload {
     /// The principal; the session is bound to it.
     pub principal: Arc<str>,
     /// The repository; the session is bound to it.

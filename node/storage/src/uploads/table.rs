@@ -17,10 +17,10 @@ use protocol::{Algorithm, Timestamp};
 use tokio::sync::{Notify, oneshot};
 
 use super::record::{Origin, Record};
-use super::session::{Begin, SessionInfo, UploadId};
-use super::{OpenUploads, UploadError, UploadLimits};
+use super::session::{NewUpload, SessionInfo, UploadId};
+use super::{OpenUploads, StagingError, UploadLimits};
 use crate::{Health, Room};
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 /// Longest sidecar read: names, two hash states and a tree of 2^40 groups fit ten times.
 const SIDECAR_MAX: u64 = 64 * 1024;
@@ -39,7 +39,7 @@ pub(super) struct Home {
     dir: PathBuf,
     pub(super) clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-    scope: Scope,
+    scope: TaskScope,
     pub(super) health: Health,
     pub(super) room: Room,
     pub(super) limits: UploadLimits,
@@ -239,8 +239,8 @@ impl Home {
     pub(super) async fn blocking<T: Send + 'static>(
         &self,
         name: &'static str,
-        work: impl FnOnce() -> Result<T, UploadError> + Send + 'static,
-    ) -> Result<T, UploadError> {
+        work: impl FnOnce() -> Result<T, StagingError> + Send + 'static,
+    ) -> Result<T, StagingError> {
         let (tell, mut told) = oneshot::channel();
         self.scope.run_blocking(name, move || drop(tell.send(work()))).await?;
         told.try_recv().map_err(io::Error::other)?
@@ -259,16 +259,16 @@ impl Home {
     }
 
     /// # Errors
-    /// [`UploadError::ReadOnly`].
-    pub(super) fn check_health(&self) -> Result<(), UploadError> {
-        self.health.read_only().map_or(Ok(()), |why| Err(UploadError::ReadOnly(why.cause.clone())))
+    /// [`StagingError::ReadOnly`].
+    pub(super) fn check_health(&self) -> Result<(), StagingError> {
+        self.health.read_only().map_or(Ok(()), |why| Err(StagingError::ReadOnly(why.cause.clone())))
     }
 
     /// # Errors
-    /// [`UploadError::ReadOnly`], [`UploadError::Full`].
-    pub(super) fn check_room(&self) -> Result<(), UploadError> {
+    /// [`StagingError::ReadOnly`], [`StagingError::Full`].
+    pub(super) fn check_room(&self) -> Result<(), StagingError> {
         self.check_health()?;
-        self.room.admit().map_err(UploadError::Full)
+        self.room.admit().map_err(StagingError::Full)
     }
 
     /// When a session begun at `created` is given up, if nothing happens to it from now on.
@@ -278,7 +278,7 @@ impl Home {
 
     /// Registers a new session, claimed by the caller. A principal at its limit gets in for the longest forgotten of
     /// its own: clients that hang up after POST would else lock it out until those expire.
-    pub(super) fn register(self: &Arc<Self>, begin: Begin, once: bool) -> Result<Registered, UploadError> {
+    pub(super) fn register(self: &Arc<Self>, begin: NewUpload, once: bool) -> Result<Registered, StagingError> {
         self.check_room()?;
         let created = self.clock.now();
         let record = Arc::new(Record::new(self.new_id(), begin, created, self.expiry(created)));
@@ -289,15 +289,15 @@ impl Home {
         let own = table.by_principal.get(principal).copied().unwrap_or(0) >= self.limits.per_principal;
         let alike = if is_download { table.downloads } else { table.sessions.len() as u64 - table.downloads };
         let given_up = if is_download && alike >= self.limits.sessions {
-            let rested = table.take_download().ok_or(UploadError::TooMany { limit: self.limits.sessions })?;
+            let rested = table.take_download().ok_or(StagingError::TooMany { limit: self.limits.sessions })?;
             Some(Claim::new(self, &rested, false, 0))
         } else if !own && alike >= self.limits.sessions {
             let taken = table.take_from_fullest(record.info.repository.project_str());
-            let taken = taken.ok_or(UploadError::TooMany { limit: self.limits.sessions })?;
+            let taken = taken.ok_or(StagingError::TooMany { limit: self.limits.sessions })?;
             Some(Claim::new(self, &taken, false, 0))
         } else if own {
             let forgotten = table.take_forgotten(principal, rests_since);
-            let forgotten = forgotten.ok_or(UploadError::TooMany { limit: self.limits.per_principal })?;
+            let forgotten = forgotten.ok_or(StagingError::TooMany { limit: self.limits.per_principal })?;
             Some(Claim::new(self, &forgotten, false, 0))
         } else {
             None
@@ -309,32 +309,32 @@ impl Home {
     }
 
     /// A claim on files that are no session: nothing finds them, and they go when it is dropped.
-    pub(super) fn loose(self: &Arc<Self>, algorithm: Algorithm) -> Result<(Claim, Arc<Record>), UploadError> {
+    pub(super) fn loose(self: &Arc<Self>, algorithm: Algorithm) -> Result<(Claim, Arc<Record>), StagingError> {
         // Nobody ever sees whose it is and where it goes.
         let repository = "staged".parse().map_err(io::Error::other)?;
-        let begin = Begin { principal: "".into(), repository, algorithm };
+        let begin = NewUpload { principal: "".into(), repository, algorithm };
         let now = self.clock.now();
         let record = Arc::new(Record::new(self.new_id(), begin, now, now));
         Ok((Claim::new(self, &record, true, 0), record))
     }
 
-    pub(super) fn info(&self, id: &UploadId) -> Result<SessionInfo, UploadError> {
+    pub(super) fn info(&self, id: &UploadId) -> Result<SessionInfo, StagingError> {
         let now = self.clock.now();
         let table = self.table();
         let entry = table.sessions.get(id).filter(|entry| !entry.once && !entry.expired(now));
-        entry.map(|entry| entry.record.info.clone()).ok_or(UploadError::Unknown)
+        entry.map(|entry| entry.record.info.clone()).ok_or(StagingError::Unknown)
     }
 
     /// Claims a session nobody is writing to.
-    pub(super) fn claim(self: &Arc<Self>, id: &UploadId, expired: bool) -> Result<Claimed, UploadError> {
+    pub(super) fn claim(self: &Arc<Self>, id: &UploadId, expired: bool) -> Result<Claimed, StagingError> {
         let now = self.clock.now();
         let mut table = self.table();
         let in_use = table.turn();
         let entry = table.sessions.get_mut(id).filter(|entry| !entry.once && entry.expired(now) == expired);
-        let entry = entry.ok_or(UploadError::Unknown)?;
+        let entry = entry.ok_or(StagingError::Unknown)?;
         match &entry.in_use {
             Some(InUse { draining: true, .. }) => return Ok(Claimed::Draining),
-            Some(InUse { draining: false, .. }) => return Err(UploadError::Busy),
+            Some(InUse { draining: false, .. }) => return Err(StagingError::Busy),
             None => {}
         }
         let claim = Claim::new(self, &entry.record, false, in_use.turn);
@@ -364,18 +364,18 @@ impl Home {
     }
 
     /// Writes a session's sidecar: in one piece when there is none yet, else beside it and over it.
-    pub(super) fn write_sidecar(&self, record: &Record, first: bool) -> Result<(), UploadError> {
+    pub(super) fn write_sidecar(&self, record: &Record, first: bool) -> Result<(), StagingError> {
         let bytes = record.encode().map_err(io::Error::other)?;
         let path = self.path(&record.info.id, "session");
         if first {
             let file = self.fs.open(&path, Access::CreateNew);
-            return file.and_then(|file| file.write_all_at(&bytes, 0)).map_err(UploadError::disk);
+            return file.and_then(|file| file.write_all_at(&bytes, 0)).map_err(StagingError::disk);
         }
         let new = self.path(&record.info.id, "session-new");
-        let file = self.fs.open(&new, Access::Create).map_err(UploadError::disk)?;
+        let file = self.fs.open(&new, Access::Create).map_err(StagingError::disk)?;
         file.set_len(0)?;
-        file.write_all_at(&bytes, 0).map_err(UploadError::disk)?;
-        self.fs.rename(&new, &path).map_err(UploadError::disk)
+        file.write_all_at(&bytes, 0).map_err(StagingError::disk)?;
+        self.fs.rename(&new, &path).map_err(StagingError::disk)
     }
 
     fn remove(&self, path: PathBuf) {

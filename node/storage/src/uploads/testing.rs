@@ -18,7 +18,7 @@ pub struct Yard {
     pub disk: Faulty,
     pub dir: Scratch,
     pub clock: Stepped,
-    pub scope: Scope,
+    pub scope: TaskScope,
     pub health: Health,
     pub uploads: Uploads,
     pub limits: UploadLimits,
@@ -37,7 +37,7 @@ impl Yard {
 
     pub(super) fn with(limits: UploadLimits) -> Self {
         let (disk, dir, clock) = (Faulty::default(), Scratch::new(), Stepped::default());
-        let (scope, health) = (Scope::new(), Health::new());
+        let (scope, health) = (TaskScope::new(), Health::new());
         let uploads = Self::recover(&disk, &dir, &clock, &scope, &health, limits);
         Self { disk, dir, clock, scope, health, uploads, limits }
     }
@@ -46,7 +46,7 @@ impl Yard {
         disk: &Faulty,
         dir: &Scratch,
         clock: &Stepped,
-        scope: &Scope,
+        scope: &TaskScope,
         health: &Health,
         limits: UploadLimits,
     ) -> Uploads {
@@ -83,8 +83,8 @@ impl Yard {
     }
 }
 
-pub fn begin(algorithm: Algorithm) -> Begin {
-    Begin { principal: "alice".into(), repository: "a/b".parse().unwrap(), algorithm }
+pub fn begin(algorithm: Algorithm) -> NewUpload {
+    NewUpload { principal: "alice".into(), repository: "a/b".parse().unwrap(), algorithm }
 }
 
 pub fn content(len: usize) -> Vec<u8> {

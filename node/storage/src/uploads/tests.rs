@@ -27,13 +27,13 @@ impl Yard {
         self.disk.list(&self.dir.path("uploads")).unwrap().into_iter().map(|entry| entry.name).collect()
     }
 
-    async fn patch(&self, id: &UploadId, bytes: &[u8]) -> Result<SessionInfo, UploadError> {
+    async fn patch(&self, id: &UploadId, bytes: &[u8]) -> Result<SessionInfo, StagingError> {
         let mut writer = self.uploads.open(id).await?;
         writer.append(Bytes::copy_from_slice(bytes)).await?;
         writer.checkpoint().await
     }
 
-    async fn put(&self, id: &UploadId, bytes: &[u8], digest: &Digest) -> Result<Staged, UploadError> {
+    async fn put(&self, id: &UploadId, bytes: &[u8], digest: &Digest) -> Result<StagedBlob, StagingError> {
         let mut writer = self.uploads.open(id).await?;
         writer.append(Bytes::copy_from_slice(bytes)).await?;
         writer.finish(digest).await
@@ -42,7 +42,7 @@ impl Yard {
 
 const SHA256: Algorithm = Algorithm::Sha256;
 
-fn check(staged: &Staged, bytes: &[u8]) {
+fn check(staged: &StagedBlob, bytes: &[u8]) {
     assert_eq!(std::fs::read(staged.path()).unwrap(), bytes);
     assert_eq!((staged.size(), staged.root()), (bytes.len() as u64, root_of(bytes)));
     assert_eq!(*staged.digest(), Digest::of(staged.digest().algorithm(), bytes));
@@ -57,7 +57,7 @@ fn check(staged: &Staged, bytes: &[u8]) {
     }
 }
 
-fn cause(error: &UploadError) -> String {
+fn cause(error: &StagingError) -> String {
     format!("{error:?}")
 }
 
@@ -122,7 +122,7 @@ async fn a_wrong_digest_leaves_the_session_as_it_was() {
     let before = yard.patch(&id, &bytes[..70_000]).await.unwrap();
     let error = yard.put(&id, &bytes[70_000..], &Digest::sha256(b"x")).await.unwrap_err();
     assert!(
-        matches!(error, UploadError::DigestMismatch { actual, expected } if actual == right && expected != right),
+        matches!(error, StagingError::DigestMismatch { actual, expected } if actual == right && expected != right),
         "{error}"
     );
     assert_eq!(yard.uploads.info(&id).await.unwrap(), before);
@@ -136,7 +136,7 @@ async fn staged_bytes_that_are_not_committed_leave_the_session() {
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let before = yard.patch(&id, &bytes[..10]).await.unwrap();
     let staged = yard.put(&id, &bytes[10..], &Digest::sha256(&bytes)).await.unwrap();
-    assert!(matches!(yard.uploads.open(&id).await, Err(UploadError::Busy)));
+    assert!(matches!(yard.uploads.open(&id).await, Err(StagingError::Busy)));
     drop(staged);
     assert_eq!(yard.uploads.info(&id).await.unwrap(), before);
     check(&yard.put(&id, &bytes[10..], &Digest::sha256(&bytes)).await.unwrap(), &bytes);
@@ -147,12 +147,12 @@ async fn a_session_has_one_writer() {
     let yard = Yard::new();
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let writer = yard.uploads.open(&id).await.unwrap();
-    assert!(matches!(yard.uploads.open(&id).await, Err(UploadError::Busy)));
-    assert!(matches!(yard.uploads.cancel(&id).await, Err(UploadError::Busy)));
+    assert!(matches!(yard.uploads.open(&id).await, Err(StagingError::Busy)));
+    assert!(matches!(yard.uploads.cancel(&id).await, Err(StagingError::Busy)));
     drop(writer);
     yard.uploads.cancel(&id).await.unwrap();
-    assert!(matches!(yard.uploads.info(&id).await, Err(UploadError::Unknown)));
-    assert!(matches!(yard.uploads.open(&id).await, Err(UploadError::Unknown)));
+    assert!(matches!(yard.uploads.info(&id).await, Err(StagingError::Unknown)));
+    assert!(matches!(yard.uploads.open(&id).await, Err(StagingError::Unknown)));
     assert_eq!((yard.files(), yard.uploads.count()), (BTreeSet::new(), 0));
 }
 
@@ -173,7 +173,7 @@ async fn a_writer_dropped_in_the_middle_lets_go_at_its_checkpoint() {
 async fn an_upload_of_one_request_leaves_nothing_when_it_is_dropped() {
     let yard = Yard::new();
     let mut writer = yard.uploads.begin_once(begin(SHA256)).await.unwrap();
-    assert!(matches!(yard.uploads.info(&writer.info().id).await, Err(UploadError::Unknown)));
+    assert!(matches!(yard.uploads.info(&writer.info().id).await, Err(StagingError::Unknown)));
     writer.append(Bytes::from(content(600_000))).await.unwrap();
     drop(writer);
     assert_eq!(yard.scope.stop(Duration::from_secs(20)).await, 0);
@@ -191,7 +191,7 @@ async fn a_long_request_is_checkpointed_on_its_way() {
     }
     drop(writer);
     yard.scope.stop(Duration::from_secs(60)).await;
-    yard.scope = Scope::new();
+    yard.scope = TaskScope::new();
     yard.restart();
     assert_eq!(yard.uploads.info(&id).await.unwrap().offset, 64 << 20);
     let whole: Vec<u8> = (0..66).flat_map(|_| piece.iter().copied()).collect();
@@ -228,7 +228,7 @@ async fn what_a_broken_request_leaves_behind_the_checkpoint_takes_no_room() {
     yard.patch(&refused, b"before").await.unwrap();
     yard.disk.fail(Call::Rename, refused.as_str(), 0, io::ErrorKind::StorageFull);
     let outcome = yard.patch(&refused, &content(1 << 20)).await;
-    assert!(matches!(outcome, Err(UploadError::Full(_))), "{outcome:?}");
+    assert!(matches!(outcome, Err(StagingError::Full(_))), "{outcome:?}");
     assert_eq!(yard.scope.stop(Duration::from_secs(20)).await, 0);
     assert_eq!((len(&cut), len(&refused)), (Some(6), Some(6)));
 }
@@ -238,7 +238,7 @@ async fn no_room_for_another_file_is_no_room() {
     let yard = Yard::new();
     yard.disk.fail(Call::Open, ".session", 0, io::ErrorKind::StorageFull);
     let outcome = yard.uploads.begin(begin(SHA256)).await;
-    assert!(matches!(outcome, Err(UploadError::Full(_))), "{outcome:?}");
+    assert!(matches!(outcome, Err(StagingError::Full(_))), "{outcome:?}");
     assert_eq!((yard.files(), yard.uploads.count()), (BTreeSet::new(), 0));
 }
 
@@ -261,7 +261,7 @@ async fn a_wrong_digest_after_a_checkpoint_goes_back_before_it() {
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     let piece = vec![1; 65 << 20];
     let error = yard.put(&id, &piece, &Digest::sha256(b"x")).await.unwrap_err();
-    assert!(matches!(error, UploadError::DigestMismatch { .. }), "{error}");
+    assert!(matches!(error, StagingError::DigestMismatch { .. }), "{error}");
     assert_eq!(yard.uploads.info(&id).await.unwrap().offset, 0);
     check(&yard.put(&id, b"abc", &Digest::sha256(b"abc")).await.unwrap(), b"abc");
 }
@@ -298,7 +298,7 @@ async fn bytes_lost_in_a_crash_end_the_session_and_never_become_a_blob() {
     lost[50_000..60_000].fill(0);
     std::fs::write(yard.dir.path("uploads").join(id.as_str()), &lost).unwrap();
     yard.restart();
-    assert!(matches!(yard.put(&id, b"", &Digest::sha256(&bytes)).await, Err(UploadError::Unknown)));
+    assert!(matches!(yard.put(&id, b"", &Digest::sha256(&bytes)).await, Err(StagingError::Unknown)));
     assert_eq!((yard.files(), yard.uploads.count()), (BTreeSet::new(), 0));
 }
 
@@ -327,7 +327,7 @@ async fn a_full_disk_fails_one_upload_and_no_other() {
     if outcome.is_ok() {
         outcome = writer.finish(&Digest::sha256(&bytes)).await.map(|_| ());
     }
-    assert!(matches!(outcome, Err(UploadError::Full(_))), "{outcome:?}");
+    assert!(matches!(outcome, Err(StagingError::Full(_))), "{outcome:?}");
     assert!(yard.health.read_only().is_none());
     check(&yard.put(&b, &bytes, &Digest::sha256(&bytes)).await.unwrap(), &bytes);
     yard.disk.heal();
@@ -341,9 +341,9 @@ async fn no_room_found_at_the_sync_is_that_uploads_problem() {
     let id = yard.uploads.begin(begin(SHA256)).await.unwrap().id;
     yard.disk.fail(Call::Sync, id.as_str(), 0, io::ErrorKind::StorageFull);
     let error = yard.put(&id, b"abc", &Digest::sha256(b"abc")).await.unwrap_err();
-    assert!(matches!(error, UploadError::Full(_)), "{error}");
+    assert!(matches!(error, StagingError::Full(_)), "{error}");
     assert!(yard.health.read_only().is_none());
-    assert!(matches!(yard.uploads.info(&id).await, Err(UploadError::Unknown)), "never synced again");
+    assert!(matches!(yard.uploads.info(&id).await, Err(StagingError::Unknown)), "never synced again");
 }
 
 #[tokio::test]
@@ -353,10 +353,10 @@ async fn a_failed_sync_turns_the_store_read_only() {
     let mut running = yard.uploads.begin_once(begin(SHA256)).await.unwrap();
     yard.disk.fail(Call::Sync, id.as_str(), 0, io::ErrorKind::Other);
     let error = yard.put(&id, b"abc", &Digest::sha256(b"abc")).await.unwrap_err();
-    assert!(matches!(error, UploadError::ReadOnly(_)), "{error}");
+    assert!(matches!(error, StagingError::ReadOnly(_)), "{error}");
     assert!(yard.health.read_only().is_some());
     yard.disk.heal();
-    let refused = |error: UploadError| assert!(matches!(error, UploadError::ReadOnly(_)), "{}", cause(&error));
+    let refused = |error: StagingError| assert!(matches!(error, StagingError::ReadOnly(_)), "{}", cause(&error));
     refused(yard.uploads.begin(begin(SHA256)).await.unwrap_err());
     refused(yard.uploads.stage(Bytes::from_static(b"m"), &Digest::sha256(b"m")).await.unwrap_err());
     refused(running.append(Bytes::from_static(b"x")).await.unwrap_err());
@@ -376,6 +376,6 @@ async fn a_long_upload_is_synced_on_its_way_and_ends_when_that_fails() {
     }
     assert_eq!(yard.disk.syncs() - before, 1);
     yard.disk.fail(Call::Sync, id.as_str(), 0, io::ErrorKind::StorageFull);
-    assert!(matches!(yard.patch(&id, &part).await, Err(UploadError::Full(_))));
-    assert!(matches!(yard.uploads.info(&id).await, Err(UploadError::Unknown)), "never synced again");
+    assert!(matches!(yard.patch(&id, &part).await, Err(StagingError::Full(_))));
+    assert!(matches!(yard.uploads.info(&id).await, Err(StagingError::Unknown)), "never synced again");
 }

@@ -18,13 +18,13 @@ use super::pen::Pen;
 use super::record::Record;
 use super::session::SessionInfo;
 use super::table::{Claim, Home, drain};
-use super::{Staged, UploadError};
+use super::{StagedBlob, StagingError};
 
 /// Bytes handed over at a time: whole groups of the tree, so that they are hashed where they lie.
 const BATCH: usize = 256 * 1024;
 
 type Batch = Vec<u8>;
-type Burst = Pin<Box<dyn Future<Output = Result<(Box<Pen>, Batch), UploadError>> + Send + Sync>>;
+type Burst = Pin<Box<dyn Future<Output = Result<(Box<Pen>, Batch), StagingError>> + Send + Sync>>;
 
 /// The one writer of a session: holds it until dropped, which ends its blocking work with the batch at hand and leaves
 /// the session at its last checkpoint.
@@ -50,7 +50,7 @@ enum Desk {
 
 impl Desk {
     /// Blocks on the disk.
-    fn pen(self) -> Result<Box<Pen>, UploadError> {
+    fn pen(self) -> Result<Box<Pen>, StagingError> {
         match self {
             Self::Closed(claim, record) => Ok(Box::new(Pen::open(claim, record)?)),
             Self::Open(pen) => Ok(pen),
@@ -97,8 +97,8 @@ impl Writer {
     /// session ends. What an earlier process left is checked first.
     ///
     /// # Errors
-    /// What the disk said; [`UploadError::Unknown`] when that was lost, and with it the session.
-    pub async fn share(&mut self) -> Result<Arc<dyn File>, UploadError> {
+    /// What the disk said; [`StagingError::Unknown`] when that was lost, and with it the session.
+    pub async fn share(&mut self) -> Result<Arc<dyn File>, StagingError> {
         self.settle().await?;
         let desk = std::mem::replace(&mut self.desk, Desk::Gone);
         let pen = self.home.blocking("open upload", move || desk.pen()).await?;
@@ -111,7 +111,7 @@ impl Writer {
     ///
     /// # Errors
     /// What the disk said.
-    pub async fn agrees(&mut self, digest: &Digest) -> Result<bool, UploadError> {
+    pub async fn agrees(&mut self, digest: &Digest) -> Result<bool, StagingError> {
         self.flush().await?;
         let (desk, digest) = (std::mem::replace(&mut self.desk, Desk::Gone), *digest);
         let work = move || {
@@ -128,7 +128,7 @@ impl Writer {
     ///
     /// # Errors
     /// What the disk said.
-    pub async fn flush(&mut self) -> Result<u64, UploadError> {
+    pub async fn flush(&mut self) -> Result<u64, StagingError> {
         if !self.batch.is_empty() {
             self.hand_over().await?;
         }
@@ -145,12 +145,12 @@ impl Writer {
     /// Queues the next bytes; waits while the disk is behind.
     ///
     /// # Errors
-    /// [`UploadError::TooLarge`], or what the disk said to earlier bytes.
-    pub async fn append(&mut self, mut bytes: Bytes) -> Result<(), UploadError> {
+    /// [`StagingError::TooLarge`], or what the disk said to earlier bytes.
+    pub async fn append(&mut self, mut bytes: Bytes) -> Result<(), StagingError> {
         self.home.check_health()?;
         let limit = self.home.limits.max_blob;
         if self.info.offset.saturating_add(bytes.len() as u64) > limit {
-            return Err(UploadError::TooLarge { limit });
+            return Err(StagingError::TooLarge { limit });
         }
         while !bytes.is_empty() {
             let take = bytes.len().min(BATCH - self.batch.len());
@@ -164,7 +164,7 @@ impl Writer {
     }
 
     /// Starts writing the batch, once the one before is written.
-    async fn hand_over(&mut self) -> Result<(), UploadError> {
+    async fn hand_over(&mut self) -> Result<(), StagingError> {
         self.settle().await?;
         let desk = std::mem::replace(&mut self.desk, Desk::Gone);
         let mut batch = std::mem::replace(&mut self.batch, std::mem::take(&mut self.spare));
@@ -186,7 +186,7 @@ impl Writer {
     }
 
     /// Waits until nothing of this upload is on the blocking pool.
-    async fn settle(&mut self) -> Result<(), UploadError> {
+    async fn settle(&mut self) -> Result<(), StagingError> {
         if let Desk::Writing(burst) = &mut self.desk {
             let outcome = burst.await;
             self.desk = Desk::Gone;
@@ -195,7 +195,7 @@ impl Writer {
         Ok(())
     }
 
-    fn put_down(&mut self, outcome: Result<(Box<Pen>, Batch), UploadError>) -> Result<(), UploadError> {
+    fn put_down(&mut self, outcome: Result<(Box<Pen>, Batch), StagingError>) -> Result<(), StagingError> {
         let (pen, spare) = outcome?;
         self.desk = Desk::Open(pen);
         self.spare = spare;
@@ -206,23 +206,23 @@ impl Writer {
     ///
     /// # Errors
     /// What the disk said.
-    pub async fn checkpoint(self) -> Result<SessionInfo, UploadError> {
+    pub async fn checkpoint(self) -> Result<SessionInfo, StagingError> {
         self.end(Pen::checkpoint).await
     }
 
     /// Ends the session: everything appended is hashed, compared with `expected` and synced.
     ///
     /// # Errors
-    /// [`UploadError::DigestMismatch`] (the session stays as it was), or what the disk said.
-    pub async fn finish(self, expected: &Digest) -> Result<Staged, UploadError> {
+    /// [`StagingError::DigestMismatch`] (the session stays as it was), or what the disk said.
+    pub async fn finish(self, expected: &Digest) -> Result<StagedBlob, StagingError> {
         let expected = *expected;
         self.end(move |pen| pen.finish(&expected)).await
     }
 
     async fn end<T: Send + 'static>(
         mut self,
-        last: impl FnOnce(Pen) -> Result<T, UploadError> + Send + 'static,
-    ) -> Result<T, UploadError> {
+        last: impl FnOnce(Pen) -> Result<T, StagingError> + Send + 'static,
+    ) -> Result<T, StagingError> {
         self.settle().await?;
         let desk = std::mem::replace(&mut self.desk, Desk::Gone);
         let batch = std::mem::take(&mut self.batch);

@@ -45,16 +45,16 @@ impl KindValue for Label {
 
 /// That a manifest has a label; which ones is its key. Without the label there is no value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Labelled {
+pub struct LabelAssignment {
     /// When it was put on.
     pub at: Timestamp,
 }
 
-layout!(Labelled {
+layout!(LabelAssignment {
     base: [at];
 });
 
-impl KindValue for Labelled {
+impl KindValue for LabelAssignment {
     const SINCE: FormatLevel = FormatLevel::FIRST;
     const TRIMMABLE: bool = true;
     const DELETE_WINS: bool = false;
@@ -70,10 +70,10 @@ impl KindValue for Labelled {
     }
 }
 
-/// What a [`Labelled`] is about, as its key says. Each label has a key of its own: sites that put on different ones do not
-/// contradict each other.
+/// What a [`LabelAssignment`] is about, as its key says. Each label has a key of its own: sites that put on different
+/// ones do not contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LabelledKey {
+pub struct LabelAssignmentKey {
     /// Where the manifest is.
     pub repository: RepositoryName,
     /// The manifest.
@@ -82,7 +82,7 @@ pub struct LabelledKey {
     pub label: u32,
 }
 
-impl LabelledKey {
+impl LabelAssignmentKey {
     /// The key of its record.
     #[must_use]
     pub fn to_key(&self) -> RecordKey {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
 use crate::record::layout::layout;
-use crate::record::{FormatLevel, Kind, KindValue, RecordKey};
+use crate::record::{FormatLevel, KindValue, RecordKey, RecordKind};
 
 /// What is known of an account and is no matter of every site. Whose it is, its key says.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl KindValue for Particulars {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ParticularsKey {
     /// The kind of the record that says the rest: a person's, a robot's, a group's, a role's.
-    pub of: Kind,
+    pub of: RecordKind,
     /// The key of that record.
     pub name: String,
 }
@@ -56,7 +56,9 @@ impl ParticularsKey {
     #[must_use]
     pub fn read(key: &RecordKey) -> Option<Self> {
         let (of, name) = std::str::from_utf8(key.as_bytes()).ok()?.split_once('/')?;
-        let of = [Kind::USER, Kind::GROUP, Kind::ROBOT, Kind::ROLE].into_iter().find(|kind| kind.to_string() == of)?;
+        let of = [RecordKind::USER, RecordKind::GROUP, RecordKind::ROBOT, RecordKind::ROLE]
+            .into_iter()
+            .find(|kind| kind.to_string() == of)?;
         Some(Self { of, name: name.to_owned() })
     }
 }

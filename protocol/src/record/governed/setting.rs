@@ -9,16 +9,16 @@ use crate::record::{FormatLevel, KindValue};
 
 /// A setting of the whole mesh. Its name is its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Configured {
+pub struct SettingValue {
     /// What it is set to, as JSON.
     pub value: String,
 }
 
-layout!(Configured {
+layout!(SettingValue {
     base: [value];
 });
 
-impl KindValue for Configured {
+impl KindValue for SettingValue {
     const SINCE: FormatLevel = FormatLevel::FIRST;
     const TRIMMABLE: bool = true;
     const DELETE_WINS: bool = false;

@@ -73,18 +73,18 @@ pub struct UpstreamLimits {
 /// What a tag of an upstream named when it was asked. Its key is that of the tag in the repository that stands for the
 /// upstream's; no tag follows from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Observed {
+pub struct ObservedTag {
     /// The manifest.
     pub digest: Digest,
     /// When it was asked.
     pub at: Timestamp,
 }
 
-layout!(Observed {
+layout!(ObservedTag {
     base: [digest, at];
 });
 
-impl KindValue for Observed {
+impl KindValue for ObservedTag {
     const SINCE: FormatLevel = FormatLevel::FIRST;
     const TRIMMABLE: bool = true;
     const DELETE_WINS: bool = false;

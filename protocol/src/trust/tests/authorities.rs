@@ -6,7 +6,7 @@ use super::*;
 fn a_site_can_neither_revoke_nor_endorse() {
     let mut mesh = Mesh::new();
     let tag = mesh.tag(4, scope(7));
-    mesh.revoke(3, 4, Verdict::Narrowed { last: Vec::new() });
+    mesh.revoke(3, 4, RevocationVerdict::Narrowed { last: Vec::new() });
     assert_eq!(mesh.judge(&tag), Ok(()));
     let list = mesh.endorse(1, 4, scope(7), 1, &[]);
     let verdict = Mesh::compromise(1, &[(scope(7), 1, &[list])], &[]);
@@ -18,13 +18,13 @@ fn a_site_can_neither_revoke_nor_endorse() {
 #[test]
 fn only_the_root_revokes_an_authority() {
     let mut mesh = Mesh::new();
-    mesh.revoke(2, 1, Verdict::Narrowed { last: Vec::new() });
+    mesh.revoke(2, 1, RevocationVerdict::Narrowed { last: Vec::new() });
     let tag = mesh.tag(3, scope(7));
     assert_eq!(mesh.judge(&tag), Ok(()), "authorities stand side by side");
     mesh.revoke(1, 1, RETIRED);
     assert!(matches!(mesh.trust().handshake(&key(1), NOW, false), Handshake::Full(_)), "nor itself");
-    mesh.revoke(0, 1, Verdict::Narrowed { last: Vec::new() });
-    assert_eq!(mesh.judge(&tag), Err(Void::NoGrant), "what it granted goes with it");
+    mesh.revoke(0, 1, RevocationVerdict::Narrowed { last: Vec::new() });
+    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant), "what it granted goes with it");
 }
 
 #[test]
@@ -36,12 +36,12 @@ fn the_root_ends_a_site_that_an_authority_let_in() {
     let verdict = Mesh::compromise(0, &[(scope(7), 1, &[list])], &[]);
     mesh.revoke(0, 3, verdict);
     assert_eq!((mesh.judge(&good), mesh.judge(&other)), (Ok(()), Ok(())));
-    assert!(matches!(mesh.judge(&bad), Err(Void::NotEndorsed(_))));
+    assert!(matches!(mesh.judge(&bad), Err(VoidReason::NotEndorsed(_))));
     assert_eq!(mesh.trust().handshake(&key(3), NOW, false), Handshake::Refused);
     let grant = mesh.grants[&4];
-    let verdict = Verdict::Narrowed { last: Vec::new() };
-    mesh.act(0, Kind::REVOCATION, &Revocation { target: Target::Grant(grant), verdict });
-    assert!(matches!(mesh.judge(&other), Err(Void::Revoked(_))));
+    let verdict = RevocationVerdict::Narrowed { last: Vec::new() };
+    mesh.act(0, RecordKind::REVOCATION, &Revocation { target: Target::Grant(grant), verdict });
+    assert!(matches!(mesh.judge(&other), Err(VoidReason::Revoked(_))));
 }
 
 #[test]
@@ -51,28 +51,28 @@ fn the_root_suspends_an_authority_it_let_in() {
     suspend(&mut mesh, 0, 1, seen);
     mesh.admit(1, 5, site());
     let tag = mesh.tag(5, scope(7));
-    assert_eq!(mesh.judge(&tag), Err(Void::NoGrant));
+    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant));
 }
 
 #[test]
 fn any_authority_revokes_any_site() {
     let mut mesh = Mesh::new();
     let tag = mesh.tag(3, scope(7));
-    mesh.revoke(2, 3, Verdict::Narrowed { last: Vec::new() });
+    mesh.revoke(2, 3, RevocationVerdict::Narrowed { last: Vec::new() });
     assert!(mesh.judge(&tag).is_err());
 }
 
 #[test]
 fn who_issues_for_some_projects_ends_only_what_he_began() {
     let mut mesh = Mesh::new();
-    mesh.admit(0, 5, vec![over(Action::Issue, "app*"), over(Action::Tag, "app*")]);
+    mesh.admit(0, 5, vec![over(GrantAction::Issue, "app*"), over(GrantAction::Tag, "app*")]);
     mesh.admit(5, 6, site());
     let (foreign, own) = (mesh.tag(3, scope(7)), mesh.tag(6, scope(7)));
     for node in [3, 6] {
-        mesh.revoke(5, node, Verdict::Narrowed { last: Vec::new() });
+        mesh.revoke(5, node, RevocationVerdict::Narrowed { last: Vec::new() });
     }
     assert_eq!(mesh.judge(&foreign), Ok(()));
-    assert!(matches!(mesh.judge(&own), Err(Void::Revoked(_))));
+    assert!(matches!(mesh.judge(&own), Err(VoidReason::Revoked(_))));
 }
 
 #[test]
@@ -82,16 +82,16 @@ fn two_authorities_accuse_each_other_and_sites_go_on() {
     let first = suspend(&mut mesh, 1, 2, two);
     let second = suspend(&mut mesh, 2, 1, one);
     mesh.admit(1, 5, site());
-    mesh.revoke(2, 3, Verdict::Narrowed { last: Vec::new() });
+    mesh.revoke(2, 3, RevocationVerdict::Narrowed { last: Vec::new() });
     let (tag, newcomer) = (mesh.tag(3, scope(7)), mesh.tag(5, scope(7)));
     assert_eq!(mesh.judge(&tag), Ok(()), "a suspended authority's revocation does not count");
-    assert_eq!(mesh.judge(&newcomer), Err(Void::NoGrant), "nor does its grant");
+    assert_eq!(mesh.judge(&newcomer), Err(VoidReason::NoGrant), "nor does its grant");
     let own = mesh.tag(1, scope(7));
     assert_eq!(mesh.judge(&own), Ok(()), "what is no act of trust is not touched");
     assert!(mesh.trust().is_suspended(&key(1)) && mesh.trust().is_suspended(&key(2)));
     // The root speaks for one of them.
     let lift = Suspension { node: key(1), lifted: true, last: Vec::new() };
-    mesh.write(0, Mesh::trust_scope(), Kind::SUSPENSION, &lift, vec![second]);
+    mesh.write(0, Mesh::trust_scope(), RecordKind::SUSPENSION, &lift, vec![second]);
     assert_eq!((mesh.judge(&newcomer), mesh.judge(&tag)), (Ok(()), Ok(())));
     assert!(!mesh.trust().is_suspended(&key(1)) && mesh.trust().is_suspended(&key(2)));
     assert_ne!(first, second);
@@ -104,20 +104,20 @@ fn the_root_lifts_what_its_word_follows_however_far_back() {
     let last = vec![mesh.position(1)];
     let write = |mesh: &mut Mesh, by: u8, prev: Vec<RecordId>| {
         let suspension = Suspension { node: key(1), lifted: false, last: last.clone() };
-        mesh.write(by, Mesh::trust_scope(), Kind::SUSPENSION, &suspension, prev).id()
+        mesh.write(by, Mesh::trust_scope(), RecordKind::SUSPENSION, &suspension, prev).id()
     };
     // Each had seen the one before; the last says it twice, and names nothing.
     let first = write(&mut mesh, 2, Vec::new());
     write(&mut mesh, 5, vec![first]);
     let last = write(&mut mesh, 5, Vec::new());
     let tag = mesh.tag(3, scope(7));
-    mesh.revoke(1, 3, Verdict::Narrowed { last: Vec::new() });
+    mesh.revoke(1, 3, RevocationVerdict::Narrowed { last: Vec::new() });
     assert_eq!(mesh.judge(&tag), Ok(()));
     let other = Suspension { node: key(2), lifted: true, last: Vec::new() };
-    mesh.write(0, Mesh::trust_scope(), Kind::SUSPENSION, &other, vec![last]);
+    mesh.write(0, Mesh::trust_scope(), RecordKind::SUSPENSION, &other, vec![last]);
     assert_eq!(mesh.judge(&tag), Ok(()), "the root spoke of another");
     let lift = Suspension { node: key(1), lifted: true, last: Vec::new() };
-    mesh.write(0, Mesh::trust_scope(), Kind::SUSPENSION, &lift, vec![last]);
+    mesh.write(0, Mesh::trust_scope(), RecordKind::SUSPENSION, &lift, vec![last]);
     assert!(mesh.judge(&tag).is_err(), "all three are lifted");
     write(&mut mesh, 2, Vec::new());
     assert_eq!(mesh.judge(&tag), Ok(()), "a new one is not");
@@ -129,12 +129,12 @@ fn only_the_root_lifts_a_suspension() {
     let one = mesh.position(1);
     let id = suspend(&mut mesh, 2, 1, one);
     let lift = Suspension { node: key(1), lifted: true, last: Vec::new() };
-    mesh.write(1, Mesh::trust_scope(), Kind::SUSPENSION, &lift, vec![id]);
+    mesh.write(1, Mesh::trust_scope(), RecordKind::SUSPENSION, &lift, vec![id]);
     mesh.admit(1, 5, site());
     let tag = mesh.tag(5, scope(7));
-    assert_eq!(mesh.judge(&tag), Err(Void::NoGrant));
+    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant));
     let grant = mesh.held.iter().find(|held| held.record.id() == mesh.grants[&5]).unwrap().record.clone();
-    assert_eq!(mesh.judge(&grant), Err(Void::Suspended(id)));
+    assert_eq!(mesh.judge(&grant), Err(VoidReason::Suspended(id)));
 }
 
 #[test]
@@ -151,14 +151,14 @@ fn a_compromised_authoritys_acts_count_as_root_or_a_named_authority_endorses() {
     let verdict = Mesh::compromise(0, &[(trust_scope, 1, &[list])], &[2]);
     mesh.revoke(0, 1, verdict);
     assert_eq!(mesh.judge(&by_three), Ok(()));
-    assert_eq!(mesh.judge(&by_four), Err(Void::NoGrant));
+    assert_eq!(mesh.judge(&by_four), Err(VoidReason::NoGrant));
     mesh.endorse(2, 1, trust_scope, 6, &[&fourth]);
     assert_eq!(mesh.judge(&by_four), Ok(()), "the root named authority 2");
     // Were it compromised too, its word would not count any more.
     let list = mesh.endorse(0, 2, trust_scope, 2, &[]);
     let verdict = Mesh::compromise(0, &[(trust_scope, 2, &[list])], &[1]);
     mesh.revoke(0, 2, verdict);
-    assert_eq!((mesh.judge(&by_three), mesh.judge(&by_four)), (Ok(()), Err(Void::NoGrant)));
+    assert_eq!((mesh.judge(&by_three), mesh.judge(&by_four)), (Ok(()), Err(VoidReason::NoGrant)));
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn an_unnamed_authority_does_not_endorse_its_equal() {
     let verdict = Mesh::compromise(0, &[(trust_scope, 1, &[list])], &[]);
     mesh.revoke(0, 1, verdict);
     mesh.endorse(2, 1, trust_scope, 2, &[&grant]);
-    assert_eq!(mesh.judge(&tag), Err(Void::NoGrant));
+    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant));
 }
 
 #[test]

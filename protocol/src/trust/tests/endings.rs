@@ -18,15 +18,15 @@ fn retired_with_a_farewell_ends_where_the_node_itself_said() {
     let mut mesh = Mesh::new();
     let before = mesh.tag(3, scope(7));
     let last = vec![Position { seq: mesh.position(3).seq + 1, ..mesh.position(3) }];
-    let farewell = mesh.act(3, Kind::FAREWELL, &Farewell { last: last.clone() });
+    let farewell = mesh.act(3, RecordKind::FAREWELL, &Farewell { last: last.clone() });
     let after = mesh.tag(3, scope(7));
-    let ending = mesh.revoke(1, 3, Verdict::Retired { farewell: Some(farewell) });
-    assert_eq!((mesh.judge(&before), mesh.judge(&after)), (Ok(()), Err(Void::Revoked(ending))));
+    let ending = mesh.revoke(1, 3, RevocationVerdict::Retired { farewell: Some(farewell) });
+    assert_eq!((mesh.judge(&before), mesh.judge(&after)), (Ok(()), Err(VoidReason::Revoked(ending))));
     // Someone else's farewell is no word of this node.
     let mut other = Mesh::new();
     let tag = other.tag(3, scope(7));
-    let foreign = other.act(4, Kind::FAREWELL, &Farewell { last: Vec::new() });
-    other.revoke(1, 3, Verdict::Retired { farewell: Some(foreign) });
+    let foreign = other.act(4, RecordKind::FAREWELL, &Farewell { last: Vec::new() });
+    other.revoke(1, 3, RevocationVerdict::Retired { farewell: Some(foreign) });
     assert_eq!(other.judge(&tag), Ok(()));
 }
 
@@ -36,8 +36,8 @@ fn narrowed_is_void_behind_the_named_place() {
     let before = mesh.tag(3, scope(7));
     let last = vec![mesh.position(3)];
     let after = mesh.tag(3, scope(7));
-    let ending = mesh.revoke(1, 3, Verdict::Narrowed { last });
-    assert_eq!((mesh.judge(&before), mesh.judge(&after)), (Ok(()), Err(Void::Revoked(ending))));
+    let ending = mesh.revoke(1, 3, RevocationVerdict::Narrowed { last });
+    assert_eq!((mesh.judge(&before), mesh.judge(&after)), (Ok(()), Err(VoidReason::Revoked(ending))));
 }
 
 #[test]
@@ -47,10 +47,10 @@ fn one_grant_may_end_and_another_hold() {
     let old = mesh.grants[&3];
     mesh.act(
         1,
-        Kind::REVOCATION,
-        &Revocation { target: Target::Grant(old), verdict: Verdict::Narrowed { last: Vec::new() } },
+        RecordKind::REVOCATION,
+        &Revocation { target: Target::Grant(old), verdict: RevocationVerdict::Narrowed { last: Vec::new() } },
     );
-    assert!(matches!(mesh.judge(&first), Err(Void::Revoked(_))));
+    assert!(matches!(mesh.judge(&first), Err(VoidReason::Revoked(_))));
     mesh.admit(1, 3, site());
     let second = mesh.tag(3, scope(7));
     assert_eq!(mesh.judge(&second), Ok(()));
@@ -65,7 +65,7 @@ fn compromised_voids_what_is_not_endorsed_once_the_lists_are_here() {
     let list = mesh.endorse(1, 3, scope(7), 1, &[&good]);
     let verdict = Mesh::compromise(1, &[(scope(7), 1, &[list])], &[]);
     let ending = mesh.revoke(1, 3, verdict);
-    assert_eq!((mesh.judge(&good), mesh.judge(&bad)), (Ok(()), Err(Void::NotEndorsed(ending))));
+    assert_eq!((mesh.judge(&good), mesh.judge(&bad)), (Ok(()), Err(VoidReason::NotEndorsed(ending))));
     assert_eq!(mesh.judge(&elsewhere), Ok(()), "a scope not named voids nothing");
     assert!(mesh.trust().is_judged(&scope(7)) && !mesh.trust().is_judged(&scope(8)));
     assert_eq!(mesh.trust().handshake(&key(3), NOW, false), Handshake::Refused, "at once");
@@ -95,9 +95,9 @@ fn a_hidden_scope_is_endorsed_by_its_home_alone() {
     let (good, bad) = (mesh.tag(3, scope(7)), mesh.tag(3, scope(7)));
     let list = mesh.endorse(4, 3, scope(7), 1, &[&good]);
     let unasked = mesh.endorse(4, 3, scope(7), 2, &[&bad]);
-    let lists = Lists { by: key(4), list: 1, count: 1, digest: list_digest(&[list]) };
+    let lists = EndorsementLists { by: key(4), list: 1, count: 1, digest: list_digest(&[list]) };
     let scopes = BTreeMap::from([(scope(7), lists)]);
-    mesh.revoke(1, 3, Verdict::Compromised(Compromise { since: NOW, scopes, endorsers: Vec::new() }));
+    mesh.revoke(1, 3, RevocationVerdict::Compromised(Compromise { since: NOW, scopes, endorsers: Vec::new() }));
     assert_ne!(list, unasked);
     assert_eq!(mesh.judge(&good), Ok(()));
     assert!(mesh.judge(&bad).is_err(), "only the list that was named counts of one who is no authority");
@@ -112,10 +112,10 @@ fn a_hidden_scope_is_endorsed_by_its_home_alone() {
 fn what_changed_names_those_whose_records_are_to_be_weighed_again() {
     let mut mesh = Mesh::new();
     let before = mesh.trust();
-    mesh.revoke(1, 3, Verdict::Narrowed { last: Vec::new() });
+    mesh.revoke(1, 3, RevocationVerdict::Narrowed { last: Vec::new() });
     assert_eq!(mesh.trust().changed_since(&before), [key(3)].into());
     let before = mesh.trust();
-    mesh.revoke(0, 1, Verdict::Narrowed { last: Vec::new() });
+    mesh.revoke(0, 1, RevocationVerdict::Narrowed { last: Vec::new() });
     let changed = mesh.trust().changed_since(&before);
     assert!(changed.contains(&key(1)) && changed.contains(&key(3)) && changed.contains(&key(4)));
     assert!(!changed.contains(&key(2)));

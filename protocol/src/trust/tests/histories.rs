@@ -49,7 +49,7 @@ fn history(deeds: Vec<Deed>) -> Mesh {
             }
             Deed::Narrow { by, node } => {
                 let last = if mesh.seqs.contains_key(&node) { vec![mesh.position(node)] } else { Vec::new() };
-                mesh.revoke(by, node, Verdict::Narrowed { last });
+                mesh.revoke(by, node, RevocationVerdict::Narrowed { last });
             }
             Deed::Compromise { by, node, endorse } => {
                 let own = mesh.held.iter().map(|held| held.record.clone());
@@ -75,10 +75,10 @@ proptest! {
     #[test]
     fn the_order_of_arrival_does_not_matter(deeds in deeds(), seed: u64) {
         let mesh = history(deeds);
-        let mut shuffled: Vec<(u64, &Held)> = mesh.held.iter().enumerate()
+        let mut shuffled: Vec<(u64, &StoredRecord)> = mesh.held.iter().enumerate()
             .map(|(n, held)| (seed.wrapping_mul(n as u64 * 2 + 1).rotate_left(17), held)).collect();
         shuffled.sort_by_key(|(rank, _)| *rank);
-        let other = Trust::evaluate(key(0), shuffled.into_iter().map(|(_, held)| held));
+        let other = MeshTrust::evaluate(key(0), shuffled.into_iter().map(|(_, held)| held));
         prop_assert_eq!(other, mesh.trust());
     }
 
@@ -101,9 +101,9 @@ proptest! {
         let mut mesh = history(deeds);
         prop_assume!(mesh.grants.contains_key(&by));
         let before = mesh.trust();
-        mesh.revoke(by, node, Verdict::Narrowed { last: Vec::new() });
+        mesh.revoke(by, node, RevocationVerdict::Narrowed { last: Vec::new() });
         let after = mesh.trust();
-        let level = |trust: &Trust, node| trust.nodes.get(&key(node)).map(|standing| standing.level);
+        let level = |trust: &MeshTrust, node| trust.nodes.get(&key(node)).map(|standing| standing.level);
         if level(&before, node) <= level(&before, by) {
             prop_assert!(!after.changed_since(&before).contains(&key(node)));
         }

@@ -8,7 +8,11 @@ const NEWEST: FormatLevel = FormatLevel::CURRENT;
 impl Mesh {
     fn state(&mut self, node: u8, reads: u32, wrote: u32) {
         let serial = self.position(node).seq + 1;
-        self.act(node, Kind::LEVEL, &LevelStatement { serial, reads: FormatLevel(reads), wrote: FormatLevel(wrote) });
+        self.act(
+            node,
+            RecordKind::LEVEL,
+            &LevelStatement { serial, reads: FormatLevel(reads), wrote: FormatLevel(wrote) },
+        );
     }
 
     /// The level, and what a newcomer has to read, as node 1 sees them.
@@ -17,7 +21,7 @@ impl Mesh {
         (trust.levels(key(1)).level().0, trust.levels(key(1)).required().0)
     }
 
-    fn due(&self, node: u8) -> Vec<Kind> {
+    fn due(&self, node: u8) -> Vec<RecordKind> {
         self.trust().levels(key(node)).due(&self.grants[&node]).into_iter().map(|(kind, _)| kind).collect()
     }
 }
@@ -25,7 +29,7 @@ impl Mesh {
 #[test]
 fn the_level_rises_when_the_last_older_site_is_upgraded_or_removed() {
     let mut mesh = Mesh::new();
-    assert_eq!(mesh.due(2), [Kind::LEVEL]);
+    assert_eq!(mesh.due(2), [RecordKind::LEVEL]);
     mesh.state(2, NEWEST.0, 1);
     assert_eq!(mesh.due(2), []);
     assert_eq!(mesh.trust().levels(key(1)).held_back_by(), ["site-3", "site-4"]);
@@ -42,26 +46,26 @@ fn a_level_that_was_used_is_pinned_and_no_site_can_lower_it() {
     let mut mesh = Mesh::new();
     (1..=4).for_each(|node| mesh.state(node, NEWEST.0, 1));
     mesh.state(3, NEWEST.0, 2);
-    assert_eq!((mesh.levels().1, mesh.due(1), mesh.due(3)), (2, vec![Kind::RULES], vec![]));
-    mesh.act(1, Kind::RULES, &Rules { version: 2 });
+    assert_eq!((mesh.levels().1, mesh.due(1), mesh.due(3)), (2, vec![RecordKind::RULES], vec![]));
+    mesh.act(1, RecordKind::RULES, &Rules { version: 2 });
     let before = mesh.trust();
     mesh.state(3, 0, 0);
     assert_eq!((mesh.levels(), mesh.due(2)), ((2, 2), vec![]));
     assert!(mesh.trust().changed_since(&before).is_empty());
-    assert_eq!(Trust::evaluate(key(0), mesh.held.iter().rev()), mesh.trust());
+    assert_eq!(MeshTrust::evaluate(key(0), mesh.held.iter().rev()), mesh.trust());
 }
 
 #[test]
 fn only_an_authority_in_good_standing_pins_and_none_stops_another_site_from_starting() {
     let mut mesh = Mesh::new();
-    mesh.admit(1, 5, vec![over(Action::Issue, "app")]);
+    mesh.admit(1, 5, vec![over(GrantAction::Issue, "app")]);
     for node in [3, 5] {
         mesh.state(node, 99, 99);
-        mesh.act(node, Kind::RULES, &Rules { version: 99 });
+        mesh.act(node, RecordKind::RULES, &Rules { version: 99 });
     }
-    assert_eq!((mesh.levels(), mesh.due(1)), ((1, 1), vec![Kind::LEVEL]));
+    assert_eq!((mesh.levels(), mesh.due(1)), ((1, 1), vec![RecordKind::LEVEL]));
     let seen = mesh.position(2);
-    mesh.act(2, Kind::RULES, &Rules { version: 99 });
+    mesh.act(2, RecordKind::RULES, &Rules { version: 99 });
     assert_eq!(mesh.levels(), (99, NEWEST.0));
     assert_eq!(mesh.trust().levels(key(4)).check_start(), Ok(()));
     mesh.state(4, 99, 1);

@@ -14,14 +14,14 @@ use serde::Serialize;
 
 use super::*;
 use crate::identity::NodeSecret;
-use crate::record::{Draft, Held, HybridTime, Incarnation, Kind, Position, RecordKey};
+use crate::record::{HybridTime, Incarnation, Position, RecordDraft, RecordKey, RecordKind, StoredRecord};
 use crate::{Timestamp, canonical};
 
 const NOW: Timestamp = Timestamp(1_795_000_000_000);
 
 /// A mesh whose acts are written down one by one. Node 0 is the root.
 struct Mesh {
-    held: Vec<Held>,
+    held: Vec<StoredRecord>,
     seqs: BTreeMap<u8, u64>,
     grants: BTreeMap<u8, RecordId>,
 }
@@ -38,18 +38,18 @@ fn scope(name: u8) -> ScopeId {
     ScopeId([name; 32])
 }
 
-fn everything() -> Vec<Right> {
-    use Action::{Administer, Delete, Hold, Issue, Observe, Push, Scan, Tag};
+fn everything() -> Vec<GrantRight> {
+    use GrantAction::{Administer, Delete, Hold, Issue, Observe, Push, Scan, Tag};
     let all = [Hold, Push, Tag, Delete, Observe, Scan, Administer, Issue];
-    all.map(|action| Right { action, over: Over::Everything }).to_vec()
+    all.map(|action| GrantRight { action, over: RightExtent::Everything }).to_vec()
 }
 
-fn over(action: Action, projects: &str) -> Right {
-    Right { action, over: Over::Projects(projects.into()) }
+fn over(action: GrantAction, projects: &str) -> GrantRight {
+    GrantRight { action, over: RightExtent::Projects(projects.into()) }
 }
 
-fn site() -> Vec<Right> {
-    vec![over(Action::Push, "app*"), over(Action::Tag, "app*"), over(Action::Delete, "app*")]
+fn site() -> Vec<GrantRight> {
+    vec![over(GrantAction::Push, "app*"), over(GrantAction::Tag, "app*"), over(GrantAction::Delete, "app*")]
 }
 
 impl Mesh {
@@ -70,12 +70,19 @@ impl Mesh {
         ScopeId::trust(&MeshId::of(&key(0)))
     }
 
-    fn write(&mut self, node: u8, scope: ScopeId, kind: Kind, value: &impl Serialize, prev: Vec<RecordId>) -> Record {
+    fn write(
+        &mut self,
+        node: u8,
+        scope: ScopeId,
+        kind: RecordKind,
+        value: &impl Serialize,
+        prev: Vec<RecordId>,
+    ) -> Record {
         let seq = self.seqs.entry(node).or_default();
         *seq += 1;
         let position = Position { incarnation: Incarnation(u64::from(node)), seq: *seq };
         let value = canonical::encode(value);
-        let record = Draft {
+        let record = RecordDraft {
             scope,
             time: HybridTime::at(Timestamp(NOW.0 + *seq)),
             kind,
@@ -87,58 +94,58 @@ impl Mesh {
             prev,
         };
         let record = record.sign(&secret(node)).unwrap();
-        self.held.push(Held { record: record.clone(), value: Some(Arc::from(value)) });
+        self.held.push(StoredRecord { record: record.clone(), value: Some(Arc::from(value)) });
         record
     }
 
-    fn act(&mut self, node: u8, kind: Kind, value: &impl Serialize) -> RecordId {
+    fn act(&mut self, node: u8, kind: RecordKind, value: &impl Serialize) -> RecordId {
         self.write(node, Self::trust_scope(), kind, value, Vec::new()).id()
     }
 
-    fn admit(&mut self, issuer: u8, node: u8, rights: Vec<Right>) -> RecordId {
-        let id = self.act(issuer, Kind::GRANT, &grant(node, rights));
+    fn admit(&mut self, issuer: u8, node: u8, rights: Vec<GrantRight>) -> RecordId {
+        let id = self.act(issuer, RecordKind::GRANT, &grant(node, rights));
         self.grants.insert(node, id);
         id
     }
 
-    fn revoke(&mut self, by: u8, node: u8, verdict: Verdict) -> RecordId {
-        self.act(by, Kind::REVOCATION, &Revocation { target: Target::Node(key(node)), verdict })
+    fn revoke(&mut self, by: u8, node: u8, verdict: RevocationVerdict) -> RecordId {
+        self.act(by, RecordKind::REVOCATION, &Revocation { target: Target::Node(key(node)), verdict })
     }
 
     /// A tag written in a project's scope.
     fn tag(&mut self, node: u8, scope: ScopeId) -> Record {
-        self.write(node, scope, Kind::TAG, &0u8, Vec::new())
+        self.write(node, scope, RecordKind::TAG, &0u8, Vec::new())
     }
 
     fn endorse(&mut self, by: u8, node: u8, scope: ScopeId, list: u64, records: &[&Record]) -> RecordId {
         let mut records: Vec<RecordId> = records.iter().map(|record| record.id()).collect();
         records.sort_unstable();
-        self.write(by, scope, Kind::ENDORSEMENT, &Endorsement { node: key(node), list, records }, Vec::new()).id()
+        self.write(by, scope, RecordKind::ENDORSEMENT, &Endorsement { node: key(node), list, records }, Vec::new()).id()
     }
 
-    fn compromise(by: u8, scopes: &[(ScopeId, u64, &[RecordId])], endorsers: &[u8]) -> Verdict {
+    fn compromise(by: u8, scopes: &[(ScopeId, u64, &[RecordId])], endorsers: &[u8]) -> RevocationVerdict {
         let lists = |(scope, list, ids): &(ScopeId, u64, &[RecordId])| {
-            (*scope, Lists { by: key(by), list: *list, count: ids.len() as u32, digest: list_digest(ids) })
+            (*scope, EndorsementLists { by: key(by), list: *list, count: ids.len() as u32, digest: list_digest(ids) })
         };
         let endorsers = endorsers.iter().map(|node| key(*node)).collect();
-        Verdict::Compromised(Compromise { since: NOW, scopes: scopes.iter().map(lists).collect(), endorsers })
+        RevocationVerdict::Compromised(Compromise { since: NOW, scopes: scopes.iter().map(lists).collect(), endorsers })
     }
 
     fn position(&self, node: u8) -> Position {
         Position { incarnation: Incarnation(u64::from(node)), seq: self.seqs.get(&node).copied().unwrap_or_default() }
     }
 
-    fn trust(&self) -> Trust {
-        Trust::evaluate(key(0), &self.held)
+    fn trust(&self) -> MeshTrust {
+        MeshTrust::evaluate(key(0), &self.held)
     }
 
-    fn judge(&self, record: &Record) -> Result<(), Void> {
+    fn judge(&self, record: &Record) -> Result<(), VoidReason> {
         let name = "app".parse().unwrap();
         self.trust().judge(record, record.body().unwrap().kind.action(), Some(&name))
     }
 }
 
-fn grant(node: u8, rights: Vec<Right>) -> Grant {
+fn grant(node: u8, rights: Vec<GrantRight>) -> Grant {
     Grant {
         node: key(node),
         site: format!("site-{node}"),
@@ -151,8 +158,8 @@ fn grant(node: u8, rights: Vec<Right>) -> Grant {
     }
 }
 
-const RETIRED: Verdict = Verdict::Retired { farewell: None };
+const RETIRED: RevocationVerdict = RevocationVerdict::Retired { farewell: None };
 
 fn suspend(mesh: &mut Mesh, by: u8, node: u8, seen: Position) -> RecordId {
-    mesh.act(by, Kind::SUSPENSION, &Suspension { node: key(node), lifted: false, last: vec![seen] })
+    mesh.act(by, RecordKind::SUSPENSION, &Suspension { node: key(node), lifted: false, last: vec![seen] })
 }

@@ -7,41 +7,51 @@ fn a_record_counts_by_the_grant_it_names_and_no_other() {
     let mut mesh = Mesh::new();
     let good = mesh.tag(3, scope(7));
     assert_eq!(mesh.judge(&good), Ok(()));
-    assert_eq!(mesh.trust().judge(&good, Some(Action::Tag), Some(&"other".parse().unwrap())), Err(Void::NoRight));
-    assert_eq!(mesh.trust().judge(&good, Some(Action::Administer), Some(&"app".parse().unwrap())), Err(Void::NoRight));
-    assert_eq!(mesh.trust().judge(&good, Some(Action::Tag), None), Err(Void::NoRight), "the name is not known yet");
+    assert_eq!(
+        mesh.trust().judge(&good, Some(GrantAction::Tag), Some(&"other".parse().unwrap())),
+        Err(VoidReason::NoRight)
+    );
+    assert_eq!(
+        mesh.trust().judge(&good, Some(GrantAction::Administer), Some(&"app".parse().unwrap())),
+        Err(VoidReason::NoRight)
+    );
+    assert_eq!(
+        mesh.trust().judge(&good, Some(GrantAction::Tag), None),
+        Err(VoidReason::NoRight),
+        "the name is not known yet"
+    );
     mesh.grants.insert(3, mesh.grants[&4]);
     let others = mesh.tag(3, scope(7));
-    assert_eq!(mesh.judge(&others), Err(Void::OthersGrant));
+    assert_eq!(mesh.judge(&others), Err(VoidReason::OthersGrant));
     mesh.grants.insert(3, RecordId([9; 32]));
     let unknown = mesh.tag(3, scope(7));
-    assert_eq!(mesh.judge(&unknown), Err(Void::NoGrant));
+    assert_eq!(mesh.judge(&unknown), Err(VoidReason::NoGrant));
 }
 
 #[test]
 fn a_scope_may_be_granted_without_its_name() {
     let mut mesh = Mesh::new();
-    mesh.admit(1, 5, vec![Right { action: Action::Tag, over: Over::Scope(scope(7)) }]);
+    mesh.admit(1, 5, vec![GrantRight { action: GrantAction::Tag, over: RightExtent::Scope(scope(7)) }]);
     let (inside, outside) = (mesh.tag(5, scope(7)), mesh.tag(5, scope(8)));
-    assert_eq!(mesh.trust().judge(&inside, Some(Action::Tag), None), Ok(()));
-    assert_eq!(mesh.judge(&outside), Err(Void::NoRight));
+    assert_eq!(mesh.trust().judge(&inside, Some(GrantAction::Tag), None), Ok(()));
+    assert_eq!(mesh.judge(&outside), Err(VoidReason::NoRight));
 }
 
 #[test]
 fn rights_only_narrow_down_a_chain() {
     let mut mesh = Mesh::new();
-    mesh.admit(1, 5, vec![over(Action::Issue, "app*"), over(Action::Tag, "app*")]);
+    mesh.admit(1, 5, vec![over(GrantAction::Issue, "app*"), over(GrantAction::Tag, "app*")]);
     mesh.admit(5, 6, everything());
     let tag = mesh.tag(6, scope(7));
     assert_eq!(mesh.judge(&tag), Ok(()), "what its issuer has itself");
     let trust = mesh.trust();
-    assert_eq!(trust.judge(&tag, Some(Action::Tag), Some(&"other".parse().unwrap())), Err(Void::NoRight));
-    assert_eq!(trust.judge(&tag, Some(Action::Push), Some(&"app".parse().unwrap())), Err(Void::NoRight));
+    assert_eq!(trust.judge(&tag, Some(GrantAction::Tag), Some(&"other".parse().unwrap())), Err(VoidReason::NoRight));
+    assert_eq!(trust.judge(&tag, Some(GrantAction::Push), Some(&"app".parse().unwrap())), Err(VoidReason::NoRight));
     // Judged by its last grant alone, and not by those that stands on, it may do what nobody could give it.
     let mut alone = trust;
     alone.grants.get_mut(&mesh.grants[&6]).unwrap().issuer = None;
-    assert_eq!(alone.judge(&tag, Some(Action::Tag), Some(&"other".parse().unwrap())), Ok(()));
-    assert_eq!(alone.judge(&tag, Some(Action::Push), Some(&"app".parse().unwrap())), Ok(()));
+    assert_eq!(alone.judge(&tag, Some(GrantAction::Tag), Some(&"other".parse().unwrap())), Ok(()));
+    assert_eq!(alone.judge(&tag, Some(GrantAction::Push), Some(&"app".parse().unwrap())), Ok(()));
 }
 
 #[test]
@@ -49,7 +59,7 @@ fn id_blocks_lie_within_the_issuers() {
     let mut mesh = Mesh::new();
     let mut wide = grant(5, everything());
     wide.ids = IdBlock { first: 900, count: 1_000_000 };
-    let id = mesh.act(1, Kind::GRANT, &wide);
+    let id = mesh.act(1, RecordKind::GRANT, &wide);
     assert_eq!(mesh.trust().ids(&id), IdBlock { first: 900, count: 101 });
     assert_eq!(mesh.trust().ids(&RecordId([9; 32])), IdBlock::default());
 }
@@ -59,7 +69,7 @@ fn a_grant_of_one_who_may_not_issue_is_none() {
     let mut mesh = Mesh::new();
     mesh.admit(3, 5, site());
     let tag = mesh.tag(5, scope(7));
-    assert_eq!(mesh.judge(&tag), Err(Void::NoGrant));
+    assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant));
     assert!(mesh.trust().is_known(&key(5)), "its records are taken in all the same, and judged at read");
     assert!(!mesh.trust().is_known(&key(6)));
 }
@@ -86,7 +96,7 @@ fn a_clock_that_is_behind_keeps_nobody_out_and_a_grant_for_later_is_none_yet() {
     assert_eq!(trust.passed(&RecordId([9; 32])), None);
     let mut later = grant(5, site());
     later.not_before = Timestamp(NOW.0 + 500);
-    let id = mesh.act(1, Kind::GRANT, &later);
+    let id = mesh.act(1, RecordKind::GRANT, &later);
     assert_eq!(mesh.trust().handshake(&key(5), Timestamp(NOW.0 + 499), false), Handshake::Refused);
     assert_eq!(mesh.trust().handshake(&key(5), Timestamp(NOW.0 + 500), false), Handshake::Full(id));
 }

@@ -6,65 +6,65 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::{Rank, Topic, TopicView};
 use super::{Fake, MESH};
 use crate::canonical;
-use crate::record::value::{Life, Project, TagMode, Tagged, Value};
-use crate::record::{Action, Held, Kind, RecordId, RecordSet, Records, ScopeId};
-use crate::trust::{Judge, Void};
+use crate::record::value::{ProjectLife, ProjectValue, TagMode, TagValue, Value};
+use crate::record::{GrantAction, RecordId, RecordKind, RecordLookup, RecordSet, ScopeId, StoredRecord};
+use crate::trust::{Judge, VoidReason};
 
 /// One version: why it is void, whether it is a head.
-pub(super) type Versions = BTreeMap<RecordId, (Option<Void>, bool)>;
+pub(super) type Versions = BTreeMap<RecordId, (Option<VoidReason>, bool)>;
 
-fn held(set: &RecordSet, topic: &Topic) -> Vec<Held> {
+fn held(set: &RecordSet, topic: &Topic) -> Vec<StoredRecord> {
     set.iter().filter(|held| Topic::of(&held.record).as_ref() == Some(topic)).cloned().collect()
 }
 
-fn project(held: &Held) -> Option<Project> {
+fn project(held: &StoredRecord) -> Option<ProjectValue> {
     canonical::decode(held.value.as_deref()?).ok()
 }
 
-fn tagged(held: &Held) -> Option<Tagged> {
+fn tagged(held: &StoredRecord) -> Option<TagValue> {
     canonical::decode(held.value.as_deref()?).ok()
 }
 
-fn opens(scope: &ScopeId, project: &Project) -> bool {
+fn opens(scope: &ScopeId, project: &ProjectValue) -> bool {
     ScopeId::project(&MESH, &project.name, &project.nonce) == *scope
 }
 
-fn deletes(topic: &Topic, held: &Held) -> bool {
+fn deletes(topic: &Topic, held: &StoredRecord) -> bool {
     match topic.kind {
-        Kind::TAG => tagged(held).is_some_and(|tagged| tagged.digest.is_none()),
-        Kind::PROJECT => project(held).is_some_and(|project| matches!(project.life, Life::Closed { .. })),
+        RecordKind::TAG => tagged(held).is_some_and(|tagged| tagged.digest.is_none()),
+        RecordKind::PROJECT => project(held).is_some_and(|project| matches!(project.life, ProjectLife::Closed { .. })),
         _ => held.record.value().is_none(),
     }
 }
 
-fn reads(topic: &Topic, held: &Held) -> bool {
+fn reads(topic: &Topic, held: &StoredRecord) -> bool {
     match (&held.value, held.record.value()) {
         (Some(value), _) => Value::read(topic.kind, value).is_ok(),
-        (None, None) => !matches!(topic.kind, Kind::TAG | Kind::PROJECT),
-        (None, Some(named)) => topic.kind == Kind::MANIFEST && named.len > 1024,
+        (None, None) => !matches!(topic.kind, RecordKind::TAG | RecordKind::PROJECT),
+        (None, Some(named)) => topic.kind == RecordKind::MANIFEST && named.len > 1024,
     }
 }
 
-fn void(set: &RecordSet, judge: &Fake, topic: &Topic, held: &Held) -> Option<Void> {
+fn void(set: &RecordSet, judge: &Fake, topic: &Topic, held: &StoredRecord) -> Option<VoidReason> {
     let body = held.record.body().unwrap();
     let of_project = self::held(set, &Topic::project(topic.scope));
     if !reads(topic, held) {
-        return Some(Void::Value);
+        return Some(VoidReason::Value);
     }
     let strays = |id: &RecordId| set.get(id).is_some_and(|prev| Topic::of(&prev.record).as_ref() != Some(topic));
     if body.prev.iter().any(strays) {
-        return Some(Void::Prev);
+        return Some(VoidReason::Prev);
     }
-    if topic.kind == Kind::PROJECT && !opens(&topic.scope, &project(held).unwrap()) {
-        return Some(Void::Scope);
+    if topic.kind == RecordKind::PROJECT && !opens(&topic.scope, &project(held).unwrap()) {
+        return Some(VoidReason::Scope);
     }
     let shown = of_project.iter().filter_map(project).find(|project| opens(&topic.scope, project));
-    let is_removal = matches!(topic.kind, Kind::TAG | Kind::MANIFEST) && deletes(topic, held);
-    let action = if is_removal { Some(Action::Delete) } else { topic.kind.action() };
+    let is_removal = matches!(topic.kind, RecordKind::TAG | RecordKind::MANIFEST) && deletes(topic, held);
+    let action = if is_removal { Some(GrantAction::Delete) } else { topic.kind.action() };
     if let Err(void) = judge.judge(&held.record, action, shown.as_ref().map(|project| &project.name)) {
         return Some(void);
     }
-    if topic.kind != Kind::TAG {
+    if topic.kind != RecordKind::TAG {
         return None;
     }
     let said = tagged(held).unwrap();
@@ -72,23 +72,23 @@ fn void(set: &RecordSet, judge: &Fake, topic: &Topic, held: &Held) -> Option<Voi
     let mut modes = BTreeSet::new();
     for held in valid {
         modes.insert((0, TagMode::Converge));
-        if let Life::Open(settings) = project(held).unwrap().life {
+        if let ProjectLife::Open(settings) = project(held).unwrap().life {
             modes.insert((settings.epoch, settings.mode));
         }
     }
     let fits = |(epoch, mode): &&(u32, TagMode)| *epoch == said.epoch && said.home == (*mode != TagMode::Converge);
     if !modes.iter().any(|mode| fits(&mode)) {
-        return Some(Void::Epoch);
+        return Some(VoidReason::Epoch);
     }
     let own = TagMode::Home(judge.site(&body.grant).unwrap_or_default().to_owned());
-    (said.home && !modes.contains(&(said.epoch, own))).then_some(Void::NotHome)
+    (said.home && !modes.contains(&(said.epoch, own))).then_some(VoidReason::NotHome)
 }
 
 /// Whom a version follows.
-fn follows(versions: &[Held], of: &Held) -> Vec<RecordId> {
+fn follows(versions: &[StoredRecord], of: &StoredRecord) -> Vec<RecordId> {
     let body = of.record.body().unwrap();
-    let line = |held: &Held| (held.record.author(), held.record.body().unwrap().position.incarnation);
-    let seq = |held: &Held| held.record.body().unwrap().position.seq;
+    let line = |held: &StoredRecord| (held.record.author(), held.record.body().unwrap().position.incarnation);
+    let seq = |held: &StoredRecord| held.record.body().unwrap().position.seq;
     let earlier = || versions.iter().filter(|held| line(held) == line(of) && seq(held) < seq(of));
     let next = earlier().map(seq).max();
     let in_line = earlier().filter(|held| Some(seq(held)) == next).map(|held| held.record.id());
@@ -110,20 +110,20 @@ pub(super) fn topic(set: &RecordSet, judge: &Fake, topic: &Topic) -> (Versions, 
         }
         reaches.insert(*from, seen);
     }
-    let voids: BTreeMap<RecordId, Option<Void>> =
+    let voids: BTreeMap<RecordId, Option<VoidReason>> =
         versions.iter().map(|held| (held.record.id(), void(set, judge, topic, held))).collect();
     let covers = |u: &RecordId, v: &RecordId| reaches[u].contains(v) && !reaches[v].contains(u);
     let is_covered = |v: &RecordId| voids.iter().any(|(u, void)| void.is_none() && covers(u, v));
     let found: Versions = voids.iter().map(|(id, void)| (*id, (*void, void.is_none() && !is_covered(id)))).collect();
 
-    let rank = |held: &Held| Rank {
-        epoch: if topic.kind == Kind::TAG { tagged(held).map_or(0, |tagged| tagged.epoch) } else { 0 },
+    let rank = |held: &StoredRecord| Rank {
+        epoch: if topic.kind == RecordKind::TAG { tagged(held).map_or(0, |tagged| tagged.epoch) } else { 0 },
         time: held.record.time(),
         id: held.record.id(),
     };
-    let is_head = |held: &&Held| found[&held.record.id()].1;
+    let is_head = |held: &&StoredRecord| found[&held.record.id()].1;
     let stands = || versions.iter().filter(|held| !deletes(topic, held));
-    let valid = |held: &&Held| found[&held.record.id()].0.is_none();
+    let valid = |held: &&StoredRecord| found[&held.record.id()].0.is_none();
     let view = TopicView {
         live: stands().filter(is_head).map(rank).max().map(|rank| rank.id),
         heads: stands().filter(is_head).count() as u64,

@@ -10,13 +10,14 @@ mod stories;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Changed, InMemory, Stale, Standing, Topic, TopicView, View};
+use super::{MemoryViewStore, StaleJudgements, Topic, TopicView, VersionState, View, ViewChanges};
 use crate::identity::{NodeKey, NodeSecret};
-use crate::record::value::{BlobClaim, Life, Project, Pushed, Settings, TagMode, Tagged};
+use crate::record::value::{BlobClaim, ManifestValue, ProjectLife, ProjectSettings, ProjectValue, TagMode, TagValue};
 use crate::record::{
-    Action, Draft, HybridTime, Incarnation, Kind, MeshId, Position, Record, RecordId, RecordKey, RecordSet, ScopeId,
+    GrantAction, HybridTime, Incarnation, MeshId, Position, Record, RecordDraft, RecordId, RecordKey, RecordKind,
+    RecordSet, ScopeId,
 };
-use crate::trust::{Judge, Void};
+use crate::trust::{Judge, VoidReason};
 use crate::{ContentRoot, Digest, ProjectName, RepositoryName, Timestamp, canonical};
 
 const MESH: MeshId = MeshId([7; 32]);
@@ -39,14 +40,14 @@ fn digest(n: u64) -> Digest {
 }
 
 fn tag(name: &str) -> Topic {
-    Topic { scope: scope(), kind: Kind::TAG, key: RecordKey::tag(&repository(), &name.parse().unwrap()) }
+    Topic { scope: scope(), kind: RecordKind::TAG, key: RecordKey::tag(&repository(), &name.parse().unwrap()) }
 }
 
 fn manifest(n: u64) -> Topic {
-    Topic { scope: scope(), kind: Kind::MANIFEST, key: RecordKey::manifest(&repository(), &digest(n)) }
+    Topic { scope: scope(), kind: RecordKind::MANIFEST, key: RecordKey::manifest(&repository(), &digest(n)) }
 }
 
-fn named(kind: Kind, name: &str) -> Topic {
+fn named(kind: RecordKind, name: &str) -> Topic {
     Topic { scope: scope(), kind, key: RecordKey::named(name) }
 }
 
@@ -70,7 +71,7 @@ struct Fake {
     /// Compromised, with the records endorsed.
     compromised: BTreeMap<NodeKey, BTreeSet<RecordId>>,
     /// Without this right.
-    denied: BTreeSet<(NodeKey, Action)>,
+    denied: BTreeSet<(NodeKey, GrantAction)>,
     /// With rights over the project `library` alone.
     by_name: BTreeSet<NodeKey>,
 }
@@ -82,14 +83,19 @@ impl Fake {
 }
 
 impl Judge for Fake {
-    fn judge(&self, record: &Record, action: Option<Action>, project: Option<&ProjectName>) -> Result<(), Void> {
+    fn judge(
+        &self,
+        record: &Record,
+        action: Option<GrantAction>,
+        project: Option<&ProjectName>,
+    ) -> Result<(), VoidReason> {
         let author = record.author();
         if self.compromised.get(&author).is_some_and(|endorsed| !endorsed.contains(&record.id())) {
-            return Err(Void::NotEndorsed(RecordId([0xee; 32])));
+            return Err(VoidReason::NotEndorsed(RecordId([0xee; 32])));
         }
         let is_denied = action.is_some_and(|action| self.denied.contains(&(author, action)));
         if is_denied || (self.by_name.contains(&author) && project != Some(&library())) {
-            return Err(Void::NoRight);
+            return Err(VoidReason::NoRight);
         }
         Ok(())
     }
@@ -103,24 +109,24 @@ impl Judge for Fake {
     }
 }
 
-fn open(mode: TagMode, epoch: u32) -> Settings {
-    Settings { mode, epoch, ..Settings::new(Timestamp(1), true, false) }
+fn open(mode: TagMode, epoch: u32) -> ProjectSettings {
+    ProjectSettings { mode, epoch, ..ProjectSettings::new(Timestamp(1), true, false) }
 }
 
-fn project_of(name: ProjectName, nonce: [u8; 16], life: Life) -> Vec<u8> {
-    canonical::encode(&Project { name, nonce, life })
+fn project_of(name: ProjectName, nonce: [u8; 16], life: ProjectLife) -> Vec<u8> {
+    canonical::encode(&ProjectValue { name, nonce, life })
 }
 
-fn project(settings: Settings) -> Vec<u8> {
-    project_of(library(), NONCE, Life::Open(settings))
+fn project(settings: ProjectSettings) -> Vec<u8> {
+    project_of(library(), NONCE, ProjectLife::Open(settings))
 }
 
 fn names(n: Option<u64>, epoch: u32, home: bool) -> Vec<u8> {
-    canonical::encode(&Tagged { digest: n.map(digest), epoch, home })
+    canonical::encode(&TagValue { digest: n.map(digest), epoch, home })
 }
 
 fn pushed(children: &[u64], blobs: u64) -> Vec<u8> {
-    canonical::encode(&Pushed {
+    canonical::encode(&ManifestValue {
         media_type: "application/vnd.oci.image.index.v1+json".parse().unwrap(),
         size: 100,
         root: ContentRoot([1; 32]),
@@ -134,14 +140,14 @@ fn pushed(children: &[u64], blobs: u64) -> Vec<u8> {
 struct World {
     set: RecordSet,
     judge: Fake,
-    view: View<InMemory>,
+    view: View<MemoryViewStore>,
     clock: u64,
     places: BTreeMap<usize, u64>,
 }
 
 impl World {
     fn new() -> Self {
-        let (set, judge, view) = (RecordSet::default(), Fake::new(), View::new(MESH, InMemory::default()));
+        let (set, judge, view) = (RecordSet::default(), Fake::new(), View::new(MESH, MemoryViewStore::default()));
         Self { set, judge, view, clock: 1_000_000, places: BTreeMap::new() }
     }
 
@@ -165,7 +171,7 @@ impl World {
         record.id()
     }
 
-    fn take(&mut self, record: &Record, value: Option<&[u8]>) -> Changed {
+    fn take(&mut self, record: &Record, value: Option<&[u8]>) -> ViewChanges {
         self.set.insert(record.clone(), value.map(Arc::from)).unwrap();
         let changed = self.view.insert(&self.set, &self.judge, &record.id());
         self.check();
@@ -174,7 +180,7 @@ impl World {
 
     fn compromise(&mut self, n: usize, endorsed: &[RecordId]) {
         self.judge.compromised.insert(node(n).key(), endorsed.iter().copied().collect());
-        let stale = Stale { authors: [node(n).key()].into(), ..Stale::default() };
+        let stale = StaleJudgements { authors: [node(n).key()].into(), ..StaleJudgements::default() };
         self.view.rejudge(&self.set, &self.judge, &stale);
         self.check();
     }
@@ -191,17 +197,17 @@ impl World {
         self.of(topic).live
     }
 
-    fn standing(&self, id: &RecordId) -> Standing {
-        super::Kept::version(self.view.kept(), id).unwrap()
+    fn standing(&self, id: &RecordId) -> VersionState {
+        super::ViewStore::version(self.view.kept(), id).unwrap()
     }
 
-    fn void(&self, id: &RecordId) -> Option<Void> {
+    fn void(&self, id: &RecordId) -> Option<VoidReason> {
         self.standing(id).void
     }
 }
 
 fn sign(n: usize, position: Position, time: u64, topic: &Topic, value: Option<&[u8]>, prev: &[RecordId]) -> Record {
-    let draft = Draft {
+    let draft = RecordDraft {
         scope: topic.scope,
         time: HybridTime::at(Timestamp(time)),
         kind: topic.kind,

@@ -13,8 +13,8 @@ fn a_project_is_private_and_can_be_closed_but_not_edited() {
     let (mut world, before) = World::with_project(TagMode::Converge);
     let (topic, public) = (Topic::project(scope()), open(TagMode::Converge, 0));
     world.write(1, &topic, Some(&critical(project(public.clone()))), &[before]);
-    let private = project(Settings { public: false, ..public });
-    assert_eq!(world.view.in_force(&world.set, &topic), Value::read(Kind::PROJECT, &private).ok());
+    let private = project(ProjectSettings { public: false, ..public });
+    assert_eq!(world.view.in_force(&world.set, &topic), Value::read(RecordKind::PROJECT, &private).ok());
     assert!(world.view.keep_unknown_fields(&world.set, &topic, &private).is_err());
     let closed = Value::Project(world.view.closing(&world.set, &scope()).unwrap()).encode();
     assert_eq!(world.view.keep_unknown_fields(&world.set, &topic, &closed), Ok(Some(critical(closed))));
@@ -23,7 +23,7 @@ fn a_project_is_private_and_can_be_closed_but_not_edited() {
 #[test]
 fn a_tag_names_nothing_until_the_next_push() {
     let (mut world, _) = World::with_project(TagMode::Converge);
-    world.judge.denied.insert((node(1).key(), Action::Delete));
+    world.judge.denied.insert((node(1).key(), GrantAction::Delete));
     let before = world.write(0, &tag("v"), Some(&names(Some(1), 0, false)), &[]);
     let newer = world.write(1, &tag("v"), Some(&critical(names(Some(2), 0, false))), &[before]);
     assert_eq!((world.void(&newer), world.live(&tag("v"))), (None, None));

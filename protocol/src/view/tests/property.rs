@@ -6,13 +6,13 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 
-use super::super::{InMemory, Kept, Stale, Topic, View};
+use super::super::{MemoryViewStore, StaleJudgements, Topic, View, ViewStore};
 use super::{
     Fake, MESH, by_definition, grant, library, manifest, named, names, node, open, project, project_of, pushed,
 };
 use super::{scope, sign, site, tag};
-use crate::record::value::{Life, TagMode};
-use crate::record::{Incarnation, Kind, Position, Record, RecordId, RecordSet, ScopeId};
+use crate::record::value::{ProjectLife, TagMode};
+use crate::record::{Incarnation, Position, Record, RecordId, RecordKind, RecordSet, ScopeId};
 
 /// What someone says.
 #[derive(Clone, Debug)]
@@ -123,17 +123,17 @@ fn said(lines: &[Line]) -> Vec<Said> {
                 (of_project, Some(project(settings)))
             }
             Word::Close => {
-                let closed = Life::Closed { seen: 0, fingerprint: [0; 32] };
+                let closed = ProjectLife::Closed { seen: 0, fingerprint: [0; 32] };
                 (of_project, Some(project_of(library(), super::NONCE, closed)))
             }
             Word::OtherName => {
-                let settings = Life::Open(open(TagMode::Converge, 1));
+                let settings = ProjectLife::Open(open(TagMode::Converge, 1));
                 (of_project, Some(project_of("other".parse().unwrap(), super::NONCE, settings)))
             }
             Word::Garbage { of_project: true } => (of_project, Some(vec![0xff; 3])),
             Word::Garbage { of_project: false } => (manifest(0), Some(vec![0xff; 2000])),
             Word::Member { removed } => (
-                named(Kind::MEMBER, "eve"),
+                named(RecordKind::MEMBER, "eve"),
                 (!removed).then(|| crate::canonical::encode(&crate::record::governed::Member::default())),
             ),
             Word::Nameless => (Topic { scope: ScopeId([9; 32]), ..tag("v1") }, Some(names(Some(1), 0, false))),
@@ -162,7 +162,7 @@ fn topics(set: &RecordSet) -> BTreeSet<Topic> {
     set.iter().filter_map(|held| Topic::of(&held.record)).collect()
 }
 
-fn check(view: &View<InMemory>, set: &RecordSet, judge: &Fake) -> Result<(), TestCaseError> {
+fn check(view: &View<MemoryViewStore>, set: &RecordSet, judge: &Fake) -> Result<(), TestCaseError> {
     let scratch = View::from_scratch(MESH, set, judge);
     prop_assert_eq!(view.kept(), scratch.kept());
     for topic in topics(set) {
@@ -186,10 +186,10 @@ fn check(view: &View<InMemory>, set: &RecordSet, judge: &Fake) -> Result<(), Tes
 }
 
 /// Lets lines arrive in their order, checking after each step; gives back what is there then.
-fn arrive(lines: &[Line], order: &[usize]) -> Result<(View<InMemory>, RecordSet, Fake), TestCaseError> {
+fn arrive(lines: &[Line], order: &[usize]) -> Result<(View<MemoryViewStore>, RecordSet, Fake), TestCaseError> {
     let said = said(lines);
     let (mut set, mut judge) = (RecordSet::default(), judge());
-    let mut view = View::new(MESH, InMemory::default());
+    let mut view = View::new(MESH, MemoryViewStore::default());
     let mut group: Vec<RecordId> = Vec::new();
     for (step, &at) in order.iter().enumerate() {
         let ((record, value), line) = (&said[at], &lines[at]);
@@ -215,7 +215,7 @@ fn arrive(lines: &[Line], order: &[usize]) -> Result<(View<InMemory>, RecordSet,
             } else {
                 judge.compromised.remove(&key);
             }
-            view.rejudge(&set, &judge, &Stale { authors: [key].into(), ..Stale::default() });
+            view.rejudge(&set, &judge, &StaleJudgements { authors: [key].into(), ..StaleJudgements::default() });
             check(&view, &set, &judge)?;
         }
         let idle: Vec<Record> =
@@ -252,7 +252,7 @@ proptest! {
         let judge = judge();
         let site = |parts: &[bool]| {
             let mut set = RecordSet::default();
-            let mut view = View::new(MESH, InMemory::default());
+            let mut view = View::new(MESH, MemoryViewStore::default());
             for part in parts {
                 for (at, (record, value)) in said.iter().enumerate() {
                     if (split & (1 << at) != 0) == *part {

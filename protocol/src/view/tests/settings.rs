@@ -10,7 +10,7 @@ fn said(n: u8, value: Option<Value>) -> Said {
     Said { rank: Rank { epoch: 0, time: HybridTime(u64::from(n)), id: RecordId([n; 32]) }, value }
 }
 
-fn both(kind: Kind, one: Option<Value>, other: Option<Value>) -> Option<Value> {
+fn both(kind: RecordKind, one: Option<Value>, other: Option<Value>) -> Option<Value> {
     let found = effective(kind, vec![said(1, one.clone()), said(2, other.clone())]);
     assert_eq!(found, effective(kind, vec![said(2, other), said(1, one)]), "in any order");
     found
@@ -19,7 +19,7 @@ fn both(kind: Kind, one: Option<Value>, other: Option<Value>) -> Option<Value> {
 #[test]
 fn a_member_removed_against_a_role_edit() {
     let (mut world, _) = World::with_project(TagMode::Converge);
-    let eve = named(Kind::MEMBER, "eve");
+    let eve = named(RecordKind::MEMBER, "eve");
     let of = |roles: &[u32]| Member { roles: roles.iter().copied().collect(), ..Member::default() };
     let role = |role| canonical::encode(&of(&[role]));
     let first = world.write(1, &eve, Some(&role(2)), &[]);
@@ -33,7 +33,7 @@ fn a_member_removed_against_a_role_edit() {
     assert_eq!(world.view.in_force(&world.set, &eve), member(&[3]));
     world.write(2, &eve, Some(&role(1)), &prev);
     assert_eq!(world.view.in_force(&world.set, &eve), member(&[1, 3]), "no more than both allow");
-    assert_eq!(world.view.in_force(&world.set, &named(Kind::MEMBER, "nobody")), None);
+    assert_eq!(world.view.in_force(&world.set, &named(RecordKind::MEMBER, "nobody")), None);
 }
 
 #[test]
@@ -44,17 +44,17 @@ fn robots_may_what_all_permit() {
         Some(Value::Robot(Robot { permissions, disabled, expires, ..Robot::default() }))
     };
     let found =
-        both(Kind::ROBOT, robot(&["pull a", "push a"], false, None), robot(&["pull a", "pull b"], true, Some(5)));
+        both(RecordKind::ROBOT, robot(&["pull a", "push a"], false, None), robot(&["pull a", "pull b"], true, Some(5)));
     assert_eq!(found, robot(&["pull a"], true, Some(5)));
-    let found = both(Kind::ROBOT, robot(&["x"], false, Some(9)), robot(&["x"], false, Some(5)));
+    let found = both(RecordKind::ROBOT, robot(&["x"], false, Some(9)), robot(&["x"], false, Some(5)));
     assert_eq!(found, robot(&["x"], false, Some(5)));
-    assert_eq!(both(Kind::ROBOT, robot(&["x"], false, None), None), None);
+    assert_eq!(both(RecordKind::ROBOT, robot(&["x"], false, None), None), None);
 
     let rights = |robot, permissions: &[&str]| {
         let permissions = permissions.iter().map(|&text| text.to_owned()).collect();
         Some(Value::RobotRights(RobotRights { robot, permissions, ..RobotRights::default() }))
     };
-    let in_project = |one, other| both(Kind::ROBOT_RIGHTS, one, other);
+    let in_project = |one, other| both(RecordKind::ROBOT_RIGHTS, one, other);
     assert_eq!(in_project(rights(1, &["pull", "push"]), rights(1, &["pull", "list"])), rights(1, &["pull"]));
     assert_eq!(in_project(rights(1, &["pull", "push"]), rights(2, &["push"])), rights(2, &["push"]));
     assert_eq!(in_project(rights(1, &["pull"]), None), None, "what either took is taken");
@@ -63,41 +63,41 @@ fn robots_may_what_all_permit() {
 #[test]
 fn users_denials_visibility_and_the_rest() {
     let user = |administrator, disabled| Some(Value::User(User { administrator, disabled, ..User::default() }));
-    assert_eq!(both(Kind::USER, user(true, false), user(false, true)), user(false, true));
-    assert_eq!(both(Kind::USER, user(true, false), user(true, false)), user(true, false));
-    assert_eq!(both(Kind::USER, user(true, false), None), None);
+    assert_eq!(both(RecordKind::USER, user(true, false), user(false, true)), user(false, true));
+    assert_eq!(both(RecordKind::USER, user(true, false), user(true, false)), user(true, false));
+    assert_eq!(both(RecordKind::USER, user(true, false), None), None);
 
     let user = |generation| Some(Value::User(User { generation, ..User::default() }));
-    assert_eq!(both(Kind::USER, user(2), user(7)), user(7), "what either ended is ended");
+    assert_eq!(both(RecordKind::USER, user(2), user(7)), user(7), "what either ended is ended");
     let role = |permissions: &[&str]| {
         let permissions = permissions.iter().map(|&text| text.to_owned()).collect();
         Some(Value::Role(CustomRole { permissions, ..CustomRole::default() }))
     };
-    assert_eq!(both(Kind::ROLE, role(&["tag:list", "tag:create"]), role(&["tag:list"])), role(&["tag:list"]));
-    assert_eq!(both(Kind::ROLE, role(&["tag:list"]), None), None);
+    assert_eq!(both(RecordKind::ROLE, role(&["tag:list", "tag:create"]), role(&["tag:list"])), role(&["tag:list"]));
+    assert_eq!(both(RecordKind::ROLE, role(&["tag:list"]), None), None);
 
     let denial = |denied, reason: &str| Some(Value::Denial(Denial { denied, reason: reason.to_owned() }));
-    assert_eq!(both(Kind::DENIAL, denial(true, "old"), denial(false, "new")), denial(true, "old"));
-    assert_eq!(both(Kind::DENIAL, denial(true, "old"), None), denial(true, "old"), "a delete does not lift it");
-    assert_eq!(both(Kind::DENIAL, None, denial(false, "fine")), denial(false, "fine"));
-    assert_eq!(both(Kind::DENIAL, None, None), None);
+    assert_eq!(both(RecordKind::DENIAL, denial(true, "old"), denial(false, "new")), denial(true, "old"));
+    assert_eq!(both(RecordKind::DENIAL, denial(true, "old"), None), denial(true, "old"), "a delete does not lift it");
+    assert_eq!(both(RecordKind::DENIAL, None, denial(false, "fine")), denial(false, "fine"));
+    assert_eq!(both(RecordKind::DENIAL, None, None), None);
 
     let project = |public, sparse| {
-        let settings = Settings { public, sparse, ..open(TagMode::Converge, 0) };
-        Some(Value::Project(Project { name: library(), nonce: NONCE, life: Life::Open(settings) }))
+        let settings = ProjectSettings { public, sparse, ..open(TagMode::Converge, 0) };
+        Some(Value::Project(ProjectValue { name: library(), nonce: NONCE, life: ProjectLife::Open(settings) }))
     };
-    assert_eq!(both(Kind::PROJECT, project(false, false), project(true, true)), project(false, true));
-    assert_eq!(both(Kind::PROJECT, project(true, false), None), project(true, false));
+    assert_eq!(both(RecordKind::PROJECT, project(false, false), project(true, true)), project(false, true));
+    assert_eq!(both(RecordKind::PROJECT, project(true, false), None), project(true, false));
 
     let quota = |bytes| Some(Value::Quota(Quota { bytes, ..Quota::default() }));
-    assert_eq!(both(Kind::QUOTA, quota(Some(1)), quota(None)), quota(None));
-    assert_eq!(both(Kind::QUOTA, quota(Some(1)), None), quota(Some(1)));
+    assert_eq!(both(RecordKind::QUOTA, quota(Some(1)), quota(None)), quota(None));
+    assert_eq!(both(RecordKind::QUOTA, quota(Some(1)), None), quota(Some(1)));
 }
 
 #[test]
 fn each_blob_and_manifest_weighs_once_and_over_quota_voids_nothing() {
     let (mut world, _) = World::with_project(TagMode::Converge);
-    let quota = Topic { scope: scope(), kind: Kind::QUOTA, key: RecordKey::single() };
+    let quota = Topic { scope: scope(), kind: RecordKind::QUOTA, key: RecordKey::single() };
     world.write(0, &quota, Some(&canonical::encode(&Quota { bytes: Some(230), ..Quota::default() })), &[]);
     world.write(1, &manifest(1), Some(&pushed(&[], 3)), &[]);
     let usage = world.view.usage(&world.set, &scope());

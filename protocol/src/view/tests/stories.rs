@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::super::Topic;
 use super::*;
-use crate::record::{Held, MAX_PREV, Records};
+use crate::record::{MAX_PREV, RecordLookup, StoredRecord};
 
 #[test]
 fn a_tag_overwritten_against_a_concurrent_push_under_converge() {
@@ -39,8 +39,8 @@ fn a_tag_overwritten_against_a_concurrent_push_under_home() {
     let first = world.write(1, &tag("v1"), Some(&names(Some(1), 0, true)), &[]);
     let foreign = world.write(2, &tag("v1"), Some(&names(Some(2), 0, true)), &[first]);
     let home = world.write(1, &tag("v1"), Some(&names(Some(3), 0, true)), &[first]);
-    assert_eq!(world.void(&foreign), Some(Void::NotHome));
-    assert_eq!(world.view.voids(&world.set, &tag("v1")), [(foreign, Void::NotHome)]);
+    assert_eq!(world.void(&foreign), Some(VoidReason::NotHome));
+    assert_eq!(world.view.voids(&world.set, &tag("v1")), [(foreign, VoidReason::NotHome)]);
     assert_eq!((world.live(&tag("v1")), world.of(&tag("v1")).is_conflict()), (Some(home), false));
 }
 
@@ -57,7 +57,7 @@ fn a_home_moved_during_a_partition() {
     assert!(world.of(&tag("v1")).is_conflict(), "and what the old home said is shown");
     // Both can't name the other's epoch.
     let wrong = world.write(1, &tag("v2"), Some(&names(Some(3), 1, true)), &[]);
-    assert_eq!(world.void(&wrong), Some(Void::NotHome));
+    assert_eq!(world.void(&wrong), Some(VoidReason::NotHome));
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn two_homes_of_one_epoch_both_count_and_the_conflict_is_the_projects() {
         assert_eq!(world.void(&id), None);
     }
     let third = world.write(3, &tag("v1"), Some(&names(Some(3), 1, true)), &[]);
-    assert_eq!(world.void(&third), Some(Void::NotHome));
+    assert_eq!(world.void(&third), Some(VoidReason::NotHome));
     let shown = world.view.project(&world.set, &scope()).unwrap();
     assert_eq!(shown.contested, [1]);
     assert!(world.of(&Topic::project(scope())).is_conflict());
@@ -82,7 +82,7 @@ fn a_mode_switched_against_a_concurrent_push() {
     let (mut world, made) = World::with_project(TagMode::Converge);
     // Written under what the author knows to come; the project's record is not here yet.
     let early = world.write(1, &tag("v1"), Some(&names(Some(1), 1, true)), &[]);
-    assert_eq!(world.void(&early), Some(Void::Epoch));
+    assert_eq!(world.void(&early), Some(VoidReason::Epoch));
     let old = world.write(2, &tag("v1"), Some(&names(Some(2), 0, false)), &[]);
     assert_eq!(world.live(&tag("v1")), Some(old));
     world.write(0, &Topic::project(scope()), Some(&project(open(TagMode::Home(site(1)), 1))), &[made]);
@@ -97,7 +97,7 @@ fn tags_wait_for_their_project() {
     world.judge.by_name.insert(node(2).key());
     let tagged = world.write(1, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
     let by_name = world.write(2, &manifest(1), Some(&pushed(&[], 0)), &[]);
-    assert_eq!((world.void(&tagged), world.void(&by_name)), (Some(Void::Epoch), Some(Void::NoRight)));
+    assert_eq!((world.void(&tagged), world.void(&by_name)), (Some(VoidReason::Epoch), Some(VoidReason::NoRight)));
     world.write(0, &Topic::project(scope()), Some(&project(open(TagMode::Converge, 0))), &[]);
     assert_eq!((world.void(&tagged), world.void(&by_name)), (None, None));
 }
@@ -120,12 +120,12 @@ fn a_tag_deleted_against_a_concurrent_push() {
 #[test]
 fn a_delete_wants_its_own_right() {
     let (mut world, _) = World::with_project(TagMode::Converge);
-    world.judge.denied.insert((node(2).key(), Action::Delete));
+    world.judge.denied.insert((node(2).key(), GrantAction::Delete));
     let push = world.write(2, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
     let delete = world.write(2, &tag("v1"), Some(&names(None, 0, false)), &[push]);
     let own = world.write(2, &manifest(1), Some(&pushed(&[], 0)), &[]);
     let away = world.write(2, &manifest(1), None, &[own]);
-    assert_eq!((world.void(&delete), world.void(&away)), (Some(Void::NoRight), Some(Void::NoRight)));
+    assert_eq!((world.void(&delete), world.void(&away)), (Some(VoidReason::NoRight), Some(VoidReason::NoRight)));
     assert_eq!((world.live(&tag("v1")), world.live(&manifest(1))), (Some(push), Some(own)));
 }
 
@@ -171,7 +171,7 @@ fn the_same_digest_pushed_again_against_a_delete() {
 
 fn close(world: &World) -> Vec<u8> {
     let census = world.view.census(&scope());
-    project_of(library(), NONCE, Life::Closed { seen: census.seen, fingerprint: census.fingerprint })
+    project_of(library(), NONCE, ProjectLife::Closed { seen: census.seen, fingerprint: census.fingerprint })
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn a_project_deleted_against_unseen_pushes() {
     assert!(world.view.facts(&scope()).is_closed());
     assert_eq!(world.view.undelete(&Topic::project(scope())).reopens, [closed]);
     let prev = world.view.resolve(&Topic::project(scope()));
-    let settings = Settings { reopens: Some(closed), ..open(TagMode::Converge, 0) };
+    let settings = ProjectSettings { reopens: Some(closed), ..open(TagMode::Converge, 0) };
     let reopened = world.write(0, &Topic::project(scope()), Some(&project(settings)), &prev);
     assert!(world.view.facts(&scope()).is_open());
     world.write(0, &Topic::project(scope()), Some(&project(open(TagMode::Converge, 0))), &[reopened]);
@@ -206,17 +206,17 @@ fn a_project_made_again_and_one_made_twice() {
     let mut scopes = Vec::new();
     for (nonce, created) in [([1; 16], 9), ([2; 16], 8)] {
         let scope = ScopeId::project(&MESH, &library(), &nonce);
-        let settings = Settings { created: Timestamp(created), ..open(TagMode::Converge, 0) };
-        world.write(1, &Topic::project(scope), Some(&project_of(library(), nonce, Life::Open(settings))), &[]);
+        let settings = ProjectSettings { created: Timestamp(created), ..open(TagMode::Converge, 0) };
+        world.write(1, &Topic::project(scope), Some(&project_of(library(), nonce, ProjectLife::Open(settings))), &[]);
         scopes.push(scope);
     }
     let named = world.view.named(&library());
     assert_eq!(named.meant(), Some(scopes[1]), "the one made first");
     assert_eq!((named.open.len(), named.closed), (2, vec![scope()]));
     // Another's name in a scope is no name.
-    let other = project_of("other".parse().unwrap(), NONCE, Life::Open(open(TagMode::Converge, 0)));
+    let other = project_of("other".parse().unwrap(), NONCE, ProjectLife::Open(open(TagMode::Converge, 0)));
     let id = world.write(1, &Topic::project(scope()), Some(&other), &[]);
-    assert_eq!(world.void(&id), Some(Void::Scope));
+    assert_eq!(world.void(&id), Some(VoidReason::Scope));
     assert_eq!(world.view.named(&"other".parse().unwrap()).meant(), None);
 }
 
@@ -242,7 +242,7 @@ fn a_predecessor_of_another_key_makes_its_follower_void_whenever_it_comes() {
     let follower = world.write(1, &tag("v1"), Some(&value), &[other.id()]);
     assert_eq!(world.void(&follower), None, "a missing ancestor is no error");
     let changed = world.take(&other, Some(&value));
-    assert_eq!(world.void(&follower), Some(Void::Prev));
+    assert_eq!(world.void(&follower), Some(VoidReason::Prev));
     assert_eq!(changed.topics, [tag("v1"), tag("v2")].into());
     assert!(world.standing(&other.id()).head, "and covers nothing there");
 }
@@ -274,7 +274,7 @@ fn a_compromised_administrators_modes_go_and_with_them_the_tags_under_them() {
     let new = world.write(3, &tag("v1"), Some(&names(Some(2), 1, true)), &[old]);
     assert_eq!(world.live(&tag("v1")), Some(new));
     world.compromise(2, &[]);
-    assert_eq!((world.void(&new), world.live(&tag("v1"))), (Some(Void::Epoch), Some(old)));
+    assert_eq!((world.void(&new), world.live(&tag("v1"))), (Some(VoidReason::Epoch), Some(old)));
 }
 
 #[test]
@@ -325,10 +325,10 @@ fn a_grant_judged_anew_is_all_its_node_wrote() {
         not_after: zero,
         serial: 1,
     });
-    let topic = Topic { scope: ScopeId::trust(&MESH), kind: Kind::GRANT, key: RecordKey::hash(&node(2).key().0) };
+    let topic = Topic { scope: ScopeId::trust(&MESH), kind: RecordKind::GRANT, key: RecordKey::hash(&node(2).key().0) };
     let granted = world.write(0, &topic, Some(&value), &[]);
     world.judge.sites.insert(grant(2), site(1));
-    let stale = Stale { grants: [granted].into(), ..Stale::default() };
+    let stale = StaleJudgements { grants: [granted].into(), ..StaleJudgements::default() };
     let changed = world.view.rejudge(&world.set, &world.judge, &stale);
     world.check();
     assert_eq!((world.void(&tagged), changed.topics), (None, [tag("v1")].into()));
@@ -347,21 +347,21 @@ impl Counted<'_> {
     }
 }
 
-impl Records for Counted<'_> {
-    fn get(&self, id: &RecordId) -> Option<Held> {
+impl RecordLookup for Counted<'_> {
+    fn get(&self, id: &RecordId) -> Option<StoredRecord> {
         self.read.set(self.read.get() + 1);
         self.set.get(id)
     }
-    fn versions(&self, scope: &ScopeId, kind: Kind, key: &RecordKey) -> Vec<RecordId> {
+    fn versions(&self, scope: &ScopeId, kind: RecordKind, key: &RecordKey) -> Vec<RecordId> {
         self.count(self.set.versions(scope, kind, key))
     }
     fn followers(&self, id: &RecordId) -> Vec<RecordId> {
         self.count(self.set.followers(id))
     }
-    fn keys(&self, scope: &ScopeId, kind: Kind) -> Vec<RecordKey> {
+    fn keys(&self, scope: &ScopeId, kind: RecordKind) -> Vec<RecordKey> {
         self.set.keys(scope, kind)
     }
-    fn written_by(&self, author: &NodeKey) -> Vec<(ScopeId, Kind, RecordKey)> {
+    fn written_by(&self, author: &NodeKey) -> Vec<(ScopeId, RecordKind, RecordKey)> {
         self.set.written_by(author)
     }
     fn at(&self, author: &NodeKey, position: Position) -> Vec<RecordId> {

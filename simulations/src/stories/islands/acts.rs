@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::ledger::Say;
-use protocol::record::value::{Pushed, Settings, TagMode};
-use protocol::record::{Draft, Held, HybridTime, Incarnation, Position, RecordId, ScopeId};
-use protocol::trust::{Compromise, Endorsement, Lists, MAX_ENDORSED, Revocation, Target, Verdict, list_digest};
+use protocol::record::value::{ManifestValue, ProjectSettings, TagMode};
+use protocol::record::{HybridTime, Incarnation, Position, RecordDraft, RecordId, ScopeId, StoredRecord};
+use protocol::trust::{
+    Compromise, Endorsement, EndorsementLists, MAX_ENDORSED, Revocation, RevocationVerdict, Target, list_digest,
+};
 use protocol::view::Topic;
 
 use super::{Islands, image, key, repository, secret};
@@ -22,7 +24,7 @@ pub(crate) struct Forged<'a> {
 
 impl Islands {
     pub(crate) fn project(&mut self, at: &'static str, nonce: u8) -> ScopeId {
-        let settings = Settings::new(Timestamp(self.now), true, false);
+        let settings = ProjectSettings::new(Timestamp(self.now), true, false);
         let name = "app".parse().unwrap();
         self.act(at, |ledger, now| ledger.create_project(&name, [nonce; 16], settings, "admin", now)).unwrap()
     }
@@ -38,7 +40,7 @@ impl Islands {
         self.act(at, |ledger, now| ledger.tag(scope, &repository(), &tag, None, "ci", now)).unwrap()
     }
 
-    pub(crate) fn push(&mut self, at: &str, scope: ScopeId, content: &str, pushed: &Pushed) -> RecordId {
+    pub(crate) fn push(&mut self, at: &str, scope: ScopeId, content: &str, pushed: &ManifestValue) -> RecordId {
         let digest = image(content);
         self.act(at, |ledger, now| ledger.push(scope, &repository(), &digest, pushed, "ci", now)).unwrap()
     }
@@ -57,9 +59,9 @@ impl Islands {
         held.record.id()
     }
 
-    pub(crate) fn forged(&self, by: &'static str, forged: Forged<'_>) -> Held {
+    pub(crate) fn forged(&self, by: &'static str, forged: Forged<'_>) -> StoredRecord {
         let Topic { scope, kind, key } = forged.topic;
-        let draft = Draft {
+        let draft = RecordDraft {
             scope,
             time: HybridTime::at(Timestamp(forged.at)),
             kind,
@@ -71,10 +73,10 @@ impl Islands {
             prev: forged.prev,
         };
         let record = draft.sign(&secret(by)).unwrap();
-        Held { record, value: forged.value.map(Arc::from) }
+        StoredRecord { record, value: forged.value.map(Arc::from) }
     }
 
-    pub(crate) fn revoke(&mut self, by: &str, who: &str, verdict: Verdict) -> RecordId {
+    pub(crate) fn revoke(&mut self, by: &str, who: &str, verdict: RevocationVerdict) -> RecordId {
         let revocation = Revocation { target: Target::Node(key(who)), verdict };
         self.act(by, |ledger, now| ledger.revoke(&revocation, "admin", now)).unwrap()
     }
@@ -86,7 +88,7 @@ impl Islands {
         who: &str,
         scope: ScopeId,
         records: &[RecordId],
-    ) -> (Vec<RecordId>, Lists) {
+    ) -> (Vec<RecordId>, EndorsementLists) {
         let mut records = records.to_vec();
         records.sort_unstable();
         let list = self.now;
@@ -99,7 +101,8 @@ impl Islands {
             islands.act(by, |ledger, now| ledger.endorse(scope, &endorsement, "admin", now)).unwrap()
         };
         let ids: Vec<RecordId> = parts.into_iter().map(|records| write(self, records)).collect();
-        let lists = Lists { by: key(by), list, count: u32::try_from(ids.len()).unwrap(), digest: list_digest(&ids) };
+        let lists =
+            EndorsementLists { by: key(by), list, count: u32::try_from(ids.len()).unwrap(), digest: list_digest(&ids) };
         (ids, lists)
     }
 
@@ -107,17 +110,17 @@ impl Islands {
         &mut self,
         by: &str,
         who: &str,
-        scopes: impl IntoIterator<Item = (ScopeId, Lists)>,
+        scopes: impl IntoIterator<Item = (ScopeId, EndorsementLists)>,
         endorsers: &[&str],
     ) -> RecordId {
         let endorsers = endorsers.iter().map(|name| key(name)).collect();
         let compromise = Compromise { since: Timestamp(self.now), scopes: scopes.into_iter().collect(), endorsers };
-        self.revoke(by, who, Verdict::Compromised(compromise))
+        self.revoke(by, who, RevocationVerdict::Compromised(compromise))
     }
 
     /// What this node wrote in a scope, as far as a site holds it.
     pub(crate) fn written_by(&self, at: &str, who: &str, scope: ScopeId) -> Vec<RecordId> {
-        let own = |held: &&Held| held.record.author() == key(who) && held.record.scope() == scope;
+        let own = |held: &&StoredRecord| held.record.author() == key(who) && held.record.scope() == scope;
         self.at(at).set().iter().filter(own).map(|held| held.record.id()).collect()
     }
 

@@ -10,8 +10,10 @@ use std::collections::BTreeMap;
 use protocol::Timestamp;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::ledger::{Bytes, Entry, Identity, Ledger, Reception};
-use protocol::record::{Action, Held, Incarnation, Parcel, Record, RecordId, Records, ScopeId};
-use protocol::trust::{Grant, Handshake, IdBlock, Over, Right};
+use protocol::record::{
+    GrantAction, Incarnation, Record, RecordId, RecordLookup, ScopeId, StoredRecord, UnverifiedRecord,
+};
+use protocol::trust::{Grant, GrantRight, Handshake, IdBlock, RightExtent};
 
 pub(crate) use acts::Forged;
 pub(crate) use sight::{image, manifest_topic, named, pushed, repository, tag_topic, view_of, void, voids};
@@ -55,14 +57,14 @@ pub(crate) fn key(name: &str) -> NodeKey {
     secret(name).key()
 }
 
-fn rights(actions: &[Action]) -> Vec<Right> {
-    actions.iter().map(|action| Right { action: *action, over: Over::Everything }).collect()
+fn rights(actions: &[GrantAction]) -> Vec<GrantRight> {
+    actions.iter().map(|action| GrantRight { action: *action, over: RightExtent::Everything }).collect()
 }
 
 /// A record through the wire: only bytes arrive.
-fn over_the_wire(held: &Held) -> (Record, Option<Bytes>) {
+fn over_the_wire(held: &StoredRecord) -> (Record, Option<Bytes>) {
     let bytes = held.record.as_bytes().to_vec();
-    let record = Parcel::parse(bytes.clone()).and_then(Parcel::open).expect("a sound record");
+    let record = UnverifiedRecord::parse(bytes.clone()).and_then(UnverifiedRecord::open).expect("a sound record");
     assert_eq!(record.as_bytes(), bytes, "what is handed on is what came");
     let value = held.value.as_ref().map(|value| Bytes::from(value.to_vec()));
     if value.is_some() {
@@ -77,7 +79,7 @@ impl Islands {
         let mut islands = Self { sites: BTreeMap::new(), now: START, lives: 1000 };
         islands.found("root", RecordId::NONE);
         for authority in ["north", "south"] {
-            use Action::{Administer, Delete, Hold, Issue, Push, Tag};
+            use GrantAction::{Administer, Delete, Hold, Issue, Push, Tag};
             islands.admit("root", authority, &[Hold, Push, Tag, Delete, Administer, Issue]);
         }
         islands
@@ -96,18 +98,18 @@ impl Islands {
 
     /// An ordinary site.
     pub(crate) fn site(&mut self, name: &'static str) {
-        use Action::{Administer, Delete, Hold, Push, Tag};
+        use GrantAction::{Administer, Delete, Hold, Push, Tag};
         self.admit("north", name, &[Hold, Push, Tag, Delete, Administer]);
     }
 
-    pub(crate) fn admit(&mut self, by: &'static str, name: &'static str, actions: &[Action]) {
+    pub(crate) fn admit(&mut self, by: &'static str, name: &'static str, actions: &[GrantAction]) {
         let grant = self.grant(by, name, actions);
         self.found(name, grant);
         self.sync(by, name);
     }
 
     /// Grants for 180 days.
-    pub(crate) fn grant(&mut self, by: &'static str, name: &'static str, actions: &[Action]) -> RecordId {
+    pub(crate) fn grant(&mut self, by: &'static str, name: &'static str, actions: &[GrantAction]) -> RecordId {
         let grant = Grant {
             node: key(name),
             site: name.into(),
@@ -251,11 +253,11 @@ impl Islands {
     pub(crate) fn send(&mut self, from: &str, to: &str) -> Vec<RecordId> {
         let trust = ScopeId::trust(self.at(from).mesh());
         let receiver = self.at(to);
-        let lacks = |held: &&Held| {
+        let lacks = |held: &&StoredRecord| {
             let id = held.record.id();
             receiver.set().get(&id).is_none() && !receiver.waiting().contains(&id)
         };
-        let mut sent: Vec<Held> = self.at(from).set().iter().filter(lacks).cloned().collect();
+        let mut sent: Vec<StoredRecord> = self.at(from).set().iter().filter(lacks).cloned().collect();
         sent.sort_by_key(|held| (held.record.scope() != trust, std::cmp::Reverse(held.record.time())));
         let now = self.now_at(to);
         let mut refused = Vec::new();

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::ledger::Ledger;
-use protocol::record::value::Pushed;
-use protocol::record::{Kind, RecordId, RecordKey, Records, ScopeId};
-use protocol::trust::Void;
+use protocol::record::value::ManifestValue;
+use protocol::record::{RecordId, RecordKey, RecordKind, RecordLookup, ScopeId};
+use protocol::trust::VoidReason;
 use protocol::view::{Topic, TopicView};
 use protocol::{ContentRoot, Digest, RepositoryName, Tag};
 
@@ -19,11 +19,11 @@ pub(crate) fn image(name: &str) -> Digest {
 
 pub(crate) fn tag_topic(scope: ScopeId, tag: &str) -> Topic {
     let tag: Tag = tag.parse().unwrap();
-    Topic { scope, kind: Kind::TAG, key: RecordKey::tag(&repository(), &tag) }
+    Topic { scope, kind: RecordKind::TAG, key: RecordKey::tag(&repository(), &tag) }
 }
 
 pub(crate) fn manifest_topic(scope: ScopeId, digest: &Digest) -> Topic {
-    Topic { scope, kind: Kind::MANIFEST, key: RecordKey::manifest(&repository(), digest) }
+    Topic { scope, kind: RecordKind::MANIFEST, key: RecordKey::manifest(&repository(), digest) }
 }
 
 /// What a tag names.
@@ -36,7 +36,7 @@ pub(crate) fn view_of(ledger: &Ledger, scope: ScopeId, tag: &str) -> TopicView {
 }
 
 /// Why a record is void at a site; `None`: it counts.
-pub(crate) fn void(ledger: &Ledger, id: &RecordId) -> Option<Void> {
+pub(crate) fn void(ledger: &Ledger, id: &RecordId) -> Option<VoidReason> {
     let record = ledger.set().get(id).expect("it is in the set").record;
     let topic = Topic::of(&record).expect("it is of a known kind");
     let standing = ledger.view().versions(ledger.set(), &topic).into_iter().find(|version| version.rank.id == *id);
@@ -44,13 +44,13 @@ pub(crate) fn void(ledger: &Ledger, id: &RecordId) -> Option<Void> {
 }
 
 /// Every void record of a site.
-pub(crate) fn voids(ledger: &Ledger) -> BTreeMap<RecordId, Void> {
+pub(crate) fn voids(ledger: &Ledger) -> BTreeMap<RecordId, VoidReason> {
     let topics: BTreeSet<Topic> = ledger.set().iter().filter_map(|held| Topic::of(&held.record)).collect();
     topics.iter().flat_map(|topic| ledger.view().voids(ledger.set(), topic)).collect()
 }
 
-pub(crate) fn pushed(size: u64, children: &[Digest]) -> Pushed {
-    Pushed {
+pub(crate) fn pushed(size: u64, children: &[Digest]) -> ManifestValue {
+    ManifestValue {
         media_type: protocol::MediaType::from_header("application/vnd.oci.image.manifest.v1+json").unwrap(),
         size,
         root: ContentRoot([3; 32]),

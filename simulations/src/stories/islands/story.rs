@@ -5,8 +5,8 @@ use std::time::Duration;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::ledger::{Identity, Ledger, Reception};
-use protocol::record::{Held, Incarnation, RecordId, RecordSet};
-use protocol::trust::Trust;
+use protocol::record::{Incarnation, RecordId, RecordSet, StoredRecord};
+use protocol::trust::MeshTrust;
 
 use super::{Islands, key, over_the_wire, secret};
 use crate::Rng;
@@ -14,7 +14,7 @@ use crate::Rng;
 /// Everything that was written, to be told again.
 pub(crate) struct Story {
     root: NodeKey,
-    held: Vec<Held>,
+    held: Vec<StoredRecord>,
     now: Timestamp,
     shuffles: u64,
 }
@@ -32,7 +32,7 @@ impl Islands {
             let (record, value) = over_the_wire(held);
             all.insert(record, value).unwrap();
         }
-        let mut held: Vec<Held> = all.iter().cloned().collect();
+        let mut held: Vec<StoredRecord> = all.iter().cloned().collect();
         held.sort_by_key(|held| (held.record.time(), held.record.id()));
         Story { root: key("root"), held, now: Timestamp(self.now).plus(Duration::from_secs(1)), shuffles: 40 }
     }
@@ -49,7 +49,7 @@ impl Story {
         Ledger::open(identity, [], Incarnation(1))
     }
 
-    fn deliver(&self, to: &mut Ledger, held: &Held) {
+    fn deliver(&self, to: &mut Ledger, held: &StoredRecord) {
         let reception = to.take(held.record.clone(), held.value.clone(), self.now);
         assert!(matches!(reception, Reception::Taken | Reception::Waits(_)), "{reception:?}");
         to.wake(self.now);
@@ -69,7 +69,7 @@ impl Story {
         mut watch: impl FnMut(&Ledger),
         mut check: impl FnMut(&Ledger),
     ) {
-        let trust = Trust::evaluate(self.root, &self.held);
+        let trust = MeshTrust::evaluate(self.root, &self.held);
         let mut first: Option<Ledger> = None;
         let mut finish = |ledger: Ledger, how: &dyn std::fmt::Debug| {
             assert_eq!((ledger.set().len(), ledger.waiting().len()), (self.held.len(), 0), "all is in: {how:?}");
@@ -78,7 +78,7 @@ impl Story {
             assert!(first.view().kept() == ledger.view().kept(), "another view: {how:?}");
             assert!(trust == *ledger.trust(), "other trust: {how:?}");
         };
-        let (free, fixed): (Vec<&Held>, Vec<&Held>) =
+        let (free, fixed): (Vec<&StoredRecord>, Vec<&StoredRecord>) =
             self.held.iter().partition(|held| matter.contains(&held.record.id()));
         assert_eq!(free.len(), matter.len(), "what matters is a part of the story");
         let mut base = self.newcomer();
@@ -99,7 +99,7 @@ impl Story {
 
     fn shuffled(&self, seed: u64) -> Ledger {
         let mut rng = Rng::from_seed(seed);
-        let mut all: Vec<&Held> = self.held.iter().collect();
+        let mut all: Vec<&StoredRecord> = self.held.iter().collect();
         rng.shuffle(&mut all);
         let (crash, often) = (rng.index(all.len()), 4.max(all.len() / 8));
         let mut ledger = self.newcomer();

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use protocol::ledger::{Say, WriteError};
 use protocol::record::governed::Member;
-use protocol::record::value::{Pushed, Settings, TagMode};
-use protocol::record::{Kind, RecordId, RecordKey, Records, ScopeId};
-use protocol::view::{Kept, Topic};
+use protocol::record::value::{ManifestValue, ProjectSettings, TagMode};
+use protocol::record::{RecordId, RecordKey, RecordKind, RecordLookup, ScopeId};
+use protocol::view::{Topic, ViewStore};
 use protocol::{ContentRoot, Digest, MediaType, ProjectName, RepositoryName, Tag};
 
 use super::shown::short;
@@ -15,7 +15,7 @@ use crate::event_log::Event;
 use crate::machine::Effect;
 
 /// A kind no version knows yet.
-const UNKNOWN: Kind = Kind(900);
+const UNKNOWN: RecordKind = RecordKind(900);
 
 /// What became of an act: the records to be acknowledged.
 type Done = Result<Vec<RecordId>, String>;
@@ -114,7 +114,7 @@ impl Site {
         let mut nonce = [0; 16];
         self.rng.fill(&mut nonce);
         let now = self.now();
-        let settings = Settings::new(now, true, false);
+        let settings = ProjectSettings::new(now, true, false);
         let key = self.key();
         let place = self.ledger.next();
         self.ledger.create_project(&name, nonce, settings, "admin", now).map_err(|error| said(&error))?;
@@ -126,7 +126,8 @@ impl Site {
         let media_type: MediaType =
             "application/vnd.oci.image.manifest.v1+json".parse().map_err(|_| "no media type")?;
         let root = ContentRoot([7; 32]);
-        let pushed = Pushed { media_type, size: 100, root, children: Vec::new(), subject: None, blobs: Vec::new() };
+        let pushed =
+            ManifestValue { media_type, size: 100, root, children: Vec::new(), subject: None, blobs: Vec::new() };
         let now = self.now();
         let pushed = self.ledger.push(scope, repository, &digest, &pushed, "ci", now).map_err(|error| said(&error))?;
         let tagged = self.ledger.tag(scope, repository, tag, Some(digest), "ci", now);
@@ -150,7 +151,7 @@ impl Site {
     }
 
     fn undelete(&mut self, scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Done {
-        let topic = Topic { scope, kind: Kind::TAG, key: RecordKey::tag(repository, tag) };
+        let topic = Topic { scope, kind: RecordKind::TAG, key: RecordKey::tag(repository, tag) };
         let now = self.now();
         let id = self.ledger.undelete(&topic, "ci", now).map_err(|error| said(&error))?;
         Ok(vec![id])
@@ -190,7 +191,7 @@ impl Site {
     }
 
     fn resolve(&mut self, scope: ScopeId) -> Done {
-        let topics = self.ledger.view().kept().topics(&scope, Kind::TAG, &[]);
+        let topics = self.ledger.view().kept().topics(&scope, RecordKind::TAG, &[]);
         let conflict = topics.into_iter().find(|(_, view)| view.is_conflict()).ok_or("nothing is in conflict")?;
         let live = conflict.1.live.ok_or("nothing is in conflict")?;
         let now = self.now();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::identity::NodeKey;
 use protocol::record::{RecordId, ScopeId};
-use protocol::trust::{Lists, Target};
+use protocol::trust::{EndorsementLists, Target};
 
 use super::mesh::{Effects, Mesh, grant, secret};
 use super::site::{Role, Site};
@@ -95,7 +95,7 @@ impl Mesh {
     }
 
     /// At times some site writes the lists, as one does of a scope no authority may read; the judge need not hold them.
-    fn ask_for_lists(&mut self, judge: NodeId, node: NodeId) -> Option<(NodeId, BTreeMap<ScopeId, Lists>)> {
+    fn ask_for_lists(&mut self, judge: NodeId, node: NodeId) -> Option<(NodeId, BTreeMap<ScopeId, EndorsementLists>)> {
         let asks = self.rng.chance(0.4);
         let by = self.pick(|mesh, site| {
             mesh.is_below(NodeId(1), site.founding.id)

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use protocol::ledger::Ledger;
-use protocol::reconcile::{self, DayHashes, Item, Items, Pace, Root, Scopes, Session};
-use protocol::record::{Held, Kind, Position, RecordId, RecordKey, Records, ScopeId};
+use protocol::reconcile::{self, DayHashes, Item, Items, ReconcileSizes, Root, Scopes, Session};
+use protocol::record::{Position, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord};
 use protocol::trust::Handshake;
 
 use super::shown::short;
@@ -189,7 +189,7 @@ impl Site {
         let mut scopes = self.card().scopes;
         scopes.extend(card.scopes);
         let agenda = reconcile::agenda(self.ledger.mesh(), &scopes);
-        let mut session = Session::initiate(agenda, seed, Pace::default());
+        let mut session = Session::initiate(agenda, seed, ReconcileSizes::default());
         let snapshot = self.snapshot();
         let first = session.start(&snapshot);
         let Some(meeting) = self.meetings.get_mut(&with) else { return effects };
@@ -228,7 +228,7 @@ impl Site {
                     && meeting.session.is_none()
                 {
                     let allowed = reconcile::agenda(&mesh, &meeting.scopes);
-                    meeting.session = Some(Session::respond(allowed, seed, Pace::default()));
+                    meeting.session = Some(Session::respond(allowed, seed, ReconcileSizes::default()));
                     meeting.snapshot = Some(snapshot);
                 }
                 effects
@@ -254,13 +254,18 @@ impl Site {
     }
 
     /// Does what a session wants done; what it says goes out in one message.
-    fn follow(&mut self, with: (NodeId, u64), first: Vec<reconcile::Effect>, mut parts: Vec<Part>) -> Vec<Effect> {
+    fn follow(
+        &mut self,
+        with: (NodeId, u64),
+        first: Vec<reconcile::ReconcileEffect>,
+        mut parts: Vec<Part>,
+    ) -> Vec<Effect> {
         let (mut effects, mut over) = (Vec::new(), false);
         let mut queue: VecDeque<_> = first.into();
         while let Some(next) = queue.pop_front() {
             match next {
-                reconcile::Effect::Message(bytes) => parts.push(Part::Message(bytes)),
-                reconcile::Effect::Send { items, .. } => {
+                reconcile::ReconcileEffect::Message(bytes) => parts.push(Part::Message(bytes)),
+                reconcile::ReconcileEffect::Send { items, .. } => {
                     let held = items.iter().filter_map(|(_, id)| self.ledger.set().get(id)).collect();
                     parts.extend(self.sheets(held, &mut effects));
                     let Some(meeting) = self.meetings.get_mut(&with) else { break };
@@ -268,9 +273,9 @@ impl Site {
                         queue.extend(session.sent(snapshot));
                     }
                 }
-                reconcile::Effect::Ended { .. } => self.wake(),
-                reconcile::Effect::Finished => over = true,
-                reconcile::Effect::Failed(fault) => {
+                reconcile::ReconcileEffect::Ended { .. } => self.wake(),
+                reconcile::ReconcileEffect::Finished => over = true,
+                reconcile::ReconcileEffect::Failed(fault) => {
                     over = true;
                     effects.push(self.accuse(with.0, &fault.to_string()));
                 }
@@ -295,7 +300,7 @@ impl Site {
     }
 
     /// Records as they go out. Those of this site are on its disk by then.
-    fn sheets(&mut self, held: Vec<Held>, effects: &mut Vec<Effect>) -> Vec<Part> {
+    fn sheets(&mut self, held: Vec<StoredRecord>, effects: &mut Vec<Effect>) -> Vec<Part> {
         if self.founding.plan.safeguards.sync_before_send && !self.full {
             self.disk.sync();
         }
@@ -367,7 +372,7 @@ impl Site {
     fn chain(&self) -> Vec<Sheet> {
         let key = RecordKey::hash(&self.key().0);
         let scope = ScopeId::trust(self.ledger.mesh());
-        let mut ids: Vec<RecordId> = self.ledger.set().versions(&scope, Kind::GRANT, &key);
+        let mut ids: Vec<RecordId> = self.ledger.set().versions(&scope, RecordKind::GRANT, &key);
         let (mut chain, mut at) = (Vec::new(), 0);
         while let Some(id) = ids.get(at).copied() {
             at += 1;

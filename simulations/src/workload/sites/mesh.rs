@@ -7,8 +7,8 @@ use std::time::Duration;
 use protocol::Timestamp;
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::ledger::{Identity, Ledger};
-use protocol::record::{Action, Incarnation, RecordId, RecordSet, Records, ScopeId};
-use protocol::trust::{Grant, Handshake, IdBlock, Over, Right, Trust};
+use protocol::record::{GrantAction, Incarnation, RecordId, RecordLookup, RecordSet, ScopeId};
+use protocol::trust::{Grant, GrantRight, Handshake, IdBlock, MeshTrust, RightExtent};
 use protocol::view::View;
 
 use super::SitesPlan;
@@ -56,9 +56,9 @@ pub(super) fn secret(node: NodeId) -> NodeSecret {
 }
 
 pub(super) fn grant(node: NodeId, issues: bool) -> Grant {
-    let all = [Action::Hold, Action::Push, Action::Tag, Action::Delete, Action::Administer];
-    let issue = issues.then_some(Action::Issue);
-    let right = |action| Right { action, over: Over::Everything };
+    let all = [GrantAction::Hold, GrantAction::Push, GrantAction::Tag, GrantAction::Delete, GrantAction::Administer];
+    let issue = issues.then_some(GrantAction::Issue);
+    let right = |action| GrantRight { action, over: RightExtent::Everything };
     Grant {
         node: secret(node).key(),
         site: format!("site-{}", node.0),
@@ -383,7 +383,7 @@ impl Mesh {
         let honest = || self.sites.values().filter(|site| site.counts());
         // Whom nobody lets in can't agree: its authority was suspended by one who had not seen its grant.
         let all: Vec<_> = honest().flat_map(|site| site.ledger.set().iter().cloned()).collect();
-        let known = Trust::evaluate(secret(NodeId(0)).key(), &all);
+        let known = MeshTrust::evaluate(secret(NodeId(0)).key(), &all);
         let is_let_in = |site: &&Site| {
             let full = matches!(known.handshake(&site.key(), site.now(), false), Handshake::Full(_));
             full || site.founding.id == NodeId(0)
@@ -393,7 +393,7 @@ impl Mesh {
             // It was checked by whoever took it in.
             let _ = union.insert(held.record.clone(), held.value.clone());
         }
-        let trust = Trust::evaluate(secret(NodeId(0)).key(), union.iter());
+        let trust = MeshTrust::evaluate(secret(NodeId(0)).key(), union.iter());
         let view = View::from_scratch(*trust.mesh(), &union, &trust);
         let Shown { records, view: shown, conflicts } = Shown::of(&union, &view, None);
         let mut events = vec![Event::Union { records: records.clone(), view: shown, conflicts }];

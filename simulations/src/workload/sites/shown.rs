@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::canonical;
-use protocol::record::{Kind, RecordId, RecordSet, Records, ScopeId};
-use protocol::trust::Void;
-use protocol::view::{InMemory, Kept, Topic, View};
+use protocol::record::{RecordId, RecordKind, RecordLookup, RecordSet, ScopeId};
+use protocol::trust::VoidReason;
+use protocol::view::{MemoryViewStore, Topic, View, ViewStore};
 
 /// A set and its view, to be compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,11 @@ pub(super) fn short(id: &RecordId) -> String {
 
 impl Shown {
     /// What is shown of a set. With `arrivals` the head that came last is taken for the live one, which is wrong.
-    pub(super) fn of(set: &RecordSet, view: &View<InMemory>, arrivals: Option<&BTreeMap<RecordId, u64>>) -> Self {
+    pub(super) fn of(
+        set: &RecordSet,
+        view: &View<MemoryViewStore>,
+        arrivals: Option<&BTreeMap<RecordId, u64>>,
+    ) -> Self {
         let (mut records, mut shown, mut conflicts) = (blake3::Hasher::new(), blake3::Hasher::new(), Vec::new());
         for held in set.iter() {
             records.update(&held.record.id().0);
@@ -30,7 +34,7 @@ impl Shown {
         let scopes: Vec<ScopeId> = set.scopes().collect();
         for scope in scopes {
             shown.update(&scope.0).update(&canonical::encode(&view.facts(&scope)));
-            for kind in Kind::ALL {
+            for kind in RecordKind::ALL {
                 for (key, mut topic_view) in view.kept().topics(&scope, *kind, &[]) {
                     let topic = Topic { scope, kind: *kind, key };
                     if let Some(arrivals) = arrivals {
@@ -59,18 +63,25 @@ fn hex(hasher: &blake3::Hasher) -> String {
 }
 
 /// Why a record is not found although it was acknowledged; `None`: it is live, or something accounts for it.
-pub(super) fn unaccounted(set: &RecordSet, view: &View<InMemory>, id: &RecordId, judged: bool) -> Option<&'static str> {
+pub(super) fn unaccounted(
+    set: &RecordSet,
+    view: &View<MemoryViewStore>,
+    id: &RecordId,
+    judged: bool,
+) -> Option<&'static str> {
     let Some(held) = set.get(id) else { return Some("is not there") };
     // Of a kind nobody here knows there is nothing more to say.
     let topic = Topic::of(&held.record).filter(|topic| topic.kind.is_known())?;
     let Some(standing) = view.kept().version(id) else { return Some("has no standing") };
     match standing.void {
-        Some(Void::Epoch | Void::NotHome) => None,
-        Some(Void::Revoked(_) | Void::NotEndorsed(_) | Void::Suspended(_) | Void::NoGrant | Void::NoRight)
-            if judged =>
-        {
-            None
-        }
+        Some(VoidReason::Epoch | VoidReason::NotHome) => None,
+        Some(
+            VoidReason::Revoked(_)
+            | VoidReason::NotEndorsed(_)
+            | VoidReason::Suspended(_)
+            | VoidReason::NoGrant
+            | VoidReason::NoRight,
+        ) if judged => None,
         Some(_) => Some("is void"),
         None if standing.head && standing.deletes => None,
         None if standing.head => {
@@ -83,7 +94,7 @@ pub(super) fn unaccounted(set: &RecordSet, view: &View<InMemory>, id: &RecordId,
 }
 
 /// Whether a valid record follows this one, by another way than the view finds out.
-fn is_followed(set: &RecordSet, view: &View<InMemory>, topic: &Topic, id: &RecordId) -> bool {
+fn is_followed(set: &RecordSet, view: &View<MemoryViewStore>, topic: &Topic, id: &RecordId) -> bool {
     let versions = set.versions(&topic.scope, topic.kind, &topic.key);
     let (mut next, mut seen) = (vec![*id], BTreeSet::new());
     while let Some(id) = next.pop() {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::ledger::{Identity, Ledger, Reception};
-use protocol::record::{HybridTime, Incarnation, Record, RecordId, Records, ScopeId};
+use protocol::record::{HybridTime, Incarnation, Record, RecordId, RecordLookup, ScopeId};
 use protocol::seam::Clock;
-use protocol::view::{InMemory, View};
+use protocol::view::{MemoryViewStore, View};
 
 use super::SitesPlan;
 use super::durable::Durable;
@@ -89,7 +89,7 @@ pub(super) struct Site {
     /// In which order records came: what must not matter.
     pub(super) arrivals: BTreeMap<RecordId, u64>,
     /// The view of a site that does not judge again.
-    pub(super) stale: Option<View<InMemory>>,
+    pub(super) stale: Option<View<MemoryViewStore>>,
     /// What there is to exchange, as long as nothing changes.
     pub(super) snapshot: Option<Snapshot>,
 }
@@ -383,7 +383,7 @@ impl Site {
 
     // What it shows.
 
-    pub(super) fn view(&self) -> &View<InMemory> {
+    pub(super) fn view(&self) -> &View<MemoryViewStore> {
         self.stale.as_ref().unwrap_or_else(|| self.ledger.view())
     }
 

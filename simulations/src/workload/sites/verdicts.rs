@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use protocol::identity::NodeKey;
 use protocol::ledger::WriteError;
-use protocol::record::{Incarnation, Position, RecordId, Records, ScopeId};
-use protocol::trust::{Compromise, Endorsement, Farewell, Lists, Revocation, Suspension, Target, Verdict, list_digest};
+use protocol::record::{Incarnation, Position, RecordId, RecordLookup, ScopeId};
+use protocol::trust::{
+    Compromise, Endorsement, EndorsementLists, Farewell, Revocation, RevocationVerdict, Suspension, Target, list_digest,
+};
 
 use super::site::Site;
 use super::wire::Sheet;
@@ -29,26 +31,30 @@ impl Site {
         node: NodeKey,
         target: Target,
         sentence: Sentence,
-        lists: Option<BTreeMap<ScopeId, Lists>>,
+        lists: Option<BTreeMap<ScopeId, EndorsementLists>>,
         endorsers: Vec<NodeKey>,
     ) -> Result<(), WriteError> {
         let now = self.now();
         let verdict = match sentence {
-            Sentence::Retire(farewell) => Verdict::Retired { farewell },
-            Sentence::Narrow => Verdict::Narrowed { last: self.last_places(&node) },
+            Sentence::Retire(farewell) => RevocationVerdict::Retired { farewell },
+            Sentence::Narrow => RevocationVerdict::Narrowed { last: self.last_places(&node) },
             Sentence::Compromise => {
                 let scopes = match lists {
                     Some(lists) => lists,
                     None => self.endorse_most(node, false)?,
                 };
-                Verdict::Compromised(Compromise { since: now, scopes, endorsers })
+                RevocationVerdict::Compromised(Compromise { since: now, scopes, endorsers })
             }
         };
         self.ledger.revoke(&Revocation { target, verdict }, "admin", now).map(drop)
     }
 
     /// Endorses most of what it holds of a node, in every scope; by right, or because a verdict is to ask for it.
-    pub(super) fn endorse_most(&mut self, node: NodeKey, asked: bool) -> Result<BTreeMap<ScopeId, Lists>, WriteError> {
+    pub(super) fn endorse_most(
+        &mut self,
+        node: NodeKey,
+        asked: bool,
+    ) -> Result<BTreeMap<ScopeId, EndorsementLists>, WriteError> {
         let (now, by, list) = (self.now(), self.key(), self.rng.next_u64());
         let mut endorsed: BTreeMap<ScopeId, Vec<RecordId>> = BTreeMap::new();
         let written: Vec<(ScopeId, RecordId)> = self
@@ -72,7 +78,7 @@ impl Site {
             } else {
                 self.ledger.endorse(scope, &endorsement, "admin", now)?
             };
-            scopes.insert(scope, Lists { by, list, count: 1, digest: list_digest(&[id]) });
+            scopes.insert(scope, EndorsementLists { by, list, count: 1, digest: list_digest(&[id]) });
         }
         Ok(scopes)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use protocol::canonical;
-use protocol::record::{Held, Incarnation, Malformed, Parcel, Position, Record, ScopeId};
+use protocol::record::{Incarnation, MalformedRecord, Position, Record, ScopeId, StoredRecord, UnverifiedRecord};
 use serde::{Deserialize, Serialize};
 
 /// A record with its value, as it travels.
@@ -57,7 +57,7 @@ impl Wire {
 }
 
 impl Sheet {
-    pub(super) fn of(held: &Held) -> Self {
+    pub(super) fn of(held: &StoredRecord) -> Self {
         Self { record: held.record.as_bytes().to_vec(), value: held.value.as_deref().map(<[u8]>::to_vec) }
     }
 }
@@ -68,11 +68,11 @@ pub(super) struct Checked(BTreeMap<[u8; 32], Record>);
 
 impl Checked {
     /// What a receiver makes of a sheet.
-    pub(super) fn open(&mut self, sheet: &Sheet) -> Result<Record, Malformed> {
+    pub(super) fn open(&mut self, sheet: &Sheet) -> Result<Record, MalformedRecord> {
         let hash = *blake3::hash(&sheet.record).as_bytes();
         let record = match self.0.get(&hash) {
             Some(record) => record.clone(),
-            None => Parcel::parse(sheet.record.clone())?.open()?,
+            None => UnverifiedRecord::parse(sheet.record.clone())?.open()?,
         };
         record.check_value(sheet.value.as_deref())?;
         self.0.insert(hash, record.clone());

@@ -17,8 +17,8 @@ use crate::auth::backoff::Backoff;
 use crate::auth::checked::{Checked, Known, Marks};
 use crate::auth::line::Full;
 use crate::auth::password::{self, Verifier};
-use crate::auth::{Principal, Secret};
-use crate::directory::{Book, RobotEntry, UserEntry, may_name_a_person};
+use crate::auth::{ClientSecret, Principal};
+use crate::directory::{DirectorySnapshot, RobotEntry, UserEntry, may_name_a_person};
 use storage::meta::Credential;
 
 /// How long a log-in is held where another guess came first, before its client is told to come back. Most clients give up
@@ -29,7 +29,7 @@ impl Authenticator {
     pub(super) async fn by_password(
         &self,
         name: &str,
-        password: &Secret,
+        password: &ClientSecret,
         party: Option<IpAddr>,
     ) -> Result<Principal, AuthError> {
         // An empty password is never a password (CVE-2017-14623), and a huge one is work for us alone.
@@ -61,7 +61,13 @@ impl Authenticator {
     }
 
     /// The log-in as that of a person; `None`: only a robot can have this name.
-    fn as_person(&self, book: &Book, name: &str, password: &Secret, party: Option<IpAddr>) -> Option<Claim> {
+    fn as_person(
+        &self,
+        book: &DirectorySnapshot,
+        name: &str,
+        password: &ClientSecret,
+        party: Option<IpAddr>,
+    ) -> Option<Claim> {
         let user = book.person_called(name).cloned();
         if user.is_none() && robot_name(book, name).is_some() && !may_name_a_person(name) {
             return None;
@@ -73,7 +79,13 @@ impl Authenticator {
     }
 
     /// The log-in as that of a robot with a short secret; `None`: the form of the name or of the secret rules that out.
-    fn as_robot(&self, book: &Book, name: &str, secret: &Secret, party: Option<IpAddr>) -> Option<Claim> {
+    fn as_robot(
+        &self,
+        book: &DirectorySnapshot,
+        name: &str,
+        secret: &ClientSecret,
+        party: Option<IpAddr>,
+    ) -> Option<Claim> {
         let name = robot_name(book, name).filter(|_| password::is_short_secret(secret))?;
         let robot = book.robot_of(name).and_then(|robot| live_robot(book, robot.is.is.id, self.parts.clock.now()));
         // People are counted under names in lower case, so this is none of theirs.
@@ -83,7 +95,12 @@ impl Authenticator {
     }
 
     /// Checks a password within the limits on guesses.
-    async fn check(&self, claim: &Claim, password: &Secret, party: Option<IpAddr>) -> Result<Principal, AuthError> {
+    async fn check(
+        &self,
+        claim: &Claim,
+        password: &ClientSecret,
+        party: Option<IpAddr>,
+    ) -> Result<Principal, AuthError> {
         let name = &*claim.name;
         // The verifier may have come from another site since this password was refused.
         let is_unsure = self.checked().is_unsure(&claim.marks);
@@ -132,7 +149,7 @@ impl Authenticator {
     async fn hash(
         &self,
         claim: &Claim,
-        password: &Secret,
+        password: &ClientSecret,
         party: Option<IpAddr>,
         was_right: bool,
     ) -> Result<Checking, AuthError> {
@@ -183,7 +200,7 @@ impl Authenticator {
     }
 
     /// The robot whose name and long secret these are. The work is the same when there is none of this name.
-    fn by_robot_secret(&self, name: &str, secret: &Secret, now: Timestamp) -> Option<Principal> {
+    fn by_robot_secret(&self, name: &str, secret: &ClientSecret, now: Timestamp) -> Option<Principal> {
         self.parts.directory.read(|book| {
             let robot = book.robot_of(robot_name(book, name)?);
             let shown: [u8; 32] = Sha256::digest(secret.reveal().as_bytes()).into();

@@ -4,7 +4,7 @@ use std::error::Error as _;
 
 use http::StatusCode;
 
-use super::Settings;
+use super::AcmeSettings;
 use crate::https::Problem;
 use ground::world::outbound::OutboundError;
 
@@ -71,7 +71,7 @@ impl Failure {
         }
     }
 
-    pub(super) fn explain(&self, settings: &Settings) -> Problem {
+    pub(super) fn explain(&self, settings: &AcmeSettings) -> Problem {
         let fix = match (self, self.code()) {
             (Self::Unreachable(_, OutboundError::Tls(_)), _) => {
                 "for a private CA set http.acme.roots; otherwise check this machine's clock and CA certificates"

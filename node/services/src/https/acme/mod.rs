@@ -1,4 +1,4 @@
-//! Certificates by ACME (RFC 8555): [`Acme`] serves the stored certificate and renews it in the background.
+//! Certificates by ACME (RFC 8555): [`AcmeClient`] serves the stored certificate and renews it in the background.
 //!
 //! Owns the certificate in use and the file `identity/acme`. The start of a node never waits for the CA.
 
@@ -20,16 +20,16 @@ use protocol::seam::Clock;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use super::{Problem, Source, Status, Validity};
+use super::{CertificateSource, Problem, Status, Validity};
 use failure::Failure;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 use schedule::Backoff;
-use storage::identity::{IdentityError, Papers};
+use storage::identity::{IdentityError, IdentityFiles};
 use stored::Stored;
 use transport::Transport;
 
 pub use challenges::Challenges;
-pub use settings::{Settings, SettingsError};
+pub use settings::{AcmeSettings, AcmeSettingsError};
 
 /// The longest sleep between two looks at the calendar, which jumps when a machine wakes up or its clock is set.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
@@ -37,11 +37,11 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 const ATTEMPT: Duration = Duration::from_secs(600);
 
 /// See the module.
-pub struct Acme {
-    settings: Settings,
-    papers: Papers,
+pub struct AcmeClient {
+    settings: AcmeSettings,
+    papers: IdentityFiles,
     clock: Arc<dyn Clock>,
-    scope: Scope,
+    scope: TaskScope,
     challenges: Challenges,
     state: Mutex<State>,
     /// Whether the last write of `identity/acme` failed.
@@ -55,22 +55,22 @@ struct State {
     failed: Option<(Problem, Duration)>,
 }
 
-impl fmt::Debug for Acme {
+impl fmt::Debug for AcmeClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Acme").field("subject", &self.settings.subject).finish_non_exhaustive()
+        f.debug_struct("AcmeClient").field("subject", &self.settings.subject).finish_non_exhaustive()
     }
 }
 
-impl Acme {
+impl AcmeClient {
     /// Reads the stored account and certificate. A damaged file does not stop the node: the CA can replace its content.
     ///
     /// # Errors
     /// [`IdentityError::Disk`].
     pub fn open(
-        settings: Settings,
-        papers: Papers,
+        settings: AcmeSettings,
+        papers: IdentityFiles,
         clock: Arc<dyn Clock>,
-        scope: Scope,
+        scope: TaskScope,
     ) -> Result<Arc<Self>, IdentityError> {
         let mut stored = match papers.acme(|bytes| serde_json::from_slice::<Stored>(bytes).ok()) {
             Err(IdentityError::Damaged(file)) => {
@@ -185,13 +185,13 @@ impl Acme {
     }
 }
 
-impl ResolvesServerCert for Acme {
+impl ResolvesServerCert for AcmeClient {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.state().in_use.as_ref().map(|(key, _)| Arc::clone(key))
     }
 }
 
-impl Source for Acme {
+impl CertificateSource for AcmeClient {
     fn status(&self) -> Status {
         let now = self.clock.now();
         let next_attempt = Some(now.plus(self.wait()));

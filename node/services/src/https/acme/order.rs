@@ -11,14 +11,14 @@ use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
 use super::failure::{Failure, refusal};
 use super::transport::Transport;
-use super::{Acme, stored};
+use super::{AcmeClient, stored};
 
 /// How an order is polled while the CA works on it.
 const POLL: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(240));
 /// Seconds between downloads of an issued certificate. It counts against rate limits, so one lost connection must not waste it.
 const DOWNLOAD_AGAIN: [u64; 3] = [1, 5, 25];
 
-impl Acme {
+impl AcmeClient {
     /// Gets a certificate for a new key.
     pub(super) async fn order(&self, transport: &Transport) -> Result<stored::Certificate, Failure> {
         let subject = self.settings.subject.clone();

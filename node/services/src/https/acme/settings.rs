@@ -11,7 +11,7 @@ use rustls_pki_types::pem::PemObject;
 
 use super::stored::Subject;
 use ground::config;
-use ground::world::outbound::{HttpClient, OutboundHttp, Trust};
+use ground::world::outbound::{HttpClient, OutboundHttp, TrustedRoots};
 
 /// The largest file: room for a system's whole bundle of roots.
 const MAX_FILE: usize = 1 << 20;
@@ -19,14 +19,14 @@ const MAX_FILE: usize = 1 << 20;
 /// A file named in `[http.acme]` can't be used.
 #[derive(Debug, thiserror::Error)]
 #[error("http.acme.{key}: {path} {problem}")]
-pub struct SettingsError {
+pub struct AcmeSettingsError {
     key: &'static str,
     path: PathBuf,
     problem: String,
 }
 
 /// See the module.
-pub struct Settings {
+pub struct AcmeSettings {
     pub(super) subject: Subject,
     pub(super) contact: Option<String>,
     pub(super) binding: Option<ExternalAccountKey>,
@@ -35,12 +35,12 @@ pub struct Settings {
     pub(super) client: Arc<dyn OutboundHttp>,
 }
 
-impl Settings {
+impl AcmeSettings {
     /// The settings of a configuration that has passed its checks.
     ///
     /// # Errors
-    /// [`SettingsError`].
-    pub fn read(config: &config::Acme, fs: &dyn FileSystem) -> Result<Self, SettingsError> {
+    /// [`AcmeSettingsError`].
+    pub fn read(config: &config::AcmeConfig, fs: &dyn FileSystem) -> Result<Self, AcmeSettingsError> {
         let trust = config.roots.as_deref().map(|path| file(fs, "roots", path, roots)).transpose()?;
         let key = config.eab_key_file.as_deref().map(|path| file(fs, "eab_key_file", path, mac_key)).transpose()?;
         let mut names = config.dns_names().unwrap_or_default();
@@ -51,7 +51,7 @@ impl Settings {
             contact: config.email.as_ref().map(|email| format!("mailto:{email}")),
             binding: config.eab_id.clone().zip(key).map(|(id, key)| ExternalAccountKey::new(id, &key)),
             by_http: config.http_listen.is_some(),
-            client: Arc::new(HttpClient::new(trust.unwrap_or(Trust::System))),
+            client: Arc::new(HttpClient::new(trust.unwrap_or(TrustedRoots::System))),
         })
     }
 }
@@ -61,18 +61,20 @@ fn file<T>(
     key: &'static str,
     path: &Path,
     parse: fn(&[u8]) -> Result<T, &'static str>,
-) -> Result<T, SettingsError> {
+) -> Result<T, AcmeSettingsError> {
     let mut bytes = vec![0; MAX_FILE + 1];
     let parsed = match fs.open(path, Access::Read).and_then(|file| file.read_full_at(&mut bytes, 0)) {
         Ok(length) if length > MAX_FILE => Err("is larger than 1 MiB".into()),
         Ok(length) => parse(&bytes[..length]).map_err(String::from),
         Err(error) => Err(format!("can't be read: {error}")),
     };
-    parsed.map_err(|problem| SettingsError { key, path: path.into(), problem })
+    parsed.map_err(|problem| AcmeSettingsError { key, path: path.into(), problem })
 }
 
-fn roots(pem: &[u8]) -> Result<Trust, &'static str> {
-    CertificateDer::from_pem_slice(pem).map(|_| Trust::Only(pem.to_vec())).map_err(|_| "holds no certificate in PEM")
+fn roots(pem: &[u8]) -> Result<TrustedRoots, &'static str> {
+    CertificateDer::from_pem_slice(pem)
+        .map(|_| TrustedRoots::Only(pem.to_vec()))
+        .map_err(|_| "holds no certificate in PEM")
 }
 
 /// Takes both alphabets of base64, with or without padding.

@@ -15,9 +15,10 @@ use protocol::Timestamp;
 use protocol::seam::Clock;
 
 use super::failure::Failure;
-use ground::world::outbound::{Bounds, Destination, OutboundHttp};
+use ground::world::outbound::{Destination, OutboundHttp, OutboundLimits};
 
-const BOUNDS: Bounds = Bounds { connect: Duration::from_secs(20), total: Duration::from_secs(60), body: 128 << 10 };
+const BOUNDS: OutboundLimits =
+    OutboundLimits { connect: Duration::from_secs(20), total: Duration::from_secs(60), body: 128 << 10 };
 /// The longest `Retry-After` that is obeyed.
 const MAX_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
@@ -102,7 +103,7 @@ mod tests {
     struct Canned(u16, &'static str);
 
     impl OutboundHttp for Canned {
-        fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, _: Bounds) -> Answered<'a> {
+        fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, _: OutboundLimits) -> Answered<'a> {
             assert_eq!(*to, Destination::Tls { host: "ca.test".into(), port: 443 });
             assert!(request.headers()[HOST] == "ca.test" && request.uri() == "/dir");
             let answer = Response::builder().status(self.0).header(RETRY_AFTER, self.1).body(Bytes::new());

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use mesh::link::{Broken, Exchange};
+use mesh::link::{Exchange, StreamError};
 use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::record::{Action, RecordId, ScopeId};
-use protocol::trust::{Grant, Handshake, Trust};
+use protocol::record::{GrantAction, RecordId, ScopeId};
+use protocol::trust::{Grant, Handshake, MeshTrust};
 use rcgen::PublicKeyData as _;
 
 use super::Site;
@@ -35,8 +35,8 @@ const AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs
 const EARLY_DAYS: u64 = SITE_DAYS / 2;
 
 /// For which names a site of this grant may vouch; none: for any.
-fn allowed(trust: &Trust, grant: &RecordId, said: &Grant) -> Vec<String> {
-    match trust.allows(grant, Action::Issue, &ScopeId::trust(trust.mesh()), None) {
+fn allowed(trust: &MeshTrust, grant: &RecordId, said: &Grant) -> Vec<String> {
+    match trust.allows(grant, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None) {
         true => Vec::new(),
         false => names_of(&said.site, &said.labels),
     }
@@ -111,7 +111,7 @@ impl Site {
     ///
     /// # Errors
     /// What went wrong with the link.
-    pub(crate) async fn certify_peer(&self, peer: NodeKey, exchange: Exchange) -> Result<(), Broken> {
+    pub(crate) async fn certify_peer(&self, peer: NodeKey, exchange: Exchange) -> Result<(), StreamError> {
         let Exchange { mut send, mut recv, .. } = exchange;
         recv.allow(2 * MAX_ASKED as u64);
         let key = recv.next_within(MAX_ASKED).await?.unwrap_or_default();

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{Action, Incarnation, Kind, Position, Record, RecordId, RecordKey, ScopeId, ValueLayout as _};
+use protocol::record::{
+    GrantAction, Incarnation, Position, Record, RecordId, RecordKey, RecordKind, ScopeId, ValueLayout as _,
+};
 use protocol::trust::{
-    Compromise, Endorsement, Handshake, Lists, MAX_ENDORSED, Revocation, Suspension, Target, Trust, Verdict,
-    list_digest,
+    Compromise, Endorsement, EndorsementLists, Handshake, MAX_ENDORSED, MeshTrust, Revocation, RevocationVerdict,
+    Suspension, Target, list_digest,
 };
 use protocol::view::Topic;
 use serde_json::json;
@@ -25,7 +27,7 @@ const JUDGED: usize = 500;
 
 /// How a site ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum SiteEndReason {
     /// It is taken down: what it wrote stands.
     Retired,
     /// It fell into other hands: nothing of it stands but what this site had received before.
@@ -37,7 +39,7 @@ pub enum Ending {
 
 /// How much a site wrote that is here, and how much of that falls if it was in other hands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Written {
+pub struct SiteRecordCounts {
     /// Records that stand.
     pub stands: u64,
     /// Records that are void then.
@@ -54,14 +56,14 @@ impl Site {
         &self,
         site: &str,
         since: Timestamp,
-    ) -> Result<(BTreeMap<ScopeId, Written>, Vec<String>), MeshError> {
+    ) -> Result<(BTreeMap<ScopeId, SiteRecordCounts>, Vec<String>), MeshError> {
         let own = self.issues()?;
         let trust = self.records.trust();
         let node = self.node_of(&trust, site)?;
         if !trust.is_above(&own, &node) {
             return Err(self.not_below(&trust, &node));
         }
-        let mut written: BTreeMap<ScopeId, Written> = BTreeMap::new();
+        let mut written: BTreeMap<ScopeId, SiteRecordCounts> = BTreeMap::new();
         let seen = self.seen_at(since).await?;
         self.each_seen(node, seen, |record, had_arrived| {
             let count = written.entry(record.scope()).or_default();
@@ -76,7 +78,7 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn end(&self, site: &str, ending: Ending, act: Act) -> Result<RemovedSite, MeshError> {
+    pub async fn end(&self, site: &str, ending: SiteEndReason, act: Act) -> Result<RemovedSite, MeshError> {
         let own = self.issues()?;
         let _turn = self.turn.lock().await;
         let trust = self.records.trust();
@@ -87,17 +89,19 @@ impl Site {
         }
         let under = under(&trust, &node);
         let (verdicts, how) = match ending {
-            Ending::Retired => (vec![Verdict::Retired { farewell: None }], json!({ "ended": "retired" })),
-            Ending::Compromised { since } => {
+            SiteEndReason::Retired => {
+                (vec![RevocationVerdict::Retired { farewell: None }], json!({ "ended": "retired" }))
+            }
+            SiteEndReason::Compromised { since } => {
                 let verdicts = self.endorse(node, since, &act).await?;
                 let how = json!({ "ended": "compromised", "since": since.0 });
-                (verdicts.into_iter().map(Verdict::Compromised).collect(), how)
+                (verdicts.into_iter().map(RevocationVerdict::Compromised).collect(), how)
             }
         };
         let mut told = Some(told(Operation::Delete, site, Some(how)));
         for verdict in verdicts {
             let value = Revocation { target: Target::Node(node), verdict }.to_bytes();
-            let topic = self.topic(Kind::REVOCATION, &node);
+            let topic = self.topic(RecordKind::REVOCATION, &node);
             self.store.meta().testify(topic, Some(value), self.store.due(), act.clone(), told.take()).await?;
         }
         let (trust, now) = (self.records.trust(), self.clock.now());
@@ -115,7 +119,7 @@ impl Site {
     }
 
     /// Who may judge a node when this site may not.
-    pub(super) fn not_below(&self, trust: &Trust, node: &NodeKey) -> MeshError {
+    pub(super) fn not_below(&self, trust: &MeshTrust, node: &NodeKey) -> MeshError {
         if *node == self.store.meta().author() {
             return MeshError::NotBelow("a site can't do this to itself; to leave, run `portolan mesh leave`".into());
         }
@@ -123,7 +127,7 @@ impl Site {
         let may = |judge: &NodeKey| match trust.handshake(judge, now, false) {
             Handshake::Full(grant) => {
                 trust.is_above(&grant, node)
-                    && trust.allows(&grant, Action::Issue, &scope, None)
+                    && trust.allows(&grant, GrantAction::Issue, &scope, None)
                     && !trust.is_suspended(judge)
             }
             Handshake::RenewOnly | Handshake::Refused => false,
@@ -206,13 +210,13 @@ impl Site {
                 let value = Endorsement { node, list, records: part.to_vec() }.to_bytes();
                 let key = [&list.to_le_bytes()[..], &number.to_le_bytes()].concat();
                 let topic =
-                    Topic { scope, kind: Kind::ENDORSEMENT, key: RecordKey::hash(blake3::hash(&key).as_bytes()) };
+                    Topic { scope, kind: RecordKind::ENDORSEMENT, key: RecordKey::hash(blake3::hash(&key).as_bytes()) };
                 ids.push(self.store.meta().testify(topic, Some(value), self.store.due(), act.clone(), None).await?);
             }
             let count = u32::try_from(ids.len()).unwrap_or(u32::MAX);
-            scopes.push((scope, Lists { by: me, list, count, digest: list_digest(&ids) }));
+            scopes.push((scope, EndorsementLists { by: me, list, count, digest: list_digest(&ids) }));
         }
-        let verdict = |scopes: &[(ScopeId, Lists)]| Compromise {
+        let verdict = |scopes: &[(ScopeId, EndorsementLists)]| Compromise {
             since,
             scopes: scopes.iter().cloned().collect(),
             endorsers: Vec::new(),
@@ -232,13 +236,14 @@ impl Site {
         let trust = self.records.trust();
         let node = self.node_of(&trust, site)?;
         let everywhere = ScopeId::trust(trust.mesh());
-        let issues = trust.lasting(&node).is_some_and(|grant| trust.allows(&grant, Action::Issue, &everywhere, None));
+        let issues =
+            trust.lasting(&node).is_some_and(|grant| trust.allows(&grant, GrantAction::Issue, &everywhere, None));
         if !issues || node == self.store.meta().author() || !trust.is_beside(&own, &node) {
             return Err(MeshError::NotSuspended(site.into()));
         }
         let suspension = Suspension { node, lifted: false, last: self.places_of(node).await? };
         let told = told(Operation::Update, site, Some(json!({ "suspended": true })));
-        let (topic, value) = (self.topic(Kind::SUSPENSION, &node), suspension.to_bytes());
+        let (topic, value) = (self.topic(RecordKind::SUSPENSION, &node), suspension.to_bytes());
         self.store.meta().testify(topic, Some(value), self.store.due(), act, Some(told)).await?;
         let is_suspended = self.records.trust().is_suspended(&node);
         if is_suspended { Ok(()) } else { Err(MeshError::NotSuspended(site.into())) }
@@ -246,7 +251,7 @@ impl Site {
 }
 
 /// Sites that are in by a grant this node gave, or one under it.
-fn under(trust: &Trust, node: &NodeKey) -> Vec<(NodeKey, String)> {
+fn under(trust: &MeshTrust, node: &NodeKey) -> Vec<(NodeKey, String)> {
     let is_under = |(other, _): &(NodeKey, String)| {
         let above = trust.lasting(other).map(|grant| trust.path(&grant)).unwrap_or_default();
         other != node && above.iter().filter_map(|id| trust.grant(id)).any(|grant| grant.node == *node)

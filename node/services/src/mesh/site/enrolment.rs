@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use mesh::endpoint::Address;
-use mesh::join::{Admission, Refusal, Secret};
+use mesh::endpoint::PeerAddress;
+use mesh::join::{Admission, InvitationSecret, JoinRefusal};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::RecordId;
@@ -17,7 +17,7 @@ use super::inviting::{MAX_INVITED, check};
 use super::welcome::not_now;
 use super::{MeshError, Operation, Site, taken};
 use crate::mesh::enrolment::{Enrolment, Heard, Key, Machine, fingerprint};
-use crate::mesh::invitation::Token;
+use crate::mesh::invitation::InvitationToken;
 use storage::meta::MetaError;
 
 /// The setting that keeps the list.
@@ -25,7 +25,7 @@ const ENROLMENT: &str = "mesh.enrolment";
 
 /// A key to make.
 #[derive(Clone, Debug)]
-pub struct Enrol {
+pub struct NewEnrolmentKey {
     /// What it is called, for people.
     pub name: String,
     /// Facts about all sites that come by it.
@@ -35,7 +35,7 @@ pub struct Enrol {
     /// How long it is good.
     pub good_for: Duration,
     /// Where this node can be reached, when not as configured.
-    pub addresses: Vec<Address>,
+    pub addresses: Vec<PeerAddress>,
 }
 
 impl Site {
@@ -56,7 +56,7 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn enrol(&self, enrol: Enrol) -> Result<Token, MeshError> {
+    pub async fn enrol(&self, enrol: NewEnrolmentKey) -> Result<InvitationToken, MeshError> {
         self.issues()?;
         self.running()?;
         let over = check(&enrol.name, &enrol.labels, &enrol.projects, false)?;
@@ -78,24 +78,24 @@ impl Site {
     pub(super) async fn enrolled(
         &self,
         newcomer: NodeKey,
-        secret: &Secret,
+        secret: &InvitationSecret,
         from: Option<IpAddr>,
         now: Timestamp,
-    ) -> Result<Admission, Refusal> {
+    ) -> Result<Admission, JoinRefusal> {
         let mut enrolment = self.enrolment(now).await.map_err(not_now)?;
         let at = match enrolment.hear(secret, newcomer, from, now) {
-            Heard::Unknown => return Err(Refusal::NotInvited),
-            Heard::Full => return Err(Refusal::NotNow),
+            Heard::Unknown => return Err(JoinRefusal::NotInvited),
+            Heard::Full => return Err(JoinRefusal::NotNow),
             Heard::Waits(changed) => {
                 if changed {
                     tracing::info!(fingerprint = fingerprint(&newcomer), ?from, "a machine asks to join");
                     self.keep_enrolment(&enrolment).await.map_err(not_now)?;
                 }
-                return Err(Refusal::Waits);
+                return Err(JoinRefusal::Waits);
             }
             Heard::Approved(at) => at,
         };
-        let machine = enrolment.machines.get_mut(at).ok_or(Refusal::NotNow)?;
+        let machine = enrolment.machines.get_mut(at).ok_or(JoinRefusal::NotNow)?;
         let grant = match machine.grant {
             Some(grant) => grant,
             None => {

@@ -1,7 +1,7 @@
 //! Ids of users, groups and projects, which sites make without asking each other: each has blocks of its own, given to it by
 //! whoever let it in. Owns no state: the grants say who has which.
 
-use protocol::trust::{IdBlock, Trust};
+use protocol::trust::{IdBlock, MeshTrust};
 
 use super::Site;
 
@@ -10,7 +10,7 @@ pub(super) const AUTHORITY_BLOCKS: u32 = 64;
 
 impl Site {
     /// The ids this site may share out.
-    pub(super) fn shared_ids(&self, trust: &Trust) -> IdBlock {
+    pub(super) fn shared_ids(&self, trust: &MeshTrust) -> IdBlock {
         trust.ids(&self.store.meta().membership().grant)
     }
 }
@@ -21,7 +21,7 @@ pub(super) const fn blocks(authority: bool) -> usize {
 }
 
 /// Where blocks of these ids begin that no site has, ascending. Whoever shares them out gives out the first block itself.
-pub(super) fn free_blocks(trust: &Trust, shared: IdBlock) -> Vec<u32> {
+pub(super) fn free_blocks(trust: &MeshTrust, shared: IdBlock) -> Vec<u32> {
     let mut taken = vec![shared.own()];
     for node in trust.nodes() {
         let blocks = trust.grants_of(&node).map(|grant| trust.ids(&grant));
@@ -37,7 +37,7 @@ pub(super) fn free_blocks(trust: &Trust, shared: IdBlock) -> Vec<u32> {
 }
 
 /// The first of them, or the first run of as many as an authority gets.
-pub(super) fn free_ids(trust: &Trust, shared: IdBlock, authority: bool) -> Option<IdBlock> {
+pub(super) fn free_ids(trust: &MeshTrust, shared: IdBlock, authority: bool) -> Option<IdBlock> {
     let count = u32::try_from(blocks(authority)).ok()? * IdBlock::SIZE;
     let free = free_blocks(trust, shared);
     let is_run = |run: &&[u32]| run.first().zip(run.last()).is_some_and(|(a, b)| b - a == count - IdBlock::SIZE);

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mesh::endpoint::Address;
-use mesh::join::Secret;
+use mesh::endpoint::PeerAddress;
+use mesh::join::InvitationSecret;
 use protocol::Timestamp;
-use protocol::trust::Over;
+use protocol::trust::RightExtent;
 
 use super::ids::{blocks, free_blocks};
 use super::{MeshError, Site, taken};
-use crate::mesh::invitation::{Invitation, MAX_ADDRESSES, Token};
+use crate::mesh::invitation::{Invitation, InvitationToken, MAX_ADDRESSES};
 use storage::meta::MetaError;
 
 /// The setting that keeps invitations.
@@ -33,7 +33,7 @@ const MAX_LABELS: usize = 32;
 
 /// A site to invite.
 #[derive(Clone, Debug)]
-pub struct Invite {
+pub struct SiteToInvite {
     /// What it is to be called.
     pub site: String,
     /// Facts about it.
@@ -45,7 +45,7 @@ pub struct Invite {
     /// How long the invitation is good.
     pub good_for: Duration,
     /// Where this node can be reached, when not as configured.
-    pub addresses: Vec<Address>,
+    pub addresses: Vec<PeerAddress>,
 }
 
 /// Invitations while some are added: all that has to be looked at for each.
@@ -61,7 +61,7 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn invite(&self, invite: Invite) -> Result<Token, MeshError> {
+    pub async fn invite(&self, invite: SiteToInvite) -> Result<InvitationToken, MeshError> {
         self.issues()?;
         self.running()?;
         let _turn = self.turn.lock().await;
@@ -75,7 +75,7 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn invite_all(&self, invites: Vec<Invite>) -> Result<Vec<(String, Token)>, MeshError> {
+    pub async fn invite_all(&self, invites: Vec<SiteToInvite>) -> Result<Vec<(String, InvitationToken)>, MeshError> {
         self.issues()?;
         self.running()?;
         if invites.is_empty() || invites.len() > MAX_AT_ONCE {
@@ -109,7 +109,7 @@ impl Site {
         Ok(Adding { invitations, names, blocks })
     }
 
-    fn add(&self, adding: &mut Adding, invite: Invite) -> Result<Token, MeshError> {
+    fn add(&self, adding: &mut Adding, invite: SiteToInvite) -> Result<InvitationToken, MeshError> {
         let over = check(&invite.site, &invite.labels, &invite.projects, invite.authority)?;
         let addresses = self.reached_at(invite.addresses)?;
         if !adding.names.insert(invite.site.clone()) {
@@ -134,21 +134,26 @@ impl Site {
         Ok(self.token(addresses, secret, expires))
     }
 
-    pub(super) fn secret(&self) -> Secret {
-        let mut secret = Secret([0; 32]);
+    pub(super) fn secret(&self) -> InvitationSecret {
+        let mut secret = InvitationSecret([0; 32]);
         self.entropy.fill(&mut secret.0);
         secret
     }
 
-    pub(super) fn token(&self, addresses: Vec<Address>, secret: Secret, expires: Timestamp) -> Token {
+    pub(super) fn token(
+        &self,
+        addresses: Vec<PeerAddress>,
+        secret: InvitationSecret,
+        expires: Timestamp,
+    ) -> InvitationToken {
         let meta = self.store.meta();
-        Token { root: meta.membership().root, inviter: meta.author(), addresses, secret, expires }
+        InvitationToken { root: meta.membership().root, inviter: meta.author(), addresses, secret, expires }
     }
 
     /// Where a newcomer is told to go.
-    pub(super) fn reached_at(&self, asked: Vec<Address>) -> Result<Vec<Address>, MeshError> {
+    pub(super) fn reached_at(&self, asked: Vec<PeerAddress>) -> Result<Vec<PeerAddress>, MeshError> {
         let own = || self.named().iter().chain(&self.advertised).take(MAX_ADDRESSES).copied().collect();
-        let addresses: Vec<Address> = if asked.is_empty() { own() } else { asked };
+        let addresses: Vec<PeerAddress> = if asked.is_empty() { own() } else { asked };
         if addresses.is_empty() || addresses.len() > MAX_ADDRESSES {
             return Err(MeshError::Invalid(format!(
                 "this node's address is unknown: give 1 to {MAX_ADDRESSES} addresses, or set mesh.advertise"
@@ -174,7 +179,7 @@ pub(super) fn check(
     labels: &BTreeMap<String, String>,
     projects: &[String],
     authority: bool,
-) -> Result<Vec<Over>, MeshError> {
+) -> Result<Vec<RightExtent>, MeshError> {
     let is_word = |text: &str| {
         (1..=MAX_WORD).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c))
     };
@@ -194,7 +199,7 @@ pub(super) fn check(
         return Err(MeshError::Invalid("an authority holds all projects: omit the list of projects".into()));
     }
     if projects.is_empty() {
-        return Ok(vec![Over::Everything]);
+        return Ok(vec![RightExtent::Everything]);
     }
     let is_pattern = |text: &String| is_word(text.strip_suffix('*').filter(|rest| !rest.is_empty()).unwrap_or(text));
     if projects.len() > MAX_LABELS {
@@ -208,7 +213,7 @@ pub(super) fn check(
             "{wrong:?} is not a project name: write a lower-case name, or a prefix followed by *"
         )));
     }
-    Ok(projects.iter().map(|pattern| Over::Projects(pattern.clone())).collect())
+    Ok(projects.iter().map(|pattern| RightExtent::Projects(pattern.clone())).collect())
 }
 
 #[cfg(test)]

@@ -11,13 +11,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use mesh::hello::NotMet;
-use mesh::link::{Broken, Code, End, Exchange, Recv, Send};
-use protocol::broadcast::Sheet;
+use mesh::hello::HelloError;
+use mesh::link::{CloseCode, Exchange, LinkEnd, Recv, Send, StreamError};
+use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::NodeKey;
-use protocol::record::{Held, Incarnation, Kind, KindValue as _, Parcel, Position, ValueLayout as _};
-use protocol::trust::{Farewell, Revocation, Target, Verdict};
+use protocol::record::{
+    Incarnation, KindValue as _, Position, RecordKind, StoredRecord, UnverifiedRecord, ValueLayout as _,
+};
+use protocol::trust::{Farewell, Revocation, RevocationVerdict, Target};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -132,17 +134,17 @@ impl Site {
                             ask(send, recv, question).await
                         }
                         // Who is out is cut off, and the answer may be lost with that.
-                        Err(NotMet::RefusedByPeer(Code::NOT_ADMITTED)) if heard_out.contains(authority) => {
+                        Err(HelloError::RefusedByPeer(CloseCode::NOT_ADMITTED)) if heard_out.contains(authority) => {
                             Some(Answer::Out)
                         }
-                        Err(NotMet::RefusedByPeer(Code::NOT_ADMITTED)) => {
+                        Err(HelloError::RefusedByPeer(CloseCode::NOT_ADMITTED)) => {
                             // Whose grant has lapsed is still let in to renew it.
                             match member.link_to_renew(*authority).await {
                                 Ok(link) => {
                                     heard = true;
-                                    link.close(Code::DONE);
+                                    link.close(CloseCode::DONE);
                                 }
-                                Err(NotMet::RefusedByPeer(Code::NOT_ADMITTED)) => refused = Some(*authority),
+                                Err(HelloError::RefusedByPeer(CloseCode::NOT_ADMITTED)) => refused = Some(*authority),
                                 Err(_) => {}
                             }
                             None
@@ -185,7 +187,7 @@ impl Site {
             return Ok(true);
         }
         let value = Farewell { last: last.clone() }.to_bytes();
-        let topic = self.topic(Kind::FAREWELL, &me);
+        let topic = self.topic(RecordKind::FAREWELL, &me);
         let farewell = meta.testify(topic, Some(value), self.store.due(), act.clone(), None).await?;
         let held = meta.held_records(vec![farewell]).await?;
         let at = held.first().and_then(|held| Some(held.record.body()?.position));
@@ -193,7 +195,7 @@ impl Site {
         let mut places: BTreeMap<_, _> = last.iter().map(|place| (place.incarnation, place.seq)).collect();
         places.insert(at.incarnation, at.seq);
         let places = places.into_iter().map(|(incarnation, seq)| Position { incarnation, seq }).collect();
-        *said = Some(Words { places, question: canonical::encode(&held.first().map(Sheet::of)) });
+        *said = Some(Words { places, question: canonical::encode(&held.first().map(EncodedRecord::of)) });
         Ok(false)
     }
 
@@ -202,7 +204,7 @@ impl Site {
     /// # Errors
     /// What went wrong with the link.
     pub(crate) async fn take_leave(&self, peer: NodeKey, exchange: Exchange) -> Result<(), MeshError> {
-        let broken = |error: Broken| MeshError::Unreached(error.to_string());
+        let broken = |error: StreamError| MeshError::Unreached(error.to_string());
         let Exchange { mut send, mut recv, .. } = exchange;
         recv.allow(2 * MAX_ASK as u64);
         let frame = recv.next_within(MAX_ASK).await.map_err(broken)?.unwrap_or_default();
@@ -214,7 +216,7 @@ impl Site {
         send.finish().await.map_err(broken)
     }
 
-    async fn farewell(&self, peer: NodeKey, held: Held, farewell: Farewell) -> Result<Answer, MeshError> {
+    async fn farewell(&self, peer: NodeKey, held: StoredRecord, farewell: Farewell) -> Result<Answer, MeshError> {
         let Ok(own) = self.issues() else { return Ok(Answer::NotHere) };
         let trust = self.records.trust();
         if !trust.is_above(&own, &peer) {
@@ -239,10 +241,10 @@ impl Site {
         let (id, meta) = (held.record.id(), self.store.meta());
         meta.take_in(vec![held], self.store.due()).await?;
         let site = newest(&trust, &peer).map(|grant| grant.site.clone()).unwrap_or_default();
-        let verdict = Verdict::Retired { farewell: Some(id) };
+        let verdict = RevocationVerdict::Retired { farewell: Some(id) };
         let value = Revocation { target: Target::Node(peer), verdict }.to_bytes();
         let told = told(Operation::Delete, &site, Some(json!({ "ended": "left" })));
-        let (topic, act) = (self.topic(Kind::REVOCATION, &peer), self.own_act("leave"));
+        let (topic, act) = (self.topic(RecordKind::REVOCATION, &peer), self.own_act("leave"));
         meta.testify(topic, Some(value), self.store.due(), act, Some(told)).await?;
         tracing::info!(site, "a site has left the mesh");
         Ok(Answer::Out)
@@ -264,18 +266,18 @@ async fn ask(mut send: Send, mut recv: Recv, question: &[u8]) -> Option<Answer> 
     match recv.next_within(16).await {
         Ok(answer) => canonical::decode(&answer?).ok(),
         // Who is out is cut off, and that may be faster than the answer.
-        Err(Broken::Ended(End::Theirs(Code::DROPPED))) => Some(Answer::Out),
+        Err(StreamError::Ended(LinkEnd::Theirs(CloseCode::DROPPED))) => Some(Answer::Out),
         Err(_) => None,
     }
 }
 
 /// A farewell that the node itself has signed.
-fn read(frame: &[u8], by: &NodeKey) -> Option<(Held, Farewell)> {
-    let sheet: Option<Sheet> = canonical::decode(frame).ok()?;
-    let Sheet { record, value } = sheet?;
-    let (record, value) = (Parcel::parse(record).ok()?.open().ok()?, value?);
+fn read(frame: &[u8], by: &NodeKey) -> Option<(StoredRecord, Farewell)> {
+    let sheet: Option<EncodedRecord> = canonical::decode(frame).ok()?;
+    let EncodedRecord { record, value } = sheet?;
+    let (record, value) = (UnverifiedRecord::parse(record).ok()?.open().ok()?, value?);
     record.check_value(Some(&value)).ok()?;
-    let is_farewell = record.author() == *by && record.body()?.kind == Kind::FAREWELL;
+    let is_farewell = record.author() == *by && record.body()?.kind == RecordKind::FAREWELL;
     let farewell = Farewell::from_bytes(&value).ok()?;
-    is_farewell.then(|| (Held { record, value: Some(Arc::from(value)) }, farewell))
+    is_farewell.then(|| (StoredRecord { record, value: Some(Arc::from(value)) }, farewell))
 }

@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use protocol::record::Kind;
+use protocol::record::RecordKind;
 
 use super::leaving::has_left;
 use super::{MeshError, Site};
@@ -32,7 +32,7 @@ impl Site {
         let meta = self.store.meta();
         let mut due = meta.trust().levels(meta.author()).due(&meta.membership().grant);
         // Once per run: two machines with one key and different versions would correct each other for ever.
-        due.retain(|(kind, _)| *kind != Kind::LEVEL || !*has_stated);
+        due.retain(|(kind, _)| *kind != RecordKind::LEVEL || !*has_stated);
         // A record after the site's farewell would be void.
         if due.is_empty() || self.leaves.load(Ordering::SeqCst) || has_left(meta).await? {
             return Ok(());
@@ -40,7 +40,7 @@ impl Site {
         for (kind, value) in due {
             meta.testify(self.topic(kind, &meta.author()), Some(value), self.store.due(), self.own_act("level"), None)
                 .await?;
-            *has_stated |= kind == Kind::LEVEL;
+            *has_stated |= kind == RecordKind::LEVEL;
         }
         Ok(())
     }

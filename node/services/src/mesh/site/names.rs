@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mesh::endpoint::Address;
-use mesh::member::{Picture, SiteSeen};
+use mesh::endpoint::PeerAddress;
+use mesh::member::{MeshSnapshot, SitePresence};
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 
@@ -44,13 +44,13 @@ fn named(word: &str) -> Option<(&str, u16)> {
 }
 
 /// What a name means now.
-async fn meant(network: &dyn Network, name: &str, port: u16) -> Vec<Address> {
+async fn meant(network: &dyn Network, name: &str, port: u16) -> Vec<PeerAddress> {
     let found = network.resolve(name).await.unwrap_or_else(|error| {
         tracing::debug!(name, %error, "the name of a site means nothing now");
         Vec::new()
     });
     let at = found.into_iter().take(MOST_MEANT).map(|ip| SocketAddr::new(ip, port));
-    at.flat_map(|at| [Address::Quic(at), Address::Tcp(at)]).collect()
+    at.flat_map(|at| [PeerAddress::Quic(at), PeerAddress::Tcp(at)]).collect()
 }
 
 impl Site {
@@ -62,7 +62,9 @@ impl Site {
                 at.extend(self.in_time(meant(network, name, port.parse().unwrap_or(0))).await);
             }
             // A machine often means itself by its own name.
-            at.retain(|(Address::Quic(at) | Address::Tcp(at))| !at.ip().is_loopback() && !at.ip().is_unspecified());
+            at.retain(|(PeerAddress::Quic(at) | PeerAddress::Tcp(at))| {
+                !at.ip().is_loopback() && !at.ip().is_unspecified()
+            });
             self.is_named(at);
             if let Err(error) = self.look_up(network).await {
                 tracing::warn!(%error, "the names of other sites can't be saved");
@@ -71,7 +73,7 @@ impl Site {
         }
     }
 
-    async fn in_time(&self, looked_up: impl Future<Output = Vec<Address>>) -> Vec<Address> {
+    async fn in_time(&self, looked_up: impl Future<Output = Vec<PeerAddress>>) -> Vec<PeerAddress> {
         tokio::select! {
             at = looked_up => at,
             () = self.clock.sleep(WITHIN) => Vec::new(),
@@ -94,8 +96,8 @@ impl Site {
         }
         let is_cut_off = picture.sites.iter().all(|site| site.link.is_none());
         let is_missing =
-            |site: &&SiteSeen| site.link.is_none() && (is_cut_off || !site.fresh) && names.contains_key(&site.key);
-        let mut missing: Vec<&SiteSeen> = picture.sites.iter().filter(is_missing).collect();
+            |site: &&SitePresence| site.link.is_none() && (is_cut_off || !site.fresh) && names.contains_key(&site.key);
+        let mut missing: Vec<&SitePresence> = picture.sites.iter().filter(is_missing).collect();
         if !missing.is_empty() {
             // Each has its turn.
             let turn = usize::try_from(self.random() % missing.len() as u64).unwrap_or(0);
@@ -112,7 +114,7 @@ impl Site {
 }
 
 /// Notes what sites say they are called.
-fn learn(names: &mut BTreeMap<NodeKey, Vec<String>>, picture: &Picture) {
+fn learn(names: &mut BTreeMap<NodeKey, Vec<String>>, picture: &MeshSnapshot) {
     for site in &picture.sites {
         let Some(status) = &site.status else { continue };
         let said: Vec<String> = status.fields.addresses.iter().filter(|word| named(word).is_some()).cloned().collect();

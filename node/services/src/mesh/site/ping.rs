@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::link::{Broken, Exchange, Path};
+use mesh::link::{Exchange, LinkTransport, StreamError};
 use wire::sites::SitePing;
 
 use super::{MeshError, Site};
@@ -20,11 +20,11 @@ const WITHIN: Duration = Duration::from_secs(15);
 const MAX_SAID: usize = 64;
 
 /// What carries a connection, as a word.
-pub(super) const fn word(path: Path) -> &'static str {
+pub(super) const fn word(path: LinkTransport) -> &'static str {
     match path {
-        Path::Quic => "quic",
-        Path::Tcp => "tcp",
-        Path::Memory => "memory",
+        LinkTransport::Quic => "quic",
+        LinkTransport::Tcp => "tcp",
+        LinkTransport::Memory => "memory",
     }
 }
 
@@ -65,7 +65,7 @@ impl Site {
 ///
 /// # Errors
 /// What went wrong with the link.
-pub(crate) async fn answer(exchange: Exchange) -> Result<(), Broken> {
+pub(crate) async fn answer(exchange: Exchange) -> Result<(), StreamError> {
     let Exchange { mut send, mut recv, .. } = exchange;
     recv.allow(4 * MAX_SAID as u64);
     while let Some(frame) = recv.next_within(MAX_SAID).await? {

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use mesh::join::Admission;
 use mesh::link::{Exchange, Link};
-use mesh::renew::{self, NotRenewed};
+use mesh::renew::{self, RenewalError};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{Action, Incarnation, Kind, RecordId, ScopeId};
-use protocol::trust::{Grant, Handshake, RENEW_DAYS, Trust};
+use protocol::record::{GrantAction, Incarnation, RecordId, RecordKind, ScopeId};
+use protocol::trust::{Grant, Handshake, MeshTrust, RENEW_DAYS};
 
 use super::ids::free_ids;
 use super::inviting::check;
 use super::{MeshError, Operation, Site};
-use storage::meta::{Membership, MetaError};
+use storage::meta::{MeshMembership, MetaError};
 
 /// Facts about a site, by their names.
 pub type Labels = BTreeMap<String, String>;
@@ -81,7 +81,7 @@ impl Site {
     }
 
     /// Ready once acts of trust came after these.
-    pub(super) async fn trust_changed(&self, known: &Arc<Trust>) {
+    pub(super) async fn trust_changed(&self, known: &Arc<MeshTrust>) {
         let mut commits = self.store.meta().commits();
         while Arc::ptr_eq(known, &self.records.trust()) {
             if commits.changed().await.is_err() {
@@ -116,7 +116,7 @@ impl Site {
         Ok(if grant.ends_within(0, now) { OwnGrant::Lapsed } else { OwnGrant::Due })
     }
 
-    async fn renew_somewhere(&self, trust: &Trust, own: &RecordId) -> bool {
+    async fn renew_somewhere(&self, trust: &MeshTrust, own: &RecordId) -> bool {
         let Some(member) = self.member.get() else { return false };
         for authority in self.authorities(trust, own, |_| true) {
             let asked = match member.link_to_renew(authority).await {
@@ -172,7 +172,7 @@ impl Site {
         if chain.len() != path.len() || chain.iter().any(|held| held.value.is_none()) {
             return Err(MetaError::Damaged("a grant in this site's chain is missing".into()).into());
         }
-        let Some(membership) = Membership::by(*trust.root(), chain) else { return Ok(false) };
+        let Some(membership) = MeshMembership::by(*trust.root(), chain) else { return Ok(false) };
         // The file first: a node that shows a grant shows it after a crash, too.
         self.papers.replace(&membership)?;
         meta.adopt(membership);
@@ -180,10 +180,10 @@ impl Site {
     }
 
     /// A site whose grant is the root's renews it by itself as long as the root key is on this machine.
-    async fn renew_by_root(&self, trust: &Trust, own: &RecordId, now: Timestamp) -> Result<bool, MeshError> {
+    async fn renew_by_root(&self, trust: &MeshTrust, own: &RecordId, now: Timestamp) -> Result<bool, MeshError> {
         let Some(grant) = trust.grant(own).filter(|_| trust.path(own).len() == 1) else { return Ok(false) };
         let Some(root) = self.papers.root()?.filter(|root| root.key() == *trust.root()) else { return Ok(false) };
-        let heads = self.heads(Kind::GRANT, &grant.node).await?;
+        let heads = self.heads(RecordKind::GRANT, &grant.node).await?;
         let fresh = grant.renewed(grant.ids, now).by_root(&root, Incarnation(self.random()), now, heads);
         let fresh = fresh.map_err(|error| MeshError::Invalid(error.to_string()))?;
         self.store.meta().take_in(vec![fresh], self.store.due()).await?;
@@ -195,17 +195,22 @@ impl Site {
     }
 
     /// The heads of what is said of a node.
-    pub(super) async fn heads(&self, kind: Kind, node: &NodeKey) -> Result<Vec<RecordId>, MeshError> {
+    pub(super) async fn heads(&self, kind: RecordKind, node: &NodeKey) -> Result<Vec<RecordId>, MeshError> {
         let heads = self.store.meta().heads(&self.topic(kind, node)).await?;
         Ok(heads.iter().map(|held| held.record.id()).collect())
     }
 
     /// Authorities that suit: who gave this site its present grant first, the others in any order.
-    pub(super) fn authorities(&self, trust: &Trust, own: &RecordId, suits: impl Fn(&NodeKey) -> bool) -> Vec<NodeKey> {
+    pub(super) fn authorities(
+        &self,
+        trust: &MeshTrust,
+        own: &RecordId,
+        suits: impl Fn(&NodeKey) -> bool,
+    ) -> Vec<NodeKey> {
         let (me, everywhere) = (self.store.meta().author(), ScopeId::trust(trust.mesh()));
         let issuer = trust.path(own).iter().rev().nth(1).and_then(|id| Some(trust.grant(id)?.node));
         let issues = |node: &NodeKey| {
-            trust.lasting(node).is_some_and(|grant| trust.allows(&grant, Action::Issue, &everywhere, None))
+            trust.lasting(node).is_some_and(|grant| trust.allows(&grant, GrantAction::Issue, &everywhere, None))
         };
         let others = trust.nodes().filter(|node| *node != me && Some(*node) != issuer);
         let mut others: Vec<NodeKey> = others.filter(issues).collect();
@@ -220,7 +225,7 @@ impl Site {
     ///
     /// # Errors
     /// What went wrong with the link.
-    pub(crate) async fn renew_peer(&self, peer: NodeKey, mut exchange: Exchange) -> Result<(), NotRenewed> {
+    pub(crate) async fn renew_peer(&self, peer: NodeKey, mut exchange: Exchange) -> Result<(), RenewalError> {
         let present = renew::hear(&mut exchange).await?;
         let admission = self.renewed(peer, &present).await.unwrap_or_else(|error| {
             tracing::warn!(?peer, %error, "a site's grant could not be renewed");
@@ -236,7 +241,7 @@ impl Site {
         let Some(last) = best(&trust, &peer, present) else { return Ok(None) };
         let Some(grant) = trust.grant(&last) else { return Ok(None) };
         // Authorities that renew each other would come ever further from the root.
-        let issues = trust.allows(&last, Action::Issue, &ScopeId::trust(trust.mesh()), None);
+        let issues = trust.allows(&last, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None);
         if issues && !trust.is_above(&own, &peer) {
             return Ok(None);
         }
@@ -253,7 +258,7 @@ impl Site {
 
 impl Site {
     /// A grant that follows this one. Who gave that may have had other ids to give.
-    fn next_grant(&self, trust: &Trust, own: &RecordId, grant: &Grant, issues: bool) -> Result<Grant, MeshError> {
+    fn next_grant(&self, trust: &MeshTrust, own: &RecordId, grant: &Grant, issues: bool) -> Result<Grant, MeshError> {
         let shared = trust.ids(own);
         let ids = if shared.includes(grant.ids) { Some(grant.ids) } else { free_ids(trust, shared, issues) };
         Ok(grant.renewed(ids.ok_or(MeshError::NoIds)?, self.clock.now()))
@@ -270,7 +275,7 @@ impl Site {
         let node = self.node_of(&trust, site)?;
         let not_below = || self.not_below(&trust, &node);
         let last = trust.lasting(&node).ok_or_else(not_below)?;
-        let issues = trust.allows(&last, Action::Issue, &ScopeId::trust(trust.mesh()), None);
+        let issues = trust.allows(&last, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None);
         let grant = trust.grant(&last).filter(|_| !issues || trust.is_above(&own, &node)).ok_or_else(not_below)?;
         let mut labels = grant.labels.clone();
         labels.extend(changes);
@@ -284,7 +289,7 @@ impl Site {
 
 /// The grant of a node that lasts longest, of those that allow what its present one does. Any authority could give it one
 /// of little worth that lasts for ever.
-fn best(trust: &Trust, node: &NodeKey, present: &RecordId) -> Option<RecordId> {
+fn best(trust: &MeshTrust, node: &NodeKey, present: &RecordId) -> Option<RecordId> {
     let old = trust.grant(present).filter(|_| trust.sound_grants(node).any(|grant| grant == *present));
     let is_no_less = |id: &RecordId| {
         let rights = trust.grant(id).map(|grant| &grant.rights);

@@ -2,12 +2,15 @@
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{Kind, RecordKey, ValueLayout as _};
-use protocol::trust::{Compromise, Grant, IdBlock, Over, Revocation, Suspension, Target, Trust, Verdict, Word};
+use protocol::record::{RecordKey, RecordKind, ValueLayout as _};
+use protocol::trust::{
+    Compromise, Grant, IdBlock, MeshTrust, Revocation, RevocationVerdict, RightExtent, RootStatement, Suspension,
+    Target,
+};
 
 use super::ids::{AUTHORITY_BLOCKS, free_ids};
 use super::{MeshError, Site};
-use crate::mesh::root::{self, Request, Signed};
+use crate::mesh::root::{self, SignedRootStatements, UnsignedRootStatements};
 use storage::meta::Act;
 
 /// What the root is asked to do.
@@ -33,7 +36,7 @@ impl Site {
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn request(&self, what: RootAct, site: &str, act: Act) -> Result<Request, MeshError> {
+    pub async fn request(&self, what: RootAct, site: &str, act: Act) -> Result<UnsignedRootStatements, MeshError> {
         let _turn = self.turn.lock().await;
         let trust = self.records.trust();
         let node = self.node_of(&trust, site)?;
@@ -50,39 +53,39 @@ impl Site {
                 }
                 let next =
                     if what == RootAct::Renew { grant.renewed(grant.ids, at) } else { authority(&trust, grant, at)? };
-                vec![Word::grant(&next, self.heads(Kind::GRANT, &node).await?)]
+                vec![RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node).await?)]
             }
-            RootAct::Retire => vec![self.ends(node, Verdict::Retired { farewell: None }).await?],
+            RootAct::Retire => vec![self.ends(node, RevocationVerdict::Retired { farewell: None }).await?],
             RootAct::Revoke { since } => {
                 self.is_authority()?;
                 let mut words = Vec::new();
                 for verdict in self.endorse(node, since, &act).await? {
                     // What this site endorses later counts as well: records may still be on their way from others.
                     let verdict = Compromise { endorsers: vec![self.store.meta().author()], ..verdict };
-                    words.push(self.ends(node, Verdict::Compromised(verdict)).await?);
+                    words.push(self.ends(node, RevocationVerdict::Compromised(verdict)).await?);
                 }
                 words
             }
             RootAct::Reinstate => {
                 let value = Suspension { node, lifted: true, last: Vec::new() }.to_bytes();
-                let prev = self.heads(Kind::SUSPENSION, &node).await?;
-                vec![Word { kind: Kind::SUSPENSION, key: RecordKey::hash(&node.0), value, prev }]
+                let prev = self.heads(RecordKind::SUSPENSION, &node).await?;
+                vec![RootStatement { kind: RecordKind::SUSPENSION, key: RecordKey::hash(&node.0), value, prev }]
             }
         };
-        Ok(Request { root, at, words })
+        Ok(UnsignedRootStatements { root, at, words })
     }
 
-    async fn ends(&self, node: NodeKey, verdict: Verdict) -> Result<Word, MeshError> {
+    async fn ends(&self, node: NodeKey, verdict: RevocationVerdict) -> Result<RootStatement, MeshError> {
         let value = Revocation { target: Target::Node(node), verdict }.to_bytes();
-        let prev = self.heads(Kind::REVOCATION, &node).await?;
-        Ok(Word { kind: Kind::REVOCATION, key: RecordKey::hash(&node.0), value, prev })
+        let prev = self.heads(RecordKind::REVOCATION, &node).await?;
+        Ok(RootStatement { kind: RecordKind::REVOCATION, key: RecordKey::hash(&node.0), value, prev })
     }
 
     /// Takes in what the root has said; what that was, a line each. Other sites hear of it from here.
     ///
     /// # Errors
     /// [`MeshError`].
-    pub async fn hear_root(&self, signed: Signed) -> Result<Vec<String>, MeshError> {
+    pub async fn hear_root(&self, signed: SignedRootStatements) -> Result<Vec<String>, MeshError> {
         let root = *self.records.trust().root();
         let said = signed.open(&root).map_err(|why| MeshError::Invalid(why.to_string()))?;
         let lines = root::lines(&said);
@@ -94,12 +97,12 @@ impl Site {
 }
 
 /// The grant of a site as an authority: it keeps its labels, and its ids if there are enough to share out.
-fn authority(trust: &Trust, grant: &Grant, at: Timestamp) -> Result<Grant, MeshError> {
+fn authority(trust: &MeshTrust, grant: &Grant, at: Timestamp) -> Result<Grant, MeshError> {
     let has_many = grant.ids.count >= AUTHORITY_BLOCKS * IdBlock::SIZE;
     // The root shares out all there are: who did so until now may be gone.
     let ids = if has_many { Some(grant.ids) } else { free_ids(trust, IdBlock::ALL, true) };
     let (site, labels) = (grant.site.clone(), grant.labels.clone());
     let ids = ids.ok_or(MeshError::NoIds)?;
-    let next = Grant::of_invited(grant.node, site, labels, &[Over::Everything], true, ids, at);
+    let next = Grant::of_invited(grant.node, site, labels, &[RightExtent::Everything], true, ids, at);
     Ok(Grant { serial: grant.serial.saturating_add(1), not_before: grant.not_before, ..next })
 }

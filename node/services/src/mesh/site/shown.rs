@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mesh::member::SiteSeen;
+use mesh::member::SitePresence;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
-use protocol::trust::{Handshake, Trust};
+use protocol::trust::{Handshake, MeshTrust};
 use wire::sites::{MeshOverview, SiteOverview, SiteReport};
 
 use super::leaving::has_left;
@@ -80,7 +80,7 @@ impl Site {
         };
         let trust = self.records.trust();
         let now = self.clock.now();
-        let seen: BTreeMap<NodeKey, SiteSeen> =
+        let seen: BTreeMap<NodeKey, SitePresence> =
             picture.iter().flat_map(|picture| &picture.sites).map(|site| (site.key, site.clone())).collect();
         let mut sites: Vec<SiteOverview> =
             trust.nodes().filter_map(|node| self.site_shown(&trust, node, now, seen.get(&node))).collect();
@@ -122,10 +122,10 @@ impl Site {
 
     fn site_shown(
         &self,
-        trust: &Trust,
+        trust: &MeshTrust,
         node: NodeKey,
         now: Timestamp,
-        seen: Option<&SiteSeen>,
+        seen: Option<&SitePresence>,
     ) -> Option<SiteOverview> {
         let grant = newest(trust, &node)?;
         let standing = match trust.handshake(&node, now, false) {

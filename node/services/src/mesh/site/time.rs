@@ -7,8 +7,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use mesh::link::{Broken, Exchange, Link};
-use protocol::hearsay::{Said, agreed};
+use mesh::link::{Exchange, Link, StreamError};
+use protocol::hearsay::{TimeClaim, agreed};
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use protocol::seam::Clock as _;
@@ -145,7 +145,7 @@ impl Site {
     }
 
     /// What those say that this site is connected with; `None`: it is with nobody.
-    async fn ask_the_time(&self) -> Option<Vec<Said>> {
+    async fn ask_the_time(&self) -> Option<Vec<TimeClaim>> {
         let member = self.member.get()?;
         let roster = self.records.present();
         let is_authority = |key: &NodeKey| roster.place(key).is_some_and(|place| place.is_authority);
@@ -166,7 +166,7 @@ impl Site {
             heard.extend(said.map(|moment| (moment, self.clock.monotonic(), authority)));
         }
         let now = self.clock.monotonic();
-        let as_of_now = |(moment, at, authority): (Timestamp, Duration, bool)| Said {
+        let as_of_now = |(moment, at, authority): (Timestamp, Duration, bool)| TimeClaim {
             moment: moment.plus(now.saturating_sub(at)),
             authority,
         };
@@ -177,7 +177,7 @@ impl Site {
     ///
     /// # Errors
     /// What went wrong with the link.
-    pub(crate) async fn tell_the_time(&self, exchange: Exchange) -> Result<(), Broken> {
+    pub(crate) async fn tell_the_time(&self, exchange: Exchange) -> Result<(), StreamError> {
         let moment = Some(self.time.system()).filter(|_| self.time.behind().is_zero());
         let mut send = exchange.send;
         send.send(canonical::encode(&moment).into()).await?;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use mesh::join::{self, Admission, Others, Refusal, Secret};
-use mesh::link::{Code, Link};
+use mesh::join::{self, Admission, FallbackSites, InvitationSecret, JoinRefusal};
+use mesh::link::{CloseCode, Link};
 use protocol::Timestamp;
-use protocol::broadcast::Sheet;
+use protocol::broadcast::EncodedRecord;
 use protocol::identity::NodeKey;
 use protocol::record::RecordId;
 use protocol::trust::Grant;
@@ -22,12 +22,12 @@ impl Site {
     ///
     /// # Errors
     /// What went wrong with the link.
-    pub async fn welcome(&self, link: Link) -> Result<(), join::NotJoined> {
+    pub async fn welcome(&self, link: Link) -> Result<(), join::MeshJoinError> {
         let newcomer = link.peer();
         let (secret, reply) = match join::hear(&link).await {
             Ok(heard) => heard,
             Err(why) => {
-                link.close(Code::MALFORMED);
+                link.close(CloseCode::MALFORMED);
                 return Err(why);
             }
         };
@@ -41,12 +41,12 @@ impl Site {
                 tracing::info!(?newcomer, "a site has joined");
                 let others = self.others().await.unwrap_or_else(|error| {
                     tracing::warn!(%error, "the list of sites could not be sent to a joining site");
-                    Others::default()
+                    FallbackSites::default()
                 });
                 reply.admit(admission, &others).await?;
             }
             Err(refusal) => {
-                if refusal == Refusal::Waits {
+                if refusal == JoinRefusal::Waits {
                     tracing::debug!(?newcomer, "a machine waits to be approved");
                 } else {
                     tracing::warn!(?newcomer, remote = ?link.remote(), %refusal, "a joining site was refused");
@@ -59,25 +59,30 @@ impl Site {
         Ok(())
     }
 
-    async fn admit(&self, newcomer: NodeKey, secret: &Secret, from: Option<IpAddr>) -> Result<Admission, Refusal> {
+    async fn admit(
+        &self,
+        newcomer: NodeKey,
+        secret: &InvitationSecret,
+        from: Option<IpAddr>,
+    ) -> Result<Admission, JoinRefusal> {
         let _turn = self.turn.lock().await;
         let now = self.clock.now();
         if self.tries().is_shut(from, now) {
-            return Err(Refusal::NotInvited);
+            return Err(JoinRefusal::NotInvited);
         }
         let trust = self.records.trust();
         if trust.grants_of(&newcomer).next().is_some() && trust.lasting(&newcomer).is_none() {
-            return Err(Refusal::Ended);
+            return Err(JoinRefusal::Ended);
         }
         let mut invitations = self.invitations().await.map_err(not_now)?;
         let Some(at) = invitation::shown(&invitations, secret, &newcomer, now) else {
             let outcome = self.enrolled(newcomer, secret, from, now).await;
-            if matches!(outcome, Err(Refusal::NotInvited)) {
+            if matches!(outcome, Err(JoinRefusal::NotInvited)) {
                 self.tries().failed(from, now);
             }
             return outcome;
         };
-        let invitation = invitations.get_mut(at).ok_or(Refusal::NotInvited)?;
+        let invitation = invitations.get_mut(at).ok_or(JoinRefusal::NotInvited)?;
         let grant = match &invitation.used {
             Some((_, grant)) => *grant,
             None => {
@@ -106,18 +111,19 @@ impl Site {
     pub(super) async fn admission(&self, grant: RecordId) -> Result<Admission, MeshError> {
         let meta = self.store.meta();
         let chain = meta.held_records(self.records.trust().path(&grant)).await?;
-        Ok(Admission { root: meta.membership().root, chain: chain.iter().map(Sheet::of).collect() })
+        Ok(Admission { root: meta.membership().root, chain: chain.iter().map(EncodedRecord::of).collect() })
     }
 
     /// Sites for a newcomer to turn to when this one has no place for it.
-    async fn others(&self) -> Result<Others, MetaError> {
-        let Some(member) = self.member() else { return Ok(Others::default()) };
-        let (trust, mut others, mut known) = (self.records.trust(), Others::default(), BTreeSet::new());
+    async fn others(&self) -> Result<FallbackSites, MetaError> {
+        let Some(member) = self.member() else { return Ok(FallbackSites::default()) };
+        let (trust, mut others, mut known) = (self.records.trust(), FallbackSites::default(), BTreeSet::new());
         let mut room = join::MAX_ANSWER / 2;
         for (site, at) in member.some_there(join::MAX_OTHERS).await {
             let path = trust.lasting(&site).map(|grant| trust.path(&grant)).unwrap_or_default();
             let new: Vec<RecordId> = path.into_iter().filter(|grant| !known.contains(grant)).collect();
-            let sheets: Vec<Sheet> = self.store.meta().held_records(new.clone()).await?.iter().map(Sheet::of).collect();
+            let sheets: Vec<EncodedRecord> =
+                self.store.meta().held_records(new.clone()).await?.iter().map(EncodedRecord::of).collect();
             let size: usize =
                 sheets.iter().map(|sheet| sheet.record.len() + sheet.value.as_ref().map_or(0, Vec::len)).sum();
             let Some(left) = room.checked_sub(size) else { break };
@@ -130,7 +136,7 @@ impl Site {
     }
 }
 
-pub(super) fn not_now(error: MeshError) -> Refusal {
+pub(super) fn not_now(error: MeshError) -> JoinRefusal {
     tracing::error!(%error, "a joining site could not be admitted");
-    Refusal::NotNow
+    JoinRefusal::NotNow
 }

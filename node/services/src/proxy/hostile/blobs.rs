@@ -32,7 +32,7 @@ async fn a_blob_has_the_length_that_was_said() {
     );
     for (bytes, found) in [("01234", 10), ("0123456789abcdef", 16)] {
         let refused = answered(5, Guards::default(), move |_| part(range, bytes)).await;
-        assert_eq!(fault(refused), Fault::Length { expected: 15, found });
+        assert_eq!(fault(refused), UpstreamViolation::Length { expected: 15, found });
         let taken = answered(5, Guards::without(&[Guard::Length]), move |_| part(range, bytes)).await;
         assert_eq!(taken.unwrap().1, bytes.as_bytes(), "the guard left out");
     }
@@ -52,7 +52,7 @@ async fn an_endless_blob_ends_one_byte_late() {
         _ => vec![Act::Say(head(200, &[("connection", "close")])), Act::Forever(vec![b'x'; 10_000])],
     };
     let refused = answered(0, Guards::default(), endless).await;
-    assert_eq!(fault(refused), Fault::Length { expected: 100_000, found: 100_001 });
+    assert_eq!(fault(refused), UpstreamViolation::Length { expected: 100_000, found: 100_001 });
     let evil = Evil::new(endless).await;
     let upstream = evil.upstream(Guards::without(&[Guard::Length]));
     let mut incoming = soon(upstream.blob(&repository(), &Digest::sha256(b""), None, 0)).await.unwrap().unwrap();
@@ -65,7 +65,7 @@ async fn an_endless_blob_ends_one_byte_late() {
         _ if asked.is("HEAD") => vec![Act::Say(head(200, &[]))],
         _ => vec![Act::Say(head(200, &[("connection", "close")])), Act::Forever(vec![b'x'; 10_000])],
     };
-    assert_eq!(fault(answered(0, Guards::default(), untold).await), Fault::NoLength);
+    assert_eq!(fault(answered(0, Guards::default(), untold).await), UpstreamViolation::NoLength);
 }
 
 #[tokio::test]
@@ -96,7 +96,7 @@ async fn a_range_is_the_one_that_was_asked_for_or_it_is_said_that_all_comes() {
     assert_eq!(ignored.unwrap(), (0, b"0123456789".to_vec()));
     for wrong in ["bytes 0-9/15", "bytes 6-14/15", "bytes 5-9/15", "bytes 5-14/*", "nonsense"] {
         let refused = answered(5, Guards::default(), move |_| part(wrong, "0123456789")).await;
-        assert_eq!(fault(refused), Fault::Status(206), "{wrong}: not even when all was asked for");
+        assert_eq!(fault(refused), UpstreamViolation::Status(206), "{wrong}: not even when all was asked for");
         let whole = answered(5, Guards::default(), move |asked| match asked.header("range") {
             Some(_) => part(wrong, "0123456789"),
             None => answer(200, &[], "all of it"),
@@ -105,8 +105,11 @@ async fn a_range_is_the_one_that_was_asked_for_or_it_is_said_that_all_comes() {
     }
     let taken = answered(5, Guards::without(&[Guard::Part]), |_| part("bytes 0-9/15", "0123456789")).await;
     assert_eq!(taken.unwrap(), (5, b"0123456789".to_vec()), "the guard left out: bytes in the wrong place");
-    assert_eq!(fault(answered(0, Guards::default(), |_| part("bytes 0-9/10", "0123456789")).await), Fault::Status(206));
-    assert_eq!(fault(answered(99, Guards::default(), |_| answer(416, &[], "")).await), Fault::Status(416));
+    assert_eq!(
+        fault(answered(0, Guards::default(), |_| part("bytes 0-9/10", "0123456789")).await),
+        UpstreamViolation::Status(206)
+    );
+    assert_eq!(fault(answered(99, Guards::default(), |_| answer(416, &[], "")).await), UpstreamViolation::Status(416));
 }
 
 #[tokio::test]
@@ -140,7 +143,7 @@ async fn a_length_nobody_says_is_the_one_the_manifest_names() {
         assert_eq!((incoming.offset(), incoming.size()), (from, known));
         match (all(incoming).await, outcome) {
             (Ok(bytes), None) => assert_eq!(bytes, b"0123456789"[from as usize..]),
-            (came, Some(found)) => assert_eq!(fault(came), Fault::Length { expected: known, found }),
+            (came, Some(found)) => assert_eq!(fault(came), UpstreamViolation::Length { expected: known, found }),
             (came, None) => panic!("{came:?}"),
         }
         assert_eq!(evil.asked().len(), 1, "nobody has to be asked how long it is");
@@ -150,14 +153,14 @@ async fn a_length_nobody_says_is_the_one_the_manifest_names() {
 #[tokio::test]
 async fn a_blob_is_not_taken_packed_and_not_beyond_the_limit() {
     let packed = |guards| answered(0, guards, |_| answer(200, &[("content-encoding", "gzip")], "\u{1f}"));
-    assert_eq!(fault(packed(Guards::default()).await), Fault::Encoding("gzip".into()));
+    assert_eq!(fault(packed(Guards::default()).await), UpstreamViolation::Encoding("gzip".into()));
     assert!(packed(Guards::without(&[Guard::Encoding])).await.is_ok(), "the guard left out");
     let huge = answered(0, Guards::default(), |_| vec![Act::Say(head(200, &[("content-length", "9999999999999")]))]);
-    assert_eq!(fault(huge.await), Fault::TooLarge(1 << 40));
+    assert_eq!(fault(huge.await), UpstreamViolation::TooLarge(1 << 40));
 }
 
 /// A blob of which `first` comes, and then a byte each time it is told.
-async fn slow(guards: Guards) -> (Evil, Arc<Semaphore>, Incoming) {
+async fn slow(guards: Guards) -> (Evil, Arc<Semaphore>, UpstreamBlobStream) {
     let go = Arc::new(Semaphore::new(0));
     let told = Arc::clone(&go);
     let evil = Evil::new(move |_| {

@@ -7,8 +7,9 @@ use ground::world::scratch::Scratch;
 
 const PAIR: &str = "Basic YW5uOnNlY3JldA==";
 
-fn ann(terms: &mut Terms) {
-    terms.credentials = Credentials::Fixed(Login::Password { name: "ann".into(), secret: Secret::new("secret") });
+fn ann(terms: &mut UpstreamTerms) {
+    terms.credentials =
+        UpstreamCredentials::Fixed(Login::Password { name: "ann".into(), secret: UpstreamSecret::new("secret") });
 }
 
 /// A registry that wants a token from `realm`, and a service there that gives one out, different each time.
@@ -26,7 +27,11 @@ fn wants_token(realm: &str, asked: &Asked, said: &str) -> Vec<Act> {
 }
 
 /// Who saw the password, when tokens are asked for at `realm`; and what came of it.
-async fn who_saw(realm: &'static str, guards: Guards, allowed: &[&str]) -> (Vec<String>, Result<Here, UpstreamError>) {
+async fn who_saw(
+    realm: &'static str,
+    guards: Guards,
+    allowed: &[&str],
+) -> (Vec<String>, Result<VerifiedManifest, UpstreamError>) {
     let evil = Evil::new(move |asked| wants_token(realm, asked, r##""token":"t#""##)).await;
     let upstream = evil.with(guards, |terms| {
         ann(terms);
@@ -41,7 +46,7 @@ async fn who_saw(realm: &'static str, guards: Guards, allowed: &[&str]) -> (Vec<
 async fn a_realm_elsewhere_gets_no_credentials_unless_it_was_allowed() {
     let elsewhere = "http://elsewhere.test/token";
     let (saw, refused) = who_saw(elsewhere, Guards::default(), &[]).await;
-    assert_eq!((saw.len(), fault(refused)), (0, Fault::Realm("elsewhere.test".into())));
+    assert_eq!((saw.len(), fault(refused)), (0, UpstreamViolation::Realm("elsewhere.test".into())));
     let (saw, _) = who_saw(elsewhere, Guards::without(&[Guard::Realm]), &[]).await;
     assert_eq!(saw, ["elsewhere.test"], "the guard left out");
     assert!(who_saw(elsewhere, Guards::default(), &["Elsewhere.test"]).await.1.is_ok());
@@ -55,7 +60,7 @@ async fn a_realm_elsewhere_gets_no_credentials_unless_it_was_allowed() {
 async fn a_realm_behind_the_firewall_is_not_asked() {
     let inside = "http://inside.test/token";
     let (saw, refused) = who_saw(inside, Guards::default(), &["inside.test"]).await;
-    assert_eq!((saw.len(), fault(refused)), (0, Fault::Address([10, 0, 0, 7].into())));
+    assert_eq!((saw.len(), fault(refused)), (0, UpstreamViolation::Address([10, 0, 0, 7].into())));
     let (saw, _) = who_saw(inside, Guards::without(&[Guard::Address]), &["inside.test"]).await;
     assert_eq!(saw, ["inside.test"], "the guard left out");
 }
@@ -73,7 +78,7 @@ async fn a_token_is_asked_for_the_repository_and_nothing_more() {
 }
 
 /// What comes of an upstream that says 401 twenty times, and how often it was asked.
-async fn never_enough(guards: Guards) -> (Result<Here, UpstreamError>, usize) {
+async fn never_enough(guards: Guards) -> (Result<VerifiedManifest, UpstreamError>, usize) {
     let evil = Evil::new(|asked| match asked.number {
         0..40 if !asked.is("/token") => {
             answer(401, &[("www-authenticate", "Bearer realm=\"http://registry.test/token\"")], "")
@@ -123,14 +128,14 @@ async fn a_token_that_fits_no_header_is_refused() {
         let evil = Evil::new(move |asked| wants_token("http://registry.test/token", asked, &said)).await;
         pulled(&evil.upstream(guards), &latest()).await
     };
-    assert_eq!(fault(long(Guards::default()).await), Fault::Token);
+    assert_eq!(fault(long(Guards::default()).await), UpstreamViolation::Token);
     assert!(long(Guards::without(&[Guard::Token])).await.is_ok(), "the guard left out");
 }
 
 #[tokio::test]
 async fn an_identity_token_is_posted_and_so_is_a_password_where_only_that_is_known() {
-    let identity = Login::Identity(Secret::new("id&1"));
-    let password = Login::Password { name: "ann".into(), secret: Secret::new("secret") };
+    let identity = Login::Identity(UpstreamSecret::new("id&1"));
+    let password = Login::Password { name: "ann".into(), secret: UpstreamSecret::new("secret") };
     for (login, posted) in [
         (identity, "grant_type=refresh_token&refresh_token=id%261"),
         (password, "grant_type=password&username=ann&password=secret"),
@@ -140,7 +145,7 @@ async fn an_identity_token_is_posted_and_so_is_a_password_where_only_that_is_kno
             _ => wants_token("http://registry.test/token", asked, r#""access_token":"t""#),
         })
         .await;
-        let upstream = evil.with(Guards::default(), |terms| terms.credentials = Credentials::Fixed(login));
+        let upstream = evil.with(Guards::default(), |terms| terms.credentials = UpstreamCredentials::Fixed(login));
         pulled(&upstream, &latest()).await.unwrap();
         let body = evil.asked().iter().map(|asked| asked.body.clone()).find(|body| !body.is_empty()).unwrap();
         assert_eq!(body, format!("client_id=portolan&scope=repository:a/b:pull&service=here&{posted}"));
@@ -159,7 +164,7 @@ async fn a_password_from_a_file_is_read_again_when_it_was_changed() {
     let file = dir.path("login");
     std::fs::write(&file, "ann:old").unwrap();
     let upstream = evil.with(Guards::default(), |terms| {
-        (terms.credentials, terms.given_for) = (Credentials::File(file.clone()), Some(terms.origin.clone()));
+        (terms.credentials, terms.given_for) = (UpstreamCredentials::File(file.clone()), Some(terms.origin.clone()));
     });
     assert!(matches!(pulled(&upstream, &latest()).await, Err(UpstreamError::Denied { .. })));
     std::fs::write(&file, "ann:new").unwrap();
@@ -194,7 +199,8 @@ async fn a_login_that_was_refused_is_not_shown_again_until_it_is_another() {
         std::fs::write(&file, "ann:old").unwrap();
         let evil = wants_new(by_token, no).await;
         let upstream = evil.with(Guards::default(), |terms| {
-            (terms.credentials, terms.given_for) = (Credentials::File(file.clone()), Some(terms.origin.clone()));
+            (terms.credentials, terms.given_for) =
+                (UpstreamCredentials::File(file.clone()), Some(terms.origin.clone()));
         });
         let shown = || evil.asked().iter().filter(|asked| asked.header("authorization").is_some()).count();
         let many = async || {
@@ -240,7 +246,7 @@ async fn a_login_goes_where_it_was_given_for() {
         .await;
         let upstream = evil.with(Guards::default(), |terms| {
             terms.origin = "http://registry.test:5000".parse().unwrap();
-            terms.credentials = Credentials::File(file.clone());
+            terms.credentials = UpstreamCredentials::File(file.clone());
             terms.given_for = given_for.map(|url| url.parse().unwrap());
         });
         let pulled = pulled(&upstream, &latest()).await;
@@ -265,8 +271,8 @@ async fn a_docker_config_is_read_however_it_was_saved() {
         let dir = Scratch::new();
         std::fs::write(dir.path("config.json"), bytes).unwrap();
         let evil = Evil::new(|asked| wants_token("http://registry.test/token", asked, r#""token":"t""#)).await;
-        let upstream =
-            evil.with(Guards::default(), |terms| terms.credentials = Credentials::File(dir.path("config.json")));
+        let upstream = evil
+            .with(Guards::default(), |terms| terms.credentials = UpstreamCredentials::File(dir.path("config.json")));
         pulled(&upstream, &latest()).await.unwrap();
         assert_eq!(evil.asked()[1].header("authorization"), Some(PAIR));
     }

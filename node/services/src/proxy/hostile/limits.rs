@@ -67,10 +67,10 @@ async fn a_small_answer_that_drips_is_given_up() {
 }
 
 /// Never late: for tests in which time flies.
-fn unhurried(terms: &mut Terms) {
+fn unhurried(terms: &mut UpstreamTerms) {
     let long = Duration::from_secs(1_000_000_000);
     let patience = terms.patience;
-    terms.patience = Patience { turn: long, connect: long, answer: long, small: long, stall: long, ..patience };
+    terms.patience = UpstreamTimeouts { turn: long, connect: long, answer: long, small: long, stall: long, ..patience };
 }
 
 /// Lets time go on, by so much each moment, while something is waited for, and says how much went by.
@@ -182,11 +182,11 @@ async fn so_many_connections_and_tags_do_not_wait_for_layers() {
         open.push(soon(upstream.blob(&name, &digest, None, 0)).await.unwrap());
     }
     assert!(pulled(&upstream, &latest()).await.is_ok(), "a connection is kept for what is small");
-    let later = async { evil.clock.advance(Patience::QUEUE) };
+    let later = async { evil.clock.advance(UpstreamTimeouts::QUEUE) };
     let (fourth, ()) = soon(async { tokio::join!(upstream.blob(&name, &digest, None, 0), later) }).await;
     assert!(matches!(fourth, Err(UpstreamError::Late { stage: Stage::Turn, .. })), "{fourth:?}");
     let standing = upstream.standing();
-    assert_eq!((standing.connections, standing.waits, standing.waited), (3, 1, Patience::QUEUE));
+    assert_eq!((standing.connections, standing.waits, standing.waited), (3, 1, UpstreamTimeouts::QUEUE));
     open.clear();
     assert!(soon(upstream.blob(&name, &digest, None, 0)).await.is_ok(), "a blob that is let go of gives its place");
 }
@@ -235,9 +235,10 @@ async fn the_way_may_lead_through_a_proxy() {
             _ => index(MANIFEST),
         }
     };
-    let through = |terms: &mut Terms| {
-        let login = Some(("ann".to_owned(), Secret::new("secret")));
-        terms.through = Some(Through { origin: "http://inside.test".parse().unwrap(), login, except: Vec::new() });
+    let through = |terms: &mut UpstreamTerms| {
+        let login = Some(("ann".to_owned(), UpstreamSecret::new("secret")));
+        terms.through =
+            Some(OutboundProxy { origin: "http://inside.test".parse().unwrap(), login, except: Vec::new() });
     };
     let evil = Evil::new(tunnel("200 Connection established")).await;
     assert!(pulled(&evil.with(Guards::default(), through), &latest()).await.is_ok());

@@ -20,7 +20,7 @@ async fn pages_in_a_circle_end() {
         (soon(evil.upstream(guards).tags(&repository(), None, 10)).await, evil.asked().len())
     };
     let (refused, asked) = circle(Guards::default()).await;
-    assert_eq!((fault(refused), asked), (Fault::Pages, 2));
+    assert_eq!((fault(refused), asked), (UpstreamViolation::Pages, 2));
     let (listed, asked) = circle(Guards::without(&[Guard::Pages])).await;
     assert!(listed.is_ok() && asked > 150, "the guard left out");
     let evil = Evil::new(|asked| {
@@ -28,7 +28,10 @@ async fn pages_in_a_circle_end() {
         answer(200, &[("link", &next)], r#"{"tags":["a"]}"#)
     })
     .await;
-    assert_eq!(fault(soon(evil.upstream(Guards::default()).tags(&repository(), None, 10)).await), Fault::Pages);
+    assert_eq!(
+        fault(soon(evil.upstream(Guards::default()).tags(&repository(), None, 10)).await),
+        UpstreamViolation::Pages
+    );
     assert_eq!(evil.asked().len(), 1001, "ever new pages end, too");
 }
 
@@ -63,7 +66,7 @@ async fn a_catalog_in_a_circle_ends_and_its_token_opens_no_repository() {
         assert_eq!(soon(upstream.tags(&repository(), None, 10)).await.unwrap().unwrap().tags.len(), 1);
         listed
     };
-    assert_eq!(fault(circle(Guards::default()).await), Fault::Pages);
+    assert_eq!(fault(circle(Guards::default()).await), UpstreamViolation::Pages);
     let listed = circle(Guards::without(&[Guard::Pages])).await.unwrap().unwrap();
     assert_eq!((listed.repositories.len(), listed.refused.len()), (1, 100), "the guard left out");
 }
@@ -97,7 +100,7 @@ async fn a_million_tags_at_once_leave_the_few_that_were_asked_for() {
     assert_eq!((names(&page), page.more), (vec!["t0500000", "t0500001", "t0500002"], true));
     let evil = Evil::new(|_| answer(200, &[], format!("{}{}", " ".repeat(17_000_000), r#"{"tags":["a"]}"#))).await;
     let refused = soon(evil.upstream(Guards::default()).tags(&repository(), None, 3)).await;
-    assert!(matches!(fault(refused), Fault::TooLarge(_)));
+    assert!(matches!(fault(refused), UpstreamViolation::TooLarge(_)));
     let without = evil.upstream(Guards::without(&[Guard::Size]));
     assert!(soon(without.tags(&repository(), None, 3)).await.is_ok(), "the guard left out");
 }

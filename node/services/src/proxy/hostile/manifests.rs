@@ -12,7 +12,7 @@ async fn answered(
     reference: &Reference,
     guards: Guards,
     answer: impl Fn() -> Vec<Act> + Send + Sync + 'static,
-) -> Result<Here, UpstreamError> {
+) -> Result<VerifiedManifest, UpstreamError> {
     let evil = Evil::new(move |_| answer()).await;
     pulled(&evil.upstream(guards), reference).await
 }
@@ -29,7 +29,7 @@ async fn what_is_asked_for_by_digest_has_that_digest() {
     let reference = Reference::Digest(asked);
     let give = move || index(&other);
     let refused = answered(&reference, Guards::default(), give.clone()).await;
-    assert_eq!(fault(refused), Fault::Digest { expected: asked, found });
+    assert_eq!(fault(refused), UpstreamViolation::Digest { expected: asked, found });
     let taken = answered(&reference, Guards::without(&[Guard::Digest]), give).await;
     assert_eq!(taken.unwrap().digest, found, "the guard left out");
 }
@@ -40,10 +40,10 @@ async fn the_digest_that_is_said_of_a_tag_is_its_own() {
         |said: String| move || answer(200, &[("content-type", INDEX), ("docker-content-digest", &said)], MANIFEST);
     let wrong = said(digest("x").to_string());
     let refused = answered(&latest(), Guards::default(), wrong.clone()).await;
-    assert_eq!(fault(refused), Fault::Digest { expected: digest("x"), found: digest(MANIFEST) });
+    assert_eq!(fault(refused), UpstreamViolation::Digest { expected: digest("x"), found: digest(MANIFEST) });
     assert!(answered(&latest(), Guards::without(&[Guard::Claim]), wrong).await.is_ok(), "the guard left out");
     let unreadable = answered(&latest(), Guards::default(), said("md5:00".into())).await;
-    assert_eq!(fault(unreadable), Fault::Unreadable("docker-content-digest"));
+    assert_eq!(fault(unreadable), UpstreamViolation::Unreadable("docker-content-digest"));
     // Who says none is believed for the bytes; and by HEAD nothing can be learnt from such a one.
     let evil = Evil::new(|asked| match asked {
         _ if asked.is("HEAD") => vec![Act::Say(head(200, &[("content-type", INDEX), ("content-length", "7")]))],
@@ -63,12 +63,12 @@ async fn what_is_no_manifest_is_not_taken_for_one() {
     for (kind, body) in cases {
         let give = move || answer(200, &[("content-type", kind)], body);
         let refused = fault(answered(&latest(), Guards::default(), give).await);
-        assert!(matches!(refused, Fault::Manifest(_)), "{kind}: {refused:?}");
+        assert!(matches!(refused, UpstreamViolation::Manifest(_)), "{kind}: {refused:?}");
         assert!(answered(&latest(), Guards::without(&[Guard::Kind]), give).await.is_ok(), "the guard left out: {kind}");
     }
     let image = "application/vnd.oci.image.manifest.v1+json";
     let other = answered(&latest(), Guards::default(), move || answer(200, &[("content-type", image)], MANIFEST)).await;
-    assert!(matches!(fault(other), Fault::Manifest(_)), "an index that says it is an image");
+    assert!(matches!(fault(other), UpstreamViolation::Manifest(_)), "an index that says it is an image");
 }
 
 #[tokio::test]
@@ -81,12 +81,12 @@ async fn a_manifest_has_a_size() {
         vec![Act::Say(chunked)]
     };
     let said = move || vec![Act::Say(head(200, &[("content-type", INDEX), ("content-length", "99999999999")]))];
-    let too_large = Fault::TooLarge(most as u64);
+    let too_large = UpstreamViolation::TooLarge(most as u64);
     assert_eq!(fault(answered(&latest(), Guards::default(), long).await), too_large);
     assert_eq!(fault(answered(&latest(), Guards::default(), said).await), too_large, "and it is not waited for");
     // Without the guard all of it is taken in, and only then looked at.
     let taken = answered(&latest(), Guards::without(&[Guard::Size]), long).await;
-    assert!(matches!(fault(taken), Fault::Manifest(_)), "the guard left out");
+    assert!(matches!(fault(taken), UpstreamViolation::Manifest(_)), "the guard left out");
 }
 
 #[tokio::test]
@@ -106,7 +106,7 @@ async fn nothing_packed_is_taken() {
         };
         let give = move || headers(&bytes);
         let refused = answered(&latest(), Guards::default(), give.clone()).await;
-        assert_eq!(fault(refused), Fault::Encoding("gzip".into()), "{what}");
+        assert_eq!(fault(refused), UpstreamViolation::Encoding("gzip".into()), "{what}");
         let blind = Guards::without(&[Guard::Encoding, Guard::Kind]);
         let taken = answered(&latest(), blind, give).await.unwrap();
         assert!(taken.bytes.len() < 20_000 && taken.bytes[0] == 0x1f, "the guard left out: it is still not unpacked");
@@ -122,7 +122,7 @@ async fn a_header_that_counts_is_said_once() {
     };
     let (same, differing) = (twice.clone(), move || twice(&other));
     let refused = answered(&latest(), Guards::default(), differing.clone()).await;
-    assert_eq!(fault(refused), Fault::Twice("docker-content-digest"));
+    assert_eq!(fault(refused), UpstreamViolation::Twice("docker-content-digest"));
     assert!(answered(&latest(), Guards::without(&[Guard::Twice]), differing).await.is_ok(), "the guard left out");
     let again = digest(MANIFEST).to_string();
     assert!(answered(&latest(), Guards::default(), move || same(&again)).await.is_ok());
@@ -149,5 +149,5 @@ async fn a_flood_of_headers_ends_the_connection() {
 #[tokio::test]
 async fn not_modified_is_an_answer_only_to_who_has_something() {
     let refused = answered(&latest(), Guards::default(), || answer(304, &[], "")).await;
-    assert_eq!(fault(refused), Fault::Status(304));
+    assert_eq!(fault(refused), UpstreamViolation::Status(304));
 }

@@ -72,8 +72,8 @@ async fn a_registry_that_an_upstream_leads_to_is_asked_for_an_anonymous_token() 
         _ => answer(401, &[("www-authenticate", "Bearer realm=\"http://elsewhere.test/token\"")], ""),
     })
     .await;
-    let login = Login::Password { name: "ann".into(), secret: Secret::new("secret") };
-    let upstream = evil.with(Guards::default(), |terms| terms.credentials = Credentials::Fixed(login));
+    let login = Login::Password { name: "ann".into(), secret: UpstreamSecret::new("secret") };
+    let upstream = evil.with(Guards::default(), |terms| terms.credentials = UpstreamCredentials::Fixed(login));
     pulled(&upstream, &latest()).await.unwrap();
     assert!(evil.asked().iter().all(|asked| matches!(asked.header("authorization"), None | Some("Bearer t"))));
 }
@@ -109,7 +109,7 @@ async fn the_next_page_is_found_among_several_link_headers() {
 #[tokio::test]
 async fn quay_is_asked_for_the_page_that_is_wanted() {
     let evil = Evil::new(|_| answer(200, &[], r#"{"tags":["c"]}"#)).await;
-    let quay = Preset::Quay.terms(Some("http://registry.test".parse().unwrap())).unwrap();
+    let quay = RegistryVendor::Quay.terms(Some("http://registry.test".parse().unwrap())).unwrap();
     let upstream = evil.with(Guards::default(), |terms| *terms = quay);
     soon(upstream.tags(&repository(), Some(&"b".parse().unwrap()), 9)).await.unwrap();
     assert!(evil.asked()[0].is("last=b"));

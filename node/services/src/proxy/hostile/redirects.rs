@@ -9,7 +9,7 @@ fn moved(to: &str) -> Vec<Act> {
 }
 
 /// What comes of a manifest whose request is answered by being sent to `to`, where the manifest is.
-async fn sent_to(to: &'static str, guards: Guards, secure: bool) -> (Evil, Result<Here, UpstreamError>) {
+async fn sent_to(to: &'static str, guards: Guards, secure: bool) -> (Evil, Result<VerifiedManifest, UpstreamError>) {
     let evil = Evil::new(move |asked| if asked.is("/v2/a/b/") { moved(to) } else { index(MANIFEST) }).await;
     let upstream = evil.with(guards, |terms| {
         if secure {
@@ -36,8 +36,8 @@ async fn a_redirect_is_followed_with_the_range_and_without_the_credentials() {
         })
         .await;
         let upstream = evil.with(guards, |terms| {
-            let login = Login::Password { name: "ann".into(), secret: Secret::new("secret") };
-            terms.credentials = Credentials::Fixed(login);
+            let login = Login::Password { name: "ann".into(), secret: UpstreamSecret::new("secret") };
+            terms.credentials = UpstreamCredentials::Fixed(login);
         });
         let incoming = soon(upstream.blob(&repository(), &Digest::sha256(b""), None, 5)).await.unwrap().unwrap();
         assert_eq!((incoming.offset(), incoming.size()), (5, 10));
@@ -60,7 +60,7 @@ async fn redirects_end() {
             (pulled(&evil.upstream(guards), &latest()).await, evil.asked().len())
         };
         let (refused, asked) = pulled(Guards::default()).await;
-        assert_eq!(fault(refused), Fault::Hops, "{circle}");
+        assert_eq!(fault(refused), UpstreamViolation::Hops, "{circle}");
         assert!(asked <= 6, "{circle}: {asked}");
         assert!(pulled(Guards::without(&[Guard::Hops])).await.0.is_ok(), "the guard left out: {circle}");
     }
@@ -75,7 +75,7 @@ async fn nobody_is_led_behind_the_firewall_or_to_the_metadata_of_a_cloud() {
         ("http://[::ffff:10.0.0.7]/", [10, 0, 0, 7]),
     ] {
         let (evil, refused) = sent_to(to, Guards::default(), false).await;
-        let Fault::Address(found) = fault(refused) else { panic!("{to}") };
+        let UpstreamViolation::Address(found) = fault(refused) else { panic!("{to}") };
         assert_eq!((found.to_canonical(), evil.asked().len()), (address.into(), 1), "{to}");
         assert_eq!(evil.dialled(), ["93.184.215.14"], "nothing else was connected to");
         let (evil, pulled) = sent_to(to, Guards::without(&[Guard::Address]), false).await;
@@ -90,7 +90,7 @@ async fn nobody_is_led_behind_the_firewall_or_to_the_metadata_of_a_cloud() {
 #[tokio::test]
 async fn from_https_nobody_is_led_to_http() {
     let to = "http://elsewhere.test/";
-    assert_eq!(fault(sent_to(to, Guards::default(), true).await.1), Fault::Downgrade);
+    assert_eq!(fault(sent_to(to, Guards::default(), true).await.1), UpstreamViolation::Downgrade);
     assert!(sent_to(to, Guards::without(&[Guard::Downgrade]), true).await.1.is_ok(), "the guard left out");
     assert!(sent_to("https://elsewhere.test/", Guards::default(), true).await.1.is_ok());
 }
@@ -98,11 +98,11 @@ async fn from_https_nobody_is_led_to_http() {
 #[tokio::test]
 async fn a_redirect_does_not_climb() {
     for to in ["/x/../admin", "http://registry.test/x/%2e%2E/admin", "/x/..%2Fadmin"] {
-        assert_eq!(fault(sent_to(to, Guards::default(), false).await.1), Fault::Traversal, "{to}");
+        assert_eq!(fault(sent_to(to, Guards::default(), false).await.1), UpstreamViolation::Traversal, "{to}");
         let (evil, pulled) = sent_to(to, Guards::without(&[Guard::Traversal]), false).await;
         assert!(pulled.is_ok() && evil.asked()[1].is("admin"), "the guard left out: {to}");
     }
     for to in ["", "ftp://elsewhere.test/", "http://", "http://a b/"] {
-        assert_eq!(fault(sent_to(to, Guards::default(), false).await.1), Fault::Redirect, "{to:?}");
+        assert_eq!(fault(sent_to(to, Guards::default(), false).await.1), UpstreamViolation::Redirect, "{to:?}");
     }
 }

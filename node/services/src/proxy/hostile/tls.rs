@@ -74,7 +74,7 @@ pub(super) fn acceptor() -> TlsAcceptor {
 type Change = fn(&mut Trust);
 
 /// What comes of a pull over TLS from this host, so many days from now.
-async fn secured(host: &str, days: u32, change: impl FnOnce(&mut Trust)) -> Result<Here, UpstreamError> {
+async fn secured(host: &str, days: u32, change: impl FnOnce(&mut Trust)) -> Result<VerifiedManifest, UpstreamError> {
     let evil = Evil::new(|_| index(MANIFEST)).await;
     evil.clock.advance(Duration::from_secs(86_400) * days);
     let upstream = evil.with(Guards::default(), |terms| {
@@ -135,18 +135,18 @@ async fn our_own_certificate_is_shown_and_one_that_can_t_be_used_is_told_at_once
         let text = base64::prelude::BASE64_STANDARD.encode(bytes);
         format!("-----BEGIN PRIVATE KEY-----\n{text}\n-----END PRIVATE KEY-----\n")
     };
-    let own = ClientCertificate { chain: CLIENT.into(), key: Secret::new(pem(&key(3))) };
+    let own = ClientCertificate { chain: CLIENT.into(), key: UpstreamSecret::new(pem(&key(3))) };
     let shown = secured("registry.test", 0, |trust| trust.client = Some(own.clone())).await;
     assert_eq!(shown.unwrap().bytes, MANIFEST);
     // The server looks at it: one by nobody it knows is refused.
-    let foreign = ClientCertificate { chain: SERVER.into(), key: Secret::new(pem(&key(2))) };
+    let foreign = ClientCertificate { chain: SERVER.into(), key: UpstreamSecret::new(pem(&key(2))) };
     assert!(secured("registry.test", 0, |trust| trust.client = Some(foreign)).await.is_err());
     let evil = Evil::new(|_| Vec::new()).await;
     for (chain, key) in [("", pem(&key(3))), (CLIENT, "no key".to_owned()), (CLIENT, pem(&key(9)))] {
-        let client = Some(ClientCertificate { chain: chain.into(), key: Secret::new(key) });
+        let client = Some(ClientCertificate { chain: chain.into(), key: UpstreamSecret::new(key) });
         let mut terms = evil.upstream(Guards::default()).terms().clone();
         terms.trust.client = client;
-        let refused = Upstream::new(terms, evil.upstream(Guards::default()).0.seams.clone());
+        let refused = UpstreamClient::new(terms, evil.upstream(Guards::default()).0.seams.clone());
         assert!(matches!(refused, Err(UpstreamError::Terms(_))));
     }
 }

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use protocol::record::Kind;
+use protocol::record::RecordKind;
 use protocol::record::governed::Label;
 use wire::content::LabelReq;
 
 use super::FieldInput::Text;
 use super::{
-    FieldSpec, Governed, GovernedPermit, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules,
-    assign, invalid,
+    FieldSpec, GovernedPermit, GovernedResource, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
+    SecretRules, assign, invalid,
 };
-use crate::directory::{Book, DirectoryError, Draft, Wording, stored_by_id};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording, stored_by_id};
 use crate::policy::Resource;
 use crate::registry::Registry;
 
@@ -24,9 +24,9 @@ pub struct LabelKind;
 
 stored_by_id!(Label, LABEL);
 
-impl Governed for LabelKind {
+impl GovernedResource for LabelKind {
     const SPEC: &'static KindSpec = &KindSpec {
-        record: Kind::LABEL,
+        record: RecordKind::LABEL,
         noun: "label",
         access: KindAccess::SystemOrProject(Resource::Label),
         limit: 1000,
@@ -76,7 +76,7 @@ impl Governed for LabelKind {
         Ok(())
     }
 
-    fn in_use(_: &Book, _: &Label) -> Option<String> {
+    fn in_use(_: &DirectorySnapshot, _: &Label) -> Option<String> {
         None
     }
 
@@ -107,8 +107,9 @@ impl Governed for LabelKind {
         request: &Arc<str>,
     ) -> Result<(), DirectoryError> {
         let act = registry.act(permit.actor(), request);
-        let batch =
-            |draft: &mut Draft<'_>| permit.recheck(draft.book).map(|()| draft.forget_places_of(label.id, BATCH));
+        let batch = |draft: &mut DirectoryDraft<'_>| {
+            permit.recheck(draft.book).map(|()| draft.forget_places_of(label.id, BATCH))
+        };
         while registry.directory.change(&act, batch).await? > 0 {}
         Ok(())
     }

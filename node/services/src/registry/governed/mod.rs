@@ -1,6 +1,6 @@
 //! Governed kinds: things that administrators list, create, change and delete. A kind is one file that implements
-//! [`Governed`], and one line in the list below. Its routes, commands, section of `apply` and reference pages follow from
-//! that; see `docs/extending.md`. No state.
+//! [`GovernedResource`], and one line in the list below. Its routes, commands, section of `apply` and reference pages
+//! follow from that; see `docs/extending.md`. No state.
 // A kind that is missing from the list is dead code.
 #![deny(dead_code)]
 
@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Registry;
-use crate::directory::{Book, DirectoryError, StoredItem};
+use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem};
 use storage::secrets::SecretSlot;
 
 pub use operations::{GovernedError, GovernedPermit};
@@ -55,14 +55,15 @@ pub use upstream::UpstreamLogin;
 /// Does something for each kind, with its types.
 pub trait KindVisitor {
     /// Called once for each kind.
-    fn visit<K: Governed>(&mut self);
+    fn visit<K: GovernedResource>(&mut self);
 }
 
 /// A governed kind. Everything that is unsafe to forget has no default.
-pub trait Governed: Sized + 'static {
+pub trait GovernedResource: Sized + 'static {
     /// Its names, permission, limit, routes and commands.
     const SPEC: &'static KindSpec;
-    /// Its secret, if it has one. The secret is no part of [`Governed::Item`], so it reaches no record or audit line.
+    /// Its secret, if it has one. The secret is no part of [`GovernedResource::Item`], so it reaches no record or audit
+    /// line.
     const SECRET: Option<SecretRules<Self>>;
     /// Whether an update that changes nothing is written and audited all the same.
     const WRITES_UNCHANGED: bool = true;
@@ -85,7 +86,7 @@ pub trait Governed: Sized + 'static {
     fn apply(change: &Self::Change, item: &mut Self::Item) -> Result<(), DirectoryError>;
 
     /// Why an item can't be deleted now; `None` if it can.
-    fn in_use(book: &Book, item: &Self::Item) -> Option<String>;
+    fn in_use(book: &DirectorySnapshot, item: &Self::Item) -> Option<String>;
 
     /// The answer for an item. `project` is the id of the project it is listed in.
     fn show(
@@ -165,7 +166,7 @@ pub enum ItemProperty<'a> {
 
 /// How a kind keeps a secret. It is sealed, stays on this node, and is written and deleted in one transaction with its item.
 #[derive(Debug)]
-pub struct SecretRules<K: Governed> {
+pub struct SecretRules<K: GovernedResource> {
     /// The purpose among the secrets of the site, such as `upstream-login`.
     pub purpose: &'static str,
     /// When the item was created. With the id it names the secret, so that no later item inherits it.
@@ -176,7 +177,7 @@ pub struct SecretRules<K: Governed> {
     pub change: fn(SecretContext<'_, K>) -> Result<SecretChange, DirectoryError>,
 }
 
-impl<K: Governed> SecretRules<K> {
+impl<K: GovernedResource> SecretRules<K> {
     fn slot(&self, item: &K::Item) -> SecretSlot {
         let name = format!("{}.{}", (self.created)(item).0, item.id());
         SecretSlot::new(self.purpose, &name).bound_to((self.bound_to)(item))
@@ -184,7 +185,7 @@ impl<K: Governed> SecretRules<K> {
 }
 
 /// What [`SecretRules::change`] decides on.
-pub struct SecretContext<'a, K: Governed> {
+pub struct SecretContext<'a, K: GovernedResource> {
     /// The request.
     pub change: &'a K::Change,
     /// The item before it.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use protocol::record::ScopeId;
 
-use super::{Governed, KindAccess, KindSpec, ListFilters, SecretChange, SecretContext, invalid};
+use super::{GovernedResource, KindAccess, KindSpec, ListFilters, SecretChange, SecretContext, invalid};
 use crate::auth::Actor;
-use crate::directory::{Book, DirectoryError, Draft, ProjectEntry, StoredItem};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, ProjectEntry, StoredItem};
 use crate::policy::{AdminPermit, Permission, ProjectPermit, SystemPermit, Verb};
 use crate::registry::Registry;
 use crate::registry::projects::{still, still_administers};
@@ -73,7 +73,7 @@ impl GovernedPermit {
     }
 
     /// Checks the permit again before a write: rights may have changed since it was issued.
-    pub(super) fn recheck(&self, book: &Book) -> Result<(), DirectoryError> {
+    pub(super) fn recheck(&self, book: &DirectorySnapshot) -> Result<(), DirectoryError> {
         match self {
             Self::Account(_) | Self::System(_) => Ok(()),
             Self::Administrator(permit) => still_administers(book, permit),
@@ -91,22 +91,29 @@ impl KindAccess {
 }
 
 /// The secret that this node keeps for an item at its present address.
-pub(super) async fn secret_of<K: Governed>(store: &Store, item: &K::Item) -> Result<Option<Vec<u8>>, MetaError> {
+pub(super) async fn secret_of<K: GovernedResource>(
+    store: &Store,
+    item: &K::Item,
+) -> Result<Option<Vec<u8>>, MetaError> {
     let Some(slot) = K::SECRET.map(|rules| rules.slot(item)) else { return Ok(None) };
     store.secrets().get(&slot).await
 }
 
-fn existing<K: Governed>(book: &Book, scope: Option<ScopeId>, id: u32) -> Result<K::Item, DirectoryError> {
+fn existing<K: GovernedResource>(
+    book: &DirectorySnapshot,
+    scope: Option<ScopeId>,
+    id: u32,
+) -> Result<K::Item, DirectoryError> {
     K::Item::get(book, scope, id).ok_or(DirectoryError::Absent(K::SPEC.noun))
 }
 
-fn refuse_built_in<K: Governed>(id: u32) -> Result<(), GovernedError> {
+fn refuse_built_in<K: GovernedResource>(id: u32) -> Result<(), GovernedError> {
     K::built_in(id).map_or(Ok(()), |name| Err(GovernedError::BuiltIn(name)))
 }
 
 /// Refuses a name that is taken, and one item too many.
-fn check_among_others<K: Governed>(
-    book: &Book,
+fn check_among_others<K: GovernedResource>(
+    book: &DirectorySnapshot,
     scope: Option<ScopeId>,
     old: Option<&K::Item>,
     new: &K::Item,
@@ -141,7 +148,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`DirectoryError`].
-    pub async fn items<K: Governed>(
+    pub async fn items<K: GovernedResource>(
         &self,
         permit: &GovernedPermit,
         filters: &ListFilters<'_>,
@@ -157,7 +164,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`DirectoryError::Absent`], also for an item outside the scope of the permit.
-    pub fn item<K: Governed>(&self, permit: &GovernedPermit, id: u32) -> Result<K::Item, DirectoryError> {
+    pub fn item<K: GovernedResource>(&self, permit: &GovernedPermit, id: u32) -> Result<K::Item, DirectoryError> {
         let scope = permit.scope_for(K::SPEC, Verb::Read)?;
         self.directory.read(|book| existing::<K>(book, scope, id))
     }
@@ -166,7 +173,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`GovernedError`].
-    pub async fn save_item<K: Governed>(
+    pub async fn save_item<K: GovernedResource>(
         &self,
         permit: &GovernedPermit,
         id: Option<u32>,
@@ -182,7 +189,7 @@ impl Registry {
             Some(seen) => secret_of::<K>(&self.store, seen).await.map_err(DirectoryError::from)?,
             None => None,
         };
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             permit.recheck(draft.book)?;
             let old = id.map(|id| existing::<K>(draft.book, scope, id)).transpose()?;
             let old = old.as_ref();
@@ -201,9 +208,9 @@ impl Registry {
     }
 
     /// Adds the change of the secret to a draft. `seen` is the item for which the stored secret was opened.
-    fn save_secret<K: Governed>(
+    fn save_secret<K: GovernedResource>(
         &self,
-        draft: &mut Draft<'_>,
+        draft: &mut DirectoryDraft<'_>,
         seen: Option<&K::Item>,
         context: SecretContext<'_, K>,
     ) -> Result<(), DirectoryError> {
@@ -229,7 +236,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`GovernedError`].
-    pub async fn delete_item<K: Governed>(
+    pub async fn delete_item<K: GovernedResource>(
         &self,
         permit: &GovernedPermit,
         id: u32,
@@ -240,7 +247,7 @@ impl Registry {
         if let Some(item) = self.directory.read(|book| K::Item::get(book, scope, id)) {
             K::before_delete(self, permit, &item, request).await?;
         }
-        let decide = |draft: &mut Draft<'_>| {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
             permit.recheck(draft.book)?;
             let item = existing::<K>(draft.book, scope, id)?;
             if let Some(reason) = K::in_use(draft.book, &item) {

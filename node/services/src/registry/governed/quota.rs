@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use protocol::record::governed::Quota;
 use protocol::record::value::Value;
-use protocol::record::{Kind, RecordKey, ScopeId};
+use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::{ProjectName, Timestamp};
 use serde_json::json;
 use wire::system::QuotaUpdateReq;
 
-use super::{Governed, ItemProperty, KindAccess, KindRoutes, KindSpec, ListFilters, SecretRules, invalid};
-use crate::directory::{Book, DirectoryError, ProjectEntry, StoredItem};
+use super::{GovernedResource, ItemProperty, KindAccess, KindRoutes, KindSpec, ListFilters, SecretRules, invalid};
+use crate::directory::{DirectoryError, DirectorySnapshot, ProjectEntry, StoredItem};
 use crate::policy::Resource;
 use crate::registry::Registry;
 
@@ -37,9 +37,9 @@ pub struct ProjectQuota {
     used: u64,
 }
 
-impl Governed for QuotaKind {
+impl GovernedResource for QuotaKind {
     const SPEC: &'static KindSpec = &KindSpec {
-        record: Kind::QUOTA,
+        record: RecordKind::QUOTA,
         noun: "quota",
         access: KindAccess::System(Resource::Quota),
         limit: 1,
@@ -72,7 +72,7 @@ impl Governed for QuotaKind {
         Ok(())
     }
 
-    fn in_use(_: &Book, _: &ProjectQuota) -> Option<String> {
+    fn in_use(_: &DirectorySnapshot, _: &ProjectQuota) -> Option<String> {
         Some("a quota is deleted with its project".into())
     }
 
@@ -141,7 +141,7 @@ impl QuotaKind {
     }
 }
 
-fn limit_of(book: &Book, set: Option<Quota>) -> Option<u64> {
+fn limit_of(book: &DirectorySnapshot, set: Option<Quota>) -> Option<u64> {
     let default = || book.configured_number("storage_per_project").and_then(|bytes| u64::try_from(bytes).ok());
     set.map_or_else(default, |quota| quota.bytes)
 }
@@ -158,7 +158,7 @@ impl Registry {
 }
 
 impl ProjectQuota {
-    fn of(book: &Book, project: &ProjectEntry) -> Self {
+    fn of(book: &DirectorySnapshot, project: &ProjectEntry) -> Self {
         let set = book.quota(&project.scope);
         Self {
             id: project.settings.id,
@@ -182,7 +182,7 @@ impl ProjectQuota {
 }
 
 impl StoredItem for ProjectQuota {
-    const KIND: Kind = Kind::QUOTA;
+    const KIND: RecordKind = RecordKind::QUOTA;
 
     fn id(&self) -> u32 {
         self.id
@@ -192,13 +192,13 @@ impl StoredItem for ProjectQuota {
         self.project.as_ref().map_or("", |(name, _)| name.as_str())
     }
 
-    fn all(book: &Book, _: Option<ScopeId>) -> Vec<Self> {
+    fn all(book: &DirectorySnapshot, _: Option<ScopeId>) -> Vec<Self> {
         let mut all: Vec<_> = book.projects().map(|project| Self::of(book, project)).collect();
         all.sort_unstable_by_key(|quota| quota.id);
         all
     }
 
-    fn get(book: &Book, _: Option<ScopeId>, id: u32) -> Option<Self> {
+    fn get(book: &DirectorySnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
         book.project_by_id(id).map(|project| Self::of(book, project))
     }
 

@@ -3,13 +3,15 @@
 use protocol::Timestamp;
 use protocol::record::governed::CustomRole;
 use protocol::record::value::Value;
-use protocol::record::{Kind, RecordKey, ScopeId};
+use protocol::record::{RecordKey, RecordKind, ScopeId};
 use wire::mesh::{PairReq, RoleReq};
 use wire::people::PermissionPair;
 
 use super::FieldInput::{Permissions, Text};
-use super::{FieldSpec, Governed, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, invalid};
-use crate::directory::{Book, DirectoryError, Named, StoredItem, Wording};
+use super::{
+    FieldSpec, GovernedResource, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, invalid,
+};
+use crate::directory::{DirectoryError, DirectorySnapshot, NamedValue, StoredItem, Wording};
 use crate::policy::Permission;
 use crate::policy::roles::{PROJECT_VOCABULARY, ROLES, role_name, role_permissions};
 use crate::registry::Registry;
@@ -18,11 +20,11 @@ use crate::registry::Registry;
 #[derive(Debug)]
 pub struct RoleKind;
 
-type NamedRole = Named<CustomRole>;
+type NamedRole = NamedValue<CustomRole>;
 
-impl Governed for RoleKind {
+impl GovernedResource for RoleKind {
     const SPEC: &'static KindSpec = &KindSpec {
-        record: Kind::ROLE,
+        record: RecordKind::ROLE,
         noun: "role",
         access: KindAccess::Administrator,
         limit: 1000,
@@ -82,7 +84,7 @@ impl Governed for RoleKind {
         Ok(())
     }
 
-    fn in_use(book: &Book, role: &NamedRole) -> Option<String> {
+    fn in_use(book: &DirectorySnapshot, role: &NamedRole) -> Option<String> {
         let members = book.projects().flat_map(|project| book.members(&project.scope));
         let count = members.filter(|(_, member)| member.roles.contains(&role.is.id)).count();
         (count > 0).then(|| format!("{count} members have this role: give them another role first"))
@@ -135,11 +137,11 @@ fn permission(PairReq { resource, action }: &PairReq) -> Result<String, Director
 }
 
 fn built_in_role(id: u32) -> Option<NamedRole> {
-    Some(Named { name: role_name(id)?.into(), is: CustomRole { id, ..CustomRole::default() } })
+    Some(NamedValue { name: role_name(id)?.into(), is: CustomRole { id, ..CustomRole::default() } })
 }
 
 impl StoredItem for NamedRole {
-    const KIND: Kind = Kind::ROLE;
+    const KIND: RecordKind = RecordKind::ROLE;
 
     fn id(&self) -> u32 {
         self.is.id
@@ -149,11 +151,11 @@ impl StoredItem for NamedRole {
         &self.name
     }
 
-    fn all(book: &Book, _: Option<ScopeId>) -> Vec<Self> {
+    fn all(book: &DirectorySnapshot, _: Option<ScopeId>) -> Vec<Self> {
         ROLES.into_iter().filter_map(built_in_role).chain(book.roles().map(|role| Self::clone(role))).collect()
     }
 
-    fn get(book: &Book, _: Option<ScopeId>, id: u32) -> Option<Self> {
+    fn get(book: &DirectorySnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
         built_in_role(id).or_else(|| book.role_by_id(id).map(|role| Self::clone(role)))
     }
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use protocol::record::Kind;
+use protocol::record::RecordKind;
 use serde_json::Value;
 
 use crate::policy::Resource;
@@ -11,7 +11,7 @@ use crate::policy::Resource;
 #[derive(Debug)]
 pub struct KindSpec {
     /// The kind of its records. Its name is also the word of the audit log, as in `create_label`.
-    pub record: Kind,
+    pub record: RecordKind,
     /// What messages of the API call an item.
     pub noun: &'static str,
     /// Where items live, and who may use them.

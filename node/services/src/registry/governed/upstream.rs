@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use protocol::record::Kind;
+use protocol::record::RecordKind;
 use protocol::record::governed::Upstream;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -15,13 +15,15 @@ use wire::registry::{RegistryChange, RegistryCredential, RegistryOurs, RegistryR
 use super::FieldInput::{Bytes, Count, Login, RegistryUrl, Set, Switch, Text, TextFile};
 use super::operations::secret_of;
 use super::{
-    FieldSpec, Governed, GovernedPermit, ItemPreset, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
-    SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid,
+    FieldSpec, GovernedPermit, GovernedResource, ItemPreset, ItemProperty, KindAccess, KindCommands, KindRoutes,
+    KindSpec, SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid,
 };
-use crate::auth::Secret;
-use crate::directory::{Book, DirectoryError, KINDS, PRESETS, Preset, Proxied, Wording, origin, stored_by_id};
+use crate::auth::ClientSecret;
+use crate::directory::{
+    DirectoryError, DirectorySnapshot, KINDS, PRESETS, ProxySettings, PublicRegistry, Wording, origin, stored_by_id,
+};
 use crate::policy::{Resource, SystemPermit};
-use crate::proxy::Origin;
+use crate::proxy::RemoteOrigin;
 use crate::registry::Registry;
 use crate::registry::mirror::Exposure;
 use storage::Store;
@@ -61,9 +63,9 @@ const FIELDS: &[FieldSpec] = &[
         .flag("bytes-per-second"),
 ];
 
-impl Governed for UpstreamKind {
+impl GovernedResource for UpstreamKind {
     const SPEC: &'static KindSpec = &KindSpec {
-        record: Kind::UPSTREAM,
+        record: RecordKind::UPSTREAM,
         noun: "registry",
         access: KindAccess::System(Resource::Registry),
         limit: 1000,
@@ -121,10 +123,12 @@ impl Governed for UpstreamKind {
         check(upstream)
     }
 
-    fn in_use(book: &Book, upstream: &Upstream) -> Option<String> {
+    fn in_use(book: &DirectorySnapshot, upstream: &Upstream) -> Option<String> {
         // No names: the caller may not be allowed to see these projects.
-        let count =
-            book.projects().filter(|project| Proxied::upstreams_of(&project.settings).contains(&upstream.id)).count();
+        let count = book
+            .projects()
+            .filter(|project| ProxySettings::upstreams_of(&project.settings).contains(&upstream.id))
+            .count();
         let (noun, them) = if count == 1 { ("project", "it") } else { ("projects", "them") };
         let name = &upstream.name;
         (count > 0)
@@ -201,7 +205,7 @@ impl Governed for UpstreamKind {
 }
 
 fn presets() -> Vec<ItemPreset> {
-    let item = |Preset { name, kind, url, realms, about }| ItemPreset {
+    let item = |PublicRegistry { name, kind, url, realms, about }| ItemPreset {
         name,
         about,
         fields: json!({ "type": kind, "url": url, "realms": realms }),
@@ -261,7 +265,7 @@ async fn moves_to_private_network(registry: &Registry, old: Option<&Upstream>, c
     let (old_url, was_insecure) = old.map_or(("", false), |old| (old.url.as_str(), old.insecure));
     let insecure = change.insecure.unwrap_or(was_insecure);
     let Ok(url) = origin(change.url.as_deref().unwrap_or(old_url)) else { return false };
-    let Ok(place) = url.parse::<Origin>() else { return false };
+    let Ok(place) = url.parse::<RemoteOrigin>() else { return false };
     let is_new = url != old_url || insecure != was_insecure;
     is_new && (insecure || !place.is_secure()) && registry.mirror.is_private_name(place.host()).await
 }
@@ -272,7 +276,7 @@ pub struct UpstreamLogin {
     /// The user name.
     pub user: String,
     /// The password or token.
-    pub password: Secret,
+    pub password: ClientSecret,
 }
 
 impl UpstreamLogin {
@@ -286,7 +290,7 @@ impl UpstreamLogin {
         let ((user, password), rest) = postcard::take_from_bytes::<(String, String)>(bytes).ok()?;
         // The upstream may have been changed at another site.
         let fits = rest.is_empty() || Exposure::of(upstream).beyond(postcard::from_bytes(rest).ok()?).is_empty();
-        fits.then(|| Self { user, password: Secret::new(password) })
+        fits.then(|| Self { user, password: ClientSecret::new(password) })
     }
 
     fn encode(&self, upstream: &Upstream) -> Result<Vec<u8>, DirectoryError> {
@@ -304,7 +308,7 @@ impl UpstreamLogin {
     fn completed(user: Option<&str>, password: Option<&str>, stored: Option<Self>) -> Option<Self> {
         let (stored_user, stored_password) = stored.map(|login| (login.user, login.password)).unzip();
         let user = user.map(str::to_owned).or(stored_user).unwrap_or_default();
-        Some(Self { user, password: password.map(Secret::new).or(stored_password)? })
+        Some(Self { user, password: password.map(ClientSecret::new).or(stored_password)? })
     }
 }
 
@@ -381,7 +385,7 @@ mod tests {
         let upstream = Upstream { id: 7, created, url: "https://a.test".into(), insecure: true, ..Upstream::default() };
         let slot = storage::secrets::SecretSlot::new("upstream-login", "5.7").bound_to("log in at https://a.test");
         assert_eq!(UpstreamKind::SECRET.map(|rules| rules.slot(&upstream)), Some(slot));
-        let login = UpstreamLogin { user: "u".into(), password: Secret::new("pw") };
+        let login = UpstreamLogin { user: "u".into(), password: ClientSecret::new("pw") };
         assert_eq!(login.encode(&upstream).unwrap(), b"\x01u\x02pw\x08insecure");
         for (bytes, fits) in
             [(&b"\x01u\x02pw"[..], true), (b"\x01u\x02pw\x08insecure", true), (b"\x01u\x02pw\0", false)]

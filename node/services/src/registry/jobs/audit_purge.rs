@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use storage::audit::{AuditError, PurgeParameters, PurgeReport, Resource, Told};
+use storage::audit::{AuditError, AuditEvent, AuditResource, PurgeParameters, PurgeReport};
 use storage::meta::Operation;
 use wire::jobs::{JobInfo, JobLog, JobRequest, JobTrigger};
 
@@ -148,8 +148,8 @@ impl Registry {
         };
         let (before, parameters) = (shown(), parameters.map(|parameters| parameters_of(&AuditPurgeJob(parameters))));
         jobs.set_schedule(KIND, when, parameters, Some(label)).await?;
-        let told = Told::done(Operation::Update, Resource::Configuration, "audit_log_purge_schedule");
-        self.note(permit.actor(), request, Told { before, after: shown(), ..told });
+        let told = AuditEvent::done(Operation::Update, AuditResource::Configuration, "audit_log_purge_schedule");
+        self.note(permit.actor(), request, AuditEvent { before, after: shown(), ..told });
         Ok(())
     }
 }

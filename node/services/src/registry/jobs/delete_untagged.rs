@@ -7,8 +7,8 @@ use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
 
 use crate::jobs::{JobHandle, JobKind, JobRules, JobStorage, is_executor};
-use crate::registry::untagged::Untagged;
-use crate::registry::{Fault, Registry};
+use crate::registry::untagged::UntaggedFilter;
+use crate::registry::{InternalFault, Registry};
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -22,14 +22,14 @@ pub(super) struct DeleteUntaggedJob {
 impl JobKind for DeleteUntaggedJob {
     type Host = Registry;
     type Output = u64;
-    type Error = Fault;
+    type Error = InternalFault;
 
     const RULES: JobRules = JobRules {
         storage: JobStorage::AtStartIfRequested,
         ..JobRules::new("delete-untagged", "Delete old manifests that have no tag")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<u64, Fault> {
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<u64, InternalFault> {
         delete(registry, job, self.older_than, self.project.clone()).await
     }
 
@@ -51,8 +51,8 @@ pub(super) async fn delete(
     job: &JobHandle,
     age: Period,
     project: Option<ProjectName>,
-) -> Result<u64, Fault> {
-    let untagged = Untagged { older_than: age.0.saturating_add(registry.now().since(job.created())), project };
+) -> Result<u64, InternalFault> {
+    let untagged = UntaggedFilter { older_than: age.0.saturating_add(registry.now().since(job.created())), project };
     let deleted = registry.delete_untagged(&untagged, false, &job.act(), &|| job.should_stop()).await?;
     job.log(format!("untagged manifests deleted: {deleted}"));
     Ok(deleted)

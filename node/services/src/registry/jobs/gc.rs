@@ -10,9 +10,9 @@ use storage::meta::Act;
 
 use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
 use crate::policy::AdminPermit;
-use crate::registry::maintenance::{GcReport, Haste};
-use crate::registry::untagged::Untagged;
-use crate::registry::{Fault, Registry};
+use crate::registry::maintenance::{GcMode, GcReport};
+use crate::registry::untagged::UntaggedFilter;
+use crate::registry::{InternalFault, Registry};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -29,7 +29,7 @@ pub(in crate::registry) struct GcJob {
 impl JobKind for GcJob {
     type Host = Registry;
     type Output = GcReport;
-    type Error = Fault;
+    type Error = InternalFault;
 
     const RULES: JobRules = JobRules {
         // A job that waits for its next attempt would hold up the runs on a full disk.
@@ -39,13 +39,13 @@ impl JobKind for GcJob {
         ..JobRules::new("gc", "Free the blobs that nothing needs")
     };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<GcReport, Fault> {
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<GcReport, InternalFault> {
         let untagged = match self.untagged_after {
             Some(age) => super::delete_untagged::delete(registry, job, age, self.project.clone()).await?,
             None => 0,
         };
         // After a restart the node no longer knows which blobs the running pushes rely on.
-        let haste = if self.now && job.info().attempts == 1 { Haste::Now } else { Haste::None };
+        let haste = if self.now && job.info().attempts == 1 { GcMode::Now } else { GcMode::None };
         let examined = AtomicU64::new(0);
         let before_each = || {
             job.progress(examined.fetch_add(1, Ordering::Relaxed) + 1, None, "candidates");
@@ -96,25 +96,25 @@ impl Registry {
     pub async fn collect_garbage(
         &self,
         permit: &AdminPermit,
-        haste: Haste,
-        untagged: Option<Untagged>,
+        haste: GcMode,
+        untagged: Option<UntaggedFilter>,
         request: &Arc<str>,
-    ) -> Result<GcReport, JobWaitError<Fault>> {
+    ) -> Result<GcReport, JobWaitError<InternalFault>> {
         let act = self.act(permit.actor(), request);
-        if haste == Haste::Dry {
+        if haste == GcMode::Dry {
             return self.count_garbage(untagged, &act).await.map_err(JobWaitError::Failed);
         }
         let untagged_after = untagged.as_ref().map(|untagged| Period(untagged.older_than));
         let project = untagged.and_then(|untagged| untagged.project);
-        self.jobs(permit).run(self, GcJob { now: haste == Haste::Now, untagged_after, project }, act).await
+        self.jobs(permit).run(self, GcJob { now: haste == GcMode::Now, untagged_after, project }, act).await
     }
 
-    async fn count_garbage(&self, untagged: Option<Untagged>, act: &Act) -> Result<GcReport, Fault> {
+    async fn count_garbage(&self, untagged: Option<UntaggedFilter>, act: &Act) -> Result<GcReport, InternalFault> {
         let stop = || self.scope.is_stopping();
         let untagged = match &untagged {
             Some(untagged) => self.delete_untagged(untagged, true, act, &stop).await?,
             None => 0,
         };
-        Ok(GcReport { untagged, ..self.store.collect_garbage(Haste::Dry, stop).await? })
+        Ok(GcReport { untagged, ..self.store.collect_garbage(GcMode::Dry, stop).await? })
     }
 }

@@ -5,7 +5,7 @@ use protocol::Timestamp;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use storage::audit::PurgeReport;
-use storage::meta::{Act, MetaError, MetaStore, Via};
+use storage::meta::{Act, ActorOrigin, MetaError, MetaStore};
 use wire::jobs::{JobInfo, JobLog, JobLogLine, JobState, JobTrigger};
 
 use super::audit_purge::{AuditPurgeJob, describe_report};
@@ -125,7 +125,7 @@ impl OldPurge {
             JobLogLine { at: self.begun.0, text: self.parameters.describe() },
             JobLogLine { at: self.ended.0, text: last_line },
         ];
-        let act = Act { actor: self.by.into(), at: self.begun, request: "".into(), via: Via::default() };
+        let act = Act { actor: self.by.into(), at: self.begun, request: "".into(), via: ActorOrigin::default() };
         StoredJob { info, act, log: JobLog { dropped: 0, lines }, failures: 0, crashes: 0 }
     }
 }

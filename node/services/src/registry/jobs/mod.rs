@@ -14,7 +14,7 @@ use std::sync::Arc;
 use ground::config::Config;
 use ground::telemetry::Metrics;
 use serde_json::json;
-use storage::audit::{Resource, Told};
+use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::{MetaError, Operation};
 use wire::jobs::{JobInfo, JobRequest, JobSchedule, JobScheduleRequest};
 
@@ -99,8 +99,8 @@ impl Registry {
         }
         let after = jobs.schedule(kind)?;
         let shown = |schedule: &JobSchedule| Some(json!({ "when": schedule.when, "parameters": schedule.parameters }));
-        let told = Told::done(Operation::Update, Resource::Configuration, format!("job_schedule/{kind}"));
-        self.note(permit.actor(), request, Told { before: shown(&before), after: shown(&after), ..told });
+        let told = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job_schedule/{kind}"));
+        self.note(permit.actor(), request, AuditEvent { before: shown(&before), after: shown(&after), ..told });
         Ok(after)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ground::config::Config;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::scrub::Scrub;
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobWaitError};
 use crate::policy::AdminPermit;
 use crate::registry::maintenance::ScrubReport;
-use crate::registry::{Fault, Registry};
+use crate::registry::{InternalFault, Registry};
 
 /// The setting with the time at which a scrub was last complete.
 const SCRUBBED: &str = "scrub.ended";
@@ -25,16 +25,16 @@ pub(in crate::registry) struct ScrubJob {}
 impl JobKind for ScrubJob {
     type Host = Registry;
     type Output = ScrubReport;
-    type Error = Fault;
+    type Error = InternalFault;
 
     const RULES: JobRules =
         JobRules { runs_unstored: true, ..JobRules::new("scrub", "Check every blob against its digest") };
 
-    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<ScrubReport, Fault> {
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<ScrubReport, InternalFault> {
         let Registry { store, clock, upkeep, .. } = registry;
         let total = store.meta().counts().await?.blobs;
         // A scrub ends early when its scope stops, so it gets its own.
-        let (scope, (progress, mut read)) = (Scope::new(), watch::channel(0));
+        let (scope, (progress, mut read)) = (TaskScope::new(), watch::channel(0));
         let scrub = Scrub::new(Arc::clone(store), Arc::clone(clock), scope.clone(), upkeep.parts.scrub_rate);
         let mut scrub = Box::pin(scrub.with_progress(progress).run());
         let report = loop {
@@ -71,7 +71,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`JobWaitError`].
-    pub async fn scrub(&self, permit: &AdminPermit) -> Result<ScrubReport, JobWaitError<Fault>> {
+    pub async fn scrub(&self, permit: &AdminPermit) -> Result<ScrubReport, JobWaitError<InternalFault>> {
         self.jobs(permit).run(self, ScrubJob {}, self.act(permit.actor(), &"scrub".into())).await
     }
 }

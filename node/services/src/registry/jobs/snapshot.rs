@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError};
 use crate::policy::AdminPermit;
-use crate::registry::{Fault, Registry};
+use crate::registry::{InternalFault, Registry};
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -15,12 +15,12 @@ pub(super) struct SnapshotJob {}
 impl JobKind for SnapshotJob {
     type Host = Registry;
     type Output = Timestamp;
-    type Error = Fault;
+    type Error = InternalFault;
 
     // Stored earlier, the job would be in its own snapshot, and every restore would run it again.
     const RULES: JobRules = JobRules { storage: JobStorage::AtEnd, ..JobRules::new("snapshot", "Copy the metadata") };
 
-    async fn run(&self, registry: &Registry, _job: &JobHandle) -> Result<Timestamp, Fault> {
+    async fn run(&self, registry: &Registry, _job: &JobHandle) -> Result<Timestamp, InternalFault> {
         let now = registry.now();
         registry.upkeep.parts.snapshots.take(now).await?;
         Ok(now)
@@ -37,7 +37,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`JobWaitError`].
-    pub async fn snapshot(&self, permit: &AdminPermit) -> Result<Timestamp, JobWaitError<Fault>> {
+    pub async fn snapshot(&self, permit: &AdminPermit) -> Result<Timestamp, JobWaitError<InternalFault>> {
         self.jobs(permit).run(self, SnapshotJob {}, self.act(permit.actor(), &"snapshot".into())).await
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::record::{Held, HybridTime, Kind, MAX_ACTOR, RecordId};
+use protocol::record::{HybridTime, MAX_ACTOR, RecordId, RecordKind, StoredRecord};
 use protocol::{Digest, Manifest, Reference, RepositoryName, Timestamp};
 use tokio::sync::mpsc;
 
@@ -41,7 +41,8 @@ impl Migration {
         let mut after = RecordAt { scope: old.scope, time, id };
         loop {
             let page = earlier.records(Some(after), PAGE).await?;
-            let ours: Vec<&Held> = page.items.iter().take_while(|held| held.record.scope() == old.scope).collect();
+            let ours: Vec<&StoredRecord> =
+                page.items.iter().take_while(|held| held.record.scope() == old.scope).collect();
             let is_last = !page.more || ours.len() < page.items.len();
             if let Some(last) = ours.last() {
                 after = RecordAt::of(last);
@@ -70,7 +71,7 @@ impl Migration {
         self: &Arc<Self>,
         earlier: &dyn MetaStore,
         new: &Arc<ProjectEntry>,
-        page: &[&Held],
+        page: &[&StoredRecord],
     ) -> Result<u64, MigrationError> {
         let (store, now) = (&self.parts.store, self.parts.clock.now());
         let voice = Voice { from: earlier, into: store.meta(), secret: &self.parts.secret, now };
@@ -78,8 +79,8 @@ impl Migration {
         if !said.is_empty() {
             store.meta().take_in(said, store.due()).await?;
         }
-        let manifest = |held: &&Held| {
-            let body = held.record.body().filter(|body| body.kind == Kind::MANIFEST)?;
+        let manifest = |held: &&StoredRecord| {
+            let body = held.record.body().filter(|body| body.kind == RecordKind::MANIFEST)?;
             let (repository, digest) = body.key.as_manifest()?;
             Some((repository, digest, held.record.time().moment()))
         };
@@ -160,10 +161,10 @@ impl Migration {
 
     /// What people said of repositories.
     async fn describe(&self, earlier: &dyn MetaStore, old: &ProjectEntry) -> Result<(), MigrationError> {
-        use storage::meta::{RepositoryOrder, Slice};
+        use storage::meta::{ListingRange, RepositoryOrder};
         let (mut offset, limit) = (0, PAGE);
         loop {
-            let slice = Slice { offset, limit };
+            let slice = ListingRange { offset, limit };
             let page = earlier.shown_repositories(Some(&old.name), RepositoryOrder::Name, slice).await?;
             for repository in page.items.iter().filter(|repository| !repository.description.is_empty()) {
                 let known = self.parts.store.meta().repository(&repository.name).await?;

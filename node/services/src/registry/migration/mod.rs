@@ -17,21 +17,21 @@ use std::time::Duration;
 use protocol::ProjectName;
 use protocol::identity::NodeSecret;
 use protocol::record::value::TagMode;
-use protocol::record::{Action, HybridTime, RecordId, ScopeId};
+use protocol::record::{GrantAction, HybridTime, RecordId, ScopeId};
 use protocol::seam::{Clock, Entropy};
 use serde::{Deserialize, Serialize};
 use wire::sites::{MigrationStatus, ProjectMigration};
 
 use super::twins::{has_others, is_merged};
-use super::{Fault, Registry};
-use crate::directory::{Before, Directory, DirectoryError, ProjectEntry, TakenOver};
+use super::{InternalFault, Registry};
+use crate::directory::{Directory, DirectoryBeforeJoin, DirectoryError, ProjectEntry, TakeoverReport};
 use crate::mesh::Site;
 use crate::policy::AdminPermit;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 use storage::Store;
-use storage::audit::{Draft, Resource, Told};
-use storage::meta::{Act, MetaError, MetaStore, Operation, Via};
-use storage::store::{Spared, StoreError};
+use storage::audit::{AuditDraft, AuditEvent, AuditResource};
+use storage::meta::{Act, ActorOrigin, MetaError, MetaStore, Operation};
+use storage::store::{SparedBlobs, StoreError};
 
 /// Where [`Progress`] is kept.
 const PROGRESS: &str = "migration";
@@ -58,7 +58,7 @@ pub struct OpenMigration {
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
     /// Where its work runs.
-    pub scope: Scope,
+    pub scope: TaskScope,
 }
 
 impl std::fmt::Debug for OpenMigration {
@@ -81,7 +81,7 @@ struct Progress {
 pub struct Migration {
     parts: OpenMigration,
     /// What was in force, once it was read: it changes no more.
-    before: tokio::sync::OnceCell<Before>,
+    before: tokio::sync::OnceCell<DirectoryBeforeJoin>,
     shown: Mutex<MigrationStatus>,
     /// One turn at a time, and the end of it between two.
     turn: tokio::sync::Mutex<()>,
@@ -100,7 +100,7 @@ impl Migration {
     #[must_use]
     pub fn new(parts: OpenMigration) -> Arc<Self> {
         if let Ok(earlier) = &parts.earlier {
-            parts.store.spare(Spared::RowsOf(Arc::clone(earlier)));
+            parts.store.spare(SparedBlobs::RowsOf(Arc::clone(earlier)));
         }
         let shown = MigrationStatus { pending: true, ..MigrationStatus::default() };
         let (before, turn) = (tokio::sync::OnceCell::new(), tokio::sync::Mutex::default());
@@ -146,11 +146,11 @@ impl Migration {
         let mut progress = self.progress().await?;
         let read = || Directory::before(&**earlier, &*self.parts.entropy);
         let before = self.before.get_or_try_init(read).await?;
-        let TakenOver { left, made } = match self.parts.directory.taken_over().await? {
+        let TakeoverReport { left, made } = match self.parts.directory.taken_over().await? {
             Some(taken) => taken,
             None => match self.govern(before).await {
                 Err(MigrationError::Directory(DirectoryError::NotHere)) => {
-                    TakenOver { left: ungoverned(before), made: BTreeSet::new() }
+                    TakeoverReport { left: ungoverned(before), made: BTreeSet::new() }
                 }
                 outcome => outcome?,
             },
@@ -173,7 +173,7 @@ impl Migration {
             return Ok(false);
         }
         // What is left then is for people to read: none of it needs bytes.
-        self.parts.store.spare(Spared::Nothing);
+        self.parts.store.spare(SparedBlobs::Nothing);
         if !left.is_empty() {
             return Ok(false);
         }
@@ -211,11 +211,11 @@ impl Migration {
 
     fn act(&self) -> Act {
         let at = self.parts.clock.now();
-        Act { actor: "portolan".into(), at, request: "migration".into(), via: Via::default() }
+        Act { actor: "portolan".into(), at, request: "migration".into(), via: ActorOrigin::default() }
     }
 
     /// Takes over who may do what.
-    async fn govern(&self, before: &Before) -> Result<TakenOver, MigrationError> {
+    async fn govern(&self, before: &DirectoryBeforeJoin) -> Result<TakeoverReport, MigrationError> {
         let left = self.parts.directory.change(&self.act(), |draft| draft.take_over(before)).await;
         left.map_err(MigrationError::Directory)
     }
@@ -248,7 +248,7 @@ impl Migration {
         let meta = self.parts.store.meta();
         let (trust, grant) = (meta.trust(), meta.membership().grant);
         let may = |action| trust.allows(&grant, action, &new.scope, Some(name));
-        if !may(Action::Push) || !may(Action::Tag) {
+        if !may(GrantAction::Push) || !may(GrantAction::Tag) {
             return Way::Waits("this site was not invited for that project (`portolan mesh invite --project`)".into());
         }
         match &new.settings.mode {
@@ -264,7 +264,7 @@ impl Migration {
     async fn end(&self) -> Result<(), MigrationError> {
         (self.parts.forget)().map_err(MigrationError::Disk)?;
         self.parts.store.meta().put_setting(PROGRESS, Vec::new()).await?;
-        self.parts.store.spare(Spared::Nothing);
+        self.parts.store.spare(SparedBlobs::Nothing);
         self.show(|shown| *shown = MigrationStatus::default());
         tracing::info!("this node's earlier data was migrated to the mesh");
         Ok(())
@@ -272,7 +272,12 @@ impl Migration {
 }
 
 impl Progress {
-    fn shown(&self, before: &Before, waits: &BTreeMap<ProjectName, String>, left: &[String]) -> MigrationStatus {
+    fn shown(
+        &self,
+        before: &DirectoryBeforeJoin,
+        waits: &BTreeMap<ProjectName, String>,
+        left: &[String],
+    ) -> MigrationStatus {
         let project = |project: &Arc<ProjectEntry>| {
             let done = self.done.get(&project.name);
             let at = self.at.as_ref().filter(|(name, ..)| *name == project.name).map(|(_, count, ..)| *count);
@@ -289,7 +294,7 @@ impl Progress {
 }
 
 /// What a site that may not administer can't bring.
-fn ungoverned(before: &Before) -> Vec<String> {
+fn ungoverned(before: &DirectoryBeforeJoin) -> Vec<String> {
     let book = &before.book;
     let people =
         book.users().filter(|user| user.is.id != crate::directory::USER_ADMIN).map(|user| user.name.to_string());
@@ -327,7 +332,7 @@ pub enum MigrationError {
     Directory(DirectoryError),
     /// A record can't be written.
     #[error("a record can't be rewritten: {0}")]
-    Record(#[from] protocol::record::Malformed),
+    Record(#[from] protocol::record::MalformedRecord),
     /// What was before can't be removed.
     #[error("the data from before the join can't be removed: {0}")]
     Disk(io::Error),
@@ -349,8 +354,8 @@ impl Registry {
     /// Lets go of what is left of before this node joined.
     ///
     /// # Errors
-    /// [`Fault`].
-    pub async fn end_migration(&self, permit: &AdminPermit, request: &Arc<str>) -> Result<(), Fault> {
+    /// [`InternalFault`].
+    pub async fn end_migration(&self, permit: &AdminPermit, request: &Arc<str>) -> Result<(), InternalFault> {
         let Some(migration) = &self.migration else { return Ok(()) };
         let _turn = migration.turn.lock().await;
         let left = self.migration(permit);
@@ -359,11 +364,11 @@ impl Registry {
         }
         let ended = migration.end().await;
         ended.map_err(|error| MetaError::Engine(error.to_string()))?;
-        let told = Told {
+        let told = AuditEvent {
             before: serde_json::to_value(&left).ok(),
-            ..Told::done(Operation::Delete, Resource::Site, "what was before it joined")
+            ..AuditEvent::done(Operation::Delete, AuditResource::Site, "what was before it joined")
         };
-        self.audit_sink().note(Draft { act: self.act(permit.actor(), request), told });
+        self.audit_sink().note(AuditDraft { act: self.act(permit.actor(), request), told });
         Ok(())
     }
 }

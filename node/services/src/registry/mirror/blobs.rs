@@ -9,9 +9,9 @@ use protocol::record::ScopeId;
 
 use super::shelf::{Named, Shelf};
 use super::source::FromUpstream;
-use super::{Inner, Mirror, MirrorError, Place};
+use super::{Inner, Mirror, MirrorError, ProxiedRepository};
 use crate::directory::ProjectEntry;
-use crate::fetch::{FetchError, Follower, Ground, Source, Wanted};
+use crate::fetch::{ContentSource, DownloadReader, FetchBasis, FetchError, WantedContent};
 use storage::store::StoreError;
 
 /// A download of so many bytes leaves something behind when the process is killed.
@@ -23,12 +23,12 @@ pub enum Piece {
     /// It is part of the repository since.
     Linked,
     /// It comes.
-    Coming(Follower),
+    Coming(DownloadReader),
 }
 
 impl Mirror {
     /// The length of a blob that is not part of the repository yet, when a manifest of it says so.
-    pub(in crate::registry) fn size(&self, place: &Place, digest: &Digest) -> Option<u64> {
+    pub(in crate::registry) fn size(&self, place: &ProxiedRepository, digest: &Digest) -> Option<u64> {
         self.0.said_of(place, digest).map(|named| named.size)
     }
 
@@ -38,7 +38,7 @@ impl Mirror {
     /// [`MirrorError`], when no upstream has it and one can't be asked.
     pub(in crate::registry) async fn size_there(
         &self,
-        place: &Place,
+        place: &ProxiedRepository,
         digest: &Digest,
     ) -> Result<Option<u64>, MirrorError> {
         place.taken()?;
@@ -58,7 +58,7 @@ impl Mirror {
     }
 
     /// Somebody is given a blob of the cache.
-    pub(in crate::registry) fn hit(&self, place: &Place, digest: &Digest, size: u64) {
+    pub(in crate::registry) fn hit(&self, place: &ProxiedRepository, digest: &Digest, size: u64) {
         self.0.numbers.hits.fetch_add(1, Ordering::Relaxed);
         self.0.numbers.served.fetch_add(size, Ordering::Relaxed);
         self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
@@ -68,7 +68,11 @@ impl Mirror {
     ///
     /// # Errors
     /// [`MirrorError`].
-    pub(in crate::registry) async fn blob(&self, place: &Place, digest: &Digest) -> Result<Piece, MirrorError> {
+    pub(in crate::registry) async fn blob(
+        &self,
+        place: &ProxiedRepository,
+        digest: &Digest,
+    ) -> Result<Piece, MirrorError> {
         place.taken()?;
         let named = self.0.said_of(place, digest);
         if let Some(named) = named
@@ -94,20 +98,20 @@ impl Mirror {
         let is_public =
             self.0.parts.directory.read(|book| book.project_of(&place.scope).is_some_and(|it| it.settings.public));
         let ground = if named.is_some() && is_public { ids } else { format!("{ids} {}", place.repository) };
-        let wanted = Wanted {
+        let wanted = WantedContent {
             repository: place.repository.clone(),
             project: Some(place.scope),
             digest: *digest,
             size: named.map(|named| named.size),
             root: None,
             image: named.map(|named| named.by),
-            ground: Ground::Upstream(ground.into()),
+            ground: FetchBasis::Upstream(ground.into()),
         };
         let share = self.0.shares.of(place.repository.project(), &place.proxied);
         let source = |upstream: &_| {
             let (mirror, upstream) = (Arc::clone(&self.0), Arc::clone(upstream));
             let (repository, share) = (place.remote.clone(), Arc::clone(&share));
-            Arc::new(FromUpstream { mirror, upstream, repository, share }) as Arc<dyn Source>
+            Arc::new(FromUpstream { mirror, upstream, repository, share }) as Arc<dyn ContentSource>
         };
         let begun = self.0.parts.fetch.blob(wanted, place.upstreams.iter().map(source).collect()).await;
         let follower = begun.map_err(|error| failed(error, place))?;
@@ -119,7 +123,7 @@ impl Mirror {
 
     /// Whether bytes that are here may become part of this repository: anybody may have them, or they came from the same
     /// upstreams and one of these has them in this repository. A manifest is no proof: whoever can push there can name any digest.
-    async fn may_link(&self, place: &Place, digest: &Digest) -> Result<bool, MirrorError> {
+    async fn may_link(&self, place: &ProxiedRepository, digest: &Digest) -> Result<bool, MirrorError> {
         if self.0.is_held_by(digest, |project, _| project.settings.public).await? {
             return Ok(true);
         }
@@ -134,7 +138,7 @@ impl Mirror {
 }
 
 impl Inner {
-    fn said_of(&self, place: &Place, digest: &Digest) -> Option<Named> {
+    fn said_of(&self, place: &ProxiedRepository, digest: &Digest) -> Option<Named> {
         let shelf = self.shelf();
         place.repositories().find_map(|name| shelf.named((place.scope, name), digest))
     }
@@ -160,7 +164,7 @@ impl Inner {
 }
 
 /// Why a blob did not come, as an upstream's.
-pub(super) fn failed(error: FetchError, place: &Place) -> MirrorError {
+pub(super) fn failed(error: FetchError, place: &ProxiedRepository) -> MirrorError {
     match error {
         FetchError::Absent => MirrorError::Absent(place.names()),
         FetchError::Unreachable(why) | FetchError::Wrong(why) => MirrorError::Broken(why),

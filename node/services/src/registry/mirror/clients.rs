@@ -13,35 +13,41 @@ use protocol::seam::FileSystem;
 use super::super::governed::UpstreamLogin;
 use crate::directory::{UpstreamEntry, answers_at};
 use crate::proxy::{
-    AddressBlock, Credentials, Login, Origin, Preset, Seams, Secret, Standing, Terms, Through, Upstream, UpstreamError,
+    AddressBlock, Login, OutboundProxy, RegistryVendor, RemoteOrigin, UpstreamClient, UpstreamCredentials,
+    UpstreamError, UpstreamSeams, UpstreamSecret, UpstreamStatistics, UpstreamTerms,
 };
 
 /// What of an upstream is this node's own to know.
 #[derive(Clone, Debug, Default)]
-pub struct Own {
+pub struct LocalUpstreamSettings {
     /// Where files and programs are that hold or give credentials, by the names of upstreams.
     pub credentials: Option<PathBuf>,
     /// The HTTP proxy on the way to all of them.
-    pub through: Option<Through>,
+    pub through: Option<OutboundProxy>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Clients {
-    open: Mutex<BTreeMap<u32, (UpstreamEntry, Upstream)>>,
+    open: Mutex<BTreeMap<u32, (UpstreamEntry, UpstreamClient)>>,
     /// Bytes and requests of clients that are gone.
     past: (AtomicU64, AtomicU64),
 }
 
 impl Clients {
     /// The client that is open for an upstream as it is described now.
-    pub(super) fn open(&self, is: &UpstreamEntry) -> Option<Upstream> {
+    pub(super) fn open(&self, is: &UpstreamEntry) -> Option<UpstreamClient> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         open.get(&is.id).filter(|(known, _)| known == is).map(|(_, client)| client.clone())
     }
 
     /// Makes the client of an upstream, unless another was faster.
-    pub(super) fn make(&self, is: &UpstreamEntry, terms: Terms, seams: Seams) -> Result<Upstream, UpstreamError> {
-        let made = Upstream::new(terms, seams)?;
+    pub(super) fn make(
+        &self,
+        is: &UpstreamEntry,
+        terms: UpstreamTerms,
+        seams: UpstreamSeams,
+    ) -> Result<UpstreamClient, UpstreamError> {
+        let made = UpstreamClient::new(terms, seams)?;
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((known, client)) = open.get(&is.id)
             && known == is
@@ -58,9 +64,9 @@ impl Clients {
         self.gone(gone);
     }
 
-    fn gone(&self, client: Option<(UpstreamEntry, Upstream)>) {
+    fn gone(&self, client: Option<(UpstreamEntry, UpstreamClient)>) {
         if let Some((_, client)) = client {
-            let Standing { bytes, requests, .. } = client.standing();
+            let UpstreamStatistics { bytes, requests, .. } = client.standing();
             self.past.0.fetch_add(bytes, Ordering::Relaxed);
             self.past.1.fetch_add(requests, Ordering::Relaxed);
         }
@@ -73,18 +79,18 @@ impl Clients {
     }
 
     /// How each that was asked does, by id.
-    pub(super) fn standings(&self) -> Vec<(UpstreamEntry, Standing)> {
+    pub(super) fn standings(&self) -> Vec<(UpstreamEntry, UpstreamStatistics)> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         open.values().map(|(is, client)| (Arc::clone(is), client.standing())).collect()
     }
 }
 
 /// The terms of an upstream of its kind at its place.
-pub(super) fn terms_of(is: &governed::Upstream) -> Result<Terms, UpstreamError> {
+pub(super) fn terms_of(is: &governed::Upstream) -> Result<UpstreamTerms, UpstreamError> {
     let wrong = |error: &dyn std::fmt::Display| UpstreamError::Terms(error.to_string());
     let origin = answers_at(is).parse().map_err(|error| wrong(&error))?;
     // Kinds that Harbor has names for and that differ in nothing.
-    let kind = is.kind.parse().unwrap_or(Preset::Registry);
+    let kind = is.kind.parse().unwrap_or(RegistryVendor::Registry);
     kind.terms(Some(origin)).map_err(|error| wrong(&error))
 }
 
@@ -93,10 +99,10 @@ pub(super) fn terms_of(is: &governed::Upstream) -> Result<Terms, UpstreamError> 
 pub(super) fn terms(
     is: &governed::Upstream,
     login: Option<UpstreamLogin>,
-    own: &Own,
-    given_for: Option<Origin>,
+    own: &LocalUpstreamSettings,
+    given_for: Option<RemoteOrigin>,
     fs: &dyn FileSystem,
-) -> Result<Terms, UpstreamError> {
+) -> Result<UpstreamTerms, UpstreamError> {
     let mut terms = terms_of(is)?;
     terms.realms.extend(is.realms.iter().filter(|realm| !terms.realms.contains(realm)).cloned().collect::<Vec<_>>());
     if is.private {
@@ -123,7 +129,11 @@ pub(super) fn terms(
 }
 
 /// What an operator put beside the node for an upstream.
-pub(super) fn operators(is: &governed::Upstream, own: &Own, fs: &dyn FileSystem) -> Option<Credentials> {
+pub(super) fn operators(
+    is: &governed::Upstream,
+    own: &LocalUpstreamSettings,
+    fs: &dyn FileSystem,
+) -> Option<UpstreamCredentials> {
     let is_file = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let directory = own.credentials.as_ref().filter(|_| is.name.chars().all(is_file) && !is.name.starts_with('.'))?;
     // Such a name would have another upstream's helper read as a password.
@@ -132,18 +142,22 @@ pub(super) fn operators(is: &governed::Upstream, own: &Own, fs: &dyn FileSystem)
     }
     let there = |path: &PathBuf| fs.file_len(path).is_ok_and(|len| len.is_some());
     let (helper, file) = (directory.join(format!("{}.helper", is.name)), directory.join(&is.name));
-    if there(&helper) { Some(Credentials::Helper(helper)) } else { there(&file).then_some(Credentials::File(file)) }
+    if there(&helper) {
+        Some(UpstreamCredentials::Helper(helper))
+    } else {
+        there(&file).then_some(UpstreamCredentials::File(file))
+    }
 }
 
 /// What was said to this node.
-fn kept(login: Option<UpstreamLogin>) -> Credentials {
-    login.map_or(Credentials::Anonymous, |login| {
-        let secret = Secret::new(login.password.reveal());
+fn kept(login: Option<UpstreamLogin>) -> UpstreamCredentials {
+    login.map_or(UpstreamCredentials::Anonymous, |login| {
+        let secret = UpstreamSecret::new(login.password.reveal());
         // A token that stands for an account has no name beside it.
         if login.user.is_empty() {
-            Credentials::Fixed(Login::Identity(secret))
+            UpstreamCredentials::Fixed(Login::Identity(secret))
         } else {
-            Credentials::Fixed(Login::Password { name: login.user, secret })
+            UpstreamCredentials::Fixed(Login::Password { name: login.user, secret })
         }
     })
 }

@@ -7,7 +7,7 @@ use protocol::Digest;
 use protocol::record::governed::Upstream;
 
 use crate::directory::origin;
-use crate::proxy::Preset;
+use crate::proxy::RegistryVendor;
 
 const INSECURE: &str = "insecure";
 const CA: &str = "ca ";
@@ -19,7 +19,7 @@ pub(in crate::registry) struct Exposure(BTreeSet<String>);
 impl Exposure {
     pub(in crate::registry) fn of(upstream: &Upstream) -> Self {
         let Upstream { kind, url, mut realms, insecure, certificates, .. } = upstream.clone();
-        if let Ok(terms) = kind.parse::<Preset>().and_then(|preset| preset.terms(None)) {
+        if let Ok(terms) = kind.parse::<RegistryVendor>().and_then(|preset| preset.terms(None)) {
             realms.extend(terms.realms);
         }
         let mut lines: BTreeSet<String> =

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
-use ground::workers::{Lost, Scope};
+use ground::workers::{LostTask, TaskScope};
 
 type Running<K, V> = Mutex<BTreeMap<K, watch::Receiver<Option<V>>>>;
 
@@ -37,7 +37,7 @@ where
     }
 
     /// Joins the question about `key`, or asks it. It goes on when nobody waits for it any more, until `scope` stops.
-    pub(super) async fn ask<F>(&self, scope: &Scope, key: K, question: impl FnOnce() -> F) -> Result<V, Lost>
+    pub(super) async fn ask<F>(&self, scope: &TaskScope, key: K, question: impl FnOnce() -> F) -> Result<V, LostTask>
     where
         F: Future<Output = V> + Send + 'static,
     {
@@ -63,8 +63,8 @@ where
                 }
             }
         };
-        let said = answer.wait_for(Option::is_some).await.map_err(|_| Lost(NAME))?;
-        said.clone().ok_or(Lost(NAME))
+        let said = answer.wait_for(Option::is_some).await.map_err(|_| LostTask(NAME))?;
+        said.clone().ok_or(LostTask(NAME))
     }
 }
 
@@ -78,7 +78,7 @@ mod tests {
 
     #[tokio::test]
     async fn many_ask_and_one_question_is_put_also_when_the_first_goes_away() {
-        let (flights, scope, asked) = (Flights::<u8, u32>::default(), Scope::new(), Arc::new(AtomicU32::new(0)));
+        let (flights, scope, asked) = (Flights::<u8, u32>::default(), TaskScope::new(), Arc::new(AtomicU32::new(0)));
         let (go, wait) = oneshot::channel::<()>();
         let question = |wait: Option<oneshot::Receiver<()>>| {
             let asked = Arc::clone(&asked);

@@ -12,7 +12,7 @@ use protocol::record::governed;
 use super::clients::{operators, terms_of};
 use super::{Exposure, Inner, Mirror};
 use crate::directory::UpstreamEntry;
-use crate::proxy::{Origin, UpstreamError, read_credentials};
+use crate::proxy::{RemoteOrigin, UpstreamError, read_credentials};
 use storage::note::Note;
 
 /// What the note is called.
@@ -46,7 +46,7 @@ impl Given {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&exposure_key(name)).cloned()
     }
 
-    fn of(&self, name: &str) -> Option<Origin> {
+    fn of(&self, name: &str) -> Option<RemoteOrigin> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).get(name)?.parse().ok()
     }
 }
@@ -60,7 +60,10 @@ impl Mirror {
 
 impl Inner {
     /// [`Inner::given_for`], refused when the upstream's settings would show the login to more than the operator allowed.
-    pub(super) async fn file_login_for(&self, upstream: &governed::Upstream) -> Result<Option<Origin>, UpstreamError> {
+    pub(super) async fn file_login_for(
+        &self,
+        upstream: &governed::Upstream,
+    ) -> Result<Option<RemoteOrigin>, UpstreamError> {
         let (Some(origin), Some(directory)) = (self.given_for(upstream).await, &self.parts.own.credentials) else {
             return Ok(None);
         };
@@ -85,7 +88,7 @@ impl Inner {
     }
 
     /// For which registry the file or helper of an upstream is: the one it was used with first, which may be now.
-    async fn given_for(&self, upstream: &governed::Upstream) -> Option<Origin> {
+    async fn given_for(&self, upstream: &governed::Upstream) -> Option<RemoteOrigin> {
         operators(upstream, &self.parts.own, &*self.parts.fs)?;
         if self.given.exposure(&upstream.name).is_some() {
             return self.given.of(&upstream.name);

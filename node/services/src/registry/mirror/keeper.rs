@@ -9,7 +9,7 @@ use protocol::{RepositoryName, Tag};
 
 use super::shelf::Victim;
 use super::{Inner, Mirror};
-use crate::directory::Proxied;
+use crate::directory::ProxySettings;
 use crate::policy::rights::matches;
 use storage::store::StoreError;
 
@@ -87,7 +87,7 @@ impl Inner {
     }
 
     /// How a project that is a cache is set.
-    fn proxied(&self, project: &ScopeId) -> Option<Arc<Proxied>> {
+    fn proxied(&self, project: &ScopeId) -> Option<Arc<ProxySettings>> {
         self.parts.directory.read(|book| book.project_of(project)?.proxied.clone())
     }
 
@@ -163,7 +163,7 @@ impl Inner {
 }
 
 /// Which tags of a project stay: patterns of `repository:tag`.
-fn pinned(proxied: &Proxied) -> impl Fn(&RepositoryName, &Tag) -> bool + '_ {
+fn pinned(proxied: &ProxySettings) -> impl Fn(&RepositoryName, &Tag) -> bool + '_ {
     move |repository, tag| {
         let name = format!("{}:{tag}", repository.path());
         proxied.pins.iter().any(|pattern| matches(pattern, &name))

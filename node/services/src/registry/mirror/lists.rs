@@ -8,7 +8,7 @@ use protocol::media_type::OCI_INDEX;
 use protocol::{Descriptor, Digest, Manifest, Tag};
 use serde_json::json;
 
-use super::{Inner, Mirror, MirrorError, Place};
+use super::{Inner, Mirror, MirrorError, ProxiedRepository};
 use crate::proxy::UpstreamError;
 use storage::meta::{Listing, Page, Referrer};
 
@@ -19,7 +19,7 @@ impl Mirror {
     /// [`MirrorError`] when no upstream answers and none are known here.
     pub(in crate::registry) async fn tags(
         &self,
-        place: &Place,
+        place: &ProxiedRepository,
         page: &Page,
     ) -> Result<Option<Listing<Tag>>, MirrorError> {
         place.taken()?;
@@ -71,7 +71,7 @@ impl Mirror {
     /// [`MirrorError`].
     pub(in crate::registry) async fn referrers(
         &self,
-        place: &Place,
+        place: &ProxiedRepository,
         subject: &Digest,
     ) -> Result<Vec<Referrer>, MirrorError> {
         place.taken()?;
@@ -104,7 +104,7 @@ impl Mirror {
 }
 
 impl Inner {
-    async fn remember(&self, place: &Place, tag: &Tag, listed: &[Descriptor]) {
+    async fn remember(&self, place: &ProxiedRepository, tag: &Tag, listed: &[Descriptor]) {
         let index = json!({ "schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": listed });
         let bytes = Bytes::from(index.to_string());
         let digest = Digest::sha256(&bytes);
@@ -117,7 +117,12 @@ impl Inner {
         self.observe(place, tag, digest).await;
     }
 
-    async fn remembered(&self, place: &Place, tag: &Tag, error: UpstreamError) -> Result<Vec<Referrer>, MirrorError> {
+    async fn remembered(
+        &self,
+        place: &ProxiedRepository,
+        tag: &Tag,
+        error: UpstreamError,
+    ) -> Result<Vec<Referrer>, MirrorError> {
         let last = self.last(place, tag).await?;
         let here = match &last {
             Some(last) => self.local(place, &last.digest).await?,

@@ -9,8 +9,8 @@ use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 
 use super::shelf::Whose;
 use super::verified::Read;
-use super::{Inner, Mirror, MirrorError, Place};
-use crate::proxy::{Here, ManifestAnswer, Upstream, UpstreamError};
+use super::{Inner, Mirror, MirrorError, ProxiedRepository};
+use crate::proxy::{ManifestAnswer, UpstreamClient, UpstreamError, VerifiedManifest};
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
 
@@ -24,7 +24,7 @@ pub(super) struct Brought {
 
 /// A manifest that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum MirroredManifest {
     /// All of it.
     Here(StoredManifest),
     /// What an upstream says of it to who asks for no more.
@@ -42,14 +42,14 @@ pub enum Found {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Served {
     /// What was found.
-    pub found: Found,
+    pub found: MirroredManifest,
     /// What whoever gets it should know.
     pub warning: Option<String>,
 }
 
 impl From<StoredManifest> for Served {
     fn from(manifest: StoredManifest) -> Self {
-        Self { found: Found::Here(manifest), warning: None }
+        Self { found: MirroredManifest::Here(manifest), warning: None }
     }
 }
 
@@ -71,7 +71,7 @@ impl Mirror {
     /// [`MirrorError`].
     pub(in crate::registry) async fn manifest(
         &self,
-        place: &Place,
+        place: &ProxiedRepository,
         reference: &Reference,
         head: bool,
     ) -> Result<Served, MirrorError> {
@@ -94,7 +94,11 @@ impl Mirror {
 
 impl Inner {
     /// A manifest that is in the cache, and wanted.
-    pub(super) async fn local(&self, place: &Place, digest: &Digest) -> Result<Option<StoredManifest>, MirrorError> {
+    pub(super) async fn local(
+        &self,
+        place: &ProxiedRepository,
+        digest: &Digest,
+    ) -> Result<Option<StoredManifest>, MirrorError> {
         for repository in place.repositories() {
             if let Some(read) = self.read(repository, digest).await? {
                 self.wanted((place.scope, repository), &read);
@@ -140,7 +144,7 @@ impl Inner {
     /// "the same" may be something he does not have.
     pub(super) async fn given(
         self: &Arc<Self>,
-        place: &Place,
+        place: &ProxiedRepository,
         brought: Brought,
         copy: Option<&StoredManifest>,
     ) -> Result<StoredManifest, MirrorError> {
@@ -159,7 +163,7 @@ impl Inner {
     /// Asks the upstreams, or joins who does. `known` is what it named last and can be served.
     pub(super) async fn bring(
         self: &Arc<Self>,
-        place: &Place,
+        place: &ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
     ) -> Result<Brought, MirrorError> {
@@ -183,7 +187,7 @@ impl Inner {
     /// Asks one upstream after the other until one has it.
     async fn question(
         &self,
-        place: &Place,
+        place: &ProxiedRepository,
         reference: &Reference,
         known: Option<Digest>,
     ) -> Result<Brought, MirrorError> {
@@ -209,7 +213,11 @@ impl Inner {
     }
 
     /// What the first upstream that has it says of a manifest.
-    pub(super) async fn described(&self, place: &Place, reference: &Reference) -> Result<Served, MirrorError> {
+    pub(super) async fn described(
+        &self,
+        place: &ProxiedRepository,
+        reference: &Reference,
+    ) -> Result<Served, MirrorError> {
         let key = place.key(reference);
         if let Some(why) = self.known_absent(&key) {
             return Err(why);
@@ -226,7 +234,11 @@ impl Inner {
                     if let Reference::Tag(tag) = reference {
                         self.named(place, tag, said.digest).await;
                     }
-                    let found = Found::Described { digest: said.digest, media_type: said.media_type, size: said.size };
+                    let found = MirroredManifest::Described {
+                        digest: said.digest,
+                        media_type: said.media_type,
+                        size: said.size,
+                    };
                     return Ok(Served { found, warning: None });
                 }
                 Ok(None) => {}
@@ -238,8 +250,8 @@ impl Inner {
     }
 
     /// Puts a manifest into the cache. Without room it is served all the same.
-    async fn keep(&self, place: &Place, reference: &Reference, here: Here) -> Brought {
-        let Here { bytes, digest, media_type, .. } = here;
+    async fn keep(&self, place: &ProxiedRepository, reference: &Reference, here: VerifiedManifest) -> Brought {
+        let VerifiedManifest { bytes, digest, media_type, .. } = here;
         self.cache(place, &digest, &bytes, &media_type).await;
         if let Reference::Tag(tag) = reference {
             self.named(place, tag, digest).await;
@@ -247,7 +259,13 @@ impl Inner {
         Brought { digest, manifest: Some(StoredManifest { digest, media_type, bytes }) }
     }
 
-    pub(super) async fn cache(&self, place: &Place, digest: &Digest, bytes: &Bytes, media_type: &MediaType) {
+    pub(super) async fn cache(
+        &self,
+        place: &ProxiedRepository,
+        digest: &Digest,
+        bytes: &Bytes,
+        media_type: &MediaType,
+    ) {
         let kept = self.parts.store.cache((&place.repository, place.scope), digest, bytes.clone(), self.act()).await;
         match (kept, Manifest::parse(bytes, Some(media_type))) {
             (Ok(true), Ok(parsed)) => {
@@ -262,7 +280,7 @@ impl Inner {
     }
 
     /// Notes what a tag names, now that an upstream said so.
-    async fn named(&self, place: &Place, tag: &Tag, digest: Digest) {
+    async fn named(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
         let before = self.last(place, tag).await.ok().flatten();
         self.checked(place, tag, digest);
         if before.is_none_or(|before| before.digest != digest) {
@@ -276,13 +294,13 @@ enum Said {
     /// It names what is known.
     Same(Digest),
     /// It names this.
-    Here(Here),
+    Here(VerifiedManifest),
 }
 
 /// Asks with one cheap request where the answer is likely to be the old one.
 async fn ask(
-    client: &Upstream,
-    place: &Place,
+    client: &UpstreamClient,
+    place: &ProxiedRepository,
     reference: &Reference,
     known: Option<Digest>,
 ) -> Result<Option<Said>, UpstreamError> {

@@ -2,8 +2,9 @@
 //! taken from upstream once and kept.
 //!
 //! A tag is asked for as the project says (`freshness`); what an upstream said of it is an observation
-//! ([`protocol::record::governed::Observed`]), never a tag. Manifests and blobs are the upstream's, byte for byte. An upstream that does not answer,
-//! or not soon, breaks no pull of what is here; whoever gets an older answer is told so.
+//! ([`protocol::record::governed::ObservedTag`]), never a tag. Manifests and blobs are the upstream's, byte for byte.
+//! An upstream that does not answer, or not soon, breaks no pull of what is here; whoever gets an older answer is told
+//! so.
 //!
 //! State: [`Mirror`] owns the clients of upstreams, the questions that are on, what was asked when, and the `Shelf`: what
 //! its caches hold. The shelf is written to a file now and then. What a crash loses of it is noted again when it is wanted, or
@@ -39,14 +40,14 @@ use protocol::seam::{Clock, Entropy, FileSystem};
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::governed::UpstreamLogin;
-use crate::directory::{Directory, Proxied, UpstreamEntry};
+use crate::directory::{Directory, ProxySettings, UpstreamEntry};
 use crate::fetch::Fetch;
 use crate::policy::rights::matches;
-use crate::proxy::{AddressBlock, RemoteName, Seams, Standing, Upstream, UpstreamError};
-use ground::workers::{Lost, Scope};
+use crate::proxy::{AddressBlock, RemoteName, UpstreamClient, UpstreamError, UpstreamSeams, UpstreamStatistics};
+use ground::workers::{LostTask, TaskScope};
 use ground::world::Network;
 use storage::Store;
-use storage::meta::{Act, Via};
+use storage::meta::{Act, ActorOrigin};
 use storage::note::Note;
 use storage::store::StoreError;
 
@@ -58,9 +59,9 @@ use self::shelf::{Shelf, Whose};
 use self::verified::Verified;
 
 pub use self::blobs::Piece;
-pub use self::clients::Own;
+pub use self::clients::LocalUpstreamSettings;
 pub(super) use self::exposure::Exposure;
-pub use self::manifests::{Found, Served};
+pub use self::manifests::{MirroredManifest, Served};
 pub use self::prefetch::Prefetched;
 pub(super) use self::shelf::Image;
 pub use self::tags::Plan;
@@ -104,8 +105,8 @@ impl From<StoreError> for MirrorError {
     }
 }
 
-impl From<Lost> for MirrorError {
-    fn from(lost: Lost) -> Self {
+impl From<LostTask> for MirrorError {
+    fn from(lost: LostTask) -> Self {
         Self::Here(lost.to_string())
     }
 }
@@ -128,9 +129,9 @@ pub struct OpenMirror {
     /// The way out.
     pub network: Arc<dyn Network>,
     /// Where its work runs.
-    pub scope: Scope,
+    pub scope: TaskScope,
     /// What this node knows of upstreams.
-    pub own: Own,
+    pub own: LocalUpstreamSettings,
     /// Most bytes of all caches; `None`: as much as there is room.
     pub most: Option<u64>,
     /// Where the shelf is written.
@@ -212,22 +213,22 @@ pub struct Totals {
     /// Bytes in the caches.
     pub held: u64,
     /// How each upstream does that was asked, by name.
-    pub upstreams: Vec<(String, Standing)>,
+    pub upstreams: Vec<(String, UpstreamStatistics)>,
 }
 
 /// A repository that stands for one of other registries.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct ProxiedRepository {
     pub(super) repository: RepositoryName,
     /// The short name of the same repository: a cache may have taken something under it.
     pub(super) short: Option<RepositoryName>,
     pub(super) remote: RemoteName,
     pub(super) scope: ScopeId,
-    pub(super) proxied: Arc<Proxied>,
+    pub(super) proxied: Arc<ProxySettings>,
     pub(super) upstreams: Vec<UpstreamEntry>,
 }
 
-impl Place {
+impl ProxiedRepository {
     /// A tag or digest in it, as questions are kept by.
     fn key(&self, reference: &Reference) -> Key {
         (self.scope, self.repository.clone(), reference.to_string())
@@ -297,7 +298,7 @@ impl Mirror {
 
     /// Of what a repository stands for; `None`: it is its own. One with two names gets the whole one first, so that patterns,
     /// lists and the store know one repository.
-    pub(super) fn place(&self, repository: &RepositoryName) -> Option<Place> {
+    pub(super) fn place(&self, repository: &RepositoryName) -> Option<ProxiedRepository> {
         self.0.parts.directory.read(|book| {
             let project = book.project(&repository.project())?;
             let proxied = project.proxied.clone()?;
@@ -307,7 +308,7 @@ impl Mirror {
                 None => (repository.clone(), None),
             };
             let remote = repository.path().parse().ok()?;
-            Some(Place { repository, short, remote, scope: project.scope, proxied, upstreams })
+            Some(ProxiedRepository { repository, short, remote, scope: project.scope, proxied, upstreams })
         })
     }
 
@@ -315,7 +316,7 @@ impl Mirror {
     ///
     /// # Errors
     /// [`UpstreamError`].
-    pub(super) async fn client(&self, upstream: &UpstreamEntry) -> Result<Upstream, UpstreamError> {
+    pub(super) async fn client(&self, upstream: &UpstreamEntry) -> Result<UpstreamClient, UpstreamError> {
         self.0.client(upstream).await
     }
 
@@ -331,9 +332,9 @@ impl Mirror {
         let (own, given_for) = if is_known {
             (own.clone(), self.0.file_login_for(is).await?)
         } else {
-            (Own { credentials: None, ..own.clone() }, None)
+            (LocalUpstreamSettings { credentials: None, ..own.clone() }, None)
         };
-        Upstream::new(clients::terms(is, login, &own, given_for, &*seams.fs)?, seams)?.ping().await
+        UpstreamClient::new(clients::terms(is, login, &own, given_for, &*seams.fs)?, seams)?.ping().await
     }
 
     /// Whether a host is a name that has private addresses and no others. A site without an uplink does not wait long for that.
@@ -362,7 +363,7 @@ impl Mirror {
 
     /// How upstreams do that were asked.
     #[must_use]
-    pub fn standings(&self) -> Vec<(UpstreamEntry, Standing)> {
+    pub fn standings(&self) -> Vec<(UpstreamEntry, UpstreamStatistics)> {
         self.0.clients.standings()
     }
 
@@ -398,10 +399,15 @@ impl Inner {
     }
 
     fn act(&self) -> Act {
-        Act { actor: "portolan".into(), at: self.parts.clock.now(), request: "mirror".into(), via: Via::default() }
+        Act {
+            actor: "portolan".into(),
+            at: self.parts.clock.now(),
+            request: "mirror".into(),
+            via: ActorOrigin::default(),
+        }
     }
 
-    async fn client(&self, upstream: &UpstreamEntry) -> Result<Upstream, UpstreamError> {
+    async fn client(&self, upstream: &UpstreamEntry) -> Result<UpstreamClient, UpstreamError> {
         if let Some(client) = self.clients.open(upstream) {
             return Ok(client);
         }
@@ -412,9 +418,9 @@ impl Inner {
         self.clients.make(upstream, terms, self.seams())
     }
 
-    fn seams(&self) -> Seams {
+    fn seams(&self) -> UpstreamSeams {
         let parts = &self.parts;
-        Seams {
+        UpstreamSeams {
             clock: Arc::clone(&parts.clock),
             entropy: Arc::clone(&parts.entropy),
             fs: Arc::clone(&parts.fs),

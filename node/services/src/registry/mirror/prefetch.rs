@@ -7,7 +7,7 @@ use serde::Deserialize;
 pub use wire::images::PrefetchReport as Prefetched;
 
 use super::blobs::{Piece, failed};
-use super::{Found, Mirror, MirrorError, Place};
+use super::{Mirror, MirrorError, MirroredManifest, ProxiedRepository};
 use crate::jobs::JobHandle;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
@@ -57,7 +57,7 @@ impl Mirror {
     /// [`MirrorError`]; what came stays.
     pub(in crate::registry) async fn prefetch(
         &self,
-        place: &Place,
+        place: &ProxiedRepository,
         reference: &Reference,
         job: &JobHandle,
     ) -> Result<Prefetched, MirrorError> {
@@ -70,7 +70,7 @@ impl Mirror {
         let (mut seen, mut waiting) = (BTreeSet::from([first]), vec![first]);
         while let Some(digest) = waiting.pop() {
             let served = self.manifest(place, &Reference::Digest(digest), false).await?;
-            let Found::Here(StoredManifest { bytes, media_type, .. }) = served.found else { continue };
+            let MirroredManifest::Here(StoredManifest { bytes, media_type, .. }) = served.found else { continue };
             let Ok(manifest) = Manifest::parse(&bytes, Some(&media_type)) else { continue };
             fetched.manifests += 1;
             job.log(format!("manifest {digest}"));
@@ -90,7 +90,7 @@ impl Mirror {
     /// Three at a time: one waits for the uplink while another is written.
     async fn fetch_blobs(
         &self,
-        place: &Place,
+        place: &ProxiedRepository,
         of: &Manifest,
         fetched: &mut Prefetched,
         job: &JobHandle,
@@ -114,7 +114,7 @@ impl Mirror {
         Ok(())
     }
 
-    async fn fetch_blob(&self, place: &Place, digest: &Digest) -> Result<Prefetched, MirrorError> {
+    async fn fetch_blob(&self, place: &ProxiedRepository, digest: &Digest) -> Result<Prefetched, MirrorError> {
         let row = self.0.parts.store.meta().blob(&place.repository, digest).await;
         let row = row.map_err(|error| MirrorError::from(StoreError::from(error)))?;
         let here = Prefetched { here: 1, ..Prefetched::default() };

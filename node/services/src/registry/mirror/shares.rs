@@ -11,9 +11,9 @@ use protocol::ProjectName;
 use protocol::seam::Clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::directory::Proxied;
+use crate::directory::ProxySettings;
 use crate::fetch::SourceError;
-use crate::proxy::{Pace, Patience};
+use crate::proxy::{UpstreamThrottle, UpstreamTimeouts};
 
 /// The limits of one project, and what is taken under them.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(super) struct Share {
     most: Option<u32>,
     speed: Option<u64>,
     turns: Arc<Semaphore>,
-    pace: Mutex<Pace>,
+    pace: Mutex<UpstreamThrottle>,
 }
 
 /// The right to take one blob; it ends with this.
@@ -31,7 +31,7 @@ pub(super) struct Turn(#[expect(dead_code, reason = "held, not read")] Option<Ow
 impl Share {
     fn new(most: Option<u32>, speed: Option<u64>) -> Self {
         let turns = most.map_or(Semaphore::MAX_PERMITS, |most| (most as usize).clamp(1, Semaphore::MAX_PERMITS));
-        let pace = Mutex::new(Pace::new(speed.unwrap_or_default(), Duration::from_secs(1)));
+        let pace = Mutex::new(UpstreamThrottle::new(speed.unwrap_or_default(), Duration::from_secs(1)));
         Self { most, speed, turns: Arc::new(Semaphore::new(turns)), pace }
     }
 
@@ -42,10 +42,10 @@ impl Share {
             biased;
             // The semaphore is never closed.
             turn = Arc::clone(&self.turns).acquire_owned() => Ok(Turn(turn.ok())),
-            () = clock.sleep(Patience::QUEUE) => Err(SourceError::Unreachable(format!(
+            () = clock.sleep(UpstreamTimeouts::QUEUE) => Err(SourceError::Unreachable(format!(
                 "the project downloads at most {most} blobs at once (max_upstream_conn), and no slot became free \
                  within {} s",
-                Patience::QUEUE.as_secs()
+                UpstreamTimeouts::QUEUE.as_secs()
             ))),
         }
     }
@@ -61,7 +61,7 @@ pub(super) struct Shares(Mutex<BTreeMap<ProjectName, Arc<Share>>>);
 
 impl Shares {
     /// The share of a project as it is set now. What was begun under other limits ends under those.
-    pub(super) fn of(&self, project: ProjectName, is: &Proxied) -> Arc<Share> {
+    pub(super) fn of(&self, project: ProjectName, is: &ProxySettings) -> Arc<Share> {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(share) =
             shares.get(&project).filter(|share| (share.most, share.speed) == (is.connections, is.speed))
@@ -85,7 +85,7 @@ mod tests {
     async fn a_project_takes_so_many_at_once_in_order_and_others_do_not_wait_for_it() {
         let (shares, clock) = (Shares::default(), Hand::new());
         let [hub, quay]: [ProjectName; 2] = ["hub", "quay"].map(|name| name.parse().unwrap());
-        let two = Proxied { connections: Some(2), ..Proxied::default() };
+        let two = ProxySettings { connections: Some(2), ..ProxySettings::default() };
         let share = shares.of(hub.clone(), &two);
         let first = share.turn(&clock).await.unwrap();
         let _second = shares.of(hub.clone(), &two).turn(&clock).await.unwrap();
@@ -104,15 +104,15 @@ mod tests {
         assert!(third.is_ok() && fourth.is_ok());
         assert_eq!(*order.lock().unwrap(), ["third", "fourth"]);
         let _third = share.turn(&clock).await.unwrap();
-        let (late, ()) = tokio::join!(share.turn(&clock), async { clock.advance(Patience::QUEUE) });
+        let (late, ()) = tokio::join!(share.turn(&clock), async { clock.advance(UpstreamTimeouts::QUEUE) });
         assert!(matches!(late, Err(SourceError::Unreachable(why)) if why.contains("max_upstream_conn")));
-        drop(shares.of(hub, &Proxied::default()).turn(&clock).await.unwrap());
+        drop(shares.of(hub, &ProxySettings::default()).turn(&clock).await.unwrap());
     }
 
     #[test]
     fn all_of_a_project_keep_one_speed() {
         let (shares, now) = (Shares::default(), Duration::from_secs(9));
-        let slow = Proxied { speed: Some(1000), ..Proxied::default() };
+        let slow = ProxySettings { speed: Some(1000), ..ProxySettings::default() };
         let share = || shares.of("hub".parse().unwrap(), &slow);
         let (one, other) = (share(), share());
         assert_eq!(one.take(now, 1000), Duration::ZERO);

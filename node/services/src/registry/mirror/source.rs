@@ -9,8 +9,8 @@ use protocol::seam::Clock;
 use super::Inner;
 use super::shares::{Share, Turn};
 use crate::directory::UpstreamEntry;
-use crate::fetch::{Answer, Opened, Pieces, Source, SourceError, Wanted};
-use crate::proxy::{Incoming, RemoteName, UpstreamError};
+use crate::fetch::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
+use crate::proxy::{RemoteName, UpstreamBlobStream, UpstreamError};
 
 /// One upstream's repository.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct FromUpstream {
 }
 
 struct Coming {
-    incoming: Incoming,
+    incoming: UpstreamBlobStream,
     clock: Arc<dyn Clock>,
     share: Arc<Share>,
     /// When the next bytes may be taken.
@@ -39,8 +39,8 @@ fn failed(error: &UpstreamError) -> SourceError {
     }
 }
 
-impl Source for FromUpstream {
-    fn open<'a>(&'a self, wanted: &'a Wanted, from: u64) -> Answer<'a, Opened> {
+impl ContentSource for FromUpstream {
+    fn open<'a>(&'a self, wanted: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream> {
         Box::pin(async move {
             let clock = Arc::clone(&self.mirror.parts.clock);
             let turn = self.share.turn(&*clock).await?;
@@ -50,7 +50,7 @@ impl Source for FromUpstream {
             let incoming = incoming.ok_or_else(|| SourceError::Absent(self.upstream.name.clone()))?;
             let (size, at) = (incoming.size(), incoming.offset());
             let share = Arc::clone(&self.share);
-            Ok(Opened {
+            Ok(ContentStream {
                 size,
                 at,
                 pieces: Box::new(Coming { incoming, clock, share, due: Duration::ZERO, _turn: turn }),
@@ -58,13 +58,13 @@ impl Source for FromUpstream {
         })
     }
 
-    fn misled(&self, wanted: &Wanted) {
+    fn misled(&self, wanted: &WantedContent) {
         tracing::warn!(upstream = self.upstream.name, digest = %wanted.digest, "an upstream sent the wrong blob");
     }
 }
 
 impl Pieces for Coming {
-    fn next(&mut self) -> Answer<'_, Option<Bytes>> {
+    fn next(&mut self) -> SourceFuture<'_, Option<Bytes>> {
         Box::pin(async move {
             let early = self.due.saturating_sub(self.clock.monotonic());
             if !early.is_zero() {

@@ -5,15 +5,15 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use protocol::record::governed::Observed;
+use protocol::record::governed::ObservedTag;
 use protocol::record::value::Value;
-use protocol::record::{Kind, RecordKey};
+use protocol::record::{RecordKey, RecordKind};
 use protocol::view::Topic;
 use protocol::{Digest, Reference, RepositoryName, Tag};
 
 use super::freshness::{self, Known};
 use super::manifests::Brought;
-use super::{BACKGROUND, Checked, Inner, MOST_KNOWN, Mirror, MirrorError, PATIENCE, Place, Served};
+use super::{BACKGROUND, Checked, Inner, MOST_KNOWN, Mirror, MirrorError, PATIENCE, ProxiedRepository, Served};
 use crate::directory::Freshness;
 use crate::policy::rights::matches;
 use storage::meta::StoredManifest;
@@ -34,7 +34,7 @@ pub struct Plan {
 }
 
 impl Mirror {
-    pub(super) async fn by_tag(&self, place: &Place, tag: &Tag, head: bool) -> Result<Served, MirrorError> {
+    pub(super) async fn by_tag(&self, place: &ProxiedRepository, tag: &Tag, head: bool) -> Result<Served, MirrorError> {
         let inner = &self.0;
         let (known, here) = inner.known(place, tag).await?;
         let Some(copy) = here else {
@@ -70,7 +70,12 @@ impl Mirror {
     }
 
     /// What a tag names by the upstream's word, if that comes soon; else the copy, with a word on it.
-    async fn confirmed(&self, place: &Place, tag: &Tag, copy: StoredManifest) -> Result<Served, MirrorError> {
+    async fn confirmed(
+        &self,
+        place: &ProxiedRepository,
+        tag: &Tag,
+        copy: StoredManifest,
+    ) -> Result<Served, MirrorError> {
         let (inner, reference) = (&self.0, Reference::Tag(tag.clone()));
         let said = tokio::select! {
             said = inner.bring(place, &reference, Some(copy.digest)) => said,
@@ -101,7 +106,7 @@ impl Mirror {
     ///
     /// # Errors
     /// [`MirrorError`].
-    pub(in crate::registry) async fn plan(&self, place: &Place, tag: &Tag) -> Result<Plan, MirrorError> {
+    pub(in crate::registry) async fn plan(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Plan, MirrorError> {
         place.taken()?;
         let (known, here) = self.0.known(place, tag).await?;
         let last = self.0.last(place, tag).await?;
@@ -122,12 +127,16 @@ impl Mirror {
 }
 
 impl Inner {
-    pub(super) fn topic(place: &Place, repository: &RepositoryName, tag: &Tag) -> Topic {
-        Topic { scope: place.scope, kind: Kind::UPSTREAM_TAG, key: RecordKey::tag(repository, tag) }
+    pub(super) fn topic(place: &ProxiedRepository, repository: &RepositoryName, tag: &Tag) -> Topic {
+        Topic { scope: place.scope, kind: RecordKind::UPSTREAM_TAG, key: RecordKey::tag(repository, tag) }
     }
 
     /// What is known of a tag, and the manifest it named last, when that is here.
-    async fn known(&self, place: &Place, tag: &Tag) -> Result<(Known, Option<StoredManifest>), MirrorError> {
+    async fn known(
+        &self,
+        place: &ProxiedRepository,
+        tag: &Tag,
+    ) -> Result<(Known, Option<StoredManifest>), MirrorError> {
         let last = self.last(place, tag).await?;
         let here = match &last {
             Some(last) => self.local(place, &last.digest).await?,
@@ -139,7 +148,7 @@ impl Inner {
     }
 
     /// Whether a tag is to be asked for while nobody waits for the answer: once for all who pull it meanwhile.
-    fn is_due(&self, place: &Place, tag: &Tag) -> bool {
+    fn is_due(&self, place: &ProxiedRepository, tag: &Tag) -> bool {
         let now = self.parts.clock.monotonic();
         let rest = match place.proxied.freshness {
             Freshness::Ttl(ttl) => ttl.min(BACKGROUND),
@@ -159,7 +168,7 @@ impl Inner {
     }
 
     /// What a tag named last, by this site's memory or by the records.
-    pub(super) async fn last(&self, place: &Place, tag: &Tag) -> Result<Option<Checked>, MirrorError> {
+    pub(super) async fn last(&self, place: &ProxiedRepository, tag: &Tag) -> Result<Option<Checked>, MirrorError> {
         let key = place.tag_key(tag);
         if let Some(known) = self.asked.lock().unwrap_or_else(PoisonError::into_inner).get(&key) {
             return Ok(Some(*known));
@@ -169,15 +178,16 @@ impl Inner {
             let topic = Self::topic(place, repository, tag);
             heads.extend(self.parts.store.meta().heads(&topic).await.map_err(StoreError::from)?);
         }
-        let said = heads.iter().filter_map(|held| match Value::read(Kind::UPSTREAM_TAG, held.value.as_deref()?) {
-            Ok(Value::Observed(Observed { digest, at })) => Some(Checked { digest, at }),
-            _ => None,
-        });
+        let said =
+            heads.iter().filter_map(|held| match Value::read(RecordKind::UPSTREAM_TAG, held.value.as_deref()?) {
+                Ok(Value::Observed(ObservedTag { digest, at })) => Some(Checked { digest, at }),
+                _ => None,
+            });
         Ok(said.max_by_key(|said| said.at))
     }
 
     /// An upstream said just now what a tag names.
-    pub(super) fn checked(&self, place: &Place, tag: &Tag, digest: Digest) {
+    pub(super) fn checked(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
         let at = self.parts.clock.now();
         let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         if asked.len() >= MOST_KNOWN {
@@ -190,18 +200,18 @@ impl Inner {
     }
 
     /// Notes that an upstream confirmed what is known.
-    fn heard(&self, place: &Place, tag: &Tag, said: &Result<Brought, MirrorError>) {
+    fn heard(&self, place: &ProxiedRepository, tag: &Tag, said: &Result<Brought, MirrorError>) {
         if let Ok(Brought { digest, manifest: None }) = said {
             self.checked(place, tag, *digest);
         }
     }
 
     /// Writes what a tag names, for later and for other sites. Without it a restart costs a question.
-    pub(super) async fn observe(&self, place: &Place, tag: &Tag, digest: Digest) {
+    pub(super) async fn observe(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
         if !self.may_tell() {
             return;
         }
-        let value = Value::Observed(Observed { digest, at: self.parts.clock.now() });
+        let value = Value::Observed(ObservedTag { digest, at: self.parts.clock.now() });
         if let Err(error) =
             self.parts.directory.observe(Self::topic(place, &place.repository, tag), &value, self.act()).await
         {
@@ -222,7 +232,7 @@ impl Inner {
         told.1 <= TOLD_AN_HOUR
     }
 
-    fn stale(&self, copy: StoredManifest, why: &str, place: &Place) -> Served {
+    fn stale(&self, copy: StoredManifest, why: &str, place: &ProxiedRepository) -> Served {
         self.numbers.stale.fetch_add(1, Ordering::Relaxed);
         let warning = format!("{} {why}: serving the last known version of the tag", place.names());
         Served { warning: Some(warning), ..copy.into() }

@@ -6,7 +6,7 @@ use tokio::sync::Semaphore;
 
 use super::*;
 use crate::directory::{ProjectChange, UPSTREAMS};
-use crate::fetch::tests::Place as Site;
+use crate::fetch::tests::Place;
 use crate::proxy::hostile::{self, Asked, Evil, INDEX, MANIFEST, answer, head, index};
 use crate::proxy::stage::{soon, until};
 use ground::world::{RealDisk, RealEntropy};
@@ -17,8 +17,8 @@ use storage::uploads::testing::Yard;
 
 struct Hub {
     mirror: Mirror,
-    place: Place,
-    site: Site,
+    place: ProxiedRepository,
+    site: Place,
     evil: Evil,
 }
 
@@ -43,14 +43,14 @@ impl Hub {
     }
 
     /// The project `a` of a site stands for an upstream.
-    async fn over(site: Site, set: &[(&str, &str)], evil: Evil) -> Self {
+    async fn over(site: Place, set: &[(&str, &str)], evil: Evil) -> Self {
         let upstream = governed::Upstream {
             name: "there".into(),
             kind: "docker-registry".into(),
             url: "http://registry.test".into(),
             ..governed::Upstream::default()
         };
-        let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: Via::default() };
+        let act = Act { actor: "test".into(), at: Timestamp(1), request: "r".into(), via: ActorOrigin::default() };
         let (book, project) = (&site.directory, "a".parse().unwrap());
         let made = book.change(&act, |draft| draft.save_item(None, None, upstream.clone())).await;
         let mut metadata = vec![(UPSTREAMS.to_owned(), Some(made.unwrap().id.to_string()))];
@@ -66,7 +66,7 @@ impl Hub {
             fs: Arc::new(RealDisk),
             network: evil.network(),
             scope: site.yard.scope.clone(),
-            own: Own { credentials: Some(site.yard.dir.path("operators")), through: None },
+            own: LocalUpstreamSettings { credentials: Some(site.yard.dir.path("operators")), through: None },
             most: None,
             note: Note::at(Arc::new(RealDisk), site.yard.dir.root(), "caches"),
         });
@@ -85,8 +85,8 @@ impl Hub {
 
 fn digest_of(served: &Served) -> Digest {
     match &served.found {
-        Found::Here(manifest) => manifest.digest,
-        Found::Described { digest, .. } => *digest,
+        MirroredManifest::Here(manifest) => manifest.digest,
+        MirroredManifest::Described { digest, .. } => *digest,
     }
 }
 
@@ -173,7 +173,7 @@ async fn of_a_tag_that_changes_between_two_questions_one_answer_is_given_whole()
     })
     .await;
     hub.pull().await.unwrap();
-    let Found::Here(manifest) = hub.pull().await.unwrap().found else { panic!("it was asked for whole") };
+    let MirroredManifest::Here(manifest) = hub.pull().await.unwrap().found else { panic!("it was asked for whole") };
     assert_eq!(manifest.digest, Digest::sha256(another("third").as_bytes()));
     assert_eq!(manifest.digest, Digest::sha256(&manifest.bytes));
 }
@@ -189,7 +189,9 @@ async fn an_index_of_ten_thousand_children_is_given_as_it_is_and_asks_for_none()
     let given = body.clone();
     let hub = Hub::new("ttl=1h", move |_| index(&given)).await;
     for _ in 0..2 {
-        let Found::Here(manifest) = hub.pull().await.unwrap().found else { panic!("it was asked for whole") };
+        let MirroredManifest::Here(manifest) = hub.pull().await.unwrap().found else {
+            panic!("it was asked for whole")
+        };
         assert!(manifest.bytes == body.as_bytes());
     }
     assert_eq!(hub.evil.asked().len(), 1);
@@ -269,7 +271,7 @@ async fn a_file_without_a_host_is_for_the_registry_it_was_first_used_with() {
     assert_eq!(who_saw().iter().filter(|host| *host != "registry.test").count(), 0);
     let seen = who_saw().len();
     assert!(seen > 0);
-    let act = Act { actor: "test".into(), at: Timestamp(2), request: "r".into(), via: Via::default() };
+    let act = Act { actor: "test".into(), at: Timestamp(2), request: "r".into(), via: ActorOrigin::default() };
     let is = hub.place.upstreams[0].clone();
     let moved = governed::Upstream { url: "http://elsewhere.test".into(), ..(*is).clone() };
     let change = hub.site.directory.change(&act, |draft| draft.save_item(None, Some(&*is), moved.clone()));

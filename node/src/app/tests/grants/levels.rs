@@ -3,7 +3,7 @@
 use protocol::record::value::Value;
 use protocol::record::{FieldTag, FormatLevel, NumberedFields};
 use protocol::trust::LevelRefusal;
-use storage::meta::{Amend, Amended, MetaError, Write};
+use storage::meta::{AmendOutcome, Amendment, MetaError, Write};
 
 use super::*;
 
@@ -20,11 +20,11 @@ impl Running {
                 .unwrap();
             let writes = vec![Write::Put(app.topic.clone(), app.value.as_ref().unwrap().encode_with(fields.clone()))];
             let (at, act) = (entries.last().unwrap().at, act(&self.world));
-            if meta.amend(Amend { at, writes, local: Vec::new(), tell: Vec::new(), due: Timestamp(0), act }).await?
-                == Amended::Done
+            if meta.amend(Amendment { at, writes, local: Vec::new(), tell: Vec::new(), due: Timestamp(0), act }).await?
+                == AmendOutcome::Done
             {
                 let head = meta.heads(&app.topic).await?.remove(0);
-                return Ok(Value::decode(Kind::PROJECT, &head.value.unwrap()).unwrap().1);
+                return Ok(Value::decode(RecordKind::PROJECT, &head.value.unwrap()).unwrap().1);
             }
         }
     }
@@ -59,7 +59,7 @@ async fn a_numbered_field_waits_for_the_last_site_and_survives_edits() {
     sites::take_up(&config, &first.world, &first.invite("van", false).await, &mut |_| {}).await.unwrap();
     first.edit_app(Some(FieldTag::critical(901))).await.unwrap();
     eventually("the project is private", async || shop.node.site.records().private("app").is_some()).await;
-    assert!(matches!(first.edit_app(None).await, Err(MetaError::Level(LevelRefusal::NewerValue(Kind::PROJECT)))));
+    assert!(matches!(first.edit_app(None).await, Err(MetaError::Level(LevelRefusal::NewerValue(RecordKind::PROJECT)))));
     shop.stop().await;
     first.stop().await;
 }

@@ -17,7 +17,9 @@ use crate::http::error::Error;
 use crate::http::surveys;
 use crate::policy::VisibleDirectory;
 use crate::policy::{Permission, Resource, Verb};
-use crate::registry::{Candidate, ChartPart, LIST_ARTIFACTS, PULL, READ_ARTIFACT, ShelfError, Source, Survey, With};
+use crate::registry::{
+    ArtifactExtras, Candidate, ChartPart, CopySource, LIST_ARTIFACTS, PULL, READ_ARTIFACT, ShelfError, Survey,
+};
 
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
@@ -29,11 +31,11 @@ const ADDITIONS: [&str; 8] =
 const NEVER_THERE: [&str; 4] =
     ["with_scan_overview", "with_sbom_overview", "with_immutable_status", "with_inherited_accessory"];
 
-fn with(ask: &Ask<'_>, accessories: bool) -> Result<With, Error> {
+fn with(ask: &Ask<'_>, accessories: bool) -> Result<ArtifactExtras, Error> {
     for name in NEVER_THERE {
         flag(ask, name, false)?;
     }
-    Ok(With {
+    Ok(ArtifactExtras {
         tags: flag(ask, "with_tag", true)?,
         labels: flag(ask, "with_label", false)?,
         accessories: flag(ask, "with_accessory", accessories)?,
@@ -277,7 +279,7 @@ pub(in crate::http::api) async fn copy(ask: &Ask<'_>) -> Result<Response, Error>
         .ok_or_else(|| error::bad_request("from must be project/repository:tag or project/repository@digest"))?;
     let source = ask.permit_repository(PULL, &from)?;
     let to = repository(ask)?;
-    let source = Source { permit: &source, repository: &from, reference: &wanted };
+    let source = CopySource { permit: &source, repository: &from, reference: &wanted };
     Box::pin(ask.call.registry().copy_artifact(ask.project()?, &to, source, &ask.call.id)).await?;
     Ok(ask.created(&format!("{}/{wanted}", ask.call.path().trim_end_matches('/'))))
 }

@@ -14,8 +14,8 @@ use crate::http::api::route::ProjectKey;
 use crate::http::api::{error, sorted};
 use crate::http::error::Error;
 use crate::policy::{Permission, Resource, Verb};
-use crate::registry::{LIST_REPOSITORIES, Repositories};
-use storage::meta::{RepositoryKey, RepositoryView, Shown, Wanted};
+use crate::registry::{LIST_REPOSITORIES, RepositoryQuery};
+use storage::meta::{CountedPage, RepositoryFilter, RepositoryKey, RepositoryView};
 
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
@@ -23,14 +23,14 @@ const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 #[derive(Debug)]
 struct ByName(Filter);
 
-impl Wanted for ByName {
+impl RepositoryFilter for ByName {
     fn wants(&self, repository: &str) -> bool {
         self.0.matches(|key| matches!(key, "name" | "Name").then_some(Field::Text(repository)))
     }
 }
 
 /// What a client wants of repositories. Without an order, the ones made last come first, as in Harbor.
-fn asked(list: &ListQuery) -> Result<Repositories, Error> {
+fn asked(list: &ListQuery) -> Result<RepositoryQuery, Error> {
     let blob = match list.filter.get("blob_digest").or_else(|| list.filter.get("BlobDigest")) {
         None => None,
         Some(Pattern::Exact(digest)) => {
@@ -42,7 +42,7 @@ fn asked(list: &ListQuery) -> Result<Repositories, Error> {
     };
     let name = list.filter.get("name").or_else(|| list.filter.get("Name"));
     let mut contains = String::new();
-    let mut wanted: Option<Arc<dyn Wanted>> = None;
+    let mut wanted: Option<Arc<dyn RepositoryFilter>> = None;
     match name {
         None => {}
         // Names have small letters only.
@@ -54,7 +54,7 @@ fn asked(list: &ListQuery) -> Result<Repositories, Error> {
     let known = list.sort.iter().find_map(|sort| Some((stored_order(&sort.key)?, sort.descending)));
     let (by, descending) = known.unwrap_or((RepositoryKey::Created, true));
     let size = usize::try_from(list.page.size).unwrap_or(usize::MAX);
-    Ok(Repositories { contains, wanted, blob, by, descending, page: list.page.number, size })
+    Ok(RepositoryQuery { contains, wanted, blob, by, descending, page: list.page.number, size })
 }
 
 /// A page of the repositories of the project in the path that one may see.
@@ -84,7 +84,7 @@ pub(in crate::http::api) async fn list_all(ask: &Ask<'_>) -> Result<Response, Er
             let find = |id: u32| ask.visible(|directory| directory.project_by_id(id).map(|found| found.name.clone()));
             match id.parse().ok().and_then(find) {
                 Some(project) => Some(project),
-                None => return page(ask, &list, Shown { items: Vec::new(), total: 0 }),
+                None => return page(ask, &list, CountedPage { items: Vec::new(), total: 0 }),
             }
         }
         Some(Pattern::Fuzzy(_) | Pattern::Range(..) | Pattern::Any(_) | Pattern::All(_)) => {
@@ -135,10 +135,10 @@ async fn find(ask: &Ask<'_>, list: &ListQuery, project: Option<&ProjectName>) ->
     }
     let all = registry.survey_repositories(&sight, project, asked(list)?).await?;
     let found = sorted::page(list, all.into_iter(), field);
-    page(ask, list, Shown { items: found.items, total: found.total })
+    page(ask, list, CountedPage { items: found.items, total: found.total })
 }
 
-fn page(ask: &Ask<'_>, list: &ListQuery, shown: Shown<RepositoryView>) -> Result<Response, Error> {
+fn page(ask: &Ask<'_>, list: &ListQuery, shown: CountedPage<RepositoryView>) -> Result<Response, Error> {
     let items = ask.visible(|directory| shown.items.iter().map(|view| show::repository(directory, view)).collect());
     lists::respond(ask, list.page, items, shown.total)
 }
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
     use crate::http::query::Query;
 
-    fn read(query: &str) -> Repositories {
+    fn read(query: &str) -> RepositoryQuery {
         asked(&ListQuery::read(&Query::parse(Some(query)).unwrap()).unwrap()).unwrap()
     }
 

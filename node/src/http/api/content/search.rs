@@ -8,7 +8,7 @@ use crate::http::api::model::system::{SearchRepository, SearchResult};
 use crate::http::api::projects::shown_project;
 use crate::http::error::Error;
 use crate::policy::VisibleDirectory;
-use crate::registry::Repositories;
+use crate::registry::RepositoryQuery;
 use storage::meta::{RepositoryKey, RepositoryView};
 
 /// Most projects, and most repositories, of one answer.
@@ -35,7 +35,7 @@ pub(in crate::http::api) async fn search(ask: &Ask<'_>) -> Result<Response, Erro
         projects.push(shown_project(project, &registry.about_project(&sight, project).await?));
     }
     let (by, descending) = (RepositoryKey::Name, false);
-    let asked = Repositories { contains: word, wanted: None, blob: None, by, descending, page: 1, size: MAX_FOUND };
+    let asked = RepositoryQuery { contains: word, wanted: None, blob: None, by, descending, page: 1, size: MAX_FOUND };
     let shown = registry.repositories(&sight, None, asked).await?;
     let repository =
         ask.visible(|directory| shown.items.iter().filter_map(|view| show_repository(directory, view)).collect());

@@ -3,7 +3,7 @@
 use protocol::record::governed::Entity;
 
 use super::{id, time};
-use crate::auth::Kind;
+use crate::auth::PrincipalKind;
 use crate::http::Response;
 use crate::http::api::ask::Ask;
 use crate::http::api::error;
@@ -12,7 +12,7 @@ use crate::http::api::model::people::{PermissionPair, RobotsLeft};
 use crate::http::api::model::project::{ProjectMember, ProjectMemberEntity, RoleRequest};
 use crate::http::api::paged::Page;
 use crate::http::error::Error;
-use crate::registry::{Membership, Who};
+use crate::registry::{MemberSelector, ProjectMembership};
 
 const fn kind(entity: Entity) -> (&'static str, u32) {
     match entity {
@@ -21,7 +21,7 @@ const fn kind(entity: Entity) -> (&'static str, u32) {
     }
 }
 
-fn show(project: u32, member: &Membership) -> ProjectMemberEntity {
+fn show(project: u32, member: &ProjectMembership) -> ProjectMemberEntity {
     let (entity_type, entity_id) = kind(member.entity);
     ProjectMemberEntity {
         id: member.id.into(),
@@ -40,18 +40,18 @@ fn role(asked: Option<i64>) -> Result<u32, Error> {
 }
 
 /// Whom the request means, in the order Harbor looks.
-fn who(asked: &ProjectMember) -> Result<Who, Error> {
+fn who(asked: &ProjectMember) -> Result<MemberSelector, Error> {
     let (user, group) = (asked.member_user.clone().unwrap_or_default(), asked.member_group.clone().unwrap_or_default());
     let number = |id: Option<i64>| id.filter(|id| *id > 0);
     let text = |text: Option<String>| text.filter(|text| !text.is_empty());
     // One that is too large for any id is nobody's.
     let narrow = |id| u32::try_from(id).unwrap_or(u32::MAX);
     let who = number(user.user_id)
-        .map(|id| Who::User(narrow(id)))
-        .or_else(|| number(group.id).map(|id| Who::Group(narrow(id))))
-        .or_else(|| text(user.username).map(Who::UserNamed))
-        .or_else(|| text(group.ldap_group_dn).map(Who::GroupOf))
-        .or_else(|| text(group.group_name).map(Who::GroupNamed));
+        .map(|id| MemberSelector::User(narrow(id)))
+        .or_else(|| number(group.id).map(|id| MemberSelector::Group(narrow(id))))
+        .or_else(|| text(user.username).map(MemberSelector::UserNamed))
+        .or_else(|| text(group.ldap_group_dn).map(MemberSelector::GroupOf))
+        .or_else(|| text(group.group_name).map(MemberSelector::GroupNamed));
     who.ok_or_else(|| error::bad_request("at least one of member_user or member_group must be provided"))
 }
 
@@ -90,16 +90,15 @@ pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, 
 pub(in crate::http::api) async fn delete(ask: &Ask<'_>) -> Result<Response, Error> {
     let (member, permit, registry) = (id(ask, "mid", "member")?, ask.project()?, ask.call.registry());
     let robots = match registry.membership(permit, member)?.entity {
-        Entity::User(user) => {
-            registry.robots_made_by(&ask.sight(), Kind::User(user), |scope| scope == Some(&permit.project().scope))
-        }
+        Entity::User(user) => registry
+            .robots_made_by(&ask.sight(), PrincipalKind::User(user), |scope| scope == Some(&permit.project().scope)),
         Entity::Group(_) => Vec::new(),
     };
     registry.remove_member(permit, member, false, &ask.call.id).await?;
     Ask::json(&RobotsLeft { robots })
 }
 
-fn show_grant(grant: Membership) -> Grant {
+fn show_grant(grant: ProjectMembership) -> Grant {
     let (entity_type, entity_id) = kind(grant.entity);
     let pairs = grant.permissions.iter();
     let pairs = pairs.map(|one| PermissionPair { resource: one.resource.to_string(), action: one.action.to_string() });
@@ -124,8 +123,8 @@ pub(in crate::http::api) fn list_grants(ask: &Ask<'_>) -> Result<Response, Error
 pub(in crate::http::api) async fn create_grant(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let GrantReq { repository, entity_type, entity_name, role_id } = ask.read().await?;
     let who = match entity_type.as_str() {
-        "u" => Who::UserNamed(entity_name),
-        "g" => Who::GroupNamed(entity_name),
+        "u" => MemberSelector::UserNamed(entity_name),
+        "g" => MemberSelector::GroupNamed(entity_name),
         _ => return Err(error::bad_request("entity_type must be u for a user, g for a group")),
     };
     let role = role(Some(role_id))?;

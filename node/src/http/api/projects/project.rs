@@ -8,7 +8,7 @@ use protocol::record::value::TagMode;
 use serde::{Deserialize, Serialize};
 
 use super::{header_flag, number, time};
-use crate::directory::{ProjectChange, ProjectEntry, Proxied, UPSTREAMS, kept_upstreams};
+use crate::directory::{ProjectChange, ProjectEntry, ProxySettings, UPSTREAMS, kept_upstreams};
 use crate::http::Response;
 use crate::http::api::ask::{Ask, refused, refused_by_system};
 use crate::http::api::error;
@@ -22,9 +22,9 @@ use crate::http::api::q::{Field, SortKey, flag};
 use crate::http::error::Error;
 use crate::policy::VisibleDirectory;
 use crate::policy::roles::{DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN};
-use crate::policy::{Denied, On, Permission, Resource, Verb};
+use crate::policy::{AccessDenial, AccessTarget, Permission, Resource, Verb};
 use crate::registry::governed::QuotaKind;
-use crate::registry::{AboutProject, NewProject, metadata};
+use crate::registry::{NewProject, ProjectDetails, metadata};
 
 /// Most vulnerabilities of a list of those that are not counted, as far as they fit into a record.
 const MAX_ALLOWED: usize = 200;
@@ -34,7 +34,7 @@ fn no_token(ask: &Ask<'_>) -> Result<(), Error> {
     if ask.principal().scope_allows_administration() {
         return Ok(());
     }
-    Err(refused(ask.call, Denied::Challenge))
+    Err(refused(ask.call, AccessDenial::Challenge))
 }
 
 /// A property of a project by the names clients have for it.
@@ -165,7 +165,7 @@ fn stand_for(
     change: &mut ProjectChange,
 ) -> Result<(), Error> {
     const BIND: Permission = Permission::new(Resource::Registry, Verb::Update);
-    let now = project.map(|project| Proxied::upstreams_of(&project.settings)).unwrap_or_default();
+    let now = project.map(|project| ProxySettings::upstreams_of(&project.settings)).unwrap_or_default();
     let permit = ask.permit_system(BIND);
     let named = registries(&ask.visible(|directory| directory.upstream_ids(permit.as_ref().ok(), &now)), asked, &now);
     if named.as_ref().is_ok_and(|named| named.as_ref().is_none_or(|named| *named == now)) {
@@ -315,7 +315,7 @@ fn shown_metadata(project: &ProjectEntry) -> ProjectMetadata {
 }
 
 /// A project as clients know it.
-pub(in crate::http::api) fn show(project: &ProjectEntry, about: &AboutProject) -> Project {
+pub(in crate::http::api) fn show(project: &ProjectEntry, about: &ProjectDetails) -> Project {
     let settings = &project.settings;
     Project {
         project_id: settings.id.into(),
@@ -387,7 +387,7 @@ pub(in crate::http::api) async fn summary(ask: &Ask<'_>) -> Result<Response, Err
     const MEMBERS: Permission = Permission::new(Resource::Member, Verb::List);
     const QUOTA: Permission = Permission::new(Resource::Quota, Verb::Read);
     let (permit, registry) = (ask.project()?, ask.call.registry());
-    let may = |permission| ask.call.gate().may(ask.principal(), permission, On::Project(permit.name()));
+    let may = |permission| ask.call.gate().may(ask.principal(), permission, AccessTarget::Project(permit.name()));
     let about = registry.about_project(&ask.sight(), permit.project()).await?;
     let mut summary = ProjectSummary { repo_count: number(about.repositories), ..ProjectSummary::default() };
     if may(MEMBERS) {

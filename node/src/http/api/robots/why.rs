@@ -2,13 +2,13 @@
 
 use protocol::{ProjectName, RepositoryName};
 
-use crate::auth::Action;
+use crate::auth::RepositoryAction;
 use crate::http::Response;
 use crate::http::api::ask::{self, Ask};
 use crate::http::api::error;
 use crate::http::api::model::mesh::{Why, WhyStep};
 use crate::http::error::Error;
-use crate::policy::{On, Permission, permission_of};
+use crate::policy::{AccessTarget, Permission, permission_of};
 
 pub(in crate::http::api) fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
     let who = ask.logged_in()?;
@@ -36,7 +36,7 @@ pub(in crate::http::api) fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
 
 fn permission(action: &str) -> Result<Permission, Error> {
     let of_words = || action.split_once(':').and_then(|(resource, verb)| Permission::from_words(resource, verb));
-    let permission = Action::from_word(action).map(permission_of).or_else(of_words);
+    let permission = RepositoryAction::from_word(action).map(permission_of).or_else(of_words);
     permission.ok_or_else(|| error::bad_request("action must be pull, push, delete, or RESOURCE:ACTION"))
 }
 
@@ -63,10 +63,10 @@ impl Place {
         })
     }
 
-    const fn on(&self) -> On<'_> {
+    const fn on(&self) -> AccessTarget<'_> {
         match self {
-            Self::Project(name) => On::Project(name),
-            Self::Repository(name) => On::Repository(name),
+            Self::Project(name) => AccessTarget::Project(name),
+            Self::Repository(name) => AccessTarget::Repository(name),
         }
     }
 }

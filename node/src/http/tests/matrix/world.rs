@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use super::super::governed::creatable;
 use super::super::{Edge, basic};
-use crate::auth::{Secret, quick_verifier, robot_secret_kept};
+use crate::auth::{ClientSecret, quick_verifier, robot_secret_kept};
 use crate::config::Config;
-use crate::directory::{Directory, DirectoryError, NewProject, NewRobot, Profile, ProjectChange};
+use crate::directory::{Directory, DirectoryError, NewProjectEntry, NewRobotEntry, Profile, ProjectChange};
 use crate::policy::rights::{EVERYWHERE, SYSTEM, robot_permission};
 use crate::policy::roles::{
     DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN, PROJECT_VOCABULARY, SYSTEM_VOCABULARY,
@@ -110,7 +110,7 @@ fn directory(edge: &Edge) -> &Arc<Directory> {
 }
 
 fn verifier() -> Vec<u8> {
-    quick_verifier(&Secret::new(PASSWORD))
+    quick_verifier(&ClientSecret::new(PASSWORD))
 }
 
 fn name(text: &str) -> ProjectName {
@@ -133,7 +133,7 @@ impl World {
         let others = ["custom", "grantee", "in-group", "stranger", SHUT_OUT];
         let people = ROLES.iter().map(|(who, _)| *who).chain(others);
         let people: Vec<&str> = people.collect();
-        let all = |draft: &mut crate::directory::Draft<'_>| {
+        let all = |draft: &mut crate::directory::DirectoryDraft<'_>| {
             for who in &people {
                 let profile = Profile { email: format!("{who}@shop.example"), ..Profile::default() };
                 draft.create_user(who, &profile, false, verifier.clone())?;
@@ -166,7 +166,7 @@ impl World {
         })
         .await;
         for project in ["own", "foreign", "open"] {
-            let new = NewProject {
+            let new = NewProjectEntry {
                 name: name(project),
                 public: project == "open",
                 sparse: false,
@@ -206,7 +206,7 @@ impl World {
     async fn make<T: Default>(
         &self,
         what: &str,
-        decide: impl Fn(&mut crate::directory::Draft<'_>) -> Result<T, DirectoryError>,
+        decide: impl Fn(&mut crate::directory::DirectoryDraft<'_>) -> Result<T, DirectoryError>,
     ) {
         let made = directory(&self.edge).change(&act(), |draft| there(decide(draft))).await;
         assert!(made.is_ok(), "{what}: {:?}", made.err());
@@ -272,7 +272,7 @@ impl World {
             ("victim", Some("foreign"), label("foreign")),
         ];
         for (robot, project, permissions) in robots {
-            let new = NewRobot {
+            let new = NewRobotEntry {
                 name: robot.into(),
                 project: project.map(name),
                 permissions,
@@ -281,7 +281,7 @@ impl World {
                 description: String::new(),
                 disabled: robot == "disabled",
                 creator: "matrix".into(),
-                secret: robot_secret_kept(&Secret::new(SECRET)),
+                secret: robot_secret_kept(&ClientSecret::new(SECRET)),
             };
             self.make(robot, |draft| there(draft.create_robot(&new))).await;
         }

@@ -13,10 +13,10 @@ use super::super::asking::{basic_of, number};
 use super::super::governed::{collection, creatable, example};
 use super::super::{Edge, basic};
 use crate::http::body::Source;
-use crate::http::forwarded::Forwarded;
+use crate::http::forwarded::ForwardedApi;
 use crate::http::traffic::Traffic;
 use crate::http::{Origin, Surface, respond};
-use crate::mesh::forward::{Administration, Asked, Asker, Caller};
+use crate::mesh::forward::{Administration, Caller, ForwardedIdentity, ForwardedRequest};
 use crate::registry::governed::{KindAccess, KindSpec};
 
 /// What is said of private things, and asked by nobody.
@@ -224,15 +224,15 @@ impl World {
     async fn ask_over_site(&self, asking: &Asking) -> Told {
         let caller = Caller { node: NodeKey([9; 32]), site: "shop-9".into(), administers: false };
         let shown = basic();
-        let asked = Asked {
+        let asked = ForwardedRequest {
             request: "r".into(),
-            asker: Asker::Shown(shown.trim().strip_prefix("Authorization: ").unwrap().to_owned()),
+            asker: ForwardedIdentity::Shown(shown.trim().strip_prefix("Authorization: ").unwrap().to_owned()),
             method: asking.method.into(),
             target: asking.target.clone(),
             headers: Vec::new(),
             body: asking.body.clone().into_bytes(),
         };
-        let answered = Forwarded(Arc::clone(&self.edge.app)).answer(caller, asked).await;
+        let answered = ForwardedApi(Arc::clone(&self.edge.app)).answer(caller, asked).await;
         told(answered.status, answered.headers.into_iter(), &answered.body)
     }
 }

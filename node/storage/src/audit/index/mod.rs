@@ -3,8 +3,8 @@
 //! Each entry has a row with its place in the files, and stands in a list for its type, its user, its project and, when it
 //! was refused, in one for that; what was done is the rest. For every list there is a count for each block of positions, so a page deep in a list
 //! costs the blocks before it and not the entries. A question with one condition is answered from counts and lists; one
-//! with several walks the shortest list and looks at rows, at most `SCAN` of them: [`Found::complete`] says whether that
-//! was the end.
+//! with several walks the shortest list and looks at rows, at most `SCAN` of them: [`AuditPage::complete`] says whether
+//! that was the end.
 
 mod reader;
 mod taking;
@@ -21,10 +21,10 @@ use redb::{Database, ReadableDatabase, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::AuditError;
-use super::entry::{Entry, Line, read};
+use super::entry::{AuditEntry, Line, read};
 use super::lines::{Lines, Next};
 use super::log::{Segment, segments};
-use super::words::Resource;
+use super::words::AuditResource;
 use crate::meta::Operation;
 use crate::meta::redb::backend::OnDisk;
 use taking::Taking;
@@ -55,7 +55,7 @@ const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("state");
 
 /// Text to look for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Text {
+pub enum TextMatch {
     /// All of it.
     Exactly(String),
     /// One of these.
@@ -64,7 +64,7 @@ pub enum Text {
     Contains(String),
 }
 
-impl Text {
+impl TextMatch {
     fn fits(&self, text: &str) -> bool {
         match self {
             Self::Exactly(all) => all == text,
@@ -76,15 +76,15 @@ impl Text {
 
 /// Which entries are asked for. Every condition must hold; without any, all are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Filter {
+pub struct AuditFilter {
     /// One of these was done.
     pub operations: Option<Vec<Operation>>,
     /// To one of these kinds of things.
-    pub kinds: Option<Vec<Resource>>,
+    pub kinds: Option<Vec<AuditResource>>,
     /// To which.
-    pub resource: Option<Text>,
+    pub resource: Option<TextMatch>,
     /// By whom.
-    pub username: Option<Text>,
+    pub username: Option<TextMatch>,
     /// Not before.
     pub since: Option<Timestamp>,
     /// Not after.
@@ -97,7 +97,7 @@ pub struct Filter {
 
 /// Which come first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Order {
+pub enum AuditOrder {
     /// The newest.
     #[default]
     NewestFirst,
@@ -107,9 +107,9 @@ pub enum Order {
 
 /// A page of entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct AuditPage {
     /// The entries.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<AuditEntry>,
     /// How many there are in all; as far as was looked when not complete.
     pub total: u64,
     /// Whether all that was asked for was looked at.
@@ -311,7 +311,7 @@ impl AuditIndex {
     }
 
     /// Has the rows of files a purge changed follow.
-    fn after_purge(&self, taking: &mut Taking<'_>, entry: &Entry) -> Result<(), AuditError> {
+    fn after_purge(&self, taking: &mut Taking<'_>, entry: &AuditEntry) -> Result<(), AuditError> {
         for signed in super::purge::of_entry(entry) {
             taking.forget(signed.first, signed.to)?;
             let path = self.dir.join(Segment::name(signed.first));

@@ -8,11 +8,11 @@ use protocol::seam::{Access, File, FileSystem};
 use redb::ReadOnlyTable;
 
 use super::super::AuditError;
-use super::super::entry::{Entry, Line, read};
+use super::super::entry::{AuditEntry, Line, read};
 use super::super::log::Segment;
-use super::super::words::{EventType, Resource};
+use super::super::words::{AuditResource, EventType};
 use super::taking::REFUSED;
-use super::{ALL, BLOCK, DONE, Filter, Found, Order, Place, Text, failed};
+use super::{ALL, AuditFilter, AuditOrder, AuditPage, BLOCK, DONE, Place, TextMatch, failed};
 use crate::meta::Operation;
 
 /// Most rows looked at for one question.
@@ -46,18 +46,24 @@ impl Reader {
     ///
     /// # Errors
     /// [`AuditError`].
-    pub fn page(&self, filter: &Filter, order: Order, offset: u64, limit: usize) -> Result<Found, AuditError> {
+    pub fn page(
+        &self,
+        filter: &AuditFilter,
+        order: AuditOrder,
+        offset: u64,
+        limit: usize,
+    ) -> Result<AuditPage, AuditError> {
         let conditions = self.conditions(filter)?;
         let base = self.shortest(&conditions)?;
         let others = conditions.iter().flatten().count() > usize::from(base.lists != [ALL]);
         let timed = filter.since.is_some() || filter.until.is_some();
         let rows = others || timed || filter.resource.is_some();
-        let mut found = Found { complete: true, ..Found::default() };
+        let mut found = AuditPage { complete: true, ..AuditPage::default() };
         if !rows {
             found.total = base.blocks.values().sum();
         }
         let mut blocks: Vec<(u64, u64)> = base.blocks.iter().map(|(block, count)| (*block, *count)).collect();
-        if order == Order::NewestFirst {
+        if order == AuditOrder::NewestFirst {
             blocks.reverse();
         }
         let mut looking = Looking { seen: 0, looked: 0, files: BTreeMap::new() };
@@ -90,7 +96,7 @@ impl Reader {
                 together += more;
             }
             let mut members = self.members(&base.lists, ends)?;
-            if order == Order::NewestFirst {
+            if order == AuditOrder::NewestFirst {
                 members.reverse();
             }
             for seq in members {
@@ -107,11 +113,11 @@ impl Reader {
     fn look(
         &self,
         seq: u64,
-        filter: &Filter,
+        filter: &AuditFilter,
         conditions: Option<&[Lists; 4]>,
         (offset, limit): (u64, usize),
         looking: &mut Looking,
-        found: &mut Found,
+        found: &mut AuditPage,
     ) -> Result<(), AuditError> {
         looking.looked += 1;
         let wanted = looking.seen >= offset && found.entries.len() < limit;
@@ -148,7 +154,7 @@ impl Reader {
     ///
     /// # Errors
     /// [`AuditError`].
-    pub fn get(&self, seq: u64) -> Result<Option<Entry>, AuditError> {
+    pub fn get(&self, seq: u64) -> Result<Option<AuditEntry>, AuditError> {
         let mut looking = Looking { seen: 0, looked: 0, files: BTreeMap::new() };
         match self.place(seq)? {
             Some(place) => self.entry(seq, &place, &mut looking),
@@ -156,16 +162,16 @@ impl Reader {
         }
     }
 
-    fn conditions(&self, filter: &Filter) -> Result<[Lists; 4], AuditError> {
+    fn conditions(&self, filter: &AuditFilter) -> Result<[Lists; 4], AuditError> {
         let named = |name: &str| self.named(name);
         let types = if filter.operations.is_none() && filter.kinds.is_none() {
             None
         } else {
             let mut found = BTreeSet::new();
             let wanted = |one: &Operation| filter.operations.as_ref().is_none_or(|these| these.contains(one));
-            let of_kind = |one: &Resource| filter.kinds.as_ref().is_none_or(|these| these.contains(one));
+            let of_kind = |one: &AuditResource| filter.kinds.as_ref().is_none_or(|these| these.contains(one));
             for operation in Operation::ALL.into_iter().filter(wanted) {
-                for kind in Resource::all().filter(of_kind) {
+                for kind in AuditResource::all().filter(of_kind) {
                     found.extend(named(&format!("t:{}", EventType { operation, kind }.name()))?);
                 }
             }
@@ -173,15 +179,15 @@ impl Reader {
         };
         let users = match &filter.username {
             None => None,
-            Some(Text::Exactly(name)) => Some(named(&format!("u:{name}"))?.into_iter().collect()),
-            Some(Text::OneOf(names)) => {
+            Some(TextMatch::Exactly(name)) => Some(named(&format!("u:{name}"))?.into_iter().collect()),
+            Some(TextMatch::OneOf(names)) => {
                 let mut found = BTreeSet::new();
                 for name in names {
                     found.extend(named(&format!("u:{name}"))?);
                 }
                 Some(found)
             }
-            Some(part @ Text::Contains(_)) => {
+            Some(part @ TextMatch::Contains(_)) => {
                 let mut found = BTreeSet::new();
                 for row in self.lists.range("u:".."u;").map_err(failed)? {
                     let (name, list) = row.map_err(failed)?;
@@ -265,7 +271,7 @@ impl Reader {
         Ok(blocks)
     }
 
-    fn out_of_time(&self, block: u64, filter: &Filter) -> Result<bool, AuditError> {
+    fn out_of_time(&self, block: u64, filter: &AuditFilter) -> Result<bool, AuditError> {
         let times = self.blocks.get((ALL, block)).map_err(failed)?.map_or((0, 0, u64::MAX), |times| times.value());
         let early = filter.since.is_some_and(|since| times.2 < since.0);
         Ok(early || filter.until.is_some_and(|until| times.1 > until.0))
@@ -302,7 +308,7 @@ impl Reader {
     }
 
     /// Reads an entry; none when a purge took it meanwhile.
-    fn entry(&self, seq: u64, place: &Place, looking: &mut Looking) -> Result<Option<Entry>, AuditError> {
+    fn entry(&self, seq: u64, place: &Place, looking: &mut Looking) -> Result<Option<AuditEntry>, AuditError> {
         let file = match looking.files.get(&place.first) {
             Some(file) => Arc::clone(file),
             None => {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use redb::ReadableTable;
 
 use super::super::AuditError;
-use super::super::entry::{Entry, Outcome};
+use super::super::entry::{AuditEntry, AuditOutcome};
 use super::{ALL, BLOCK, BLOCKS, LISTS, MEMBERS, PLACES, Place, failed};
 
 /// How a block changes: by how many members, and the times of those that came.
@@ -68,7 +68,7 @@ impl<'a> Taking<'a> {
         }
     }
 
-    pub(super) fn add(&mut self, entry: &Entry, first: u64, offset: u64, len: usize) -> Result<(), AuditError> {
+    pub(super) fn add(&mut self, entry: &AuditEntry, first: u64, offset: u64, len: usize) -> Result<(), AuditError> {
         let told = &entry.told;
         let place = Place {
             first,
@@ -81,7 +81,7 @@ impl<'a> Taking<'a> {
                 Some(scope) => self.list(format!("p:{scope}"))?,
                 None => 0,
             },
-            refused: told.outcome != Outcome::Done,
+            refused: told.outcome != AuditOutcome::Done,
         };
         let bytes = postcard::to_stdvec(&place).map_err(failed)?;
         let again = self.places.insert(entry.seq, &bytes[..]).map_err(failed)?.is_some();

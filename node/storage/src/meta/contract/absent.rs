@@ -2,7 +2,7 @@
 
 use protocol::Reference;
 use protocol::record::ScopeId;
-use protocol::record::value::{BlobClaim, Pushed};
+use protocol::record::value::{BlobClaim, ManifestValue};
 
 use super::others::{Others, meet};
 use super::{Site, act, at, blob, checks, manifest, needed, repository, root, tag};
@@ -13,13 +13,13 @@ checks! {
     a_blob_that_is_here_is_linked_where_its_root_is_claimed_and_not_by_its_digest_alone
 }
 
-fn pushed(publish: &PublishManifest, claims: &[(&str, bool)]) -> Pushed {
+fn pushed(publish: &PublishManifest, claims: &[(&str, bool)]) -> ManifestValue {
     let claim = |(name, knows): &(&str, bool)| BlobClaim {
         digest: blob(name),
         size: name.len() as u64,
         root: Some(if *knows { root(name.as_bytes()) } else { root(b"a guess") }),
     };
-    Pushed {
+    ManifestValue {
         media_type: publish.media_type.clone(),
         size: publish.bytes.len() as u64,
         root: publish.root,

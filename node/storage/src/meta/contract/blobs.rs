@@ -1,7 +1,7 @@
 //! Links, mounts, holds and quarantine.
 
 use super::{Site, act, all, at, blob, checks, manifest, needed, repository, root};
-use crate::meta::{BlobRow, Published, UnlinkedBlob, What};
+use crate::meta::{BlobRow, EventDetail, PublishOutcome, UnlinkedBlob};
 
 checks! {
     a_link_needs_its_project
@@ -105,7 +105,10 @@ async fn quarantine_is_noted_once(site: Site) {
     site.meta.quarantine(&blob("x"), act(9)).await.unwrap();
     assert_eq!(site.meta.held(&blob("x")).await.unwrap().unwrap().quarantined, Some(at(7)));
     let events = site.events().await;
-    assert_eq!(events[1..].iter().map(|e| &e.what).collect::<Vec<_>>(), [&What::BlobQuarantined { digest: blob("x") }]);
+    assert_eq!(
+        events[1..].iter().map(|e| &e.what).collect::<Vec<_>>(),
+        [&EventDetail::BlobQuarantined { digest: blob("x") }]
+    );
 }
 
 async fn unlinking_takes_the_link_at_once(site: Site) {
@@ -121,7 +124,8 @@ async fn unlinking_takes_the_link_at_once(site: Site) {
     site.meta.unlink_blob(&repository("p/b"), &x, at(90), act(8)).await.unwrap();
     assert!(site.meta.held(&x).await.unwrap().is_some(), "GC takes the bytes, nobody else");
     assert_eq!((bytes_due(site.due(89).await), bytes_due(site.due(90).await)), (0, 1));
-    let unlinked = site.events().await.into_iter().filter(|e| matches!(e.what, What::BlobUnlinked { .. })).count();
+    let unlinked =
+        site.events().await.into_iter().filter(|e| matches!(e.what, EventDetail::BlobUnlinked { .. })).count();
     assert_eq!(unlinked, 2);
 }
 
@@ -202,18 +206,22 @@ async fn a_quota_counts_what_a_push_adds(site: Site) {
     let mut push = manifest("p/a", "m");
     (push.blobs, push.quota) = (vec![needed("four")], Some(4));
     let before = site.meta.counts().await.unwrap();
-    assert_eq!(site.publish(push.clone()).await, Published::OverQuota { used: 0, adds: 5, limit: 4 });
+    assert_eq!(site.publish(push.clone()).await, PublishOutcome::OverQuota { used: 0, adds: 5, limit: 4 });
     assert_eq!((site.meta.counts().await.unwrap(), site.bytes_of("p").await), (before, 0), "nothing is written");
     push.quota = Some(5);
     site.published(push.clone()).await;
     let mut other = manifest("p/b", "mm");
     (other.blobs, other.optional_blobs, other.quota) = (vec![needed("four")], vec![blob("absent")], Some(6));
-    assert_eq!(site.publish(other.clone()).await, Published::OverQuota { used: 5, adds: 2, limit: 6 }, "four is there");
+    assert_eq!(
+        site.publish(other.clone()).await,
+        PublishOutcome::OverQuota { used: 5, adds: 2, limit: 6 },
+        "four is there"
+    );
     other.quota = Some(7);
     site.published(other).await;
     push.quota = Some(1);
     site.published(push.clone()).await;
     push.repository = repository("p/b");
-    assert_eq!(site.publish(push).await, Published::Done { created: true }, "what adds nothing is never refused");
+    assert_eq!(site.publish(push).await, PublishOutcome::Done { created: true }, "what adds nothing is never refused");
     assert_eq!(site.bytes_of("p").await, 7);
 }

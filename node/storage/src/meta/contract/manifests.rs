@@ -3,7 +3,9 @@
 use protocol::{Digest, Reference};
 
 use super::{Site, act, all, at, blob, checks, manifest, needed, page, repository, tag};
-use crate::meta::{DeletedManifest, DeletedTag, Needed, Page, Published, REFERRERS_TEXT, UnlinkedBlob, What};
+use crate::meta::{
+    DeletedManifest, DeletedTag, EventDetail, Needed, Page, PublishOutcome, REFERRERS_TEXT, UnlinkedBlob,
+};
 
 checks! {
     a_manifest_is_found_by_digest_and_tag
@@ -28,7 +30,7 @@ async fn a_manifest_is_found_by_digest_and_tag(site: Site) {
     site.project("p").await;
     let mut push = manifest("p/a", "m");
     push.tags = vec![tag("t")];
-    assert_eq!(site.publish(push.clone()).await, Published::Done { created: true });
+    assert_eq!(site.publish(push.clone()).await, PublishOutcome::Done { created: true });
     for reference in [Reference::Digest(push.digest), Reference::Tag(tag("t"))] {
         let found = site.meta.manifest(&repository("p/a"), &reference).await.unwrap().unwrap();
         assert_eq!((found.digest, &found.media_type, &found.bytes), (push.digest, &push.media_type, &push.bytes));
@@ -44,12 +46,12 @@ async fn a_manifest_is_found_by_digest_and_tag(site: Site) {
 async fn a_refused_manifest_writes_nothing(site: Site) {
     let mut push = manifest("p/a", "m");
     push.tags = vec![tag("t")];
-    assert_eq!(site.publish(push.clone()).await, Published::NoProject);
+    assert_eq!(site.publish(push.clone()).await, PublishOutcome::NoProject);
     assert_eq!(site.meta.counts().await.unwrap(), Default::default());
     site.project("p").await;
     let before = site.meta.counts().await.unwrap();
     push.blobs = vec![needed("x")];
-    assert!(matches!(site.publish(push.clone()).await, Published::Missing { .. }));
+    assert!(matches!(site.publish(push.clone()).await, PublishOutcome::Missing { .. }));
     assert_eq!(site.meta.counts().await.unwrap(), before);
     assert_eq!(site.meta.held(&push.digest).await.unwrap(), None);
     assert_eq!(site.meta.tags(&repository("p/a"), all()).await.unwrap(), None);
@@ -65,7 +67,7 @@ async fn missing_content_is_named_once_each(site: Site) {
     let mut push = manifest("p/a", "m");
     push.blobs = ["z", "here", "damaged", "elsewhere", "z", "manifest"].map(needed).to_vec();
     push.children = vec![blob("here"), blob("manifest"), blob("child"), blob("child")];
-    let missing = Published::Missing {
+    let missing = PublishOutcome::Missing {
         blobs: ["z", "damaged", "elsewhere", "manifest"].map(blob).to_vec(),
         children: vec![blob("here"), blob("child")],
     };
@@ -77,24 +79,24 @@ async fn a_claimed_length_must_be_true(site: Site) {
     site.link("p/a", "four", 50).await;
     let mut push = manifest("p/a", "m");
     push.blobs = vec![Needed { digest: blob("four"), size: 5 }];
-    let wrong = Published::WrongSize { digest: blob("four"), claimed: 5, actual: 4 };
+    let wrong = PublishOutcome::WrongSize { digest: blob("four"), claimed: 5, actual: 4 };
     assert_eq!(site.publish(push.clone()).await, wrong);
     assert_eq!(site.meta.held(&push.digest).await.unwrap(), None);
     push.blobs.push(needed("gone"));
-    assert!(matches!(site.publish(push).await, Published::Missing { .. }), "what is missing is told first");
+    assert!(matches!(site.publish(push).await, PublishOutcome::Missing { .. }), "what is missing is told first");
 }
 
 async fn a_manifest_needs_what_it_names_unless_sparse(site: Site) {
     site.project("p").await;
     let mut index = manifest("p/a", "index");
     index.children = vec![blob("m"), blob("n")];
-    assert!(matches!(site.publish(index.clone()).await, Published::Missing { .. }));
+    assert!(matches!(site.publish(index.clone()).await, PublishOutcome::Missing { .. }));
     site.published(manifest("p/a", "m")).await;
     site.published(manifest("p/b", "n")).await;
-    let missing = Published::Missing { blobs: vec![], children: vec![blob("n")] };
+    let missing = PublishOutcome::Missing { blobs: vec![], children: vec![blob("n")] };
     assert_eq!(site.publish(index.clone()).await, missing, "another repository's does not count");
     index.sparse = true;
-    assert_eq!(site.publish(index).await, Published::Done { created: true });
+    assert_eq!(site.publish(index).await, PublishOutcome::Done { created: true });
     let mut image = manifest("p/a", "image");
     (image.sparse, image.blobs) = (true, vec![needed("later")]);
     let by = site.published(image).await;
@@ -107,14 +109,14 @@ async fn a_tag_that_has_to_be_new_is_made_once(site: Site) {
     site.project("p").await;
     let mut push = manifest("p/a", "m");
     (push.tags, push.tags_are_new) = (vec![tag("t")], true);
-    assert_eq!(site.publish(push.clone()).await, Published::Done { created: true });
+    assert_eq!(site.publish(push.clone()).await, PublishOutcome::Done { created: true });
     let before = site.events().await.len();
-    assert_eq!(site.publish(push.clone()).await, Published::TagExists(tag("t")), "also when it names the same");
+    assert_eq!(site.publish(push.clone()).await, PublishOutcome::TagExists(tag("t")), "also when it names the same");
     push.tags = vec![tag("u"), tag("t")];
-    assert_eq!(site.publish(push.clone()).await, Published::TagExists(tag("t")), "all or none");
+    assert_eq!(site.publish(push.clone()).await, PublishOutcome::TagExists(tag("t")), "all or none");
     assert_eq!(site.events().await.len(), before);
     site.meta.delete_tag(&repository("p/a"), &tag("t"), at(90), act(20)).await.unwrap();
-    assert_eq!(site.publish(push).await, Published::Done { created: false });
+    assert_eq!(site.publish(push).await, PublishOutcome::Done { created: false });
 }
 
 async fn a_repeated_push_writes_tags_and_event(site: Site) {
@@ -123,11 +125,11 @@ async fn a_repeated_push_writes_tags_and_event(site: Site) {
     push.tags = vec![tag("t"), tag("t")];
     site.published(push.clone()).await;
     (push.tags, push.act) = (vec![tag("u"), tag("t")], act(20));
-    assert_eq!(site.publish(push.clone()).await, Published::Done { created: false });
+    assert_eq!(site.publish(push.clone()).await, PublishOutcome::Done { created: false });
     let tags = site.meta.tags(&repository("p/a"), all()).await.unwrap().unwrap();
     assert_eq!(tags.items, [tag("t"), tag("u")]);
     let pushed: Vec<_> = site.events().await.into_iter().skip(1).map(|event| (event.act.at, event.what)).collect();
-    let what = |tags| What::ManifestPushed { repository: repository("p/a"), digest: push.digest, tags };
+    let what = |tags| EventDetail::ManifestPushed { repository: repository("p/a"), digest: push.digest, tags };
     assert_eq!(pushed, [(at(10), what(vec![tag("t")])), (at(20), what(vec![tag("u"), tag("t")]))]);
     let history = site.meta.tag_history(&repository("p/a"), &tag("t"), 9).await.unwrap();
     let told: Vec<_> = history.iter().map(|version| (version.at, version.digest, &*version.actor)).collect();
@@ -190,7 +192,7 @@ async fn deleting_a_tag_leaves_the_manifest(site: Site) {
     assert!(site.meta.manifest(&a, &Reference::Digest(digest)).await.unwrap().is_some());
     assert_eq!(site.meta.tags(&a, all()).await.unwrap().unwrap().items, [tag("u")]);
     let told = site.events().await.pop().unwrap().what;
-    assert_eq!(told, What::TagDeleted { repository: a, tag: tag("t"), digest });
+    assert_eq!(told, EventDetail::TagDeleted { repository: a, tag: tag("t"), digest });
 }
 
 async fn deleting_a_manifest_takes_its_tags_along(site: Site) {
@@ -213,7 +215,7 @@ async fn deleting_a_manifest_takes_its_tags_along(site: Site) {
     let history = site.meta.tag_history(&a, &tag("t"), 9).await.unwrap();
     assert_eq!(history.iter().map(|version| version.digest).collect::<Vec<_>>(), [None, Some(digest)]);
     let told = site.events().await.pop().unwrap().what;
-    assert_eq!(told, What::ManifestDeleted { repository: a, digest, tags: vec![tag("t"), tag("u")] });
+    assert_eq!(told, EventDetail::ManifestDeleted { repository: a, digest, tags: vec![tag("t"), tag("u")] });
     assert_eq!(site.due(89).await, [], "its bytes wait");
     assert_eq!(site.due(90).await.iter().map(|c| (c.digest, &c.link)).collect::<Vec<_>>(), [(digest, &None)]);
 }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use protocol::ledger::Ledger;
 use protocol::record::ScopeId;
-use protocol::record::value::{Pushed, Settings};
+use protocol::record::value::{ManifestValue, ProjectSettings};
 use protocol::{Digest, Reference};
 
 use super::others::{Others, meet};
 use super::{PublishManifest, Site, act, all, at, blob, checks, image, manifest, needed, repository, root, tag};
 use crate::meta::{
-    Amend, Amended, ArtifactOrder, BringOver, FindRepositories, LinkBlob, LinkOf, MetaStore, MountBlob, Published,
-    RepositoryKey, RepositoryOrder, Slice, Verdict, Write,
+    AmendOutcome, Amendment, ArtifactOrder, BringOver, FindRepositories, LinkBlob, LinkOf, ListingRange, MetaStore,
+    MountBlob, PublishOutcome, RepositoryKey, RepositoryOrder, Verdict, Write,
 };
 
 checks! {
@@ -21,7 +21,7 @@ checks! {
     what_is_said_again_in_the_project_with_the_name_is_brought_over_whole
 }
 
-const WHOLE: Slice = Slice { offset: 0, limit: 99 };
+const WHOLE: ListingRange = ListingRange { offset: 0, limit: 99 };
 
 /// Whatever can be asked about a repository by its name, as text; the names say which answer differed.
 async fn asked(meta: &Arc<dyn MetaStore>, name: &str, manifest: &Digest, blob: &Digest) -> Vec<(&'static str, String)> {
@@ -87,8 +87,8 @@ async fn close(site: &Site, project: &str, full: bool) {
 
 async fn amend(site: &Site, write: Write) {
     let last = site.meta.entries(0, 999).await.unwrap().last().map_or(0, |entry| entry.at);
-    let amend = Amend { at: last, writes: vec![write], local: vec![], tell: vec![], due: at(400), act: act(20) };
-    assert_eq!(site.meta.amend(amend).await.unwrap(), Amended::Done);
+    let amend = Amendment { at: last, writes: vec![write], local: vec![], tell: vec![], due: at(400), act: act(20) };
+    assert_eq!(site.meta.amend(amend).await.unwrap(), AmendOutcome::Done);
 }
 
 /// Nothing of the first shows where the second has the name: all answers are those about a repository that never was.
@@ -128,7 +128,7 @@ async fn a_project_made_anew_starts_empty(site: Site) {
     };
     assert!(!site.meta.link_blob(late).await.unwrap() && !site.has_blob("app/web", "late").await);
     let late = PublishManifest { project: Some(scope), ..manifest("app/web", "late") };
-    assert!(matches!(site.publish(late).await, Published::NoProject));
+    assert!(matches!(site.publish(late).await, PublishOutcome::NoProject));
     shows_nothing(&site, "app/web", old).await;
     // The same image pushed again brings nothing back of what was said and pulled.
     site.link("app/web", "layer", 50).await;
@@ -148,8 +148,8 @@ async fn a_project_made_anew_starts_empty(site: Site) {
     assert!(site.meta.held(&blob("loose")).await.unwrap().is_none());
 }
 
-fn pushed(manifest: &PublishManifest) -> Pushed {
-    Pushed {
+fn pushed(manifest: &PublishManifest) -> ManifestValue {
+    ManifestValue {
         media_type: manifest.media_type.clone(),
         size: manifest.bytes.len() as u64,
         root: root(&manifest.bytes),
@@ -185,7 +185,7 @@ async fn of_two_projects_the_one_without_the_name_shows_nothing(site: Site) {
     let (mut others, _) = site.among_others().await;
     // This site made it later: once they hear of each other, the name means the other's.
     let (name, mine) = ("app".parse().unwrap(), "app/payroll");
-    let settings = Settings::new(at(0), true, false);
+    let settings = ProjectSettings::new(at(0), true, false);
     others.sites[0].create_project(&name, [9; 16], settings, "one", at(30)).unwrap();
     assert!(site.project("app").await);
     let private = fill(&site, mine).await;
@@ -204,7 +204,7 @@ async fn of_two_projects_the_one_without_the_name_shows_nothing(site: Site) {
 async fn what_is_said_again_in_the_project_with_the_name_is_brought_over_whole(site: Site) {
     let (mut others, _) = site.among_others().await;
     let name = "app".parse().unwrap();
-    others.sites[0].create_project(&name, [9; 16], Settings::new(at(0), true, false), "one", at(30)).unwrap();
+    others.sites[0].create_project(&name, [9; 16], ProjectSettings::new(at(0), true, false), "one", at(30)).unwrap();
     assert!(site.project("app").await);
     for blob in ["config", "layer"] {
         site.link("app/web", blob, 50).await;

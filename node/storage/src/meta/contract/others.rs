@@ -7,9 +7,12 @@ use std::sync::Arc;
 
 use protocol::identity::{NodeKey, NodeSecret};
 use protocol::ledger::{Identity, Ledger, Say};
-use protocol::record::value::{Life, TagMode, Value};
-use protocol::record::{Action, Held, Incarnation, Kind, Position, RecordId, RecordKey, ScopeId};
-use protocol::trust::{Compromise, Grant, IdBlock, Lists, Over, Revocation, Right, Target, Verdict, list_digest};
+use protocol::record::value::{ProjectLife, TagMode, Value};
+use protocol::record::{GrantAction, Incarnation, Position, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord};
+use protocol::trust::{
+    Compromise, EndorsementLists, Grant, GrantRight, IdBlock, Revocation, RevocationVerdict, RightExtent, Target,
+    list_digest,
+};
 use protocol::view::Topic;
 use protocol::{Digest, Reference, Timestamp};
 
@@ -17,8 +20,8 @@ use super::{Site, act, at, blob, checks, manifest, repository, tag};
 use crate::meta::check::rows_follow_records;
 use crate::meta::redate::redate;
 use crate::meta::{
-    Author, Choice, ChooseHead, Chosen, DecideTag, Decided, DeletedManifest, DeletedTag, LinkOf, MetaStore,
-    PublishManifest, Published, Taken, What, tests_author,
+    Author, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
+    EventDetail, LinkOf, MetaStore, PublishManifest, PublishOutcome, Taken, tests_author,
 };
 
 mod random;
@@ -48,12 +51,12 @@ fn secret(n: u8) -> NodeSecret {
     NodeSecret::from_seed([n; 32])
 }
 
-fn grant_of(n: u8, actions: &[Action]) -> Grant {
+fn grant_of(n: u8, actions: &[GrantAction]) -> Grant {
     Grant {
         node: secret(n).key(),
         site: format!("site {n}"),
         labels: [].into(),
-        rights: actions.iter().map(|action| Right { action: *action, over: Over::Everything }).collect(),
+        rights: actions.iter().map(|action| GrantRight { action: *action, over: RightExtent::Everything }).collect(),
         ids: IdBlock::default(),
         not_before: Timestamp(0),
         not_after: Timestamp(u64::MAX),
@@ -69,7 +72,8 @@ impl Others {
         assert_eq!(identity.secret.key(), root);
         let mut operator = Ledger::open(identity, [], Incarnation(1000));
         let mut let_in = |n: u8| {
-            let grant = grant_of(n, &[Action::Push, Action::Tag, Action::Delete, Action::Administer]);
+            let grant =
+                grant_of(n, &[GrantAction::Push, GrantAction::Tag, GrantAction::Delete, GrantAction::Administer]);
             let grant = operator.grant(&grant, "operator", at(1)).unwrap();
             Identity { secret: secret(n), root, grant }
         };
@@ -98,7 +102,7 @@ fn tell(from: &Ledger, to: &mut Ledger) {
     to.wake(at(100_000));
 }
 
-async fn all_of(meta: &dyn MetaStore) -> Vec<Held> {
+async fn all_of(meta: &dyn MetaStore) -> Vec<StoredRecord> {
     meta.records(None, 100_000).await.unwrap().items
 }
 
@@ -112,7 +116,7 @@ pub(super) async fn meet(meta: &dyn MetaStore, ledger: &mut Ledger) -> Taken {
     taken
 }
 
-async fn hear(meta: &dyn MetaStore, heard: Vec<Held>) -> Taken {
+async fn hear(meta: &dyn MetaStore, heard: Vec<StoredRecord>) -> Taken {
     meta.take_in(heard, at(500)).await.unwrap()
 }
 
@@ -163,7 +167,7 @@ async fn a_site_nobody_let_in_is_not_listened_to(site: Site) {
     let mut pen = author.take_up(Default::default());
     let topic = Topic::tag(scope, &repository("p/a"), &tag("t"));
     let record = author.write(&mut pen, topic, Some(&value), &[], &act).unwrap();
-    let heard = vec![Held { record: record.clone(), value: Some(value.into()) }];
+    let heard = vec![StoredRecord { record: record.clone(), value: Some(value.into()) }];
     assert_eq!(hear(&*site.meta, heard.clone()).await.strangers, [record.id()]);
     assert_eq!((site.names("t").await, all_of(&*site.meta).await.len()), (Some(blob("m")), 6));
     // Let in by a grant that comes beside it, it is heard; under no grant it says nothing all the same.
@@ -215,9 +219,9 @@ async fn two_sites_push_one_tag_and_someone_chooses(site: Site) {
         let (repository, tag, choice) = (a.clone(), t.clone(), Choice::Head(blob(name)));
         site.meta.decide_tag(DecideTag { repository, tag, choice, due: at(90), act: act(80) })
     };
-    assert_eq!(decide("m").await.unwrap(), Decided::NoHead);
-    assert_eq!(decide("absent").await.unwrap(), Decided::ManifestGone(blob("absent")));
-    assert_eq!(decide("n").await.unwrap(), Decided::Done(blob("n")));
+    assert_eq!(decide("m").await.unwrap(), DecideTagOutcome::NoHead);
+    assert_eq!(decide("absent").await.unwrap(), DecideTagOutcome::ManifestGone(blob("absent")));
+    assert_eq!(decide("n").await.unwrap(), DecideTagOutcome::Done(blob("n")));
     assert!(site.meta.conflicts(9).await.unwrap().is_empty());
     assert_eq!(site.names("t").await, Some(blob("n")));
     assert_eq!(site.meta.delete_tag(&a, &t, at(90), act(85)).await.unwrap(), DeletedTag::Done(blob("n")));
@@ -251,7 +255,7 @@ async fn two_machines_under_one_key_part_ways(site: Site) {
     let topic = Topic::tag(scope, &repository("p/a"), &tag("there"));
     let record = author.write(&mut pen, topic, Some(&value), &[], &act(50)).unwrap();
     assert!(pen.seq <= said.seq, "not ahead of what is here: it is told by the place alone");
-    hear(&*site.meta, vec![Held { record, value: Some(value.into()) }]).await;
+    hear(&*site.meta, vec![StoredRecord { record, value: Some(value.into()) }]).await;
     assert_eq!(site.names("there").await, Some(blob("n")), "what it said counts as any other word");
     site.published(manifest("p/a", "later")).await;
     assert_ne!(last_place(&site).await.incarnation, place.incarnation);
@@ -336,9 +340,9 @@ async fn what_a_compromised_site_said_is_taken_back(site: Site) {
     assert_eq!((site.names("t").await, site.serves("m").await), (Some(blob("n")), false));
     meet(&*site.meta, others.ledger(0)).await;
     let thief: NodeKey = secret(8).key();
-    let lists = Lists { by: tests_author().key(), list: 1, count: 0, digest: list_digest(&[]) };
+    let lists = EndorsementLists { by: tests_author().key(), list: 1, count: 0, digest: list_digest(&[]) };
     let verdict = Compromise { since: at(40), scopes: [(scope, lists)].into(), endorsers: vec![] };
-    let revocation = Revocation { target: Target::Node(thief), verdict: Verdict::Compromised(verdict) };
+    let revocation = Revocation { target: Target::Node(thief), verdict: RevocationVerdict::Compromised(verdict) };
     others.operator.revoke(&revocation, "operator", at(60)).unwrap();
     meet(&*site.meta, others.ledger(0)).await;
     let kept = site.meta.tag_history(&a, &t, 9).await.unwrap();
@@ -359,7 +363,7 @@ async fn tags_of_a_project_with_a_home_are_written_there(site: Site) {
     let mut push = manifest("p/a", "n");
     push.tags = vec![t.clone()];
     let home = "site 8".to_owned();
-    assert_eq!(site.publish(push.clone()).await, Published::NotHome(home.clone()));
+    assert_eq!(site.publish(push.clone()).await, PublishOutcome::NotHome(home.clone()));
     let deleted = site.meta.delete_tag(&a, &t, at(90), act(60)).await.unwrap();
     assert_eq!(deleted, DeletedTag::NotHome(home.clone()));
     let deleted = site.meta.delete_manifest(&a, &blob("m"), at(90), act(60)).await.unwrap();
@@ -397,7 +401,7 @@ async fn a_project_closed_elsewhere_is_gone_and_comes_back_with_its_tags(site: S
         async move { meta.holds_manifest(&at, &blob(name)).await.unwrap() }
     };
     assert!(held("unseen").await, "nothing goes while pushes were unseen");
-    assert_eq!(site.publish(manifest("p/a", "m")).await, Published::NoProject);
+    assert_eq!(site.publish(manifest("p/a", "m")).await, PublishOutcome::NoProject);
     site.sound().await;
     others.sites[0].reopen_project(scope, "one", at(60)).unwrap();
     meet(&*site.meta, others.ledger(1)).await;
@@ -420,8 +424,8 @@ async fn a_value_that_was_missing_comes_later(site: Site) {
     let (a, t) = (repository("p/a"), tag("t"));
     let id = others.sites[0].tag(scope, &a, &t, Some(blob("n")), "one", at(50)).unwrap();
     let said = others.sites[0].set().iter().find(|held| held.record.id() == id).cloned().unwrap();
-    let bare = Held { value: None, ..said.clone() };
-    let wrong = Held { value: Some(b"another".as_slice().into()), ..said.clone() };
+    let bare = StoredRecord { value: None, ..said.clone() };
+    let wrong = StoredRecord { value: Some(b"another".as_slice().into()), ..said.clone() };
     for held in [bare.clone(), wrong, bare] {
         hear(&*site.meta, vec![held]).await;
         assert_eq!(site.names("t").await, Some(blob("m")));
@@ -440,9 +444,9 @@ async fn settings_that_contradict_each_other_are_settled_by_a_choice(site: Site)
         let ledger = &mut others.sites[n];
         let project = ledger.view().topic(&Topic::project(scope)).live.and_then(|id| ledger.read(&id));
         let Some(Value::Project(mut project)) = project else { panic!("{project:?}") };
-        let Life::Open(settings) = &mut project.life else { panic!("it is open") };
+        let ProjectLife::Open(settings) = &mut project.life else { panic!("it is open") };
         (settings.public, settings.sparse) = (public, true);
-        let say = Say::value(scope, Kind::PROJECT, RecordKey::single(), &project, "other");
+        let say = Say::value(scope, RecordKind::PROJECT, RecordKey::single(), &project, "other");
         said.push(ledger.write(say, at(50 + n as u64)).unwrap());
     }
     for n in [1, 2] {
@@ -454,14 +458,14 @@ async fn settings_that_contradict_each_other_are_settled_by_a_choice(site: Site)
     let choose = |record| site.meta.choose_head(ChooseHead { record, due: at(90), act: act(60) });
     let listed = site.meta.conflicts(9).await.unwrap();
     assert_eq!(listed.iter().map(|one| (&one.topic, one.count)).collect::<Vec<_>>(), [(&Topic::project(scope), 2)]);
-    assert_eq!(choose(RecordId([1; 32])).await.unwrap(), Chosen::Unknown);
+    assert_eq!(choose(RecordId([1; 32])).await.unwrap(), ChooseHeadOutcome::Unknown);
     let t = Topic::tag(scope, &repository("p/a"), &tag("t"));
     let tagged = site.meta.heads(&t).await.unwrap()[0].record.id();
-    assert_eq!(choose(tagged).await.unwrap(), Chosen::Tag(repository("p/a"), tag("t")));
-    assert_eq!(choose(said[1]).await.unwrap(), Chosen::Done);
+    assert_eq!(choose(tagged).await.unwrap(), ChooseHeadOutcome::Tag(repository("p/a"), tag("t")));
+    assert_eq!(choose(said[1]).await.unwrap(), ChooseHeadOutcome::Done);
     assert!(is_public().await && site.meta.conflicts(9).await.unwrap().is_empty());
-    assert_eq!(choose(said[1]).await.unwrap(), Chosen::Settled);
-    assert!(matches!(site.events().await.pop().unwrap().what, What::ConflictSettled { .. }));
+    assert_eq!(choose(said[1]).await.unwrap(), ChooseHeadOutcome::Settled);
+    assert!(matches!(site.events().await.pop().unwrap().what, EventDetail::ConflictSettled { .. }));
     site.sound().await;
 }
 
@@ -478,13 +482,13 @@ async fn scopes_that_come_to_nothing_cost_pushes_nothing() {
     let mut heard = Vec::new();
     let root = tests_author();
     for n in 0..50 {
-        let project = super::Project { name: "p".parse().unwrap(), public: true, sparse: true, created: at(0) };
+        let project = super::StoredProject { name: "p".parse().unwrap(), public: true, sparse: true, created: at(0) };
         let (scope, value) = root.project(&project);
         let tagged = crate::meta::author::tagged(Some(blob("n")), 0);
         let tag = Topic::tag(scope, &repository("p/a"), &tag("t"));
         for (topic, value) in [(Topic::project(scope), value), (tag, tagged)] {
             let record = author.write(&mut pen, topic, Some(&value), &[], &act(70 + n)).unwrap();
-            heard.push(Held { record, value: Some(value.into()) });
+            heard.push(StoredRecord { record, value: Some(value.into()) });
         }
     }
     assert_eq!(hear(&*site.meta, heard).await.taken.len(), 100);

@@ -8,8 +8,8 @@ use protocol::Reference;
 use super::{Site, act, at, blob, manifest, needed, repository, tag};
 use crate::meta::check;
 use crate::meta::{
-    Answer, ArtifactOrder, FindRepositories, LinkBlob, LinkOf, MetaError, MetaStore, MountBlob, Page, Project,
-    PublishManifest, Pulled, RepositoryOrder, Slice, delete_in_steps,
+    Answer, ArtifactOrder, FindRepositories, LinkBlob, LinkOf, ListingRange, ManifestPulls, MetaError, MetaStore,
+    MountBlob, Page, PublishManifest, RepositoryOrder, StoredProject, delete_in_steps,
 };
 
 const PROJECTS: [&str; 2] = ["p", "q"];
@@ -169,7 +169,7 @@ async fn apply(meta: &dyn MetaStore, step: &Step, now: u64) -> String {
         Step::Setting(name, value) => told(meta.put_setting(SETTINGS[*name], vec![*value])).await,
         Step::Project(n) => {
             let name = PROJECTS[*n].parse().unwrap();
-            let project = Project { name, public: now.is_multiple_of(2), sparse: false, created: at(now) };
+            let project = StoredProject { name, public: now.is_multiple_of(2), sparse: false, created: at(now) };
             told(meta.create_project(project, act(now))).await
         }
         Step::Link { repo: r, blob: b, lease } => {
@@ -224,7 +224,8 @@ async fn apply(meta: &dyn MetaStore, step: &Step, now: u64) -> String {
         }
         Step::Pulls { repo: r, manifest, tag: t, last } => {
             let (repository, digest) = (repo(*r), blob(MANIFESTS[*manifest]));
-            let pulled = Pulled { repository, digest, tag: t.map(|n| tag(TAGS[n])), count: *last, last: at(*last) };
+            let pulled =
+                ManifestPulls { repository, digest, tag: t.map(|n| tag(TAGS[n])), count: *last, last: at(*last) };
             told(meta.note_pulls(vec![pulled])).await
         }
     }
@@ -279,8 +280,8 @@ async fn state(meta: &dyn MetaStore) -> Vec<String> {
     told_all
 }
 
-const WHOLE: Slice = Slice { offset: 0, limit: 99 };
-const PART: Slice = Slice { offset: 1, limit: 1 };
+const WHOLE: ListingRange = ListingRange { offset: 0, limit: 99 };
+const PART: ListingRange = ListingRange { offset: 1, limit: 1 };
 
 async fn repository_state(meta: &dyn MetaStore, name: &str, told_all: &mut Vec<String>) {
     let name = repository(name);

@@ -1,12 +1,14 @@
 //! Records: what intents write, and that the rows are what the records say.
 
-use protocol::record::value::{Life, Value};
-use protocol::record::{Held, Kind, Parcel, RecordId, ScopeId};
+use protocol::record::value::{ProjectLife, Value};
+use protocol::record::{RecordId, RecordKind, ScopeId, StoredRecord, UnverifiedRecord};
 use protocol::{Digest, ProjectName, Reference};
 
 use super::{Site, act, at, blob, checks, manifest, needed, repository, tag};
 use crate::meta::check::rows_follow_records;
-use crate::meta::{Choice, DecideTag, Decided, DeletedTag, Published, RecordAt, Topic, What, tests_author};
+use crate::meta::{
+    Choice, DecideTag, DecideTagOutcome, DeletedTag, EventDetail, PublishOutcome, RecordAt, Topic, tests_author,
+};
 
 checks! {
     each_intent_writes_the_records_that_justify_its_rows
@@ -19,7 +21,7 @@ checks! {
 }
 
 impl Site {
-    async fn records(&self) -> Vec<Held> {
+    async fn records(&self) -> Vec<StoredRecord> {
         let all = self.meta.records(None, 10_000).await.unwrap();
         assert!(!all.more);
         all.items
@@ -29,7 +31,7 @@ impl Site {
     async fn written_since(&self, before: usize) -> Vec<String> {
         let mut records = self.records().await;
         records.sort_by_key(|held| held.record.body().unwrap().position.seq);
-        let told = |held: &Held| {
+        let told = |held: &StoredRecord| {
             let body = held.record.body().unwrap();
             let value = held.value.as_deref().map(|value| Value::read(body.kind, value).unwrap());
             let deletes = match &value {
@@ -44,9 +46,9 @@ impl Site {
 
     async fn scope(&self, project: &str) -> ScopeId {
         let name: ProjectName = project.parse().unwrap();
-        let of_it = |held: &&Held| {
-            let value = held.value.as_deref().map(|value| Value::read(Kind::PROJECT, value));
-            held.record.body().unwrap().kind == Kind::PROJECT
+        let of_it = |held: &&StoredRecord| {
+            let value = held.value.as_deref().map(|value| Value::read(RecordKind::PROJECT, value));
+            held.record.body().unwrap().kind == RecordKind::PROJECT
                 && matches!(value, Some(Ok(Value::Project(project))) if project.name == name)
         };
         self.records().await.iter().find(of_it).unwrap().record.scope()
@@ -121,7 +123,7 @@ async fn an_intent_without_effect_writes_no_record(site: Site) {
     site.project("p").await;
     let mut push = manifest("p/a", "m");
     (push.tags, push.blobs) = (vec![tag("t")], vec![needed("x")]);
-    assert!(matches!(site.publish(push).await, Published::Missing { .. }));
+    assert!(matches!(site.publish(push).await, PublishOutcome::Missing { .. }));
     let a = repository("p/a");
     assert_eq!(site.meta.delete_tag(&a, &tag("t"), at(90), act(20)).await.unwrap(), DeletedTag::Absent);
     site.meta.delete_manifest(&a, &blob("m"), at(90), act(20)).await.unwrap();
@@ -162,13 +164,13 @@ async fn records_are_signed_by_the_node_and_paged_by_time(site: Site) {
     assert!(records.is_sorted_by_key(RecordAt::of) && records.len() == 8);
     let author = tests_author();
     for held in &records {
-        let opened = Parcel::parse(held.record.as_bytes().to_vec()).unwrap().open().unwrap();
+        let opened = UnverifiedRecord::parse(held.record.as_bytes().to_vec()).unwrap().open().unwrap();
         let body = opened.body().unwrap();
         assert_eq!((opened.author(), body.grant, &*body.actor), (author.key(), RecordId::NONE, "tester"));
         opened.check_value(held.value.as_deref()).unwrap();
         if let Some(Ok(Value::Project(project))) = held.value.as_deref().map(|value| Value::read(body.kind, value)) {
             assert_eq!(ScopeId::project(&author.mesh(), &project.name, &project.nonce), opened.scope());
-            assert!(matches!(project.life, Life::Open(settings) if settings.epoch == 0));
+            assert!(matches!(project.life, ProjectLife::Open(settings) if settings.epoch == 0));
         }
     }
     let (mut paged, mut after) = (Vec::new(), None);
@@ -188,7 +190,7 @@ async fn an_index_with_too_many_children_is_refused_by_name(site: Site) {
     let mut index = manifest("p/a", "index");
     (index.sparse, index.tags) = (true, vec![tag("t")]);
     index.children = (0..1025_u64).map(|n| Digest::sha256(&n.to_be_bytes())).collect();
-    assert_eq!(site.publish(index.clone()).await, Published::TooManyChildren);
+    assert_eq!(site.publish(index.clone()).await, PublishOutcome::TooManyChildren);
     assert_eq!(site.meta.tags(&repository("p/a"), super::all()).await.unwrap(), None, "nothing was written");
     index.children.pop();
     site.published(index).await;
@@ -202,23 +204,23 @@ async fn a_deleted_tag_comes_back_when_someone_says_so(site: Site) {
         let (repository, tag) = (a.clone(), t.clone());
         site.meta.decide_tag(DecideTag { repository, tag, choice, due: at(90), act: act(ms) })
     };
-    assert_eq!(decide(Choice::Last, 5).await.unwrap(), Decided::Unknown);
+    assert_eq!(decide(Choice::Last, 5).await.unwrap(), DecideTagOutcome::Unknown);
     for name in ["m", "n"] {
         let mut push = manifest("p/a", name);
         push.tags = vec![t.clone()];
         site.published(push).await;
     }
-    assert_eq!(decide(Choice::Last, 20).await.unwrap(), Decided::Settled, "it is there");
-    assert_eq!(decide(Choice::Head(blob("m")), 20).await.unwrap(), Decided::Settled, "there is no conflict");
+    assert_eq!(decide(Choice::Last, 20).await.unwrap(), DecideTagOutcome::Settled, "it is there");
+    assert_eq!(decide(Choice::Head(blob("m")), 20).await.unwrap(), DecideTagOutcome::Settled, "there is no conflict");
     assert!(site.meta.conflicts(9).await.unwrap().is_empty());
     site.meta.delete_tag(&a, &t, at(90), act(30)).await.unwrap();
-    assert_eq!(decide(Choice::Last, 40).await.unwrap(), Decided::Done(blob("n")));
+    assert_eq!(decide(Choice::Last, 40).await.unwrap(), DecideTagOutcome::Done(blob("n")));
     let found = site.meta.manifest(&a, &Reference::Tag(t.clone())).await.unwrap();
     assert_eq!(found.map(|manifest| manifest.digest), Some(blob("n")));
     let history = site.meta.tag_history(&a, &t, 2).await.unwrap();
     assert_eq!(history.iter().map(|version| version.digest).collect::<Vec<_>>(), [Some(blob("n")), None]);
     let told = site.events().await.pop().unwrap().what;
-    assert_eq!(told, What::TagDecided { repository: a.clone(), tag: t.clone(), digest: blob("n") });
+    assert_eq!(told, EventDetail::TagDecided { repository: a.clone(), tag: t.clone(), digest: blob("n") });
     let deleted = |name| {
         let (a, digest) = (a.clone(), blob(name));
         let meta = std::sync::Arc::clone(&site.meta);
@@ -227,6 +229,6 @@ async fn a_deleted_tag_comes_back_when_someone_says_so(site: Site) {
     assert_eq!((deleted("n").await, deleted("never").await), (None, None));
     site.meta.delete_manifest(&a, &blob("n"), at(90), act(50)).await.unwrap();
     assert_eq!(deleted("n").await, Some(manifest("p/a", "n").media_type));
-    assert_eq!(decide(Choice::Last, 60).await.unwrap(), Decided::ManifestGone(blob("n")));
+    assert_eq!(decide(Choice::Last, 60).await.unwrap(), DecideTagOutcome::ManifestGone(blob("n")));
     site.check().await;
 }

@@ -8,8 +8,8 @@ use protocol::{Digest, Reference};
 use super::{Site, act, all, at, blob, checks, manifest, needed, repository, tag};
 use crate::meta::check::rows_follow_records;
 use crate::meta::{
-    ArtifactOrder, DeletedRepository, DeletedTo, FindRepositories, MetaStore, ProjectTotals, Pulled, RepositoryKey,
-    RepositoryOrder, Shown, Slice, Wanted, What, delete_in_steps,
+    ArtifactOrder, CountedPage, DeletedRepository, DeletedTo, EventDetail, FindRepositories, ListingRange,
+    ManifestPulls, MetaStore, ProjectTotals, RepositoryFilter, RepositoryKey, RepositoryOrder, delete_in_steps,
 };
 
 checks! {
@@ -25,7 +25,7 @@ checks! {
     a_tag_keeps_its_number_and_tells_its_last_push
 }
 
-const WHOLE: Slice = Slice { offset: 0, limit: 100 };
+const WHOLE: ListingRange = ListingRange { offset: 0, limit: 100 };
 
 impl Site {
     async fn push(&self, repo: &str, name: &str, tags: &[&str], now: u64) -> Digest {
@@ -35,7 +35,7 @@ impl Site {
     }
 
     /// The digests on the shelf of a repository, and how many there are.
-    async fn shelf(&self, repo: &str, slice: Slice) -> (Vec<Digest>, u64) {
+    async fn shelf(&self, repo: &str, slice: ListingRange) -> (Vec<Digest>, u64) {
         let found = self.meta.artifacts(&repository(repo), ArtifactOrder::Newest, slice).await.unwrap().unwrap();
         (found.items.iter().map(|artifact| artifact.digest).collect(), found.total)
     }
@@ -44,10 +44,10 @@ impl Site {
         &self,
         project: Option<&str>,
         order: RepositoryOrder,
-        slice: Slice,
+        slice: ListingRange,
     ) -> (Vec<String>, u64) {
         let project = project.map(|name| name.parse().unwrap());
-        let Shown { items, total } = self.meta.shown_repositories(project.as_ref(), order, slice).await.unwrap();
+        let CountedPage { items, total } = self.meta.shown_repositories(project.as_ref(), order, slice).await.unwrap();
         (items.iter().map(|view| view.name.to_string()).collect(), total)
     }
 
@@ -99,8 +99,8 @@ async fn artifacts_that_stand_for_themselves_are_listed_newest_first(site: Site)
         (vec![index, m], 2),
         "no child without a tag, nothing that speaks of another"
     );
-    assert_eq!(site.shelf("p/a", Slice { offset: 1, limit: 1 }).await, (vec![m], 2));
-    assert_eq!(site.shelf("p/a", Slice { offset: 2, limit: 1 }).await, (vec![], 2));
+    assert_eq!(site.shelf("p/a", ListingRange { offset: 1, limit: 1 }).await, (vec![m], 2));
+    assert_eq!(site.shelf("p/a", ListingRange { offset: 2, limit: 1 }).await, (vec![], 2));
     let every = site.meta.artifacts(&a, ArtifactOrder::Digest, WHOLE).await.unwrap().unwrap();
     assert_eq!((every.items.len(), every.total), (4, 4));
     assert!(every.items.is_sorted_by_key(|artifact| artifact.digest.to_key()));
@@ -145,8 +145,11 @@ async fn repositories_are_shown_by_name_and_by_age(site: Site) {
     let some = |names: &[&str], total| (names.iter().map(ToString::to_string).collect::<Vec<_>>(), total);
     assert_eq!(site.repository_names(None, Name, WHOLE).await, some(&["p-q/x", "p/a", "p/a/c", "p/b"], 4));
     assert_eq!(site.repository_names(None, Newest, WHOLE).await, some(&["p/a/c", "p/a", "p-q/x", "p/b"], 4));
-    assert_eq!(site.repository_names(Some("p"), Name, Slice { offset: 1, limit: 1 }).await, some(&["p/a/c"], 3));
-    assert_eq!(site.repository_names(Some("p"), Newest, Slice { offset: 1, limit: 9 }).await, some(&["p/a", "p/b"], 3));
+    assert_eq!(site.repository_names(Some("p"), Name, ListingRange { offset: 1, limit: 1 }).await, some(&["p/a/c"], 3));
+    assert_eq!(
+        site.repository_names(Some("p"), Newest, ListingRange { offset: 1, limit: 9 }).await,
+        some(&["p/a", "p/b"], 3)
+    );
     assert_eq!(site.repository_names(Some("p-q"), Newest, WHOLE).await, some(&["p-q/x"], 1));
     assert_eq!(site.repository_names(Some("x"), Name, WHOLE).await, some(&[], 0));
     let totals = site.meta.project_totals(&"p".parse().unwrap()).await.unwrap();
@@ -171,15 +174,15 @@ async fn repositories_are_found_by_a_part_of_their_name(site: Site) {
         let find = FindRepositories { projects, ..FindRepositories::containing(contains.into(), slice) };
         let meta = Arc::clone(&meta);
         async move {
-            let Shown { items, total } = meta.find_repositories(find).await.unwrap();
+            let CountedPage { items, total } = meta.find_repositories(find).await.unwrap();
             (items.iter().map(|view| view.name.to_string()).collect::<Vec<_>>(), total)
         }
     };
     assert_eq!(find("k/fr", None, WHOLE).await.0, ["shop-old/back/front", "shop/back/front", "tools/back/front"]);
     assert_eq!(find("op/d", None, WHOLE).await, (vec!["shop/db".into()], 1), "over the slash");
-    let some = find("front", Some(&["tools", "shop", "none"]), Slice { offset: 1, limit: 2 }).await;
+    let some = find("front", Some(&["tools", "shop", "none"]), ListingRange { offset: 1, limit: 2 }).await;
     assert_eq!(some, (vec!["shop/front".into(), "tools/back/front".into()], 4));
-    assert_eq!(find("", None, Slice { offset: 0, limit: 1 }).await, (vec!["shop-old/back/front".into()], 9));
+    assert_eq!(find("", None, ListingRange { offset: 0, limit: 1 }).await, (vec!["shop-old/back/front".into()], 9));
     assert_eq!(find("nothing", None, WHOLE).await, (vec![], 0));
     repositories_are_found_in_any_order(&*site.meta).await;
 }
@@ -188,7 +191,7 @@ async fn repositories_are_found_by_a_part_of_their_name(site: Site) {
 #[derive(Debug)]
 struct Ends(&'static str);
 
-impl Wanted for Ends {
+impl RepositoryFilter for Ends {
     fn wants(&self, repository: &str) -> bool {
         repository.ends_with(self.0)
     }
@@ -211,8 +214,8 @@ async fn repositories_are_found_in_any_order(meta: &dyn MetaStore) {
             all.reverse();
         }
         for projects in [None, Some(Arc::new(projects.clone()))] {
-            let wanted: Option<Arc<dyn Wanted>> = Some(Arc::new(Ends("front")));
-            let slice = Slice { offset: 1, limit: 3 };
+            let wanted: Option<Arc<dyn RepositoryFilter>> = Some(Arc::new(Ends("front")));
+            let slice = ListingRange { offset: 1, limit: 3 };
             let find = FindRepositories { contains: "/".into(), projects, wanted, by, descending, slice };
             let found = meta.find_repositories(find).await.unwrap();
             assert_eq!((&*found.items, found.total), (&all[1..4], all.len() as u64), "{by:?} {descending}");
@@ -224,7 +227,7 @@ async fn pulls_are_added_to_what_is_there(site: Site) {
     site.project("p").await;
     let a = repository("p/a");
     let digest = site.push("p/a", "m", &["t", "u"], 10).await;
-    let pulled = |repo: &str, digest, tag, count, last| Pulled {
+    let pulled = |repo: &str, digest, tag, count, last| ManifestPulls {
         repository: repository(repo),
         digest,
         tag,
@@ -261,7 +264,7 @@ async fn a_description_is_kept_with_an_event(site: Site) {
     let view = site.meta.repository(&a).await.unwrap().unwrap();
     assert_eq!((&*view.description, view.created, view.updated), ("what it is", at(10), at(20)));
     let told = site.events().await.pop().unwrap();
-    assert_eq!((told.act, told.what), (act(20), What::RepositoryDescribed { repository: a }));
+    assert_eq!((told.act, told.what), (act(20), EventDetail::RepositoryDescribed { repository: a }));
 }
 
 async fn a_deleted_repository_takes_all_along(site: Site) {
@@ -288,7 +291,7 @@ async fn a_deleted_repository_takes_all_along(site: Site) {
     assert_eq!(done, DeletedRepository::Done);
     let told = site.events().await;
     assert_eq!(told.len(), before + 1);
-    assert_eq!(told[before].what, What::RepositoryDeleted { repository: a.clone(), manifests: 3, tags: 2 });
+    assert_eq!(told[before].what, EventDetail::RepositoryDeleted { repository: a.clone(), manifests: 3, tags: 2 });
     assert_eq!(site.meta.repository(&a).await.unwrap(), None);
     assert_eq!(site.meta.tags(&a, all()).await.unwrap(), None);
     assert_eq!(site.meta.shown_tags(&a, WHOLE).await.unwrap(), None);
@@ -332,7 +335,7 @@ async fn a_repository_is_deleted_in_bounded_steps(site: Site) {
     let stays = site.meta.tags(&a, all()).await.unwrap().unwrap().items;
     assert_eq!((stays, left), (vec![tag("a")], 2), "what came meanwhile, with its tag");
     let told = site.events().await;
-    let deletes = told.iter().filter(|event| matches!(event.what, What::RepositoryDeleted { .. })).count();
+    let deletes = told.iter().filter(|event| matches!(event.what, EventDetail::RepositoryDeleted { .. })).count();
     assert_eq!(deletes, 1, "one event for all steps");
     site.sound_rows().await;
 }
@@ -352,6 +355,6 @@ async fn a_tag_keeps_its_number_and_tells_its_last_push(site: Site) {
     assert_eq!(site.meta.tags_of(&a, &n, 1).await.unwrap(), moved.items[..1]);
     site.push("p/a", "n", &["t"], 30).await;
     assert_eq!(site.meta.tags_of(&a, &n, 9).await.unwrap()[1].pushed, at(30), "each push counts");
-    let part = site.meta.shown_tags(&a, Slice { offset: 1, limit: 5 }).await.unwrap().unwrap();
+    let part = site.meta.shown_tags(&a, ListingRange { offset: 1, limit: 5 }).await.unwrap().unwrap();
     assert_eq!((part.items.len(), part.total), (1, 2));
 }

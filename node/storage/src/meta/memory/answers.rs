@@ -5,17 +5,18 @@ use std::future::ready;
 use std::sync::Arc;
 
 use protocol::identity::NodeKey;
-use protocol::record::{Held as Kept, Kind, RecordId, Records as _, ScopeId};
-use protocol::trust::Trust;
+use protocol::record::{RecordId, RecordKind, RecordLookup as _, ScopeId, StoredRecord};
+use protocol::trust::MeshTrust;
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 use tokio::sync::watch;
 
 use super::super::{
-    Act, Amend, Amended, Answer, ArtifactOrder, ArtifactView, BlobRow, BringOver, Candidate, ChooseHead, Chosen,
-    Conflict, Counts, DecideTag, Decided, DeletedManifest, DeletedRepository, DeletedTag, DeletedTo, Entry, Event,
-    FindRepositories, LinkBlob, LinkOf, Listing, Membership, MetaStore, MountBlob, Page, Project, ProjectTotals,
-    PublishManifest, Published, Pulled, RecordAt, Referrer, RepositoryOrder, RepositoryView, Shown, Slice,
-    StoredManifest, TagVersion, TagView, Taken, TextRoom, Topic, UnlinkedBlob, Verdict, Waiting, What,
+    Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, BlobRow, BringOver, Candidate, ChooseHead,
+    ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest, DeletedRepository,
+    DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing, ListingRange,
+    ManifestPulls, MeshMembership, MetaStore, MountBlob, Page, ProjectTotals, PublishManifest, PublishOutcome,
+    RecordAt, Referrer, RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion, TagView, Taken,
+    TextRoom, Topic, TopicEntry, UnlinkedBlob, Verdict, Waiting,
 };
 use super::{MemoryMeta, page, page_while, shelf};
 use crate::sealed::Sealer;
@@ -29,15 +30,15 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| drop(state.settings.insert(name, value)))
     }
 
-    fn project<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, Option<Project>> {
+    fn project<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, Option<StoredProject>> {
         self.answer(|state| state.project(name))
     }
 
-    fn create_project(&self, project: Project, act: Act) -> Answer<'_, bool> {
+    fn create_project(&self, project: StoredProject, act: Act) -> Answer<'_, bool> {
         self.try_answer(|state| state.create_project(&project, &act))
     }
 
-    fn projects(&self, want: Page) -> Answer<'_, Listing<Project>> {
+    fn projects(&self, want: Page) -> Answer<'_, Listing<StoredProject>> {
         self.answer(|state| {
             let all =
                 state.project_names().into_iter().filter_map(|name| Some((name.to_string(), state.project(&name)?)));
@@ -176,7 +177,7 @@ impl MetaStore for MemoryMeta {
             let all = self.records(None, usize::MAX - 1).await?.items;
             let bodies =
                 all.iter().filter(|held| Some(held.record.scope()) == scope).filter_map(|held| held.record.body());
-            let named = bodies.filter(|body| body.kind == Kind::TAG).filter_map(|body| body.key.as_tag());
+            let named = bodies.filter(|body| body.kind == RecordKind::TAG).filter_map(|body| body.key.as_tag());
             let tags = named.filter(|(of, _)| of == repository).map(|(_, tag)| (tag.to_string(), tag));
             Ok(page(tags.collect::<BTreeMap<_, _>>().into_iter(), &want))
         })
@@ -231,7 +232,7 @@ impl MetaStore for MemoryMeta {
         })
     }
 
-    fn publish_manifest(&self, publish: PublishManifest) -> Answer<'_, Published> {
+    fn publish_manifest(&self, publish: PublishManifest) -> Answer<'_, PublishOutcome> {
         self.try_answer(|state| state.publish(publish))
     }
 
@@ -345,7 +346,7 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| {
             let Some(held) = state.held.get_mut(digest).filter(|held| held.row.quarantined.is_none()) else { return };
             held.row.quarantined = Some(act.at);
-            state.tell(&act, What::BlobQuarantined { digest: *digest });
+            state.tell(&act, EventDetail::BlobQuarantined { digest: *digest });
         })
     }
 
@@ -361,11 +362,11 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| state.outbox.retain(|at, _| *at > seq))
     }
 
-    fn entries(&self, after: u64, limit: usize) -> Answer<'_, Vec<Entry>> {
+    fn entries(&self, after: u64, limit: usize) -> Answer<'_, Vec<TopicEntry>> {
         self.answer(|state| state.entries.since(after, limit))
     }
 
-    fn amend(&self, amend: Amend) -> Answer<'_, Amended> {
+    fn amend(&self, amend: Amendment) -> Answer<'_, AmendOutcome> {
         self.try_answer(|state| state.amend(amend))
     }
 
@@ -388,7 +389,7 @@ impl MetaStore for MemoryMeta {
         })
     }
 
-    fn take_in(&self, heard: Vec<Kept>, due: Timestamp) -> Answer<'_, Taken> {
+    fn take_in(&self, heard: Vec<StoredRecord>, due: Timestamp) -> Answer<'_, Taken> {
         self.try_answer(|state| state.take_in(heard, due))
     }
 
@@ -396,11 +397,11 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| state.conflicts().into_iter().take(limit).collect())
     }
 
-    fn decide_tag(&self, decide: DecideTag) -> Answer<'_, Decided> {
+    fn decide_tag(&self, decide: DecideTag) -> Answer<'_, DecideTagOutcome> {
         self.try_answer(|state| state.decide_tag(&decide))
     }
 
-    fn choose_head(&self, choose: ChooseHead) -> Answer<'_, Chosen> {
+    fn choose_head(&self, choose: ChooseHead) -> Answer<'_, ChooseHeadOutcome> {
         self.try_answer(|state| state.choose_head(&choose))
     }
 
@@ -412,11 +413,11 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| state.deleted_manifest(repository, digest))
     }
 
-    fn membership(&self) -> Arc<Membership> {
+    fn membership(&self) -> Arc<MeshMembership> {
         self.state().author.membership()
     }
 
-    fn adopt(&self, membership: Membership) {
+    fn adopt(&self, membership: MeshMembership) {
         self.state().author.adopt(membership);
     }
 
@@ -428,7 +429,7 @@ impl MetaStore for MemoryMeta {
         Sealer::of(self.state().author.secret())
     }
 
-    fn trust(&self) -> Arc<Trust> {
+    fn trust(&self) -> Arc<MeshTrust> {
         Arc::new(self.state().trust.clone())
     }
 
@@ -438,7 +439,7 @@ impl MetaStore for MemoryMeta {
         value: Option<Vec<u8>>,
         due: Timestamp,
         act: Act,
-        tell: Option<What>,
+        tell: Option<EventDetail>,
     ) -> Answer<'_, RecordId> {
         self.try_answer(|state| {
             let id = state.testify(topic, value, None, due, &act)?;
@@ -472,7 +473,7 @@ impl MetaStore for MemoryMeta {
         self.state().commits.subscribe()
     }
 
-    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<Kept>, u64)> {
+    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<StoredRecord>, u64)> {
         self.answer(|state| {
             let at = usize::try_from(after).unwrap_or(usize::MAX);
             let ids: Vec<_> = state.arrived.iter().skip(at).take(limit).collect();
@@ -481,7 +482,7 @@ impl MetaStore for MemoryMeta {
         })
     }
 
-    fn held_records(&self, ids: Vec<RecordId>) -> Answer<'_, Vec<Kept>> {
+    fn held_records(&self, ids: Vec<RecordId>) -> Answer<'_, Vec<StoredRecord>> {
         self.answer(|state| ids.iter().filter_map(|id| state.records.get(id)).collect())
     }
 
@@ -489,9 +490,9 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| state.bound_scopes())
     }
 
-    fn records(&self, after: Option<RecordAt>, limit: usize) -> Answer<'_, Listing<Kept>> {
+    fn records(&self, after: Option<RecordAt>, limit: usize) -> Answer<'_, Listing<StoredRecord>> {
         self.answer(|state| {
-            let mut all: Vec<Kept> = state.records.iter().cloned().collect();
+            let mut all: Vec<StoredRecord> = state.records.iter().cloned().collect();
             all.sort_by_key(RecordAt::of);
             all.retain(|held| after.is_none_or(|after| RecordAt::of(held) > after));
             let more = all.len() > limit;
@@ -500,7 +501,7 @@ impl MetaStore for MemoryMeta {
         })
     }
 
-    fn heads<'a>(&'a self, topic: &'a Topic) -> Answer<'a, Vec<Kept>> {
+    fn heads<'a>(&'a self, topic: &'a Topic) -> Answer<'a, Vec<StoredRecord>> {
         self.answer(|state| state.heads(topic))
     }
 
@@ -530,12 +531,12 @@ impl MetaStore for MemoryMeta {
         &'a self,
         project: Option<&'a ProjectName>,
         order: RepositoryOrder,
-        slice: Slice,
-    ) -> Answer<'a, Shown<RepositoryView>> {
+        slice: ListingRange,
+    ) -> Answer<'a, CountedPage<RepositoryView>> {
         self.answer(|state| state.shown_repositories(project, order, slice))
     }
 
-    fn find_repositories(&self, find: FindRepositories) -> Answer<'_, Shown<RepositoryView>> {
+    fn find_repositories(&self, find: FindRepositories) -> Answer<'_, CountedPage<RepositoryView>> {
         self.answer(|state| state.find_repositories(&find))
     }
 
@@ -543,8 +544,8 @@ impl MetaStore for MemoryMeta {
         &'a self,
         repository: &'a RepositoryName,
         order: ArtifactOrder,
-        slice: Slice,
-    ) -> Answer<'a, Option<Shown<ArtifactView>>> {
+        slice: ListingRange,
+    ) -> Answer<'a, Option<CountedPage<ArtifactView>>> {
         self.answer(|state| state.artifacts(repository, order, slice))
     }
 
@@ -574,7 +575,11 @@ impl MetaStore for MemoryMeta {
         })
     }
 
-    fn shown_tags<'a>(&'a self, repository: &'a RepositoryName, slice: Slice) -> Answer<'a, Option<Shown<TagView>>> {
+    fn shown_tags<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        slice: ListingRange,
+    ) -> Answer<'a, Option<CountedPage<TagView>>> {
         self.answer(|state| state.shown_tags(repository, slice))
     }
 
@@ -585,7 +590,7 @@ impl MetaStore for MemoryMeta {
         })
     }
 
-    fn note_pulls(&self, pulls: Vec<Pulled>) -> Answer<'_, ()> {
+    fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> Answer<'_, ()> {
         self.answer(|state| state.note_pulls(&pulls))
     }
 

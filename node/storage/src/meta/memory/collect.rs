@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::{Repository, State};
-use crate::meta::{Act, Candidate, UnlinkedBlob, Verdict, Waiting, What, count_waiting, is_cache_lease};
+use crate::meta::{Act, Candidate, EventDetail, UnlinkedBlob, Verdict, Waiting, count_waiting, is_cache_lease};
 
 impl State {
     pub(super) fn unlink(&mut self, name: &RepositoryName, digest: &Digest, due: Timestamp, act: &Act) -> UnlinkedBlob {
@@ -19,7 +19,7 @@ impl State {
         }
         repository.links.remove(digest);
         self.orphan(digest, due);
-        self.tell(act, What::BlobUnlinked { repository: name.clone(), digest: *digest });
+        self.tell(act, EventDetail::BlobUnlinked { repository: name.clone(), digest: *digest });
         UnlinkedBlob::Done
     }
 

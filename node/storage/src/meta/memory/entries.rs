@@ -7,18 +7,18 @@ use protocol::view::Topic;
 
 use super::State;
 use crate::meta::MetaError;
-use crate::meta::entry::{Amend, Amended, Entry, Write, is_governed, key};
+use crate::meta::entry::{AmendOutcome, Amendment, TopicEntry, Write, is_governed, key};
 
 /// All entries, and the number of the last change.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     last: u64,
-    rows: BTreeMap<Vec<u8>, Entry>,
+    rows: BTreeMap<Vec<u8>, TopicEntry>,
 }
 
 impl Entries {
-    pub(super) fn since(&self, after: u64, limit: usize) -> Vec<Entry> {
-        let mut entries: Vec<Entry> = self.rows.values().filter(|entry| entry.at > after).cloned().collect();
+    pub(super) fn since(&self, after: u64, limit: usize) -> Vec<TopicEntry> {
+        let mut entries: Vec<TopicEntry> = self.rows.values().filter(|entry| entry.at > after).cloned().collect();
         entries.sort_by_key(|entry| entry.at);
         entries.truncate(limit);
         entries
@@ -30,7 +30,7 @@ impl Entries {
             return;
         }
         self.last += 1;
-        self.rows.insert(key, Entry { at: self.last, topic, value });
+        self.rows.insert(key, TopicEntry { at: self.last, topic, value });
     }
 }
 
@@ -53,9 +53,9 @@ impl State {
         }
     }
 
-    pub(super) fn amend(&mut self, amend: Amend) -> Result<Amended, MetaError> {
+    pub(super) fn amend(&mut self, amend: Amendment) -> Result<AmendOutcome, MetaError> {
         if self.entries.last != amend.at {
-            return Ok(Amended::Stale);
+            return Ok(AmendOutcome::Stale);
         }
         let mut says = Vec::new();
         for write in &amend.writes {
@@ -64,16 +64,18 @@ impl State {
                 Write::Delete(topic) => (topic.clone(), None),
                 Write::Close { project, full } => {
                     let repositories = self.known_names().iter().filter(|name| name.project() == *project).count();
-                    let Some(scope) = self.scope(project) else { return Ok(Amended::Unknown) };
+                    let Some(scope) = self.scope(project) else { return Ok(AmendOutcome::Unknown) };
                     if repositories > 0 && !full {
-                        return Ok(Amended::Full(repositories as u64));
+                        return Ok(AmendOutcome::Full(repositories as u64));
                     }
-                    let Some(project) = self.view.closing(&self.records, &scope) else { return Ok(Amended::Unknown) };
+                    let Some(project) = self.view.closing(&self.records, &scope) else {
+                        return Ok(AmendOutcome::Unknown);
+                    };
                     (Topic::project(scope), Some(Value::Project(project).encode()))
                 }
                 Write::Reopen(name) => match self.view.reopening(&self.records, name) {
                     Some((scope, project)) => (Topic::project(scope), Some(Value::Project(project).encode())),
-                    None => return Ok(Amended::Unknown),
+                    None => return Ok(AmendOutcome::Unknown),
                 },
             });
         }
@@ -86,7 +88,7 @@ impl State {
             self.tell_in(scope, &amend.act, what);
         }
         self.put_locals(amend.local);
-        Ok(Amended::Done)
+        Ok(AmendOutcome::Done)
     }
 
     pub(super) fn put_locals(&mut self, values: Vec<(String, Option<Vec<u8>>)>) {

@@ -12,14 +12,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use protocol::identity::NodeSecret;
 use protocol::record::{HybridTime, RecordId, RecordSet, ScopeId};
 use protocol::seam::Entropy;
-use protocol::trust::Trust;
-use protocol::view::{InMemory, View};
+use protocol::trust::MeshTrust;
+use protocol::view::{MemoryViewStore, View};
 use protocol::{Digest, RepositoryName, Timestamp};
 use tokio::sync::watch;
 
 use super::author::Pen;
 use super::{
-    Act, Answer, Author, BlobRow, Candidate, Event, LinkOf, Listing, MetaError, Page, Referrer, StoredManifest, What,
+    Act, Answer, Author, BlobRow, Candidate, Event, EventDetail, LinkOf, Listing, MetaError, Page, Referrer,
+    StoredManifest,
 };
 
 mod answers;
@@ -42,8 +43,8 @@ struct State {
     arrived: Vec<RecordId>,
     /// Counts records that came.
     commits: watch::Sender<u64>,
-    trust: Trust,
-    view: View<InMemory>,
+    trust: MeshTrust,
+    view: View<MemoryViewStore>,
     settings: BTreeMap<&'static str, Vec<u8>>,
     /// What is in repositories, each of one project, whatever that project's name means.
     repositories: BTreeMap<LinkOf, Repository>,
@@ -65,8 +66,8 @@ impl Default for State {
     fn default() -> Self {
         let author = nobody();
         let pen = author.take_up(HybridTime::default());
-        let trust = Trust::evaluate(author.membership().root, std::iter::empty());
-        let view = View::new(author.mesh(), InMemory::default());
+        let trust = MeshTrust::evaluate(author.membership().root, std::iter::empty());
+        let view = View::new(author.mesh(), MemoryViewStore::default());
         Self {
             author,
             pen,
@@ -172,16 +173,16 @@ impl State {
         self.held.get(digest).map(|held| held.row.clone())
     }
 
-    fn tell(&mut self, act: &Act, what: What) {
+    fn tell(&mut self, act: &Act, what: EventDetail) {
         let scope = self.scope_told(&what);
         self.tell_in(scope, act, what);
     }
 
-    fn scope_told(&self, what: &What) -> Option<ScopeId> {
+    fn scope_told(&self, what: &EventDetail) -> Option<ScopeId> {
         self.scope(&what.project()?)
     }
 
-    fn tell_in(&mut self, scope: Option<ScopeId>, act: &Act, what: What) {
+    fn tell_in(&mut self, scope: Option<ScopeId>, act: &Act, what: EventDetail) {
         let seq = self.next_event.max(1);
         self.next_event = seq + 1;
         self.outbox.insert(seq, Event { seq, act: act.clone(), what, scope });

@@ -8,14 +8,15 @@ use protocol::{Digest, ProjectName, Tag};
 
 use super::{Manifest, State};
 use crate::meta::{
-    Act, BlobRow, BringOver, LinkOf, MetaError, PublishManifest, Published, Referrer, StoredManifest, What, author,
+    Act, BlobRow, BringOver, EventDetail, LinkOf, MetaError, PublishManifest, PublishOutcome, Referrer, StoredManifest,
+    author,
 };
 
 impl State {
-    fn refuse(&self, publish: &PublishManifest) -> Option<Published> {
+    fn refuse(&self, publish: &PublishManifest) -> Option<PublishOutcome> {
         let is_meant = |at: &LinkOf| publish.project.is_none_or(|project| project == at.project);
         if !self.named(&publish.repository).as_ref().is_some_and(is_meant) {
-            return Some(Published::NoProject);
+            return Some(PublishOutcome::NoProject);
         }
         let present = |digest: &Digest| self.blob(&publish.repository, digest).filter(|row| row.quarantined.is_none());
         let here = |digest: &Digest| {
@@ -33,12 +34,12 @@ impl State {
             }
         }
         if !blobs.is_empty() || !children.is_empty() {
-            return Some(Published::Missing { blobs, children });
+            return Some(PublishOutcome::Missing { blobs, children });
         }
         publish.blobs.iter().find_map(|needed| {
             let actual = present(&needed.digest)?.size;
             let (digest, claimed) = (needed.digest, needed.size);
-            (actual != claimed).then_some(Published::WrongSize { digest, claimed, actual })
+            (actual != claimed).then_some(PublishOutcome::WrongSize { digest, claimed, actual })
         })
     }
 
@@ -55,7 +56,7 @@ impl State {
         published
     }
 
-    fn over_quota(&self, publish: &PublishManifest) -> Option<Published> {
+    fn over_quota(&self, publish: &PublishManifest) -> Option<PublishOutcome> {
         let (limit, before) = (publish.quota?, self.published(&publish.repository.project()));
         let mut after = before.clone();
         after.insert(publish.digest, publish.bytes.len() as u64);
@@ -63,7 +64,7 @@ impl State {
             after.extend(self.blob(&publish.repository, blob).map(|row| (*blob, row.size)));
         }
         let (used, sum): (u64, u64) = (before.values().sum(), after.values().sum());
-        (sum > used && sum > limit).then_some(Published::OverQuota { used, adds: sum - used, limit })
+        (sum > used && sum > limit).then_some(PublishOutcome::OverQuota { used, adds: sum - used, limit })
     }
 
     fn claims(&self, publish: &PublishManifest) -> Vec<BlobClaim> {
@@ -73,24 +74,24 @@ impl State {
         publish.blobs.iter().map(|needed| claim(needed.digest, needed.size)).collect()
     }
 
-    pub(super) fn publish(&mut self, publish: PublishManifest) -> Result<Published, MetaError> {
+    pub(super) fn publish(&mut self, publish: PublishManifest) -> Result<PublishOutcome, MetaError> {
         if let Some(refused) = self.refuse(&publish) {
             return Ok(refused);
         }
         let Some(value) = author::pushed(&publish, self.claims(&publish)) else {
-            return Ok(Published::TooManyChildren);
+            return Ok(PublishOutcome::TooManyChildren);
         };
         let (name, digest, act) = (publish.repository.clone(), publish.digest, publish.act.clone());
         let (due, topic) = (publish.due, |scope| Topic::manifest(scope, &name, &digest));
-        let Some(at) = self.named(&name) else { return Ok(Published::NoProject) };
+        let Some(at) = self.named(&name) else { return Ok(PublishOutcome::NoProject) };
         let scope = at.project;
         let era = match self.tagging(scope) {
-            Err(site) if !publish.tags.is_empty() => return Ok(Published::NotHome(site)),
+            Err(site) if !publish.tags.is_empty() => return Ok(PublishOutcome::NotHome(site)),
             era => era.unwrap_or_default(),
         };
         let mut taken = publish.tags.iter().filter(|tag| publish.tags_are_new && self.tag(&name, tag).is_some());
         if let Some(taken) = taken.next() {
-            return Ok(Published::TagExists(taken.clone()));
+            return Ok(PublishOutcome::TagExists(taken.clone()));
         }
         if let Some(over) = self.over_quota(&publish) {
             return Ok(over);
@@ -107,8 +108,8 @@ impl State {
         for tag in &tags {
             self.say(Topic::tag(scope, &name, tag), Some(&author::tagged(Some(digest), era)), due, &act)?;
         }
-        self.tell(&act, What::ManifestPushed { repository: name, digest, tags });
-        Ok(Published::Done { created })
+        self.tell(&act, EventDetail::ManifestPushed { repository: name, digest, tags });
+        Ok(PublishOutcome::Done { created })
     }
 
     /// Keeps a manifest itself; whether the repository did not hold it before.

@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::record::value::{BlobClaim, Life, Value};
-use protocol::record::{Held as Kept, Kind, Malformed, Position, RecordId, Records as _, ScopeId};
-use protocol::trust::Trust;
-use protocol::view::{Kept as _, Stale, Topic};
+use protocol::record::value::{BlobClaim, ProjectLife, Value};
+use protocol::record::{MalformedRecord, Position, RecordId, RecordKind, RecordLookup as _, ScopeId, StoredRecord};
+use protocol::trust::MeshTrust;
+use protocol::view::{StaleJudgements, Topic, ViewStore as _};
 use protocol::{Digest, MediaType, ProjectName, RepositoryName, Tag, Timestamp};
 
 use super::State;
 use crate::meta::author::Era;
 use crate::meta::{
-    Act, Choice, ChooseHead, Chosen, Conflict, DecideTag, Decided, DeletedManifest, DeletedTag, LinkOf, MAX_HEADS,
-    MetaError, Project, TagVersion, Taken, What, author, called, pushed_as,
+    Act, Choice, ChooseHead, ChooseHeadOutcome, Conflict, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
+    EventDetail, LinkOf, MAX_HEADS, MetaError, StoredProject, TagVersion, Taken, author, called, pushed_as,
 };
 
-fn told(error: Malformed) -> MetaError {
+fn told(error: MalformedRecord) -> MetaError {
     MetaError::Engine(error.to_string())
 }
 
@@ -26,7 +26,7 @@ impl State {
     }
 
     /// The heads of a topic, the live one first, deletes last.
-    pub(super) fn heads(&self, topic: &Topic) -> Vec<Kept> {
+    pub(super) fn heads(&self, topic: &Topic) -> Vec<StoredRecord> {
         let deletes = self.view.kept().heads(topic, true, usize::MAX).into_iter().map(|rank| rank.id);
         let heads = self.view.heads(topic).into_iter().chain(deletes);
         heads.filter_map(|id| self.records.get(&id)).collect()
@@ -94,17 +94,17 @@ impl State {
         let prev = prev.map_or_else(|| self.view.resolve(&topic), <[RecordId]>::to_vec);
         let record = self.author.write(&mut self.pen, topic, value.as_deref(), &prev, act).map_err(told)?;
         let id = record.id();
-        self.take_in(vec![Kept { record, value: value.map(std::sync::Arc::from) }], due)?;
+        self.take_in(vec![StoredRecord { record, value: value.map(std::sync::Arc::from) }], due)?;
         Ok(id)
     }
 
-    pub(super) fn take_in(&mut self, heard: Vec<Kept>, due: Timestamp) -> Result<Taken, MetaError> {
+    pub(super) fn take_in(&mut self, heard: Vec<StoredRecord>, due: Timestamp) -> Result<Taken, MetaError> {
         let (mut taken, mut rest) = (Taken::default(), heard);
         loop {
             let before = rest.len();
-            let (known, strangers): (Vec<Kept>, Vec<Kept>) =
+            let (known, strangers): (Vec<StoredRecord>, Vec<StoredRecord>) =
                 rest.into_iter().partition(|held| self.trust.is_known(&held.record.author()));
-            for Kept { record, value } in known {
+            for StoredRecord { record, value } in known {
                 let id = record.id();
                 let value = value.filter(|value| record.check_value(Some(value)).is_ok());
                 let known = self.records.get(&id);
@@ -119,10 +119,10 @@ impl State {
                 }
             }
             let earlier = self.trust.clone();
-            self.trust = Trust::evaluate(*earlier.root(), self.records.iter());
+            self.trust = MeshTrust::evaluate(*earlier.root(), self.records.iter());
             self.view.insert_all(&self.records, &self.trust, &taken.taken);
             let authors = self.trust.changed_since(&earlier);
-            self.view.rejudge(&self.records, &self.trust, &Stale { authors, ..Stale::default() });
+            self.view.rejudge(&self.records, &self.trust, &StaleJudgements { authors, ..StaleJudgements::default() });
             if strangers.is_empty() || strangers.len() == before {
                 taken.strangers = strangers.iter().map(|held| held.record.id()).collect();
                 self.note_entries();
@@ -219,12 +219,12 @@ impl State {
         }
     }
 
-    pub(super) fn project(&self, name: &ProjectName) -> Option<Project> {
+    pub(super) fn project(&self, name: &ProjectName) -> Option<StoredProject> {
         let in_force = self.view.in_force(&self.records, &Topic::project(self.scope(name)?));
         let Some(Value::Project(project)) = in_force else { return None };
-        let Life::Open(settings) = project.life else { return None };
+        let ProjectLife::Open(settings) = project.life else { return None };
         let (public, sparse, created) = (settings.public, settings.sparse, settings.created);
-        Some(Project { name: project.name, public, sparse, created })
+        Some(StoredProject { name: project.name, public, sparse, created })
     }
 
     /// The names of all projects there are.
@@ -233,20 +233,20 @@ impl State {
         names.into_iter().filter(|name| self.scope(name).is_some()).collect()
     }
 
-    pub(super) fn create_project(&mut self, project: &Project, act: &Act) -> Result<bool, MetaError> {
+    pub(super) fn create_project(&mut self, project: &StoredProject, act: &Act) -> Result<bool, MetaError> {
         if self.scope(&project.name).is_some() {
             return Ok(false);
         }
         let (scope, value) = self.author.project(project);
         self.say(Topic::project(scope), Some(&value), act.at, act)?;
-        self.tell(act, What::ProjectCreated { project: project.name.clone(), public: project.public });
+        self.tell(act, EventDetail::ProjectCreated { project: project.name.clone(), public: project.public });
         Ok(true)
     }
 
     /// The tags of a repository, and what they name.
     pub(super) fn tags(&self, name: &RepositoryName) -> BTreeMap<Tag, Digest> {
         let Some(scope) = self.scope(&name.project()) else { return BTreeMap::new() };
-        let keys = self.records.keys(&scope, Kind::TAG).into_iter();
+        let keys = self.records.keys(&scope, RecordKind::TAG).into_iter();
         let own = keys.filter_map(|key| key.as_tag()).filter(|(repository, _)| repository == name);
         own.filter_map(|(_, tag)| Some((tag.clone(), self.tag(name, &tag)?))).collect()
     }
@@ -263,57 +263,59 @@ impl State {
         let Some(scope) = self.scope(&name.project()) else { return Vec::new() };
         let topic = Topic::tag(scope, name, tag);
         let ids = self.records.versions(&topic.scope, topic.kind, &topic.key);
-        let mut all: Vec<Kept> = ids.iter().filter_map(|id| self.records.get(id)).collect();
+        let mut all: Vec<StoredRecord> = ids.iter().filter_map(|id| self.records.get(id)).collect();
         all.sort_by_key(|held| std::cmp::Reverse((held.record.time(), held.record.id())));
         all.iter().filter_map(|held| TagVersion::read(held).ok()).collect()
     }
 
-    pub(super) fn decide_tag(&mut self, decide: &DecideTag) -> Result<Decided, MetaError> {
+    pub(super) fn decide_tag(&mut self, decide: &DecideTag) -> Result<DecideTagOutcome, MetaError> {
         let DecideTag { repository, tag, choice, due, act } = decide;
-        let Some(scope) = self.scope(&repository.project()) else { return Ok(Decided::Unknown) };
+        let Some(scope) = self.scope(&repository.project()) else { return Ok(DecideTagOutcome::Unknown) };
         let topic = Topic::tag(scope, repository, tag);
-        let Some(last) = self.view.topic(&topic).said else { return Ok(Decided::Unknown) };
+        let Some(last) = self.view.topic(&topic).said else { return Ok(DecideTagOutcome::Unknown) };
         let names = |id: &RecordId| match self.read(&topic, id) {
             Some(Value::Tagged(tagged)) => tagged.digest,
             _ => None,
         };
         let heads = self.view.heads(&topic);
         let digest = match choice {
-            Choice::Head(_) if heads.len() < 2 => return Ok(Decided::Settled),
+            Choice::Head(_) if heads.len() < 2 => return Ok(DecideTagOutcome::Settled),
             Choice::Head(digest) if heads.iter().any(|head| names(head) == Some(*digest)) => *digest,
-            Choice::Head(_) => return Ok(Decided::NoHead),
-            Choice::Last if !heads.is_empty() => return Ok(Decided::Settled),
+            Choice::Head(_) => return Ok(DecideTagOutcome::NoHead),
+            Choice::Last if !heads.is_empty() => return Ok(DecideTagOutcome::Settled),
             Choice::Last => match names(&last.id) {
                 Some(digest) => digest,
-                None => return Ok(Decided::Unknown),
+                None => return Ok(DecideTagOutcome::Unknown),
             },
         };
         if self.repository(repository).is_none_or(|content| !content.manifests.contains_key(&digest)) {
-            return Ok(Decided::ManifestGone(digest));
+            return Ok(DecideTagOutcome::ManifestGone(digest));
         }
         let era = match self.tagging(scope) {
             Ok(era) => era,
-            Err(site) => return Ok(Decided::NotHome(site)),
+            Err(site) => return Ok(DecideTagOutcome::NotHome(site)),
         };
-        self.tell(act, What::TagDecided { repository: repository.clone(), tag: tag.clone(), digest });
+        self.tell(act, EventDetail::TagDecided { repository: repository.clone(), tag: tag.clone(), digest });
         self.say(topic, Some(&author::tagged(Some(digest), era)), *due, act)?;
-        Ok(Decided::Done(digest))
+        Ok(DecideTagOutcome::Done(digest))
     }
 
-    pub(super) fn choose_head(&mut self, choose: &ChooseHead) -> Result<Chosen, MetaError> {
+    pub(super) fn choose_head(&mut self, choose: &ChooseHead) -> Result<ChooseHeadOutcome, MetaError> {
         let ChooseHead { record, due, act } = choose;
-        let Some(held) = self.records.get(record) else { return Ok(Chosen::Unknown) };
-        let Some((topic, value)) = Topic::of(&held.record).zip(held.value) else { return Ok(Chosen::Unknown) };
-        if let Some((repository, tag)) = topic.key.as_tag().filter(|_| topic.kind == Kind::TAG) {
-            return Ok(Chosen::Tag(repository, tag));
+        let Some(held) = self.records.get(record) else { return Ok(ChooseHeadOutcome::Unknown) };
+        let Some((topic, value)) = Topic::of(&held.record).zip(held.value) else {
+            return Ok(ChooseHeadOutcome::Unknown);
+        };
+        if let Some((repository, tag)) = topic.key.as_tag().filter(|_| topic.kind == RecordKind::TAG) {
+            return Ok(ChooseHeadOutcome::Tag(repository, tag));
         }
         if !self.view.topic(&topic).is_conflict() || !self.view.heads(&topic).contains(record) {
-            return Ok(Chosen::Settled);
+            return Ok(ChooseHeadOutcome::Settled);
         }
         let about = format!("{} {}", topic.kind, called(&topic));
-        self.tell(act, What::ConflictSettled { about, record: record.to_string() });
+        self.tell(act, EventDetail::ConflictSettled { about, record: record.to_string() });
         self.say(topic, Some(&value), *due, act)?;
-        Ok(Chosen::Done)
+        Ok(ChooseHeadOutcome::Done)
     }
 
     pub(super) fn conflicts(&self) -> Vec<Conflict> {
@@ -347,7 +349,7 @@ impl State {
             Ok(era) => era,
             Err(site) => return Ok(DeletedTag::NotHome(site)),
         };
-        self.tell(act, What::TagDeleted { repository: name.clone(), tag: tag.clone(), digest });
+        self.tell(act, EventDetail::TagDeleted { repository: name.clone(), tag: tag.clone(), digest });
         self.say(Topic::tag(scope, name, tag), Some(&author::tagged(None, era)), due, act)?;
         Ok(DeletedTag::Done(digest))
     }
@@ -369,7 +371,7 @@ impl State {
             Err(site) if !tags.is_empty() => return Ok(DeletedManifest::NotHome(site)),
             era => era.unwrap_or_default(),
         };
-        self.tell(act, What::ManifestDeleted { repository: name.clone(), digest: *digest, tags: tags.clone() });
+        self.tell(act, EventDetail::ManifestDeleted { repository: name.clone(), digest: *digest, tags: tags.clone() });
         for tag in &tags {
             self.say(Topic::tag(scope, name, tag), Some(&author::tagged(None, era)), due, act)?;
         }
@@ -389,7 +391,7 @@ impl State {
             return Vec::new();
         };
         let (alive, scope) = (self.pinned(&at), at.project);
-        let tags = self.records.keys(&scope, Kind::TAG).into_iter().filter_map(|key| key.as_tag());
+        let tags = self.records.keys(&scope, RecordKind::TAG).into_iter().filter_map(|key| key.as_tag());
         let tags = tags.filter(|(repository, _)| repository == name).map(|(_, tag)| Topic::tag(scope, name, &tag));
         let heads = tags.flat_map(|topic| self.view.heads(&topic).into_iter().map(move |id| (topic.clone(), id)));
         let named: BTreeSet<Digest> = heads

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use protocol::record::value::Value;
-use protocol::record::{Kind, Records as _};
+use protocol::record::{RecordKind, RecordLookup as _};
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 
 use super::{Manifest, State};
 use crate::meta::{
-    Act, ArtifactOrder, ArtifactView, DeletedRepository, DeletedTo, FindRepositories, LinkOf, MetaError, Pulled,
-    RepositoryKey, RepositoryOrder, RepositoryView, Shown, Slice, TagView, What, author,
+    Act, ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, EventDetail, FindRepositories, LinkOf,
+    ListingRange, ManifestPulls, MetaError, RepositoryKey, RepositoryOrder, RepositoryView, TagView, author,
 };
 
 /// What is known of a repository beside what is in it.
@@ -34,10 +34,10 @@ impl Known {
 }
 
 /// A part of everything.
-fn slice<T>(all: Vec<T>, slice: Slice) -> Shown<T> {
+fn slice<T>(all: Vec<T>, slice: ListingRange) -> CountedPage<T> {
     let total = all.len() as u64;
     let offset = usize::try_from(slice.offset).unwrap_or(usize::MAX);
-    Shown { items: all.into_iter().skip(offset).take(slice.limit).collect(), total }
+    CountedPage { items: all.into_iter().skip(offset).take(slice.limit).collect(), total }
 }
 
 impl State {
@@ -69,7 +69,9 @@ impl State {
             if !self.view.held_under(&self.records, &project).contains(&scope) {
                 continue;
             }
-            for (repository, tag) in self.records.keys(&scope, Kind::TAG).into_iter().filter_map(|key| key.as_tag()) {
+            for (repository, tag) in
+                self.records.keys(&scope, RecordKind::TAG).into_iter().filter_map(|key| key.as_tag())
+            {
                 let at = LinkOf { repository, project: scope };
                 let is_numbered = |state: &Self| state.known.get(&at).is_some_and(|k| k.tags.contains_key(&tag));
                 if at.repository.project() == project && self.tag_since(&at, &tag).is_some() && !is_numbered(self) {
@@ -158,8 +160,8 @@ impl State {
         &self,
         project: Option<&ProjectName>,
         order: RepositoryOrder,
-        part: Slice,
-    ) -> Shown<RepositoryView> {
+        part: ListingRange,
+    ) -> CountedPage<RepositoryView> {
         let mut all = self.all_repositories();
         all.retain(|view| project.is_none_or(|project| view.name.project() == *project));
         if order == RepositoryOrder::Newest {
@@ -168,7 +170,7 @@ impl State {
         slice(all, part)
     }
 
-    pub(super) fn find_repositories(&self, find: &FindRepositories) -> Shown<RepositoryView> {
+    pub(super) fn find_repositories(&self, find: &FindRepositories) -> CountedPage<RepositoryView> {
         let mut all = self.all_repositories();
         all.retain(|view| find.takes(view.name.as_str()));
         all.retain(|view| find.projects.as_ref().is_none_or(|projects| projects.contains(&view.name.project())));
@@ -187,13 +189,13 @@ impl State {
         &self,
         name: &RepositoryName,
         order: ArtifactOrder,
-        part: Slice,
-    ) -> Option<Shown<ArtifactView>> {
+        part: ListingRange,
+    ) -> Option<CountedPage<ArtifactView>> {
         self.known(name)?;
         Some(slice(self.artifact_views(name, order), part))
     }
 
-    pub(super) fn shown_tags(&self, name: &RepositoryName, part: Slice) -> Option<Shown<TagView>> {
+    pub(super) fn shown_tags(&self, name: &RepositoryName, part: ListingRange) -> Option<CountedPage<TagView>> {
         self.known(name)?;
         Some(slice(self.tag_views(name), part))
     }
@@ -203,7 +205,7 @@ impl State {
         let Some(known) = self.known.get_mut(&at) else { return false };
         known.description = description;
         known.updated = known.updated.max(act.at);
-        self.tell(act, What::RepositoryDescribed { repository: name.clone() });
+        self.tell(act, EventDetail::RepositoryDescribed { repository: name.clone() });
         true
     }
 
@@ -222,7 +224,7 @@ impl State {
             era => era.unwrap_or_default(),
         };
         if *from == DeletedTo::Nothing {
-            self.tell(act, What::RepositoryDeleted { repository: name.clone(), manifests, tags });
+            self.tell(act, EventDetail::RepositoryDeleted { repository: name.clone(), manifests, tags });
         }
         let (mut left, mut all_tags) = (most.max(1), self.tags(name));
         match from {
@@ -252,8 +254,8 @@ impl State {
         Ok(DeletedRepository::Done)
     }
 
-    pub(super) fn note_pulls(&mut self, pulls: &[Pulled]) {
-        for Pulled { repository, digest, tag, count, last } in pulls {
+    pub(super) fn note_pulls(&mut self, pulls: &[ManifestPulls]) {
+        for ManifestPulls { repository, digest, tag, count, last } in pulls {
             let Some(at) = self.named(repository) else { continue };
             let content = self.repositories.get_mut(&at);
             let Some(manifest) = content.and_then(|content| content.manifests.get_mut(digest)) else { continue };

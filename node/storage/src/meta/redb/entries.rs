@@ -5,13 +5,13 @@
 
 use protocol::ProjectName;
 use protocol::record::ScopeId;
-use protocol::record::value::{Project, Value};
-use protocol::view::{Changed, Topic};
+use protocol::record::value::{ProjectValue, Value};
+use protocol::view::{Topic, ViewChanges};
 
 use super::failure::Failure;
 use super::tables::{self, View};
 use super::writing::Writing;
-use crate::meta::entry::{self, Amend, Amended, Entry, Write, is_governed};
+use crate::meta::entry::{self, AmendOutcome, Amendment, TopicEntry, Write, is_governed};
 use crate::meta::rows::EntryRow;
 
 /// What is said of a topic; `None`: it is deleted.
@@ -19,7 +19,7 @@ type Word = (Topic, Option<Vec<u8>>);
 
 impl Writing<'_> {
     /// Brings the entries in line with the topics that changed.
-    pub(super) fn follow_entries(&mut self, changed: &Changed) -> Result<(), Failure> {
+    pub(super) fn follow_entries(&mut self, changed: &ViewChanges) -> Result<(), Failure> {
         for topic in changed.topics.iter().filter(|topic| is_governed(topic.kind)) {
             let value = self.view(|view, set, _| view.in_force(set, topic))?;
             self.put_entry(topic, value.as_ref())?;
@@ -58,9 +58,9 @@ impl Writing<'_> {
     }
 
     /// See [`crate::meta::MetaStore::amend`].
-    pub(super) fn amend(&mut self, amend: &Amend) -> Result<Amended, Failure> {
+    pub(super) fn amend(&mut self, amend: &Amendment) -> Result<AmendOutcome, Failure> {
         if self.totals.entries != amend.at {
-            return Ok(Amended::Stale);
+            return Ok(AmendOutcome::Stale);
         }
         // What may be refused is found out before the first write.
         let mut says: Vec<Word> = Vec::new();
@@ -74,7 +74,7 @@ impl Writing<'_> {
                 },
                 Write::Reopen(name) => match self.view(|view, set, _| view.reopening(set, name))? {
                     Some((scope, project)) => said(scope, project),
-                    None => return Ok(Amended::Unknown),
+                    None => return Ok(AmendOutcome::Unknown),
                 },
             });
         }
@@ -88,7 +88,7 @@ impl Writing<'_> {
             self.tell_in(scope, &amend.act, what.clone())?;
         }
         self.put_locals(&amend.local)?;
-        Ok(Amended::Done)
+        Ok(AmendOutcome::Done)
     }
 
     /// See [`crate::meta::MetaStore::put_locals`].
@@ -104,24 +104,24 @@ impl Writing<'_> {
     }
 
     /// What closes a project, with a census of what is in it.
-    fn closing(&mut self, name: &ProjectName, full: bool) -> Result<Result<Word, Amended>, Failure> {
-        let Some(scope) = self.tables.meant(name.as_str())? else { return Ok(Err(Amended::Unknown)) };
+    fn closing(&mut self, name: &ProjectName, full: bool) -> Result<Result<Word, AmendOutcome>, Failure> {
+        let Some(scope) = self.tables.meant(name.as_str())? else { return Ok(Err(AmendOutcome::Unknown)) };
         let repositories = self.tables.usage_of(&scope)?.repositories;
         if repositories > 0 && !full {
-            return Ok(Err(Amended::Full(repositories)));
+            return Ok(Err(AmendOutcome::Full(repositories)));
         }
         let closing = self.view(|view, set, _| view.closing(set, &scope))?;
-        Ok(closing.map(|project| said(scope, project)).ok_or(Amended::Unknown))
+        Ok(closing.map(|project| said(scope, project)).ok_or(AmendOutcome::Unknown))
     }
 }
 
-fn said(scope: ScopeId, project: Project) -> Word {
+fn said(scope: ScopeId, project: ProjectValue) -> Word {
     (Topic::project(scope), Some(Value::Project(project).encode()))
 }
 
 impl View {
     /// See [`crate::meta::MetaStore::entries`].
-    pub(super) fn entries_since(&self, after: u64, limit: usize) -> Result<Vec<Entry>, Failure> {
+    pub(super) fn entries_since(&self, after: u64, limit: usize) -> Result<Vec<TopicEntry>, Failure> {
         let (changes, rows) = (self.entry_changes()?, self.entries()?);
         let mut entries = Vec::new();
         changes.scan(&[], Some(&tables::position(after)), |at, key| {
@@ -132,7 +132,7 @@ impl View {
             if tables::position(row.at) != at {
                 return Err(rows.damaged(key, "the row belongs to another change"));
             }
-            entries.push(Entry { at: row.at, topic, value });
+            entries.push(TopicEntry { at: row.at, topic, value });
             Ok(entries.len() < limit)
         })?;
         Ok(entries)

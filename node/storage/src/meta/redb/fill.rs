@@ -10,7 +10,7 @@ use super::tables::{self, Kind, StoredRepository};
 use super::writing::Writing;
 use super::{Act, MetaError, RedbMeta};
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, RepositoryRow, TagRow};
-use crate::meta::{BlobRow, Project};
+use crate::meta::{BlobRow, StoredProject};
 
 /// Projects written in one intent.
 const BATCH: u32 = 50;
@@ -72,7 +72,7 @@ fn told(error: MetaError) -> Failure {
 impl Writing<'_> {
     fn fill_project(&mut self, n: u32, fill: Fill, act: &Act) -> Result<(), Failure> {
         let name = Fill::project(n).map_err(told)?;
-        let project = Project { name, public: true, sparse: false, created: act.at };
+        let project = StoredProject { name, public: true, sparse: false, created: act.at };
         self.create_project(&project, act)?;
         for r in 0..fill.repositories {
             let name = Fill::repository(n, r).map_err(told)?;

@@ -8,8 +8,8 @@ use protocol::{Reference, Timestamp};
 
 use super::{Fill, OpenRedb, RedbMeta};
 use crate::Health;
-use crate::meta::{Act, ArtifactOrder, FindRepositories, MetaStore, RepositoryOrder, Slice, tests_author};
-use ground::workers::Scope;
+use crate::meta::{Act, ArtifactOrder, FindRepositories, ListingRange, MetaStore, RepositoryOrder, tests_author};
+use ground::workers::TaskScope;
 use ground::world::RealClock;
 use ground::world::scratch::Scratch;
 
@@ -25,7 +25,7 @@ async fn filled(dir: &Scratch, fill: Fill) -> RedbMeta {
         sync: false,
         health: Health::new(),
         author: tests_author(),
-        scope: Scope::new(),
+        scope: TaskScope::new(),
     };
     let meta = RedbMeta::open(options).unwrap();
     meta.fill(fill, &act()).await.unwrap();
@@ -37,7 +37,7 @@ async fn what_was_filled_in_bulk_is_listed() {
     let dir = Scratch::new();
     let meta = filled(&dir, Fill { projects: 60, repositories: 3, artifacts: 4 }).await;
     let (project, repository) = (Fill::project(59).unwrap(), Fill::repository(59, 2).unwrap());
-    let slice = Slice { offset: 1, limit: 2 };
+    let slice = ListingRange { offset: 1, limit: 2 };
     let shown = meta.shown_repositories(Some(&project), RepositoryOrder::Name, slice).await.unwrap();
     assert_eq!((shown.items.last().unwrap().name.clone(), shown.total), (repository.clone(), 3));
     let artifacts = meta.artifacts(&repository, ArtifactOrder::Newest, slice).await.unwrap().unwrap();
@@ -77,7 +77,7 @@ async fn listings_of_a_large_store() {
     let size = std::fs::metadata(dir.path("meta.redb")).unwrap().len();
     println!("filled in {:.1?}, {} MiB", clock.monotonic() - start, size >> 20);
     let meta = &meta;
-    let page = |page: u64, limit| Slice { offset: page * limit as u64, limit };
+    let page = |page: u64, limit| ListingRange { offset: page * limit as u64, limit };
     use RepositoryOrder::{Name, Newest};
     for order in [Name, Newest] {
         time(&format!("repositories of a project, 10, {order:?}"), 2000, |n| async move {

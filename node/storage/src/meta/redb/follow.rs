@@ -14,16 +14,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::record::value::{BlobClaim, Life, Value};
-use protocol::record::{Kind as RecordKind, RecordId, Records as _, ScopeId};
-use protocol::view::{Changed, Topic, View};
+use protocol::record::value::{BlobClaim, ProjectLife, Value};
+use protocol::record::{RecordId, RecordKind, RecordLookup as _, ScopeId};
+use protocol::view::{Topic, View, ViewChanges};
 use protocol::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 
 use super::failure::Failure;
 use super::set::Set;
 use super::tables::{self, Kind, ProjectNumber, StoredRepository};
 use super::writing::Writing;
-use crate::meta::Project;
+use crate::meta::StoredProject;
 use crate::meta::rows::{ManifestRow, PartsRow, ProjectRow, TagRow};
 
 /// Why a manifest is looked at again. The greater includes the lesser.
@@ -70,7 +70,7 @@ impl Open {
 
 impl Writing<'_> {
     /// Brings the rows in line with what changed; what is not alive any more is leased until `due`.
-    pub(super) fn follow(&mut self, changed: &Changed, due: Timestamp) -> Result<(), Failure> {
+    pub(super) fn follow(&mut self, changed: &ViewChanges, due: Timestamp) -> Result<(), Failure> {
         let mut open = Open::default();
         let touched: BTreeSet<ScopeId> =
             changed.topics.iter().map(|topic| topic.scope).chain(changed.projects.iter().copied()).collect();
@@ -96,7 +96,7 @@ impl Writing<'_> {
     /// open, or anything in it ever counted, and it is not let go of. That is kept, because finding it out of a closed one
     /// counts all that is in it, and because anyone with a grant can make scopes under a name: where nothing counts, pushes
     /// to the project of that name must not look.
-    fn follow_scope(&mut self, scope: ScopeId, changed: &Changed, open: &mut Open) -> Result<(), Failure> {
+    fn follow_scope(&mut self, scope: ScopeId, changed: &ViewChanges, open: &mut Open) -> Result<(), Failure> {
         let found = self.view(|view, set, _| {
             let facts = view.facts(&scope);
             let is_let_go = facts.is_closed() && view.is_let_go(set, &scope);
@@ -170,7 +170,7 @@ impl Writing<'_> {
 
     /// Whether any of the tags and manifests of a scope that changed says something; any of all, when its name may have
     /// become known only now.
-    fn anything_counts(&mut self, scope: ScopeId, changed: &Changed) -> Result<bool, Failure> {
+    fn anything_counts(&mut self, scope: ScopeId, changed: &ViewChanges) -> Result<bool, Failure> {
         if changed.projects.contains(&scope) {
             return self.view(|view, _, _| !view.repositories(&scope).is_empty());
         }
@@ -405,11 +405,11 @@ impl Writing<'_> {
 }
 
 /// A project as it is shown: what is in force of it.
-fn shown(view: &View<&Set<'_, '_>>, set: &Set<'_, '_>, scope: ScopeId) -> Option<Project> {
+fn shown(view: &View<&Set<'_, '_>>, set: &Set<'_, '_>, scope: ScopeId) -> Option<StoredProject> {
     let Some(Value::Project(project)) = view.in_force(set, &Topic::project(scope)) else { return None };
-    let Life::Open(settings) = project.life else { return None };
+    let ProjectLife::Open(settings) = project.life else { return None };
     let (public, sparse, created) = (settings.public, settings.sparse, settings.created);
-    Some(Project { name: project.name, public, sparse, created })
+    Some(StoredProject { name: project.name, public, sparse, created })
 }
 
 /// What the live version of a tag names, and since when, and what its other heads name.

@@ -11,7 +11,7 @@ use super::failure::Failure;
 use super::tables::{self, Kind, StoredCandidate, StoredRepository};
 use super::writing::Writing;
 use crate::meta::rows::{HeldRow, LinkRow};
-use crate::meta::{Act, BlobRow, Candidate, LinkBlob, MountBlob, Project, UnlinkedBlob, Verdict, What};
+use crate::meta::{Act, BlobRow, Candidate, EventDetail, LinkBlob, MountBlob, StoredProject, UnlinkedBlob, Verdict};
 
 /// Whether something is meant for the project that has its name now.
 pub(super) fn is_meant(project: Option<ScopeId>, named: &ScopeId) -> bool {
@@ -20,14 +20,14 @@ pub(super) fn is_meant(project: Option<ScopeId>, named: &ScopeId) -> bool {
 
 impl Writing<'_> {
     /// See [`crate::meta::MetaStore::create_project`].
-    pub(super) fn create_project(&mut self, project: &Project, act: &Act) -> Result<bool, Failure> {
+    pub(super) fn create_project(&mut self, project: &StoredProject, act: &Act) -> Result<bool, Failure> {
         let key = project.name.as_str().as_bytes();
         if self.tables.projects.has(key)? {
             return Ok(false);
         }
         let (scope, value) = self.author.project(project);
         self.say(Topic::project(scope), Some(&value), act.at, act)?;
-        self.tell(act, What::ProjectCreated { project: project.name.clone(), public: project.public })?;
+        self.tell(act, EventDetail::ProjectCreated { project: project.name.clone(), public: project.public })?;
         Ok(true)
     }
 
@@ -131,7 +131,7 @@ impl Writing<'_> {
         if !self.let_go(&at, digest, Kind::Blob)? {
             self.orphan(digest, due)?;
         }
-        self.tell(act, What::BlobUnlinked { repository: repository.clone(), digest: *digest })?;
+        self.tell(act, EventDetail::BlobUnlinked { repository: repository.clone(), digest: *digest })?;
         Ok(UnlinkedBlob::Done)
     }
 
@@ -176,7 +176,7 @@ impl Writing<'_> {
         }
         row.blob.quarantined = Some(act.at);
         self.tables.held.put(&key, &row)?;
-        self.tell(act, What::BlobQuarantined { digest: *digest })?;
+        self.tell(act, EventDetail::BlobQuarantined { digest: *digest })?;
         Ok(())
     }
 }

@@ -1,8 +1,8 @@
 //! What the engine keeps of the view is the view computed from all records, row by row.
 
-use protocol::record::{RecordSet, Records as _};
-use protocol::trust::Trust;
-use protocol::view::{Kept as _, Topic, View};
+use protocol::record::{RecordLookup as _, RecordSet};
+use protocol::trust::MeshTrust;
+use protocol::view::{Topic, View, ViewStore as _};
 
 use super::RedbMeta;
 use super::writing::Writing;
@@ -15,7 +15,7 @@ impl RedbMeta {
             all.insert(held.record, held.value).unwrap();
         }
         let root = self.shared.author.key();
-        let trust = Trust::evaluate(root, all.iter());
+        let trust = MeshTrust::evaluate(root, all.iter());
         assert_eq!(*self.shared.trust(), trust);
         let scratch = View::from_scratch(*trust.mesh(), &all, &trust);
         let transaction = self.shared.begin_write().unwrap();
@@ -43,8 +43,11 @@ impl RedbMeta {
                 if let Some(name) = view.facts(scope).name {
                     assert_eq!(view.kept().named(&name), scratch.kept().named(&name));
                 }
-                let line =
-                    protocol::view::Line { topic, author: record.author(), incarnation: body.position.incarnation };
+                let line = protocol::view::AuthorLine {
+                    topic,
+                    author: record.author(),
+                    incarnation: body.position.incarnation,
+                };
                 let seq = body.position.seq;
                 assert_eq!(view.kept().place_below(&line, seq), scratch.kept().place_below(&line, seq));
                 assert_eq!(view.kept().is_followed(&line, seq), scratch.kept().is_followed(&line, seq));

@@ -43,9 +43,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol::identity::NodeKey;
-use protocol::record::{FormatLevel, Held, RecordId, ScopeId};
+use protocol::record::{FormatLevel, RecordId, ScopeId, StoredRecord};
 use protocol::seam::{Access, FileSystem};
-use protocol::trust::Trust;
+use protocol::trust::MeshTrust;
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 use tokio::sync::watch;
 
@@ -55,15 +55,16 @@ use self::shared::Shared;
 use self::tables::{FORMAT, FORMAT_SETTING, OLDEST_FORMAT, PROGRAM_SETTING, View};
 use self::writer::Queue;
 use super::{
-    Act, Amend, Amended, Answer, ArtifactOrder, ArtifactView, Author, BlobRow, BringOver, Candidate, ChooseHead,
-    Chosen, Conflict, Counts, DecideTag, Decided, DeletedManifest, DeletedRepository, DeletedTag, DeletedTo, Entry,
-    Event, FindRepositories, LinkBlob, LinkOf, Listing, Membership, MetaError, MetaStore, MountBlob, Page, Project,
-    ProjectTotals, PublishManifest, Published, Pulled, RecordAt, Referrer, RepositoryOrder, RepositoryView, Shown,
-    Slice, StoredManifest, TagVersion, TagView, Taken, Topic, UnlinkedBlob, Verdict, Waiting, What,
+    Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, Author, BlobRow, BringOver, Candidate,
+    ChooseHead, ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest,
+    DeletedRepository, DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing,
+    ListingRange, ManifestPulls, MeshMembership, MetaError, MetaStore, MountBlob, Page, ProjectTotals, PublishManifest,
+    PublishOutcome, RecordAt, Referrer, RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion,
+    TagView, Taken, Topic, TopicEntry, UnlinkedBlob, Verdict, Waiting,
 };
 use crate::Health;
 use crate::sealed::Sealer;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 pub use copy::{MetadataCopy, mark_as_copy};
 pub use fill::Fill;
@@ -90,7 +91,7 @@ pub struct OpenRedb {
     pub author: Author,
     /// The owner of the writer. When it stops, the writer finishes what is queued and takes no more: stop it after
     /// the scope of the work that writes.
-    pub scope: Scope,
+    pub scope: TaskScope,
 }
 
 /// The embedded engine. See the module.
@@ -195,9 +196,9 @@ fn make(fs: &dyn FileSystem, path: &Path, sync: bool, author: &Author) -> Result
 
 /// Checks format and author, or makes all tables of a new database; events go on after `last_event`. Gives back who may
 /// write what.
-fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Result<Arc<Trust>, MetaError> {
+fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Result<Arc<MeshTrust>, MetaError> {
     let transaction = shared::begin_write(database)?;
-    let nobody = Arc::new(Trust::evaluate(author.membership().root, std::iter::empty()));
+    let nobody = Arc::new(MeshTrust::evaluate(author.membership().root, std::iter::empty()));
     let mut writing = writing::Writing::begin(&transaction, author, nobody)?;
     let found = writing.tables.settings.raw(FORMAT_SETTING.as_bytes()).map_err(MetaError::from)?;
     let format = found.as_deref().map(check_format).transpose()?;
@@ -273,15 +274,15 @@ impl MetaStore for RedbMeta {
         self.write(move |writing| writing.tables.settings.put_raw(name.as_bytes(), &value))
     }
 
-    fn project<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, Option<Project>> {
+    fn project<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, Option<StoredProject>> {
         self.read(|view| view.project(name))
     }
 
-    fn create_project(&self, project: Project, act: Act) -> Answer<'_, bool> {
+    fn create_project(&self, project: StoredProject, act: Act) -> Answer<'_, bool> {
         self.write(move |writing| writing.create_project(&project, &act))
     }
 
-    fn projects(&self, page: Page) -> Answer<'_, Listing<Project>> {
+    fn projects(&self, page: Page) -> Answer<'_, Listing<StoredProject>> {
         self.read(|view| view.project_page(&page))
     }
 
@@ -381,7 +382,7 @@ impl MetaStore for RedbMeta {
         self.write(move |writing| writing.mount_blob(&mount))
     }
 
-    fn publish_manifest(&self, publish: PublishManifest) -> Answer<'_, Published> {
+    fn publish_manifest(&self, publish: PublishManifest) -> Answer<'_, PublishOutcome> {
         let weight = publish.bytes.len();
         Box::pin(self.queue.write(weight, move |writing| writing.publish_manifest(&publish)))
     }
@@ -528,11 +529,11 @@ impl MetaStore for RedbMeta {
         self.write(move |writing| writing.tables.outbox.remove_through(&tables::position(seq)))
     }
 
-    fn entries(&self, after: u64, limit: usize) -> Answer<'_, Vec<Entry>> {
+    fn entries(&self, after: u64, limit: usize) -> Answer<'_, Vec<TopicEntry>> {
         self.read(|view| view.entries_since(after, limit))
     }
 
-    fn amend(&self, amend: Amend) -> Answer<'_, Amended> {
+    fn amend(&self, amend: Amendment) -> Answer<'_, AmendOutcome> {
         self.write(move |writing| writing.amend(&amend))
     }
 
@@ -548,8 +549,8 @@ impl MetaStore for RedbMeta {
         self.read(|view| view.locals(&beginning))
     }
 
-    fn take_in(&self, heard: Vec<Held>, due: Timestamp) -> Answer<'_, Taken> {
-        let value = |held: &Held| held.value.as_ref().map_or(0, |value| value.len());
+    fn take_in(&self, heard: Vec<StoredRecord>, due: Timestamp) -> Answer<'_, Taken> {
+        let value = |held: &StoredRecord| held.value.as_ref().map_or(0, |value| value.len());
         let weight = heard.iter().map(|held| held.record.as_bytes().len() + value(held)).sum();
         Box::pin(self.queue.write(weight, move |writing| writing.take_in(&heard, due)))
     }
@@ -558,11 +559,11 @@ impl MetaStore for RedbMeta {
         self.read(|view| view.conflicts(limit))
     }
 
-    fn decide_tag(&self, decide: DecideTag) -> Answer<'_, Decided> {
+    fn decide_tag(&self, decide: DecideTag) -> Answer<'_, DecideTagOutcome> {
         self.write(move |writing| writing.decide_tag(&decide))
     }
 
-    fn choose_head(&self, choose: ChooseHead) -> Answer<'_, Chosen> {
+    fn choose_head(&self, choose: ChooseHead) -> Answer<'_, ChooseHeadOutcome> {
         self.write(move |writing| writing.choose_head(&choose))
     }
 
@@ -574,11 +575,11 @@ impl MetaStore for RedbMeta {
         self.read(|view| view.deleted_manifest(repository, digest))
     }
 
-    fn membership(&self) -> Arc<Membership> {
+    fn membership(&self) -> Arc<MeshMembership> {
         self.shared.author.membership()
     }
 
-    fn adopt(&self, membership: Membership) {
+    fn adopt(&self, membership: MeshMembership) {
         self.shared.author.adopt(membership);
     }
 
@@ -590,7 +591,7 @@ impl MetaStore for RedbMeta {
         Sealer::of(self.shared.author.secret())
     }
 
-    fn trust(&self) -> Arc<Trust> {
+    fn trust(&self) -> Arc<MeshTrust> {
         self.shared.trust()
     }
 
@@ -600,7 +601,7 @@ impl MetaStore for RedbMeta {
         value: Option<Vec<u8>>,
         due: Timestamp,
         act: Act,
-        tell: Option<What>,
+        tell: Option<EventDetail>,
     ) -> Answer<'_, RecordId> {
         Box::pin(self.queue.write(value.as_ref().map_or(0, Vec::len), move |writing| {
             let id = writing.testify(topic.clone(), value.clone(), None, due, &act)?;
@@ -633,11 +634,11 @@ impl MetaStore for RedbMeta {
         self.shared.commits.subscribe()
     }
 
-    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<Held>, u64)> {
+    fn kept(&self, after: u64, limit: usize) -> Answer<'_, (Vec<StoredRecord>, u64)> {
         self.read(|view| view.arrived(after, limit))
     }
 
-    fn held_records(&self, ids: Vec<RecordId>) -> Answer<'_, Vec<Held>> {
+    fn held_records(&self, ids: Vec<RecordId>) -> Answer<'_, Vec<StoredRecord>> {
         self.read(|view| view.held_records(&ids))
     }
 
@@ -645,11 +646,11 @@ impl MetaStore for RedbMeta {
         self.read(View::scopes)
     }
 
-    fn records(&self, after: Option<RecordAt>, limit: usize) -> Answer<'_, Listing<Held>> {
+    fn records(&self, after: Option<RecordAt>, limit: usize) -> Answer<'_, Listing<StoredRecord>> {
         self.read(|view| view.record_page(after.as_ref(), limit))
     }
 
-    fn heads<'a>(&'a self, topic: &'a Topic) -> Answer<'a, Vec<Held>> {
+    fn heads<'a>(&'a self, topic: &'a Topic) -> Answer<'a, Vec<StoredRecord>> {
         self.read(|view| view.heads(topic))
     }
 
@@ -681,12 +682,12 @@ impl MetaStore for RedbMeta {
         &'a self,
         project: Option<&'a ProjectName>,
         order: RepositoryOrder,
-        slice: Slice,
-    ) -> Answer<'a, Shown<RepositoryView>> {
+        slice: ListingRange,
+    ) -> Answer<'a, CountedPage<RepositoryView>> {
         self.read(|view| view.shown_repositories(project, order, slice))
     }
 
-    fn find_repositories(&self, find: FindRepositories) -> Answer<'_, Shown<RepositoryView>> {
+    fn find_repositories(&self, find: FindRepositories) -> Answer<'_, CountedPage<RepositoryView>> {
         self.read(|view| view.find_repositories(&find))
     }
 
@@ -694,8 +695,8 @@ impl MetaStore for RedbMeta {
         &'a self,
         repository: &'a RepositoryName,
         order: ArtifactOrder,
-        slice: Slice,
-    ) -> Answer<'a, Option<Shown<ArtifactView>>> {
+        slice: ListingRange,
+    ) -> Answer<'a, Option<CountedPage<ArtifactView>>> {
         self.read(|view| view.artifacts(repository, order, slice))
     }
 
@@ -716,7 +717,11 @@ impl MetaStore for RedbMeta {
         self.read(|view| view.tags_naming(repository, digest, limit))
     }
 
-    fn shown_tags<'a>(&'a self, repository: &'a RepositoryName, slice: Slice) -> Answer<'a, Option<Shown<TagView>>> {
+    fn shown_tags<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        slice: ListingRange,
+    ) -> Answer<'a, Option<CountedPage<TagView>>> {
         self.read(|view| view.shown_tags(repository, slice))
     }
 
@@ -724,7 +729,7 @@ impl MetaStore for RedbMeta {
         self.read(|view| view.project_totals(name))
     }
 
-    fn note_pulls(&self, pulls: Vec<Pulled>) -> Answer<'_, ()> {
+    fn note_pulls(&self, pulls: Vec<ManifestPulls>) -> Answer<'_, ()> {
         self.write(move |writing| writing.note_pulls(&pulls))
     }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::record::value::BlobClaim;
-use protocol::record::{Held, Kind as RecordKind, RecordId, ScopeId};
+use protocol::record::{RecordId, RecordKind, ScopeId, StoredRecord};
 use protocol::view::Topic;
 use protocol::{Digest, Manifest, RepositoryName, Tag, Timestamp};
 
@@ -17,29 +17,29 @@ use super::writing::Writing;
 use crate::meta::author::{self, Era};
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow, UsageRow};
 use crate::meta::{
-    Act, BlobRow, BringOver, Choice, ChooseHead, Chosen, DecideTag, Decided, DeletedManifest, DeletedTag,
-    PublishManifest, Published, Referrer, TagVersion, What, called,
+    Act, BlobRow, BringOver, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest,
+    DeletedTag, EventDetail, PublishManifest, PublishOutcome, Referrer, TagVersion, called,
 };
 
 impl Writing<'_> {
     /// See [`crate::meta::MetaStore::publish_manifest`].
-    pub(super) fn publish_manifest(&mut self, publish: &PublishManifest) -> Result<Published, Failure> {
+    pub(super) fn publish_manifest(&mut self, publish: &PublishManifest) -> Result<PublishOutcome, Failure> {
         let (repository, digest, now) = (&publish.repository, &publish.digest, publish.act.at);
         let named = self.tables.named(repository)?.filter(|(scope, _)| is_meant(publish.project, scope));
-        let Some((scope, at)) = named else { return Ok(Published::NoProject) };
+        let Some((scope, at)) = named else { return Ok(PublishOutcome::NoProject) };
         let at = &at;
         if let Some(refused) = self.refuse(at, publish)? {
             return Ok(refused);
         }
         let claims = self.claims(at, publish)?;
-        let Some(value) = author::pushed(publish, claims) else { return Ok(Published::TooManyChildren) };
+        let Some(value) = author::pushed(publish, claims) else { return Ok(PublishOutcome::TooManyChildren) };
         let era = match self.tagging(scope, !publish.tags.is_empty())? {
             Ok(era) => era,
-            Err(site) => return Ok(Published::NotHome(site)),
+            Err(site) => return Ok(PublishOutcome::NotHome(site)),
         };
         for tag in publish.tags.iter().filter(|_| publish.tags_are_new) {
             if self.tables.tags.has(&tables::tag(at, tag))? {
-                return Ok(Published::TagExists(tag.clone()));
+                return Ok(PublishOutcome::TagExists(tag.clone()));
             }
         }
         if let Some(over) = self.over_quota(at, publish)? {
@@ -55,13 +55,13 @@ impl Writing<'_> {
         self.keep_referrer(at, publish, size)?;
         let mut seen = BTreeSet::new();
         let tags: Vec<Tag> = publish.tags.iter().filter(|tag| seen.insert(*tag)).cloned().collect();
-        let what = What::ManifestPushed { repository: repository.clone(), digest: *digest, tags: tags.clone() };
+        let what = EventDetail::ManifestPushed { repository: repository.clone(), digest: *digest, tags: tags.clone() };
         self.tell(&publish.act, what)?;
         let value = author::tagged(Some(*digest), era);
         for tag in &tags {
             self.say(Topic::tag(scope, repository, tag), Some(&value), publish.due, &publish.act)?;
         }
-        Ok(Published::Done { created })
+        Ok(PublishOutcome::Done { created })
     }
 
     /// See [`crate::meta::MetaStore::receive_manifest`].
@@ -169,14 +169,14 @@ impl Writing<'_> {
     }
 
     /// Why a manifest can't be published, if it can't.
-    fn refuse(&self, at: &StoredRepository, publish: &PublishManifest) -> Result<Option<Published>, Failure> {
+    fn refuse(&self, at: &StoredRepository, publish: &PublishManifest) -> Result<Option<PublishOutcome>, Failure> {
         let (mut missing, mut wrong) = (Vec::new(), None);
         for needed in &publish.blobs {
             match self.tables.linked(at, &needed.digest)? {
                 Some((_, blob)) if blob.quarantined.is_none() => {
                     if blob.size != needed.size && wrong.is_none() {
                         let (digest, claimed) = (needed.digest, needed.size);
-                        wrong = Some(Published::WrongSize { digest, claimed, actual: blob.size });
+                        wrong = Some(PublishOutcome::WrongSize { digest, claimed, actual: blob.size });
                     }
                 }
                 Some(_) | None if publish.sparse => {}
@@ -194,11 +194,11 @@ impl Writing<'_> {
         if missing.is_empty() && children.is_empty() {
             return Ok(wrong);
         }
-        Ok(Some(Published::Missing { blobs: once(missing), children: once(children) }))
+        Ok(Some(PublishOutcome::Missing { blobs: once(missing), children: once(children) }))
     }
 
     /// Whether it adds more to its project than the quota leaves.
-    fn over_quota(&self, at: &StoredRepository, publish: &PublishManifest) -> Result<Option<Published>, Failure> {
+    fn over_quota(&self, at: &StoredRepository, publish: &PublishManifest) -> Result<Option<PublishOutcome>, Failure> {
         let Some(limit) = publish.quota else { return Ok(None) };
         let mut fresh: BTreeMap<Digest, u64> = [(publish.digest, publish.bytes.len() as u64)].into();
         for blob in publish.blobs.iter().map(|needed| &needed.digest).chain(&publish.optional_blobs) {
@@ -214,7 +214,7 @@ impl Writing<'_> {
         }
         let usage: UsageRow = self.tables.usage.get(&at.project.key())?.unwrap_or_default();
         let over = adds > 0 && usage.bytes.saturating_add(adds) > limit;
-        Ok(over.then_some(Published::OverQuota { used: usage.bytes, adds, limit }))
+        Ok(over.then_some(PublishOutcome::OverQuota { used: usage.bytes, adds, limit }))
     }
 
     /// Writes the manifest itself; whether the repository did not hold it before.
@@ -294,66 +294,68 @@ impl Writing<'_> {
     }
 
     /// See [`crate::meta::MetaStore::decide_tag`].
-    pub(super) fn decide_tag(&mut self, decide: &DecideTag) -> Result<Decided, Failure> {
+    pub(super) fn decide_tag(&mut self, decide: &DecideTag) -> Result<DecideTagOutcome, Failure> {
         let DecideTag { repository, tag, choice, due, act } = decide;
-        let Some((scope, at)) = self.tables.named(repository)? else { return Ok(Decided::Unknown) };
+        let Some((scope, at)) = self.tables.named(repository)? else { return Ok(DecideTagOutcome::Unknown) };
         let topic = Topic::tag(scope, repository, tag);
         let (heads, view) = self.view(|view, _, _| (view.heads(&topic), view.topic(&topic)))?;
         let digest = match choice {
-            Choice::Head(_) if heads.len() < 2 && view.said.is_some() => return Ok(Decided::Settled),
+            Choice::Head(_) if heads.len() < 2 && view.said.is_some() => return Ok(DecideTagOutcome::Settled),
             Choice::Head(digest) => {
                 let mut said = heads.iter();
                 loop {
                     match said.next() {
                         Some(head) if self.said(head)? == Some(*digest) => break *digest,
                         Some(_) => {}
-                        None if heads.is_empty() => return Ok(Decided::Unknown),
-                        None => return Ok(Decided::NoHead),
+                        None if heads.is_empty() => return Ok(DecideTagOutcome::Unknown),
+                        None => return Ok(DecideTagOutcome::NoHead),
                     }
                 }
             }
-            Choice::Last if view.live.is_some() => return Ok(Decided::Settled),
+            Choice::Last if view.live.is_some() => return Ok(DecideTagOutcome::Settled),
             Choice::Last => match view.said {
                 Some(last) => match self.said(&last.id)? {
                     Some(digest) => digest,
-                    None => return Ok(Decided::Unknown),
+                    None => return Ok(DecideTagOutcome::Unknown),
                 },
-                None => return Ok(Decided::Unknown),
+                None => return Ok(DecideTagOutcome::Unknown),
             },
         };
         if !self.tables.manifests.has(&tables::item(&at, &digest))? {
-            return Ok(Decided::ManifestGone(digest));
+            return Ok(DecideTagOutcome::ManifestGone(digest));
         }
         let era = match self.tagging(scope, true)? {
             Ok(era) => era,
-            Err(site) => return Ok(Decided::NotHome(site)),
+            Err(site) => return Ok(DecideTagOutcome::NotHome(site)),
         };
-        self.tell(act, What::TagDecided { repository: repository.clone(), tag: tag.clone(), digest })?;
+        self.tell(act, EventDetail::TagDecided { repository: repository.clone(), tag: tag.clone(), digest })?;
         self.say(topic, Some(&author::tagged(Some(digest), era)), *due, act)?;
-        Ok(Decided::Done(digest))
+        Ok(DecideTagOutcome::Done(digest))
     }
 
     /// See [`crate::meta::MetaStore::choose_head`].
-    pub(super) fn choose_head(&mut self, choose: &ChooseHead) -> Result<Chosen, Failure> {
+    pub(super) fn choose_head(&mut self, choose: &ChooseHead) -> Result<ChooseHeadOutcome, Failure> {
         let ChooseHead { record, due, act } = choose;
-        let Some(held) = self.tables.library().get(record)? else { return Ok(Chosen::Unknown) };
-        let Some((topic, value)) = Topic::of(&held.record).zip(held.value) else { return Ok(Chosen::Unknown) };
+        let Some(held) = self.tables.library().get(record)? else { return Ok(ChooseHeadOutcome::Unknown) };
+        let Some((topic, value)) = Topic::of(&held.record).zip(held.value) else {
+            return Ok(ChooseHeadOutcome::Unknown);
+        };
         if let Some((repository, tag)) = topic.key.as_tag().filter(|_| topic.kind == RecordKind::TAG) {
-            return Ok(Chosen::Tag(repository, tag));
+            return Ok(ChooseHeadOutcome::Tag(repository, tag));
         }
         let heads = self.view(|view, _, _| view.heads(&topic))?;
         if heads.len() < 2 || !heads.contains(record) {
-            return Ok(Chosen::Settled);
+            return Ok(ChooseHeadOutcome::Settled);
         }
         let about = format!("{} {}", topic.kind, called(&topic));
-        self.tell(act, What::ConflictSettled { about, record: record.to_string() })?;
+        self.tell(act, EventDetail::ConflictSettled { about, record: record.to_string() })?;
         self.say(topic, Some(&value), *due, act)?;
-        Ok(Chosen::Done)
+        Ok(ChooseHeadOutcome::Done)
     }
 
     /// What a version of a tag names.
     fn said(&self, version: &RecordId) -> Result<Option<Digest>, Failure> {
-        let held: Held = self.tables.library().promised_id(version)?;
+        let held: StoredRecord = self.tables.library().promised_id(version)?;
         let version = TagVersion::read(&held);
         Ok(version.map_err(|why| self.tables.records.damaged(&held.record.id().0, why))?.digest)
     }
@@ -373,7 +375,7 @@ impl Writing<'_> {
             Ok(era) => era,
             Err(site) => return Ok(DeletedTag::NotHome(site)),
         };
-        let what = What::TagDeleted { repository: repository.clone(), tag: tag.clone(), digest };
+        let what = EventDetail::TagDeleted { repository: repository.clone(), tag: tag.clone(), digest };
         self.tell(act, what)?;
         self.say(Topic::tag(scope, repository, tag), Some(&author::tagged(None, era)), due, act)?;
         Ok(DeletedTag::Done(digest))
@@ -397,7 +399,7 @@ impl Writing<'_> {
             Ok(era) => era,
             Err(site) => return Ok(DeletedManifest::NotHome(site)),
         };
-        let what = What::ManifestDeleted { repository: repository.clone(), digest: *digest, tags: tags.clone() };
+        let what = EventDetail::ManifestDeleted { repository: repository.clone(), digest: *digest, tags: tags.clone() };
         self.tell(act, what)?;
         for tag in &tags {
             self.say(Topic::tag(scope, repository, tag), Some(&author::tagged(None, era)), due, act)?;

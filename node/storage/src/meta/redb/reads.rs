@@ -2,7 +2,7 @@
 //!
 //! Owns no state. A read opens only the tables it needs: opening one costs as much as a lookup.
 
-use protocol::record::{Held, RecordId, ScopeId};
+use protocol::record::{RecordId, ScopeId, StoredRecord};
 use protocol::view::{ProjectFacts, Topic, TopicView};
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
@@ -11,8 +11,8 @@ use super::records::{self, Library};
 use super::tables::{self, Kind, StoredCandidate, StoredRepository, TOTALS, View};
 use crate::meta::rows::{self, HeldRow, LinkRow, ManifestRow, PartsRow, ProjectRow, TagRow, Totals};
 use crate::meta::{
-    BlobRow, Candidate, Conflict, Counts, Event, LinkOf, Listing, MAX_HEADS, Page, Project, RecordAt, Referrer,
-    StoredManifest, TagVersion, TextRoom, Verdict, pushed_as,
+    BlobRow, Candidate, Conflict, Counts, Event, LinkOf, Listing, MAX_HEADS, Page, RecordAt, Referrer, StoredManifest,
+    StoredProject, TagVersion, TextRoom, Verdict, pushed_as,
 };
 
 /// What [`crate::meta::MetaStore::hold_blob`] finds before it decides whether to write.
@@ -29,11 +29,11 @@ impl View {
         Ok(self.settings()?.raw(name.as_bytes())?.map(Vec::from))
     }
 
-    pub(super) fn project(&self, name: &ProjectName) -> Result<Option<Project>, Failure> {
+    pub(super) fn project(&self, name: &ProjectName) -> Result<Option<StoredProject>, Failure> {
         Ok(self.projects()?.get::<ProjectRow>(name.as_str().as_bytes())?.map(|row| row.project))
     }
 
-    pub(super) fn project_page(&self, page: &Page) -> Result<Listing<Project>, Failure> {
+    pub(super) fn project_page(&self, page: &Page) -> Result<Listing<StoredProject>, Failure> {
         self.projects()?.page(&[], after(page), page.limit, |_, value| {
             rows::decode::<ProjectRow>(value).map(|row| Some(row.project))
         })
@@ -235,7 +235,7 @@ impl View {
         self.topics()?.number(&records::topic(topic))
     }
 
-    pub(super) fn record_page(&self, after: Option<&RecordAt>, limit: usize) -> Result<Listing<Held>, Failure> {
+    pub(super) fn record_page(&self, after: Option<&RecordAt>, limit: usize) -> Result<Listing<StoredRecord>, Failure> {
         let after = after.map(|at| records::moment(&at.scope, at.time, &at.id));
         let (numbers, records) = (self.numbers()?, self.records()?);
         let library = Library { numbers: &numbers, records: &records };
@@ -246,7 +246,7 @@ impl View {
         Ok(Listing { items, more: ids.more })
     }
 
-    pub(super) fn arrived(&self, after: u64, limit: usize) -> Result<(Vec<Held>, u64), Failure> {
+    pub(super) fn arrived(&self, after: u64, limit: usize) -> Result<(Vec<StoredRecord>, u64), Failure> {
         let (numbers, records) = (self.numbers()?, self.records()?);
         let library = Library { numbers: &numbers, records: &records };
         let page = self.arrivals()?.page(&[], Some(&after.to_be_bytes()), limit, |seq, number| {
@@ -258,7 +258,7 @@ impl View {
         Ok((held, last))
     }
 
-    pub(super) fn held_records(&self, ids: &[RecordId]) -> Result<Vec<Held>, Failure> {
+    pub(super) fn held_records(&self, ids: &[RecordId]) -> Result<Vec<StoredRecord>, Failure> {
         let (numbers, records) = (self.numbers()?, self.records()?);
         let library = Library { numbers: &numbers, records: &records };
         ids.iter().filter_map(|id| library.get(id).transpose()).collect()
@@ -273,7 +273,7 @@ impl View {
         Ok(page.items)
     }
 
-    pub(super) fn heads(&self, topic: &Topic) -> Result<Vec<Held>, Failure> {
+    pub(super) fn heads(&self, topic: &Topic) -> Result<Vec<StoredRecord>, Failure> {
         let Some(number) = self.topic(topic)? else { return Ok(Vec::new()) };
         let kept = self.kept()?;
         let mut heads = kept.heads_of(number, false, usize::MAX)?;

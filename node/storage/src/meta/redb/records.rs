@@ -4,10 +4,10 @@
 
 use protocol::identity::NodeKey;
 use protocol::record::{
-    FormatLevel, Held, HybridTime, Incarnation, Kind, Position, Record, RecordId, RecordKey, ScopeId,
+    FormatLevel, HybridTime, Incarnation, Position, Record, RecordId, RecordKey, RecordKind, ScopeId, StoredRecord,
 };
-use protocol::trust::Void;
-use protocol::view::{Rank, Standing, Topic, TopicView};
+use protocol::trust::VoidReason;
+use protocol::view::{Rank, Topic, TopicView, VersionState};
 use redb::ReadableTable;
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +31,7 @@ pub(super) fn stored(record: &Record, value: Option<&[u8]>) -> Vec<u8> {
 }
 
 /// Reads what [`stored`] wrote, and that the value is the one the header names.
-fn read_stored(row: &[u8]) -> Result<Held, &'static str> {
+fn read_stored(row: &[u8]) -> Result<StoredRecord, &'static str> {
     let (len, rest) = row.split_first_chunk::<LENGTH>().ok_or("the row is cut short")?;
     let len = usize::try_from(u32::from_be_bytes(*len)).map_err(|_| "the header is too long")?;
     let (header, rest) = rest.split_at_checked(len).ok_or("the header is cut short")?;
@@ -44,7 +44,7 @@ fn read_stored(row: &[u8]) -> Result<Held, &'static str> {
     if value.is_some() {
         record.check_value(value).map_err(|_| "it has another value")?;
     }
-    Ok(Held { record, value: value.map(std::sync::Arc::from) })
+    Ok(StoredRecord { record, value: value.map(std::sync::Arc::from) })
 }
 
 /// What is kept of a record by its name, here or only named by others. Written once, and once more when it comes.
@@ -73,10 +73,10 @@ pub(super) struct VersionRow {
     pub(super) seen: Option<Seen>,
 }
 
-/// A [`Standing`] without the record's own name and time.
+/// A [`VersionState`] without the record's own name and time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Seen {
-    void: Option<Void>,
+    void: Option<VoidReason>,
     epoch: u32,
     deletes: bool,
     head: bool,
@@ -84,20 +84,20 @@ pub(super) struct Seen {
 }
 
 impl VersionRow {
-    pub(super) const fn of(standing: &Standing) -> Self {
-        let Standing { void, rank, deletes, head, circular } = *standing;
+    pub(super) const fn of(standing: &VersionState) -> Self {
+        let VersionState { void, rank, deletes, head, circular } = *standing;
         Self { time: rank.time, seen: Some(Seen { void, epoch: rank.epoch, deletes, head, circular }) }
     }
 
     /// How the version with this name stands.
-    pub(super) fn standing(&self, id: RecordId) -> Option<Standing> {
+    pub(super) fn standing(&self, id: RecordId) -> Option<VersionState> {
         let Seen { void, epoch, deletes, head, circular } = self.seen?;
-        Some(Standing { void, rank: Rank { epoch, time: self.time, id }, deletes, head, circular })
+        Some(VersionState { void, rank: Rank { epoch, time: self.time, id }, deletes, head, circular })
     }
 }
 
 /// What the keys of one kind of thing in a scope begin with.
-pub(super) fn of_kind(scope: &ScopeId, kind: Kind) -> Vec<u8> {
+pub(super) fn of_kind(scope: &ScopeId, kind: RecordKind) -> Vec<u8> {
     tables::join(&[&scope.0, &kind.0.to_be_bytes()])
 }
 
@@ -111,7 +111,7 @@ pub(super) fn read_topic(bytes: &[u8]) -> Option<Topic> {
     let (scope, rest) = bytes.split_first_chunk::<32>()?;
     let (kind, rest) = rest.split_first_chunk::<2>()?;
     let key = RecordKey::from_bytes(rest.to_vec())?;
-    Some(Topic { scope: ScopeId(*scope), kind: Kind(u16::from_be_bytes(*kind)), key })
+    Some(Topic { scope: ScopeId(*scope), kind: RecordKind(u16::from_be_bytes(*kind)), key })
 }
 
 /// The parts of what is kept of a topic: side by side, so that a new version touches one page of it.
@@ -201,19 +201,19 @@ pub(super) struct Library<'a, T> {
 }
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Library<'_, T> {
-    fn at(&self, number: u64) -> Result<Option<Held>, Failure> {
+    fn at(&self, number: u64) -> Result<Option<StoredRecord>, Failure> {
         let key = number.to_be_bytes();
         let Some(row) = self.records.raw(&key)? else { return Ok(None) };
         read_stored(&row).map(Some).map_err(|why| self.records.damaged(&key, why))
     }
 
     /// A record that another row promises, by number.
-    pub(super) fn promised(&self, number: u64) -> Result<Held, Failure> {
+    pub(super) fn promised(&self, number: u64) -> Result<StoredRecord, Failure> {
         self.at(number)?.ok_or_else(|| self.records.damaged(&number.to_be_bytes(), "the record is gone"))
     }
 
     /// A record.
-    pub(super) fn get(&self, id: &RecordId) -> Result<Option<Held>, Failure> {
+    pub(super) fn get(&self, id: &RecordId) -> Result<Option<StoredRecord>, Failure> {
         let Some(NumberRow { number, .. }) = self.numbers.get(&id.0)? else { return Ok(None) };
         let held = self.at(number)?;
         if held.as_ref().is_some_and(|held| held.record.id() != *id) {
@@ -223,7 +223,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Library<'_, T> {
     }
 
     /// A record that another row promises.
-    pub(super) fn promised_id(&self, id: &RecordId) -> Result<Held, Failure> {
+    pub(super) fn promised_id(&self, id: &RecordId) -> Result<StoredRecord, Failure> {
         self.get(id)?.ok_or_else(|| self.numbers.damaged(&id.0, "the record is gone"))
     }
 }
@@ -302,7 +302,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
     /// The records whose kind or fields need more than the first level. A damaged row is left to the read that needs it.
     pub(super) fn above_first_level(&self) -> Result<Vec<(RecordId, Topic)>, Failure> {
         let page = self.records.page(&[], None, usize::MAX, |_, row| {
-            let Ok(Held { record, value }) = read_stored(row) else { return Ok(None) };
+            let Ok(StoredRecord { record, value }) = read_stored(row) else { return Ok(None) };
             let topic = Topic::of(&record).filter(|topic| topic.kind.level_of(value.as_deref()) > FormatLevel::FIRST);
             Ok(topic.map(|topic| (record.id(), topic)))
         })?;

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use protocol::ProjectName;
 use protocol::identity::NodeKey;
-use protocol::record::{Held, Kind, Position, RecordId, RecordKey, Records, ScopeId};
-use protocol::view::{Kept, Line, ProjectFacts, Rank, Standing, Topic, TopicView};
+use protocol::record::{Position, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord};
+use protocol::view::{AuthorLine, ProjectFacts, Rank, Topic, TopicView, VersionState, ViewStore};
 
 use super::failure::Failure;
 use super::records::{self, NumberRow, VersionRow};
@@ -57,7 +57,7 @@ impl<'t> Tables<Writable<'t>> {
         self.ids(&table.numbers_behind(prefix)?)
     }
 
-    fn topics_of(&self, author: &NodeKey) -> Result<Vec<(ScopeId, Kind, RecordKey)>, Failure> {
+    fn topics_of(&self, author: &NodeKey) -> Result<Vec<(ScopeId, RecordKind, RecordKey)>, Failure> {
         let Some(author) = self.author_number(author)? else { return Ok(Vec::new()) };
         let mut topics = BTreeSet::new();
         self.places.scan(&author.to_be_bytes(), None, |rest, _| {
@@ -71,7 +71,7 @@ impl<'t> Tables<Writable<'t>> {
     }
 
     /// The keys of a kind in a scope, ascending.
-    fn keys(&self, scope: &ScopeId, kind: Kind) -> Result<Vec<RecordKey>, Failure> {
+    fn keys(&self, scope: &ScopeId, kind: RecordKind) -> Result<Vec<RecordKey>, Failure> {
         let page = self.topics.page(&records::of_kind(scope, kind), None, usize::MAX, |key, _| {
             RecordKey::from_bytes(key.to_vec()).map(Some).ok_or_else(|| "the topic can't be read".into())
         })?;
@@ -79,7 +79,7 @@ impl<'t> Tables<Writable<'t>> {
     }
 
     /// The topics of a kind in a scope whose key starts with these bytes, ascending, with what holds of them.
-    fn views(&self, scope: &ScopeId, kind: Kind, prefix: &[u8]) -> Result<Vec<(RecordKey, TopicView)>, Failure> {
+    fn views(&self, scope: &ScopeId, kind: RecordKind, prefix: &[u8]) -> Result<Vec<(RecordKey, TopicView)>, Failure> {
         let prefix = tables::join(&[&records::of_kind(scope, kind), prefix]);
         let page = self.topics.page(&prefix, None, usize::MAX, |rest, number| {
             let key = records::read_topic(&tables::join(&[&prefix, rest])).ok_or("the topic can't be read")?.key;
@@ -148,7 +148,7 @@ impl Open<'_, '_> {
     }
 
     /// The keys of a line begin with this; `None` when there is none.
-    fn line(&mut self, line: &Line) -> Result<Option<Vec<u8>>, Failure> {
+    fn line(&mut self, line: &AuthorLine) -> Result<Option<Vec<u8>>, Failure> {
         let (Some(topic), Some(author)) = (self.number(&line.topic)?, self.tables.author_number(&line.author)?) else {
             return Ok(None);
         };
@@ -162,12 +162,12 @@ impl Open<'_, '_> {
     }
 }
 
-impl Records for Set<'_, '_> {
-    fn get(&self, id: &RecordId) -> Option<Held> {
+impl RecordLookup for Set<'_, '_> {
+    fn get(&self, id: &RecordId) -> Option<StoredRecord> {
         self.with(|open| open.tables.library().get(id))
     }
 
-    fn versions(&self, scope: &ScopeId, kind: Kind, key: &RecordKey) -> Vec<RecordId> {
+    fn versions(&self, scope: &ScopeId, kind: RecordKind, key: &RecordKey) -> Vec<RecordId> {
         let topic = Topic { scope: *scope, kind, key: key.clone() };
         self.with(|open| {
             let Some(number) = open.number(&topic)? else { return Ok(Vec::new()) };
@@ -183,11 +183,11 @@ impl Records for Set<'_, '_> {
         })
     }
 
-    fn keys(&self, scope: &ScopeId, kind: Kind) -> Vec<RecordKey> {
+    fn keys(&self, scope: &ScopeId, kind: RecordKind) -> Vec<RecordKey> {
         self.with(|open| open.tables.keys(scope, kind))
     }
 
-    fn written_by(&self, author: &NodeKey) -> Vec<(ScopeId, Kind, RecordKey)> {
+    fn written_by(&self, author: &NodeKey) -> Vec<(ScopeId, RecordKind, RecordKey)> {
         self.with(|open| open.tables.topics_of(author))
     }
 
@@ -199,7 +199,7 @@ impl Records for Set<'_, '_> {
     }
 }
 
-impl Kept for &Set<'_, '_> {
+impl ViewStore for &Set<'_, '_> {
     fn topic(&self, topic: &Topic) -> Option<TopicView> {
         self.with(|open| match open.number(topic)? {
             Some(number) => open.tables.kept.view_of(number),
@@ -214,18 +214,18 @@ impl Kept for &Set<'_, '_> {
         });
     }
 
-    fn topics(&self, scope: &ScopeId, kind: Kind, prefix: &[u8]) -> Vec<(RecordKey, TopicView)> {
+    fn topics(&self, scope: &ScopeId, kind: RecordKind, prefix: &[u8]) -> Vec<(RecordKey, TopicView)> {
         self.with(|open| open.tables.views(scope, kind, prefix))
     }
 
-    fn version(&self, id: &RecordId) -> Option<Standing> {
+    fn version(&self, id: &RecordId) -> Option<VersionState> {
         self.with(|open| {
             let Some(key) = open.version(id)? else { return Ok(None) };
             Ok(open.tables.kept.promised::<VersionRow>(&key)?.standing(*id))
         })
     }
 
-    fn put_version(&mut self, id: &RecordId, standing: Standing) {
+    fn put_version(&mut self, id: &RecordId, standing: VersionState) {
         self.with(|open| match open.version(id)? {
             Some(key) => open.tables.kept.put(&key, &VersionRow::of(&standing)),
             None => Err(open.tables.numbers.damaged(&id.0, "the record has no place")),
@@ -246,7 +246,7 @@ impl Kept for &Set<'_, '_> {
         });
     }
 
-    fn place_below(&self, line: &Line, seq: u64) -> Option<u64> {
+    fn place_below(&self, line: &AuthorLine, seq: u64) -> Option<u64> {
         self.with(|open| {
             let Some(line) = open.line(line)? else { return Ok(None) };
             let below = open.tables.kept.last_below(&line, &seq.to_be_bytes())?;
@@ -254,7 +254,7 @@ impl Kept for &Set<'_, '_> {
         })
     }
 
-    fn is_followed(&self, line: &Line, seq: u64) -> bool {
+    fn is_followed(&self, line: &AuthorLine, seq: u64) -> bool {
         // None has the last number, so this is behind all at the place itself.
         let after = tables::join(&[&seq.to_be_bytes(), &[u8::MAX; 8]]);
         self.with(|open| match open.line(line)? {
@@ -265,7 +265,7 @@ impl Kept for &Set<'_, '_> {
 
     /// Nothing: a record is found under its place from when it is kept. One that is not in the view yet makes whoever
     /// asks compute the topic as a whole, and it with it.
-    fn put_place(&mut self, _: &Line, _: u64) {}
+    fn put_place(&mut self, _: &AuthorLine, _: u64) {}
 
     fn project(&self, scope: &ScopeId) -> Option<ProjectFacts> {
         self.with(|open| open.tables.facts.get(&scope.0))

@@ -8,7 +8,7 @@
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use protocol::seam::File;
-use protocol::trust::Trust;
+use protocol::trust::MeshTrust;
 use redb::{Builder, Database, ReadTransaction, WriteTransaction};
 use tokio::sync::watch;
 
@@ -28,7 +28,7 @@ pub(super) struct Shared {
     pub(super) health: Health,
     pub(super) author: Author,
     /// By the acts of trust that are committed.
-    trust: RwLock<Arc<Trust>>,
+    trust: RwLock<Arc<MeshTrust>>,
     /// Counts commits that changed something.
     pub(super) commits: watch::Sender<u64>,
 }
@@ -69,12 +69,12 @@ impl Shared {
     }
 
     /// Who may write what, by what is committed.
-    pub(super) fn trust(&self) -> Arc<Trust> {
+    pub(super) fn trust(&self) -> Arc<MeshTrust> {
         Arc::clone(&self.trust.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Acts of trust were committed: this follows from them.
-    pub(super) fn put_trust(&self, trust: Arc<Trust>) {
+    pub(super) fn put_trust(&self, trust: Arc<MeshTrust>) {
         *self.trust.write().unwrap_or_else(PoisonError::into_inner) = trust;
     }
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::record::{Kind, ScopeId};
+use protocol::record::{RecordKind, ScopeId};
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
@@ -16,8 +16,9 @@ use super::tables::{self, ProjectNumber, Reading, Rows, StoredRepository, View};
 use super::writing::Writing;
 use crate::meta::rows::{self, ManifestRow, RepositoryRow, TagRow, UsageRow};
 use crate::meta::{
-    Act, ArtifactOrder, ArtifactView, DeletedRepository, DeletedTo, FindRepositories, Listing, MAX_ID, ProjectTotals,
-    Pulled, RepositoryKey, RepositoryOrder, RepositoryView, Shown, Slice, TagView, What, author,
+    Act, ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, EventDetail, FindRepositories,
+    Listing, ListingRange, MAX_ID, ManifestPulls, ProjectTotals, RepositoryKey, RepositoryOrder, RepositoryView,
+    TagView, author,
 };
 
 impl Writing<'_> {
@@ -159,7 +160,7 @@ impl Writing<'_> {
             row.updated = row.updated.max(act.at);
         })?;
         if there {
-            self.tell(act, What::RepositoryDescribed { repository: name.clone() })?;
+            self.tell(act, EventDetail::RepositoryDescribed { repository: name.clone() })?;
         }
         Ok(there)
     }
@@ -182,7 +183,7 @@ impl Writing<'_> {
             Err(site) => return Ok(DeletedRepository::NotHome(site)),
         };
         if *from == DeletedTo::Nothing {
-            self.tell(act, What::RepositoryDeleted { repository: name.clone(), manifests, tags })?;
+            self.tell(act, EventDetail::RepositoryDeleted { repository: name.clone(), manifests, tags })?;
         }
         let most = most.max(1);
         let (named, after) = match from {
@@ -226,7 +227,7 @@ impl Writing<'_> {
         after: Option<&Digest>,
         most: usize,
     ) -> Result<Listing<Digest>, Failure> {
-        let prefix = tables::join(&[&records::of_kind(&scope, Kind::MANIFEST), name.as_str().as_bytes(), b"\0"]);
+        let prefix = tables::join(&[&records::of_kind(&scope, RecordKind::MANIFEST), name.as_str().as_bytes(), b"\0"]);
         let after = after.map(|digest| records::topic(&Topic::manifest(scope, name, digest)));
         let after = after.as_ref().and_then(|key| key.strip_prefix(prefix.as_slice()));
         self.tables.topics.page(&prefix, after, most, |rest, _| {
@@ -237,8 +238,8 @@ impl Writing<'_> {
     }
 
     /// See [`crate::meta::MetaStore::note_pulls`].
-    pub(super) fn note_pulls(&mut self, pulls: &[Pulled]) -> Result<(), Failure> {
-        for Pulled { repository, digest, tag, count, last } in pulls {
+    pub(super) fn note_pulls(&mut self, pulls: &[ManifestPulls]) -> Result<(), Failure> {
+        for ManifestPulls { repository, digest, tag, count, last } in pulls {
             let Some((_, at)) = self.tables.named(repository)? else { continue };
             let key = tables::item(&at, digest);
             let Some(mut row) = self.tables.manifests.get::<ManifestRow>(&key)? else { continue };
@@ -292,8 +293,8 @@ impl View {
         &self,
         project: Option<&ProjectName>,
         order: RepositoryOrder,
-        slice: Slice,
-    ) -> Result<Shown<RepositoryView>, Failure> {
+        slice: ListingRange,
+    ) -> Result<CountedPage<RepositoryView>, Failure> {
         let (named, rows) = (self.named_repositories()?, self.repositories()?);
         let total = match project {
             Some(project) => self.project_totals(project)?.repositories,
@@ -312,10 +313,10 @@ impl View {
             },
         };
         let items = names.into_iter().map(|name| Named { table: &named, rows: &rows }.view(name));
-        Ok(Shown { items: items.collect::<Result<_, _>>()?, total })
+        Ok(CountedPage { items: items.collect::<Result<_, _>>()?, total })
     }
 
-    pub(super) fn find_repositories(&self, find: &FindRepositories) -> Result<Shown<RepositoryView>, Failure> {
+    pub(super) fn find_repositories(&self, find: &FindRepositories) -> Result<CountedPage<RepositoryView>, Failure> {
         let slice = find.slice;
         if find.by == RepositoryKey::Name && !find.descending {
             return self.find_by_name(find);
@@ -340,7 +341,7 @@ impl View {
             Named { table: &named, rows: &rows }.view(name)
         };
         let items = shown_part.iter().map(view).collect::<Result<_, Failure>>()?;
-        Ok(Shown { items, total })
+        Ok(CountedPage { items, total })
     }
 
     /// The names that are looked for, with what orders them.
@@ -389,7 +390,7 @@ impl View {
         Ok(found)
     }
 
-    fn find_by_name(&self, find: &FindRepositories) -> Result<Shown<RepositoryView>, Failure> {
+    fn find_by_name(&self, find: &FindRepositories) -> Result<CountedPage<RepositoryView>, Failure> {
         let FindRepositories { projects, slice, .. } = find;
         let (table, rows) = (self.named_repositories()?, self.repositories()?);
         let (mut items, mut total, mut name) = (Vec::new(), 0_u64, Vec::new());
@@ -409,15 +410,15 @@ impl View {
                 Ok(true)
             })?;
         }
-        Ok(Shown { items, total })
+        Ok(CountedPage { items, total })
     }
 
     pub(super) fn artifacts(
         &self,
         repository: &RepositoryName,
         order: ArtifactOrder,
-        slice: Slice,
-    ) -> Result<Option<Shown<ArtifactView>>, Failure> {
+        slice: ListingRange,
+    ) -> Result<Option<CountedPage<ArtifactView>>, Failure> {
         let Some(at) = self.named(repository)? else { return Ok(None) };
         let row: Option<RepositoryRow> = self.repositories()?.get(&at.key())?;
         let Some(row) = row else { return Ok(None) };
@@ -429,14 +430,14 @@ impl View {
                 })?;
                 let view = |digest: Digest| Ok(artifact(digest, manifests.promised(&tables::item(&at, &digest))?));
                 let items = digests.into_iter().map(view).collect::<Result<_, Failure>>()?;
-                Shown { items, total: row.artifacts }
+                CountedPage { items, total: row.artifacts }
             }
             ArtifactOrder::Digest => {
                 let items = manifests.slice(&prefix, slice, |digest, row| {
                     let digest = Digest::from_key(digest).ok_or("the digest can't be read")?;
                     Ok(artifact(digest, rows::decode(row)?))
                 })?;
-                Shown { items, total: row.manifests }
+                CountedPage { items, total: row.manifests }
             }
         }))
     }
@@ -471,15 +472,15 @@ impl View {
     pub(super) fn shown_tags(
         &self,
         repository: &RepositoryName,
-        slice: Slice,
-    ) -> Result<Option<Shown<TagView>>, Failure> {
+        slice: ListingRange,
+    ) -> Result<Option<CountedPage<TagView>>, Failure> {
         let Some(at) = self.named(repository)? else { return Ok(None) };
         let row: Option<RepositoryRow> = self.repositories()?.get(&at.key())?;
         let Some(row) = row else { return Ok(None) };
         let items = self
             .tags()?
             .slice(&tables::repository(&at), slice, |tag, row| Ok(tag_view(tag_name(tag)?, rows::decode(row)?)))?;
-        Ok(Some(Shown { items, total: row.tags }))
+        Ok(Some(CountedPage { items, total: row.tags }))
     }
 
     pub(super) fn project_totals(&self, name: &ProjectName) -> Result<ProjectTotals, Failure> {

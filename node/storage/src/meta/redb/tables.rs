@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::failure::Failure;
-use crate::meta::{Listing, Slice, rows};
+use crate::meta::{Listing, ListingRange, rows};
 
 /// Every table maps bytes to bytes; the functions below and the row types of [`rows`] say which.
 pub(super) type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
@@ -541,7 +541,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Rows<T> {
     pub(super) fn slice<I>(
         &self,
         prefix: &[u8],
-        slice: Slice,
+        slice: ListingRange,
         mut item: impl FnMut(&[u8], &[u8]) -> Result<I, String>,
     ) -> Result<Vec<I>, Failure> {
         let (mut items, mut left) = (Vec::new(), slice.offset);

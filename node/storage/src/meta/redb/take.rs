@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{Held, Kind, Position, Record, RecordId, ScopeId};
-use protocol::trust::{Bearing, Trust};
-use protocol::view::{Changed, Stale, Topic, View};
+use protocol::record::{Position, Record, RecordId, RecordKind, ScopeId, StoredRecord};
+use protocol::trust::{MeshTrust, TrustImpact};
+use protocol::view::{StaleJudgements, Topic, View, ViewChanges};
 
 use super::failure::Failure;
 use super::records::{self, NumberRow, Place, VersionRow};
@@ -22,7 +22,7 @@ impl Writing<'_> {
     /// Asks the view, or changes it.
     pub(super) fn view<V>(
         &mut self,
-        work: impl FnOnce(&mut View<&Set<'_, '_>>, &Set<'_, '_>, &Trust) -> V,
+        work: impl FnOnce(&mut View<&Set<'_, '_>>, &Set<'_, '_>, &MeshTrust) -> V,
     ) -> Result<V, Failure> {
         let set = Set::new(&mut self.tables, &mut self.totals.numbers);
         let value = work(&mut View::new(*self.trust.mesh(), &set), &set, &self.trust);
@@ -89,7 +89,7 @@ impl Writing<'_> {
             .map_err(|error| Failure::Damaged(format!("a record can't be written: {error}")))?;
         let id = record.id();
         // It bears on trust as another's would.
-        self.take_in(&[Held { record, value: value.map(Arc::from) }], due)?;
+        self.take_in(&[StoredRecord { record, value: value.map(Arc::from) }], due)?;
         Ok(id)
     }
 
@@ -100,11 +100,11 @@ impl Writing<'_> {
     }
 
     /// See [`crate::meta::MetaStore::take_in`].
-    pub(super) fn take_in(&mut self, heard: &[Held], due: Timestamp) -> Result<Taken, Failure> {
+    pub(super) fn take_in(&mut self, heard: &[StoredRecord], due: Timestamp) -> Result<Taken, Failure> {
         let mut taken = Taken::default();
-        let mut rest: Vec<&Held> = heard.iter().collect();
+        let mut rest: Vec<&StoredRecord> = heard.iter().collect();
         loop {
-            let (known, strangers): (Vec<&Held>, Vec<&Held>) =
+            let (known, strangers): (Vec<&StoredRecord>, Vec<&StoredRecord>) =
                 rest.into_iter().partition(|held| self.trust.is_known(&held.record.author()));
             let bears_on_trust = self.take_known(&known, due, &mut taken)?;
             if strangers.is_empty() || !bears_on_trust {
@@ -117,7 +117,7 @@ impl Writing<'_> {
     }
 
     /// Takes in records of authors that ever had a grant; whether any bears on trust.
-    fn take_known(&mut self, heard: &[&Held], due: Timestamp, taken: &mut Taken) -> Result<bool, Failure> {
+    fn take_known(&mut self, heard: &[&StoredRecord], due: Timestamp, taken: &mut Taken) -> Result<bool, Failure> {
         let (mut fresh, mut bears_on_trust) = (Vec::new(), false);
         for held in heard {
             let id = held.record.id();
@@ -139,10 +139,10 @@ impl Writing<'_> {
     /// Notes a record that bears on trust; whether it does so now.
     fn weigh(&mut self, record: &Record, value: Option<&[u8]>) -> Result<bool, Failure> {
         let bearing = self.trust.bearing(record, value);
-        if bearing != Bearing::None {
+        if bearing != TrustImpact::None {
             self.tables.acts.mark(&record.id().0)?;
         }
-        Ok(bearing == Bearing::Now)
+        Ok(bearing == TrustImpact::Now)
     }
 
     /// Brings trust, the view and the rows in line with records that are kept now.
@@ -152,7 +152,7 @@ impl Writing<'_> {
             // What is new first: judging anew would take it in without a look at what follows it.
             let mut changed = view.insert_all(set, trust, fresh);
             if !authors.is_empty() {
-                let again = view.rejudge(set, trust, &Stale { authors, ..Stale::default() });
+                let again = view.rejudge(set, trust, &StaleJudgements { authors, ..StaleJudgements::default() });
                 changed.topics.extend(again.topics);
                 changed.projects.extend(again.projects);
             }
@@ -166,7 +166,7 @@ impl Writing<'_> {
     pub(super) fn read_again(&mut self) -> Result<(), Failure> {
         let (mut idle, mut bears_on_trust) = (Vec::new(), false);
         for number in self.tables.idle()? {
-            let Held { record, value } = self.tables.library().promised(number)?;
+            let StoredRecord { record, value } = self.tables.library().promised(number)?;
             // One of a format that was not known gets its place among the versions of its topic.
             self.keep(&record, value.as_deref())?;
             bears_on_trust |= self.weigh(&record, value.as_deref())?;
@@ -181,10 +181,10 @@ impl Writing<'_> {
         let grown = self.tables.above_first_level()?;
         let ids: Vec<RecordId> = grown.iter().map(|(id, _)| *id).collect();
         self.see(&ids, false, Timestamp(0))?;
-        let mut changed = Changed::default();
+        let mut changed = ViewChanges::default();
         let trust_scope = ScopeId::trust(self.trust.mesh());
-        if grown.iter().any(|(_, topic)| topic.scope == trust_scope || topic.kind == Kind::ENDORSEMENT) {
-            let stale = Stale { authors: self.trust.nodes().collect(), ..Stale::default() };
+        if grown.iter().any(|(_, topic)| topic.scope == trust_scope || topic.kind == RecordKind::ENDORSEMENT) {
+            let stale = StaleJudgements { authors: self.trust.nodes().collect(), ..StaleJudgements::default() };
             changed = self.view(|view, set, trust| view.rejudge(set, trust, &stale))?;
         }
         changed.topics.extend(grown.into_iter().map(|(_, topic)| topic));
@@ -214,8 +214,8 @@ impl Writing<'_> {
             Ok(Some(RecordId(id)))
         })?;
         let library = self.tables.library();
-        let acts: Vec<Held> = acts.items.iter().map(|id| library.promised_id(id)).collect::<Result<_, _>>()?;
-        let trust = Trust::evaluate(*self.trust.root(), &acts);
+        let acts: Vec<StoredRecord> = acts.items.iter().map(|id| library.promised_id(id)).collect::<Result<_, _>>()?;
+        let trust = MeshTrust::evaluate(*self.trust.root(), &acts);
         let changed = trust.changed_since(&self.trust);
         self.trust = Arc::new(trust);
         Ok(changed)

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use protocol::identity::NodeSecret;
-use protocol::record::value::{self, Life, Settings, Value};
-use protocol::record::{Held, HybridTime, Incarnation, ScopeId};
+use protocol::record::value::{self, ProjectLife, ProjectSettings, Value};
+use protocol::record::{HybridTime, Incarnation, ScopeId, StoredRecord};
 use protocol::seam::FileSystem;
 use protocol::view::Topic;
 use protocol::{ContentRoot, Digest, ProjectName, RepositoryName, Timestamp};
@@ -18,8 +18,8 @@ use super::memory_disk::MemoryDisk;
 use super::records::{self, NumberRow};
 use super::{OpenRedb, RedbMeta, newest_good, prune, snapshots};
 use crate::Health;
-use crate::meta::{Act, Author, LinkBlob, MetaError, MetaStore, Project, Published};
-use ground::workers::Scope;
+use crate::meta::{Act, Author, LinkBlob, MetaError, MetaStore, PublishOutcome, StoredProject};
+use ground::workers::TaskScope;
 
 const PATH: &str = "/data/meta.redb";
 const SNAPSHOTS: &str = "/data/snapshots";
@@ -32,7 +32,7 @@ fn author() -> Author {
 struct Node {
     meta: RedbMeta,
     health: Health,
-    scope: Scope,
+    scope: TaskScope,
 }
 
 impl Node {
@@ -41,7 +41,7 @@ impl Node {
     }
 
     fn try_open(disk: &MemoryDisk, path: &str) -> Result<Self, MetaError> {
-        let (health, scope) = (Health::new(), Scope::new());
+        let (health, scope) = (Health::new(), TaskScope::new());
         let options = OpenRedb {
             fs: Arc::new(disk.clone()),
             path: path.into(),
@@ -58,7 +58,7 @@ impl Node {
     async fn with_project(disk: &MemoryDisk) -> Self {
         let node = Self::open(disk);
         let name = ProjectName::library();
-        let project = Project { name, public: true, sparse: false, created: act().at };
+        let project = StoredProject { name, public: true, sparse: false, created: act().at };
         node.meta.create_project(project, act()).await.unwrap();
         node
     }
@@ -348,8 +348,8 @@ async fn what_an_older_version_carried_unread_counts_after_the_upgrade() {
         let said = name.clone();
         let carry = move |writing: &mut super::writing::Writing<'_>| {
             let scope = ScopeId::project(writing.trust.mesh(), &said, &[1; 16]);
-            let life = Life::Open(Settings::new(act().at, true, false));
-            let value = Value::Project(value::Project { name: said.clone(), nonce: [1; 16], life }).encode();
+            let life = ProjectLife::Open(ProjectSettings::new(act().at, true, false));
+            let value = Value::Project(value::ProjectValue { name: said.clone(), nonce: [1; 16], life }).encode();
             let record = writing.author.write(&mut writing.pen, Topic::project(scope), Some(&value), &[], &act());
             let record = record.unwrap();
             writing.keep(&record, Some(&value))?;
@@ -494,7 +494,7 @@ async fn a_snapshot_the_disk_has_no_room_for_writes_nothing() {
 /// Where the records stand among those of their author, and their times, oldest first.
 async fn positions(node: &Node) -> Vec<(Incarnation, u64, HybridTime)> {
     let all = node.meta.records(None, 1000).await.unwrap().items;
-    let place = |held: &Held| held.record.body().unwrap().position;
+    let place = |held: &StoredRecord| held.record.body().unwrap().position;
     let mut told: Vec<_> =
         all.iter().map(|held| (held.record.time(), place(held))).map(|(t, p)| (p.incarnation, p.seq, t)).collect();
     told.sort_by_key(|(_, _, time)| *time);
@@ -502,7 +502,7 @@ async fn positions(node: &Node) -> Vec<(Incarnation, u64, HybridTime)> {
 }
 
 async fn make(node: &Node, name: &str) {
-    let project = Project { name: name.parse().unwrap(), public: true, sparse: false, created: act().at };
+    let project = StoredProject { name: name.parse().unwrap(), public: true, sparse: false, created: act().at };
     assert!(node.meta.create_project(project, act()).await.unwrap());
 }
 
@@ -536,7 +536,7 @@ async fn a_file_put_back_from_before_the_audit_log_begins_a_new_incarnation() {
     let node = Node::with_project(&disk).await;
     node.close().await;
     for (last_event, same) in [(1, true), (3, false), (4, true)] {
-        let (health, scope) = (Health::new(), Scope::new());
+        let (health, scope) = (Health::new(), TaskScope::new());
         let options = OpenRedb {
             fs: Arc::new(disk.clone()),
             path: PATH.into(),
@@ -570,7 +570,7 @@ async fn records_of_another_node_are_not_gone_on_with() {
         sync: true,
         health: Health::new(),
         author: Author::root(secret, Arc::new(ground::world::RealEntropy)),
-        scope: Scope::new(),
+        scope: TaskScope::new(),
     };
     match RedbMeta::open(options).map(|_| ()) {
         Err(MetaError::Engine(why)) => assert!(why.contains("from the same node"), "{why}"),
@@ -621,8 +621,8 @@ async fn as_many_publications_at_once_succeed_as_the_quota_has_room_for() {
     };
     let outcomes = join_all((0..64).map(publish).collect()).await;
     let outcomes: Vec<_> = outcomes.into_iter().map(Result::unwrap).collect();
-    let done = outcomes.iter().filter(|outcome| matches!(outcome, Published::Done { created: true })).count();
-    let over = Published::OverQuota { used: 210, adds: 10, limit: 215 };
+    let done = outcomes.iter().filter(|outcome| matches!(outcome, PublishOutcome::Done { created: true })).count();
+    let over = PublishOutcome::OverQuota { used: 210, adds: 10, limit: 215 };
     assert_eq!((done, outcomes.iter().filter(|outcome| **outcome == over).count()), (20, 44));
     assert_eq!(node.meta.project_bytes(&ProjectName::library()).await.unwrap(), 210);
     let report = crate::meta::check::rows_follow_records(&node.meta).await.unwrap();

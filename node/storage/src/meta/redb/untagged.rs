@@ -1,6 +1,6 @@
 //! Manifests that nobody would miss: how they are found, and deleted if they still are when it is done. Owns no state.
 
-use protocol::record::Kind;
+use protocol::record::RecordKind;
 use protocol::view::Topic;
 use protocol::{Digest, RepositoryName, Tag, Timestamp};
 use redb::ReadableTable;
@@ -30,7 +30,7 @@ impl View {
         let Some((scope, _)) = self.all()?.named(repository)? else {
             return Ok(Listing { items: Vec::new(), more: false });
         };
-        let prefix = tables::join(&[&records::of_kind(&scope, Kind::TAG), repository.as_str().as_bytes(), b"\0"]);
+        let prefix = tables::join(&[&records::of_kind(&scope, RecordKind::TAG), repository.as_str().as_bytes(), b"\0"]);
         let after = page.after.as_ref().map(String::as_bytes);
         self.topics()?.page(&prefix, after, page.limit, |tag, _| Ok(tables::text(tag).and_then(|tag| tag.parse().ok())))
     }

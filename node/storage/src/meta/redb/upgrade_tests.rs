@@ -12,13 +12,13 @@ use super::super::{OpenRedb, RedbMeta};
 use super::*;
 use crate::Health;
 use crate::meta::contract::{Site, act, at, blob, manifest, needed, repository, tag};
-use crate::meta::{Amend, Amended, MetaStore, Write, check, tests_author};
-use ground::workers::Scope;
+use crate::meta::{AmendOutcome, Amendment, MetaStore, Write, check, tests_author};
+use ground::workers::TaskScope;
 
 const PATH: &str = "/data/meta.redb";
 
-fn open(disk: &MemoryDisk) -> (Site, RedbMeta, Scope) {
-    let scope = Scope::new();
+fn open(disk: &MemoryDisk) -> (Site, RedbMeta, TaskScope) {
+    let scope = TaskScope::new();
     let options = OpenRedb {
         fs: Arc::new(disk.clone()),
         path: PATH.into(),
@@ -77,7 +77,7 @@ fn age(meta: &RedbMeta) {
 }
 
 async fn told(meta: &dyn MetaStore, name: &str) -> Vec<String> {
-    let (name, whole) = (repository(name), crate::meta::Slice { offset: 0, limit: 99 });
+    let (name, whole) = (repository(name), crate::meta::ListingRange { offset: 0, limit: 99 });
     vec![
         format!("{:?}", meta.repository(&name).await.unwrap()),
         format!("{:?}", meta.shown_tags(&name, whole).await.unwrap()),
@@ -136,9 +136,10 @@ async fn projects_that_shared_their_rows_get_what_their_records_keep() {
     push(&site, "app/plans").await;
     let last = meta.entries(0, 99).await.unwrap().last().unwrap().at;
     let writes = vec![Write::Close { project: "app".parse().unwrap(), full: true }];
-    let close = Amend { at: last, writes, local: vec![], tell: vec![], due: at(400), act: act(20) };
-    assert_eq!(meta.amend(close).await.unwrap(), Amended::Done);
-    let project = crate::meta::Project { name: "app".parse().unwrap(), public: true, sparse: false, created: at(30) };
+    let close = Amendment { at: last, writes, local: vec![], tell: vec![], due: at(400), act: act(20) };
+    assert_eq!(meta.amend(close).await.unwrap(), AmendOutcome::Done);
+    let project =
+        crate::meta::StoredProject { name: "app".parse().unwrap(), public: true, sparse: false, created: at(30) };
     assert!(meta.create_project(project, act(30)).await.unwrap());
     site.link_at("app/web", "pushed", 900, 40).await;
     let image = crate::meta::contract::image("app/web");

@@ -13,7 +13,7 @@ use super::failure::Failure;
 use super::shared::Shared;
 use super::writing::Writing;
 use crate::meta::MetaError;
-use ground::workers::Scope;
+use ground::workers::TaskScope;
 
 /// Most intents in one transaction: the measured rate no longer grows beyond (a sync is shared well before that), and
 /// the first of a group waits for the last.
@@ -105,7 +105,7 @@ pub(super) struct Writer {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
     queue: mpsc::Receiver<Box<dyn Job>>,
-    scope: Scope,
+    scope: TaskScope,
 }
 
 /// Starts the writer. It ends when every [`Queue`] is gone, or when the scope stops, after what is queued by then.
@@ -113,7 +113,7 @@ pub(super) fn start(
     shared: Arc<Shared>,
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
-    scope: Scope,
+    scope: TaskScope,
 ) -> std::io::Result<Queue> {
     let (sender, queue) = mpsc::channel(QUEUE);
     // A runtime of its own, without drivers, only to wait for two things at once on this thread.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::record::ScopeId;
-use protocol::trust::Trust;
+use protocol::trust::MeshTrust;
 use protocol::view::Topic;
 use protocol::{Digest, RepositoryName, Timestamp};
 use redb::{ReadableTable, WriteTransaction};
@@ -19,7 +19,9 @@ use super::tables::{
 };
 use crate::meta::author::{Author, Pen};
 use crate::meta::rows::{HeldRow, LinkRow, ProjectRow, Totals, UsageRow};
-use crate::meta::{Act, BlobRow, Candidate, Event, LinkOf, Verdict, Waiting, What, count_waiting, is_cache_lease};
+use crate::meta::{
+    Act, BlobRow, Candidate, Event, EventDetail, LinkOf, Verdict, Waiting, count_waiting, is_cache_lease,
+};
 
 /// All tables, open for writing, the totals, and who writes.
 #[derive(Debug)]
@@ -29,7 +31,7 @@ pub(super) struct Writing<'t> {
     pub(super) author: &'t Author,
     pub(super) pen: Pen,
     /// Who may write what, by the acts of trust in this transaction.
-    pub(super) trust: Arc<Trust>,
+    pub(super) trust: Arc<MeshTrust>,
     before: (Totals, Option<Pen>),
 }
 
@@ -39,7 +41,7 @@ pub(super) struct Ended {
     /// Whether there is anything to commit.
     pub(super) changed: bool,
     /// What is trusted from then on.
-    pub(super) trust: Arc<Trust>,
+    pub(super) trust: Arc<MeshTrust>,
 }
 
 impl<'t> Writing<'t> {
@@ -47,7 +49,7 @@ impl<'t> Writing<'t> {
     pub(super) fn begin(
         transaction: &'t WriteTransaction,
         author: &'t Author,
-        trust: Arc<Trust>,
+        trust: Arc<MeshTrust>,
     ) -> Result<Self, Failure> {
         let tables = Tables::write(transaction)?;
         let totals = tables.totals.get(TOTALS)?.unwrap_or_default();
@@ -78,18 +80,18 @@ impl<'t> Writing<'t> {
     }
 
     /// Notes an event, of the project that has the name now.
-    pub(super) fn tell(&mut self, act: &Act, what: What) -> Result<(), Failure> {
+    pub(super) fn tell(&mut self, act: &Act, what: EventDetail) -> Result<(), Failure> {
         let scope = self.scope_told(&what)?;
         self.tell_in(scope, act, what)
     }
 
     /// The scope of the project that has the name now.
-    pub(super) fn scope_told(&self, what: &What) -> Result<Option<ScopeId>, Failure> {
+    pub(super) fn scope_told(&self, what: &EventDetail) -> Result<Option<ScopeId>, Failure> {
         what.project().map_or(Ok(None), |project| self.tables.meant(project.as_str()))
     }
 
     /// Notes an event of a project with this scope.
-    pub(super) fn tell_in(&mut self, scope: Option<ScopeId>, act: &Act, what: What) -> Result<(), Failure> {
+    pub(super) fn tell_in(&mut self, scope: Option<ScopeId>, act: &Act, what: EventDetail) -> Result<(), Failure> {
         let seq = self.totals.next_event.max(1);
         self.totals.next_event = seq + 1;
         self.tables.outbox.put(&tables::position(seq), &Event { seq, act: act.clone(), what, scope })

@@ -9,13 +9,13 @@ async fn limits_hold() {
     for _ in 0..5 {
         held.push(yard.uploads.begin(begin(SHA256)).await.unwrap().id);
     }
-    assert!(matches!(yard.uploads.begin_once(begin(SHA256)).await, Err(UploadError::TooMany { limit: 5 })));
-    let of = |name: &str| Begin { principal: name.into(), ..begin(SHA256) };
+    assert!(matches!(yard.uploads.begin_once(begin(SHA256)).await, Err(StagingError::TooMany { limit: 5 })));
+    let of = |name: &str| NewUpload { principal: name.into(), ..begin(SHA256) };
     let mut once = Vec::new();
     for n in 0..5 {
         once.push(yard.uploads.begin_once(of(&format!("user-{n}"))).await.unwrap());
     }
-    assert!(matches!(yard.uploads.begin(of("bob")).await, Err(UploadError::TooMany { limit: 10 })));
+    assert!(matches!(yard.uploads.begin(of("bob")).await, Err(StagingError::TooMany { limit: 10 })));
     once.pop();
     yard.uploads.begin(of("bob")).await.unwrap();
     let mut writer = yard.uploads.open(&held[0]).await.unwrap();
@@ -26,7 +26,7 @@ async fn limits_hold() {
             Err(error) => break error,
         }
     };
-    assert!(matches!(error, UploadError::TooLarge { limit } if limit == 100 << 20), "{error}");
+    assert!(matches!(error, StagingError::TooLarge { limit } if limit == 100 << 20), "{error}");
     assert_eq!(taken, 90 << 20);
 }
 
@@ -38,7 +38,7 @@ fn two_each() -> Yard {
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-async fn fresh(yard: &Yard) -> Result<UploadId, UploadError> {
+async fn fresh(yard: &Yard) -> Result<UploadId, StagingError> {
     yard.uploads.begin(begin(SHA256)).await.map(|info| info.id)
 }
 
@@ -48,10 +48,10 @@ async fn at_the_limit_the_longest_forgotten_empty_session_makes_place() {
     let first = fresh(&yard).await.unwrap();
     yard.clock.step(MINUTE);
     let second = fresh(&yard).await.unwrap();
-    let of_another = yard.uploads.begin(Begin { principal: "bob".into(), ..begin(SHA256) }).await.unwrap().id;
+    let of_another = yard.uploads.begin(NewUpload { principal: "bob".into(), ..begin(SHA256) }).await.unwrap().id;
     yard.clock.step(10 * MINUTE);
     let third = fresh(&yard).await.unwrap();
-    assert!(matches!(yard.uploads.info(&first).await, Err(UploadError::Unknown)));
+    assert!(matches!(yard.uploads.info(&first).await, Err(StagingError::Unknown)));
     let sidecars = |ids: &[&UploadId]| ids.iter().map(|id| format!("{id}.session")).collect::<BTreeSet<_>>();
     assert_eq!(yard.files(), sidecars(&[&second, &third, &of_another]), "nothing of it is left");
     let writer = yard.uploads.begin_once(begin(SHA256)).await.unwrap();
@@ -66,17 +66,17 @@ async fn a_young_session_is_never_given_up() {
     let mut yard = two_each();
     let (used, unused) = (fresh(&yard).await.unwrap(), fresh(&yard).await.unwrap());
     yard.clock.step(4 * MINUTE);
-    assert!(matches!(fresh(&yard).await, Err(UploadError::TooMany { limit: 2 })));
+    assert!(matches!(fresh(&yard).await, Err(StagingError::TooMany { limit: 2 })));
     yard.patch(&used, b"").await.unwrap();
     // A start counts as a use: its clients could not reach the node.
     yard.restart();
     yard.clock.step(4 * MINUTE);
-    assert!(matches!(fresh(&yard).await, Err(UploadError::TooMany { limit: 2 })));
+    assert!(matches!(fresh(&yard).await, Err(StagingError::TooMany { limit: 2 })));
     yard.patch(&used, b"").await.unwrap();
     yard.clock.step(2 * MINUTE);
     let third = fresh(&yard).await.unwrap();
-    assert!(matches!(yard.uploads.info(&unused).await, Err(UploadError::Unknown)), "idle for six minutes");
-    assert!(matches!(fresh(&yard).await, Err(UploadError::TooMany { limit: 2 })));
+    assert!(matches!(yard.uploads.info(&unused).await, Err(StagingError::Unknown)), "idle for six minutes");
+    assert!(matches!(fresh(&yard).await, Err(StagingError::TooMany { limit: 2 })));
     assert_eq!(yard.uploads.info(&used).await.unwrap().offset, 0, "used two minutes ago");
     assert_eq!(yard.uploads.info(&third).await.unwrap().offset, 0);
 }
@@ -88,8 +88,8 @@ async fn a_session_with_bytes_or_in_use_is_never_given_up() {
     yard.patch(&bytes, b"x").await.unwrap();
     let mut writer = yard.uploads.open(&open).await.unwrap();
     yard.clock.step(60 * MINUTE);
-    assert!(matches!(fresh(&yard).await, Err(UploadError::TooMany { limit: 2 })));
-    assert!(matches!(yard.uploads.begin_once(begin(SHA256)).await, Err(UploadError::TooMany { limit: 2 })));
+    assert!(matches!(fresh(&yard).await, Err(StagingError::TooMany { limit: 2 })));
+    assert!(matches!(yard.uploads.begin_once(begin(SHA256)).await, Err(StagingError::TooMany { limit: 2 })));
     writer.append(Bytes::from_static(b"abc")).await.unwrap();
     check(&writer.finish(&Digest::sha256(b"abc")).await.unwrap(), b"abc");
     assert_eq!(yard.uploads.info(&bytes).await.unwrap().offset, 1);
@@ -98,21 +98,21 @@ async fn a_session_with_bytes_or_in_use_is_never_given_up() {
 #[tokio::test]
 async fn downloads_of_the_node_keep_nobody_out_who_pushes() {
     let yard = two_each();
-    let fetch = |number: u32| Begin { principal: format!("\0fetch of {number}").into(), ..begin(SHA256) };
+    let fetch = |number: u32| NewUpload { principal: format!("\0fetch of {number}").into(), ..begin(SHA256) };
     let first = yard.uploads.begin(fetch(0)).await.unwrap().id;
     for number in 1..30 {
         yard.clock.step(Duration::from_secs(1));
         yard.uploads.begin(fetch(number)).await.unwrap();
     }
     assert_eq!(yard.uploads.count(), 10, "as many as clients may have, and the newest of them");
-    assert!(matches!(yard.uploads.info(&first).await, Err(UploadError::Unknown)));
+    assert!(matches!(yard.uploads.info(&first).await, Err(StagingError::Unknown)));
     for name in ["ann", "ben", "cem", "dan", "eva"] {
         for _ in 0..2 {
-            yard.uploads.begin(Begin { principal: name.into(), ..begin(SHA256) }).await.unwrap();
+            yard.uploads.begin(NewUpload { principal: name.into(), ..begin(SHA256) }).await.unwrap();
         }
     }
-    let another = yard.uploads.begin(Begin { principal: "fay".into(), ..begin(SHA256) }).await;
-    assert!(matches!(another, Err(UploadError::TooMany { limit: 10 })));
+    let another = yard.uploads.begin(NewUpload { principal: "fay".into(), ..begin(SHA256) }).await;
+    assert!(matches!(another, Err(StagingError::TooMany { limit: 10 })));
     yard.uploads.begin(fetch(31)).await.unwrap();
     assert_eq!(yard.uploads.count(), 20);
 }
@@ -124,8 +124,8 @@ async fn the_limit_of_all_lets_one_in_for_one_given_up() {
     let first = fresh(&yard).await.unwrap();
     fresh(&yard).await.unwrap();
     yard.clock.step(10 * MINUTE);
-    let another = Begin { principal: "bob".into(), ..begin(SHA256) };
-    assert!(matches!(yard.uploads.begin(another).await, Err(UploadError::TooMany { limit: 2 })), "not for another's");
+    let another = NewUpload { principal: "bob".into(), ..begin(SHA256) };
+    assert!(matches!(yard.uploads.begin(another).await, Err(StagingError::TooMany { limit: 2 })), "not for another's");
     assert_eq!(yard.uploads.info(&first).await.unwrap().offset, 0);
     fresh(&yard).await.unwrap();
     assert_eq!(yard.uploads.count(), 2);
@@ -137,12 +137,12 @@ async fn the_gate_closes_before_and_within_an_upload() {
     let mut writer = yard.uploads.begin_once(begin(SHA256)).await.unwrap();
     yard.disk.set_space(Some(Space { total: 1 << 40, available: 0 }));
     yard.clock.step(Duration::from_secs(1));
-    assert!(matches!(yard.uploads.begin(begin(SHA256)).await, Err(UploadError::Full(_))));
+    assert!(matches!(yard.uploads.begin(begin(SHA256)).await, Err(StagingError::Full(_))));
     let mut outcome = writer.append(Bytes::from(vec![0; 9 << 20])).await;
     if outcome.is_ok() {
         outcome = writer.finish(&Digest::sha256(b"")).await.map(|_| ());
     }
-    assert!(matches!(outcome, Err(UploadError::Full(_))), "{outcome:?}");
+    assert!(matches!(outcome, Err(StagingError::Full(_))), "{outcome:?}");
 }
 
 #[tokio::test]
@@ -157,12 +157,12 @@ async fn sessions_expire_when_idle_and_in_the_end_anyway() {
         assert!(info.expires <= info.created.plus(Duration::from_secs(600)));
         assert_eq!(yard.uploads.expire().await.unwrap(), u64::from(step == 1));
     }
-    assert!(matches!(yard.uploads.info(&idle.id).await, Err(UploadError::Unknown)));
+    assert!(matches!(yard.uploads.info(&idle.id).await, Err(StagingError::Unknown)));
     let writer = yard.uploads.open(&busy).await.unwrap();
     yard.clock.step(Duration::from_secs(45));
     assert_eq!(yard.uploads.expire().await.unwrap(), 0, "someone writes to it");
     drop(writer);
-    assert!(matches!(yard.uploads.open(&busy).await, Err(UploadError::Unknown)), "over, though not removed");
+    assert!(matches!(yard.uploads.open(&busy).await, Err(StagingError::Unknown)), "over, though not removed");
     assert_eq!(yard.uploads.expire().await.unwrap(), 1);
     assert_eq!((yard.files(), yard.uploads.count()), (BTreeSet::new(), 0));
 }
@@ -172,7 +172,7 @@ async fn manifests_are_staged_when_they_are_what_they_are_said_to_be() {
     let yard = Yard::new();
     let bytes = Bytes::from(content(100_000));
     let wrong = yard.uploads.stage(bytes.clone(), &Digest::sha256(b"")).await;
-    assert!(matches!(wrong, Err(UploadError::DigestMismatch { .. })));
+    assert!(matches!(wrong, Err(StagingError::DigestMismatch { .. })));
     assert_eq!(yard.files(), BTreeSet::new());
     let staged = yard.uploads.stage(bytes.clone(), &Digest::of(Algorithm::Sha512, &bytes)).await.unwrap();
     check(&staged, &bytes);
@@ -201,7 +201,7 @@ async fn a_project_that_fills_the_table_gives_places_to_others() {
     let yard = two_each();
     let push = async |project: &str, robot: u32| {
         let (principal, repository) = (format!("{project}{robot}").into(), format!("{project}/app").parse().unwrap());
-        yard.uploads.begin(Begin { principal, repository, ..begin(SHA256) }).await.is_ok()
+        yard.uploads.begin(NewUpload { principal, repository, ..begin(SHA256) }).await.is_ok()
     };
     for (project, share) in [("flood", 10), ("shop", 5)] {
         for robot in 0..=share {

@@ -4,24 +4,25 @@
 use proptest::prelude::*;
 use protocol::ledger::Ledger;
 use protocol::record::governed::Member;
-use protocol::record::value::{Pushed, Settings, TagMode, Value};
-use protocol::record::{Held, Kind, RecordKey, ScopeId};
-use protocol::trust::{Compromise, Lists, Revocation, Target, Verdict, list_digest};
+use protocol::record::value::{ManifestValue, ProjectSettings, TagMode, Value};
+use protocol::record::{RecordKey, RecordKind, ScopeId, StoredRecord};
+use protocol::trust::{Compromise, EndorsementLists, Revocation, RevocationVerdict, Target, list_digest};
 use protocol::{Reference, RepositoryName};
 
-use super::super::{Project, Site, act, all, at, blob, manifest, repository, root, tag};
+use super::super::{Site, StoredProject, act, all, at, blob, manifest, repository, root, tag};
 use super::{Others, hear, meet, scope_of, tell};
 use crate::meta::check::rows_follow_records;
 use crate::meta::{
-    Amend, ArtifactOrder, Entry, MetaStore, RepositoryView, Slice, TagView, Taken, Topic, Write, delete_in_steps,
+    Amendment, ArtifactOrder, ListingRange, MetaStore, RepositoryView, TagView, Taken, Topic, TopicEntry, Write,
+    delete_in_steps,
 };
 
 const NAMES: [&str; 4] = ["m", "n", "index", "o"];
 const REPOSITORIES: [&str; 3] = ["p/a", "p/b", "q/a"];
 
-fn pushed(name: &str) -> Pushed {
+fn pushed(name: &str) -> ManifestValue {
     let children = if name == "index" { vec![blob("m"), blob("n")] } else { Vec::new() };
-    Pushed {
+    ManifestValue {
         media_type: "application/vnd.oci.image.manifest.v1+json".parse().unwrap(),
         size: name.len() as u64,
         root: root(name.as_bytes()),
@@ -141,7 +142,7 @@ fn apply(others: &mut Others, step: There, now: u64) {
         There::Project(who, q) => {
             let name = if q { "q" } else { "p" }.parse().unwrap();
             let created = at(now);
-            let settings = Settings::new(created, q, true);
+            let settings = ProjectSettings::new(created, q, true);
             let nonce = [u8::try_from(now % 256).unwrap(); 16];
             let _ = others.ledger(who).create_project(&name, nonce, settings, "other", created);
         }
@@ -174,13 +175,13 @@ fn judge(others: &mut Others, whom: usize, how: u8, now: u64) {
     let node = others.sites[whom - 1].key();
     let scopes: Vec<ScopeId> = others.operator.set().scopes().collect();
     let verdict = match how {
-        0 => Verdict::Retired { farewell: None },
-        1 => Verdict::Narrowed { last: vec![] },
+        0 => RevocationVerdict::Retired { farewell: None },
+        1 => RevocationVerdict::Narrowed { last: vec![] },
         _ => {
             let by = others.operator.key();
-            let lists = Lists { by, list: now, count: 0, digest: list_digest(&[]) };
+            let lists = EndorsementLists { by, list: now, count: 0, digest: list_digest(&[]) };
             let scopes = scopes.into_iter().map(|scope| (scope, lists.clone())).collect();
-            Verdict::Compromised(Compromise { since: at(0), scopes, endorsers: vec![] })
+            RevocationVerdict::Compromised(Compromise { since: at(0), scopes, endorsers: vec![] })
         }
     };
     let revocation = Revocation { target: Target::Node(node), verdict };
@@ -188,8 +189,9 @@ fn judge(others: &mut Others, whom: usize, how: u8, now: u64) {
 }
 
 /// A part of a ledger's records, in an order that the seed decides.
-fn part(ledger: &Ledger, seed: u64) -> Vec<Held> {
-    let rank = |held: &Held| blake3::keyed_hash(&[0; 32], &[&seed.to_be_bytes(), &held.record.id().0[..]].concat());
+fn part(ledger: &Ledger, seed: u64) -> Vec<StoredRecord> {
+    let rank =
+        |held: &StoredRecord| blake3::keyed_hash(&[0; 32], &[&seed.to_be_bytes(), &held.record.id().0[..]].concat());
     let mut all: Vec<_> = ledger.set().iter().map(|held| (*rank(held).as_bytes(), held.clone())).collect();
     all.sort_by_key(|(rank, _)| *rank);
     let keep = all.len() / 2;
@@ -204,12 +206,15 @@ fn member(role: u32) -> Member {
 async fn amend(meta: &dyn MetaStore, now: u64, write: impl FnOnce(Option<ScopeId>) -> Option<Write>) -> String {
     let entries = meta.entries(0, 9999).await.unwrap();
     let means_p =
-        |entry: &&Entry| matches!(&entry.value, Some(Value::Project(project)) if project.name.as_str() == "p");
+        |entry: &&TopicEntry| matches!(&entry.value, Some(Value::Project(project)) if project.name.as_str() == "p");
     let scope = entries.iter().find(means_p).map(|entry| entry.topic.scope);
     let last = entries.last().map_or(0, |entry| entry.at);
     let Some(write) = write(scope) else { return String::new() };
     let (due, act) = (at(now + 30), act(now));
-    format!("{:?}", meta.amend(Amend { at: last, writes: vec![write], local: vec![], tell: vec![], due, act }).await)
+    format!(
+        "{:?}",
+        meta.amend(Amendment { at: last, writes: vec![write], local: vec![], tell: vec![], due, act }).await
+    )
 }
 
 async fn ask(meta: &dyn MetaStore, step: Here, now: u64) -> String {
@@ -230,7 +235,7 @@ async fn ask(meta: &dyn MetaStore, step: Here, now: u64) -> String {
             format!("{:?}", meta.delete_tag(&repo, &tag("t"), at(now + 30), act(now)).await)
         }
         Here::Member(role) => {
-            let topic = |scope| Topic { scope, kind: Kind::MEMBER, key: RecordKey::named("u1") };
+            let topic = |scope| Topic { scope, kind: RecordKind::MEMBER, key: RecordKey::named("u1") };
             let write = |topic| match role {
                 Some(role) => Write::Put(topic, Value::Member(member(role)).encode()),
                 None => Write::Delete(topic),
@@ -245,7 +250,7 @@ async fn ask(meta: &dyn MetaStore, step: Here, now: u64) -> String {
         }
         Here::Project(q) => {
             let name = if q { "q" } else { "p" }.parse().unwrap();
-            let project = Project { name, public: false, sparse: true, created: at(now) };
+            let project = StoredProject { name, public: false, sparse: true, created: at(now) };
             format!("{:?}", meta.create_project(project, act(now)).await)
         }
     };
@@ -255,7 +260,7 @@ async fn ask(meta: &dyn MetaStore, step: Here, now: u64) -> String {
 
 /// What listings show of a repository, but for numbers: those are given in the order in which an engine looks.
 async fn shelf(meta: &dyn MetaStore, name: &RepositoryName) -> Vec<String> {
-    let whole = Slice { offset: 0, limit: 99 };
+    let whole = ListingRange { offset: 0, limit: 99 };
     let view = meta.repository(name).await.unwrap();
     let mut told = vec![format!("{:?}", view.map(|view| RepositoryView { id: 0, ..view }))];
     for order in [ArtifactOrder::Newest, ArtifactOrder::Digest] {
@@ -288,7 +293,7 @@ async fn state(meta: &dyn MetaStore) -> Vec<String> {
         }
     }
     let conflicts = meta.conflicts(99).await.unwrap();
-    let ids = |heads: &[Held]| heads.iter().map(|held| held.record.id()).collect::<Vec<_>>();
+    let ids = |heads: &[StoredRecord]| heads.iter().map(|held| held.record.id()).collect::<Vec<_>>();
     told.extend(conflicts.iter().map(|one| format!("{:?} {} {:?}", one.topic, one.count, ids(&one.heads))));
     let entries = meta.entries(0, 9999).await.unwrap();
     let mut entries: Vec<String> =

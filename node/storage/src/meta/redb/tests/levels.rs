@@ -1,6 +1,6 @@
 //! Opening a store that another version wrote.
 
-use protocol::record::{FieldTag, FormatLevel, Kind, NumberedFields, RecordKey, ValueLayout as _};
+use protocol::record::{FieldTag, FormatLevel, NumberedFields, RecordKey, RecordKind, ValueLayout as _};
 use protocol::trust::{LevelRefusal, LevelStatement};
 
 use super::super::PROGRAM_SETTING;
@@ -13,7 +13,8 @@ use crate::meta::rows::EntryRow;
 async fn values_with_numbered_fields_are_read_again_by_another_version() {
     let disk = MemoryDisk::default();
     let node = Node::open(&disk);
-    let topic = Topic { scope: ScopeId::mesh_wide(&author().mesh()), kind: Kind::LABEL, key: RecordKey::named("1") };
+    let topic =
+        Topic { scope: ScopeId::mesh_wide(&author().mesh()), kind: RecordKind::LABEL, key: RecordKey::named("1") };
     let label = Value::Label(Default::default());
     let bytes = label.encode_with(NumberedFields::default().with(FieldTag::optional(900), &true));
     node.meta.testify(topic.clone(), Some(bytes), Timestamp(0), act(), None).await.unwrap();
@@ -37,7 +38,7 @@ async fn a_downgrade_is_refused_once_the_newer_level_was_written() {
         let node = Node::open(&disk);
         let topic = Topic {
             scope: ScopeId::trust(&author().mesh()),
-            kind: Kind::LEVEL,
+            kind: RecordKind::LEVEL,
             key: RecordKey::hash(&author().key().0),
         };
         let statement = LevelStatement { serial, reads, wrote }.to_bytes();
