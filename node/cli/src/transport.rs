@@ -5,7 +5,6 @@
 use serde_json::Value;
 
 use super::Session;
-use super::connection::Connection;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::plain::line;

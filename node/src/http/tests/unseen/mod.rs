@@ -131,7 +131,6 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
 }
 
 /// Bodies that name private things: those that get further than their form, and what the table says of the others.
-#[expect(clippy::wildcard_enum_match_arm, reason = "what the table says of a new route is checked there")]
 fn body(route: &Route, world: &World) -> Value {
     let project = world.id("project");
     if let Some(spec) = kind_of(route) {
