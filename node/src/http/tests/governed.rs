@@ -39,18 +39,24 @@ pub(super) fn collection(spec: &KindSpec, project: Option<u64>) -> String {
 }
 
 impl Edge {
-    async fn items(&self, spec: &KindSpec, project: Option<u64>) -> Vec<Value> {
+    async fn items(&self, path: &str, project: Option<u64>) -> Vec<Value> {
         let scope = project.map_or_else(|| "g".to_owned(), |id| format!("p&project_id={id}"));
-        let list = self.order("GET", &format!("{}?scope={scope}", collection(spec, project)), Value::Null).await;
+        let list = self.order("GET", &format!("{path}?scope={scope}"), Value::Null).await;
+        assert_eq!(list.status, 200, "{path}: {list:?}");
         serde_json::from_value(list.json()).unwrap()
     }
 
     /// Creates the example of a kind unless it exists, and returns its id.
     pub(super) async fn plant(&self, spec: &KindSpec, project: Option<u64>) -> u64 {
+        self.plant_at(&collection(spec, project), spec, project).await
+    }
+
+    /// The same, with the path of the list given.
+    pub(super) async fn plant_at(&self, path: &str, spec: &KindSpec, project: Option<u64>) -> u64 {
         let body = example(spec, project);
-        match self.items(spec, project).await.iter().find(|item| item["name"] == body["name"]) {
+        match self.items(path, project).await.iter().find(|item| item["name"] == body["name"]) {
             Some(item) => item["id"].as_u64().unwrap(),
-            None => number(&self.order("POST", &collection(spec, project), body).await),
+            None => number(&self.order("POST", path, body).await),
         }
     }
 }
@@ -119,7 +125,7 @@ async fn an_item_is_created_changed_deleted_and_audited_and_its_secret_shows_now
         }
         // Clients send back what they were shown.
         let shown = edge.order("GET", &path, Value::Null).await.json();
-        assert!(edge.items(spec, project).await.contains(&shown) && !shown.to_string().contains(SECRET), "{shown}");
+        assert!(edge.items(&all, project).await.contains(&shown) && !shown.to_string().contains(SECRET), "{shown}");
         assert_eq!(edge.order("PUT", &path, shown).await.status, 200, "{noun}");
         let secrets = async || store.secrets().names(purpose.unwrap_or("none")).await.unwrap().len();
         assert_eq!(secrets().await, usize::from(purpose.is_some()), "{noun}");

@@ -19,6 +19,7 @@ use crate::policy::roles::{
     DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN, PROJECT_VOCABULARY, SYSTEM_VOCABULARY,
 };
 use crate::policy::{Permission, Resource, Verb};
+use crate::registry::governed::{KindAccess, KindSpec};
 use crate::world::stepped::Stepped;
 use storage::meta::Act;
 
@@ -196,8 +197,10 @@ impl World {
     async fn plant_examples(&mut self) {
         for prefix in ["", "own ", "foreign ", "open "] {
             let project = self.things.ids.get(&format!("{prefix}quota")).map(|id| u64::from(*id));
-            for spec in creatable(project.is_some()) {
-                let id = self.edge.plant(spec, project).await;
+            // The fixture gives `open` no id, so only a path can name it.
+            let can_name = |spec: &&KindSpec| project != Some(0) || matches!(spec.access, KindAccess::Project(_));
+            for spec in creatable(project.is_some()).filter(can_name) {
+                let id = self.edge.plant_at(&spec.routes.collection_in(prefix.trim()), spec, project).await;
                 self.things.ids.insert(format!("{prefix}{}", spec.noun), id.try_into().unwrap());
             }
         }
