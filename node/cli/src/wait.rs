@@ -59,9 +59,12 @@ impl Wait {
                 let cause = format!("only {may} the project of {}, but --sites is {}", self.image, self.sites);
                 return Err(Failure::new(Code::Usage, cause).next("portolan mesh sites"));
             }
-            let progress =
-                format!("{} of {}", held.complete.len(), count(self.sites as u64, "site holds", "sites hold"));
             let enough = held.complete.len() >= self.sites;
+            let progress = if enough {
+                count(held.complete.len() as u64, "site holds", "sites hold")
+            } else {
+                format!("{} of {}", held.complete.len(), count(self.sites as u64, "site holds", "sites hold"))
+            };
             if enough || clock.monotonic() >= until {
                 let mut text = format!("{progress} {}: {}\n", self.image, line(&held.complete.join(", ")));
                 if !enough {
