@@ -14,7 +14,7 @@ use crate::jobs::reaches;
 fn an_import_leaves_its_progress_log_and_result() {
     let node = TestNode::plain();
     push::image(&node.admin(), "library/app", "1", "app");
-    let source = format!("http://{}", node.registry().address());
+    let source = node.registry().address();
     let from = |repository| import(&node, &["registry", &source, "--repository", repository, "--to", "copy"]);
     let (_, outcome) = from("library/app");
     let job = reaches(&node, "import-1", "succeeded");
