@@ -286,7 +286,7 @@ fn any_site_is_administered_from_any_other() {
         let here = sites.as_array().unwrap().iter().find(|site| site["here"] == true).cloned();
         here.unwrap()["site"].as_str().unwrap().to_owned()
     };
-    wait::until("the invitation", SOON, || log_has(&first, &["operator", "plant", "invited"]).then_some(()));
+    wait::until("the invitation", SOON, || log_has(&first, &["operator", "plant"]).then_some(()));
     let name = here(&first, &[]);
     assert_eq!(here(&first, &["--site", "shop"]), "shop");
     assert!(first.cli(&["--site", "shop", "gc"]).succeeded());

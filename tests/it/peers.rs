@@ -58,7 +58,7 @@ fn tested(table: &str) -> BTreeSet<String> {
         // Every other piece stands between backticks.
         let named = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
         assert!(!named(tests).is_empty(), "no test: {row}");
-        for name in named(tests).into_iter().chain(named(without)).filter(|name| !name.contains("Expect::")) {
+        for name in named(tests).into_iter().chain(named(without)).filter(|name| !name.contains("ExpectedPeer::")) {
             let function = name.rsplit("::").next().unwrap();
             assert!(code.contains(&format!("fn {function}(")), "no test is called {name}");
         }

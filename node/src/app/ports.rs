@@ -31,6 +31,10 @@ impl CertificateSource for Awaited {
         self.0.get().map(|source| source.status()).unwrap_or_default()
     }
 
+    fn own_root(&self) -> Option<String> {
+        self.0.get()?.own_root()
+    }
+
     fn challenges(&self) -> Option<&acme::Challenges> {
         self.0.get()?.challenges()
     }

@@ -13,16 +13,24 @@ const EACH_SITE: WorkLimits = WorkLimits { places: 16, places_each: 4, waiting: 
 /// For all destinations that are reached over an authority: fewer than a link has streams.
 const OVER_AUTHORITY: WorkLimits = WorkLimits { places: 48, places_each: 16, waiting: 512, waiting_each: 128 };
 
+/// For questions to all sites about an image: half of the exchanges that a peer serves on a link, so that blobs keep the rest.
+const ALL_SITES: WorkLimits = WorkLimits { places: 8, places_each: 4, waiting: 512, waiting_each: 128 };
+
 /// Has at most one entry for each site that was let in, and one for "any authority".
 #[derive(Debug)]
 pub(super) struct ForwardLimits {
     by_site: Mutex<HashMap<Option<NodeKey>, WorkSlots>>,
     over_authority: WorkSlots,
+    pub(super) all_sites: WorkSlots,
 }
 
 impl ForwardLimits {
     pub(super) fn new() -> Self {
-        Self { by_site: Mutex::default(), over_authority: WorkSlots::new(OVER_AUTHORITY) }
+        Self {
+            by_site: Mutex::default(),
+            over_authority: WorkSlots::new(OVER_AUTHORITY),
+            all_sites: WorkSlots::new(ALL_SITES),
+        }
     }
 
     /// Waits until `party` may send one more request to `site`, or to any authority.

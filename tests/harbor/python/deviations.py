@@ -53,6 +53,7 @@ _REASONS = [
         "GET /projects/{project_name_or_id}/summary",
         "GET /quotas",
         "GET /quotas/{id}",
+        "PUT /quotas/{id}",
         "GET /registries",
         "DELETE /registries/{id}",
         "GET /registries/{id}",

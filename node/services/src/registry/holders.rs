@@ -18,6 +18,7 @@ use super::{InternalFault, Registry, ShelfError};
 use crate::mesh::some;
 use crate::policy::{AdminPermit, Permission, ProjectPermit};
 use ground::workers::breathe;
+use ground::workers::places::WorkSlot;
 
 /// How long a site may take, with the way there.
 const ANSWER: Duration = Duration::from_secs(8);
@@ -95,24 +96,24 @@ impl Registry {
         self.mesh.neighbours(is_excluded).await.iter().map(holder).collect()
     }
 
-    /// Why a pull of something that was pushed to the mesh would give it, or would not. Who did not log in hears of no sites.
+    /// Why a pull of something that was pushed to the mesh would give it, or would not. Without a `turn`, no site is asked or named.
     ///
     /// # Errors
     /// [`ShelfError`].
-    pub async fn why_from_sites(&self, image: &ImageParts, names_sites: bool) -> Result<String, ShelfError> {
+    pub async fn why_from_sites(&self, image: &ImageParts, turn: Option<WorkSlot>) -> Result<String, ShelfError> {
         let parts = &image.parts;
         let had = self.mesh.has(&image.scope, parts).await.map_err(InternalFault::from)?;
         let missing = had.iter().filter(|had| !**had).count();
         if missing == 0 {
             return Ok("the complete image is here: no other site is asked".into());
         }
-        if !names_sites {
+        let Some(turn) = turn else {
             return Ok(format!(
                 "this site lacks {missing} of the image's {} parts: other sites are asked",
                 parts.len()
             ));
-        }
-        let holders = self.holders(image).await?;
+        };
+        let holders = self.holders(image, turn).await?;
         let list = |names: &[String]| some(names.iter().map(String::as_str));
         let missing = format!("this site lacks {missing} of the image's {} parts", parts.len());
         Ok(match (&*holders.complete, &*holders.silent) {
@@ -124,11 +125,12 @@ impl Registry {
         })
     }
 
-    /// Asks every site that may hold an image whether it does.
+    /// Asks every site that may hold an image whether it does. `turn` is held until all have answered, also if the caller hangs up.
     ///
     /// # Errors
     /// [`ShelfError`].
-    pub async fn holders(&self, image: &ImageParts) -> Result<ImageHolders, ShelfError> {
+    pub async fn holders(&self, image: &ImageParts, turn: WorkSlot) -> Result<ImageHolders, ShelfError> {
+        let turn = Arc::new(turn);
         let ImageParts { scope, digest, parts } = image.clone();
         let here = self.mesh.has(&scope, &parts).await.map_err(InternalFault::from)?;
         let mut sites = vec![holder(self.mesh.name(), Some(Parts::of(&parts, &here, &digest)), None)];
@@ -146,12 +148,13 @@ impl Registry {
         if let Some(member) = self.mesh.member() {
             for peer in peers {
                 let (member, parts, answers) = (Arc::clone(member), Arc::clone(&parts), answers.clone());
-                let late = self.clock.sleep(ANSWER);
+                let (late, turn) = (self.clock.sleep(ANSWER), Arc::clone(&turn));
                 self.scope.spawn("who holds an image", async move {
                     let has = tokio::select! {
                         has = what_of(&member, peer, scope, &parts, &digest) => has,
                         () = late => None,
                     };
+                    drop(turn);
                     let _ = answers.send((peer, has)).await;
                 });
             }

@@ -65,8 +65,16 @@ fn world(calendar: &Calendar) -> World {
 fn place() -> (Scratch, Config) {
     let dir = Scratch::new();
     let mut config = config(&dir);
-    let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    config.mesh.listen = Some(port.to_string());
+    // Below the ports that the system hands out, so that no connection takes it while the site restarts.
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    let next = || {
+        format!(
+            "127.0.0.1:{}",
+            12_000 + (u64::from(std::process::id()) * 97 + NEXT.fetch_add(1, Ordering::SeqCst)) % 7000
+        )
+    };
+    let is_free = |at: &String| UdpSocket::bind(at).is_ok() && std::net::TcpListener::bind(at).is_ok();
+    config.mesh.listen = std::iter::repeat_with(next).find(is_free);
     (dir, config)
 }
 

@@ -111,8 +111,17 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
 /// Waits until the caller may have one more request under way to another site.
 async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
     let over_authority = !call.registry().site().administers();
-    let place = tokio::time::timeout(CHANGE, call.app.forwards.take(surveys::party(call), site, over_authority)).await;
-    place
+    in_time(call.app.forwards.take(surveys::party(call), site, over_authority)).await
+}
+
+/// Waits until the caller may ask all sites about an image.
+pub(super) async fn turn_to_ask_all(call: &Call) -> Result<WorkSlot, Error> {
+    in_time(call.app.forwards.all_sites.take(surveys::party(call))).await
+}
+
+async fn in_time<T, E>(turn: impl Future<Output = Result<T, E>>) -> Result<T, Error> {
+    tokio::time::timeout(CHANGE, turn)
+        .await
         .ok()
         .and_then(Result::ok)
         .ok_or_else(|| Error::too_many(5, "too many requests are waiting for other sites: try again"))

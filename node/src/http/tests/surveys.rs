@@ -107,8 +107,7 @@ async fn nothing_but_surveys_waits_for_surveys() {
     until("all places are taken", || edge.app.surveys.load() == (places, 0)).await;
 
     let blob = format!("/v2/open/a/blobs/{blob}");
-    for at in ["/livez", "/readyz", "/v2/open/a/manifests/1", &blob, "/v2/open/a/tags/list", "/api/v2.0/projects/open"]
-    {
+    for at in ["/livez", "/readyz", "/v2/open/a/manifests/1", &blob, "/v2/open/a/tags/list", "/api/v2.0/health"] {
         let answer = edge.anonymous(at).await;
         assert_eq!(answer.status, 200, "{at}: {answer:?}");
     }

@@ -238,7 +238,8 @@ pub(in crate::http::api) async fn holders(ask: &Ask<'_>) -> Result<Response, Err
     let registry = ask.call.registry();
     let image = registry.image_parts((&permit, READ_ARTIFACT), name, reference);
     let image = surveys::answer(ask.call, |_| async { Ok(image.await?) }).await?;
-    let mut holders = Box::pin(registry.holders(&image)).await?;
+    let turn = crate::http::api::elsewhere::turn_to_ask_all(ask.call).await?;
+    let mut holders = Box::pin(registry.holders(&image, turn)).await?;
     if let Ok(permit) = ask.call.gate().permit_administration(&ask.call.principal) {
         holders.sites.extend(registry.sites_without_right(&permit, &image).await);
     }

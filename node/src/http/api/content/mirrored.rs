@@ -60,7 +60,9 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
             let pull = Permission::new(Resource::Repository, Verb::Pull);
             let image = registry.image_parts((permit, pull), repository.clone(), Reference::Tag(tag.clone()));
             let image = surveys::answer(ask.call, |_| async { Ok(image.await?) }).await?;
-            Box::pin(registry.why_from_sites(&image, names_sites)).await?
+            let turn =
+                if names_sites { Some(crate::http::api::elsewhere::turn_to_ask_all(ask.call).await?) } else { None };
+            Box::pin(registry.why_from_sites(&image, turn)).await?
         }
     };
     let upstreams: Vec<_> =
