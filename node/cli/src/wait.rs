@@ -51,6 +51,10 @@ impl Wait {
                 })?,
                 // It may still be on its way to the node that is asked.
                 StatusCode::NOT_FOUND if clock.monotonic() < begun + ARRIVES => Received::default(),
+                StatusCode::TOO_MANY_REQUESTS if clock.monotonic() < until => {
+                    node.pause(&*clock, AGAIN);
+                    continue;
+                }
                 _ => return Err(node.refusal(&answer)),
             };
             let may = held.complete.len() + held.incomplete.len() + held.silent.len();

@@ -29,6 +29,9 @@ use crate::mesh::forward::{ForwardError, ForwardedIdentity, ForwardedRequest};
 use crate::mesh::roster::SiteRoster;
 use crate::workers::places::WorkSlot;
 
+/// How long a request waits for its turn to ask other sites.
+const TURN: Duration = Duration::from_secs(20);
+
 /// How long an authority may take for a change.
 const CHANGE: Duration = Duration::from_secs(30);
 
@@ -120,7 +123,7 @@ pub(super) async fn turn_to_ask_all(call: &Call) -> Result<WorkSlot, Error> {
 }
 
 async fn in_time<T, E>(turn: impl Future<Output = Result<T, E>>) -> Result<T, Error> {
-    tokio::time::timeout(CHANGE, turn)
+    tokio::time::timeout(TURN, turn)
         .await
         .ok()
         .and_then(Result::ok)
