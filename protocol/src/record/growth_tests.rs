@@ -115,7 +115,10 @@ fn an_unknown_critical_field_withholds_access() {
         (Value::read(kind, &value.encode_with(field(FieldTag::critical(900)))).unwrap(), value)
     };
     for (kind, words) in [
-        (RecordKind::GRANT, "aa*32 'shop 01 'k 'v 00 01 02 05 ac 02 03"),
+        (
+            RecordKind::GRANT,
+            "aa*32 'shop 01 'k 'v 08 00 01 'p 01 02 cc*32 02 00 03 00 04 00 05 00 06 00 07 00 01 02 05 00 03",
+        ),
         (RecordKind::SUSPENSION, "aa*32 00 01 08 09"),
         (RecordKind::PROJECT, "'app 06*16 00 00 00 05 00 00 00 00 00 05 00"),
         (RecordKind::TAG, "00 02 01"),
@@ -151,6 +154,16 @@ fn an_edit_keeps_the_fields_that_its_author_does_not_know() {
         Ok(None),
         "a version that knows the fields can clear them"
     );
+}
+
+#[test]
+fn a_known_field_with_unreadable_content_blocks_an_edit_if_it_is_critical() {
+    for (tail, expected) in [("88 0e 01 ff", Ok(None)), ("8b 0e 01 ff", Err(NeedsNewerVersion))] {
+        let heads = [bytes(&format!("01 09 00 {tail}"))];
+        for edit in [later(5, "", 0), later(5, "n", 7)] {
+            assert_eq!(carry_over::<LaterQuota>(&edit.to_bytes(), heads.iter()), expected, "{tail}");
+        }
+    }
 }
 
 proptest! {

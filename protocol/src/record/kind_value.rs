@@ -86,16 +86,20 @@ pub(super) fn carry_over<T: KindValue>(
     let Some(Ok((value, mut fields))) = T::EDITED.then(|| T::decode(edit)) else { return Ok(None) };
     let mut carried = NumberedFields::default();
     for (tag, content) in heads.filter_map(|head| T::decode(head.as_ref()).ok()).flat_map(|(_, unknown)| unknown.0) {
-        if !fields.0.contains_key(&tag) && T::FIELDS.iter().all(|(known, _)| *known != tag) {
+        if fields.0.contains_key(&tag) {
+            continue;
+        }
+        // The edit was made from the strictest reading, also if the field is known and only its content unreadable.
+        // Written down, that reading would replace the real value everywhere.
+        if tag.is_critical() && !value.deletes() {
+            return Err(NeedsNewerVersion);
+        }
+        if tag.is_critical() || T::FIELDS.iter().all(|(known, _)| *known != tag) {
             carried.0.entry(tag).or_insert(content);
         }
     }
     if carried.is_empty() {
         return Ok(None);
-    }
-    // The edit was made from the strictest reading. Written down, that reading would replace the real value everywhere.
-    if carried.has_critical() && !value.deletes() {
-        return Err(NeedsNewerVersion);
     }
     fields.0.append(&mut carried.0);
     let bytes = value.encode_with(fields);

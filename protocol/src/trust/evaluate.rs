@@ -16,7 +16,8 @@ use super::{
 use crate::identity::NodeKey;
 use crate::record::value::Value;
 use crate::record::{
-    FormatLevel, GrantAction, Incarnation, MeshId, Position, Record, RecordId, RecordKind, ScopeId, StoredRecord,
+    FormatLevel, GrantAction, Incarnation, KindValue as _, MeshId, Position, Record, RecordId, RecordKind, ScopeId,
+    StoredRecord,
 };
 
 /// Most grants between a node and the root.
@@ -34,6 +35,8 @@ struct Act {
 #[derive(Default)]
 struct Acts {
     grants: Vec<Act>,
+    /// The grants with a critical field that this version can't read.
+    unreadable: BTreeSet<RecordId>,
     revocations: Vec<Act>,
     suspensions: Vec<Act>,
     endorsements: Vec<Act>,
@@ -93,11 +96,15 @@ impl MeshTrust {
         trust
     }
 
-    /// The level of the mesh that an act pins, if its author is an authority over everything.
+    /// The level of the mesh that an act pins, if its author is an authority over everything. Unlike other acts, a
+    /// pin falls with a suspended or compromised author even if it was received before.
     fn pinned_by(&self, act: &Act) -> Option<FormatLevel> {
         let Value::Rules(rules) = &act.value else { return None };
-        let counts =
-            self.weigh(&act.record, Some(GrantAction::Issue), None).is_ok() && self.issues_everywhere(&act.grant);
+        let author = act.record.author();
+        let counts = !self.is_suspended(&author)
+            && !self.is_compromised(&author)
+            && self.weigh(&act.record, Some(GrantAction::Issue), None).is_ok()
+            && self.issues_everywhere(&act.grant);
         counts.then_some(FormatLevel(rules.version))
     }
 }
@@ -115,6 +122,11 @@ impl Acts {
                 let latest = acts.statements.entry(held.record.author()).or_insert(statement);
                 *latest = statement.max(*latest);
                 continue;
+            }
+            let is_unreadable =
+                |bytes: &[u8]| Value::decode(body.kind, bytes).is_ok_and(|(_, unknown)| unknown.has_critical());
+            if body.kind == RecordKind::GRANT && held.value.as_deref().is_some_and(is_unreadable) {
+                acts.unreadable.insert(held.record.id());
             }
             let record = held.record.clone();
             let act = Act { record, grant: body.grant, prev: body.prev.clone(), value };
@@ -256,7 +268,11 @@ impl<'a> Evaluation<'a> {
         let id = act.record.id();
         let issuer = (level > 0).then_some(act.grant);
         let written = act.record.time().moment();
-        let counted = Counted { grant: Arc::new(Grant::clone(grant)), written, level: level + 1, issuer };
+        // A restriction of the issuer's grant also holds for the grants issued under it.
+        let is_unreadable =
+            self.acts.unreadable.contains(&id) || issuer.is_some_and(|issuer| self.trust.is_unreadable(&issuer));
+        let reading = if is_unreadable { Grant::clone(grant).strictest() } else { Grant::clone(grant) };
+        let counted = Counted { grant: Arc::new(reading), is_unreadable, written, level: level + 1, issuer };
         let standing = self.trust.nodes.entry(grant.node).or_insert_with(|| Standing::at(level + 1));
         standing.grants.insert(id);
         self.trust.grants.insert(id, counted);

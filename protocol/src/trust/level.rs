@@ -84,6 +84,14 @@ impl LevelSurvey<'_> {
         self.others().map(|(_, reads)| reads).fold(FormatLevel::CURRENT, Ord::min).max(self.trust.pinned)
     }
 
+    /// Whether an edit keeps the unknown fields of the versions it follows. At the first level it must not: older sites
+    /// would treat the edit as void. A node that has missed some sites' statements learns the level from the pin, which
+    /// an authority writes before its first field.
+    #[must_use]
+    pub fn keeps_unknown_fields(&self) -> bool {
+        self.level() >= FormatLevel::NUMBERED_FIELDS
+    }
+
     /// The highest level that any site has written. A site's claim counts only up to the level of the mesh.
     fn written(&self) -> FormatLevel {
         let sound = self.trust.nodes().filter(|node| !self.trust.is_compromised(node));

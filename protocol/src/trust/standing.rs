@@ -17,6 +17,8 @@ pub(super) type UpTo = BTreeMap<Incarnation, u64>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Counted {
     pub(super) grant: Arc<Grant>,
+    /// See [`MeshTrust::is_unreadable`].
+    pub(super) is_unreadable: bool,
     /// When it was written, as its author says.
     pub(super) written: Timestamp,
     pub(super) level: u32,
@@ -165,6 +167,13 @@ impl MeshTrust {
         self.grants.get(id).map(|counted| &*counted.grant)
     }
 
+    /// Whether a grant, or one it descends from, has a critical field that this version can't read. [`MeshTrust::grant`]
+    /// then returns its strictest reading, from which no new grant may be made.
+    #[must_use]
+    pub fn is_unreadable(&self, id: &RecordId) -> bool {
+        self.grants.get(id).is_some_and(|counted| counted.is_unreadable)
+    }
+
     /// The nodes that have a grant that counts, ended or not, ascending.
     pub fn nodes(&self) -> impl Iterator<Item = NodeKey> {
         self.nodes.keys().copied()
@@ -266,7 +275,9 @@ impl MeshTrust {
         let begun = |id: &&RecordId| {
             self.grants.get(*id).is_some_and(|counted| counted.grant.not_before <= now.max(counted.written))
         };
-        let holds = |id: &&RecordId| !flagged && self.grant(id).is_some_and(|grant| now <= grant.not_after);
+        let holds = |id: &&RecordId| {
+            !flagged && !self.is_unreadable(id) && self.grant(id).is_some_and(|grant| now <= grant.not_after)
+        };
         // Of several that which allows most: who may give grants can't lessen a site by one more.
         let worth = |id: &&RecordId| self.grant(id).map(|grant| (grant.rights.len(), grant.not_after, **id));
         match sound.iter().filter(begun).filter(holds).max_by_key(worth) {

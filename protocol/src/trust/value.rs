@@ -47,8 +47,9 @@ impl KindValue for Grant {
         later
     }
 
+    /// Lapsed: it opens no handshake. The rights stay, because the records written under it count by them.
     fn strictest(self) -> Self {
-        Self { rights: Vec::new(), ..self }
+        Self { not_after: Timestamp(0), ..self }
     }
 }
 

@@ -1,5 +1,9 @@
 //! What a manifest and its config say of an artifact: its kind, its children, and what is worth showing. Reads what was
 //! pushed, which is anyone's to have written. No state.
+//!
+//! The parts of an image's config that are shown are passed on as JSON and not interpreted. The types of `oci-spec` 0.10
+//! would change them: `Config` drops `Healthcheck`, `Platform` drops `os.version`, `Arch` reads `armbe` as `arm64be`,
+//! `History` drops unknown members, and `ImageConfiguration` refuses a config without `rootfs` or with one mistyped member.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -352,6 +356,14 @@ mod tests {
         assert_eq!(history(config.to_string().as_bytes()).unwrap()[0]["created_by"], "x");
         assert_eq!(history(b"{\"history\":7}"), Some(json!([])));
         assert_eq!((history(b"no"), extra("IMAGE", b"[]").len()), (None, 0));
+    }
+
+    #[test]
+    fn what_the_image_specification_does_not_name_is_shown_as_pushed() {
+        let config = json!({ "architecture": "armbe", "config": { "Healthcheck": { "Test": ["NONE"] } } });
+        assert_eq!(Value::Object(extra("IMAGE", config.to_string().as_bytes())), config);
+        let steps = json!([{ "created_by": "x", "throwaway": true }, { "created": 0 }]);
+        assert_eq!(history(json!({ "history": steps }).to_string().as_bytes()), Some(steps));
     }
 
     #[test]

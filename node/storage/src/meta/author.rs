@@ -191,15 +191,15 @@ impl Author {
         topic: &Topic,
         value: Option<&[u8]>,
     ) -> Result<Prepared, LevelRefusal> {
-        // Fields that are only carried over are in the mesh already, so they need no level.
-        let before = trust.levels(self.key()).check_write(&self.membership().grant, topic.kind, value)?;
+        let levels = trust.levels(self.key());
+        let before = levels.check_write(&self.membership().grant, topic.kind, value)?;
         let own = |kind| Topic { scope: ScopeId::trust(trust.mesh()), kind, key: RecordKey::hash(&self.key().0) };
         let before = before.into_iter().map(|(kind, value)| (own(kind), value)).collect();
-        let value = match value {
-            Some(edit) => Some(view.keep_unknown_fields(records, topic, edit)?.unwrap_or_else(|| edit.to_vec())),
-            None => None,
+        let extended = match value {
+            Some(edit) if levels.keeps_unknown_fields() => view.keep_unknown_fields(records, topic, edit)?,
+            Some(_) | None => None,
         };
-        Ok(Prepared { before, value })
+        Ok(Prepared { before, value: extended.or_else(|| value.map(<[u8]>::to_vec)) })
     }
 
     /// Writes a version of `topic` that follows `heads`; `value` is `None` to delete. The pen moves on.

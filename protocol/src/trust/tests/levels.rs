@@ -1,6 +1,7 @@
 //! The level of the mesh: who can raise it, and who can hold it back.
 
 use super::*;
+use crate::record::FieldTag;
 use crate::record::value::Rules;
 
 const NEWEST: FormatLevel = FormatLevel::CURRENT;
@@ -72,4 +73,48 @@ fn only_an_authority_in_good_standing_pins_and_none_stops_another_site_from_star
     assert_eq!(mesh.trust().levels(key(4)).check_start(), Err(LevelRefusal::TooOld(FormatLevel(99))));
     suspend(&mut mesh, 1, 2, seen);
     assert_eq!((mesh.levels(), mesh.trust().levels(key(4)).check_start()), ((1, 1), Ok(())));
+}
+
+#[test]
+fn a_pin_that_was_received_falls_when_its_author_is_suspended_or_compromised() {
+    for is_suspended in [true, false] {
+        let mut mesh = Mesh::new();
+        mesh.act(2, RecordKind::RULES, &Rules { version: 2 });
+        assert_eq!(mesh.levels(), (2, 2));
+        if is_suspended {
+            let seen = mesh.position(2);
+            suspend(&mut mesh, 1, 2, seen);
+        } else {
+            mesh.revoke(0, 2, Mesh::compromise(1, &[], &[]));
+        }
+        assert_eq!(mesh.levels(), (1, 1));
+    }
+}
+
+#[test]
+fn edits_keep_unknown_fields_once_all_sites_read_them_or_the_level_is_pinned() {
+    let keeps = |mesh: &Mesh| mesh.trust().levels(key(1)).keeps_unknown_fields();
+    let mut mesh = Mesh::new();
+    (2..=3).for_each(|node| mesh.state(node, 2, 2));
+    assert!(!keeps(&mesh), "site 4 may be of the first level");
+    mesh.state(4, 2, 1);
+    assert!(keeps(&mesh));
+    let mut behind = Mesh::new();
+    behind.act(2, RecordKind::RULES, &Rules { version: 2 });
+    assert!(keeps(&behind), "the pin is enough");
+}
+
+#[test]
+fn a_grant_with_an_unknown_critical_field_opens_no_handshake_and_voids_no_record() {
+    let mut mesh = Mesh::new();
+    let newer = mesh.act(1, RecordKind::GRANT, &(grant(5, everything()), FieldTag::critical(900), vec![1_u8]));
+    mesh.grants.insert(5, newer);
+    mesh.admit(5, 6, site());
+    for node in [5, 6] {
+        let record = mesh.tag(node, scope(1));
+        assert_eq!(mesh.judge(&record), Ok(()));
+        assert_eq!(mesh.trust().handshake(&key(node), NOW, false), Handshake::RenewOnly);
+        assert!(mesh.trust().is_unreadable(&mesh.grants[&node]));
+    }
+    assert!(!mesh.trust().is_unreadable(&mesh.grants[&3]));
 }

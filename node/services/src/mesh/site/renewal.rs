@@ -14,7 +14,7 @@ use mesh::renew::{self, RenewalError};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{GrantAction, Incarnation, RecordId, RecordKind, ScopeId};
-use protocol::trust::{Grant, Handshake, MeshTrust, RENEW_DAYS};
+use protocol::trust::{Grant, Handshake, LevelRefusal, MeshTrust, RENEW_DAYS};
 
 use super::ids::free_ids;
 use super::inviting::check;
@@ -181,7 +181,9 @@ impl Site {
 
     /// A site whose grant is the root's renews it by itself as long as the root key is on this machine.
     async fn renew_by_root(&self, trust: &MeshTrust, own: &RecordId, now: Timestamp) -> Result<bool, MeshError> {
-        let Some(grant) = trust.grant(own).filter(|_| trust.path(own).len() == 1) else { return Ok(false) };
+        let Some(grant) = trust.grant(own).filter(|_| trust.path(own).len() == 1 && !trust.is_unreadable(own)) else {
+            return Ok(false);
+        };
         let Some(root) = self.papers.root()?.filter(|root| root.key() == *trust.root()) else { return Ok(false) };
         let heads = self.heads(RecordKind::GRANT, &grant.node).await?;
         let fresh = grant.renewed(grant.ids, now).by_root(&root, Incarnation(self.random()), now, heads);
@@ -249,6 +251,7 @@ impl Site {
         if !grant.ends_within(RENEW_DAYS + SLACK_DAYS, now) {
             return self.admission(last).await.map(Some);
         }
+        check_readable(&trust, &last)?;
         let fresh = self.next_grant(&trust, &own, grant, issues)?;
         let id = self.write_grant(&fresh, Operation::Update).await?;
         tracing::info!(site = fresh.site, "a site's grant was renewed");
@@ -277,6 +280,7 @@ impl Site {
         let last = trust.lasting(&node).ok_or_else(not_below)?;
         let issues = trust.allows(&last, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None);
         let grant = trust.grant(&last).filter(|_| !issues || trust.is_above(&own, &node)).ok_or_else(not_below)?;
+        check_readable(&trust, &last)?;
         let mut labels = grant.labels.clone();
         labels.extend(changes);
         labels.retain(|_, value| !value.is_empty());
@@ -285,6 +289,14 @@ impl Site {
         self.write_grant(&fresh, Operation::Update).await?;
         Ok(labels)
     }
+}
+
+/// Checks that a new grant may be made from this one: it would lack any restriction that this version can't read.
+pub(super) fn check_readable(trust: &MeshTrust, grant: &RecordId) -> Result<(), MeshError> {
+    if trust.is_unreadable(grant) {
+        return Err(MetaError::Level(LevelRefusal::NewerValue(RecordKind::GRANT)).into());
+    }
+    Ok(())
 }
 
 /// The grant of a node that lasts longest, of those that allow what its present one does. Any authority could give it one

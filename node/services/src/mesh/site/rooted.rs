@@ -9,6 +9,7 @@ use protocol::trust::{
 };
 
 use super::ids::{AUTHORITY_BLOCKS, free_ids};
+use super::renewal::check_readable;
 use super::{MeshError, Site};
 use crate::mesh::root::{self, SignedRootStatements, UnsignedRootStatements};
 use storage::meta::Act;
@@ -51,6 +52,7 @@ impl Site {
                          the site an authority: `portolan mesh root request authority {site}`"
                     )));
                 }
+                check_readable(&trust, &last)?;
                 let next =
                     if what == RootAct::Renew { grant.renewed(grant.ids, at) } else { authority(&trust, grant, at)? };
                 vec![RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node).await?)]

@@ -53,6 +53,18 @@ fn note(mesh: &mut MeshOverview) {
     };
 }
 
+/// Adds the sites that report version 0.2 to those that hold the level back. That version states no level, so a site
+/// that went back to it can't withdraw what it stated before.
+fn with_downgraded(mut names: Vec<String>, sites: &[SiteOverview]) -> Vec<String> {
+    for site in sites.iter().filter(|site| site.standing != "ended") {
+        let is_older = site.status.as_ref().is_some_and(|status| status.version.starts_with("0.2."));
+        if is_older && !names.contains(&site.site) {
+            names.push(site.site.clone());
+        }
+    }
+    names
+}
+
 /// The first of some names, and how many more there are.
 pub fn some<'n>(names: impl Iterator<Item = &'n str>) -> String {
     let names: Vec<&str> = names.collect();
@@ -92,7 +104,7 @@ impl Site {
         let levels = trust.levels(self.store.meta().author());
         let mut shown = MeshOverview {
             level: levels.level().0,
-            level_held_back_by: levels.held_back_by(),
+            level_held_back_by: with_downgraded(levels.held_back_by(), &sites),
             alone: picture.as_ref().and_then(|picture| Some(picture.alone?.as_secs())),
             refused_by: picture.iter().flat_map(|picture| &picture.refused_by).filter_map(named).collect(),
             notes: Vec::new(),
@@ -231,6 +243,16 @@ mod tests {
         };
         note(&mut shown);
         shown.notes
+    }
+
+    #[test]
+    fn a_site_that_went_back_to_the_first_level_is_named() {
+        let versions = [("gone", "0.2.0"), ("hub", "0.20.0"), ("shop", "0.2.0"), ("van", "0.2.0")];
+        let sites = versions.map(|(name, version)| SiteOverview {
+            status: Some(SiteReport { version: version.into(), ..SiteReport::default() }),
+            ..site(name, Some(0))
+        });
+        assert_eq!(with_downgraded(vec!["shop".into()], &sites), ["shop", "van"]);
     }
 
     #[test]
