@@ -26,6 +26,10 @@ fn running_and_waiting_jobs_and_schedules_survive_kill_9() {
     reaches(&node, "scrub-1", "stopped");
     reaches(&node, "scrub-2", "running");
     said(&node, &["job", "schedule", "gc", "0 0 3 * * *"]);
+    wait::until("audit entries of the start and the stop", SOON, || {
+        let entries = node.admin().get("/api/v2.0/auditlog-exts?page_size=100").json();
+        (entries.as_array()?.iter().filter(|entry| entry["resource"] == "job/scrub-1").count() == 2).then_some(())
+    });
 
     node.kill9();
     node.setup_mut().environment.clear();
@@ -72,6 +76,14 @@ fn wrong_requests_are_refused_with_the_reason() {
         ("schedule import 1h", "run `portolan import`"),
         ("schedule audit-purge 1h", "missing field"),
         ("schedule gc daily", "an interval such as 12h"),
+        ("schedule gc 0\t0\t0\t31\t2\t*", "no date matches"),
+        ("run audit-purge --set audit_retention_hour=1 --set include_operations=pul", "no operation pul;"),
+        ("schedule delete-untagged 1d --set older_than=1d --set sites=typo --yes", "no site has the name"),
+        ("run delete-untagged --set older_than=1d --set project=2024 --yes", "there is no project 2024"),
+        ("run gc --set untagged_after=1d --set project=nope --yes", "there is no project nope"),
+        ("run delete-untagged --set older_than=1d", "not confirmed"),
+        ("run gc --set now=true", "not confirmed"),
+        ("schedule gc 1d --set untagged_after=1d", "not confirmed"),
         ("stop gc-9", "job not found"),
         ("run prefetch --set image=library/absent --wait", "there is no such image"),
     ] {
@@ -90,7 +102,7 @@ fn one_of_two_sites_runs_a_shared_schedule_and_the_other_takes_over() {
     }
     let (mut nodes, sites) = ([first, second], format!("sites={name},plant"));
     let schedule =
-        |node: &TestNode, more: &[&str]| said(node, &[&["job", "schedule", "delete-untagged"], more].concat());
+        |node: &TestNode, more: &[&str]| said(node, &[&["job", "schedule", "delete-untagged", "--yes"], more].concat());
     let next = |schedule: Value| schedule["next_run"].as_u64().unwrap();
     let due =
         nodes.each_ref().map(|node| next(schedule(node, &["* * * * * *", "--set", "older_than=1d", "--set", &sites])));

@@ -11,6 +11,7 @@ use super::Session;
 use super::connection::{Connection, SHORT};
 use super::exit::Exit;
 use super::failure::Failure;
+use super::maintenance::untagged_question;
 use super::plain::line;
 use super::transport::segment;
 use super::words::{columns, moment, table};
@@ -20,6 +21,9 @@ const SCHEDULES: &str = "/api/v2.0/mesh/job-schedules";
 
 /// How often `--wait` asks for the state of the job.
 const POLL: Duration = Duration::from_millis(500);
+
+/// The parameters that take a number or a boolean. All others are text, also a project named 2024.
+const NOT_TEXT: [&str; 3] = ["audit_retention_hour", "dry_run", "now"];
 
 /// List, run, stop and schedule the background jobs of a node.
 #[derive(Debug, Subcommand)]
@@ -37,7 +41,7 @@ pub(super) enum JobCommand {
     Run {
         /// The kind of job. `portolan job schedule` lists the kinds.
         kind: String,
-        /// A parameter of the job. Can be repeated.
+        /// A parameter of the job. Can be repeated. The manual lists the parameters of each kind in docs/how-to/jobs.md.
         #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
         set: Vec<(String, Value)>,
         /// Wait until the job ends. Exits with 1 unless it succeeded.
@@ -77,10 +81,29 @@ fn path(id: &str, rest: &str) -> String {
     format!("{JOBS}/{}{rest}", segment(id))
 }
 
-/// Reads `NAME=VALUE`. A value that is not JSON is a text.
+/// Reads `NAME=VALUE`.
 fn parameter(text: &str) -> Result<(String, Value), String> {
     let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
-    Ok((name.into(), serde_json::from_str(value).unwrap_or_else(|_| value.into())))
+    let typed = serde_json::from_str::<Value>(value).ok().filter(|_| NOT_TEXT.contains(&name));
+    Ok((name.into(), typed.unwrap_or_else(|| value.into())))
+}
+
+/// Asks before a job deletes manifests, or frees content without its grace period.
+fn confirm(session: &mut Session<'_>, kind: &str, parameters: &JobParameters) -> Result<(), Failure> {
+    let text = |name: &str| parameters.get(name).and_then(Value::as_str);
+    let age = match kind {
+        "delete-untagged" => text("older_than"),
+        "gc" => text("untagged_after"),
+        _ => return Ok(()),
+    };
+    let mut questions = Vec::new();
+    if age.is_some() {
+        questions.push(untagged_question(text("project"), age));
+    }
+    if parameters.get("now").and_then(Value::as_bool) == Some(true) {
+        questions.push("Free deleted content at once, so that it can't be restored?".to_owned());
+    }
+    session.terminal.confirm(&questions.join(" "), session.global.yes || questions.is_empty())
 }
 
 impl JobCommand {
@@ -103,6 +126,7 @@ impl JobCommand {
             Self::Run { kind, set, wait } => {
                 let request =
                     JobRequest { kind: kind.clone(), parameters: set.iter().cloned().collect(), external: false };
+                confirm(session, kind, &request.parameters)?;
                 return started(session, &node, node.send_for(JOBS, &json!(request), SHORT)?, *wait);
             }
             Self::Retry { job, wait } => {
@@ -119,10 +143,16 @@ impl JobCommand {
             }
             Self::Schedule { kind: Some(kind), when, set } => {
                 let path = format!("{SCHEDULES}/{}", segment(kind));
-                let parameters = (!set.is_empty()).then(|| set.iter().cloned().collect());
+                let parameters: Option<JobParameters> = (!set.is_empty()).then(|| set.iter().cloned().collect());
                 match when.clone() {
                     Some(when) if when == "default" && set.is_empty() => node.delete(&path)?,
-                    Some(when) => node.put(&path, &json!(JobScheduleRequest { when, parameters }))?,
+                    Some(when) => {
+                        if when != "off" {
+                            let current: JobSchedule = node.get(&path)?;
+                            confirm(session, kind, parameters.as_ref().unwrap_or(&current.parameters))?;
+                        }
+                        node.put(&path, &json!(JobScheduleRequest { when, parameters }))?;
+                    }
                     None => {}
                 }
                 let schedule = node.get(&path)?;

@@ -1,5 +1,7 @@
 //! `portolan gc`, `scrub`, `snapshot` and `rebuild-index`.
 
+use std::fmt::Display;
+
 use clap::Args;
 use protocol::{ProjectName, Timestamp};
 use serde::Deserialize;
@@ -49,9 +51,7 @@ impl Gc {
     }
 
     fn question(&self) -> String {
-        let place = self.project.as_ref().map_or_else(|| "all projects".into(), |project| format!("project {project}"));
-        let age = self.older_than.map_or_else(String::new, |age| format!(" for {age}"));
-        format!("Delete the manifests in {place} that no tag and no index has named{age}, at all sites?")
+        untagged_question(self.project.as_ref(), self.older_than)
     }
 
     fn collect(&self, connection: &Connection) -> Result<GcReport, Failure> {
@@ -65,6 +65,13 @@ impl Gc {
         path += &self.project.as_ref().map_or_else(String::new, |project| format!("&project={project}"));
         connection.post(&path, LONG)
     }
+}
+
+/// The question before untagged manifests are deleted.
+pub(super) fn untagged_question(project: Option<impl Display>, age: Option<impl Display>) -> String {
+    let place = project.map_or_else(|| "all projects".into(), |project| format!("project {project}"));
+    let age = age.map_or_else(String::new, |age| format!(" for {age}"));
+    format!("Delete the manifests in {place} that no tag and no index has named{age}, at all sites?")
 }
 
 fn blobs(number: u64) -> String {
@@ -82,11 +89,11 @@ pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
         (some, false) => format!("{some} untagged manifests deleted; "),
     };
     if dry_run {
-        return format!("{untagged}{examined} looked at: {freed} ({size}) and {unlinked} would go\n");
+        return format!("{untagged}{examined} checked: {freed} ({size}) and {unlinked} would go\n");
     }
     format!(
-        "{untagged}{examined} looked at: {freed} ({size}) moved to the trash, {unlinked} removed; \
-         {} ({}) gone from the trash\n",
+        "{untagged}{examined} checked: {freed} ({size}) moved to the trash, {unlinked} removed; \
+         {} ({}) deleted from the trash\n",
         count(report.trash_removed, "file", "files"),
         bytes(report.trash_bytes)
     )
@@ -126,8 +133,9 @@ pub(super) fn scrub(session: &mut Session<'_>) -> Result<Exit, Failure> {
 
 /// What a scrub found, in one line.
 pub(super) fn scrub_text(report: &ScrubReport) -> String {
+    let stopped = if report.complete { "" } else { "stopped before the end; " };
     format!(
-        "{} blobs ({}) read: {} damaged, now in quarantine; {} missing; {} unknown files, now in the trash\n",
+        "{stopped}{} blobs ({}) read: {} damaged, now in quarantine; {} missing; {} unknown files, now in the trash\n",
         report.blobs,
         bytes(report.bytes),
         report.quarantined,
@@ -211,6 +219,14 @@ mod tests {
         let all = "dry_run=false&now=true&untagged=true&older_than=30d&project=shop";
         let expected = ["dry_run=false", all].map(|query| format!("POST /api/v2.0/mesh/node/gc?{query}"));
         assert_eq!(asked, expected);
+    }
+
+    #[test]
+    fn a_stopped_scrub_says_so() {
+        for complete in [true, false] {
+            let text = scrub_text(&ScrubReport { complete, ..ScrubReport::default() });
+            assert_eq!(text.starts_with("stopped"), !complete, "{text}");
+        }
     }
 
     #[test]

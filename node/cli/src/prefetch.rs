@@ -1,13 +1,15 @@
 //! `portolan prefetch`: images of other registries, fetched before anybody needs them.
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde::Serialize;
+use wire::images::PrefetchReport;
 
 use super::Session;
 use super::connection::{Connection, LONG};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
-use super::transport::{API, segment, word};
+use super::plain;
+use super::transport::{API, segment};
 use super::words::{self, bytes};
 
 /// Download images from upstreams or other sites ahead of the first pull.
@@ -18,6 +20,14 @@ pub(super) struct Prefetch {
     /// The images, such as hub/library/nginx:1.27.
     #[arg(value_name = "PROJECT/REPOSITORY:TAG", required = true)]
     images: Vec<String>,
+}
+
+/// The output for one image.
+#[derive(Serialize)]
+struct FetchedImage {
+    image: String,
+    #[serde(flatten)]
+    report: PrefetchReport,
 }
 
 /// Where something about an image of a project is asked for.
@@ -36,21 +46,17 @@ impl Prefetch {
             session.terminal.progress(&format!("fetching {image}"));
             all.push(fetch(&node, image)?);
         }
-        let count = |one: &Value, field: &str| one[field].as_u64().unwrap_or_default();
-        let line = |one: &Value| {
-            let (came, here) =
-                (words::count(count(one, "blobs"), "blob", "blobs"), words::count(count(one, "here"), "was", "were"));
-            format!("{}: {came} came ({}), {here} here\n", word(one, "/image"), bytes(count(one, "bytes")))
+        let line = |FetchedImage { image, report }: &FetchedImage| {
+            let (came, here) = (words::count(report.blobs, "blob", "blobs"), words::count(report.here, "was", "were"));
+            format!("{}: {came} came ({}), {here} here\n", plain::line(image), bytes(report.bytes))
         };
         session.terminal.answer(&all.iter().map(line).collect::<String>(), &all)?;
         Ok(Exit::Ok)
     }
 }
 
-fn fetch(node: &Connection, image: &str) -> Result<Value, Failure> {
-    let mut fetched: Value = node.post(&path(image, "prefetch")?, LONG)?;
-    fetched["image"] = json!(image);
-    Ok(fetched)
+fn fetch(node: &Connection, image: &str) -> Result<FetchedImage, Failure> {
+    Ok(FetchedImage { image: image.into(), report: node.post(&path(image, "prefetch")?, LONG)? })
 }
 
 #[cfg(test)]
@@ -61,7 +67,9 @@ mod tests {
     #[test]
     fn an_image_is_fetched_in_its_project() {
         let (node, client) = canned(&[(200, r#"{"blobs":2,"bytes":1024,"here":1,"manifests":1}"#)]);
-        assert_eq!(fetch(&node, "hub/library/app:v1").unwrap()["image"], "hub/library/app:v1");
+        let output = serde_json::to_value(fetch(&node, "hub/library/app:v1").unwrap()).unwrap();
+        assert_eq!(output["image"], "hub/library/app:v1");
+        assert_eq!(output["bytes"], 1024);
         let asked = "POST /api/v2.0/mesh/projects/hub/prefetch?image=hub%2Flibrary%2Fapp%3Av1";
         assert!(client.asked.lock().unwrap()[0].starts_with(asked));
         assert_eq!(path("app:v1", "prefetch").unwrap_err().code, Code::Usage);

@@ -21,4 +21,8 @@ def jobs(world: World) -> None:
     box.type_block("job schedule audit-purge")
     box.run("portolan job schedule scrub").has("30d (default)")
     box.run("portolan job schedule audit-purge").has("1d").has("audit_retention_hour=2160")
-    box.type("schedule delete-untagged").has("sites=hq,plant")
+
+    first = nodes.first_site(world)
+    for name in ("hq", "plant"):
+        nodes.join(first, world.machine(name))
+    first.type("schedule delete-untagged", confirm=True).has("sites=hq,plant")

@@ -43,6 +43,14 @@ pub trait JobKind: Serialize + DeserializeOwned + Send + Sync + 'static {
         Ok(())
     }
 
+    /// Checks that the things which the parameters name exist now. See [`Jobs::check_names`].
+    ///
+    /// # Errors
+    /// The unknown name.
+    fn check_names(&self, _host: &Self::Host) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Whether another attempt could succeed after this error.
     fn is_temporary(_error: &Self::Error) -> bool {
         true
@@ -151,6 +159,7 @@ pub struct JobKindEntry<H> {
     pub(super) rules: JobRules,
     pub(super) turns: Semaphore,
     pub(super) check: fn(&JobParameters) -> Result<(), JobError>,
+    pub(super) check_names: fn(&H, &JobParameters) -> Result<(), JobError>,
     pub(super) drive: fn(Arc<Jobs<H>>, H, JobHandle) -> Boxed<'static, ()>,
     pub(super) default_schedule: for<'a> fn(&'a H, &'a Config) -> Boxed<'a, Option<DefaultSchedule>>,
     pub(super) needed: fn(&H) -> Boxed<'_, Option<JobParameters>>,
@@ -170,6 +179,7 @@ impl<H: Clone + Send + Sync + 'static> JobKindEntry<H> {
                 }
                 read::<K>(parameters)?.check().map_err(JobError::Invalid)
             },
+            check_names: |host, parameters| read::<K>(parameters)?.check_names(host).map_err(JobError::Invalid),
             drive: |jobs, host, job| {
                 Box::pin(async move {
                     // Nobody waits: the outcome is in the job.

@@ -28,7 +28,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use storage::Store;
 use storage::meta::MetaError;
-use wire::jobs::{JobInfo, JobLog};
+use wire::jobs::{JobInfo, JobLog, JobParameters};
 
 pub use executor::is_executor;
 pub use handle::JobHandle;
@@ -132,6 +132,17 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         let find =
             |(kind, number): (&str, &str)| self.state().kinds.get(kind)?.jobs.get(&number.parse().ok()?).cloned();
         id.rsplit_once('-').and_then(find).ok_or_else(|| JobError::Unknown("job not found".into()))
+    }
+
+    /// Refuses parameters with a mistyped name. It is a separate step, because Harbor's routes accept unknown words.
+    ///
+    /// # Errors
+    /// [`JobError::Unknown`], [`JobError::Invalid`].
+    pub fn check_names(&self, host: &H, kind: &str, parameters: &JobParameters) -> Result<(), JobError> {
+        let kind = self.kind(kind)?;
+        kind.rules.expect_external(false)?;
+        (kind.check)(parameters)?;
+        (kind.check_names)(host, parameters)
     }
 
     /// All jobs, or those of one kind, the newest first.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ground::workers::places::WorkSlot;
 use protocol::Timestamp;
 use serde_json::Value;
 use storage::meta::Act;
@@ -68,10 +69,25 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     /// # Errors
     /// [`JobWaitError`].
     pub async fn run<K: JobKind<Host = H>>(self: &Arc<Self>, host: &H, kind: K, act: Act) -> Waited<K> {
+        self.run_in_slot(host, kind, act, None).await
+    }
+
+    /// Like [`Jobs::run`]. The job holds `slot` until it ends, also when the caller goes away.
+    ///
+    /// # Errors
+    /// [`JobWaitError`].
+    pub async fn run_in_slot<K: JobKind<Host = H>>(
+        self: &Arc<Self>,
+        host: &H,
+        kind: K,
+        act: Act,
+        slot: Option<WorkSlot>,
+    ) -> Waited<K> {
         let job = self.admit(K::RULES, parameters_of(&kind), JobTrigger::Manual, act)?;
         let (this, host) = (Arc::clone(self), host.clone());
         let run = async move {
             let outcome = this.drive::<K>(host, job.clone(), 1).await;
+            drop(slot);
             if job.info().state == JobState::Stopped { Err(cut_short(&job).into()) } else { outcome }
         };
         self.scope.run(K::RULES.name, run).await.map_err(JobError::from)?

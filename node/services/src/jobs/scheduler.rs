@@ -7,7 +7,7 @@ use std::time::Duration;
 use protocol::Timestamp;
 use protocol::seam::Clock;
 use storage::meta::{Act, ActorOrigin};
-use wire::jobs::{JobParameters, JobSchedule, JobTrigger};
+use wire::jobs::{JobParameters, JobSchedule, JobState, JobTrigger};
 
 use super::stored::{PREFIX, schedule_key};
 use super::timing::Due;
@@ -44,9 +44,14 @@ impl Timer {
 
 impl KindState {
     pub(super) fn open_timer(&mut self, default: DefaultSchedule, set: Option<StoredSchedule>, clock: &dyn Clock) {
-        let scheduled = self.jobs.values().rfind(|job| job.read(|job| job.info.trigger) == JobTrigger::Schedule);
-        let last =
-            set.as_ref().map_or(default.last_done, |set| scheduled.map(JobHandle::created).max(Some(set.updated)));
+        // A time in the future was read from a wrong clock.
+        let is_past = |at: &Timestamp| *at <= clock.now();
+        let scheduled = self.jobs.values().map(JobHandle::info).rfind(|job| job.trigger == JobTrigger::Schedule);
+        // A default schedule knows when the work was last complete, but not that a run was stopped on purpose.
+        let scheduled = scheduled.filter(|job| set.is_some() || job.state == JobState::Stopped);
+        let ended = scheduled.map(|job| Timestamp(job.ended.unwrap_or(job.created)));
+        let known = set.as_ref().map_or(default.last_done, |set| Some(set.updated));
+        let last = ended.into_iter().chain(known).filter(is_past).max().or(known);
         self.timer = Timer { default, set, due: Due::Never };
         self.timer.due = self.timer.timing().first(last, clock);
     }
@@ -58,12 +63,11 @@ impl KindState {
     /// The parameters of the scheduled job, if its time has come and the previous one has ended.
     fn take_due(&mut self, clock: &dyn Clock) -> Option<JobParameters> {
         if self.is_busy_with(JobTrigger::Schedule) {
-            // An interval counts from the end of the previous job.
-            if matches!(self.timer.timing(), JobTiming::Every(_)) {
-                self.timer.restart(clock);
-            }
+            // An interval counts from the end of the previous job, and cron times during that job are skipped.
+            self.timer.restart(clock);
             return None;
         }
+        self.timer.due = self.timer.timing().corrected(self.timer.due, clock);
         self.timer.due.has_come(clock).then(|| {
             self.timer.restart(clock);
             self.timer.parameters()
@@ -197,6 +201,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             this.save().await?;
             let _turn = this.writing.lock().await;
             let row = (format!("{PREFIX}{}", schedule_key(kind)), set.as_ref().map(|set| set.row(kind).1));
+            this.store.make_room();
             this.store.meta().put_locals(vec![row]).await?;
             let mut state = this.state();
             let timer = &mut state.of(kind).timer;

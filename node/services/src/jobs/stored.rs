@@ -2,6 +2,7 @@
 //!
 //! A change is made in memory first. A row that the store refuses, as on a full disk, is written with a later change.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -122,15 +123,23 @@ impl State {
         }
     }
 
-    /// Removes the jobs that ended first, beyond those a kind keeps. The highest number stays, so that it is not used again.
+    /// Removes ended jobs beyond those a kind keeps: the oldest of the account that has the most. The highest number stays, so
+    /// that it is not used again.
     pub(super) fn prune(&mut self, rules: &JobRules) {
-        let jobs = self.of(rules.name).jobs.iter();
-        let mut ended: Vec<_> =
-            jobs.filter_map(|(number, job)| Some((job.read(|job| job.info.ended)?, *number))).collect();
+        let summary = |job: &StoredJob| Some((job.info.ended?, job.info.number, job.info.started_by.clone()));
+        let mut ended: Vec<_> = self.of(rules.name).jobs.values().filter_map(|job| job.read(summary)).collect();
         let surplus = ended.len().saturating_sub(rules.keep);
         ended.pop();
         ended.sort_unstable();
-        for (_, number) in ended.into_iter().take(surplus) {
+        let mut counts = BTreeMap::<String, usize>::new();
+        let mut ranked = Vec::new();
+        for (at, number, account) in ended.into_iter().rev() {
+            let newer = counts.entry(account).or_default();
+            ranked.push((Reverse(*newer), at, number));
+            *newer += 1;
+        }
+        ranked.sort_unstable();
+        for (_, _, number) in ranked.into_iter().take(surplus) {
             self.remove(rules.name, number);
         }
     }
@@ -173,6 +182,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         let rows = self.state().unsaved.clone();
         if !rows.is_empty() {
             let named = rows.iter().map(|(key, bytes)| (format!("{PREFIX}{key}"), bytes.clone())).collect();
+            self.store.make_room();
             self.store.meta().put_locals(named).await?;
             self.state().unsaved.retain(|key, bytes| rows.get(key) != Some(bytes));
         }

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use ground::config::Config;
+use ground::workers::places::{Party, WorkLimits, WorkSlots};
 use ground::world::until::until;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -238,4 +239,51 @@ async fn the_stored_form_stays_readable_and_unknown_rows_are_left_alone() {
     let job = bench.jobs.get("probe-7").unwrap();
     assert_eq!((job.attempts, job.result), (2, Some(json!("x"))));
     assert_eq!((bench.jobs.schedules()[0].when.as_str(), bench.rows().await.len()), ("2h", 4));
+}
+
+#[tokio::test]
+async fn a_job_keeps_its_slot_when_the_caller_goes_away() {
+    let bench = Bench::new().await;
+    let slots = WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 0, waiting_each: 0 });
+    let (slot, hang) = (slots.take(Party::User(1)).await.ok(), Probe { then: "hang".into(), ..Probe::default() });
+    tokio::select! {
+        _ = bench.jobs.run_in_slot(&bench.host, hang, act(), slot) => panic!("the job ended"),
+        () = bench.reaches(&[Running]) => {}
+    }
+    assert_eq!(slots.load(), (1, 0));
+    bench.jobs.stop("probe-1", "ben").await.unwrap();
+    until("a free slot", || slots.load() == (0, 0)).await;
+}
+
+#[tokio::test]
+async fn one_account_does_not_push_another_out_of_the_history() {
+    let bench = Bench::new().await;
+    for account in ["ben", "ann", "ann", "ann", "ann"] {
+        bench.jobs.run(&bench.host, Probe::default(), Act { actor: account.into(), ..act() }).await.unwrap();
+    }
+    assert_eq!(Vec::from_iter(bench.rows().await.into_keys()), ["probe.run.1", "probe.run.4", "probe.run.5"]);
+}
+
+#[tokio::test]
+async fn the_next_run_counts_from_the_stop_of_an_overrun_job_also_after_a_restart() {
+    // The clock starts at 22:13:20.
+    for (when, wait) in [("1h", 3599), ("0 0 * * * *", 2799)] {
+        let bench = Bench::new().await;
+        bench.schedule(when, "hang").await;
+        for _ in 0..3 {
+            bench.tick_after(3600).await;
+            bench.reaches(&[Running]).await;
+        }
+        bench.jobs.stop("probe-1", "ben").await.unwrap();
+        bench.reaches(&[Stopped]).await;
+        bench.tick_after(1).await;
+        assert_eq!(bench.jobs.list(None).unwrap().len(), 1, "{when}");
+
+        let default = DefaultSchedule { every: Duration::from_secs(7200), ..DefaultSchedule::default() };
+        for (set, wait) in [(bench.jobs.stored_schedule("probe"), wait), (None, 7199)] {
+            bench.jobs.state().of("probe").open_timer(default.clone(), set, &bench.yard.clock);
+            let next = Timestamp(bench.jobs.schedule("probe").unwrap().next_run.unwrap());
+            assert_eq!(next.since(bench.yard.clock.now()).as_secs(), wait, "{when}");
+        }
+    }
 }

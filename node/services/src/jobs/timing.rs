@@ -78,6 +78,22 @@ impl JobTiming {
         }
     }
 
+    /// Whether this is a cron text that matches no time after `now`, such as 31 February.
+    #[must_use]
+    pub fn never_matches(&self, now: Timestamp) -> bool {
+        matches!(self, Self::Cron(text) if next_match(text, now).is_none())
+    }
+
+    /// Brings `due` forward if the clock was set back after it was calculated.
+    pub(super) fn corrected(&self, due: Due, clock: &dyn Clock) -> Due {
+        if let Due::At(planned) = due
+            && let Due::At(next) = self.next(clock)
+        {
+            return Due::At(planned.min(next));
+        }
+        due
+    }
+
     /// The first start in a new process. All starts that were missed since `last` become one.
     pub(super) fn first(&self, last: Option<Timestamp>, clock: &dyn Clock) -> Due {
         let after = |wait| Due::Monotonic(clock.monotonic().saturating_add(wait));
@@ -87,7 +103,7 @@ impl JobTiming {
                 let left = last.map_or(Duration::ZERO, |last| period.saturating_sub(clock.now().since(last)));
                 after(left.max(SOON.min(*period)))
             }
-            Self::Cron(text) => match next_match(text, last.unwrap_or_default()) {
+            Self::Cron(text) => match next_match(text, last.unwrap_or_default().min(clock.now())) {
                 Some(missed) if missed <= clock.now() => after(SOON),
                 next => next.map_or(Due::Never, Due::At),
             },
@@ -238,6 +254,15 @@ mod tests {
             let due = JobTiming::try_from(text.to_owned()).unwrap().first(last, &clock);
             assert_eq!(due.time(&clock).unwrap().since(clock.now()).as_secs(), wait, "{text} {age:?}");
         }
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_does_not_stall_a_cron_schedule() {
+        let (clock, daily) = (Stepped::default(), JobTiming::cron("0 0 0 * * *").unwrap());
+        let ahead = clock.now().plus(Duration::from_secs(400 * DAY));
+        assert_eq!(daily.first(Some(ahead), &clock), daily.next(&clock));
+        assert_eq!(daily.corrected(Due::At(ahead), &clock), daily.next(&clock));
+        assert!(daily.corrected(Due::At(clock.now()), &clock).has_come(&clock));
     }
 
     proptest! {

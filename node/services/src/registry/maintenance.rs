@@ -7,12 +7,13 @@ use protocol::Timestamp;
 use protocol::record::governed::Metadata;
 use protocol::seam::Clock;
 
-use super::jobs::{GcJob, ScrubJob, kinds};
+use super::jobs::{GcJob, PREFETCH_LIMITS, ScrubJob, kinds};
 use super::{InternalFault, Registry};
 use crate::jobs::Jobs;
 use crate::policy::AdminPermit;
 use ground::telemetry::Metrics;
 use ground::workers::TaskScope;
+use ground::workers::places::WorkSlots;
 use storage::audit::{Audit, AuditChainReport, AuditError, AuditSink};
 use storage::room::Room;
 use storage::snapshots::Snapshots;
@@ -56,6 +57,8 @@ pub struct Upkeep {
     started: (Timestamp, Duration),
     listen: OnceLock<Vec<String>>,
     jobs: Arc<Jobs<Registry>>,
+    /// Each party's share of the prefetch jobs.
+    pub(super) prefetches: WorkSlots,
     /// Set when the jobs are opened.
     pub(super) metrics: OnceLock<Arc<Metrics>>,
 }
@@ -66,7 +69,8 @@ impl Upkeep {
     pub fn new(parts: UpkeepParts) -> Arc<Self> {
         let started = (parts.clock.now(), parts.clock.monotonic());
         let jobs = Jobs::new(kinds(), Arc::clone(&parts.store), Arc::clone(&parts.clock), parts.scope.clone());
-        Arc::new(Self { parts, started, listen: OnceLock::new(), jobs, metrics: OnceLock::new() })
+        let prefetches = WorkSlots::new(PREFETCH_LIMITS);
+        Arc::new(Self { parts, started, listen: OnceLock::new(), jobs, prefetches, metrics: OnceLock::new() })
     }
 
     /// Notes the addresses the node listens on; the first call counts.

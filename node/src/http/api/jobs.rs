@@ -24,7 +24,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "getNodeJobLog" => Ask::json(&jobs(ask)?.log(id(ask))?),
         get("/mesh/jobs/{job}/log", "mesh", Administrator, "The newest lines of a job's log.")
             .gives(of::<JobLog>);
-    "stopNodeJob" => Ask::json(&jobs(ask)?.stop(id(ask), &ask.administrator()?.actor().name).await?),
+    "stopNodeJob" => Ask::json(&ask.call.registry().stop_job(ask.administrator()?, id(ask), &ask.call.id).await?),
         post("/mesh/jobs/{job}/stop", "mesh", Administrator, "Asks a job to stop.")
             .gives(of::<JobInfo>);
     "retryNodeJob" => Ask::json(&ask.call.registry().retry_job(ask.administrator()?, id(ask), &ask.call.id).await?),

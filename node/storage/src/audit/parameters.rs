@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::purge::PurgeRules;
 use super::words::EventType;
+use crate::meta::Operation;
 
 /// Longest retention in hours, as Harbor's.
 pub const LONGEST_RETENTION: u32 = 240_000;
@@ -54,6 +55,19 @@ impl PurgeParameters {
         }
         let unknown = words().find(|word| Self::types_named(word).is_empty());
         unknown.map_or(Ok(()), |word| Err(format!("include_event_types: there is no type {word}")))
+    }
+
+    /// Refuses unknown words in `include_operations`. Harbor's routes ignore such words instead.
+    ///
+    /// # Errors
+    /// The unknown word, and the known ones.
+    pub fn check_operations(&self) -> Result<(), String> {
+        let known = Operation::ALL.map(Operation::name);
+        let mut words = self.include_operations.split(',').map(str::trim).filter(|word| !word.is_empty());
+        let unknown = words.find(|word| !known.iter().any(|name| name.eq_ignore_ascii_case(word)));
+        unknown.map_or(Ok(()), |word| {
+            Err(format!("include_operations: there is no operation {word}; the operations are {}", known.join(", ")))
+        })
     }
 
     /// What they mean at a moment. Words nobody knows mean nothing, and with no type nothing goes.

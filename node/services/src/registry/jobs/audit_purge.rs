@@ -47,6 +47,10 @@ impl JobKind for AuditPurgeJob {
         self.0.check()
     }
 
+    fn check_names(&self, _registry: &Registry) -> Result<(), String> {
+        self.0.check_operations()
+    }
+
     fn is_temporary(error: &AuditError) -> bool {
         matches!(error, AuditError::Io(_) | AuditError::Meta(_))
     }

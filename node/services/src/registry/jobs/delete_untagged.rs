@@ -33,6 +33,17 @@ impl JobKind for DeleteUntaggedJob {
         delete(registry, job, self.older_than, self.project.clone()).await
     }
 
+    fn check_names(&self, registry: &Registry) -> Result<(), String> {
+        let roster = registry.mesh.records().present();
+        for name in self.sites.iter().flat_map(|sites| sites.split(',')).map(str::trim) {
+            let selector = BTreeSet::from([name.to_owned()]);
+            if !roster.keys().iter().any(|site| roster.is_one_of(site, &selector)) {
+                return Err(format!("sites: no site has the name or label {name:?}"));
+            }
+        }
+        check_project(registry, self.project.as_ref())
+    }
+
     fn was_idle(deleted: &u64) -> bool {
         *deleted == 0
     }
@@ -43,6 +54,12 @@ impl JobKind for DeleteUntaggedJob {
         let me = registry.store.meta().author();
         is_executor(&registry.mesh, me, Self::RULES.name, |roster, site| roster.is_one_of(site, &sites)).await
     }
+}
+
+/// Refuses a project that does not exist.
+pub(super) fn check_project(registry: &Registry, project: Option<&ProjectName>) -> Result<(), String> {
+    let unknown = project.filter(|name| registry.directory.read(|book| book.project(name).is_none()));
+    unknown.map_or(Ok(()), |name| Err(format!("there is no project {name}")))
 }
 
 /// Deletes the untagged manifests that had reached `age` when the job was created. Returns their number.

@@ -68,6 +68,10 @@ impl JobKind for GcJob {
         Ok(())
     }
 
+    fn check_names(&self, registry: &Registry) -> Result<(), String> {
+        super::delete_untagged::check_project(registry, self.project.as_ref())
+    }
+
     fn was_idle(report: &GcReport) -> bool {
         report.untagged + report.unlinked + report.freed + report.trash_removed == 0
     }

@@ -13,16 +13,16 @@ use std::sync::Arc;
 
 use ground::config::Config;
 use ground::telemetry::Metrics;
-use serde_json::json;
+use serde_json::{Value, json};
 use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::{MetaError, Operation};
 use wire::jobs::{JobInfo, JobRequest, JobSchedule, JobScheduleRequest};
 
 use super::Registry;
-use crate::jobs::{JobError, JobKindEntry, Jobs};
+use crate::jobs::{JobError, JobKindEntry, JobTiming, Jobs};
 use crate::policy::AdminPermit;
 
-pub(super) use {gc::GcJob, scrub::ScrubJob};
+pub(super) use {gc::GcJob, prefetch::PREFETCH_LIMITS, scrub::ScrubJob};
 
 pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
     vec![
@@ -69,7 +69,27 @@ impl Registry {
         job: JobRequest,
         request: &Arc<str>,
     ) -> Result<JobInfo, JobError> {
-        self.jobs(permit).start(self, job, self.act(permit.actor(), request)).await
+        let (jobs, act) = (self.jobs(permit), self.act(permit.actor(), request));
+        if job.external {
+            // The client does the work with requests of its own, which the audit log gets.
+            return jobs.start(self, job, act).await;
+        }
+        jobs.check_names(self, &job.kind, &job.parameters)?;
+        let job = jobs.start(self, job, act).await?;
+        self.note_job(permit, request, &job, json!({ "action": "run", "parameters": job.parameters }));
+        Ok(job)
+    }
+
+    /// Asks a job to stop. A job that has ended stays as it is.
+    ///
+    /// # Errors
+    /// [`JobError::Unknown`].
+    pub async fn stop_job(&self, permit: &AdminPermit, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
+        let job = self.jobs(permit).get(id)?;
+        if !job.state.has_ended() && !job.stop_requested {
+            self.note_job(permit, request, &job, json!({ "action": "stop" }));
+        }
+        self.jobs(permit).stop(id, &permit.actor().name).await
     }
 
     /// Starts a new job with the parameters of one that failed or was stopped.
@@ -77,7 +97,14 @@ impl Registry {
     /// # Errors
     /// [`JobError`].
     pub async fn retry_job(&self, permit: &AdminPermit, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
-        self.jobs(permit).retry(self, id, self.act(permit.actor(), request)).await
+        let job = self.jobs(permit).retry(self, id, self.act(permit.actor(), request)).await?;
+        self.note_job(permit, request, &job, json!({ "action": "retry", "parameters": job.parameters }));
+        Ok(job)
+    }
+
+    fn note_job(&self, permit: &AdminPermit, request: &Arc<str>, job: &JobInfo, details: Value) {
+        let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job/{}", job.id));
+        self.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
     }
 
     /// Sets the schedule of a kind, or with `None` returns to its default. The audit log gets the change.
@@ -94,7 +121,16 @@ impl Registry {
         let jobs = self.jobs(permit);
         let before = jobs.schedule(kind)?;
         match wanted {
-            Some(wanted) => jobs.set_schedule(kind, wanted.when.try_into()?, wanted.parameters, None).await?,
+            Some(wanted) => {
+                let when = JobTiming::try_from(wanted.when)?;
+                if when.never_matches(self.now()) {
+                    return Err(JobError::Invalid("no date matches these cron fields".into()));
+                }
+                if when != JobTiming::Off || wanted.parameters.is_some() {
+                    jobs.check_names(self, kind, wanted.parameters.as_ref().unwrap_or(&before.parameters))?;
+                }
+                jobs.set_schedule(kind, when, wanted.parameters, None).await?;
+            }
             None => jobs.reset_schedule(kind).await?,
         }
         let after = jobs.schedule(kind)?;

@@ -1,12 +1,17 @@
 //! The job `prefetch`: fetches an image from an upstream or from other sites before anybody pulls it.
 
+use ground::workers::places::{Party, WorkLimits};
 use protocol::{Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
 
-use crate::jobs::{JobHandle, JobKind, JobRules, JobWaitError};
+use crate::jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError};
 use crate::policy::ProjectPermit;
 use crate::registry::mirror::{MirrorError, Prefetched};
 use crate::registry::{BlobError, Registry};
+
+/// The shares of callers who wait for a prefetch. The kind's other places stay free for administrators' jobs and the schedule.
+pub(in crate::registry) const PREFETCH_LIMITS: WorkLimits =
+    WorkLimits { places: 28, places_each: 8, waiting: 512, waiting_each: 64 };
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -67,13 +72,14 @@ impl JobKind for PrefetchJob {
 }
 
 impl Registry {
-    /// Fetches an image now. `None`: there is no such image.
+    /// Fetches an image within the share of `party`. `None`: there is no such image.
     ///
     /// # Errors
     /// [`JobWaitError`].
     pub async fn prefetch(
         &self,
         permit: &ProjectPermit,
+        party: Party,
         repository: &RepositoryName,
         reference: Reference,
     ) -> Result<Option<Prefetched>, JobWaitError<BlobError>> {
@@ -84,7 +90,9 @@ impl Registry {
             Reference::Tag(tag) => format!("{repository}:{tag}"),
             Reference::Digest(digest) => format!("{repository}@{digest}"),
         };
-        match self.upkeep.jobs().run(self, PrefetchJob { image }, self.act(permit.actor(), &"prefetch".into())).await {
+        let slot = self.upkeep.prefetches.take(party).await.map_err(|_| JobError::Busy(PrefetchJob::RULES.name))?;
+        let act = self.act(permit.actor(), &"prefetch".into());
+        match self.upkeep.jobs().run_in_slot(self, PrefetchJob { image }, act, Some(slot)).await {
             Ok(fetched) => Ok(Some(fetched)),
             Err(JobWaitError::Failed(PrefetchError::NoImage)) => Ok(None),
             Err(JobWaitError::Failed(PrefetchError::Blob(error))) => Err(JobWaitError::Failed(error)),

@@ -31,7 +31,8 @@ fn image(ask: &Ask<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Refer
 pub(in crate::http::api) async fn prefetch(ask: &Ask<'_>) -> Result<Response, Error> {
     let permit = ask.project()?;
     let (repository, reference) = image(ask, permit)?;
-    Ask::json(&ask.call.registry().prefetch(permit, &repository, reference).await?.ok_or(ManifestError::Unknown)?)
+    let fetched = ask.call.registry().prefetch(permit, surveys::party(ask.call), &repository, reference).await?;
+    Ask::json(&fetched.ok_or(ManifestError::Unknown)?)
 }
 
 /// Adds which upstreams failed last. The cause names hosts, so it is for those who may list registries.
