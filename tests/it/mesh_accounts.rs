@@ -274,6 +274,50 @@ fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
 }
 
 #[test]
+fn an_upstream_login_stays_at_the_site_where_it_is_entered() {
+    const SECRET: &str = "s3cret-of-the-upstream";
+    let first = TestNode::with(setup(None));
+    let credential = json!({ "access_key": "office", "access_secret": SECRET });
+    let upstream = |name: &str| json!({ "name": name, "type": "harbor", "url": "https://registry.example", "credential": credential });
+    let path = format!("/registries/{}", made(&first.admin(), "/registries", &upstream("hub")));
+    let url = format!("/api/v2.0{path}");
+    let shop = TestNode::with(setup(Some(invite(&first, "shop", &[]))));
+    wait::until("the site", SOON, || site(&first, "shop").filter(|site| site["fresh"] == true));
+    said(&first, &["user", "login-at", "admin", "shop"]);
+    until_let_in(&shop, "admin", tests::node::PASSWORD);
+    let at_shop = shop.web().signed_in("admin", tests::node::PASSWORD);
+    wait::until("the upstream", SOON, || (at_shop.get(&url).status == 200).then_some(()));
+    let user = |web: &Web| web.get(&url).expect(200).json()["credential"]["access_key"].clone();
+    let users = || json!([user(&first.admin()), user(&at_shop)]);
+
+    // By the API, by the command at the site, and by the command at the authority.
+    put(&at_shop, &path, &json!({ "access_key": "ann", "access_secret": SECRET })).expect(200);
+    assert_eq!(users(), json!(["office", "ann"]));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), SECRET).unwrap();
+    let secret_file = file.path().to_str().unwrap();
+    said(&shop, &["upstream", "edit", "hub", "--login", "ben", "--secret-file", secret_file]);
+    assert_eq!(users(), json!(["office", "ben"]));
+    said(&first, &["--site", "shop", "upstream", "edit", "hub", "--login", "eve", "--secret-file", secret_file]);
+    assert_eq!(users(), json!(["office", "eve"]));
+    wait::until("the audit event", SOON, || is_written_in(&shop.data().join("audit"), b"secret_change").then_some(()));
+    assert!(!is_written_in(&shop.data().join("audit"), SECRET.as_bytes()));
+
+    // A change of the record is forwarded only without a login.
+    for (name, password) in [("ann", SECRET), ("eve", "*****"), ("", "")] {
+        let both = json!({ "description": "new", "access_key": name, "access_secret": password });
+        assert!(put(&at_shop, &path, &both).expect(403).text().contains("send only the credentials"), "{name}");
+    }
+    at_shop.post_json("/api/v2.0/registries", &upstream("other")).expect(403);
+    put(&at_shop, &path, &json!({ "description": "new" })).expect(200);
+    assert_eq!(first.admin().get(&url).json()["description"], "new");
+    assert_eq!(users(), json!(["office", "eve"]));
+
+    put(&at_shop, &path, &json!({ "access_key": "" })).expect(200);
+    assert_eq!(users(), json!(["office", null]));
+}
+
+#[test]
 fn any_site_is_administered_from_any_other() {
     let first = TestNode::with(setup(None));
     let second = TestNode::with(setup(Some(invite(&first, "shop", &[]))));

@@ -68,7 +68,7 @@ pub(super) enum Mesh {
         #[arg(value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST")]
         image: String,
     },
-    /// Print the certificate of the mesh's own CA: clients that trust it trust the HTTPS of all its sites.
+    /// Print the certificate of the mesh's own CA. Clients need it to verify the HTTPS certificates that it issues to sites.
     Ca,
     /// Measure the round-trip time to a site, and show the transport.
     Ping {
@@ -81,8 +81,8 @@ pub(super) enum Mesh {
         /// Site name.
         site: String,
     },
-    /// Remove a compromised site. Only its records that arrived here before the compromise stay valid. Shows the effect
-    /// and asks first, unless --yes is given.
+    /// Remove a compromised site. Its changes stay valid only if this node received them before the compromise.
+    /// Shows the effect and asks first, unless --yes is given.
     Revoke {
         /// Site name.
         site: String,

@@ -98,7 +98,8 @@ pub(super) enum Robot {
     Edit {
         #[command(flatten)]
         which: Which,
-        /// New permissions. They replace the old ones in every place where the robot has any.
+        /// New permissions. They replace the robot's current permissions in each of its projects, and its system
+        /// permissions if it has any.
         #[arg(long, value_name = "RESOURCE:ACTION", value_delimiter = ',', num_args = 1..)]
         permission: Vec<String>,
         /// Days from its creation until the robot expires; 0 for never.

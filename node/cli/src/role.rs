@@ -29,7 +29,10 @@ pub(super) fn pair(text: &str) -> Result<(Resource, Verb), Failure> {
             None => failure.next("portolan role show projectAdmin"),
         }
     };
-    let (resource, action) = text.split_once(':').unwrap_or((text, ""));
+    let Some((resource, action)) = text.split_once(':') else {
+        let cause = format!("{text:?} is not a permission: write RESOURCE:ACTION, such as repository:pull");
+        return Err(Failure::new(Code::Usage, cause).next("portolan role show projectAdmin"));
+    };
     let Some(known) = Resource::from_word(resource) else {
         return Err(wrong("resource", resource, Resource::ALL.iter().map(|known| known.as_str()).collect()));
     };
@@ -74,6 +77,7 @@ mod tests {
         assert_eq!(pair("repositry:pull").unwrap_err().next.unwrap(), "repository");
         assert_eq!(pair("repository:pul").unwrap_err().next.unwrap(), "pull");
         assert_eq!(pair("repository").unwrap_err().code, Code::Usage);
+        assert!(pair("pull").unwrap_err().cause.contains("write RESOURCE:ACTION"));
     }
 
     #[test]

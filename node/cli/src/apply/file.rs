@@ -298,7 +298,7 @@ fn section<T>(out: &mut Desired, kind: Kind, project: Option<&str>, things: Opti
 fn put(out: &mut Desired, kind: Kind, project: Option<&str>, name: &str, fields: Fields) -> Result<(), Failure> {
     let key = Key { kind, project: project.map(str::to_owned), name: name.to_owned() };
     if name.is_empty() || out.things.contains_key(&key) {
-        let what = if name.is_empty() { "has no name" } else { "is there twice" };
+        let what = if name.is_empty() { "has no name" } else { "is listed more than once" };
         return Err(wrong(format!("{key} {what}")));
     }
     out.things.insert(key, fields);

@@ -77,7 +77,12 @@ fn body(spec: &KindSpec, fields: &Fields) -> Result<Value, Failure> {
 }
 
 pub(super) fn create(node: &Connection, spec: &'static KindSpec, key: &Key, fields: &Fields) -> Result<(), Failure> {
-    Collection::open(node, spec, key.project.as_deref())?.create(&key.name, body(spec, fields)?)
+    let mut body = body(spec, fields)?;
+    // Only a new item gets these defaults: an existing one keeps what the file leaves out.
+    for field in fields_of(spec).filter(|field| field.fixed.is_some() && !fields.contains_key(field.key)) {
+        body[field.key] = json!(field.fixed);
+    }
+    Collection::open(node, spec, key.project.as_deref())?.create(&key.name, body)
 }
 
 pub(super) fn change(node: &Connection, spec: &'static KindSpec, key: &Key, fields: &Fields) -> Result<(), Failure> {

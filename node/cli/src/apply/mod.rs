@@ -88,7 +88,8 @@ fn carry_out(
         session.terminal.progress(&step.key.to_string());
         node::carry_out(connection, step, shown).map_err(|failure| {
             let cause = format!("{}: {}", step.key, failure.cause);
-            Failure { cause, ..failure }.next("the same command again: what is done stays done")
+            Failure { cause, ..failure }
+                .next("the same command after fixing the cause; it skips the changes that are already applied")
         })
     };
     for step in steps.iter().filter(|step| step.act != Act::Leave) {

@@ -65,3 +65,14 @@ fn what_can_not_go_is_never_pruned() {
     let names: Vec<_> = steps.iter().map(|step| step.key.name.as_str()).collect();
     assert_eq!(names, ["eve", "own"]);
 }
+
+#[test]
+fn an_upstream_without_a_type_gets_the_default_only_when_it_is_created() {
+    let desired = read("upstreams: [{name: a, url: 'https://a.test'}]", Written::Yaml).unwrap();
+    let existing = r#"[{"id":1,"name":"a","type":"harbor","url":"https://a.test"}]"#;
+    let (node, client) = canned(&[(200, "[]"), (201, ""), (200, existing)]);
+    let steps = plan(&current(&node, &desired).unwrap(), &desired, false);
+    carry_out(&node, &steps[0], &mut Vec::new()).unwrap();
+    assert!(client.asked.lock().unwrap()[1].contains(r#""type":"docker-registry""#));
+    assert!(is_empty(&plan(&current(&node, &desired).unwrap(), &desired, false)));
+}

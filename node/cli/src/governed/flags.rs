@@ -41,7 +41,10 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
     if in_project {
         command.arg(Arg::new(PROJECT).value_name("PROJECT").required(true).help("Name of the project"))
     } else if spec.access.lives(true) {
-        command.about(format!("{} of all projects. For one project: portolan project {word}", commands.about))
+        command.about(format!(
+            "{} that all projects share. For a project's own, use `portolan project {word}`",
+            commands.about
+        ))
     } else {
         command
     }

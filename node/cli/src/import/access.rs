@@ -30,7 +30,7 @@ pub(super) struct Access {
     /// PEM file with the CA certificates to trust for the source.
     #[arg(long, value_name = "FILE")]
     certificates: Option<PathBuf>,
-    /// Allow redirects to private addresses. The source itself may always have one.
+    /// Allow redirects to private addresses. A source at a private address does not need this flag.
     #[arg(long)]
     private_address: bool,
 }

@@ -18,14 +18,17 @@ use protocol::view::Topic;
 use super::book::DirectorySnapshot;
 use super::draft::DirectoryDraft;
 
+type AccountKey = (RecordKind, Arc<str>);
+type RightsKey = (Arc<str>, ScopeId);
+
 /// What records say of accounts, each by itself.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accounts {
     /// The accounts' own records, of the whole mesh.
-    own: BTreeMap<(RecordKind, Arc<str>), Value>,
-    particulars: BTreeMap<(RecordKind, Arc<str>), Particulars>,
+    own: Arc<BTreeMap<AccountKey, Value>>,
+    particulars: Arc<BTreeMap<AccountKey, Particulars>>,
     /// By robot and project.
-    rights: BTreeMap<(Arc<str>, ScopeId), RobotRights>,
+    rights: Arc<BTreeMap<RightsKey, RobotRights>>,
     /// The same pairs, by project.
     robots_in: BTreeSet<(ScopeId, Arc<str>)>,
     /// Those to be put together again.
@@ -77,8 +80,8 @@ impl Accounts {
         let key = (kind, name);
         self.changed.insert(key.clone());
         match value {
-            Some(value) => drop(self.own.insert(key, value)),
-            None => drop(self.own.remove(&key)),
+            Some(value) => drop(Arc::make_mut(&mut self.own).insert(key, value)),
+            None => drop(Arc::make_mut(&mut self.own).remove(&key)),
         }
     }
 
@@ -87,8 +90,8 @@ impl Accounts {
         let key = (kind, name);
         self.changed.insert(key.clone());
         match value {
-            Some(Value::Particulars(is)) => drop(self.particulars.insert(key, is)),
-            _ => drop(self.particulars.remove(&key)),
+            Some(Value::Particulars(is)) => drop(Arc::make_mut(&mut self.particulars).insert(key, is)),
+            _ => drop(Arc::make_mut(&mut self.particulars).remove(&key)),
         }
     }
 
@@ -97,10 +100,10 @@ impl Accounts {
         self.changed.insert((RecordKind::ROBOT, Arc::clone(&name)));
         if let Some(Value::RobotRights(is)) = value {
             self.robots_in.insert((scope, Arc::clone(&name)));
-            self.rights.insert((name, scope), is);
+            Arc::make_mut(&mut self.rights).insert((name, scope), is);
         } else {
             self.robots_in.remove(&(scope, Arc::clone(&name)));
-            self.rights.remove(&(name, scope));
+            Arc::make_mut(&mut self.rights).remove(&(name, scope));
         }
     }
 

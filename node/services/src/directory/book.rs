@@ -72,7 +72,7 @@ pub struct DirectorySnapshot {
     /// The groups that name a person, by name.
     groups_of: BTreeMap<u32, BTreeSet<Arc<str>>>,
     pub(super) roles: Register<Arc<str>, NamedValue<CustomRole>>,
-    members: BTreeMap<ScopeId, BTreeMap<MemberKey, Arc<Member>>>,
+    members: BTreeMap<ScopeId, Arc<BTreeMap<MemberKey, Arc<Member>>>>,
     pub(super) robots: Register<RobotKey, ScopedValue<NamedValue<Robot>>>,
     items: ItemsById,
     labelled: Labelled,
@@ -80,6 +80,8 @@ pub struct DirectorySnapshot {
     configuration: BTreeMap<Arc<str>, SettingValue>,
     pub(super) logins: Logins,
     upstreams: Upstreams,
+    /// Counts the copies, which share their large collections. It is the last field, so it is dropped after them.
+    pub(super) copies: Arc<()>,
 }
 
 /// The item with this name apart from letter case, unless there are several.
@@ -114,6 +116,7 @@ impl DirectorySnapshot {
             configuration: BTreeMap::new(),
             logins: Logins::default(),
             upstreams: Upstreams::default(),
+            copies: Arc::new(()),
         }
     }
 
@@ -238,11 +241,11 @@ impl DirectorySnapshot {
                 match entry.value {
                     Some(Value::Member(is)) => {
                         self.given_out(IdOf::Member, is.id);
-                        self.members.entry(scope).or_default().insert(key, Arc::new(is));
+                        Arc::make_mut(self.members.entry(scope).or_default()).insert(key, Arc::new(is));
                     }
                     _ => {
                         if let Some(members) = self.members.get_mut(&scope) {
-                            members.remove(&key);
+                            Arc::make_mut(members).remove(&key);
                             if members.is_empty() {
                                 self.members.remove(&scope);
                             }
@@ -470,7 +473,7 @@ impl DirectorySnapshot {
 
     /// The memberships of a project: of all of it, and of parts.
     pub fn members(&self, scope: &ScopeId) -> impl DoubleEndedIterator<Item = (&MemberKey, &Arc<Member>)> {
-        self.members.get(scope).into_iter().flatten()
+        self.members.get(scope).into_iter().flat_map(|members| members.iter())
     }
 
     /// A membership.

@@ -2,6 +2,7 @@
 //! the [`Labelled`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use protocol::record::governed::{LabelAssignment, LabelAssignmentKey};
 use protocol::record::value::Value;
@@ -21,7 +22,7 @@ pub const MAX_IN_PROJECT: usize = 100_000;
 /// Which manifests have which labels.
 #[derive(Clone, Debug, Default)]
 pub struct Labelled {
-    on: BTreeMap<ScopeId, Labels>,
+    on: BTreeMap<ScopeId, Arc<Labels>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -33,7 +34,7 @@ struct Labels {
 impl Labelled {
     pub(super) fn take(&mut self, scope: ScopeId, key: LabelAssignmentKey, is_on: bool) {
         let LabelAssignmentKey { repository, digest, label } = key;
-        let labels = self.on.entry(scope).or_default();
+        let labels = Arc::make_mut(self.on.entry(scope).or_default());
         if is_on {
             let new = labels.of.entry(repository).or_default().entry(digest).or_default().insert(label);
             labels.count += usize::from(new);

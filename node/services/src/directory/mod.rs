@@ -8,6 +8,7 @@
 mod apart;
 mod book;
 mod contested;
+mod current;
 mod draft;
 mod entry;
 mod expression;
@@ -31,7 +32,7 @@ mod wording;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use protocol::ProjectName;
 use protocol::record::governed::Metadata;
@@ -44,6 +45,7 @@ use storage::Store;
 use storage::meta::{Act, ActorOrigin, AmendOutcome, Amendment, MetaError, MetaStore};
 
 pub use book::{Contested, DirectorySnapshot, only_alike};
+use current::CurrentSnapshot;
 pub use draft::{DirectoryDraft, IdOf};
 pub use entry::{GroupEntry, LabelEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;
@@ -108,9 +110,7 @@ pub enum DirectoryError {
 #[derive(Debug)]
 pub struct Directory {
     store: Arc<Store>,
-    /// Readers take a reference and release the lock. A change copies the book while one of them still reads it, so a long
-    /// list delays neither changes nor the requests behind them.
-    book: RwLock<Arc<DirectorySnapshot>>,
+    book: CurrentSnapshot,
     /// One change at a time: they would only make each other decide again.
     turn: tokio::sync::Mutex<()>,
     scope: TaskScope,
@@ -136,8 +136,7 @@ impl Directory {
                 book.given_out(of, postcard::from_bytes(&bytes).map_err(|_| damaged(&of.local()))?);
             }
         }
-        let this =
-            Arc::new(Self { store, book: RwLock::new(Arc::new(book)), turn: tokio::sync::Mutex::new(()), scope });
+        let this = Arc::new(Self { store, book: CurrentSnapshot::new(book), turn: tokio::sync::Mutex::new(()), scope });
         this.refresh().await?;
         Ok(this)
     }
@@ -150,7 +149,7 @@ impl Directory {
 
     /// Looks something up. `ask` must not wait. The HTTP server reads through `policy::VisibleDirectory` instead.
     pub(crate) fn read<T>(&self, ask: impl FnOnce(&DirectorySnapshot) -> T) -> T {
-        let book = Arc::clone(&self.book.read().unwrap_or_else(PoisonError::into_inner));
+        let book = self.book.get();
         ask(&book)
     }
 
@@ -164,11 +163,11 @@ impl Directory {
             let entries = self.store.meta().entries(last, PAGE).await?;
             let more = entries.len() == PAGE;
             if !entries.is_empty() {
-                let mut shared = self.book.write().unwrap_or_else(PoisonError::into_inner);
-                let book = Arc::make_mut(&mut shared);
-                // Another refresh may have been faster, and have had newer ones.
-                let known = book.last();
-                book.take_all(entries.into_iter().filter(|entry| entry.at > known));
+                self.book.update(|book| {
+                    // Another refresh may have been faster, and have had newer ones.
+                    let known = book.last();
+                    book.take_all(entries.into_iter().filter(|entry| entry.at > known));
+                });
             }
             if !more {
                 return Ok(());
@@ -192,8 +191,8 @@ impl Directory {
         self.settle(act, decide).await
     }
 
-    /// [`Directory::change`], whatever the grant of this node says: for what is no word to others.
-    async fn settle<T, E: From<DirectoryError>>(
+    /// [`Directory::change`], also at a site that is no authority. There `decide` must write no record.
+    pub(crate) async fn settle<T, E: From<DirectoryError>>(
         self: &Arc<Self>,
         act: &Act,
         decide: impl Fn(&mut DirectoryDraft<'_>) -> Result<T, E>,
@@ -219,8 +218,8 @@ impl Directory {
         Err(DirectoryError::Contended.into())
     }
 
-    /// Whether what this node says of it would count: its grant lets it administer.
-    fn may_govern(&self) -> bool {
+    /// Whether this site's grant lets it administer the mesh.
+    pub(crate) fn may_govern(&self) -> bool {
         let meta = self.store.meta();
         let (trust, own) = (meta.trust(), meta.membership().grant);
         own == RecordId::NONE || trust.allows(&own, GrantAction::Administer, &ScopeId::mesh_wide(trust.mesh()), None)
@@ -297,22 +296,20 @@ impl Directory {
     /// Takes in what another site is said to have said.
     #[cfg(any(test, feature = "testing"))]
     pub fn hear(&self, topic: protocol::view::Topic, value: protocol::record::value::Value) {
-        let mut shared = self.book.write().unwrap_or_else(PoisonError::into_inner);
-        let book = Arc::make_mut(&mut shared);
-        let at = book.last();
-        book.take(storage::meta::TopicEntry { at, topic, value: Some(value) });
+        self.book.update(|book| {
+            let at = book.last();
+            book.take(storage::meta::TopicEntry { at, topic, value: Some(value) });
+        });
     }
 
     async fn amend(&self, amend: Amendment) -> Result<AmendOutcome, MetaError> {
         let ids = amend.local.clone();
         let amended = self.store.meta().amend(amend).await?;
         if amended == AmendOutcome::Done {
-            let mut shared = self.book.write().unwrap_or_else(PoisonError::into_inner);
-            let book = Arc::make_mut(&mut shared);
             for of in IdOf::all() {
                 let given = ids.iter().find(|(name, _)| *name == of.local()).and_then(|(_, value)| value.as_ref());
                 if let Some(last) = given.and_then(|bytes| postcard::from_bytes(bytes).ok()) {
-                    book.given_out(of, last);
+                    self.book.update(|book| book.given_out(of, last));
                 }
             }
         }

@@ -1,7 +1,8 @@
 //! How the items of governed kinds are found in the book and written to a draft. Their rules are in `registry::governed`.
 //! State: the book owns one [`ItemsById`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use protocol::Timestamp;
 use protocol::record::value::Value;
@@ -96,9 +97,20 @@ macro_rules! stored_by_id {
 
 pub(crate) use stored_by_id;
 
+/// How many consecutive ids share one shard of the index.
+const IDS_IN_SHARD: u32 = 1024;
+
+type ValuesOfScope = BTreeMap<u32, Arc<Value>>;
+type IndexShard = BTreeSet<(u32, Option<ScopeId>)>;
+
 /// The values of all kinds whose record key is an id. The book needs no code for a new kind of this sort.
+/// Copies share every scope and shard that neither has changed.
 #[derive(Clone, Debug, Default)]
-pub struct ItemsById(BTreeMap<(Option<ScopeId>, RecordKind, u32), Value>);
+pub struct ItemsById {
+    values: BTreeMap<(RecordKind, Option<ScopeId>), Arc<ValuesOfScope>>,
+    /// The scopes of each id, by kind and number of the shard.
+    index: BTreeMap<(RecordKind, u32), Arc<IndexShard>>,
+}
 
 impl ItemsById {
     /// Stores or removes a value. Returns the id of a value that was stored.
@@ -110,25 +122,40 @@ impl ItemsById {
         value: Option<Value>,
     ) -> Option<u32> {
         let id = key.parse::<u32>().ok().filter(|id| id.to_string() == key)?;
-        self.0.remove(&(scope, kind, id));
-        self.0.insert((scope, kind, id), value?);
-        Some(id)
+        let values = Arc::make_mut(self.values.entry((kind, scope)).or_default());
+        let shard = Arc::make_mut(self.index.entry((kind, id / IDS_IN_SHARD)).or_default());
+        if let Some(value) = value {
+            values.insert(id, Arc::new(value));
+            shard.insert((id, scope));
+            return Some(id);
+        }
+        values.remove(&id);
+        shard.remove(&(id, scope));
+        if values.is_empty() {
+            self.values.remove(&(kind, scope));
+        }
+        if shard.is_empty() {
+            self.index.remove(&(kind, id / IDS_IN_SHARD));
+        }
+        None
     }
 
     /// One value.
     #[must_use]
     pub fn get(&self, kind: RecordKind, scope: Option<ScopeId>, id: u32) -> Option<&Value> {
-        self.0.get(&(scope, kind, id))
+        self.values.get(&(kind, scope))?.get(&id).map(Arc::as_ref)
     }
 
     /// The ids of a kind in a scope, ascending.
     pub fn ids(&self, kind: RecordKind, scope: Option<ScopeId>) -> impl Iterator<Item = u32> {
-        self.0.range((scope, kind, 0)..=(scope, kind, u32::MAX)).map(|((_, _, id), _)| *id)
+        self.values.get(&(kind, scope)).into_iter().flat_map(|values| values.keys().copied())
     }
 
     /// The scopes that have this id, the system first. Only a faulty site causes more than one.
     pub fn scopes_of(&self, kind: RecordKind, id: u32) -> impl Iterator<Item = Option<ScopeId>> {
-        self.0.keys().filter(move |key| (key.1, key.2) == (kind, id)).map(|(scope, _, _)| *scope)
+        let shard = self.index.get(&(kind, id / IDS_IN_SHARD));
+        let from = shard.into_iter().flat_map(move |shard| shard.range((id, None::<ScopeId>)..));
+        from.take_while(move |(other, _)| *other == id).map(|(_, scope)| *scope)
     }
 }
 
@@ -146,14 +173,14 @@ impl DirectoryDraft<'_> {
         let new_id = old.is_none().then(|| self.id(IdOf::Item(T::KIND))).transpose()?;
         item.stamp(new_id, self.now);
         let (key, value) = item.record();
-        let scope = self.audit_item(scope, &item, old, Some(&item));
+        let scope = self.audit_item(scope, &item, old.map(T::audited), Some(item.audited()));
         self.put(Topic { scope, kind: T::KIND, key }, &value);
         Ok(item)
     }
 
     /// Deletes an item and writes its audit event.
     pub(crate) fn remove_item<T: StoredItem>(&mut self, scope: Option<ScopeId>, item: &T) {
-        let scope = self.audit_item(scope, item, Some(item), None);
+        let scope = self.audit_item(scope, item, Some(item.audited()), None);
         self.delete(Topic { scope, kind: T::KIND, key: item.record().0 });
     }
 
@@ -162,17 +189,26 @@ impl DirectoryDraft<'_> {
         self.keep(key, sealed);
     }
 
+    /// Writes the audit event for a change of an item's secret alone. `outcome` says what happened to the secret.
+    pub(crate) fn audit_secret<T: StoredItem>(&mut self, scope: Option<ScopeId>, item: &T, outcome: &'static str) {
+        let mut after = item.audited();
+        if let Some(fields) = after.as_object_mut() {
+            fields.insert("secret_change".to_owned(), outcome.into());
+        }
+        self.audit_item(scope, item, Some(item.audited()), Some(after));
+    }
+
     /// Writes the audit event of a change. Returns the scope of the item's record.
     fn audit_item<T: StoredItem>(
         &mut self,
         scope: Option<ScopeId>,
         item: &T,
-        before: Option<&T>,
-        after: Option<&T>,
+        before: Option<serde_json::Value>,
+        after: Option<serde_json::Value>,
     ) -> ScopeId {
         let scope = item.record_scope().or(scope).unwrap_or_else(|| self.book.mesh_wide());
         let project = self.book.project_of(&scope).map(|project| &project.name);
-        let (kind, before, after) = (GovernedKind::of(T::KIND), before.map(T::audited), after.map(T::audited));
+        let kind = GovernedKind::of(T::KIND);
         self.tell(&Told { kind, name: item.name(), project, before: before.as_ref(), after: after.as_ref() });
         scope
     }
@@ -185,12 +221,40 @@ impl DirectoryDraft<'_> {
     pub fn put_role(
         &mut self,
         name: &str,
-        permissions: std::collections::BTreeSet<String>,
+        permissions: BTreeSet<String>,
         description: &str,
     ) -> Result<u32, DirectoryError> {
         let old = self.book.role(name).map(AsRef::as_ref);
         let mut role = old.cloned().unwrap_or_default();
         (role.name, role.is.permissions, role.is.description) = (name.into(), permissions, description.to_owned());
         Ok(self.save_item(None, old, role)?.is.id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::record::governed::Label;
+
+    use super::*;
+
+    #[test]
+    fn the_index_follows_the_values_and_a_copy_shares_what_is_unchanged() {
+        let (kind, team) = (RecordKind::LABEL, Some(ScopeId([1; 32])));
+        let all = [(team, "7"), (None, "7"), (team, "8"), (team, "5000")];
+        let mut items = ItemsById::default();
+        for (scope, key) in all {
+            items.take(kind, scope, key, Some(Value::Label(Label::default())));
+        }
+        let copy = items.clone();
+        items.take(kind, None, "7", None);
+        assert_eq!(items.scopes_of(kind, 7).collect::<Vec<_>>(), [team]);
+        assert!(Arc::ptr_eq(&items.values[&(kind, team)], &copy.values[&(kind, team)]));
+        for (id, scopes) in [(6, vec![]), (7, vec![None, team]), (5000, vec![team])] {
+            assert_eq!(copy.scopes_of(kind, id).collect::<Vec<_>>(), scopes, "{id}");
+        }
+        for (scope, key) in all {
+            items.take(kind, scope, key, None);
+        }
+        assert!(items.values.is_empty() && items.index.is_empty());
     }
 }

@@ -337,14 +337,14 @@ impl Registry {
         Ok(())
     }
 
-    /// A config as part of a repository: what others hold is not for those who may look here.
+    /// A config of this repository, unless it is quarantined or the project's patterns exclude it.
     pub(super) async fn config(
         &self,
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<bytes::Bytes>, ShelfError> {
         let row = self.store.meta().blob(name, digest).await.map_err(InternalFault::from)?;
-        if row.is_none_or(|row| row.quarantined.is_some()) {
+        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, digest).await.is_err() {
             return Ok(None);
         }
         let read =

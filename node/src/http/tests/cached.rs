@@ -68,6 +68,18 @@ async fn what_is_cached_is_listed_like_what_was_pushed() {
 }
 
 #[tokio::test]
+async fn a_deny_pattern_covers_the_build_history() {
+    let (_far, edge, _) = hub().await;
+    edge.pull_all("hub/open/app", "v1").await;
+    for (pattern, status) in [("open/**", 400), ("other/**", 200)] {
+        let set = json!({ "metadata": { "proxy_cache_deny_pattern": pattern } });
+        assert_eq!(edge.by("admin", "PUT", "/projects/hub", &set).await.status, 200);
+        let history = edge.get_by("admin", &format!("{AT}/artifacts/v1/additions/build_history")).await;
+        assert_eq!(history.status, status, "{pattern}: {history:?}");
+    }
+}
+
+#[tokio::test]
 async fn what_is_cached_is_deleted_and_gives_its_room_back() {
     let (_far, edge, digest) = hub().await;
     let bytes = || edge.app.parts.registry.mirror().totals().held;

@@ -43,7 +43,7 @@ impl GovernedResource for LabelKind {
         commands: Some(KindCommands {
             word: "label",
             section: "labels",
-            about: "Manage labels for artifacts",
+            about: "Manage artifact labels",
             columns: &[("NAME", "/name"), ("COLOR", "/color"), ("ID", "/id"), ("DESCRIPTION", "/description")],
             fields: &[
                 FieldSpec::new("color", Text("COLOR"), "Colour, as #RRGGBB"),

@@ -65,7 +65,8 @@ pub trait GovernedResource: Sized + 'static {
     /// Its secret, if it has one. The secret is no part of [`GovernedResource::Item`], so it reaches no record or audit
     /// line.
     const SECRET: Option<SecretRules<Self>>;
-    /// Whether an update that changes nothing is written and audited all the same.
+    /// Whether an update that changes nothing is written and audited all the same. An update of the secret alone never
+    /// writes a record.
     const WRITES_UNCHANGED: bool = true;
 
     /// What is stored. Other sites and the audit log see all of it.
@@ -173,7 +174,8 @@ pub struct SecretRules<K: GovernedResource> {
     pub created: fn(&K::Item) -> Timestamp,
     /// The address the secret is sent to. When the address changes, the secret is dropped.
     pub bound_to: fn(&K::Item) -> String,
-    /// What a request does to the secret.
+    /// What a request does to the secret. It is also called with a default item, to learn whether a request
+    /// concerns the secret at all.
     pub change: fn(SecretContext<'_, K>) -> Result<SecretChange, DirectoryError>,
 }
 
@@ -181,6 +183,17 @@ impl<K: GovernedResource> SecretRules<K> {
     fn slot(&self, item: &K::Item) -> SecretSlot {
         let name = format!("{}.{}", (self.created)(item).0, item.id());
         SecretSlot::new(self.purpose, &name).bound_to((self.bound_to)(item))
+    }
+
+    /// Whether the request itself sets or removes the secret, or tries to. The rule is asked about an item that stays
+    /// the same, so a secret that is only dropped with its address does not count.
+    fn is_touched_by(&self, change: &K::Change, is_update: bool) -> bool {
+        let item = K::Item::default();
+        match (self.change)(SecretContext { change, old: is_update.then_some(&item), new: &item, stored: None }) {
+            Ok(SecretChange::Keep) => false,
+            Ok(SecretChange::Remove) => is_update,
+            Ok(SecretChange::Set(_)) | Err(_) => true,
+        }
     }
 }
 

@@ -111,6 +111,13 @@ fn refuse_built_in<K: GovernedResource>(id: u32) -> Result<(), GovernedError> {
     K::built_in(id).map_or(Ok(()), |name| Err(GovernedError::BuiltIn(name)))
 }
 
+fn needs_two_requests(noun: &str) -> DirectoryError {
+    DirectoryError::Refused(format!(
+        "nothing was changed: an authority saves the {noun}, but each site keeps its own credentials. First save the \
+         {noun} without credentials, then send only the credentials to this site"
+    ))
+}
+
 /// Refuses a name that is taken, and one item too many.
 fn check_among_others<K: GovernedResource>(
     book: &DirectorySnapshot,
@@ -169,7 +176,8 @@ impl Registry {
         self.directory.read(|book| existing::<K>(book, scope, id))
     }
 
-    /// Updates the item with this id, or creates one. Returns its id.
+    /// Updates the item with this id, or creates one. Returns its id. A request that sets or removes the secret is never
+    /// forwarded to an authority, because each site keeps its own secret.
     ///
     /// # Errors
     /// [`GovernedError`].
@@ -189,32 +197,49 @@ impl Registry {
             Some(seen) => secret_of::<K>(&self.store, seen).await.map_err(DirectoryError::from)?,
             None => None,
         };
-        let decide = |draft: &mut DirectoryDraft<'_>| {
+        let touches_secret = K::SECRET.is_some_and(|rules| rules.is_touched_by(&change, id.is_some()));
+        let is_local = touches_secret && !self.directory.may_govern();
+        let decide = |draft: &mut DirectoryDraft<'_>| -> Result<u32, DirectoryError> {
             permit.recheck(draft.book)?;
             let old = id.map(|id| existing::<K>(draft.book, scope, id)).transpose()?;
             let old = old.as_ref();
             let mut new = old.cloned().unwrap_or_default();
             K::apply(&change, &mut new)?;
             check_among_others::<K>(draft.book, scope, old, &new)?;
-            if K::WRITES_UNCHANGED || old != Some(&new) {
+            let writes_record = old != Some(&new) || (K::WRITES_UNCHANGED && !touches_secret);
+            if writes_record && is_local {
+                return Err(needs_two_requests(K::SPEC.noun));
+            }
+            if writes_record {
                 new = draft.save_item(scope, old, new)?;
             }
             let context = SecretContext::<K> { change: &change, old, new: &new, stored: stored.as_deref() };
-            self.save_secret(draft, seen.as_ref(), context).map(|()| new.id())
+            if let Some(outcome) = self.save_secret(draft, seen.as_ref(), context)?
+                && !writes_record
+            {
+                draft.audit_secret(scope, &new, outcome);
+            }
+            Ok(new.id())
         };
-        let id = self.directory.change(&self.act(permit.actor(), request), decide).await?;
+        let act = self.act(permit.actor(), request);
+        let id = if is_local {
+            self.directory.settle(&act, decide).await?
+        } else {
+            self.directory.change(&act, decide).await?
+        };
         K::after_change(self, id);
         Ok(id)
     }
 
     /// Adds the change of the secret to a draft. `seen` is the item for which the stored secret was opened.
+    /// Returns the word for the audit log, if the secret at the item's address changes.
     fn save_secret<K: GovernedResource>(
         &self,
         draft: &mut DirectoryDraft<'_>,
         seen: Option<&K::Item>,
         context: SecretContext<'_, K>,
-    ) -> Result<(), DirectoryError> {
-        let Some(rules) = K::SECRET else { return Ok(()) };
+    ) -> Result<Option<&'static str>, DirectoryError> {
+        let Some(rules) = K::SECRET else { return Ok(None) };
         let (old_slot, slot) = (context.old.map(|old| rules.slot(old)), rules.slot(context.new));
         if seen.map(|seen| rules.slot(seen)) != old_slot {
             return Err(DirectoryError::Contended);
@@ -222,14 +247,18 @@ impl Registry {
         let same_address = old_slot.as_ref() == Some(&slot);
         let stored = context.stored.filter(|_| same_address);
         match (rules.change)(SecretContext { stored, ..context })? {
-            SecretChange::Keep if same_address => {}
-            SecretChange::Keep | SecretChange::Remove => draft.write_secret(slot.removal()),
+            SecretChange::Keep if same_address => Ok(None),
+            SecretChange::Set(secret) if stored == Some(secret.as_slice()) => Ok(None),
+            SecretChange::Keep | SecretChange::Remove => {
+                draft.write_secret(slot.removal());
+                Ok(stored.map(|_| "removed"))
+            }
             SecretChange::Set(secret) => {
                 let sealed = self.store.secrets().seal(&*self.entropy, &slot, &secret);
                 draft.write_secret(sealed.map_err(|error| invalid(error.to_string()))?);
+                Ok(Some("set"))
             }
         }
-        Ok(())
     }
 
     /// Deletes an item and its secret. The id is never used again.

@@ -87,7 +87,8 @@ impl GovernedResource for RoleKind {
     fn in_use(book: &DirectorySnapshot, role: &NamedRole) -> Option<String> {
         let members = book.projects().flat_map(|project| book.members(&project.scope));
         let count = members.filter(|(_, member)| member.roles.contains(&role.is.id)).count();
-        (count > 0).then(|| format!("{count} members have this role: give them another role first"))
+        let members_have = if count == 1 { "member has" } else { "members have" };
+        (count > 0).then(|| format!("{count} {members_have} this role: give them another role first"))
     }
 
     async fn show(_: &Registry, role: &NamedRole, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {

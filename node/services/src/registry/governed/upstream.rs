@@ -317,15 +317,18 @@ fn keeps_login(old: &Upstream, new: &Upstream) -> bool {
     new.url == old.url && Exposure::of(new).beyond(&Exposure::of(old).text()).is_empty()
 }
 
-/// The user name and the password in a request.
-fn requested_login(RegistryChange { credential, .. }: &RegistryChange) -> (Option<&str>, Option<&str>) {
+/// The user name and the password in a request. With `mask_keeps`, the mask stands for the stored password.
+fn requested_login(
+    RegistryChange { credential, .. }: &RegistryChange,
+    mask_keeps: bool,
+) -> (Option<&str>, Option<&str>) {
     let password = credential.access_secret.as_ref().map(wire::Hidden::reveal);
-    (credential.access_key.as_deref(), password.filter(|password| *password != SECRET_MASK))
+    (credential.access_key.as_deref(), password.filter(|password| !mask_keeps || *password != SECRET_MASK))
 }
 
 fn change_login(context: SecretContext<'_, UpstreamKind>) -> Result<SecretChange, DirectoryError> {
     let SecretContext { change, old, new, stored } = context;
-    let login = match (old, requested_login(change)) {
+    let login = match (old, requested_login(change, old.is_some())) {
         (Some(old), (None, None)) if keeps_login(old, new) => return Ok(SecretChange::Keep),
         (None, (None | Some(""), None | Some(""))) | (Some(_), (None, None) | (Some(""), _)) => {
             return Ok(SecretChange::Remove);
@@ -368,7 +371,7 @@ impl Registry {
             Some(old) => self.upstream_login(old).await?,
             None => None,
         };
-        let (user, password) = requested_login(&change);
+        let (user, password) = requested_login(&change, true);
         let [user, password] = [user, password].map(|text| text.filter(|text| !text.is_empty()));
         let answer = self.mirror.ping(&trial, UpstreamLogin::completed(user, password, stored), old.is_some()).await;
         answer.map_err(|error| invalid(format!("the registry can't be used: {error}")))
@@ -378,6 +381,19 @@ impl Registry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_mask_is_an_ordinary_password_of_a_new_upstream() {
+        let body = json!({ "access_key": "u", "access_secret": SECRET_MASK });
+        let change: RegistryChange = serde_json::from_value::<RegistryUpdate>(body).unwrap().into();
+        let new = Upstream::default();
+        let stored = UpstreamLogin { user: "u".into(), password: ClientSecret::new("pw") }.encode(&new).unwrap();
+        for (old, password) in [(None, SECRET_MASK), (Some(&new), "pw")] {
+            let context = SecretContext { change: &change, old, new: &new, stored: Some(stored.as_slice()) };
+            let Ok(SecretChange::Set(bytes)) = change_login(context) else { panic!("no login is stored") };
+            assert_eq!(UpstreamLogin::decode(&bytes, &new).unwrap().password.reveal(), password);
+        }
+    }
 
     #[test]
     fn logins_stored_by_released_versions_are_found_and_read() {

@@ -1,0 +1,67 @@
+//! The current snapshot of the directory. Readers never wait for a copy, and writers never wait for a long read.
+//! State: the snapshot.
+
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use super::book::DirectorySnapshot;
+
+/// The snapshot that new readers get.
+#[derive(Debug)]
+pub(super) struct CurrentSnapshot {
+    shared: RwLock<Arc<DirectorySnapshot>>,
+    /// Held for a whole update, so that no writer replaces the work of another.
+    writer: Mutex<()>,
+}
+
+impl CurrentSnapshot {
+    pub(super) fn new(book: DirectorySnapshot) -> Self {
+        Self { shared: RwLock::new(Arc::new(book)), writer: Mutex::new(()) }
+    }
+
+    pub(super) fn get(&self) -> Arc<DirectorySnapshot> {
+        Arc::clone(&self.shared.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Changes the snapshot in place if nobody reads. Otherwise changes a copy outside the readers' lock and swaps it in.
+    pub(super) fn update(&self, change: impl FnOnce(&mut DirectorySnapshot)) {
+        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared.write().unwrap_or_else(PoisonError::into_inner);
+        // A reader of an older snapshot counts too: a collection shared with it would be copied under the lock.
+        if let Some(book) = Arc::get_mut(&mut shared).filter(|book| Arc::strong_count(&book.copies) == 1) {
+            change(book);
+            return;
+        }
+        drop(shared);
+        // `old` outlives the swap, so nothing is freed under the lock either.
+        let old = self.get();
+        let mut copy = DirectorySnapshot::clone(&old);
+        change(&mut copy);
+        *self.shared.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(copy);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::identity::NodeKey;
+    use protocol::record::MeshId;
+
+    use super::super::IdOf;
+    use super::*;
+
+    #[test]
+    fn the_lock_is_free_during_a_change_while_any_snapshot_is_read() {
+        let current = CurrentSnapshot::new(DirectorySnapshot::new(MeshId::of(&NodeKey([1; 32]))));
+        let reader = current.get();
+        for id in [1, 2] {
+            current.update(|book| {
+                assert!(current.shared.try_read().is_ok());
+                book.given_out(IdOf::User, id);
+            });
+            assert_eq!((reader.last_id(IdOf::User), current.get().last_id(IdOf::User)), (None, Some(id)));
+        }
+        drop(reader);
+        let place = Arc::as_ptr(&current.get());
+        current.update(|book| book.given_out(IdOf::User, 3));
+        assert_eq!(Arc::as_ptr(&current.get()), place, "without readers nothing is copied");
+    }
+}
