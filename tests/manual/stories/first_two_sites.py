@@ -61,4 +61,4 @@ def with_data(world: World) -> None:
     second.type("mesh migration")
     first.eventually("portolan artifact show library/own:1")
     images.pull(first, "library/own:1", image)
-    second.eventually("portolan mesh migration | grep everything")
+    second.eventually("portolan mesh migration | grep 'all data'")

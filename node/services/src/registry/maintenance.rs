@@ -60,7 +60,8 @@ pub struct Upkeep {
     /// Each party's share of the prefetch jobs.
     pub(super) prefetches: WorkSlots,
     /// Set when the jobs are opened.
-    pub(super) metrics: OnceLock<Arc<Metrics>>,
+    /// Weak, because the metrics read their gauges from this value.
+    pub(super) metrics: OnceLock<std::sync::Weak<Metrics>>,
 }
 
 impl Upkeep {

@@ -55,7 +55,7 @@ impl JobKind for GcJob {
         let GcReport { freed, freed_bytes, unlinked, trash_removed, .. } = report;
         tracing::info!(freed, bytes = freed_bytes, unlinked, untagged, "gc");
         job.log(format!("blobs freed: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"));
-        if let Some(metrics) = registry.upkeep.metrics.get() {
+        if let Some(metrics) = registry.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
             metrics.garbage_collected(freed, freed_bytes);
         }
         Ok(GcReport { untagged, ..report })

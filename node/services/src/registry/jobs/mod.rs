@@ -42,7 +42,7 @@ impl Registry {
     /// # Errors
     /// [`MetaError`].
     pub async fn open_jobs(&self, config: &Config, metrics: Arc<Metrics>) -> Result<(), MetaError> {
-        let _ = self.upkeep.metrics.set(metrics);
+        let _ = self.upkeep.metrics.set(Arc::downgrade(&metrics));
         let earlier = self.migration.as_ref().and_then(|migration| migration.earlier_store());
         let inherited = inherited::rows(self.store.meta(), earlier).await?;
         self.upkeep.jobs().open(self, config, inherited).await

@@ -50,7 +50,7 @@ impl JobKind for ScrubJob {
         let ScrubReport { blobs, bytes, quarantined, missing, complete, .. } = report;
         job.progress(blobs, (!complete).then_some(total), "blobs");
         job.log(format!("blobs read: {blobs} ({bytes} bytes), damaged: {quarantined}, missing: {missing}"));
-        if let Some(metrics) = upkeep.metrics.get() {
+        if let Some(metrics) = upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
             metrics.scrubbed(blobs, bytes, quarantined);
         }
         if complete && let Err(error) = store.meta().put_setting(SCRUBBED, clock.now().0.to_be_bytes().into()).await {
