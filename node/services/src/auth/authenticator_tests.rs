@@ -216,6 +216,19 @@ async fn a_guess_that_finds_the_line_full_counts() {
 }
 
 #[tokio::test]
+async fn a_look_alike_spelling_does_not_tell_whether_an_account_exists() {
+    let house = House::new().await;
+    house.person("mike").await;
+    for name in ["mike", "kate"] {
+        for _ in 0..7 {
+            assert!(house.auth.authenticate(&basic(name, "wrong"), address(1)).await.is_err());
+        }
+        let outcome = house.auth.authenticate(&basic(&name.replace('k', "\u{212A}"), "wrong"), address(1)).await;
+        assert!(matches!(outcome, Err(AuthError::Invalid)), "{name}: {outcome:?}");
+    }
+}
+
+#[tokio::test]
 async fn guesses_are_held_and_whose_password_was_right_before_is_not() {
     let house = House::new().await;
     house.person("ann").await;

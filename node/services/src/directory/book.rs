@@ -476,6 +476,15 @@ impl DirectorySnapshot {
         self.members.get(scope).into_iter().flat_map(|members| members.iter())
     }
 
+    /// The memberships of a group, also in projects that are deleted or withheld and may come back.
+    pub fn memberships_of_group(&self, group: u32) -> impl Iterator<Item = (&ScopeId, &Arc<Member>)> {
+        let first = MemberKey { entity: Entity::Group(group), repositories: None };
+        self.members.iter().flat_map(move |(scope, members)| {
+            let own = members.range(first.clone()..).take_while(move |(key, _)| key.entity == Entity::Group(group));
+            own.map(move |(_, member)| (scope, member))
+        })
+    }
+
     /// A membership.
     #[must_use]
     pub fn member(&self, scope: &ScopeId, key: &MemberKey) -> Option<&Arc<Member>> {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use protocol::record::governed::{Entity, Member, MemberKey};
+use protocol::record::governed::{Member, MemberKey};
 use protocol::{ProjectName, RepositoryName};
 
 use super::permission::{Permission, Resource};
@@ -248,13 +248,19 @@ fn has_in_kind(permission: Permission, holds: &impl Fn(Permission) -> bool) -> b
 #[must_use]
 pub fn may_fill(book: &DirectorySnapshot, who: PrincipalKind, group: u32) -> bool {
     const ADD: Permission = Permission::new(Resource::Member, super::Verb::Create);
-    book.projects().all(|project| {
-        let mut of_group = book.members(&project.scope).filter(|(key, _)| key.entity == Entity::Group(group));
-        of_group.all(|(_, member)| {
-            allows(book, who, ADD, AccessTarget::Project(&project.name))
-                && member.roles.iter().all(|role| may_appoint(book, who, *role, &project.name))
+    let everywhere = |permission| may_hand_on(book, who, permission, EVERYWHERE);
+    let appoints_everywhere = |role: &u32| {
+        has_all_of(book, *role, |permission| everywhere(permission) || has_in_kind(permission, &everywhere))
+    };
+    is_administrator(book, who)
+        || book.memberships_of_group(group).all(|(scope, member)| match book.project_of(scope) {
+            Some(project) => {
+                allows(book, who, ADD, AccessTarget::Project(&project.name))
+                    && member.roles.iter().all(|role| may_appoint(book, who, *role, &project.name))
+            }
+            // The role returns when the project is restored.
+            None => everywhere(ADD) && member.roles.iter().all(appoints_everywhere),
         })
-    })
 }
 
 /// Whether `who` may know that a project is there: they may see it, or do anything at all in it.

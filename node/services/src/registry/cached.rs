@@ -126,11 +126,14 @@ impl Registry {
                 && text.contains(&asked.contains)
                 && asked.wanted.as_ref().is_none_or(|wanted| wanted.wants(text))
         };
-        let views = names.iter().filter(|name| is_wanted(name)).filter_map(|name| {
-            let own = own.iter().find(|view| view.name == *name).cloned();
-            self.with_cached(name, own)
-        });
-        let mut views: Vec<RepositoryView> = views.collect();
+        let mut own: std::collections::BTreeMap<_, _> = own.into_iter().map(|view| (view.name.clone(), view)).collect();
+        let mut views = Vec::new();
+        for name in &names {
+            if is_wanted(name) {
+                views.extend(self.with_cached(name, own.remove(name)));
+            }
+            ground::workers::breathe().await;
+        }
         views.sort_by(|a, b| {
             let order = match asked.by {
                 RepositoryKey::Name => a.name.cmp(&b.name),

@@ -153,7 +153,8 @@ impl Registry {
         wants: impl Fn(Option<&ScopeId>) -> bool,
     ) -> Vec<String> {
         self.directory.read(|book| {
-            let mut robots: Vec<_> = book.robots().collect();
+            let may_descend = |by| by == maker || matches!(by, PrincipalKind::Robot(_));
+            let mut robots: Vec<_> = book.robots().filter(|robot| creator(robot).is_some_and(may_descend)).collect();
             // Who makes a robot was there before it.
             robots.sort_unstable_by_key(|robot| robot.is.is.id);
             let mut makers = std::collections::BTreeSet::new();

@@ -147,7 +147,7 @@ const LISTED: &[Route] = routes! { |ask|
             .lists(of::<Repository>);
     "getRepository" => repositories::get(ask).await,
         get("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Read), "A repository.")
-            .gives(of::<Repository>);
+            .gives(of::<Repository>).surveys();
     "updateRepository" => repositories::update(ask).await,
         put("/projects/{project_name}/repositories/{repository_name}", "repository", project(R::Repository, Update), "Changes the description of a repository.")
             .takes(of::<RepositoryReq>, NO_PROJECT);
@@ -251,7 +251,7 @@ const LISTED: &[Route] = routes! { |ask|
         delete("/robots/{robot_id}", "robot", Handler, "Deletes a robot.").gives(of::<RobotsLeft>).of_named();
     "getPermissions" => robots::vocabulary(ask),
         get("/permissions", "permissions", Handler, "The permissions that robots can have. For callers who may create robots.")
-            .gives(of::<Permissions>);
+            .gives(of::<Permissions>).surveys();
     "pingRegistry" => registries::ping(ask).await,
         post("/registries/ping", "registry", system(R::Registry, Read), "Tests the connection to an upstream registry, saved or described in the body.")
             .takes(of::<RegistryPing>, NO_PROJECT);

@@ -32,6 +32,9 @@ async fn who_fills_a_group_could_have_given_its_roles() {
     assert_eq!(edge.ask(&clerk, "POST", "/users", mole).await.status, 201);
     let join = json!({ "usernames": ["mole"] });
     assert_eq!(edge.ask(&clerk, "PUT", &crew, join.clone()).await.status, 403);
+    assert_eq!(edge.order("DELETE", "/mesh/projects/beta", Value::Null).await.status, 200);
+    assert_eq!(edge.ask(&clerk, "PUT", &crew, join.clone()).await.status, 403, "the project can come back");
+    assert_eq!(edge.order("POST", "/mesh/projects/beta/undelete", Value::Null).await.status, 200);
     assert_eq!(edge.ask(&basic_of("mole", PILOT), "GET", "/projects/beta", Value::Null).await.status, 404);
     assert_eq!(edge.ask(&clerk, "PUT", &club, join.clone()).await.status, 200, "it has no role anywhere");
     assert_eq!(edge.order("PUT", &crew, join.clone()).await.status, 200);

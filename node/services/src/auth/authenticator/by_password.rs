@@ -72,8 +72,9 @@ impl Authenticator {
         if user.is_none() && robot_name(book, name).is_some() && !may_name_a_person(name) {
             return None;
         }
-        // However it is spelled, it is one account to guess at.
-        let name = name.to_lowercase();
+        // However it is spelled, it is one account to guess at. The same folding as in the lookup: with another, two
+        // spellings would share a count only when there is no such account.
+        let name = name.to_ascii_lowercase();
         let marks = Marks::new(&self.checked_key, &name, user.as_ref(), password, party);
         Some(Claim { name, marks, account: Account::Person(user) })
     }

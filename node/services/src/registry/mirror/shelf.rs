@@ -57,6 +57,9 @@ struct Rack {
     /// Manifests that name something.
     #[serde(skip)]
     named_by: BTreeMap<Digest, BTreeSet<Digest>>,
+    /// The items of each repository, so that a question about one does not scan the whole cache.
+    #[serde(skip)]
+    by_repository: BTreeMap<RepositoryName, BTreeSet<Digest>>,
     #[serde(skip)]
     bytes: u64,
 }
@@ -97,7 +100,25 @@ pub(super) struct Shelf(BTreeMap<ScopeId, Rack>);
 type Written = (BTreeMap<ProjectName, Rack>, BTreeMap<ScopeId, Rack>);
 
 impl Rack {
+    /// The tags of one repository.
+    fn tags_of<'a>(&'a self, repository: &'a RepositoryName) -> impl Iterator<Item = (&'a Tag, &'a Digest)> {
+        // No tag sorts before "0".
+        let from = "0".parse().into_iter().flat_map(|first: Tag| self.tags.range((repository.clone(), first)..));
+        from.take_while(move |((of, _), _)| of == repository).map(|((_, tag), digest)| (tag, digest))
+    }
+
+    fn unlist(&mut self, repository: &RepositoryName, digest: &Digest) {
+        if self.by_repository.get_mut(repository).is_some_and(|listed| listed.remove(digest) && listed.is_empty()) {
+            self.by_repository.remove(repository);
+        }
+    }
+
     fn index(&mut self) {
+        for (digest, item) in &self.items {
+            for repository in &item.repositories {
+                self.by_repository.entry(repository.clone()).or_default().insert(*digest);
+            }
+        }
         self.bytes = self.items.values().map(|item| item.size).sum();
         let all = self.items.iter().flat_map(|(by, item)| item.parts.iter().map(|(part, _)| (*part, *by)));
         for (part, by) in all.collect::<Vec<_>>() {
@@ -115,6 +136,7 @@ impl Rack {
         item.uses = item.uses.saturating_add(1);
         if !item.repositories.contains(repository) {
             item.repositories.insert(repository.clone());
+            self.by_repository.entry(repository.clone()).or_default().insert(digest);
             item.kept = Timestamp(0);
         }
         item
@@ -123,6 +145,7 @@ impl Rack {
     fn remove(&mut self, digest: &Digest) {
         let Some(item) = self.items.remove(digest) else { return };
         self.bytes -= item.size;
+        item.repositories.iter().for_each(|repository| self.unlist(repository, digest));
         for (part, _) in &item.parts {
             if let Some(by) = self.named_by.get_mut(part) {
                 by.remove(digest);
@@ -208,8 +231,7 @@ impl Shelf {
     /// The tags of a repository that are known here.
     pub(super) fn tags(&self, (project, repository): Whose<'_>) -> BTreeSet<Tag> {
         let rack = self.0.get(&project);
-        let tags = rack.into_iter().flat_map(|rack| rack.tags.keys());
-        tags.filter(|(of, _)| of == repository).map(|(_, tag)| tag.clone()).collect()
+        rack.into_iter().flat_map(|rack| rack.tags_of(repository)).map(|(tag, _)| tag.clone()).collect()
     }
 
     /// Whether a manifest of this repository names something, and what it says of it.

@@ -83,14 +83,19 @@ impl Shelf {
     pub(in super::super) fn images(&self, (project, repository): Whose<'_>) -> Vec<Image> {
         let Some(rack) = self.0.get(&project) else { return Vec::new() };
         let (mut tags, mut lists) = (BTreeMap::<_, Vec<Tag>>::new(), BTreeSet::new());
-        for ((_, tag), digest) in rack.tags.iter().filter(|((of, _), _)| of == repository) {
+        for (tag, digest) in rack.tags_of(repository) {
             if is_of_referrers(tag) {
                 lists.insert(*digest);
             } else {
                 tags.entry(*digest).or_default().push(tag.clone());
             }
         }
-        let all = rack.items.iter().filter(|(_, item)| item.repositories.contains(repository));
+        let all = rack
+            .by_repository
+            .get(repository)
+            .into_iter()
+            .flatten()
+            .filter_map(|digest| rack.items.get_key_value(digest));
         let mut images: Vec<Image> = all
             .filter(|(digest, item)| tags.contains_key(digest) || !item.parts.is_empty() && !lists.contains(digest))
             .map(|(digest, item)| {
@@ -119,10 +124,7 @@ impl Shelf {
     /// The repositories a project's cache has something of.
     pub(in super::super) fn repositories(&self, project: &ScopeId) -> BTreeSet<RepositoryName> {
         let rack = self.0.get(project);
-        rack.into_iter()
-            .flat_map(|rack| rack.items.values())
-            .flat_map(|item| item.repositories.iter().cloned())
-            .collect()
+        rack.into_iter().flat_map(|rack| rack.by_repository.keys().cloned()).collect()
     }
 
     /// What is to go when an image of a repository does, the image last; without one, all of the repository.
@@ -140,6 +142,7 @@ impl Shelf {
     pub(in super::super) fn left(&mut self, (project, repository): Whose<'_>, digest: &Digest) {
         let Some(rack) = self.0.get_mut(&project) else { return };
         rack.tags.retain(|(of, _), named| of != repository || named != digest);
+        rack.unlist(repository, digest);
         let Some(item) = rack.items.get_mut(digest) else { return };
         item.repositories.remove(repository);
         if item.repositories.is_empty() {
