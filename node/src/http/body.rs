@@ -25,6 +25,7 @@ use super::blocks::{Block, Blocks};
 use super::error::Error;
 use super::following::Following;
 use super::traffic::Exchange;
+use super::unread::UnreadShare;
 use crate::fetch::{DownloadReader, FetchError};
 use crate::workers::{LostTask, TaskScope};
 
@@ -207,6 +208,7 @@ pub enum Piece {
 pub struct Body {
     kind: Kind,
     exchange: Option<Exchange>,
+    share: Option<Box<UnreadShare>>,
 }
 
 #[derive(Debug)]
@@ -221,13 +223,13 @@ impl Body {
     /// No body.
     #[must_use]
     pub const fn empty() -> Self {
-        Self { kind: Kind::Full(Bytes::new()), exchange: None }
+        Self { kind: Kind::Full(Bytes::new()), exchange: None, share: None }
     }
 
     /// Bytes in memory.
     #[must_use]
     pub fn full(bytes: impl Into<Bytes>) -> Self {
-        Self { kind: Kind::Full(bytes.into()), exchange: None }
+        Self { kind: Kind::Full(bytes.into()), exchange: None, share: None }
     }
 
     /// Pieces of a file, and text between them.
@@ -236,18 +238,27 @@ impl Body {
         let left = pieces.iter().map(Piece::len).sum();
         let body =
             FileBody { file, left, pieces: pieces.into(), blocks: blocks.clone(), scope: scope.clone(), reading: None };
-        Self { kind: Kind::File(Box::new(body)), exchange: None }
+        Self { kind: Kind::File(Box::new(body)), exchange: None, share: None }
     }
 
     /// Pieces of a blob while it comes from elsewhere, and text between them.
     #[must_use]
     pub fn following(follower: DownloadReader, pieces: Vec<Piece>, blocks: &Blocks, scope: &TaskScope) -> Self {
-        Self { kind: Kind::Following(Box::new(Following::new(follower, pieces, blocks, scope))), exchange: None }
+        Self {
+            kind: Kind::Following(Box::new(Following::new(follower, pieces, blocks, scope))),
+            exchange: None,
+            share: None,
+        }
     }
 
     /// The body of an answer from the router.
     pub(super) const fn routed(body: axum::body::Body) -> Self {
-        Self { kind: Kind::Routed(body), exchange: None }
+        Self { kind: Kind::Routed(body), exchange: None, share: None }
+    }
+
+    /// Counts a body in memory as unread until the connection has sent it.
+    pub(super) fn counted(self, share: UnreadShare) -> Self {
+        Self { share: Some(Box::new(share)), ..self }
     }
 
     /// Ties the body to the request it answers, which ends with it.
@@ -328,7 +339,9 @@ impl http_body::Body for Body {
             let request = self.exchange.as_ref().map_or("", Exchange::request);
             tracing::error!(request, %error, "a download was interrupted");
         }
-        Poll::Ready(polled.map(|bytes| bytes.map(Frame::data)))
+        let share = self.share.take();
+        let frame = |bytes| Frame::data(if let Some(share) = share { share.tie(bytes) } else { bytes });
+        Poll::Ready(polled.map(|bytes| bytes.map(frame)))
     }
 
     fn is_end_stream(&self) -> bool {

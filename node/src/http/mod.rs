@@ -31,6 +31,7 @@ mod surveys;
 mod tls;
 pub mod token;
 pub mod traffic;
+mod unread;
 pub mod v2;
 
 #[cfg(test)]
@@ -138,6 +139,7 @@ pub struct AppState {
     parts: HttpParts,
     ids: RequestIds,
     blocks: blocks::Blocks,
+    unread: unread::UnreadAnswers,
     readiness: Readiness,
     surveys: WorkSlots,
     /// Requests that wait for another site.
@@ -159,6 +161,7 @@ impl AppState {
             parts,
             ids,
             blocks,
+            unread: unread::UnreadAnswers::default(),
             readiness,
             surveys: surveys::places(cores),
             forwards: forward_limits::ForwardLimits::new(),

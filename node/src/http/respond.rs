@@ -35,7 +35,7 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
     if unread {
         call.origin.traffic.leave_unread();
     }
-    let mut response = match outcome {
+    let mut response = match outcome.and_then(|response| within_budget(&call, response)) {
         Ok(response) => response,
         Err(error) => {
             refusals::note(&call, label, &error);
@@ -60,6 +60,18 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
         response = without_body(response);
     }
     response.map(|body| body.within(exchange))
+}
+
+/// Refuses a large answer from memory to a caller who has not read its earlier ones.
+fn within_budget(call: &Call, response: Response) -> Result<Response, Error> {
+    let bytes = response.body().len();
+    if bytes <= super::unread::SMALL || response.body().is_file() || call.method() != Method::GET {
+        return Ok(response);
+    }
+    let share = call.app.unread.take(super::surveys::party(call), bytes);
+    let share =
+        share.ok_or_else(|| Error::too_many(1, "too many large answers are unread: read them, then ask again"))?;
+    Ok(response.map(|body| body.counted(share)))
 }
 
 /// The head of an answer alone, with the length its body would have: over HTTP/2 nobody else leaves the body out.

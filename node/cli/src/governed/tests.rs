@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::connection::tests::canned;
+use services::registry::governed::{GovernedResource, UpstreamKind};
 
 fn parse(line: &str) -> Result<SystemCommand, clap::Error> {
     let root = SystemCommand::augment_subcommands(Command::new("portolan").no_binary_name(true));
@@ -20,6 +21,10 @@ fn a_request_has_the_given_flags_and_no_others() {
         ("upstream edit a --bytes-per-second 10M", json!({ "bytes_per_second": 10_000_000 })),
         ("upstream edit a --bytes-per-second 0", json!({ "bytes_per_second": 0 })),
         ("upstream create a --url a:5000", json!({ "url": "https://a:5000", "type": "docker-registry" })),
+        (
+            "upstream create --preset dockerhub",
+            json!({ "url": "https://hub.docker.com", "type": "docker-hub", "realms": ["auth.docker.io"] }),
+        ),
         (
             "upstream create --preset quay --realm x",
             json!({ "url": "https://quay.io", "type": "quay", "realms": ["x"] }),
@@ -65,4 +70,7 @@ fn an_item_is_created_in_its_place_and_found_by_name() {
     let asked = client.asked.lock().unwrap().clone();
     assert_eq!(asked[1], r#"POST /api/v2.0/labels {"name":"a","project_id":4,"scope":"p"}"#);
     assert_eq!(asked[2], r#"POST /api/v2.0/labels {"name":"a","scope":"g"}"#);
+    let (node, client) = canned(&[(200, r#"[{"id":1,"name":"a"},{"id":2,"name":"hub"}]"#)]);
+    assert_eq!(Collection::open(&node, UpstreamKind::SPEC, None).unwrap().id("hub").unwrap(), 2);
+    assert_eq!(client.asked.lock().unwrap()[0], "GET /api/v2.0/registries?page=1&page_size=100");
 }

@@ -109,7 +109,7 @@ give these robots new secrets: robot$shop+ci
     }
 
     #[test]
-    fn who_revokes_a_site_sees_before_what_preview_text() {
+    fn a_revocation_is_previewed() {
         let written =
             json!([{ "project": null, "stands": 2, "void": 0 }, { "project": "shop", "stands": 7, "void": 3 }]);
         let text = preview_text("van", &answer_of(&json!({ "written": written, "issued": ["van-2"] })));

@@ -197,6 +197,10 @@ async fn a_scheduled_job_starts_once_when_due_and_never_beside_the_previous_one(
             assert_eq!(bench.jobs.list(None).unwrap().len(), runs, "{when} {then}");
         }
     }
+    // Off differs from no schedule: it lifts the size limit of the audit log.
+    let bench = Bench::new().await;
+    bench.schedule("off", "work").await;
+    assert_eq!(bench.jobs.stored_schedule("probe").map(|set| set.when), Some(JobTiming::Off));
 }
 
 #[tokio::test]

@@ -254,6 +254,10 @@ mod tests {
             let due = JobTiming::try_from(text.to_owned()).unwrap().first(last, &clock);
             assert_eq!(due.time(&clock).unwrap().since(clock.now()).as_secs(), wait, "{text} {age:?}");
         }
+        for due in [JobTiming::Off.first(None, &clock), JobTiming::Off.next(&clock)] {
+            assert_eq!((due, due.has_come(&clock)), (Due::Never, false));
+        }
+        assert!(!Due::At(Timestamp(clock.now().0 + 1)).has_come(&clock), "not a millisecond early");
     }
 
     #[test]

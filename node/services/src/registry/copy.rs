@@ -19,6 +19,9 @@ pub const PULL: Permission = Permission::new(Resource::Repository, Verb::Pull);
 /// Most manifests of one copy: an index, its children, and all that speaks about them.
 const MAX_COPIED: usize = 2000;
 
+/// Most tags of one transaction, which other pushes wait for.
+const TAGS_AT_ONCE: usize = 100;
+
 /// Most accessories copied along with one manifest.
 const MAX_ACCESSORIES: usize = 1000;
 
@@ -60,8 +63,12 @@ impl Registry {
             let found =
                 self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
             let stored = found.ok_or(ShelfError::UnknownArtifact)?;
-            let tags = tags.remove(&digest).unwrap_or_default();
+            let mut tags = tags.remove(&digest).unwrap_or_default();
             self.copy_blobs(permit, from, to, &stored, request).await?;
+            while tags.len() > TAGS_AT_ONCE {
+                let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
+                self.publish_stored(permit, to, stored.clone(), (batch, false), request).await?;
+            }
             self.publish_stored(permit, to, stored, (tags, false), request).await?;
         }
         Ok(())
@@ -76,8 +83,8 @@ impl Registry {
     ) -> Result<Vec<Tag>, ShelfError> {
         let mut tags = self.tags_by_digest(source.repository).await?.remove(root).unwrap_or_default();
         let there = self.tags_by_digest(to).await?;
-        let is_free = |tag: &Tag| !there.iter().any(|(digest, tags)| digest != root && tags.contains(tag));
-        tags.retain(|tag| matches!(source.reference, Reference::Tag(asked) if asked == tag) || is_free(tag));
+        let taken: HashSet<_> = there.iter().filter(|(digest, _)| *digest != root).flat_map(|(_, tags)| tags).collect();
+        tags.retain(|tag| matches!(source.reference, Reference::Tag(asked) if asked == tag) || !taken.contains(tag));
         Ok(tags)
     }
 

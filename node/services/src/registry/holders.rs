@@ -26,12 +26,17 @@ const ANSWER: Duration = Duration::from_secs(8);
 /// Most manifests looked into for one image.
 const MAX_MANIFESTS: usize = 1024;
 
+/// Most manifests and blobs of one image: more than the largest single manifest names.
+const MAX_PARTS: usize = 32_768;
+
 /// What an image is made of. Only a caller who may read the image gets one.
 #[derive(Clone, Debug)]
 pub struct ImageParts {
     scope: ScopeId,
     digest: Digest,
     parts: Arc<[Digest]>,
+    /// For each part, whether this site has it.
+    here: Arc<[bool]>,
 }
 
 /// What a site says of the parts of an image: how many there are, how many it has, and whether the manifest is among them.
@@ -75,10 +80,11 @@ impl Registry {
             proof?;
             let found = this.store.meta().manifest(&name, &reference).await.map_err(InternalFault::from)?;
             let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
-            let parts = this.parts_of(&name, digest).await?.into_iter().collect();
+            let parts: Arc<[Digest]> = this.parts_of(&name, digest).await?.into_iter().collect();
+            let here = this.mesh.has(&scope, &parts).await.map_err(InternalFault::from)?.into();
             // The name may have gone to another project while this waited for its turn.
             let is_same = this.store.meta().scope(&name.project()).await.map_err(InternalFault::from)? == Some(scope);
-            is_same.then_some(ImageParts { scope, digest, parts }).ok_or(ShelfError::UnknownArtifact)
+            is_same.then_some(ImageParts { scope, digest, parts, here }).ok_or(ShelfError::UnknownArtifact)
         }
     }
 
@@ -102,8 +108,7 @@ impl Registry {
     /// [`ShelfError`].
     pub async fn why_from_sites(&self, image: &ImageParts, turn: Option<WorkSlot>) -> Result<String, ShelfError> {
         let parts = &image.parts;
-        let had = self.mesh.has(&image.scope, parts).await.map_err(InternalFault::from)?;
-        let missing = had.iter().filter(|had| !**had).count();
+        let missing = image.here.iter().filter(|had| !**had).count();
         if missing == 0 {
             return Ok("the complete image is here: no other site is asked".into());
         }
@@ -131,8 +136,7 @@ impl Registry {
     /// [`ShelfError`].
     pub async fn holders(&self, image: &ImageParts, turn: WorkSlot) -> Result<ImageHolders, ShelfError> {
         let turn = Arc::new(turn);
-        let ImageParts { scope, digest, parts } = image.clone();
-        let here = self.mesh.has(&scope, &parts).await.map_err(InternalFault::from)?;
+        let ImageParts { scope, digest, parts, here } = image.clone();
         let mut sites = vec![holder(self.mesh.name(), Some(Parts::of(&parts, &here, &digest)), None)];
         let roster = self.mesh.records().present();
         let peers = self.mesh.neighbours(|node| roster.may_hold(node, &scope)).await;
@@ -188,6 +192,9 @@ impl Registry {
             let Ok(parsed) = Manifest::parse(&found.bytes, Some(&found.media_type)) else { continue };
             parts.extend(parsed.required_blobs().map(|blob| blob.digest));
             next.extend(parsed.children().iter().map(|child| child.digest).filter(|child| parts.insert(*child)));
+            if parts.len() > MAX_PARTS {
+                return Err(ShelfError::TooMany { what: "parts", most: MAX_PARTS });
+            }
         }
         Ok(parts)
     }

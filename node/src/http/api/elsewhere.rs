@@ -84,8 +84,10 @@ fn may_reach(call: &Call, matched: &Matched, site: &NodeKey) -> Result<(), Error
     }
     let Some(key) = matched.project(call.headers())? else { return Ok(()) };
     // A name that is hidden from the caller travels like an absent one, or the time of the answer would tell them apart.
-    let is_known = matches!(&key, ProjectKey::Name(name)
-        if name.parse().is_ok_and(|name| call.gate().visible(&call.principal, |seen| seen.project(&name).is_some())));
+    let is_known = call.gate().visible(&call.principal, |seen| match &key {
+        ProjectKey::Name(name) => name.parse().is_ok_and(|name| seen.project(&name).is_some()),
+        ProjectKey::Id(id) => u32::try_from(*id).is_ok_and(|id| seen.project_by_id(id).is_some()),
+    });
     if is_known && !call.registry().site_covers_project(site, &key) { Err(error::not_found("project")) } else { Ok(()) }
 }
 

@@ -167,6 +167,15 @@ async fn both_names_of_an_image_of_docker_hub_are_one_repository() {
     edge.pull_all("hub/app", "v1").await;
     let listed = edge.looked_at("/projects/hub/repositories").await;
     assert_eq!((listed.as_array().unwrap().len(), &listed[0]["name"]), (1, &json!("hub/library/app")));
+
+    let other = json!({ "name": "other", "type": "docker-registry", "url": format!("http://{}", far.address) });
+    assert_eq!(edge.by("admin", "POST", "/registries", &other).await.status, 201);
+    for (deny, status) in [("library/app", 404), ("app", 404), ("", 200)] {
+        let metadata = json!({ "proxy_cache_filter_pattern": "", "proxy_cache_deny_pattern": deny });
+        let mixed = json!({ "registries": ["there", "other"], "metadata": metadata });
+        assert_eq!(edge.by("admin", "PUT", "/projects/hub", &mixed).await.status, 200);
+        assert_eq!([pulled("app").await, pulled("library/app").await], [status; 2], "beside another upstream: {deny}");
+    }
 }
 
 #[tokio::test]

@@ -49,6 +49,10 @@ async fn a_registry_is_described_changed_and_deleted_as_harbors_clients_do() {
     assert_eq!(edge.told("PUT", &path, &change).await.status, 200);
     let one = edge.get_by("admin", &path).await.json();
     assert_eq!((&one["description"], &one["max_connections"]), (&json!("for all"), &json!(4)));
+    for (rate, shown) in [(5000, json!(5000)), (0, Value::Null)] {
+        assert_eq!(edge.told("PUT", &path, &json!({ "bytes_per_second": rate })).await.status, 200);
+        assert_eq!(edge.get_by("admin", &path).await.json()["bytes_per_second"], shown, "0 means no limit");
+    }
     assert_eq!(edge.get_by("admin", &format!("{path}/info")).await.json()["type"], "docker-hub");
     assert!(edge.get_by("admin", "/replication/adapters").await.json().as_array().unwrap().contains(&json!("harbor")));
     let infos = edge.get_by("admin", "/replication/adapterinfos").await.json();

@@ -55,7 +55,11 @@ const FIELDS: &[FieldSpec] = &[
         .flag("certificates"),
     FieldSpec::new("insecure", Switch, "Do not verify the upstream's certificate"),
     FieldSpec::new("private_address", Switch, "Allow an address in a private network").flag("private-address"),
-    FieldSpec::new("public", Switch, "Let anyone pull the upstream's content through this node, without an account"),
+    FieldSpec::new(
+        "public",
+        Switch,
+        "Serve as its mirror for runtimes that do not log in. The project must be public too",
+    ),
     FieldSpec::new("max_connections", Count, "Maximum open connections; 0 for no limit").flag("max-connections"),
     FieldSpec::new("requests_per_minute", Count, "Maximum requests per minute; 0 for no limit")
         .flag("requests-per-minute"),

@@ -263,7 +263,13 @@ impl ProxiedRepository {
             Some(expression) => names().any(|name| expression.matches(name)),
             None => self.proxied.allow.is_empty() || meets(&self.proxied.allow),
         };
-        if allowed && !meets(&self.proxied.deny) { Ok(()) } else { Err(MirrorError::NotTaken(remote.to_owned())) }
+        // Beside other upstreams the two names are two repositories, but Docker Hub answers both with the same image.
+        let short = remote.strip_prefix("library/").unwrap_or(remote);
+        let is_denied_at_hub =
+            |pattern: &String| matches(pattern, short) || matches(pattern, &format!("library/{short}"));
+        let has_two_names = !short.contains('/') && self.upstreams.iter().any(|upstream| upstream.kind == "docker-hub");
+        let is_denied = meets(&self.proxied.deny) || (has_two_names && self.proxied.deny.iter().any(is_denied_at_hub));
+        if allowed && !is_denied { Ok(()) } else { Err(MirrorError::NotTaken(remote.to_owned())) }
     }
 }
 
