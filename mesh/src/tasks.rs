@@ -5,7 +5,7 @@
 
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::task::Poll;
 
 use tokio_util::sync::CancellationToken;
@@ -20,8 +20,13 @@ pub(crate) struct Tasks {
 
 impl Tasks {
     /// Starts a task; after the end it is not started.
-    #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
     pub(crate) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(name, Box::pin(task));
+    }
+
+    /// Not generic, so that the runtime's code is compiled once.
+    #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
+    fn spawn_boxed(&self, name: &'static str, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
         let end = self.end.clone();
         let guarded = async move {
             let mut task = pin!(end.run_until_cancelled(task));

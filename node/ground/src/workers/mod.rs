@@ -4,11 +4,13 @@
 //! cancelled, tasks finish what they do, and the call returns when the last is gone. A task that panics is logged with
 //! its name and counted; it never takes the node down, and the work it carried is answered as failed.
 
+pub mod aside;
 pub mod places;
 
+use std::any::Any;
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
@@ -30,6 +32,10 @@ pub struct TaskScope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the task {0} ended without an answer")]
 pub struct LostTask(pub &'static str);
+
+/// The result of any task. Tasks and results are boxed so that the runtime's code is compiled once, not for each task.
+type Answer = Box<dyn Any + Send>;
+type Started = tokio::task::JoinHandle<Result<Answer, LostTask>>;
 
 impl TaskScope {
     /// A scope without tasks.
@@ -55,7 +61,7 @@ impl TaskScope {
         self.panics.load(Ordering::Relaxed)
     }
 
-    fn panicked(&self, name: &'static str, what: &(dyn std::any::Any + Send)) -> LostTask {
+    fn panicked(&self, name: &'static str, what: &(dyn Any + Send)) -> LostTask {
         self.panics.fetch_add(1, Ordering::Relaxed);
         let text = what.downcast_ref::<&str>().copied();
         let text = text.or_else(|| what.downcast_ref::<String>().map(String::as_str)).unwrap_or("no text");
@@ -65,18 +71,13 @@ impl TaskScope {
 
     /// Starts a task that nobody waits for.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        drop(self.start(name, task));
+        drop(self.start(name, boxed(task)));
     }
 
     #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
-    fn start<T: Send + 'static>(
-        &self,
-        name: &'static str,
-        task: impl Future<Output = T> + Send + 'static,
-    ) -> tokio::task::JoinHandle<Result<T, LostTask>> {
+    fn start(&self, name: &'static str, mut task: Pin<Box<dyn Future<Output = Answer> + Send>>) -> Started {
         let (span, scope) = (tracing::Span::current(), self.clone());
         let guarded = async move {
-            let mut task = pin!(task);
             // A task that panicked is not polled again, so nobody sees what it left half done but through what it shares.
             poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
                 Ok(polled) => polled.map(Ok),
@@ -97,25 +98,29 @@ impl TaskScope {
         name: &'static str,
         task: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, LostTask> {
-        self.start(name, task).await.unwrap_or_else(|error| Err(gone(name, &error)))
+        answer_of(name, self.start(name, boxed(task))).await
     }
 
     /// Runs blocking work (disk, hashing) on the pool made for it.
     ///
     /// # Errors
     /// [`LostTask`] when it panicked.
-    #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
     pub async fn run_blocking<T: Send + 'static>(
         &self,
         name: &'static str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, LostTask> {
+        answer_of(name, self.start_blocking(name, Box::new(move || Box::new(work())))).await
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the one place that spawns")]
+    fn start_blocking(&self, name: &'static str, work: Box<dyn FnOnce() -> Answer + Send>) -> Started {
         let (token, scope) = (self.tasks.token(), self.clone());
         let guarded = move || {
             let _tracked = token;
             catch_unwind(AssertUnwindSafe(work)).map_err(|what| scope.panicked(name, &*what))
         };
-        tokio::task::spawn_blocking(guarded).await.unwrap_or_else(|error| Err(gone(name, &error)))
+        tokio::task::spawn_blocking(guarded)
     }
 
     /// Runs a future on the pool for blocking work, for one that is long and waits for little: between two of its waits it
@@ -168,6 +173,19 @@ impl TaskScope {
 /// A moment in which a long piece of work can be ended, and others of its thread get their turn.
 pub async fn breathe() {
     tokio::task::yield_now().await;
+}
+
+fn boxed<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> Pin<Box<dyn Future<Output = Answer> + Send>> {
+    // An `async` block around the task would take twice its room.
+    let mut task = Box::pin(task);
+    Box::pin(poll_fn(move |cx| task.as_mut().poll(cx).map(|answer| Box::new(answer) as Answer)))
+}
+
+async fn answer_of<T: 'static>(name: &'static str, task: Started) -> Result<T, LostTask> {
+    let answer = task.await.map_err(|error| gone(name, &error))??;
+    answer.downcast().map(|answer| *answer).map_err(|_| LostTask(name))
 }
 
 /// The runtime is going down, or what a panic left could not be dropped.

@@ -163,16 +163,20 @@ impl Directory {
             let entries = self.store.meta().entries(last, PAGE).await?;
             let more = entries.len() == PAGE;
             if !entries.is_empty() {
-                self.book.update(|book| {
-                    // Another refresh may have been faster, and have had newer ones.
-                    let known = book.last();
-                    book.take_all(entries.into_iter().filter(|entry| entry.at > known));
-                });
+                self.take_in(entries);
             }
             if !more {
                 return Ok(());
             }
         }
+    }
+
+    fn take_in(&self, entries: Vec<storage::meta::entry::TopicEntry>) {
+        self.book.update(|book| {
+            // Another refresh may have been faster, and have had newer ones.
+            let known = book.last();
+            book.take_all(entries.into_iter().filter(|entry| entry.at > known));
+        });
     }
 
     /// Changes something: `decide` says what, on the book as it is then. It is asked again when something else changed
