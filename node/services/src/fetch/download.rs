@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::source::{ContentSource, ContentStream, Pieces, SourceError, WantedContent};
 use super::{FetchBasis, FetchError, Inner};
+use ground::workers::places::Party;
 use storage::blobs::OpenBlob;
 use storage::meta::{Act, ActorOrigin};
 use storage::store::StoreError;
@@ -100,7 +101,9 @@ impl Inner {
         sources: &[Arc<dyn ContentSource>],
         tell: &watch::Sender<State>,
     ) -> Result<OpenBlob, FetchError> {
-        let Ok(_place) = self.places(&wanted.ground).acquire().await else { return Err(FetchError::Absent) };
+        let party = sources.iter().find_map(|source| source.party()).or(wanted.project.map(Party::Project));
+        let place = self.places(&wanted.ground).take(party.unwrap_or(Party::Operator)).await;
+        let _place = place.map_err(|full| FetchError::Unreachable(full.to_string()))?;
         if let Some(blob) = self.ended(wanted).await? {
             self.hand_round(wanted).await?;
             return Ok(blob);

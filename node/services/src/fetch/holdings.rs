@@ -1,116 +1,105 @@
-//! What this site tells others of the images it has, so that they know whom to ask. A hint: the answer to a question
-//! decides.
+//! Tells other sites which images are stored here, as a hint whom to ask.
 //!
-//! State: [`Touched`] holds the images to look at again; what was told is with the mesh. A start looks at all of them.
+//! State: [`Told`], in memory. All stored images are read once at the start, and then only those that the store reports as
+//! changed.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use mesh::member::MeshMember;
 use protocol::holdings::HoldingState;
 use protocol::record::ScopeId;
 use protocol::{Digest, Reference, RepositoryName};
 
 use super::Fetch;
-use storage::meta::{ArtifactOrder, Listing, ListingRange, MetaError, Page};
+use ground::workers::breathe;
+use storage::meta::{Listing, ManifestLocation, MetaError, Page};
 
-/// Between two looks at what was touched.
+/// Changes are gathered for this long.
 const GATHER: Duration = Duration::from_secs(2);
 
-/// Looks at what was touched between two at everything.
-const ALL_AFTER: u32 = 300;
+/// Wait after the store could not be read.
+const RETRY: Duration = Duration::from_secs(600);
 
 /// Repositories, or images of one, read at once.
 const PAGE: usize = 256;
 
-/// Most images that wait to be looked at; those above are found with everything.
-const MAX_TOUCHED: usize = 16 * 1024;
-
-/// Images to look at again.
-#[derive(Debug, Default)]
-pub(super) struct Touched(Mutex<BTreeSet<(RepositoryName, Digest)>>);
+/// For each announced image, the repositories that hold it. Other sites hear of the best state in a project.
+type Told = BTreeMap<Digest, Vec<(RepositoryName, ScopeId, HoldingState)>>;
 
 impl Fetch {
-    /// Something of an image came or went here.
-    pub fn touch(&self, repository: &RepositoryName, image: &Digest) {
-        let mut touched = self.0.touched.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if touched.len() < MAX_TOUCHED {
-            touched.insert((repository.clone(), *image));
-        }
-    }
-
     /// Tells others what is here, as long as it is polled.
     pub async fn tell_holdings(&self) {
-        let (mut told, mut round) = (BTreeSet::new(), 0);
+        let (mut told, mut is_current) = (Told::new(), false);
         loop {
-            if self.0.parts.site.member().is_some() {
-                if round == 0
-                    && let Err(error) = self.tell_all(&mut told).await
-                {
+            let changes = self.0.parts.store.meta().take_image_changes();
+            if let Some(member) = self.0.parts.site.member() {
+                let outcome = if is_current && !changes.everything {
+                    self.tell(member, changes.images.into_iter().collect(), &mut told).await
+                } else {
+                    self.tell_all(member, &mut told).await
+                };
+                is_current = outcome.is_ok();
+                if let Err(error) = outcome {
                     tracing::warn!(%error, "the list of local images can't be read");
+                    self.0.parts.clock.sleep(RETRY).await;
                 }
-                round = (round + 1) % ALL_AFTER;
-                self.tell_touched(&mut told).await;
             }
             self.0.parts.clock.sleep(GATHER).await;
         }
     }
 
-    async fn tell_touched(&self, told: &mut BTreeSet<(ScopeId, Digest)>) {
-        let touched = std::mem::take(&mut *self.0.touched.0.lock().unwrap_or_else(PoisonError::into_inner));
-        for (repository, image) in touched {
-            if let Err(error) = self.tell(&repository, image, told).await {
-                tracing::debug!(%repository, %image, %error, "whether an image is here can't be read");
-            }
+    /// Looks at every image that was announced or is stored.
+    async fn tell_all(&self, member: &MeshMember, told: &mut Told) -> Result<(), MetaError> {
+        let mut announced = Vec::new();
+        for (image, places) in &*told {
+            announced.extend(places.iter().map(|(name, ..)| (name.clone(), *image)));
         }
-    }
-
-    /// Looks at every image, and takes back what was told of those that are gone.
-    async fn tell_all(&self, told: &mut BTreeSet<(ScopeId, Digest)>) -> Result<(), MetaError> {
-        let before = std::mem::take(told);
+        self.tell(member, announced, told).await?;
         let meta = self.0.parts.store.meta();
         let mut page = Page { after: None, limit: PAGE };
         loop {
             let Listing { items, more } = meta.repositories(page).await?;
             for repository in &items {
-                let mut slice = ListingRange { offset: 0, limit: PAGE };
-                while let Some(shown) = meta.artifacts(repository, ArtifactOrder::Digest, slice).await? {
-                    for artifact in &shown.items {
-                        self.tell(repository, artifact.digest, told).await?;
-                    }
-                    if shown.items.len() < PAGE {
+                let mut after = None;
+                loop {
+                    let stored = meta.manifests_in(repository, ManifestLocation::Stored, after, PAGE).await?;
+                    after = stored.items.last().copied();
+                    let images = stored.items.into_iter().map(|image| (repository.clone(), image)).collect();
+                    self.tell(member, images, told).await?;
+                    if !stored.more {
                         break;
                     }
-                    slice.offset += PAGE as u64;
                 }
             }
             if !more {
-                break;
+                return Ok(());
             }
             page = Page { after: items.last().map(ToString::to_string), limit: PAGE };
         }
-        let Some(member) = self.0.parts.site.member() else { return Ok(()) };
-        for (scope, image) in before.difference(told) {
-            member.hold(*scope, *image, None).await;
-        }
-        Ok(())
     }
 
     async fn tell(
         &self,
-        repository: &RepositoryName,
-        image: Digest,
-        told: &mut BTreeSet<(ScopeId, Digest)>,
+        member: &MeshMember,
+        images: Vec<(RepositoryName, Digest)>,
+        told: &mut Told,
     ) -> Result<(), MetaError> {
-        let (Some(member), Some(scope)) = (self.0.parts.site.member(), self.scope_of(repository)) else {
-            return Ok(());
-        };
-        let holding = self.holding(repository, image).await?;
-        member.hold(scope, image, holding).await;
-        if holding.is_some() {
-            told.insert((scope, image));
-        } else {
-            told.remove(&(scope, image));
+        for (repository, image) in images {
+            let scope = self.0.parts.store.meta().scope(&repository.project()).await?;
+            let now = scope.zip(self.holding(&repository, image).await?);
+            let mut places = told.remove(&image).unwrap_or_default();
+            let before = places.iter().position(|place| place.0 == repository).map(|at| places.swap_remove(at).1);
+            places.extend(now.map(|(scope, state)| (repository, scope, state)));
+            for scope in [before, now.map(|now| now.0)].into_iter().flatten() {
+                let best = places.iter().filter(|place| place.1 == scope).map(|place| place.2).max();
+                member.hold(scope, image, best).await;
+            }
+            if !places.is_empty() {
+                places.shrink_to_fit();
+                told.insert(image, places);
+            }
+            breathe().await;
         }
         Ok(())
     }

@@ -1,62 +1,166 @@
-//! Manifests of other sites: their records come by themselves, their bytes are fetched here, when somebody asks and
-//! otherwise as they are heard of. With each come its small parts, so that configurations and signatures are here when the
-//! uplink is not.
+//! Downloads of manifests that other sites pushed. The small blobs of each follow it, so that its configuration or
+//! signature is here when the uplink is down.
 //!
-//! State: [`Tries`] remembers what did not come, while it is followed. A crash loses nothing: the store knows what is
-//! absent.
+//! State: [`ManifestDownloads`]. A crash loses nothing: the store knows which manifests are absent.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use protocol::manifest::MAX_BYTES;
 use protocol::tree::GROUP;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::source::{ContentSource, ContentStream, SourceError, WantedContent};
-use super::{Fetch, FetchBasis, FetchError};
+use super::{BEGINS, Fetch, FetchBasis, FetchError};
 use storage::meta::PublishManifest;
-use storage::store::StoreError;
 
-/// Manifests fetched at the same time while they are followed.
-const AT_ONCE: usize = 8;
+/// Downloads for pulls at the same time. Lists and the background have slots of their own.
+const AT_ONCE: usize = 64;
 
-/// Absent manifests looked at in one go.
-const PAGE: usize = 1024;
-
-/// Between two looks when nothing is written here.
-const LOOK: Duration = Duration::from_secs(20);
-
-/// Wait after the first try that failed; doubled with each, up to [`LONGEST`].
+/// Wait after the first failure; doubled with each, up to [`LONGEST`].
 const FIRST: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(600);
 
-/// Most that are remembered for having failed.
-const MAX_TRIES: usize = 100_000;
+/// Most failures that are remembered.
+const MAX_FAILURES: usize = 100_000;
 
-type Item = (RepositoryName, Digest);
+pub(super) type Item = (RepositoryName, Digest);
 
-/// What did not come: how often it was tried, and when it may be again.
-type Tries = BTreeMap<Item, (u32, Duration)>;
+/// Has a value once the manifest is stored or has failed, and is closed after its small blobs.
+pub(super) type Outcome = watch::Receiver<Option<Result<bool, FetchError>>>;
+
+/// Running and failed downloads.
+#[derive(Debug)]
+pub(super) struct ManifestDownloads {
+    pull_slots: Arc<Semaphore>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    running: BTreeMap<Item, Outcome>,
+    /// How often each failed, and when it is due again.
+    failed: BTreeMap<Item, (u32, Duration)>,
+}
+
+impl Default for ManifestDownloads {
+    fn default() -> Self {
+        Self { pull_slots: Arc::new(Semaphore::new(AT_ONCE)), state: Mutex::default() }
+    }
+}
+
+impl State {
+    fn running(&self, item: &Item) -> Option<Outcome> {
+        self.running.get(item).filter(|outcome| outcome.has_changed().is_ok()).cloned()
+    }
+
+    fn end(&mut self, item: Item, has_failed: bool, now: Duration) {
+        self.running.remove(&item);
+        let failures = self.failed.remove(&item).map_or(0, |(failures, _)| failures);
+        if has_failed {
+            if self.failed.len() >= MAX_FAILURES {
+                self.failed.pop_first();
+            }
+            self.failed.insert(item, (failures + 1, now + FIRST.saturating_mul(1 << failures.min(10)).min(LONGEST)));
+        }
+    }
+}
+
+impl ManifestDownloads {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn running(&self, item: &Item) -> Option<Outcome> {
+        self.state().running(item)
+    }
+
+    /// When to try again a manifest whose last download failed. Pulls try at once.
+    pub(super) fn retry_at(&self, item: &Item) -> Option<Duration> {
+        self.state().failed.get(item).map(|(_, due)| *due)
+    }
+}
 
 impl Fetch {
-    /// Brings the bytes of a manifest that is alive by its records; `false` when no site has it or nothing keeps it.
+    /// Makes sure that a manifest is stored here; `false` when no record keeps it alive.
     ///
     /// # Errors
     /// [`FetchError`].
     pub async fn manifest(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool, FetchError> {
-        // Who waited finds it here.
-        let _turn = self.0.turns.lock(digest).await;
-        let reference = Reference::Digest(*digest);
-        let meta = self.0.parts.store.meta();
-        if meta.absent_manifest(repository, &reference).await.map_err(StoreError::from)?.is_none() {
-            return Ok(meta.manifest(repository, &reference).await.map_err(StoreError::from)?.is_some());
+        let item = (repository.clone(), *digest);
+        if self.is_absent(&item).await? {
+            let arrival = async {
+                let mut outcome = self.start_in_turn(item, &self.0.manifests.pull_slots).await?;
+                outcome.wait_for(Option::is_some).await.ok()?.clone()
+            };
+            let outcome = tokio::select! {
+                outcome = arrival => outcome,
+                () = self.0.parts.clock.sleep(BEGINS) => None,
+            };
+            if outcome.ok_or_else(|| FetchError::Unreachable("the manifest did not arrive in time".into()))?? {
+                return Ok(true);
+            }
         }
-        let (Some(scope), Some(peers)) = (self.scope_of(repository), self.peers()) else { return Ok(false) };
+        Ok(self.0.parts.store.meta().manifest(repository, &Reference::Digest(*digest)).await?.is_some())
+    }
+
+    pub(super) async fn is_absent(&self, (repository, digest): &Item) -> Result<bool, FetchError> {
+        Ok(self.0.parts.store.meta().absent_manifest(repository, &Reference::Digest(*digest)).await?.is_some())
+    }
+
+    /// Joins the running download of a manifest, or starts one when one of `slots` is free.
+    pub(super) async fn start_in_turn(&self, item: Item, slots: &Arc<Semaphore>) -> Option<Outcome> {
+        match self.0.manifests.running(&item) {
+            None => Some(self.start(item, Arc::clone(slots).acquire_owned().await.ok()?)),
+            running => running,
+        }
+    }
+
+    /// The download goes on when its callers hang up.
+    pub(super) fn start(&self, item: Item, slot: OwnedSemaphorePermit) -> Outcome {
+        let mut state = self.0.manifests.state();
+        if let Some(running) = state.running(&item) {
+            return running;
+        }
+        let ((tell, outcome), fetch) = (watch::channel(None), self.clone());
+        state.running.insert(item.clone(), outcome.clone());
+        drop(state);
+        self.0.parts.scope.spawn("manifest of another site", async move {
+            let work = async {
+                let stored = Box::pin(fetch.download_manifest(&item)).await?;
+                if let Some(manifest) = &stored {
+                    tell.send_replace(Some(Ok(true)));
+                    Box::pin(fetch.small_blobs(&item.0, manifest)).await;
+                }
+                Ok::<_, FetchError>(stored.is_some())
+            };
+            let result = tokio::select! {
+                result = work => result,
+                () = fetch.0.parts.scope.stopping() => return,
+            };
+            if let Err(why) = &result {
+                tracing::debug!(repository = %item.0, digest = %item.1, %why, "a manifest could not be fetched");
+            }
+            fetch.0.manifests.state().end(item, result.is_err(), fetch.0.parts.clock.monotonic());
+            tell.send_replace(Some(result));
+            drop(slot);
+        });
+        outcome
+    }
+
+    /// The manifest, if this call stored it.
+    async fn download_manifest(&self, item: &Item) -> Result<Option<Manifest>, FetchError> {
+        if !self.is_absent(item).await? {
+            return Ok(None);
+        }
+        let (repository, digest) = item;
+        let (Some(scope), Some(peers)) = (self.scope_of(repository), self.peers()) else { return Ok(None) };
         let said = self.said(scope, repository, digest).await?;
         if !said.has_record {
-            return Ok(false);
+            return Ok(None);
         }
         let wanted = WantedContent {
             repository: repository.clone(),
@@ -82,108 +186,20 @@ impl Fetch {
         let store = &self.0.parts.store;
         let receive = PublishManifest::of(repository, *digest, &parsed, bytes, store.due(), self.0.act());
         let taken = store.receive(PublishManifest { project: Some(scope), sparse: true, ..receive }).await?;
-        if taken {
-            self.small_parts(repository, &parsed).await;
-            self.touch(repository, digest);
-        }
-        Ok(taken)
+        Ok(taken.then_some(parsed))
     }
 
-    /// Brings the parts of one group at most. Those that do not come now are fetched when somebody asks.
-    async fn small_parts(&self, repository: &RepositoryName, manifest: &Manifest) {
+    /// Those that do not arrive now are fetched when somebody asks for them.
+    async fn small_blobs(&self, repository: &RepositoryName, manifest: &Manifest) {
         let small: Vec<Digest> =
-            manifest.blobs().filter(|blob| blob.size <= GROUP as u64).map(|blob| blob.digest).collect();
+            manifest.required_blobs().filter(|blob| blob.size <= GROUP as u64).map(|blob| blob.digest).collect();
         for digest in small {
-            let brought = async {
-                if self.0.parts.store.meta().blob(repository, &digest).await.map_err(StoreError::from)?.is_some() {
-                    return Ok(());
-                }
-                if let Some(wanted) = self.wanted(repository, &digest).await? {
-                    self.from_sites(wanted).await?.whole().await?;
-                }
-                Ok::<(), FetchError>(())
-            };
-            if let Err(why) = brought.await {
-                tracing::debug!(%digest, %repository, %why, "a small part of an image did not come yet");
-            }
-        }
-    }
-
-    /// Brings what is absent, as long as it is polled.
-    pub async fn follow(&self) {
-        let mut commits = self.0.parts.store.meta().commits();
-        let mut tries = Tries::new();
-        loop {
-            if self.0.parts.site.member().is_some()
-                && let Err(error) = self.bring_absent(&mut tries).await
-            {
-                tracing::warn!(%error, "the list of missing manifests can't be read");
-            }
-            tokio::select! {
-                changed = commits.changed() => if changed.is_err() {
+            if let Err(why) = self.whole_blob(repository, &digest).await {
+                tracing::debug!(%digest, %repository, %why, "a small blob of an image could not be fetched");
+                if matches!(why, FetchError::Unreachable(_)) {
                     return;
-                },
-                () = self.0.parts.clock.sleep(LOOK) => {}
-            }
-        }
-    }
-
-    async fn bring_absent(&self, tries: &mut Tries) -> Result<(), StoreError> {
-        let (tell, mut told) = mpsc::channel::<(Item, bool)>(AT_ONCE);
-        let (mut after, mut running) = (None, 0);
-        loop {
-            let page = self.0.parts.store.meta().absent_manifests(after.take(), PAGE).await?;
-            for item in &page.items {
-                let now = self.0.parts.clock.monotonic();
-                if tries.get(item).is_some_and(|(_, next)| *next > now) {
-                    continue;
                 }
-                if running == AT_ONCE {
-                    running -= 1;
-                    self.note(tries, told.recv().await);
-                }
-                running += 1;
-                self.begin(item.clone(), tell.clone());
             }
-            if !page.more {
-                break;
-            }
-            after = page.items.into_iter().last();
-        }
-        for _ in 0..running {
-            self.note(tries, told.recv().await);
-        }
-        Ok(())
-    }
-
-    fn begin(&self, item: Item, tell: mpsc::Sender<(Item, bool)>) {
-        let fetch = self.clone();
-        self.0.parts.scope.spawn("manifest of another site", async move {
-            let outcome = tokio::select! {
-                outcome = fetch.manifest(&item.0, &item.1) => outcome,
-                () = fetch.0.parts.scope.stopping() => return,
-            };
-            if let Err(why) = &outcome {
-                tracing::debug!(repository = %item.0, digest = %item.1, %why, "a manifest did not come yet");
-            }
-            drop(tell.send((item, outcome.is_ok())).await);
-        });
-    }
-
-    fn note(&self, tries: &mut Tries, outcome: Option<(Item, bool)>) {
-        let Some((item, came)) = outcome else { return };
-        if came {
-            tries.remove(&item);
-            return;
-        }
-        let now = self.0.parts.clock.monotonic();
-        if tries.len() >= MAX_TRIES {
-            tries.retain(|_, (_, next)| *next > now);
-        }
-        let tried = tries.get(&item).map_or(0, |(tried, _)| *tried);
-        let wait = FIRST.saturating_mul(1 << tried.min(10)).min(LONGEST);
-        if tries.len() < MAX_TRIES {
-            tries.insert(item, (tried + 1, now + wait));
         }
     }
 }

@@ -3,16 +3,18 @@
 //! A caller joins the running download of a blob, or starts one ([`Fetch::blob`]). The bytes go to an upload session
 //! and to every [`DownloadReader`], each at its own pace. Once the digest is verified, the blob is linked into every
 //! repository that asked for it. A [`ContentSource`] supplies the bytes: other sites (`peers`) or upstream registries
-//! (`proxy`). Manifests are small and are fetched whole (`manifests`). `holdings` tells other sites which images are
-//! stored here.
+//! (`proxy`). Manifests are small and are fetched whole (`manifests`): for a pull, for a list (`pages`), or unasked
+//! (`background`). `holdings` tells other sites which images are stored here.
 //!
 //! State: [`Fetch`] owns the table of running downloads. After a crash, the next download of a digest resumes its
 //! upload session.
 
+mod background;
 mod download;
 mod follower;
 mod holdings;
 mod manifests;
+mod pages;
 mod peers;
 mod source;
 #[cfg(test)]
@@ -30,9 +32,9 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::directory::Directory;
 use crate::mesh::Site;
+use ground::workers::places::{WorkLimits, WorkSlots};
 use ground::workers::{LostTask, TaskScope};
 use storage::Store;
-use storage::locks::DigestLocks;
 use storage::store::StoreError;
 use storage::uploads::StagingError;
 
@@ -41,7 +43,7 @@ pub use source::{ContentSource, ContentStream, FetchBasis, Pieces, SourceError, 
 
 /// Downloads at the same time, from other sites and as many from registries outside: who waits for one kind is not in the
 /// way of the other. Each takes about a MiB of memory; those above wait.
-const DOWNLOADS: usize = 128;
+const DOWNLOADS: WorkLimits = WorkLimits::for_pulls(128, 96);
 
 /// Longest wait of a reader for the first word of any site. The download goes on without it.
 const BEGINS: Duration = Duration::from_secs(30);
@@ -81,6 +83,12 @@ impl From<StoreError> for FetchError {
     }
 }
 
+impl From<storage::meta::MetaError> for FetchError {
+    fn from(error: storage::meta::MetaError) -> Self {
+        StoreError::from(error).into()
+    }
+}
+
 impl From<LostTask> for FetchError {
     fn from(lost: LostTask) -> Self {
         Self::Unkept(lost.to_string())
@@ -110,12 +118,13 @@ pub struct Fetch(Arc<Inner>);
 struct Inner {
     parts: OpenFetch,
     downloads: Mutex<BTreeMap<Key, Running>>,
-    places: Semaphore,
-    places_outside: Semaphore,
-    /// One at a time for each manifest.
-    turns: DigestLocks,
+    places: WorkSlots,
+    places_outside: WorkSlots,
+    /// Turns to parse a large manifest, by project.
+    parsing: WorkSlots,
+    manifests: manifests::ManifestDownloads,
+    page_slots: Arc<Semaphore>,
     shunned: peers::Shunned,
-    touched: holdings::Touched,
 }
 
 /// Which download: two of one digest have nothing to do with each other when their grounds differ.
@@ -139,11 +148,12 @@ impl Fetch {
         Self(Arc::new(Inner {
             parts,
             downloads: Mutex::default(),
-            places: Semaphore::new(DOWNLOADS),
-            places_outside: Semaphore::new(DOWNLOADS),
-            turns: DigestLocks::default(),
+            places: WorkSlots::new(DOWNLOADS),
+            places_outside: WorkSlots::new(DOWNLOADS),
+            parsing: WorkSlots::new(WorkLimits::for_pulls(2, 1)),
+            manifests: manifests::ManifestDownloads::default(),
+            page_slots: Arc::new(Semaphore::new(pages::AT_ONCE)),
             shunned: peers::Shunned::default(),
-            touched: holdings::Touched::default(),
         }))
     }
 
@@ -190,10 +200,7 @@ impl Fetch {
         self.0.parts.scope.spawn("fetch of a blob", async move {
             tokio::select! {
                 () = inner.download(&wanted, &sources, &tell) => {}
-                () = inner.parts.scope.stopping() => return,
-            }
-            if let Some(image) = &wanted.image {
-                Self(inner).touch(&wanted.repository, image);
+                () = inner.parts.scope.stopping() => {}
             }
         });
         state
@@ -207,7 +214,7 @@ impl Fetch {
 }
 
 impl Inner {
-    const fn places(&self, ground: &FetchBasis) -> &Semaphore {
+    const fn places(&self, ground: &FetchBasis) -> &WorkSlots {
         match ground {
             FetchBasis::Project(_) | FetchBasis::Repository(..) => &self.places,
             FetchBasis::Upstream(_) => &self.places_outside,

@@ -19,6 +19,7 @@ use protocol::tree::GROUP;
 use protocol::{Digest, RepositoryName};
 use tokio::sync::mpsc;
 
+use super::background::is_authority;
 use super::source::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
 use super::{Fetch, FetchBasis};
 use crate::mesh::blobs::repository_scope;
@@ -26,6 +27,12 @@ use crate::mesh::some;
 
 /// Most sites asked for one blob.
 const ASKED: usize = 16;
+
+/// Sites that are asked for a blob by their hints, before the site that pushed it.
+const HINTED: usize = 4;
+
+/// Most sites that are asked because they pushed an image or are authorities.
+const KEEPERS: usize = 6;
 
 /// How long one site is waited for before the next is asked as well.
 const HEDGE: Duration = Duration::from_millis(400);
@@ -102,9 +109,36 @@ impl Fetch {
     }
 }
 
+/// Moves `keepers` directly behind the first `hinted` candidates. A short list has all sites that are present, so only a
+/// long one is added to.
+fn put_forward(candidates: &mut Vec<NodeKey>, hinted: usize, keepers: Vec<NodeKey>) {
+    for keeper in &keepers {
+        if candidates.len() >= ASKED && !candidates.contains(keeper) {
+            candidates.push(*keeper);
+        }
+    }
+    if let Some(rest) = candidates.get_mut(hinted..) {
+        rest.sort_by_key(|peer| !keepers.contains(peer));
+    }
+}
+
 impl Peers {
     fn clock(&self) -> &Arc<dyn Clock> {
         &self.fetch.0.parts.clock
+    }
+
+    /// The sites that pushed an image, and the authorities.
+    async fn keepers(&self, wanted: &WantedContent, scope: ScopeId) -> Vec<NodeKey> {
+        let mut keepers = match &wanted.image {
+            Some(image) => self.fetch.said(scope, &wanted.repository, image).await.unwrap_or_default().authors,
+            None => Vec::new(),
+        };
+        let (meta, roster) = (self.fetch.0.parts.store.meta(), self.fetch.0.parts.site.records().present());
+        let trust = meta.trust();
+        keepers.extend(trust.nodes().filter(|node| is_authority(&trust, node)));
+        keepers.retain(|node| *node != meta.author() && roster.may_hold(node, &scope));
+        keepers.truncate(KEEPERS);
+        keepers
     }
 
     async fn look_for(
@@ -116,6 +150,9 @@ impl Peers {
         let likely: Vec<Digest> = wanted.image.into_iter().chain([wanted.digest]).collect();
         let now = self.clock().monotonic();
         let mut candidates = self.member.candidates(scope, likely).await;
+        // Hints name a few thousand images of each site at most, and none of which a site has only the manifest.
+        let hinted = if wanted.image == Some(wanted.digest) { 1 } else { HINTED };
+        put_forward(&mut candidates, hinted, self.keepers(wanted, scope).await);
         candidates.retain(|peer| !self.fetch.0.shunned.has(peer, now));
         candidates.truncate(ASKED);
         let request = PeerBlobRequest {
@@ -290,5 +327,19 @@ impl Pieces for FromPeer {
                 self.incoming = self.fetch.ask(&self.link, self.request.clone()).await?;
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_site_that_pushed_is_among_those_asked_in_a_mesh_of_any_size() {
+        for (present, keeper, position) in [(40, 39, Some(4)), (64, 200, Some(4)), (40, 2, Some(2)), (3, 9, None)] {
+            let mut candidates = (0..present).map(|n| NodeKey([n; 32])).collect();
+            put_forward(&mut candidates, HINTED, vec![NodeKey([keeper; 32])]);
+            assert_eq!(candidates.iter().position(|peer| peer.0[0] == keeper), position);
+        }
     }
 }

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ground::workers::places::Party;
 use protocol::record::ScopeId;
 use protocol::{ContentRoot, Digest, RepositoryName};
 
@@ -85,6 +86,11 @@ pub trait Pieces: Send + 'static {
 pub trait ContentSource: Debug + Send + Sync + 'static {
     /// Asks for content from this byte on. Ends in time by itself.
     fn open<'a>(&'a self, wanted: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream>;
+
+    /// Whose share the download uses; `None`: that of its project.
+    fn party(&self) -> Option<Party> {
+        None
+    }
 
     /// What came of it did not have the digest: whoever gave it is to be believed less.
     fn misled(&self, wanted: &WantedContent);

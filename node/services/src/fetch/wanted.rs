@@ -1,14 +1,19 @@
-//! What of other sites is wanted here: parts of manifests that are here, and whose bytes are not. Owns no state.
+//! Which blobs may be fetched from other sites: those that a stored manifest or the record of a remote one names. No state.
 
 use std::sync::Arc;
 
-use protocol::record::ScopeId;
-use protocol::record::value::Value;
+use protocol::identity::NodeKey;
+use protocol::record::value::{BlobClaim, Value};
+use protocol::record::{KindValue as _, ScopeId};
 use protocol::view::Topic;
 use protocol::{ContentRoot, Digest, Manifest, MediaType, Reference, RepositoryName};
 
 use super::{ContentSource, DownloadReader, Fetch, FetchBasis, FetchError, WantedContent};
-use storage::store::StoreError;
+use ground::workers::places::Party;
+use storage::meta::MetaError;
+
+/// A manifest of this size is not parsed on the threads that serve pulls: any HEAD of a missing layer would stall them.
+const LARGE: usize = 256 << 10;
 
 /// What the records say of a manifest.
 #[derive(Clone, Debug, Default)]
@@ -17,8 +22,10 @@ pub(super) struct Said {
     pub(super) has_record: bool,
     /// Under which it was pushed.
     pub(super) media_type: Option<MediaType>,
-    /// The roots it claims for blobs.
-    roots: Vec<(Digest, ContentRoot)>,
+    /// The sites that pushed it.
+    pub(super) authors: Vec<NodeKey>,
+    blobs: Vec<BlobClaim>,
+    children: Vec<Digest>,
     /// Its length.
     pub(super) size: Option<u64>,
     /// The root of its own bytes.
@@ -36,18 +43,37 @@ impl Fetch {
         scope: ScopeId,
         repository: &RepositoryName,
         manifest: &Digest,
-    ) -> Result<Said, FetchError> {
+    ) -> Result<Said, MetaError> {
         let topic = Topic::manifest(scope, repository, manifest);
-        let heads = self.0.parts.store.meta().heads(&topic).await.map_err(StoreError::from)?;
-        let mut said = Said { has_record: !heads.is_empty(), ..Said::default() };
+        let heads = self.0.parts.store.meta().heads(&topic).await?;
+        let authors = heads.iter().map(|held| held.record.author()).collect();
+        let mut said = Said { has_record: !heads.is_empty(), authors, ..Said::default() };
         for value in heads.iter().filter_map(|held| held.value.as_deref()) {
             let Ok(Value::Pushed(pushed)) = Value::read(topic.kind, value) else { continue };
+            if pushed.deletes() {
+                continue;
+            }
             said.media_type = said.media_type.or(Some(pushed.media_type));
             said.size = said.size.or(Some(pushed.size));
             said.root = said.root.or(Some(pushed.root));
-            said.roots.extend(pushed.blobs.iter().filter_map(|claim| Some((claim.digest, claim.root?))));
+            said.blobs.extend(pushed.blobs);
+            said.children.extend(pushed.children);
         }
         Ok(said)
+    }
+
+    /// The blobs and the children of a manifest, by its records.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn recorded_parts(
+        &self,
+        repository: &RepositoryName,
+        manifest: &Digest,
+    ) -> Result<(Vec<Digest>, Vec<Digest>), MetaError> {
+        let Some(scope) = self.scope_of(repository) else { return Ok(Default::default()) };
+        let said = self.said(scope, repository, manifest).await?;
+        Ok((said.blobs.iter().map(|claim| claim.digest).collect(), said.children))
     }
 
     /// A blob that a manifest of the repository needs and that is not here; `None` when none of them needs it, or nothing
@@ -65,14 +91,31 @@ impl Fetch {
         }
         let meta = self.0.parts.store.meta();
         let Some(scope) = self.scope_of(repository) else { return Ok(None) };
-        let Some(image) = meta.pinned_by(repository, digest).await.map_err(StoreError::from)? else { return Ok(None) };
-        let by = meta.manifest(repository, &Reference::Digest(image)).await.map_err(StoreError::from)?;
-        let Some(by) = by else { return Ok(None) };
-        let parsed = Manifest::parse(&by.bytes, Some(&by.media_type));
-        let size =
-            parsed.ok().and_then(|manifest| manifest.blobs().find(|blob| blob.digest == *digest).map(|blob| blob.size));
-        let said = self.said(scope, repository, &image).await?;
-        let root = said.roots.iter().find(|(named, _)| named == digest).map(|(_, root)| *root);
+        let (image, size) = if let Some(image) = meta.pinned_by(repository, digest).await? {
+            let Some(by) = meta.manifest(repository, &Reference::Digest(image)).await? else { return Ok(None) };
+            let parsed = if by.bytes.len() < LARGE {
+                Manifest::parse(&by.bytes, Some(&by.media_type)).ok()
+            } else {
+                // It is read again in its turn, so that waiting requests hold no copies.
+                drop(by);
+                let turn = self.0.parsing.take(Party::Project(scope)).await;
+                let turn = turn.map_err(|full| FetchError::Unreachable(full.to_string()))?;
+                let Some(by) = meta.manifest(repository, &Reference::Digest(image)).await? else { return Ok(None) };
+                let parse = move || (Manifest::parse(&by.bytes, Some(&by.media_type)).ok(), turn);
+                self.0.parts.scope.run_blocking("parse a large manifest", parse).await?.0
+            };
+            (Some(image), parsed.and_then(|by| by.blobs().find(|blob| blob.digest == *digest).map(|blob| blob.size)))
+        } else {
+            let Some(recorded) = meta.recorded_blob(repository, digest).await? else { return Ok(None) };
+            (recorded.manifest, recorded.size)
+        };
+        let mut claims = match &image {
+            Some(image) => self.said(scope, repository, image).await?.blobs,
+            None => Vec::new(),
+        };
+        claims.retain(|claim| claim.digest == *digest);
+        let root = claims.iter().find_map(|claim| claim.root);
+        let size = size.or(claims.first().map(|claim| claim.size));
         let is_public =
             self.0.parts.directory.read(|book| book.project_of(&scope).is_some_and(|it| it.settings.public));
         let ground = if root.is_some() || is_public {
@@ -81,7 +124,30 @@ impl Fetch {
             FetchBasis::Repository(scope, repository.clone())
         };
         let (repository, digest) = (repository.clone(), *digest);
-        Ok(Some(WantedContent { repository, project: Some(scope), digest, size, root, image: Some(image), ground }))
+        Ok(Some(WantedContent { repository, project: Some(scope), digest, size, root, image, ground }))
+    }
+
+    /// As [`Fetch::wanted`], and `None` if the repository has the blob.
+    pub(super) async fn missing(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<WantedContent>, FetchError> {
+        if self.0.parts.site.member().is_none() || self.0.parts.store.meta().blob(repository, digest).await?.is_some() {
+            return Ok(None);
+        }
+        self.wanted(repository, digest).await
+    }
+
+    /// Fetches such a blob to its end, unless the repository has it.
+    ///
+    /// # Errors
+    /// [`FetchError`].
+    pub async fn whole_blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<(), FetchError> {
+        if let Some(wanted) = self.missing(repository, digest).await? {
+            self.from_sites(wanted).await?.whole().await?;
+        }
+        Ok(())
     }
 
     /// Obtains such a blob from other sites.

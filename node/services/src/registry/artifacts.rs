@@ -1,5 +1,5 @@
-//! Artifacts as people look at them: listed, with what their manifests and configs say; their tags; and deleted with what
-//! speaks about them. No state.
+//! Artifacts as people look at them: listed, with what their manifests and configs say, their tags and accessories.
+//! No state.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use crate::directory::LabelEntry;
 use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
 use ground::workers::breathe;
 use storage::meta::{
-    ArtifactOrder, ArtifactView, CountedPage, DeletedManifest, DeletedTag, ListingRange, Page, PublishManifest,
-    RepositoryKey, RepositoryView, StoredManifest, TagView,
+    ArtifactOrder, ArtifactView, CountedPage, ListingRange, Page, RepositoryKey, RepositoryView, StoredManifest,
+    TagView,
 };
 use storage::store::SmallBlobRead;
 
@@ -23,10 +23,7 @@ use storage::store::SmallBlobRead;
 pub const LIST_ARTIFACTS: Permission = Permission::new(Resource::Artifact, Verb::List);
 /// To see one.
 pub const READ_ARTIFACT: Permission = Permission::new(Resource::Artifact, Verb::Read);
-const DELETE: Permission = Permission::new(Resource::Artifact, Verb::Delete);
-const CREATE_TAG: Permission = Permission::new(Resource::Tag, Verb::Create);
 const LIST_TAGS: Permission = Permission::new(Resource::Tag, Verb::List);
-const DELETE_TAG: Permission = Permission::new(Resource::Tag, Verb::Delete);
 const LIST_ACCESSORIES: Permission = Permission::new(Resource::Accessory, Verb::List);
 const READ_ADDITION: Permission = Permission::new(Resource::ArtifactAddition, Verb::Read);
 
@@ -34,10 +31,7 @@ const READ_ADDITION: Permission = Permission::new(Resource::ArtifactAddition, Ve
 pub const MAX_LOOKED: usize = 50_000;
 
 /// Most accessories of one artifact that are shown, or deleted with it.
-const MAX_ACCESSORIES: usize = 1000;
-
-/// How far accessories of accessories are followed.
-const MAX_DEPTH: usize = 4;
+pub(super) const MAX_ACCESSORIES: usize = 1000;
 
 /// What of an artifact is to be shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +70,8 @@ pub struct Survey {
     pub tags: bool,
     /// Their types, for which their manifests are read.
     pub types: bool,
+    /// Their artifact types, which are known of stored manifests.
+    pub artifact_types: bool,
 }
 
 /// An artifact that is looked at, to see whether it is wanted.
@@ -133,6 +129,7 @@ impl Registry {
     ) -> Result<Vec<Candidate>, ShelfError> {
         proven(permit, LIST_ARTIFACTS, name)?;
         let repository = Arc::new(self.repository_view(name).await?);
+        self.fetch_for_survey(&repository, survey).await?;
         let mut found = Vec::new();
         self.look_through(&repository, survey, &mut found).await?;
         Ok(found)
@@ -163,6 +160,9 @@ impl Registry {
             self.store.meta().find_repositories(find).await.map_err(InternalFault::from)?;
         if total > items.len() as u64 {
             return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
+        }
+        for repository in &items {
+            self.fetch_for_survey(repository, survey).await?;
         }
         let mut found = Vec::new();
         for repository in items {
@@ -236,6 +236,7 @@ impl Registry {
         candidates: Vec<Candidate>,
         with: ArtifactExtras,
     ) -> Result<Vec<Artifact>, ShelfError> {
+        self.fetch_for_details(&candidates, with).await?;
         let mut room = Room::default();
         let mut artifacts = Vec::with_capacity(candidates.len());
         let mut cached = (None, Vec::new());
@@ -266,6 +267,9 @@ impl Registry {
         proven(permit, READ_ARTIFACT, name)?;
         let view = self.look_up(name, reference).await?;
         let repository = Arc::new(self.repository_view(name).await?);
+        let candidate = [Candidate { view, repository, tags: Vec::new(), types: None }];
+        self.fetch_for_details(&candidate, with).await?;
+        let [Candidate { view, repository, .. }] = candidate;
         self.detailed(view, repository, with, (&mut Room::default(), &self.images(name))).await
     }
 
@@ -280,12 +284,20 @@ impl Registry {
 
     async fn detailed(
         &self,
-        view: ArtifactView,
+        mut view: ArtifactView,
         repository: Arc<RepositoryView>,
         with: ArtifactExtras,
         (room, cached): (&mut Room, &[Image]),
     ) -> Result<Artifact, ShelfError> {
         let (meta, name) = (self.store.meta(), &repository.name);
+        // Its manifest may have been fetched since it was listed.
+        if view.artifact_type.is_none() {
+            view = meta
+                .artifact(name, &Reference::Digest(view.digest))
+                .await
+                .map_err(InternalFault::from)?
+                .unwrap_or(view);
+        }
         let (mut tags, mut accessories) = (Vec::new(), Vec::new());
         if with.tags {
             tags = meta.tags_of(name, &view.digest, room.tags()).await.map_err(InternalFault::from)?;
@@ -368,6 +380,7 @@ impl Registry {
         let described = self.described(permit, name, reference).await?;
         let no_addition = || ShelfError::NoAddition(described.kind.clone());
         let (digest, _) = described.config.filter(|_| described.is_image()).ok_or_else(no_addition)?;
+        self.fetch.try_small_blob(name, &digest, describe::MAX_CONFIG).await;
         let bytes = self.config(name, &digest).await?;
         bytes.and_then(|bytes| describe::history(&bytes)).ok_or_else(no_addition)
     }
@@ -392,6 +405,9 @@ impl Registry {
         reference: &Reference,
     ) -> Result<StoredManifest, ShelfError> {
         proven(permit, READ_ADDITION, name)?;
+        if let Some(pushed) = self.pushed_manifest(name, reference).await? {
+            return Ok(pushed);
+        }
         self.stored(name, reference).await?.ok_or(ShelfError::UnknownArtifact)
     }
 
@@ -409,6 +425,7 @@ impl Registry {
         proven(permit, LIST_ACCESSORIES, name)?;
         let subject = self.look_up(name, subject).await?;
         let own = self.about(name, &subject.digest, MAX_ACCESSORIES).await?;
+        self.fetch_for_page(name, &self.attached_digests(name, &subject.digest).await?).await?;
         let mut others = self.attached_accessories(name, &subject.digest).await?;
         others.extend(self.cached_accessories(name, &subject.digest, &self.images(name)).await?);
         let total = own.len() + others.len();
@@ -417,6 +434,7 @@ impl Registry {
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         let shown = own.get(offset..).unwrap_or_default();
         let shown = &shown[..limit.min(shown.len())];
+        self.fetch_for_page(name, shown).await?;
         let mut items = self.views(name, shown).await?;
         // What is attached by a tag, or cached, comes last.
         items.extend(others.into_iter().skip(offset.saturating_sub(own.len())).take(limit - shown.len()));
@@ -472,155 +490,6 @@ impl Registry {
             self.store.meta().tags_of(name, &artifact.digest, MAX_LOOKED).await.map_err(InternalFault::from)?;
         tags.extend(self.images(name).iter().filter(|image| image.digest == artifact.digest).flat_map(cached::tags));
         Ok((repository, artifact, tags))
-    }
-
-    /// Makes a tag for an artifact that is here: the manifest is published again, under one more name.
-    ///
-    /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::TagExists`], whatever the tag names; [`ShelfError::OfAnother`].
-    pub async fn create_tag(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-        reference: &Reference,
-        tag: Tag,
-        request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
-        proven(permit, CREATE_TAG, name)?;
-        self.is_own(name)?;
-        let stored = self.store.meta().manifest(name, reference).await.map_err(InternalFault::from)?;
-        let stored = stored.ok_or(ShelfError::UnknownArtifact)?;
-        // Of two who ask at once one makes it: whether it is there is found by the transaction that writes it.
-        match self.publish_stored(permit, name, stored, (vec![tag], true), request).await {
-            Err(ShelfError::Manifest(ManifestError::TagExists(tag))) => Err(ShelfError::TagExists(tag)),
-            done => done,
-        }
-    }
-
-    /// Publishes in `name` a manifest that is here already, in this or another repository, under tags that may have to
-    /// be new.
-    pub(super) async fn publish_stored(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-        stored: StoredManifest,
-        (tags, tags_are_new): (Vec<Tag>, bool),
-        request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
-        let StoredManifest { digest, media_type, bytes } = stored;
-        let parsed = parse(&bytes, &media_type)?;
-        let act = self.act(permit.actor(), request);
-        let publish = PublishManifest::of(name, digest, &parsed, bytes, self.store.due(), act);
-        let (sparse, quota) = (permit.project().settings.sparse, self.quota_of(permit.name()));
-        Ok(self
-            .publish(PublishManifest {
-                project: Some(permit.project().scope),
-                tags,
-                tags_are_new,
-                sparse,
-                quota,
-                ..publish
-            })
-            .await?)
-    }
-
-    /// Removes a tag of an artifact; the artifact stays.
-    ///
-    /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::UnknownTag`], also for a tag of another artifact.
-    pub async fn remove_tag(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-        reference: &Reference,
-        tag: &Tag,
-        request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
-        proven(permit, DELETE_TAG, name)?;
-        let artifact = match self.resolve(name, reference).await {
-            Err(ShelfError::UnknownArtifact) => {
-                self.is_own(name)?;
-                return Err(ShelfError::UnknownArtifact);
-            }
-            found => found?,
-        };
-        let named = self.resolve(name, &Reference::Tag(tag.clone())).await;
-        match named {
-            Ok(named) if named.digest == artifact.digest => {}
-            Ok(_) | Err(ShelfError::UnknownArtifact) => return Err(ShelfError::UnknownTag),
-            Err(error) => return Err(error),
-        }
-        let act = self.act(permit.actor(), request);
-        self.store.make_room();
-        match self.store.meta().delete_tag(name, tag, self.store.due(), act).await.map_err(InternalFault::from)? {
-            DeletedTag::Done(_) => Ok(()),
-            DeletedTag::Absent => Err(ShelfError::UnknownTag),
-            DeletedTag::NotHome(site) => Err(ShelfError::NotHome(site)),
-        }
-    }
-
-    /// Deletes an artifact with its tags, what speaks about it, and the children of an index that have no tag of their
-    /// own. What another index keeps alive keeps what speaks about it. A cache lets go of it; the next pull brings it again.
-    ///
-    /// # Errors
-    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Needed`] for the child of an index; [`ShelfError::NotHome`].
-    pub async fn delete_artifact(
-        &self,
-        permit: &ProjectPermit,
-        name: &RepositoryName,
-        reference: &Reference,
-        request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
-        proven(permit, DELETE, name)?;
-        let root = match self.resolve(name, reference).await {
-            Err(ShelfError::UnknownArtifact) => {
-                let was_cached = self.delete_cached(permit.actor(), name, Some(reference), request).await?;
-                return if was_cached { Ok(()) } else { Err(ShelfError::UnknownArtifact) };
-            }
-            found => found?,
-        };
-        if let Some(index) = self.store.meta().named_by(name, &root.digest).await.map_err(InternalFault::from)? {
-            return Err(ShelfError::Needed(index));
-        }
-        self.store.make_room();
-        let mut doomed = vec![(root.digest, 0_usize)];
-        while let Some((digest, depth)) = doomed.pop() {
-            let goes_along = if depth < MAX_DEPTH { self.goes_along(name, &digest).await? } else { Vec::new() };
-            let act = self.act(permit.actor(), request);
-            let gone = self.store.meta().delete_manifest(name, &digest, self.store.due(), act.clone()).await;
-            let gone = gone.map_err(InternalFault::from)?;
-            if matches!(gone, DeletedManifest::Done { .. }) {
-                self.forget_labels(name, &digest, &act).await;
-            }
-            match gone {
-                DeletedManifest::Done { kept_by: None, .. } => {
-                    let detached = if depth < MAX_DEPTH { self.detach(name, &digest, &act).await? } else { Vec::new() };
-                    doomed.extend(goes_along.into_iter().chain(detached).map(|digest| (digest, depth + 1)));
-                }
-                DeletedManifest::Done { kept_by: Some(_), .. } => {}
-                DeletedManifest::Absent if depth > 0 => {}
-                DeletedManifest::Absent => return Err(ShelfError::UnknownArtifact),
-                DeletedManifest::NotHome(site) => return Err(ShelfError::NotHome(site)),
-            }
-        }
-        Ok(())
-    }
-
-    /// What goes with an artifact: what speaks about it, and its children that have no tag.
-    async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ShelfError> {
-        let mut goes = self.about(name, digest, MAX_ACCESSORIES).await?;
-        for child in self.children(name, digest).await? {
-            if self.store.meta().tags_of(name, &child, 1).await.map_err(InternalFault::from)?.is_empty() {
-                goes.push(child);
-            }
-        }
-        Ok(goes)
-    }
-
-    async fn children(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ShelfError> {
-        let Some(stored) = self.stored(name, &Reference::Digest(*digest)).await? else { return Ok(Vec::new()) };
-        let parsed = parse(&stored.bytes, &stored.media_type)?;
-        Ok(parsed.children().iter().map(|child| child.digest).collect())
     }
 }
 

@@ -42,6 +42,15 @@ impl Registry {
         Ok(attached)
     }
 
+    /// Their digests.
+    pub(super) async fn attached_digests(
+        &self,
+        name: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<Vec<Digest>, InternalFault> {
+        Ok(self.attached(name, subject).await?.into_iter().map(|(_, view)| view.digest).collect())
+    }
+
     /// Whether an attached manifest is shown below `subject`. One that has another tag, or a `subject` field, is shown there.
     async fn is_accessory(
         &self,
@@ -134,7 +143,8 @@ impl Registry {
     ) -> Result<Vec<Digest>, InternalFault> {
         let (meta, mut untagged) = (self.store.meta(), Vec::new());
         for (tag, view) in self.attached(name, deleted).await? {
-            let outcome = meta.delete_tag(name, &tag, self.store.due(), act.clone()).await?;
+            let outcome = meta.delete_tag(name, &tag, self.store.due(), act.clone()).await;
+            let outcome = super::deleted::or_skipped(outcome, DeletedTag::Absent)?;
             if matches!(outcome, DeletedTag::Done(_)) && meta.tags_of(name, &view.digest, 1).await?.is_empty() {
                 untagged.push(view.digest);
             }

@@ -3,6 +3,7 @@
 use protocol::{Digest, RepositoryName};
 
 use super::mirror::MirrorError;
+use super::remote::SMALL_BLOB;
 use super::{InternalFault, Registry};
 use crate::fetch::{DownloadReader, FetchError};
 use crate::policy::{DeleteRight, Permit, PullRight, PushRight};
@@ -73,7 +74,7 @@ impl Registry {
         let wanted = self.fetch.wanted(permit.repository(), digest).await?;
         let mut size = wanted.and_then(|wanted| wanted.size);
         if size.is_none()
-            && let Some(place) = self.mirror.place(permit.repository())
+            && let Some(place) = self.proxied_for(permit)
         {
             size = self.mirror.size_there(&place, digest).await?;
         }
@@ -98,7 +99,7 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
-        if let Some(place) = self.mirror.place(permit.repository()) {
+        if let Some(place) = self.proxied_for(permit) {
             return self.mirrored_blob(&place, digest).await;
         }
         let why = match self.open_blob(permit, digest).await {
@@ -122,6 +123,7 @@ impl Registry {
     /// [`BlobError`].
     pub async fn blob_for_push(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_patterns(permit.repository(), digest).await?;
+        Box::pin(self.fetch.try_small_blob(permit.repository(), digest, SMALL_BLOB)).await;
         let row = self.store.hold(permit.repository(), digest).await.map_err(InternalFault::from)?;
         Self::usable(digest, row)
     }

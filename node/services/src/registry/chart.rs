@@ -92,12 +92,14 @@ impl Registry {
             return Err(ShelfError::NoAddition(described.kind));
         };
         if part == ChartPart::Dependencies {
+            self.fetch.try_small_blob(name, &config, super::describe::MAX_CONFIG).await;
             let config = self.config(name, &config).await?.ok_or(ShelfError::Unreadable("its config can't be read"))?;
             return Ok(dependencies(&config).into());
         }
         let body: Body = serde_json::from_slice(&stored.bytes).unwrap_or_default();
         let layer = body.layers.into_iter().find(|layer| layer.media_type == LAYER);
         let layer = layer.ok_or(ShelfError::Unreadable("it has no archive"))?;
+        self.fetch.try_small_blob(name, &layer.digest, MAX_ARCHIVE).await;
         let row = self.store.meta().blob(name, &layer.digest).await.map_err(InternalFault::from)?;
         if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, &layer.digest).await.is_err() {
             return Err(ShelfError::Unreadable("its archive is not here"));

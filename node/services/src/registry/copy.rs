@@ -8,7 +8,8 @@ use protocol::{Digest, Reference, RepositoryName, Tag};
 
 use super::artifacts::parse;
 use super::shelf::proven;
-use super::{InternalFault, Registry, ShelfError};
+use super::{InternalFault, ManifestError, Registry, ShelfError};
+use crate::fetch::FetchError;
 use crate::policy::{Permission, ProjectPermit, Resource, Verb};
 use storage::meta::{MountBlob, StoredManifest};
 
@@ -115,8 +116,7 @@ impl Registry {
             if seen.len() > MAX_COPIED {
                 return Err(ShelfError::TooMany { what: "manifests", most: MAX_COPIED });
             }
-            let found =
-                self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
+            let found = self.pushed_manifest(from, &Reference::Digest(digest)).await?;
             // A sparse index names children that are not here; publishing says whether it may.
             let Some(stored) = found else { continue };
             steps.extend(self.about(from, &digest, MAX_ACCESSORIES).await?.into_iter().map(Step::Look));
@@ -134,7 +134,7 @@ impl Registry {
         Ok(order)
     }
 
-    /// Makes the blobs a manifest names part of `to`. Those that are not in `from` are left to publishing to judge.
+    /// Makes the blobs a manifest names part of `to`. Those that no site has in `from` are left to publishing to judge.
     async fn copy_blobs(
         &self,
         permit: &ProjectPermit,
@@ -145,7 +145,15 @@ impl Registry {
     ) -> Result<(), ShelfError> {
         let parsed = parse(&stored.bytes, &stored.media_type)?;
         let blobs: HashSet<Digest> = parsed.blobs().map(|blob| blob.digest).collect();
+        let required: HashSet<Digest> = parsed.required_blobs().map(|blob| blob.digest).collect();
         for digest in blobs {
+            if required.contains(&digest) {
+                match Box::pin(self.fetch.whole_blob(from, &digest)).await {
+                    Ok(()) | Err(FetchError::Absent) => {}
+                    Err(_) if permit.project().settings.sparse => {}
+                    Err(error) => return Err(ManifestError::from(error).into()),
+                }
+            }
             let (from, to) = (from.clone(), to.clone());
             let act = self.act(permit.actor(), request);
             let mount = MountBlob { from, to, digest, lease: self.store.lease_end(), act };

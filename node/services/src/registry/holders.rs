@@ -9,7 +9,7 @@ use mesh::member::MeshMember;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
-use protocol::{Digest, Manifest, Reference, RepositoryName};
+use protocol::{Digest, Reference, RepositoryName};
 use tokio::sync::mpsc;
 use wire::images::{ImageHolder, ImageHolders};
 
@@ -58,7 +58,7 @@ impl Parts {
         if had == all {
             ("whole", None)
         } else if !manifest {
-            ("lacks", Some("the manifest has not arrived yet".into()))
+            ("lacks", Some("the manifest and the layers are fetched at the first pull".into()))
         } else if had == 1 {
             ("lacks", Some("the layers are fetched at the first pull".into()))
         } else {
@@ -78,7 +78,7 @@ impl Registry {
         let (this, scope, proof) = (self.clone(), permit.project().scope, proven(permit, permission, &name));
         async move {
             proof?;
-            let found = this.store.meta().manifest(&name, &reference).await.map_err(InternalFault::from)?;
+            let found = this.store.meta().artifact(&name, &reference).await.map_err(InternalFault::from)?;
             let digest = found.ok_or(ShelfError::UnknownArtifact)?.digest;
             let parts: Arc<[Digest]> = this.parts_of(&name, digest).await?.into_iter().collect();
             let here = this.mesh.has(&scope, &parts).await.map_err(InternalFault::from)?.into();
@@ -176,7 +176,7 @@ impl Registry {
         Ok(ImageHolders { digest: Some(digest), complete, incomplete, silent, sites })
     }
 
-    /// Everything an image is made of, as far as its manifests are here.
+    /// Everything an image is made of. Fetches nothing.
     async fn parts_of(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<Digest>, ShelfError> {
         let (mut parts, mut next) = (BTreeSet::from([digest]), vec![digest]);
         let mut looked = 0;
@@ -186,12 +186,9 @@ impl Registry {
             if looked > MAX_MANIFESTS {
                 return Err(ShelfError::TooMany { what: "manifests", most: MAX_MANIFESTS });
             }
-            let found =
-                self.store.meta().manifest(name, &Reference::Digest(manifest)).await.map_err(InternalFault::from)?;
-            let Some(found) = found else { continue };
-            let Ok(parsed) = Manifest::parse(&found.bytes, Some(&found.media_type)) else { continue };
-            parts.extend(parsed.required_blobs().map(|blob| blob.digest));
-            next.extend(parsed.children().iter().map(|child| child.digest).filter(|child| parts.insert(*child)));
+            let (blobs, children) = self.parts_named(name, &manifest).await?;
+            parts.extend(blobs);
+            next.extend(children.into_iter().filter(|child| parts.insert(*child)));
             if parts.len() > MAX_PARTS {
                 return Err(ShelfError::TooMany { what: "parts", most: MAX_PARTS });
             }

@@ -151,18 +151,7 @@ impl Registry {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<StoredManifest, ManifestError> {
-        let (meta, repository) = (self.store.meta(), permit.repository());
-        if let Some(found) = meta.manifest(repository, reference).await.map_err(InternalFault::from)? {
-            return Ok(found);
-        }
-        // Its record may be faster than its bytes.
-        let absent = meta.absent_manifest(repository, reference).await.map_err(InternalFault::from)?;
-        let digest = absent.ok_or(ManifestError::Unknown)?;
-        if !self.fetch.manifest(repository, &digest).await? {
-            return Err(ManifestError::Unknown);
-        }
-        let found = meta.manifest(repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
-        found.ok_or(ManifestError::Unknown)
+        self.pushed_manifest(permit.repository(), reference).await?.ok_or(ManifestError::Unknown)
     }
 
     /// Counts a pull: the manifest was given, and not by its name alone.
@@ -195,17 +184,19 @@ impl Registry {
             ..publish
         };
         let subject = publish.subject;
-        match self.publish(publish.clone()).await {
-            Err(ManifestError::Missing { blobs, children }) => {
-                if !self.bring(&publish.repository, &blobs, &children).await? {
-                    return Err(ManifestError::Missing { blobs, children });
-                }
-                self.publish(publish).await?;
-            }
-            published => published?,
-        }
-        self.fetch.touch(permit.repository(), &digest);
+        self.publish_with_parts(publish).await?;
         Ok(PushedManifest { digest, subject, tags })
+    }
+
+    /// Publishes a manifest, after fetching the parts of it that are only at other sites.
+    pub(super) async fn publish_with_parts(&self, publish: PublishManifest) -> Result<(), ManifestError> {
+        let published = self.publish(publish.clone()).await;
+        if let Err(ManifestError::Missing { blobs, children }) = &published
+            && Box::pin(self.bring(&publish.repository, blobs, children)).await?
+        {
+            return self.publish(publish).await;
+        }
+        published
     }
 
     /// Brings what a manifest names and another site has; whether all of it is here since.

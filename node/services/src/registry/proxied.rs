@@ -67,13 +67,12 @@ impl Registry {
         reference: &Reference,
         head: bool,
     ) -> Result<Served, ManifestError> {
-        let repository = permit.repository();
-        let Some(place) = self.mirror.place(repository) else {
+        let Some(place) = self.proxied_for(permit) else {
             return Ok(self.manifest(permit, reference).await?.into());
         };
         // What was pushed before the project stood for others is its own.
         for name in place.repositories() {
-            if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(InternalFault::from)? {
+            if let Some(own) = self.pushed_manifest(name, reference).await? {
                 return Ok(own.into());
             }
         }
@@ -107,6 +106,14 @@ impl Registry {
                 Err(error) => return Err(error),
             }
         }
+        // What was pushed at another site before the project stood for others.
+        for name in place.repositories() {
+            if let Some(wanted) = self.fetch.wanted(name, digest).await?
+                && let Ok(coming) = Box::pin(self.fetch.from_sites(wanted)).await
+            {
+                return Ok(ReadableBlob::Coming(coming));
+            }
+        }
         match self.mirror.blob(place, digest).await {
             Ok(Piece::Linked) => Ok(ReadableBlob::Here(self.open_blob_of(&place.repository, digest).await?)),
             Ok(Piece::Coming(follower)) => Ok(ReadableBlob::Coming(follower)),
@@ -122,10 +129,10 @@ impl Registry {
     /// Tags of a repository that stands for another; `None`: it does not.
     pub(super) async fn mirrored_tags(
         &self,
-        repository: &RepositoryName,
+        permit: &Permit<PullRight>,
         page: &Page,
     ) -> Option<Result<Listing<Tag>, TagError>> {
-        let place = self.mirror.place(repository)?;
+        let place = self.proxied_for(permit)?;
         Some(match self.mirror.tags(&place, page).await {
             Ok(listing) => listing.ok_or(TagError::UnknownRepository),
             Err(error) => Err(error.into()),
@@ -135,12 +142,12 @@ impl Registry {
     /// What refers to a manifest of another registry; `None`: the repository stands for none.
     pub(super) async fn mirrored_referrers(
         &self,
-        repository: &RepositoryName,
+        permit: &Permit<PullRight>,
         subject: &Digest,
         artifact_type: Option<&MediaType>,
         page: &Page,
     ) -> Option<Result<Listing<Referrer>, MirrorError>> {
-        let place = self.mirror.place(repository)?;
+        let place = self.proxied_for(permit)?;
         let all = match self.mirror.referrers(&place, subject).await {
             Ok(all) => all,
             Err(MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned) => Vec::new(),
@@ -181,6 +188,12 @@ impl Registry {
             };
             let Ok(manifest) = Manifest::parse(&stored.bytes, Some(&stored.media_type)) else { continue };
             fetched.manifests += 1;
+            // Its signatures are here when the job ends.
+            let mut accessories = self.attached_digests(repository, &stored.digest).await?;
+            let referrers = meta.referring(repository, &stored.digest, Page { after: None, limit: MAX_MANIFESTS });
+            accessories.extend(referrers.await.map_err(InternalFault::from)?.items);
+            let accessories = accessories.into_iter().map(|digest| (repository.clone(), digest)).collect();
+            self.fetch.manifests_for_page(accessories).await?;
             let blobs: BTreeSet<Digest> = manifest.required_blobs().map(|blob| blob.digest).collect();
             for digest in &blobs {
                 job.progress(fetched.blobs + fetched.here, None, "blobs");
@@ -215,7 +228,7 @@ impl Registry {
         tag: &Tag,
     ) -> Result<WhyPull, ManifestError> {
         let own =
-            self.store.meta().manifest(repository, &Reference::Tag(tag.clone())).await.map_err(InternalFault::from)?;
+            self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await.map_err(InternalFault::from)?;
         let Some(place) = self.mirror.place(repository).filter(|_| own.is_none()) else {
             return own
                 .map(|_| WhyPull { upstreams: Vec::new(), failures: Vec::new(), plan: None })

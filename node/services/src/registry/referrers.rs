@@ -1,10 +1,16 @@
 //! Referrers: the manifests that speak about another.
 
-use protocol::{Digest, MediaType, RepositoryName};
+use std::collections::BTreeSet;
 
+use protocol::{Digest, MediaType, Reference, RepositoryName};
+
+use super::remote::manifests_unavailable;
 use super::{InternalFault, ManifestError, Registry};
 use crate::policy::{Permit, PullRight};
 use storage::meta::{Listing, Page, Referrer};
+
+/// Most referrers that are fetched from other sites to filter them by artifact type.
+const MAX_FILTERED: usize = 10_000;
 
 /// A page of referrers.
 #[derive(Clone, Debug)]
@@ -22,7 +28,7 @@ impl Registry {
         self.mirror.place(repository).is_some()
     }
 
-    /// Whether anything that was pushed here speaks about a manifest: of most nothing does.
+    /// Whether anything that was pushed speaks about a manifest: of most nothing does.
     ///
     /// # Errors
     /// [`InternalFault`].
@@ -34,7 +40,7 @@ impl Registry {
     /// A page of the manifests whose subject is `subject`, which need not be here. Empty when there are none.
     ///
     /// # Errors
-    /// [`ManifestError`], when another registry can't be asked.
+    /// [`ManifestError`], when another registry or site can't be asked.
     pub async fn referrers(
         &self,
         permit: &Permit<PullRight>,
@@ -45,13 +51,37 @@ impl Registry {
     ) -> Result<Referrers, ManifestError> {
         let page = self.page(after, limit);
         let repository = permit.repository();
-        let listing = match self.mirrored_referrers(repository, subject, artifact_type, &page).await {
+        let listing = match self.mirrored_referrers(permit, subject, artifact_type, &page).await {
             Some(listing) => listing?,
-            None => {
-                let own = self.store.meta().referrers(repository, subject, artifact_type, page).await;
-                own.map_err(InternalFault::from)?
-            }
+            None => Box::pin(self.pushed_referrers(repository, subject, artifact_type, page)).await?,
         };
         Ok(Referrers { listing, filtered: artifact_type.is_some() })
+    }
+
+    /// A referrer that can't be fetched is listed by its record, without artifact type and annotations. A page with no other
+    /// entry is refused: a client would conclude that the image has no signature.
+    async fn pushed_referrers(
+        &self,
+        repository: &RepositoryName,
+        subject: &Digest,
+        artifact_type: Option<&MediaType>,
+        page: Page,
+    ) -> Result<Listing<Referrer>, ManifestError> {
+        let (meta, mut remote) = (self.store.meta(), BTreeSet::new());
+        if meta.remote_count().await.map_err(InternalFault::from)? > 0 {
+            let limit = if artifact_type.is_some() { MAX_FILTERED } else { page.limit };
+            let digests = meta.referring(repository, subject, Page { after: page.after.clone(), limit }).await;
+            let digests = digests.map_err(InternalFault::from)?.items;
+            self.fetch_for_page(repository, &digests).await?;
+            for digest in digests {
+                let absent = meta.absent_manifest(repository, &Reference::Digest(digest)).await;
+                remote.extend(absent.map_err(InternalFault::from)?);
+            }
+        }
+        let listing = meta.referrers(repository, subject, artifact_type, page).await.map_err(InternalFault::from)?;
+        if !remote.is_empty() && listing.items.iter().all(|entry| remote.contains(&entry.digest)) {
+            return Err(manifests_unavailable());
+        }
+        Ok(listing)
     }
 }

@@ -46,7 +46,7 @@ impl Registry {
         limit: Option<usize>,
     ) -> Result<Listing<Tag>, TagError> {
         let page = self.page(after, limit);
-        if let Some(tags) = self.mirrored_tags(permit.repository(), &page).await {
+        if let Some(tags) = self.mirrored_tags(permit, &page).await {
             return tags;
         }
         let tags = self.store.meta().tags(permit.repository(), page).await.map_err(InternalFault::from)?;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Timestamp};
+use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
 
 use super::{InternalFault, Registry};
 use ground::workers::breathe;
@@ -140,16 +140,16 @@ impl Registry {
         act: &Act,
     ) -> Result<bool, InternalFault> {
         let meta = self.store.meta();
-        let stored = meta.manifest(repository, &Reference::Digest(*digest)).await?;
+        let (_, children) = self.parts_named(repository, digest).await?;
         let about = meta.referring(repository, digest, Page { after: None, limit: HISTORY }).await?;
         self.store.make_room();
         let act = Act { at: self.clock.now(), ..act.clone() };
-        if !meta.delete_untagged(repository, digest, pushed, self.store.due(), act.clone()).await? {
+        let deleted = meta.delete_untagged(repository, digest, pushed, self.store.due(), act.clone()).await;
+        if !super::deleted::or_skipped(deleted, false)? {
             return Ok(false);
         }
-        let parsed = stored.and_then(|stored| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok());
         // A part that was pushed again since may be meant for another index.
-        along.extend(parsed.iter().flat_map(Manifest::children).map(|child| (child.digest, pushed)));
+        along.extend(children.into_iter().map(|child| (child, pushed)));
         let detached = self.detach(repository, digest, &act).await?;
         along.extend(about.items.into_iter().chain(detached).map(|referrer| (referrer, Timestamp(u64::MAX))));
         self.forget_labels(repository, digest, &act).await;

@@ -187,6 +187,7 @@ impl Registry {
     ) -> Result<MountOutcome, UploadError> {
         self.check_project(permit, request).await?;
         if let Some(from) = self.mount_source(gate, principal, digest, from).await? {
+            Box::pin(self.fetch.try_small_blob(from.repository(), digest, super::remote::SMALL_BLOB)).await;
             let mount = MountBlob {
                 from: from.repository().clone(),
                 to: permit.repository().clone(),

@@ -303,7 +303,7 @@ impl Checking<'_> {
                 format!("{repository}@{digest} is {found:?}, but the records say {media_type:?}")
             });
         }
-        let counted = self.meta.counts().await?.manifests;
+        let counted = self.meta.counts().await?.manifests.saturating_sub(self.meta.remote_count().await?);
         self.hold(counted == count, || format!("there are {counted} manifests, but the records account for {count}"));
         self.usage(published).await
     }

@@ -138,9 +138,9 @@ pub struct ArtifactView {
     pub subject: Option<Digest>,
     /// Bytes of the manifest.
     pub size: u64,
-    /// Bytes of the manifest, of the blobs it needs and of the children that were here when it was pushed.
+    /// Bytes of the manifest, of the blobs it needs and of its children.
     pub total: u64,
-    /// When it was first pushed here.
+    /// When it was first pushed.
     pub pushed: Timestamp,
     /// When it was last pulled, as far as that was noted.
     pub pulled: Option<Timestamp>,
@@ -179,7 +179,7 @@ pub struct ManifestPulls {
 /// What a project has, in figures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProjectTotals {
-    /// See [`super::MetaStore::project_bytes`].
+    /// What counts against its quota: [`super::MetaStore::project_bytes`], and the content that records name at other sites.
     pub bytes: u64,
     /// Its repositories.
     pub repositories: u64,

@@ -101,7 +101,12 @@ impl<'a> Wanted<'a> {
 
     fn survey(&self) -> Survey {
         let types = self.asks(&["media_type", "type"]);
-        Survey { all: self.all, tags: !matches!(self.tags, Tags::Any), types }
+        Survey {
+            all: self.all,
+            tags: !matches!(self.tags, Tags::Any),
+            types,
+            artifact_types: self.asks(&["artifact_type"]),
+        }
     }
 
     /// Those of many that are wanted.

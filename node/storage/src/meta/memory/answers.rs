@@ -195,13 +195,18 @@ impl MetaStore for MemoryMeta {
         want: Page,
     ) -> Answer<'a, Listing<Referrer>> {
         self.answer(|state| {
-            let manifests = state.repository(repository).into_iter().flat_map(|content| content.manifests.values());
+            let entry = |ArtifactView { digest, media_type, size, artifact_type, .. }| {
+                let stored = state.repository(repository).and_then(|content| content.manifests.get(&digest));
+                let annotations = stored.map(|manifest| manifest.referrer.annotations.clone()).unwrap_or_default();
+                Referrer { digest, media_type, size, artifact_type, annotations }
+            };
+            let manifests = state.artifact_views(repository, ArtifactOrder::Digest).into_iter();
             let referring = manifests.filter(|manifest| manifest.subject.as_ref() == Some(subject));
-            let entries = referring.map(|manifest| &manifest.referrer).filter(|entry| {
+            let entries = referring.map(entry).filter(|entry| {
                 artifact_type.is_none_or(|artifact_type| entry.artifact_type.as_ref() == Some(artifact_type))
             });
             let mut room = TextRoom::default();
-            let all = entries.map(|entry| (entry.digest.to_string(), entry.clone()));
+            let all = entries.map(|entry| (entry.digest.to_string(), entry));
             page_while(all, &want, |entry| room.takes(entry))
         })
     }
@@ -328,7 +333,7 @@ impl MetaStore for MemoryMeta {
             let is_meant = |(found, last): &(Digest, Timestamp)| found == digest && *last <= pushed;
             let is_meant = state.untagged(repository).iter().any(is_meant);
             if is_meant {
-                state.delete_manifest(repository, digest, due, &act)?;
+                state.delete_by_retention(repository, digest, due, &act)?;
             }
             Ok(is_meant)
         })
@@ -559,7 +564,7 @@ impl MetaStore for MemoryMeta {
                 Reference::Tag(tag) => state.tag(repository, tag)?,
                 Reference::Digest(digest) => *digest,
             };
-            Some(state.repository(repository)?.manifests.get(&digest)?.view())
+            state.listed(repository, &digest)
         })
     }
 
@@ -586,7 +591,7 @@ impl MetaStore for MemoryMeta {
     fn project_totals<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, ProjectTotals> {
         self.answer(|state| {
             let repositories = state.known_names().iter().filter(|known| known.project() == *name).count() as u64;
-            ProjectTotals { bytes: state.published(name).values().sum(), repositories }
+            ProjectTotals { bytes: state.charged(name).into_values().fold(0, u64::saturating_add), repositories }
         })
     }
 
@@ -600,7 +605,8 @@ impl MetaStore for MemoryMeta {
             Counts {
                 projects: count(state.project_names().len()),
                 repositories: count(state.known_names().len()),
-                manifests: state.repositories.values().map(|content| count(content.manifests.len())).sum(),
+                manifests: state.repositories.values().map(|content| count(content.manifests.len())).sum::<u64>()
+                    + count(state.remote.listed.len()),
                 tags: state.known.values().map(shelf::Known::tags).sum(),
                 blobs: count(state.held.len()),
                 bytes: state.held.values().map(|held| held.row.size).sum(),

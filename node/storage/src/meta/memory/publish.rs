@@ -57,7 +57,7 @@ impl State {
     }
 
     fn over_quota(&self, publish: &PublishManifest) -> Option<PublishOutcome> {
-        let (limit, before) = (publish.quota?, self.published(&publish.repository.project()));
+        let (limit, before) = (publish.quota?, self.charged(&publish.repository.project()));
         let mut after = before.clone();
         after.insert(publish.digest, publish.bytes.len() as u64);
         for blob in publish.blobs.iter().map(|needed| &needed.digest).chain(&publish.optional_blobs) {
@@ -97,7 +97,11 @@ impl State {
             return Ok(over);
         }
         self.note_repository(&at, act.at);
-        self.say(topic(scope), Some(&value), due, &act)?;
+        self.remote.pushing = Some(digest);
+        let said = self.say(topic(scope), Some(&value), due, &act);
+        self.remote.pushing = None;
+        said?;
+        self.touch(&at, act.at);
         let created = self.keep(&at, &publish);
         let mut tags: Vec<Tag> = Vec::new();
         for tag in publish.tags {
@@ -113,18 +117,24 @@ impl State {
     }
 
     /// Keeps a manifest itself; whether the repository did not hold it before.
-    fn keep(&mut self, place: &LinkOf, publish: &PublishManifest) -> bool {
+    pub(super) fn keep(&mut self, place: &LinkOf, publish: &PublishManifest) -> bool {
         let (digest, at) = (publish.digest, publish.act.at);
         let size = publish.bytes.len() as u64;
         self.hold(&digest, BlobRow { size, root: publish.root, committed: at, quarantined: None });
-        self.touch(place, at);
         let there = self.repositories.get(place).is_some_and(|content| content.manifests.contains_key(&digest));
-        let id = if there { 0 } else { self.next_id() };
-        let repository = self.repositories.entry(place.clone()).or_default();
+        let remote = self.remote.listed.remove(&(place.clone(), digest));
+        let (id, at) = match remote {
+            Some((id, pushed, _)) => (id, pushed.min(at)),
+            None => (if there { 0 } else { self.next_id() }, at),
+        };
         let needed: BTreeMap<Digest, u64> = publish.blobs.iter().map(|needed| (needed.digest, needed.size)).collect();
         let children: BTreeSet<&Digest> = publish.children.iter().collect();
-        let children = children.into_iter().filter_map(|child| Some(repository.manifests.get(child)?.total));
+        let children = children.into_iter().filter_map(|child| Some(self.listed(&place.repository, child)?.total));
         let total = size + needed.values().sum::<u64>() + children.sum::<u64>();
+        if !there && remote.is_none() {
+            self.resize_parents(place, &digest, |sum| sum.saturating_add(total));
+        }
+        let repository = self.repositories.entry(place.clone()).or_default();
         let mut pins: BTreeSet<Digest> = publish.blobs.iter().map(|needed| needed.digest).collect();
         pins.extend(&publish.optional_blobs);
         let referrer = Referrer {

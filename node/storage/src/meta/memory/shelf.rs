@@ -89,6 +89,7 @@ impl State {
             known.tags.retain(|tag, _| is_held && self.tag_since(at, tag).is_some());
         }
         self.known = known;
+        self.list_remote();
     }
 
     /// What a tag names, and the time of the record that says so.
@@ -112,8 +113,8 @@ impl State {
     }
 
     /// Whether a manifest stands for itself.
-    fn stands(&self, name: &RepositoryName, manifest: &Manifest) -> bool {
-        let digest = &manifest.stored.digest;
+    fn stands(&self, name: &RepositoryName, manifest: &ArtifactView) -> bool {
+        let digest = &manifest.digest;
         let is_tagged = || self.tags(name).values().any(|named| named == digest);
         let has_parents = || self.named_by(name, digest).is_some();
         manifest.subject.is_none() && (is_tagged() || !has_parents())
@@ -121,18 +122,15 @@ impl State {
 
     pub(super) fn artifact_views(&self, name: &RepositoryName, order: ArtifactOrder) -> Vec<ArtifactView> {
         let manifests = self.repository(name).into_iter().flat_map(|content| content.manifests.values());
+        let mut all: Vec<_> = manifests.map(Manifest::view).chain(self.remote_views(name)).collect();
         match order {
-            ArtifactOrder::Digest => {
-                let mut all: Vec<_> = manifests.map(Manifest::view).collect();
-                all.sort_by_key(|view| view.digest.to_key());
-                all
-            }
+            ArtifactOrder::Digest => all.sort_by_key(|view| view.digest.to_key()),
             ArtifactOrder::Newest => {
-                let mut all: Vec<_> = manifests.filter(|one| self.stands(name, one)).map(Manifest::view).collect();
+                all.retain(|view| self.stands(name, view));
                 all.sort_by_key(|view| std::cmp::Reverse((view.pushed, view.id)));
-                all
             }
         }
+        all
     }
 
     pub(super) fn repository_view(&self, name: &RepositoryName) -> Option<RepositoryView> {
@@ -248,7 +246,7 @@ impl State {
                 return Ok(DeletedRepository::More(DeletedTo::Manifest(*digest)));
             }
         }
-        if self.repository(name).is_none_or(|content| content.manifests.is_empty()) {
+        if self.artifact_views(name, ArtifactOrder::Digest).is_empty() {
             self.known.remove(&LinkOf { repository: name.clone(), project: scope });
         }
         Ok(DeletedRepository::Done)

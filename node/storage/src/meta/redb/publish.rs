@@ -49,10 +49,15 @@ impl Writing<'_> {
         let size = publish.bytes.len() as u64;
         let row = BlobRow { size, root: publish.root, committed: now, quarantined: None };
         self.hold(at, digest, Kind::Manifest, row)?;
+        self.pushing = Some(*digest);
         self.say(Topic::manifest(scope, repository, digest), Some(&value), publish.due, &publish.act)?;
-        let created = self.keep_manifest(at, publish, size)?;
+        self.pushing = None;
+        let created = self.keep_manifest(at, publish, size, now)?;
         self.keep_parts(at, publish)?;
         self.keep_referrer(at, publish, size)?;
+        if self.tables.claimants.has(&tables::item(at, digest))? {
+            self.follow_remote(&scope, at, digest, true)?;
+        }
         let mut seen = BTreeSet::new();
         let tags: Vec<Tag> = publish.tags.iter().filter(|tag| seen.insert(*tag)).cloned().collect();
         let what = EventDetail::ManifestPushed { repository: repository.clone(), digest: *digest, tags: tags.clone() };
@@ -73,7 +78,12 @@ impl Writing<'_> {
     }
 
     /// Takes in the bytes of a manifest that the records of a project keep.
-    fn receive(&mut self, scope: &ScopeId, at: &StoredRepository, publish: &PublishManifest) -> Result<bool, Failure> {
+    pub(super) fn receive(
+        &mut self,
+        scope: &ScopeId,
+        at: &StoredRepository,
+        publish: &PublishManifest,
+    ) -> Result<bool, Failure> {
         let (digest, now) = (&publish.digest, publish.act.at);
         if !self.tables.absent.has(&tables::absent(at, digest))? {
             return self.tables.manifests.has(&tables::item(at, digest));
@@ -82,10 +92,11 @@ impl Writing<'_> {
         self.note_repository(at, now)?;
         let row = BlobRow { size, root: publish.root, committed: now, quarantined: None };
         self.hold(at, digest, Kind::Manifest, row)?;
-        self.keep_manifest(at, publish, size)?;
+        self.keep_manifest(at, publish, size, Timestamp(0))?;
         self.keep_parts(at, publish)?;
         self.keep_referrer(at, publish, size)?;
         self.link_claimed(scope, at, publish)?;
+        self.follow_remote(scope, at, digest, true)?;
         Ok(true)
     }
 
@@ -209,21 +220,35 @@ impl Writing<'_> {
         let mut adds = 0_u64;
         for (digest, size) in fresh {
             if !self.tables.counted.has(&tables::counted(at.project, &digest))? {
-                adds = adds.saturating_add(size);
+                adds = adds.saturating_add(size.saturating_sub(self.tables.claims.claimed_size(at.project, &digest)?));
             }
         }
         let usage: UsageRow = self.tables.usage.get(&at.project.key())?.unwrap_or_default();
-        let over = adds > 0 && usage.bytes.saturating_add(adds) > limit;
-        Ok(over.then_some(PublishOutcome::OverQuota { used: usage.bytes, adds, limit }))
+        let used = usage.bytes.saturating_add(self.tables.claims.remote_bytes(at.project)?);
+        let over = adds > 0 && used.saturating_add(adds) > limit;
+        Ok(over.then_some(PublishOutcome::OverQuota { used, adds, limit }))
     }
 
-    /// Writes the manifest itself; whether the repository did not hold it before.
-    fn keep_manifest(&mut self, at: &StoredRepository, publish: &PublishManifest, size: u64) -> Result<bool, Failure> {
+    /// Writes the manifest itself; whether the repository did not hold it before. `updated` is when the repository changed.
+    fn keep_manifest(
+        &mut self,
+        at: &StoredRepository,
+        publish: &PublishManifest,
+        size: u64,
+        updated: Timestamp,
+    ) -> Result<bool, Failure> {
         let key = tables::item(at, &publish.digest);
         let old: Option<ManifestRow> = self.tables.manifests.get(&key)?;
+        let total = self.total(at, publish, size)?;
         let (id, pushed) = match &old {
             Some(old) => (old.id, old.pushed),
-            None => (self.next_id()?, publish.act.at),
+            None => match self.end_absence(at, &publish.digest)? {
+                Some(remote) => (remote.id, remote.pushed.min(publish.act.at)),
+                None => {
+                    self.resize_parents(at, &publish.digest, |sum| sum.saturating_add(total))?;
+                    (self.next_id()?, publish.act.at)
+                }
+            },
         };
         let row = ManifestRow {
             media_type: publish.media_type.clone(),
@@ -233,12 +258,11 @@ impl Writing<'_> {
             pushed,
             pulled: old.as_ref().and_then(|old| old.pulled),
             artifact_type: publish.artifact_type.clone(),
-            total: self.total(at, publish, size)?,
+            total,
         };
         self.tables.manifests.put(&key, &row)?;
-        self.tables.absent.remove(&tables::absent(at, &publish.digest))?;
         self.change_repository(at, |row| {
-            row.updated = row.updated.max(publish.act.at);
+            row.updated = row.updated.max(updated);
             row.manifests += u64::from(old.is_none());
         })?;
         self.shelve(at, &publish.digest)?;
@@ -249,15 +273,11 @@ impl Writing<'_> {
         Ok(old.is_none())
     }
 
-    /// What it weighs with the blobs it needs, each once, and its children that are here.
+    /// What it weighs with the blobs it needs, each once, and its children.
     fn total(&self, at: &StoredRepository, publish: &PublishManifest, size: u64) -> Result<u64, Failure> {
         let blobs: BTreeMap<Digest, u64> = publish.blobs.iter().map(|needed| (needed.digest, needed.size)).collect();
-        let mut total = blobs.values().fold(size, |total, size| total.saturating_add(*size));
-        for child in publish.children.iter().collect::<BTreeSet<_>>() {
-            let row: Option<ManifestRow> = self.tables.manifests.get(&tables::item(at, child))?;
-            total = total.saturating_add(row.map_or(0, |row| row.total));
-        }
-        Ok(total)
+        let total = blobs.values().fold(size, |total, size| total.saturating_add(*size));
+        Ok(total.saturating_add(self.size_of_children(at, &publish.children)?))
     }
 
     /// Pins what it names, here or not: what comes later must stay. What an earlier push of it pinned stays pinned. What
@@ -321,7 +341,7 @@ impl Writing<'_> {
                 None => return Ok(DecideTagOutcome::Unknown),
             },
         };
-        if !self.tables.manifests.has(&tables::item(&at, &digest))? {
+        if self.tables.listed(&at, &digest)?.is_none() {
             return Ok(DecideTagOutcome::ManifestGone(digest));
         }
         let era = match self.tagging(scope, true)? {
@@ -391,7 +411,7 @@ impl Writing<'_> {
     ) -> Result<DeletedManifest, Failure> {
         let Some((scope, at)) = self.tables.named(repository)? else { return Ok(DeletedManifest::Absent) };
         let key = tables::item(&at, digest);
-        if !self.tables.manifests.has(&key)? {
+        if self.tables.listed(&at, digest)?.is_none() {
             return Ok(DeletedManifest::Absent);
         }
         let tags = self.tags_of(&at, digest)?;

@@ -40,7 +40,8 @@ impl View {
     }
 
     pub(super) fn project_bytes(&self, name: &ProjectName) -> Result<u64, Failure> {
-        Ok(self.project_totals(name)?.bytes)
+        let Some(project) = self.project_named(name)? else { return Ok(0) };
+        Ok(self.usage()?.get::<rows::UsageRow>(&project.key())?.unwrap_or_default().bytes)
     }
 
     pub(super) fn scope(&self, name: &ProjectName) -> Result<Option<ScopeId>, Failure> {
@@ -82,10 +83,20 @@ impl View {
         after: Option<&(RepositoryName, Digest)>,
         limit: usize,
     ) -> Result<Listing<(RepositoryName, Digest)>, Failure> {
+        self.page_by_name(&self.absent()?, after, limit)
+    }
+
+    /// A page of a table with the keys of [`tables::absent`], of the projects that have their names.
+    pub(super) fn page_by_name(
+        &self,
+        table: &tables::Rows<tables::Reading>,
+        after: Option<&(RepositoryName, Digest)>,
+        limit: usize,
+    ) -> Result<Listing<(RepositoryName, Digest)>, Failure> {
         // Behind those of all projects of that name.
         let after = after.map(|(name, digest)| tables::join(&[&tables::absent_by_name(name, digest), &[u8::MAX; 9]]));
         let named = self.named_projects()?;
-        let (mut listing, table) = (Listing { items: Vec::new(), more: false }, self.absent()?);
+        let mut listing = Listing { items: Vec::new(), more: false };
         table.scan(&[], after.as_deref(), |key, _| {
             let read = tables::read_absent(key).ok_or_else(|| table.damaged(key, "the manifest can't be read"))?;
             let (StoredRepository { project, name }, digest) = read;
@@ -383,7 +394,7 @@ impl View {
         Ok(Counts {
             projects: self.projects()?.count()?,
             repositories: self.named_repositories()?.count()?,
-            manifests: self.manifests()?.count()?,
+            manifests: self.manifests()?.count()? + self.remote_count()?,
             tags: self.tags()?.count()?,
             blobs: self.held()?.count()?,
             bytes: totals.bytes,

@@ -17,8 +17,8 @@ use super::writing::Writing;
 use crate::meta::rows::{self, ManifestRow, RepositoryRow, TagRow, UsageRow};
 use crate::meta::{
     Act, ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, EventDetail, FindRepositories,
-    Listing, ListingRange, MAX_ID, ManifestPulls, ProjectTotals, RepositoryKey, RepositoryOrder, RepositoryView,
-    TagView, author,
+    Listing, ListingRange, MAX_ID, ManifestLocation, ManifestPulls, ProjectTotals, RepositoryKey, RepositoryOrder,
+    RepositoryView, TagView, author,
 };
 
 impl Writing<'_> {
@@ -85,6 +85,7 @@ impl Writing<'_> {
             let id = id.try_into().map_err(|_| "the number can't be read")?;
             Ok(Some((u32::MAX - u32::from_be_bytes(id), repository_name(name)?)))
         })?;
+        self.images.everything |= !all.items.is_empty();
         for (id, name) in all.items {
             self.name_repository(&StoredRepository { project, name }, id, is_meant)?;
         }
@@ -119,7 +120,8 @@ impl Writing<'_> {
     /// Puts an artifact on the shelf, or takes it away, as what names it says.
     pub(super) fn shelve(&mut self, at: &StoredRepository, digest: &Digest) -> Result<(), Failure> {
         let key = tables::item(at, digest);
-        let Some(row) = self.tables.manifests.get::<ManifestRow>(&key)? else { return Ok(()) };
+        let Some(row) = self.tables.listed(at, digest)? else { return Ok(()) };
+        self.want_if_related(at, digest)?;
         let stands = row.subject.is_none() && (self.tables.tags_of.any(&key)? || !self.tables.parents.any(&key)?);
         self.put_on_shelf(at, &row, digest, stands)
     }
@@ -208,7 +210,7 @@ impl Writing<'_> {
         if let Some(last) = said.items.last().filter(|_| said.more) {
             return Ok(DeletedRepository::More(DeletedTo::Manifest(*last)));
         }
-        if !self.tables.manifests.any(&tables::repository(&at))? {
+        if self.tables.repositories.promised::<RepositoryRow>(&at.key())?.manifests == 0 {
             self.forget_repository(&at, id)?;
         }
         Ok(DeletedRepository::Done)
@@ -267,7 +269,7 @@ impl View {
     }
 
     /// The number of the project that has a name now.
-    fn project_named(&self, name: &ProjectName) -> Result<Option<ProjectNumber>, Failure> {
+    pub(super) fn project_named(&self, name: &ProjectName) -> Result<Option<ProjectNumber>, Failure> {
         Ok(self.named_projects()?.number(name.as_str().as_bytes())?.map(ProjectNumber))
     }
 
@@ -422,21 +424,24 @@ impl View {
         let Some(at) = self.named(repository)? else { return Ok(None) };
         let row: Option<RepositoryRow> = self.repositories()?.get(&at.key())?;
         let Some(row) = row else { return Ok(None) };
-        let (prefix, manifests) = (tables::repository(&at), self.manifests()?);
+        let (prefix, manifests, absent) = (tables::repository(&at), self.manifests()?, self.absent()?);
         Ok(Some(match order {
             ArtifactOrder::Newest => {
                 let digests = self.shelf()?.slice(&prefix, slice, |_, digest| {
                     Digest::from_key(digest).ok_or_else(|| "the digest can't be read".into())
                 })?;
-                let view = |digest: Digest| Ok(artifact(digest, manifests.promised(&tables::item(&at, &digest))?));
+                let view = |digest: Digest| {
+                    let stored = || manifests.promised(&tables::item(&at, &digest));
+                    Ok(artifact(digest, absent.remote(&at, &digest)?.map_or_else(stored, Ok)?))
+                };
                 let items = digests.into_iter().map(view).collect::<Result<_, Failure>>()?;
                 CountedPage { items, total: row.artifacts }
             }
             ArtifactOrder::Digest => {
-                let items = manifests.slice(&prefix, slice, |digest, row| {
-                    let digest = Digest::from_key(digest).ok_or("the digest can't be read")?;
-                    Ok(artifact(digest, rows::decode(row)?))
-                })?;
+                let skipped = usize::try_from(slice.offset).unwrap_or(usize::MAX);
+                let first = (None, skipped.saturating_add(slice.limit));
+                let all = self.listed_page(&at, &ManifestLocation::BOTH, first, |_, _| Ok(true))?.items;
+                let items = all.into_iter().skip(skipped).map(|(digest, row)| artifact(digest, row)).collect();
                 CountedPage { items, total: row.manifests }
             }
         }))
@@ -449,7 +454,10 @@ impl View {
     ) -> Result<Option<ArtifactView>, Failure> {
         let Some(at) = self.named(repository)? else { return Ok(None) };
         let Some(digest) = self.referred(&at, reference)? else { return Ok(None) };
-        let row = self.manifests()?.get(&tables::item(&at, &digest))?;
+        let row = match self.manifests()?.get(&tables::item(&at, &digest))? {
+            None => self.absent()?.remote(&at, &digest)?,
+            stored => stored,
+        };
         Ok(row.map(|row| artifact(digest, row)))
     }
 
@@ -486,7 +494,7 @@ impl View {
     pub(super) fn project_totals(&self, name: &ProjectName) -> Result<ProjectTotals, Failure> {
         let Some(project) = self.project_named(name)? else { return Ok(ProjectTotals::default()) };
         let UsageRow { bytes, repositories } = self.usage()?.get(&project.key())?.unwrap_or_default();
-        Ok(ProjectTotals { bytes, repositories })
+        Ok(ProjectTotals { bytes: bytes.saturating_add(self.claims()?.remote_bytes(project)?), repositories })
     }
 }
 

@@ -9,8 +9,8 @@ use super::failure::Failure;
 use super::records;
 use super::tables::{self, StoredRepository, Tables, View};
 use super::writing::Writing;
-use crate::meta::rows::{self, ManifestRow};
-use crate::meta::{Act, DeletedManifest, Listing, Page};
+use crate::meta::rows::ManifestRow;
+use crate::meta::{Act, Listing, ManifestLocation, Page};
 
 impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
     /// Whether nothing names a manifest, and it speaks about nothing that is alive.
@@ -20,6 +20,9 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
             return Ok(false);
         }
         let Some(subject) = &row.subject else { return Ok(true) };
+        if self.hold_keeps_referrers(at, subject)? {
+            return Ok(false);
+        }
         Ok(!self.manifests.has(&tables::item(at, subject))? && !self.absent.has(&tables::absent(at, subject))?)
     }
 }
@@ -45,22 +48,14 @@ impl View {
         let (tables, kept) = (self.all()?, self.kept()?);
         let mut listing = Listing { items: Vec::new(), more: false };
         let Some((scope, at)) = tables.named(repository)? else { return Ok(listing) };
-        let after = after.map(Digest::to_key);
-        tables.manifests.scan(&tables::repository(&at), after.as_deref(), |key, value| {
-            let digest = Digest::from_key(key);
-            let digest = digest.ok_or_else(|| tables.manifests.damaged(key, "the digest can't be read"))?;
-            let row = rows::decode(value).map_err(|why| tables.manifests.damaged(key, &why))?;
-            if !tables.is_missed_by_nobody(&at, &digest, &row)? {
-                return Ok(true);
-            }
-            listing.more = listing.items.len() == limit;
-            if !listing.more {
-                let topic = self.topic(&Topic::manifest(scope, repository, &digest))?;
-                let said = topic.map_or(Ok(None), |topic| kept.view_of(topic))?.and_then(|view| view.said);
-                listing.items.push((digest, said.map_or(row.pushed, |said| said.time.moment())));
-            }
-            Ok(!listing.more)
-        })?;
+        let is_untagged = |digest: &Digest, row: &ManifestRow| tables.is_missed_by_nobody(&at, digest, row);
+        let found = self.listed_page(&at, &ManifestLocation::BOTH, (after, limit), is_untagged)?;
+        listing.more = found.more;
+        for (digest, row) in found.items {
+            let topic = self.topic(&Topic::manifest(scope, repository, &digest))?;
+            let said = topic.map_or(Ok(None), |topic| kept.view_of(topic))?.and_then(|view| view.said);
+            listing.items.push((digest, said.map_or(row.pushed, |said| said.time.moment())));
+        }
         Ok(listing)
     }
 }
@@ -76,7 +71,7 @@ impl Writing<'_> {
         act: &Act,
     ) -> Result<bool, Failure> {
         let Some((scope, at)) = self.tables.named(repository)? else { return Ok(false) };
-        let Some(row) = self.tables.manifests.get::<ManifestRow>(&tables::item(&at, digest))? else { return Ok(false) };
+        let Some(row) = self.tables.listed(&at, digest)? else { return Ok(false) };
         if !self.tables.is_missed_by_nobody(&at, digest, &row)? {
             return Ok(false);
         }
@@ -85,6 +80,7 @@ impl Writing<'_> {
         if said.map_or(row.pushed, |said| said.time.moment()) > pushed {
             return Ok(false);
         }
-        Ok(matches!(self.delete_manifest(repository, digest, due, act)?, DeletedManifest::Done { .. }))
+        self.delete_by_retention((repository, scope), digest, due, act)?;
+        Ok(true)
     }
 }

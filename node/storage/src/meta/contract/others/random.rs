@@ -23,6 +23,7 @@ const REPOSITORIES: [&str; 3] = ["p/a", "p/b", "q/a"];
 fn pushed(name: &str) -> ManifestValue {
     let children = if name == "index" { vec![blob("m"), blob("n")] } else { Vec::new() };
     ManifestValue {
+        withdrawn: false,
         media_type: "application/vnd.oci.image.manifest.v1+json".parse().unwrap(),
         size: name.len() as u64,
         root: root(name.as_bytes()),
@@ -184,7 +185,7 @@ fn judge(others: &mut Others, whom: usize, how: u8, now: u64) {
             RevocationVerdict::Compromised(Compromise { since: at(0), scopes, endorsers: vec![] })
         }
     };
-    let revocation = Revocation { target: Target::Node(node), verdict };
+    let revocation = Revocation::new(Target::Node(node), verdict);
     others.operator.revoke(&revocation, "operator", at(now)).unwrap();
 }
 
@@ -258,16 +259,18 @@ async fn ask(meta: &dyn MetaStore, step: Here, now: u64) -> String {
     told
 }
 
-/// What listings show of a repository, but for numbers: those are given in the order in which an engine looks.
+/// What listings show of a repository, without the numbers and times that depend on the order in which an engine reads the
+/// records of one batch.
 async fn shelf(meta: &dyn MetaStore, name: &RepositoryName) -> Vec<String> {
     let whole = ListingRange { offset: 0, limit: 99 };
     let view = meta.repository(name).await.unwrap();
-    let mut told = vec![format!("{:?}", view.map(|view| RepositoryView { id: 0, ..view }))];
+    let mut told =
+        vec![format!("{:?}", view.map(|view| RepositoryView { id: 0, created: at(0), updated: at(0), ..view }))];
     for order in [ArtifactOrder::Newest, ArtifactOrder::Digest] {
         let shown = meta.artifacts(name, order, whole).await.unwrap();
         let shown = shown.map(|shown| {
             assert_eq!(shown.items.len() as u64, shown.total);
-            shown.items.into_iter().map(|artifact| (artifact.digest, artifact.pushed, artifact.total)).collect()
+            shown.items.into_iter().map(|artifact| (artifact.digest, artifact.total)).collect()
         });
         let mut shown: Vec<_> = shown.unwrap_or_default();
         shown.sort_unstable();

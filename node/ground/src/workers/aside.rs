@@ -1,0 +1,67 @@
+//! Lets work give up its [`WorkSlot`] while it waits for another machine. State: the slot of the current task.
+
+use std::cell::Cell;
+
+use super::places::{Party, WorkQueueFull, WorkSlot, WorkSlots};
+
+/// The slots between which work moves.
+#[derive(Clone, Debug)]
+pub struct SlotPools {
+    /// For work that runs.
+    pub working: WorkSlots,
+    /// For work that waits for another machine.
+    pub waiting: WorkSlots,
+}
+
+tokio::task_local! {
+    static CURRENT: (SlotPools, Party, Cell<Option<WorkSlot>>);
+}
+
+impl SlotPools {
+    /// Runs `work` with a working slot, which [`wait_aside`] can release.
+    pub async fn run<T>(self, party: Party, slot: WorkSlot, work: impl Future<Output = T>) -> T {
+        CURRENT.scope((self, party, Cell::new(Some(slot))), work).await
+    }
+}
+
+/// Awaits `wait` without the working slot of the current task, if it has one, and then queues for one again.
+///
+/// # Errors
+/// [`WorkQueueFull`] when too many wait already.
+pub async fn wait_aside<T>(wait: impl Future<Output = T>) -> Result<T, WorkQueueFull> {
+    let Ok((pools, party)) = CURRENT.try_with(|(pools, party, _)| (pools.clone(), *party)) else {
+        return Ok(wait.await);
+    };
+    let waiting = tokio::select! {
+        biased;
+        slot = tokio::task::unconstrained(pools.waiting.take(party)) => slot?,
+        () = std::future::ready(()) => return Err(WorkQueueFull),
+    };
+    // The task always holds one of the two slots, so the number of such tasks is bounded.
+    CURRENT.with(|(.., slot)| slot.set(Some(waiting)));
+    let outcome = wait.await;
+    let working = pools.working.take(party).await?;
+    CURRENT.with(|(.., slot)| slot.set(Some(working)));
+    Ok(outcome)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::places::WorkLimits;
+    use super::*;
+
+    #[tokio::test]
+    async fn others_work_while_one_waits_and_only_so_many_wait() {
+        let one = || WorkSlots::new(WorkLimits { places: 1, places_each: 1, waiting: 4, waiting_each: 4 });
+        let pools = SlotPools { working: one(), waiting: one() };
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        let slot = pools.working.take(Party::User(1)).await.unwrap();
+        let first = pools.clone().run(Party::User(1), slot, wait_aside(answered));
+        let second = async {
+            let slot = pools.working.take(Party::User(2)).await.unwrap();
+            assert_eq!(pools.clone().run(Party::User(2), slot, wait_aside(async {})).await, Err(WorkQueueFull));
+            answer.send(7).unwrap();
+        };
+        assert_eq!(tokio::join!(first, second).0, Ok(Ok(7)));
+    }
+}

@@ -1,0 +1,72 @@
+//! Manifests that are fetched before anybody asks: all of them, or those that belong to images stored here. No state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::record::{GrantAction, ScopeId};
+use protocol::trust::MeshTrust;
+use tokio::sync::Semaphore;
+
+use super::Fetch;
+use ground::config::KeptManifests;
+use ground::workers::breathe;
+use storage::meta::MetaError;
+
+/// Manifests fetched at the same time.
+const AT_ONCE: usize = 8;
+
+/// Manifests read from the store at once.
+const PAGE: usize = 1024;
+
+/// Between two looks for retries while nothing is written here.
+const LOOK: Duration = Duration::from_secs(20);
+
+/// Whether a site may let others in. Such a site keeps all manifests unless it is configured otherwise.
+pub(super) fn is_authority(trust: &MeshTrust, node: &NodeKey) -> bool {
+    trust.sound_grants(node).any(|grant| trust.allows(&grant, GrantAction::Issue, &ScopeId::trust(trust.mesh()), None))
+}
+
+impl Fetch {
+    /// Fetches the manifests that this site keeps, as long as it is polled.
+    pub async fn follow(&self, kept: KeptManifests) {
+        let meta = self.0.parts.store.meta();
+        let (mut commits, slots) = (meta.commits(), Arc::new(Semaphore::new(AT_ONCE)));
+        loop {
+            if self.0.parts.site.member().is_some() {
+                let all = match kept {
+                    KeptManifests::Auto => is_authority(&meta.trust(), &meta.author()),
+                    KeptManifests::All => true,
+                    KeptManifests::Used => false,
+                };
+                if let Err(error) = self.start_due(all, &slots).await {
+                    tracing::warn!(%error, "the list of missing manifests can't be read");
+                }
+            }
+            tokio::select! {
+                changed = commits.changed() => if changed.is_err() {
+                    return;
+                },
+                () = self.0.parts.clock.sleep(LOOK) => {}
+            }
+        }
+    }
+
+    async fn start_due(&self, all: bool, slots: &Arc<Semaphore>) -> Result<(), MetaError> {
+        let (meta, mut after) = (self.0.parts.store.meta(), None);
+        loop {
+            let page = if all { meta.absent_manifests(after, PAGE) } else { meta.wanted_manifests(after, PAGE) };
+            let page = page.await?;
+            after = page.items.last().cloned();
+            for item in page.items {
+                if self.0.manifests.retry_at(&item).is_none_or(|due| due <= self.0.parts.clock.monotonic()) {
+                    self.start_in_turn(item, slots).await;
+                }
+            }
+            if !page.more {
+                return Ok(());
+            }
+            breathe().await;
+        }
+    }
+}

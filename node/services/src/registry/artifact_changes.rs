@@ -1,0 +1,163 @@
+//! Changes of artifacts by the administration API: adding and removing a tag, and deleting with accessories. No state.
+
+use std::sync::Arc;
+
+use protocol::{Digest, Reference, RepositoryName, Tag};
+
+use super::artifacts::{MAX_ACCESSORIES, parse};
+use super::shelf::proven;
+use super::{InternalFault, ManifestError, Registry, ShelfError};
+use crate::policy::{Permission, ProjectPermit, Resource, Verb};
+use storage::meta::{DeletedManifest, DeletedTag, PublishManifest, StoredManifest};
+
+const DELETE: Permission = Permission::new(Resource::Artifact, Verb::Delete);
+const CREATE_TAG: Permission = Permission::new(Resource::Tag, Verb::Create);
+const DELETE_TAG: Permission = Permission::new(Resource::Tag, Verb::Delete);
+
+/// How far accessories of accessories are followed.
+const MAX_DEPTH: usize = 4;
+
+impl Registry {
+    /// Makes a tag for an artifact: its parts are fetched, and its manifest is published again under one more name.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::TagExists`], whatever the tag names; [`ShelfError::OfAnother`].
+    pub async fn create_tag(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        tag: Tag,
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        proven(permit, CREATE_TAG, name)?;
+        self.is_own(name)?;
+        let stored = self.pushed_manifest(name, reference).await?.ok_or(ShelfError::UnknownArtifact)?;
+        // Of two who ask at once one makes it: whether it is there is found by the transaction that writes it.
+        match self.publish_stored(permit, name, stored, (vec![tag], true), request).await {
+            Err(ShelfError::Manifest(ManifestError::TagExists(tag))) => Err(ShelfError::TagExists(tag)),
+            done => done,
+        }
+    }
+
+    /// Publishes in `name` a manifest that is here already, in this or another repository, under tags that may have to
+    /// be new.
+    pub(super) async fn publish_stored(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        stored: StoredManifest,
+        (tags, tags_are_new): (Vec<Tag>, bool),
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        let StoredManifest { digest, media_type, bytes } = stored;
+        let parsed = parse(&bytes, &media_type)?;
+        let act = self.act(permit.actor(), request);
+        let publish = PublishManifest::of(name, digest, &parsed, bytes, self.store.due(), act);
+        let (sparse, quota) = (permit.project().settings.sparse, self.quota_of(permit.name()));
+        Ok(self
+            .publish_with_parts(PublishManifest {
+                project: Some(permit.project().scope),
+                tags,
+                tags_are_new,
+                sparse,
+                quota,
+                ..publish
+            })
+            .await?)
+    }
+
+    /// Removes a tag of an artifact; the artifact stays.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::UnknownTag`], also for a tag of another artifact.
+    pub async fn remove_tag(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        tag: &Tag,
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        proven(permit, DELETE_TAG, name)?;
+        let artifact = match self.resolve(name, reference).await {
+            Err(ShelfError::UnknownArtifact) => {
+                self.is_own(name)?;
+                return Err(ShelfError::UnknownArtifact);
+            }
+            found => found?,
+        };
+        let named = self.resolve(name, &Reference::Tag(tag.clone())).await;
+        match named {
+            Ok(named) if named.digest == artifact.digest => {}
+            Ok(_) | Err(ShelfError::UnknownArtifact) => return Err(ShelfError::UnknownTag),
+            Err(error) => return Err(error),
+        }
+        let act = self.act(permit.actor(), request);
+        self.store.make_room();
+        match self.store.meta().delete_tag(name, tag, self.store.due(), act).await.map_err(InternalFault::from)? {
+            DeletedTag::Done(_) => Ok(()),
+            DeletedTag::Absent => Err(ShelfError::UnknownTag),
+            DeletedTag::NotHome(site) => Err(ShelfError::NotHome(site)),
+        }
+    }
+
+    /// Deletes an artifact with its tags, what speaks about it, and the children of an index that have no tag of their
+    /// own. What another index keeps alive keeps what speaks about it. A cache lets go of it; the next pull brings it again.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Needed`] for the child of an index; [`ShelfError::NotHome`].
+    pub async fn delete_artifact(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        proven(permit, DELETE, name)?;
+        let root = match self.resolve(name, reference).await {
+            Err(ShelfError::UnknownArtifact) => {
+                let was_cached = self.delete_cached(permit.actor(), name, Some(reference), request).await?;
+                return if was_cached { Ok(()) } else { Err(ShelfError::UnknownArtifact) };
+            }
+            found => found?,
+        };
+        if let Some(index) = self.store.meta().named_by(name, &root.digest).await.map_err(InternalFault::from)? {
+            return Err(ShelfError::Needed(index));
+        }
+        self.store.make_room();
+        let mut doomed = vec![(root.digest, 0_usize)];
+        while let Some((digest, depth)) = doomed.pop() {
+            let goes_along = if depth < MAX_DEPTH { self.goes_along(name, &digest).await? } else { Vec::new() };
+            let act = self.act(permit.actor(), request);
+            let gone = self.store.meta().delete_manifest(name, &digest, self.store.due(), act.clone()).await;
+            let gone = if depth > 0 { super::deleted::or_skipped(gone, DeletedManifest::Absent) } else { gone };
+            let gone = gone.map_err(InternalFault::from)?;
+            if matches!(gone, DeletedManifest::Done { .. }) {
+                self.forget_labels(name, &digest, &act).await;
+            }
+            match gone {
+                DeletedManifest::Done { kept_by: None, .. } => {
+                    let detached = if depth < MAX_DEPTH { self.detach(name, &digest, &act).await? } else { Vec::new() };
+                    doomed.extend(goes_along.into_iter().chain(detached).map(|digest| (digest, depth + 1)));
+                }
+                DeletedManifest::Done { kept_by: Some(_), .. } => {}
+                DeletedManifest::Absent if depth > 0 => {}
+                DeletedManifest::Absent => return Err(ShelfError::UnknownArtifact),
+                DeletedManifest::NotHome(site) => return Err(ShelfError::NotHome(site)),
+            }
+        }
+        Ok(())
+    }
+
+    /// What goes with an artifact: what speaks about it, and its children that have no tag.
+    async fn goes_along(&self, name: &RepositoryName, digest: &Digest) -> Result<Vec<Digest>, ShelfError> {
+        let mut goes = self.about(name, digest, MAX_ACCESSORIES).await?;
+        for child in self.parts_named(name, digest).await?.1 {
+            if self.store.meta().tags_of(name, &child, 1).await.map_err(InternalFault::from)?.is_empty() {
+                goes.push(child);
+            }
+        }
+        Ok(goes)
+    }
+}

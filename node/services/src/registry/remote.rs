@@ -1,0 +1,107 @@
+//! How the registry reads manifests whose bytes may be only at other sites. No state.
+
+use protocol::{Digest, Manifest, Reference, RepositoryName};
+
+use super::artifacts::{ArtifactExtras, Candidate, MAX_LOOKED, Survey};
+use super::shelf::MAX_PAGE;
+use super::{InternalFault, ManifestError, Registry, ShelfError};
+use crate::fetch::FetchError;
+use ground::workers::aside::wait_aside;
+use storage::meta::{ManifestLocation, RepositoryView, StoredManifest};
+
+/// The largest blob that a `HEAD` before a push, or a mount, fetches. The client uploads a larger one.
+pub(super) const SMALL_BLOB: u64 = protocol::tree::GROUP as u64;
+
+/// Remote manifests of a repository that are fetched in one round.
+const ROUND: usize = 256;
+
+/// The refusal of an answer that would be wrong without manifests of other sites.
+pub(super) fn manifests_unavailable() -> ManifestError {
+    FetchError::Unreachable("the answer depends on manifests that have not been fetched".into()).into()
+}
+
+impl Registry {
+    /// A manifest that was pushed at any site; fetched if it is not stored here.
+    pub(super) async fn pushed_manifest(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<StoredManifest>, ManifestError> {
+        let meta = self.store.meta();
+        if let Some(found) = meta.manifest(name, reference).await.map_err(InternalFault::from)? {
+            return Ok(Some(found));
+        }
+        // Also finds a manifest that was stored just now.
+        let Some(listed) = meta.artifact(name, reference).await.map_err(InternalFault::from)? else { return Ok(None) };
+        wait_aside(Box::pin(self.fetch.manifest(name, &listed.digest)))
+            .await
+            .map_err(|_| manifests_unavailable())??;
+        Ok(meta.manifest(name, &Reference::Digest(listed.digest)).await.map_err(InternalFault::from)?)
+    }
+
+    /// The required blobs and the children of a manifest: by its bytes, or else by its records.
+    pub(super) async fn parts_named(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<(Vec<Digest>, Vec<Digest>), InternalFault> {
+        let stored = self.store.meta().manifest(name, &Reference::Digest(*digest)).await?;
+        let Some(parsed) = stored.and_then(|stored| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok())
+        else {
+            return Ok(self.fetch.recorded_parts(name, digest).await?);
+        };
+        let children = parsed.children().iter().map(|child| child.digest).collect();
+        Ok((parsed.required_blobs().map(|blob| blob.digest).collect(), children))
+    }
+
+    /// See [`crate::fetch::Fetch::manifests_for_page`].
+    pub(super) async fn fetch_for_page(
+        &self,
+        name: &RepositoryName,
+        digests: &[Digest],
+    ) -> Result<bool, ManifestError> {
+        let items = digests.iter().map(|digest| (name.clone(), *digest)).collect();
+        Ok(self.fetch.manifests_for_page(items).await?)
+    }
+
+    /// Fetches the manifests of a page of artifacts, and of their accessories if those are shown.
+    pub(super) async fn fetch_for_details(&self, page: &[Candidate], with: ArtifactExtras) -> Result<(), ShelfError> {
+        if self.mesh.member().is_none() {
+            return Ok(());
+        }
+        let mut items: Vec<_> = page.iter().map(|one| (one.repository.name.clone(), one.view.digest)).collect();
+        if with.accessories {
+            for Candidate { view, repository, .. } in page {
+                let mut accessories = self.about(&repository.name, &view.digest, MAX_PAGE).await?;
+                accessories.extend(self.attached_digests(&repository.name, &view.digest).await?);
+                items.extend(accessories.into_iter().map(|digest| (repository.name.clone(), digest)));
+            }
+        }
+        self.fetch.manifests_for_page(items).await.map_err(ManifestError::from)?;
+        Ok(())
+    }
+
+    /// Fetches all remote manifests of a repository, for a search by type: records do not have it.
+    pub(super) async fn fetch_for_survey(
+        &self,
+        repository: &RepositoryView,
+        survey: Survey,
+    ) -> Result<(), ManifestError> {
+        // A search through more is refused.
+        if !(survey.types || survey.artifact_types) || repository.artifacts > MAX_LOOKED as u64 {
+            return Ok(());
+        }
+        let (name, mut after) = (&repository.name, None);
+        loop {
+            let remote = self.store.meta().manifests_in(name, ManifestLocation::Remote, after, ROUND).await;
+            let remote = remote.map_err(InternalFault::from)?;
+            if !self.fetch_for_page(name, &remote.items).await? {
+                return Err(manifests_unavailable());
+            }
+            if !remote.more {
+                return Ok(());
+            }
+            after = remote.items.last().copied();
+        }
+    }
+}

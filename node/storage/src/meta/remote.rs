@@ -1,0 +1,106 @@
+//! Remote manifests: those that are alive and described by a record, and whose bytes are only at other sites. No state.
+//!
+//! They are listed, counted, charged to the quota and deleted like stored manifests. Only their artifact type and
+//! annotations are unknown until the bytes are fetched.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::record::value::ManifestValue;
+use protocol::{Digest, RepositoryName};
+
+use super::{Answer, Listing};
+
+/// Most changed images that are remembered one by one.
+const MAX_CHANGES: usize = 16 * 1024;
+
+/// The part of [`super::MetaStore`] that tells stored manifests from remote ones.
+pub trait RemoteManifests {
+    /// A repository's manifests in one location, by digest.
+    fn manifests_in<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        location: ManifestLocation,
+        after: Option<Digest>,
+        limit: usize,
+    ) -> Answer<'a, Listing<Digest>>;
+
+    /// The number of remote manifests in all projects. Costs no scan.
+    fn remote_count(&self) -> Answer<'_, u64>;
+
+    /// The remote manifests that every site fetches unasked, by repository and digest: referrers, children and cosign
+    /// attachments of a stored manifest; this node's own pushes; those whose bytes are on this disk for another reason; and
+    /// one for each blob that arrived here without a manifest that pins it.
+    fn wanted_manifests(
+        &self,
+        after: Option<(RepositoryName, Digest)>,
+        limit: usize,
+    ) -> Answer<'_, Listing<(RepositoryName, Digest)>>;
+
+    /// A blob that the record of a remote manifest of this repository names.
+    fn recorded_blob<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        blob: &'a Digest,
+    ) -> Answer<'a, Option<RecordedBlob>>;
+
+    /// The images that gained or lost a stored part since the last call. Kept in memory, for one caller.
+    fn take_image_changes(&self) -> ImageChanges;
+}
+
+/// Where the bytes of a manifest are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ManifestLocation {
+    /// At this site.
+    Stored,
+    /// Only at other sites.
+    Remote,
+}
+
+impl ManifestLocation {
+    pub(super) const BOTH: [Self; 2] = [Self::Stored, Self::Remote];
+}
+
+/// What records say of a blob.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordedBlob {
+    /// Its length, if the author of such a record had its bytes.
+    pub size: Option<u64>,
+    /// A live manifest that names it. An engine may know none after the last one to name it was deleted.
+    pub manifest: Option<Digest>,
+}
+
+/// Images that gained or lost a stored part.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ImageChanges {
+    /// The images.
+    pub images: BTreeSet<(RepositoryName, Digest)>,
+    /// Any image may have changed: there were too many, or a project gained or lost its name.
+    pub everything: bool,
+}
+
+impl ImageChanges {
+    pub(super) fn note(&mut self, repository: RepositoryName, image: Digest) {
+        self.everything |= self.images.len() >= MAX_CHANGES;
+        if !self.everything {
+            self.images.insert((repository, image));
+        }
+    }
+
+    pub(super) fn merge(&mut self, later: Self) {
+        self.everything |= later.everything;
+        for (repository, image) in later.images {
+            self.note(repository, image);
+        }
+    }
+}
+
+/// The bytes of a manifest and its blobs, each once, without its children.
+pub(super) fn recorded_size(value: &ManifestValue) -> u64 {
+    let blobs: BTreeMap<Digest, u64> = value.blobs.iter().map(|claim| (claim.digest, claim.size)).collect();
+    blobs.into_values().fold(value.size, u64::saturating_add)
+}
+
+/// The manifest that a tag like `sha256-<hex>` or `sha256-<hex>.sig` attaches something to.
+pub(super) fn attached_to(tag: &str) -> Option<Digest> {
+    format!("sha256:{}", tag.strip_prefix("sha256-")?.get(..64)?).parse().ok()
+}
