@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::Session;
 use super::connection::{Connection, LONG, SHORT};
+use super::deleted::held_text;
 use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::words::{bytes, count, moment};
@@ -21,7 +22,7 @@ pub(super) struct Gc {
     /// Show what would be removed, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Free the space of deleted content at once. That content can't be restored afterwards.
+    /// Free the space of content that was deleted at this site at once. It can't be restored here afterwards.
     #[arg(long, conflicts_with = "dry_run")]
     now: bool,
     /// First delete the manifests that no tag or index refers to.
@@ -45,7 +46,7 @@ impl Gc {
         let report = self.collect(&connection)?;
         let why = "they belong to pushes that may still be under way";
         let coming = if self.now { coming_lines(&report.coming, why) } else { coming_text(&report.coming) };
-        let text = gc_text(&report, self.dry_run) + &coming;
+        let text = gc_text(&report, self.dry_run) + &coming + &held_text(&report.held);
         session.terminal.answer(&text, &report)?;
         Ok(Exit::Ok)
     }
@@ -88,11 +89,15 @@ pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
         (some, true) => format!("{some} untagged manifests would go, with what only they name; "),
         (some, false) => format!("{some} untagged manifests deleted; "),
     };
+    let holds = match report.released {
+        0 => String::new(),
+        some => format!("{} {}; ", count(some, "hold", "holds"), if dry_run { "would end" } else { "ended" }),
+    };
     if dry_run {
-        return format!("{untagged}{examined} checked: {freed} ({size}) and {unlinked} would go\n");
+        return format!("{untagged}{holds}{examined} checked: {freed} ({size}) and {unlinked} would go\n");
     }
     format!(
-        "{untagged}{examined} checked: {freed} ({size}) moved to the trash, {unlinked} removed; \
+        "{untagged}{holds}{examined} checked: {freed} ({size}) moved to the trash, {unlinked} removed; \
          {} ({}) deleted from the trash\n",
         count(report.trash_removed, "file", "files"),
         bytes(report.trash_bytes)

@@ -129,6 +129,17 @@ pub(super) enum Project {
     Undelete {
         /// Project name.
         name: String,
+        /// Restore the project with this ID from `portolan deleted list` instead.
+        #[arg(long)]
+        id: Option<String>,
+    },
+    /// Confirm the deletion of a project that has pushes which the deleting site had not seen.
+    Discard {
+        /// Project name.
+        name: String,
+        /// The ID of the deleted project, from `portolan deleted list`.
+        #[arg(long)]
+        id: String,
     },
     /// Merge projects of the same name that sites created while disconnected or before joining. Everyone who may pull
     /// from this project then sees their content.
@@ -165,6 +176,7 @@ impl Project {
             | Self::Set { .. }
             | Self::Delete { .. }
             | Self::Undelete { .. }
+            | Self::Discard { .. }
             | Self::Merge { .. }
             | Self::Governed(_) => {}
         }
@@ -225,17 +237,12 @@ impl Project {
                 session.done(&format!("{name} is deleted"), &json!({ "deleted": name }))
             }
             Self::Delete { name, with_content, .. } => delete(session, &node, name, *with_content),
-            Self::Undelete { name } => {
-                let path = format!("{}/undelete", ours(parse(name)?.as_str()));
-                let back: Received<Undeleted> = node.post(&path, LONG)?;
-                let lost = back.lost.unsigned_abs();
-                let lost = if lost > 0 {
-                    format!("; {} must be pushed again", count(lost, "manifest", "manifests"))
-                } else {
-                    String::new()
-                };
-                let manifests = count(back.manifests.unsigned_abs(), "manifest", "manifests");
-                session.done(&format!("{name} is restored, with {manifests}{lost}"), &back.json)
+            Self::Undelete { name, id } => undelete(session, &node, &parse(name)?, id.as_deref()),
+            Self::Discard { name, id } => {
+                session.sure(&format!("Delete the unseen pushes of the deleted project {name}, at all sites?"))?;
+                node.post_empty(&format!("{}/discard?id={}", ours(name), segment(id)))?;
+                session
+                    .done(&format!("the unseen pushes of {name} are deleted"), &json!({ "discarded": name, "id": id }))
             }
             Self::Merge { name, end } => {
                 let path = format!("{}/merge", ours(parse(name)?.as_str()));
@@ -252,6 +259,32 @@ impl Project {
             Self::Member(_) | Self::Grant(_) | Self::Quota(_) => Ok(Exit::Ok),
         }
     }
+}
+
+fn undelete(
+    session: &mut Session<'_>,
+    node: &Connection,
+    name: &ProjectName,
+    id: Option<&str>,
+) -> Result<Exit, Failure> {
+    let query = id.map_or_else(String::new, |id| format!("?id={}", segment(id)));
+    let back: Received<Undeleted> = match node.post(&format!("{}/undelete{query}", ours(name.as_str())), LONG) {
+        Err(taken) if taken.code == Code::Conflict => {
+            return Err(
+                taken.next(format!("portolan deleted list --project {name}, then portolan undelete IMAGE --from ID"))
+            );
+        }
+        answer => answer?,
+    };
+    let manifests = |number: i64| count(number.unsigned_abs(), "manifest", "manifests");
+    let mut text = format!("{name} is restored, with {}", manifests(back.manifests));
+    if back.lost > 0 {
+        text += &format!("; {} must be pushed again", manifests(back.lost));
+    }
+    if back.not_here > 0 {
+        text += &format!("; {} can be pulled only if another site still has the content", manifests(back.not_here));
+    }
+    session.done(&text, &back.json)
 }
 
 /// The table of projects, each with the storage it uses.

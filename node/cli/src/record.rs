@@ -11,6 +11,7 @@ use super::connection::{Connection, SHORT};
 use super::content::{add_tag, delete_tag, list_tags};
 use super::exit::Exit;
 use super::failure::{Code, Failure};
+use super::transport::segment;
 use super::words::{moment, table};
 
 /// A tag of a repository, as people write it.
@@ -76,6 +77,10 @@ pub(super) struct Undelete {
     /// The tag, or the manifest: `library/app:latest`, `library/app@sha256:…`.
     #[arg(value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST")]
     name: String,
+    /// Copy the image from the deleted project with this ID (see `portolan deleted list`) into the project that has
+    /// its name now.
+    #[arg(long, value_name = "ID")]
+    from: Option<String>,
 }
 
 fn usage(cause: String) -> Failure {
@@ -136,15 +141,16 @@ impl Conflicts {
 
 impl Undelete {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let route = self.from.as_ref().map_or_else(|| "undelete".into(), |id| format!("undelete?from={}", segment(id)));
         let Some((repository, digest)) = self.name.split_once('@') else {
             let named = Named::parse(&self.name)?;
-            let settled = settle(&session.connection()?, "undelete", &named, None)?;
+            let settled = settle(&session.connection()?, &route, &named, None)?;
             answer(session, &named, &settled)?;
             return Ok(Exit::Ok);
         };
         let repository = parse_repository(repository)?;
         let digest: Digest = digest.parse().map_err(|error| usage(format!("{digest:?}: {error}")))?;
-        let settled = undelete_manifest(&session.connection()?, &repository, &digest)?;
+        let settled = undelete_manifest(&session.connection()?, &route, &repository, &digest)?;
         let data = json!({ "repository": repository, "digest": settled.digest });
         session.terminal.answer(&format!("{repository}@{} is restored\n", settled.digest), &data)?;
         Ok(Exit::Ok)
@@ -153,11 +159,12 @@ impl Undelete {
 
 fn undelete_manifest(
     node: &Connection,
+    route: &str,
     repository: &RepositoryName,
     digest: &Digest,
 ) -> Result<Received<ChosenManifest>, Failure> {
     let request = VersionReq { repository: Some(repository.clone()), digest: Some(*digest), ..VersionReq::default() };
-    node.call("/api/v2.0/mesh/node/undelete", &request, SHORT)
+    node.call(&format!("/api/v2.0/mesh/node/{route}"), &request, SHORT)
 }
 
 fn answer(session: &mut Session<'_>, named: &Named, settled: &ChosenManifest) -> Result<(), Failure> {

@@ -54,6 +54,8 @@ pub struct Leases {
     pub exists: Duration,
     /// Removed bytes stay in the trash this long.
     pub trash: Duration,
+    /// In a mesh, the bytes of a deleted or void manifest stay this long.
+    pub hold: Duration,
 }
 
 /// The engines a store is made of.
@@ -87,7 +89,7 @@ pub enum GcMode {
     Dry,
     /// What was deleted has its time, unless the disk is nearly full.
     None,
-    /// What was deleted gives its room back now.
+    /// What was deleted at this site gives its room back now.
     Now,
 }
 
@@ -99,6 +101,7 @@ pub struct Store {
     leases: Leases,
     clock: Arc<dyn Clock>,
     told: Told,
+    hold_watch: Mutex<holds::HoldWatch>,
     /// See [`Store::spare`].
     spared: Mutex<SparedBlobs>,
 }
@@ -119,7 +122,7 @@ pub enum SparedBlobs {
 fn nothing_written<T>(outcome: &Result<T, MetaError>, written: impl FnOnce(&T) -> bool) -> bool {
     match outcome {
         Ok(answer) => !written(answer),
-        Err(MetaError::Full | MetaError::Busy | MetaError::Level(_)) => true,
+        Err(MetaError::Full | MetaError::Busy | MetaError::Level(_) | MetaError::Content(_)) => true,
         Err(MetaError::ReadOnly(_) | MetaError::Damaged(_) | MetaError::Engine(_)) => false,
     }
 }
@@ -128,8 +131,16 @@ impl Store {
     /// A store over `engines`.
     #[must_use]
     pub fn new(engines: Engines, leases: Leases, clock: Arc<dyn Clock>) -> Self {
-        let told = Told::new(clock.now());
-        Self { engines, locks: DigestLocks::default(), leases, clock, told, spared: Mutex::new(SparedBlobs::Nothing) }
+        let (told, hold_watch) = (Told::new(clock.now()), Mutex::new(holds::HoldWatch::new(&*clock)));
+        Self {
+            engines,
+            locks: DigestLocks::default(),
+            leases,
+            clock,
+            told,
+            hold_watch,
+            spared: Mutex::new(SparedBlobs::Nothing),
+        }
     }
 
     /// Has these bytes stay until something else is said. What nobody needs any more is left to the next scrub after that.
@@ -503,6 +514,7 @@ mod cached;
 mod collection;
 #[cfg(test)]
 mod collection_tests;
+mod holds;
 mod second_chance;
 #[cfg(test)]
 mod tests;

@@ -82,6 +82,9 @@ pub struct Undeleted {
     pub manifests: i64,
     /// Manifests whose data is no longer stored. They must be pushed again.
     pub lost: i64,
+    /// In a mesh, instead of `lost`: manifests that the answering site does not store. Another site may.
+    #[serde(default)]
+    pub not_here: i64,
 }
 
 /// The explanation of an access decision.

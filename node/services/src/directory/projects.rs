@@ -1,5 +1,7 @@
 //! Projects, their quotas and settings: what may be changed about them. Decides only.
 
+use std::collections::BTreeMap;
+
 use protocol::ProjectName;
 use protocol::record::governed::{Entity, Member, MemberKey, Metadata, Quota};
 use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, TagMode, Value};
@@ -150,12 +152,32 @@ impl DirectoryDraft<'_> {
     /// # Errors
     /// [`DirectoryError::Exists`] when one of that name is open. That none was deleted is found by the store.
     pub fn undelete_project(&mut self, name: &ProjectName) -> Result<(), DirectoryError> {
+        self.reopen(name, Write::Reopen(name.clone()))
+    }
+
+    /// Opens again the deleted project with this name and scope.
+    ///
+    /// # Errors
+    /// As [`DirectoryDraft::undelete_project`].
+    pub fn undelete_project_of(&mut self, name: &ProjectName, scope: ScopeId) -> Result<(), DirectoryError> {
+        self.reopen(name, Write::ReopenScope(scope))
+    }
+
+    /// Deletes a deleted project once more, with the pushes that were unseen.
+    pub fn discard_project(&mut self, name: &ProjectName, scope: ScopeId) {
+        // The event belongs to no project: another one may have the name now.
+        let (name, id) = (format!("{name} (unseen pushes)"), BTreeMap::from([("scope", scope.to_string())]));
+        self.tell(&Told { kind: GovernedKind::Project, name: &name, project: None, before: Some(&id), after: None });
+        self.write(Write::Discard(scope));
+    }
+
+    fn reopen(&mut self, name: &ProjectName, write: Write) -> Result<(), DirectoryError> {
         if self.book.project(name).is_some() {
             return Err(DirectoryError::Exists(format!("project {name}")));
         }
         let after: Option<&ProjectSettings> = None;
         self.tell(&Told { kind: GovernedKind::Project, name: name.as_str(), project: Some(name), before: None, after });
-        self.write(Write::Reopen(name.clone()));
+        self.write(write);
         Ok(())
     }
 }

@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use protocol::record::{RecordId, StoredRecord};
-use protocol::{Digest, Manifest, Reference, RepositoryName, Tag, manifest};
+use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Tag, manifest};
 use wire::history::{HistoryEntry, OpenConflict};
 
 use super::{InternalFault, ManifestError, Registry};
 use crate::policy::AdminPermit;
 use storage::meta::{
-    Act, Choice, ChooseHead, ChooseHeadOutcome, Conflict, DecideTag, DecideTagOutcome, MetaError, PublishManifest,
-    TagVersion, called,
+    Act, Choice, ChooseHead, ChooseHeadOutcome, Conflict, DecideTag, DecideTagOutcome, LinkOf, MetaError,
+    PublishManifest, TagVersion, called,
 };
-use storage::store::SmallBlobRead;
 
 /// Most versions, or conflicts, in one answer.
 const MOST: usize = 1000;
@@ -36,11 +34,18 @@ pub enum RecordsError {
     #[error("that record is a version of the tag {0}:{1}: choose the digest that the tag should point to")]
     NeedsDigest(RepositoryName, Tag),
     /// The manifest is not in the repository.
-    #[error("the manifest {0} is not in this repository any more: push it again")]
+    #[error(
+        "the manifest {0} is not in this repository any more: try a site that holds it (--site NAME), or push it again"
+    )]
     ManifestGone(Digest),
     /// The bytes of the manifest are not here, or are no manifest.
-    #[error("the content of that manifest is no longer stored here: push it again")]
+    #[error(
+        "the content of that manifest is not stored here: try a site that holds it (--site NAME), or push it again"
+    )]
     BytesGone,
+    /// There is no project to copy an image into.
+    #[error("the project {0} is deleted: restore it (`portolan project undelete {0}`), or create it again")]
+    ProjectDeleted(ProjectName),
     /// What it needs is not here any more.
     #[error("that manifest can't be restored: {0}")]
     Refused(ManifestError),
@@ -192,7 +197,7 @@ impl Registry {
         }
     }
 
-    /// Lets a deleted manifest be part of its repository again, while its bytes are here: by a push of them. The platforms
+    /// Lets a deleted or void manifest be part of its repository again, while its bytes are here: by a push of them. The platforms
     /// that were deleted with an index come back before it.
     ///
     /// # Errors
@@ -218,28 +223,30 @@ impl Registry {
     ) -> Result<(), RecordsError> {
         let meta = self.store.meta();
         let project = meta.project(&repository.project()).await?.ok_or(RecordsError::Unknown)?;
-        let Some(media_type) = meta.deleted_manifest(repository, digest).await? else {
+        let scope = meta.scope(&project.name).await?.ok_or(RecordsError::Unknown)?;
+        let hold = meta.hold_of(&LinkOf { repository: repository.clone(), project: scope }, digest).await?;
+        // This site may never have fetched some parts. The sites that hold them put them back when they hear of this.
+        let is_held = hold.is_some();
+        let Some(media_type) = meta.deleted_manifest(repository, digest).await?.or(hold.map(|hold| hold.media_type))
+        else {
             let is_here = meta.manifest(repository, &Reference::Digest(*digest)).await?.is_some();
             return Err(if is_here { RecordsError::Settled } else { RecordsError::Unknown });
         };
-        self.store.take_from_trash(repository, digest, &act, &self.scope).await.map_err(InternalFault::from)?;
-        let body = self.bytes_of(digest).await?.ok_or(RecordsError::BytesGone)?;
+        self.store
+            .take_from_trash((repository, scope), digest, &act, &self.scope)
+            .await
+            .map_err(InternalFault::from)?;
+        let body = self.store.read_whole(digest, manifest::MAX_BYTES as u64, &self.scope).await;
+        let body = body.map_err(InternalFault::from)?.ok_or(RecordsError::BytesGone)?;
         let parsed = Manifest::parse(&body, Some(&media_type)).map_err(ManifestError::from)?;
         for child in parsed.children().iter().filter(|_| levels > 0) {
             match Box::pin(self.publish_again(repository, &child.digest, act.clone(), levels - 1)).await {
                 Ok(()) | Err(RecordsError::Settled | RecordsError::Unknown) => {}
+                Err(RecordsError::BytesGone) if is_held => {}
                 Err(error) => return Err(error),
             }
         }
         let publish = PublishManifest::of(repository, *digest, &parsed, body, self.store.due(), act);
-        Ok(self.publish(PublishManifest { sparse: project.sparse, ..publish }).await?)
-    }
-
-    /// The bytes of a manifest nobody may hold any more; `None` when they are gone, or not what their name says.
-    async fn bytes_of(&self, digest: &Digest) -> Result<Option<Bytes>, InternalFault> {
-        Ok(match self.store.read_small(digest, manifest::MAX_BYTES as u64, &self.scope).await? {
-            SmallBlobRead::Whole(bytes) => Some(bytes),
-            SmallBlobRead::TooLarge | SmallBlobRead::Damaged | SmallBlobRead::Absent => None,
-        })
+        Ok(self.publish(PublishManifest { sparse: project.sparse || is_held, ..publish }).await?)
     }
 }

@@ -1,120 +1,239 @@
-//! A project that was deleted, brought back with what was in it. Its records say what that was; the rows of its manifests
-//! went when it was deleted, and are made again of bytes that are still kept. No state.
+//! A deleted project: restoring it, copying an image out of it, and discarding its unseen pushes. No state.
+//!
+//! The store puts back what was on hold when the project opens. The rest is looked for on the disk and in the trash.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::record::{HybridTime, RecordId, RecordKind, StoredRecord};
+use protocol::delete_hold::holds_deletes;
+use protocol::record::value::{ManifestValue, Value};
+use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
 use protocol::view::Topic;
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, manifest};
+pub use wire::mesh::Undeleted;
 
 use super::projects::still_administers;
+use super::records::RecordsError;
 use super::{InternalFault, Registry};
 use crate::directory::DirectoryError;
 use crate::policy::AdminPermit;
-use storage::meta::{Act, PublishManifest, PublishOutcome, RecordAt, pushed_as};
-use storage::store::SmallBlobRead;
+use ground::workers::breathe;
+use storage::meta::{Act, MetaError, PublishManifest, RecordAt, TagVersion};
 
 /// Records read at once.
 const PAGE: usize = 256;
 
-/// What came back with a project.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Undeleted {
-    /// Manifests that are served again.
-    pub manifests: u64,
-    /// Manifests whose bytes, or those of what they name, are not kept any more: they are served when they are pushed
-    /// again.
-    pub lost: u64,
-}
+/// Levels of indexes within indexes that are copied.
+const LEVELS: u8 = 4;
 
 impl Registry {
-    /// Opens again the project of this name that was deleted last. Of one that is open, brings back what an earlier try
-    /// that was cut short left.
+    /// Restores a deleted project: the one with this ID, or else the last of this name. Of a project that is open, restores
+    /// what an interrupted attempt left.
     ///
     /// # Errors
-    /// [`DirectoryError::Exists`] for one that lacks nothing; [`DirectoryError`].
+    /// [`DirectoryError::Exists`] if the name is taken; [`DirectoryError`].
     pub async fn undelete_project(
         &self,
         permit: &AdminPermit,
-        name: &ProjectName,
+        (name, id): (&ProjectName, Option<&str>),
         request: &Arc<str>,
     ) -> Result<Undeleted, DirectoryError> {
         let act = self.act(permit.actor(), request);
+        let scope = match id {
+            Some(id) => Some(self.deleted_project(name, id).await?.ok_or(DirectoryError::Absent("project"))?.scope),
+            None => None,
+        };
         let open = self.directory.change(&act, |draft| {
             still_administers(draft.book, permit)?;
-            draft.undelete_project(name)
+            match scope {
+                Some(scope) => draft.undelete_project_of(name, scope),
+                None => draft.undelete_project(name),
+            }
         });
-        let opened = open.await;
-        if !matches!(opened, Ok(()) | Err(DirectoryError::Exists(_))) {
-            return opened.map(|()| Undeleted::default());
-        }
-        let (this, name) = (self.clone(), name.clone());
-        let work = async move { this.bring_back(&name, &act).await };
-        // It goes on when the client hangs up meanwhile.
-        let back =
-            self.scope.run("bring a project back", work).await.map_err(InternalFault::from).and_then(|back| back);
-        let back = back.map_err(|fault| storage::meta::MetaError::Engine(fault.to_string()))?;
-        match opened {
-            Err(exists) if back.manifests == 0 => Err(exists),
-            Ok(()) | Err(_) => Ok(back),
-        }
-    }
-
-    async fn bring_back(&self, name: &ProjectName, act: &Act) -> Result<Undeleted, InternalFault> {
-        let mut back = Undeleted::default();
-        let Some(scope) = self.directory.read(|book| book.project(name).map(|project| project.scope)) else {
-            return Ok(back);
+        let taken = match open.await {
+            Ok(()) => None,
+            Err(taken @ DirectoryError::Exists(_)) if id.is_none() => Some(taken),
+            Err(error) => return Err(error),
         };
-        let mut after = RecordAt { scope, time: HybridTime::default(), id: RecordId([0; 32]) };
-        loop {
-            let page = self.store.meta().records(Some(after), PAGE).await?;
-            for held in &page.items {
-                after = RecordAt::of(held);
-                if after.scope != scope {
-                    return Ok(back);
-                }
-                if let Some((repository, digest, topic)) = manifest_of(held)
-                    && let Some(is_back) = self.bring_manifest(&repository, &digest, &topic, act).await?
-                {
-                    if is_back { back.manifests += 1 } else { back.lost += 1 }
-                }
-            }
-            if !page.more {
-                return Ok(back);
-            }
-        }
+        // Another site's delete may have arrived meanwhile.
+        let scope = self.store.meta().scope(name).await?.ok_or(DirectoryError::Contended)?;
+        let this = self.clone();
+        let work = async move { Box::pin(this.restore_content(scope, &act)).await };
+        // It goes on when the client hangs up meanwhile.
+        let back = self.scope.run("restore a project", work).await.map_err(InternalFault::from).and_then(|back| back);
+        let (back, found_any) = back.map_err(|fault| MetaError::Engine(fault.to_string()))?;
+        taken.filter(|_| !found_any).map_or(Ok(back), Err)
     }
 
-    /// Whether a manifest that its records call alive is served again; `None`: it is already, or is not to be.
-    async fn bring_manifest(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-        topic: &Topic,
-        act: &Act,
-    ) -> Result<Option<bool>, InternalFault> {
-        let meta = self.store.meta();
-        if meta.manifest(repository, &Reference::Digest(*digest)).await?.is_some() {
-            return Ok(None);
+    /// Counts the live manifests of a project, and restores the missing ones from the disk; whether it found any there.
+    async fn restore_content(&self, scope: ScopeId, act: &Act) -> Result<(Undeleted, bool), InternalFault> {
+        let (meta, mut back, mut found_any) = (self.store.meta(), Undeleted::default(), false);
+        let in_mesh = holds_deletes(&meta.trust(), meta.author());
+        let (mut seen, mut next) = (BTreeSet::new(), Some(start_of(scope)));
+        while let Some(after) = next {
+            let pushes;
+            (pushes, next) = self.pushes_after(after).await?;
+            for (repository, digest, pushed) in pushes {
+                let reference = Reference::Digest(digest);
+                if !seen.insert((repository.clone(), digest)) {
+                    continue;
+                }
+                if meta.absent_manifest(&repository, &reference).await?.is_none() {
+                    back.manifests += i64::from(meta.manifest(&repository, &reference).await?.is_some());
+                    continue;
+                }
+                let found = self.find_on_disk((&repository, scope), digest, &pushed, act).await?;
+                self.store.make_room();
+                if let Some(publish) = found
+                    && self.store.receive(PublishManifest { project: Some(scope), sparse: true, ..publish }).await?
+                {
+                    (back.manifests, found_any) = (back.manifests + 1, true);
+                } else if in_mesh {
+                    back.not_here += 1;
+                } else {
+                    back.lost += 1;
+                }
+            }
         }
-        let live = meta.heads(topic).await?.into_iter().next().and_then(|held| pushed_as(&held));
-        let Some(media_type) = live else { return Ok(None) };
-        self.store.take_from_trash(repository, digest, act, &self.scope).await?;
-        let read = self.store.read_small(digest, manifest::MAX_BYTES as u64, &self.scope).await?;
-        let SmallBlobRead::Whole(body) = read else { return Ok(Some(false)) };
-        let Ok(parsed) = Manifest::parse(&body, Some(&media_type)) else { return Ok(Some(false)) };
-        self.store.make_room();
-        let publish = PublishManifest::of(repository, *digest, &parsed, body, self.store.due(), act.clone());
-        // The children of an index may come after it. All of it was within its quota when it went.
-        let sparse = !publish.children.is_empty();
-        let published = self.store.publish(PublishManifest { sparse, ..publish }).await?;
-        Ok(Some(matches!(published, PublishOutcome::Done { .. })))
+        Ok((back, found_any))
+    }
+
+    /// The pushes of manifests in one page of a project's records, and where the next page starts.
+    async fn pushes_after(
+        &self,
+        after: RecordAt,
+    ) -> Result<(Vec<(RepositoryName, Digest, ManifestValue)>, Option<RecordAt>), MetaError> {
+        breathe().await;
+        let page = self.store.meta().records(Some(after), PAGE).await?;
+        let next = page.items.last().map(RecordAt::of).filter(|last| page.more && last.scope == after.scope);
+        Ok((
+            page.items.iter().filter(|stored| stored.record.scope() == after.scope).filter_map(push_of).collect(),
+            next,
+        ))
+    }
+
+    /// Finds a manifest of the project `from` on the disk or in the trash, and links its blobs into the repository that
+    /// has the name now. `None` if the manifest is gone, or a blob that it was pushed with.
+    async fn find_on_disk(
+        &self,
+        (repository, from): (&RepositoryName, ScopeId),
+        digest: Digest,
+        pushed: &ManifestValue,
+        act: &Act,
+    ) -> Result<Option<PublishManifest>, InternalFault> {
+        self.store.take_from_trash((repository, from), &digest, act, &self.scope).await?;
+        for blob in pushed.blobs.iter().filter(|blob| blob.root.is_some()) {
+            if self.store.meta().blob(repository, &blob.digest).await?.is_none_or(|row| row.quarantined.is_some()) {
+                return Ok(None);
+            }
+        }
+        let Some(body) = self.store.read_whole(&digest, manifest::MAX_BYTES as u64, &self.scope).await? else {
+            return Ok(None);
+        };
+        let Ok(parsed) = Manifest::parse(&body, Some(&pushed.media_type)) else { return Ok(None) };
+        let publish = PublishManifest::of(repository, digest, &parsed, body, self.store.due(), act.clone());
+        // The root shows that the author of the record had the bytes, and not only their digest.
+        Ok(Some(publish).filter(|publish| publish.root == pushed.root))
+    }
+
+    /// Copies an image of the deleted project with this ID into the project that has its name now, with its platforms
+    /// and the referrers that this site stores. An existing tag is not overwritten.
+    ///
+    /// # Errors
+    /// [`RecordsError`]; what was copied by then stays.
+    pub async fn undelete_from(
+        &self,
+        permit: &AdminPermit,
+        (repository, reference): (&RepositoryName, Reference),
+        id: &str,
+        request: &Arc<str>,
+    ) -> Result<Digest, RecordsError> {
+        let (meta, act) = (self.store.meta(), self.act(permit.actor(), request));
+        let from = self.deleted_project(&repository.project(), id).await?.ok_or(RecordsError::Unknown)?.scope;
+        if meta.scope(&repository.project()).await?.is_none() {
+            return Err(RecordsError::ProjectDeleted(repository.project()));
+        }
+        let (digest, tags) = match reference {
+            Reference::Digest(digest) => (digest, Vec::new()),
+            Reference::Tag(tag) => {
+                let heads = meta.heads(&Topic::tag(from, repository, &tag)).await?;
+                let digest = heads.first().and_then(|live| TagVersion::read(live).ok()?.digest);
+                (digest.ok_or(RecordsError::Unknown)?, vec![tag])
+            }
+        };
+        let mut copied = BTreeSet::new();
+        let image = self.copy_parts((repository, from), digest, &act, (LEVELS, &mut copied)).await?;
+        self.publish(PublishManifest { tags, tags_are_new: true, ..image }).await?;
+        let mut next = Some(start_of(from));
+        while let Some(after) = next {
+            let pushes;
+            (pushes, next) = self.pushes_after(after).await?;
+            for (place, referrer, pushed) in pushes {
+                if place == *repository && pushed.subject.is_some_and(|subject| copied.contains(&subject)) {
+                    match self.copy_parts((repository, from), referrer, &act, (LEVELS, &mut copied)).await {
+                        Ok(referrer) => self.publish(referrer).await?,
+                        Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
+                        Err(error) => return Err(error),
+                    }
+                }
+            }
+        }
+        Ok(digest)
+    }
+
+    /// Copies the blobs and children of a manifest, and returns the intent that publishes it.
+    async fn copy_parts(
+        &self,
+        (repository, from): (&RepositoryName, ScopeId),
+        digest: Digest,
+        act: &Act,
+        (levels, copied): (u8, &mut BTreeSet<Digest>),
+    ) -> Result<PublishManifest, RecordsError> {
+        let heads = self.store.meta().heads(&Topic::manifest(from, repository, &digest)).await?;
+        let (_, _, pushed) = heads.first().and_then(push_of).ok_or(RecordsError::Unknown)?;
+        let publish =
+            self.find_on_disk((repository, from), digest, &pushed, act).await?.ok_or(RecordsError::BytesGone)?;
+        copied.insert(digest);
+        for child in &publish.children {
+            if levels > 0 && !copied.contains(child) {
+                let child =
+                    Box::pin(self.copy_parts((repository, from), *child, act, (levels - 1, &mut *copied))).await?;
+                self.publish(child).await?;
+            }
+        }
+        Ok(PublishManifest { quota: self.quota_of(&repository.project()), ..publish })
+    }
+
+    /// Confirms the delete of a project with the pushes that it had not seen. Their holds start now.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`] if no such project has unseen pushes; [`DirectoryError`].
+    pub async fn discard_project(
+        &self,
+        permit: &AdminPermit,
+        (name, id): (&ProjectName, &str),
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
+        let closed = self.deleted_project(name, id).await?.filter(|closed| closed.unseen);
+        let scope = closed.ok_or(DirectoryError::Absent("deleted project with unseen pushes"))?.scope;
+        let act = self.act(permit.actor(), request);
+        let discard = self.directory.change(&act, |draft| {
+            still_administers(draft.book, permit)?;
+            draft.discard_project(name, scope);
+            Ok(())
+        });
+        discard.await
     }
 }
 
-/// What a record of a manifest is about.
-fn manifest_of(held: &StoredRecord) -> Option<(RepositoryName, Digest, Topic)> {
-    let topic = Topic::of(&held.record).filter(|topic| topic.kind == RecordKind::MANIFEST)?;
-    let (repository, digest) = topic.key.as_manifest()?;
-    Some((repository, digest, topic))
+fn start_of(scope: ScopeId) -> RecordAt {
+    RecordAt { scope, time: HybridTime::default(), id: RecordId([0; 32]) }
+}
+
+/// What a record says, if it is the push of a manifest.
+fn push_of(stored: &StoredRecord) -> Option<(RepositoryName, Digest, ManifestValue)> {
+    let body = stored.record.body().filter(|body| body.kind == RecordKind::MANIFEST)?;
+    let Ok(Value::Pushed(pushed)) = Value::read(body.kind, stored.value.as_deref()?) else { return None };
+    let (repository, digest) = body.key.as_manifest()?;
+    (!pushed.withdrawn).then_some((repository, digest, pushed))
 }

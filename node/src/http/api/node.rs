@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use protocol::record::RecordId;
-use protocol::{ProjectName, RepositoryName, Tag};
+use protocol::{ProjectName, Reference, RepositoryName, Tag};
 use wire::history::{ChosenManifest, ChosenRecord, ConflictResolution, VersionReq};
 use wire::node::{AuditVerification, NodeStatus, SnapshotReport};
 
@@ -80,17 +80,49 @@ pub(super) async fn decide_conflict(ask: &mut Ask<'_>) -> Result<Response, Error
 pub(super) async fn undelete(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked: VersionReq = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
-    match asked {
-        VersionReq { repository: Some(repository), tag: Some(tag), digest: None, record: None } => {
-            let digest = call.registry().decide_tag(permit, repository, tag, Choice::Last, &call.id).await?;
-            Ask::json(&ChosenManifest { digest })
+    let (repository, reference) = match asked {
+        VersionReq { repository: Some(name), tag: Some(tag), digest: None, record: None } => {
+            (name, Reference::Tag(tag))
         }
-        VersionReq { repository: Some(repository), tag: None, digest: Some(digest), record: None } => {
-            Box::pin(call.registry().undelete_manifest(permit, &repository, &digest, &call.id)).await?;
-            Ask::json(&ChosenManifest { digest })
+        VersionReq { repository: Some(name), tag: None, digest: Some(digest), record: None } => {
+            (name, Reference::Digest(digest))
         }
-        VersionReq { .. } => Err(error::bad_request("set repository, and either tag or digest")),
+        VersionReq { .. } => return Err(error::bad_request("set repository, and either tag or digest")),
+    };
+    let (registry, from) = (call.registry(), call.query()?.one("from")?.map(str::to_owned));
+    let digest = match (from, reference) {
+        (Some(id), reference) => {
+            Box::pin(registry.undelete_from(permit, (&repository, reference), &id, &call.id)).await?
+        }
+        (None, Reference::Tag(tag)) => registry.decide_tag(permit, repository, tag, Choice::Last, &call.id).await?,
+        (None, Reference::Digest(digest)) => {
+            Box::pin(registry.undelete_manifest(permit, &repository, &digest, &call.id)).await?;
+            digest
+        }
+    };
+    Ask::json(&ChosenManifest { digest })
+}
+
+pub(super) async fn list_deleted(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, permit) = (ask.call, ask.administrator()?);
+    let query = call.query()?;
+    let (project, limit) = (project_in(&query)?, count(&query, "limit", 100, 10_000)?);
+    Ask::json(&Box::pin(call.registry().deleted_content(permit, project.as_ref(), limit)).await?)
+}
+
+pub(super) async fn release_deleted(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, permit) = (ask.call, ask.administrator()?);
+    // Otherwise a stolen authority could delete images and then end their holds everywhere.
+    if call.through().is_some() {
+        return Err(error::denied("holds can't be released through another site: connect to this site directly"));
     }
+    let project = project_in(&call.query()?)?;
+    Ask::json(&Box::pin(call.registry().release_holds(permit, project.as_ref(), &call.id)).await?)
+}
+
+fn project_in(query: &Query<'_>) -> Result<Option<ProjectName>, Error> {
+    let project = query.one("project")?.map(str::parse::<ProjectName>).transpose();
+    project.map_err(|error| error::bad_request(format!("project: {error}")))
 }
 
 /// How garbage is to be collected, and which untagged manifests first.
@@ -109,8 +141,7 @@ fn garbage(query: &Query<'_>) -> Result<(GcMode, Option<UntaggedFilter>), Error>
     }
     let older_than = older_than.map(str::parse::<Period>).transpose();
     let older_than = older_than.map_err(|error| error::bad_request(format!("older_than: {error}")))?;
-    let project = project.map(str::parse::<ProjectName>).transpose();
-    let project = project.map_err(|error| error::bad_request(format!("project: {error}")))?;
+    let project = project_in(query)?;
     Ok((haste, Some(UntaggedFilter { older_than: older_than.map_or(Duration::ZERO, |period| period.0), project })))
 }
 

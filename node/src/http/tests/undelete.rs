@@ -34,7 +34,7 @@ async fn a_full_project_is_deleted_at_once_and_brought_back_with_all_it_held() {
     assert_eq!(edge.done("GET", "/projects/shop").await, 404);
     assert_ne!(edge.admin("GET", tag, "", b"").await.status, 200);
     let back = edge.admin("POST", &format!("{API}/mesh/projects/shop/undelete"), "", b"").await;
-    assert_eq!((back.status, back.json()), (200, json!({ "manifests": 1, "lost": 0 })));
+    assert_eq!((back.status, back.json()), (200, json!({ "manifests": 1, "lost": 0, "not_here": 0 })));
     assert_eq!(edge.done("POST", "/mesh/projects/shop/undelete").await, 409, "nothing is left to bring back");
     let after = edge.admin("GET", &format!("{API}/projects/shop"), "", b"").await.json();
     assert_eq!((&after["project_id"], &after["repo_count"]), (&before["project_id"], &json!(1)));
@@ -46,6 +46,26 @@ async fn a_full_project_is_deleted_at_once_and_brought_back_with_all_it_held() {
         assert_eq!(edge.done("POST", &format!("/mesh/projects/{absent}/undelete")).await, 404, "{absent}");
         assert_eq!(edge.done("DELETE", &format!("/mesh/projects/{absent}")).await, 404, "{absent}");
     }
+}
+
+#[tokio::test]
+async fn an_earlier_project_of_a_name_is_restored_by_its_id_and_lost_images_are_counted_once() {
+    let edge = Edge::start().await;
+    for tags in [&["a", "b"][..], &["c"]] {
+        for tag in tags {
+            edge.push_image("shop/till", Some(*tag), tags[0]).await;
+        }
+        assert_eq!(edge.done("DELETE", "/mesh/projects/shop").await, 200);
+        if tags.len() == 2 {
+            assert_eq!(edge.done("POST", "/mesh/node/gc?now=true").await, 200);
+        }
+    }
+    let listed = edge.admin("GET", &format!("{API}/mesh/node/deleted"), "", b"").await.json();
+    let by_id = |n: usize| format!("/mesh/projects/shop/undelete?id={}", listed["projects"][n]["id"].as_str().unwrap());
+    assert_eq!(edge.done("POST", "/mesh/projects/shop/undelete?id=0").await, 404);
+    let back = edge.admin("POST", &format!("{API}{}", by_id(1)), "", b"").await;
+    assert_eq!(back.json(), json!({ "manifests": 0, "lost": 1, "not_here": 0 }));
+    assert_eq!(edge.done("POST", &by_id(0)).await, 409, "the name is taken");
 }
 
 #[tokio::test]

@@ -39,6 +39,10 @@ pub enum Write {
     },
     /// Opens again the project of this name that was closed last.
     Reopen(ProjectName),
+    /// Opens this closed project again.
+    ReopenScope(ScopeId),
+    /// Closes a closed project once more, with the pushes that its delete had not seen.
+    Discard(ScopeId),
 }
 
 /// Intent: change what is in force, all or nothing.

@@ -83,12 +83,14 @@ impl Store {
         if !dry_run {
             self.empty_trash(&mut report, in_haste).await?;
         }
+        self.end_holds(haste, doubt, &mut report, &stop).await?;
+        report.held = self.on_hold().await?;
         report.coming = self.coming().await?;
         Ok(report)
     }
 
     /// Removes for good what was in the trash for its time; in haste all of it: room is worth more than a second chance.
-    async fn empty_trash(&self, report: &mut GcReport, in_haste: bool) -> Result<(), StoreError> {
+    pub(super) async fn empty_trash(&self, report: &mut GcReport, in_haste: bool) -> Result<(), StoreError> {
         let now = self.clock.now();
         let before = if in_haste {
             // Also what a clock that was ahead said goes there later.
@@ -103,7 +105,7 @@ impl Store {
     }
 
     /// `doubt` is given in haste: for how long after a restart every older blob counts as relied on.
-    async fn collect_one(
+    pub(super) async fn collect_one(
         &self,
         candidate: &Candidate,
         now: Timestamp,

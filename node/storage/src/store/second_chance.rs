@@ -1,5 +1,6 @@
 //! What was deleted and collected is in the trash for a while: whoever brings an image back finds its bytes there. No state.
 
+use protocol::record::ScopeId;
 use protocol::record::value::{BlobClaim, Value};
 use protocol::view::Topic;
 use protocol::{Digest, RepositoryName};
@@ -12,13 +13,13 @@ use ground::workers::TaskScope;
 
 impl Store {
     /// Gives a deleted manifest, and the blobs it needs, what the trash has of them. That the repository had them is what the
-    /// record of the manifest says. What is not there any more is left out.
+    /// record of the manifest in `project` says. What is not there any more is left out.
     ///
     /// # Errors
     /// [`StoreError`].
     pub async fn take_from_trash(
         &self,
-        repository: &RepositoryName,
+        (repository, project): (&RepositoryName, ScopeId),
         manifest: &Digest,
         act: &Act,
         scope: &TaskScope,
@@ -29,16 +30,15 @@ impl Store {
                 self.engines.blobs.revive(manifest).await?;
             }
         }
-        for claim in self.claims_of(repository, manifest).await? {
+        for claim in self.claims_of(&Topic::manifest(project, repository, manifest)).await? {
             self.take_blob(repository, &claim, act, scope).await?;
         }
         Ok(())
     }
 
     /// What the last versions of a manifest, and those before its delete, say of its blobs.
-    async fn claims_of(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<BlobClaim>, StoreError> {
-        let Some(scope) = self.meta().scope(&repository.project()).await? else { return Ok(Vec::new()) };
-        let heads = self.meta().heads(&Topic::manifest(scope, repository, manifest)).await?;
+    async fn claims_of(&self, manifest: &Topic) -> Result<Vec<BlobClaim>, StoreError> {
+        let heads = self.meta().heads(manifest).await?;
         let mut said = heads.clone();
         let before = heads.iter().filter_map(|held| held.record.body()).flat_map(|body| body.prev.clone()).collect();
         let mut claims = Vec::new();

@@ -55,6 +55,9 @@ impl JobKind for GcJob {
         let GcReport { freed, freed_bytes, unlinked, trash_removed, .. } = report;
         tracing::info!(freed, bytes = freed_bytes, unlinked, untagged, "gc");
         job.log(format!("blobs freed: {freed} ({freed_bytes} bytes), removed from the trash: {trash_removed}"));
+        if report.released > 0 {
+            job.log(format!("holds on deleted manifests ended: {}", report.released));
+        }
         if let Some(metrics) = registry.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
             metrics.garbage_collected(freed, freed_bytes);
         }
@@ -73,7 +76,7 @@ impl JobKind for GcJob {
     }
 
     fn was_idle(report: &GcReport) -> bool {
-        report.untagged + report.unlinked + report.freed + report.trash_removed == 0
+        report.untagged + report.released + report.unlinked + report.freed + report.trash_removed == 0
     }
 
     async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {
@@ -88,7 +91,8 @@ impl JobKind for GcJob {
             return None;
         }
         let coming = registry.store.coming().await.ok()?;
-        (coming.waiting.blobs + coming.trash.blobs > 0).then(Self::default)
+        let on_hold = registry.store.meta().hold_totals(0).await.ok()?.manifests;
+        (coming.waiting.blobs + coming.trash.blobs + on_hold > 0).then(Self::default)
     }
 }
 

@@ -12,7 +12,6 @@ use crate::directory::{ProjectChange, ProjectEntry, ProxySettings, UPSTREAMS, ke
 use crate::http::Response;
 use crate::http::api::ask::{Ask, refused, refused_by_system};
 use crate::http::api::error;
-use crate::http::api::model::mesh::Undeleted;
 use crate::http::api::model::project::{
     CveAllowlist, CveAllowlistItem, Project, ProjectDeletable, ProjectMetadata, ProjectReq, ProjectSummary,
     ProjectSummaryQuota,
@@ -373,8 +372,15 @@ pub(in crate::http::api) async fn merge(ask: &Ask<'_>, merges: bool) -> Result<R
 
 pub(in crate::http::api) async fn undelete(ask: &Ask<'_>) -> Result<Response, Error> {
     let (permit, name) = (ask.administrator()?, named(ask)?);
-    let back = Box::pin(ask.call.registry().undelete_project(permit, &name, &ask.call.id)).await?;
-    Ask::json(&Undeleted { manifests: number(back.manifests), lost: number(back.lost) })
+    let id = ask.call.query()?.one("id")?.map(str::to_owned);
+    Ask::json(&Box::pin(ask.call.registry().undelete_project(permit, (&name, id.as_deref()), &ask.call.id)).await?)
+}
+
+pub(in crate::http::api) async fn discard(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (permit, name) = (ask.administrator()?, named(ask)?);
+    let id = ask.call.query()?.one("id")?.map(str::to_owned).ok_or_else(|| error::bad_request("id is missing"))?;
+    Box::pin(ask.call.registry().discard_project(permit, (&name, &id), &ask.call.id)).await?;
+    Ok(Ask::done())
 }
 
 pub(in crate::http::api) async fn deletable(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::{Digest, RepositoryName, Timestamp};
 
-use super::{Repository, State};
+use super::State;
 use crate::meta::{Act, Candidate, EventDetail, UnlinkedBlob, Verdict, Waiting, count_waiting, is_cache_lease};
 
 impl State {
@@ -41,7 +41,7 @@ impl State {
             Some(lease) if held.keep.max(*lease) > now => Verdict::Leased(held.keep.max(*lease)),
             Some(_) => {
                 let others = self.repositories.iter().any(|(other, r)| other != at && r.holds(digest));
-                if others || repository.manifests.contains_key(digest) {
+                if others || self.holds.keeps(digest) || repository.manifests.contains_key(digest) {
                     Verdict::Unlink
                 } else {
                     Verdict::Free { size }
@@ -55,17 +55,21 @@ impl State {
             (Waiting { more: self.candidates.len() > limit, ..Waiting::default() }, BTreeSet::new());
         for candidate in self.candidates.iter().take(limit) {
             let digest = candidate.digest;
-            let needs = |content: &Repository| {
-                let is_pinned = content.links.contains_key(&digest) && content.pinned_by(&digest).is_some();
-                is_pinned || content.manifests.contains_key(&digest)
-            };
             let Verdict::Leased(until) = self.judge(candidate, now) else { continue };
-            if !is_cache_lease(until, now) && !self.repositories.values().any(needs) {
+            if !is_cache_lease(until, now) && !self.is_needed(&digest) && !self.holds.keeps(&digest) {
                 let size = self.held.get(&digest).map(|held| held.row.size);
                 count_waiting(&mut waiting, size.filter(|_| seen.insert(digest)), until);
             }
         }
         waiting
+    }
+
+    /// Whether a manifest anywhere needs bytes, or is made of them.
+    pub(super) fn is_needed(&self, digest: &Digest) -> bool {
+        self.repositories.values().any(|content| {
+            let is_pinned = content.links.contains_key(digest) && content.pinned_by(digest).is_some();
+            is_pinned || content.manifests.contains_key(digest)
+        })
     }
 
     pub(super) fn end_keep(&mut self, digest: &Digest, until: Timestamp) -> bool {

@@ -7,6 +7,7 @@ use protocol::view::Topic;
 
 use super::State;
 use crate::meta::MetaError;
+use crate::meta::closed::versions_for;
 use crate::meta::entry::{AmendOutcome, Amendment, TopicEntry, Write, is_governed, key};
 
 /// All entries, and the number of the last change.
@@ -59,7 +60,7 @@ impl State {
         }
         let mut says = Vec::new();
         for write in &amend.writes {
-            says.push(match write {
+            let version = match write {
                 Write::Put(topic, value) => (topic.clone(), Some(value.clone())),
                 Write::Delete(topic) => (topic.clone(), None),
                 Write::Close { project, full } => {
@@ -73,11 +74,15 @@ impl State {
                     };
                     (Topic::project(scope), Some(Value::Project(project).encode()))
                 }
-                Write::Reopen(name) => match self.view.reopening(&self.records, name) {
-                    Some((scope, project)) => (Topic::project(scope), Some(Value::Project(project).encode())),
-                    None => return Ok(AmendOutcome::Unknown),
-                },
-            });
+                Write::Reopen(_) | Write::ReopenScope(_) | Write::Discard(_) => {
+                    let Some(versions) = versions_for(&self.view, &self.records, write) else {
+                        return Ok(AmendOutcome::Unknown);
+                    };
+                    says.extend(versions);
+                    continue;
+                }
+            };
+            says.push(version);
         }
         let before: Vec<_> = amend.tell.iter().map(|what| self.scope_told(what)).collect();
         for (topic, value) in says {

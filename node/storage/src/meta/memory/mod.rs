@@ -26,8 +26,10 @@ use super::{
 mod answers;
 mod collect;
 mod entries;
+mod holds;
 mod publish;
 mod records;
+mod remote;
 mod shelf;
 
 /// The engine. Cheap to clone; all clones are the same one.
@@ -52,7 +54,9 @@ struct State {
     known: BTreeMap<LinkOf, shelf::Known>,
     /// The last number given to a repository, an artifact or a tag.
     ids: u32,
+    remote: remote::RemoteState,
     held: BTreeMap<Digest, Held>,
+    holds: holds::Holds,
     candidates: BTreeSet<Candidate>,
     outbox: BTreeMap<u64, Event>,
     next_event: u64,
@@ -80,7 +84,9 @@ impl Default for State {
             repositories: BTreeMap::new(),
             known: BTreeMap::new(),
             ids: 0,
+            remote: remote::RemoteState::default(),
             held: BTreeMap::new(),
+            holds: holds::Holds::default(),
             candidates: BTreeSet::new(),
             outbox: BTreeMap::new(),
             next_event: 0,
@@ -165,7 +171,7 @@ impl State {
     }
 
     fn is_held(&self, digest: &Digest) -> bool {
-        self.repositories.values().any(|repository| repository.holds(digest))
+        self.repositories.values().any(|repository| repository.holds(digest)) || self.holds.keeps(digest)
     }
 
     fn blob(&self, repository: &RepositoryName, digest: &Digest) -> Option<BlobRow> {

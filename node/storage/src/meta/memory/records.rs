@@ -77,7 +77,7 @@ impl State {
         self.arrive(id);
         self.view.insert(&self.records, &self.trust, &id);
         self.note_entries();
-        self.drop_dead(due);
+        self.drop_dead(due, act.is_local());
         self.number_tags();
         Ok(())
     }
@@ -123,10 +123,16 @@ impl State {
             self.view.insert_all(&self.records, &self.trust, &taken.taken);
             let authors = self.trust.changed_since(&earlier);
             self.view.rejudge(&self.records, &self.trust, &StaleJudgements { authors, ..StaleJudgements::default() });
+            for copy in self.view.restate_hidden(&self.records, self.author.secret(), &taken.taken) {
+                let id = copy.record.id();
+                self.records.insert(copy.record, copy.value).map_err(told)?;
+                self.arrive(id);
+                self.view.insert(&self.records, &self.trust, &id);
+            }
             if strangers.is_empty() || strangers.len() == before {
                 taken.strangers = strangers.iter().map(|held| held.record.id()).collect();
                 self.note_entries();
-                self.drop_dead(due);
+                self.drop_dead(due, false);
                 self.number_tags();
                 return Ok(taken);
             }
@@ -161,7 +167,7 @@ impl State {
     }
 
     /// The manifests of a repository that something keeps.
-    fn pinned(&self, at: &LinkOf) -> BTreeSet<Digest> {
+    pub(super) fn pinned(&self, at: &LinkOf) -> BTreeSet<Digest> {
         let name = at.repository.project();
         let is_held = self.view.facts(&at.project).name.as_ref() == Some(&name)
             && self.view.held_under(&self.records, &name).contains(&at.project);
@@ -195,8 +201,9 @@ impl State {
         claims.flatten().collect()
     }
 
-    /// Removes every manifest that nothing keeps.
-    fn drop_dead(&mut self, due: Timestamp) {
+    /// Removes every manifest that nothing keeps, and puts back what is on hold and alive.
+    fn drop_dead(&mut self, due: Timestamp, is_local_act: bool) {
+        self.note_untagged(due);
         let places: Vec<LinkOf> = self.repositories.keys().cloned().collect();
         for at in places {
             let pinned = self.pinned(&at);
@@ -213,10 +220,12 @@ impl State {
                 self.keep_until(&blob, due);
                 self.nominate(lease.max(due), &blob, Some(&at));
             }
-            for digest in dead.keys() {
+            for (digest, manifest) in &dead {
+                self.begin_hold(&at, manifest, due, is_local_act);
                 self.orphan(digest, due);
             }
         }
+        self.restore_held(due);
     }
 
     pub(super) fn project(&self, name: &ProjectName) -> Option<StoredProject> {
@@ -288,7 +297,7 @@ impl State {
                 None => return Ok(DecideTagOutcome::Unknown),
             },
         };
-        if self.repository(repository).is_none_or(|content| !content.manifests.contains_key(&digest)) {
+        if self.listed(repository, &digest).is_none() {
             return Ok(DecideTagOutcome::ManifestGone(digest));
         }
         let era = match self.tagging(scope) {
@@ -361,7 +370,7 @@ impl State {
         due: Timestamp,
         act: &Act,
     ) -> Result<DeletedManifest, MetaError> {
-        let holds = |state: &Self| state.repository(name).is_some_and(|content| content.manifests.contains_key(digest));
+        let holds = |state: &Self| state.listed(name, digest).is_some();
         let Some(scope) = self.scope(&name.project()).filter(|_| holds(self)) else {
             return Ok(DeletedManifest::Absent);
         };
@@ -386,10 +395,7 @@ impl State {
 
     /// Manifests that nobody would miss, and when each was last pushed.
     pub(super) fn untagged(&self, name: &RepositoryName) -> Vec<(Digest, Timestamp)> {
-        let Some((at, content)) = self.named(name).and_then(|at| Some((at.clone(), self.repositories.get(&at)?)))
-        else {
-            return Vec::new();
-        };
+        let Some(at) = self.named(name) else { return Vec::new() };
         let (alive, scope) = (self.pinned(&at), at.project);
         let tags = self.records.keys(&scope, RecordKind::TAG).into_iter().filter_map(|key| key.as_tag());
         let tags = tags.filter(|(repository, _)| repository == name).map(|(_, tag)| Topic::tag(scope, name, &tag));
@@ -403,9 +409,13 @@ impl State {
         let is_missed = |digest: &Digest, subject: Option<Digest>| {
             named.contains(digest)
                 || !self.parents(scope, name, digest).is_empty()
-                || subject.is_some_and(|subject| alive.contains(&subject))
+                || subject.is_some_and(|subject| alive.contains(&subject) || self.holds.keeps_referrers(&at, &subject))
         };
-        let found = content.manifests.iter().filter(|(digest, manifest)| !is_missed(digest, manifest.subject));
+        let all = self.artifact_views(name, crate::meta::ArtifactOrder::Digest);
+        let found = all
+            .iter()
+            .map(|view| (&view.digest, view))
+            .filter(|(digest, manifest)| !is_missed(digest, manifest.subject));
         found
             .map(|(digest, manifest)| {
                 let said = self.view.topic(&Topic::manifest(scope, name, digest)).said;
@@ -415,7 +425,7 @@ impl State {
     }
 
     /// The manifests that are alive and name this one.
-    fn parents(&self, scope: ScopeId, name: &RepositoryName, digest: &Digest) -> BTreeSet<Digest> {
+    pub(super) fn parents(&self, scope: ScopeId, name: &RepositoryName, digest: &Digest) -> BTreeSet<Digest> {
         let alive = self.view.pinned(&self.records, &scope, name).into_iter();
         let names_it = |parent: &Digest, described: Option<RecordId>| {
             let topic = Topic::manifest(scope, name, parent);

@@ -11,6 +11,7 @@ use protocol::view::{Topic, ViewChanges};
 use super::failure::Failure;
 use super::tables::{self, View};
 use super::writing::Writing;
+use crate::meta::closed::versions_for;
 use crate::meta::entry::{self, AmendOutcome, Amendment, TopicEntry, Write, is_governed};
 use crate::meta::rows::EntryRow;
 
@@ -65,18 +66,22 @@ impl Writing<'_> {
         // What may be refused is found out before the first write.
         let mut says: Vec<Word> = Vec::new();
         for write in &amend.writes {
-            says.push(match write {
+            let version = match write {
                 Write::Put(topic, value) => (topic.clone(), Some(value.clone())),
                 Write::Delete(topic) => (topic.clone(), None),
                 Write::Close { project, full } => match self.closing(project, *full)? {
                     Ok(says) => says,
                     Err(refused) => return Ok(refused),
                 },
-                Write::Reopen(name) => match self.view(|view, set, _| view.reopening(set, name))? {
-                    Some((scope, project)) => said(scope, project),
-                    None => return Ok(AmendOutcome::Unknown),
-                },
-            });
+                Write::Reopen(_) | Write::ReopenScope(_) | Write::Discard(_) => {
+                    let Some(versions) = self.view(|view, set, _| versions_for(view, set, write))? else {
+                        return Ok(AmendOutcome::Unknown);
+                    };
+                    says.extend(versions);
+                    continue;
+                }
+            };
+            says.push(version);
         }
         // A project that ends has its scope before, one that begins has it after.
         let before: Vec<_> = amend.tell.iter().map(|what| self.scope_told(what)).collect::<Result<_, _>>()?;

@@ -59,6 +59,8 @@ impl Touched {
 struct Open {
     projects: BTreeMap<ScopeId, Touched>,
     manifests: BTreeMap<(ScopeId, StoredRepository, Digest), Cause>,
+    /// Manifests that lost a tag.
+    untagged: BTreeSet<(StoredRepository, Digest)>,
 }
 
 impl Open {
@@ -69,7 +71,8 @@ impl Open {
 }
 
 impl Writing<'_> {
-    /// Brings the rows in line with what changed; what is not alive any more is leased until `due`.
+    /// Brings the rows in line with what changed; what is not alive any more is leased until `due`, and in a mesh goes on
+    /// hold ([`super::holds`]).
     pub(super) fn follow(&mut self, changed: &ViewChanges, due: Timestamp) -> Result<(), Failure> {
         let mut open = Open::default();
         let touched: BTreeSet<ScopeId> =
@@ -223,6 +226,8 @@ impl Writing<'_> {
             self.tables.losers.mark(&tables::loser(&at, tag, digest))?;
             self.tables.losers_of.mark(&tables::tag_of(&at, digest, tag))?;
         }
+        let left = old.iter().chain(&lost).filter(|digest| Some(**digest) != live && !losers.contains(*digest));
+        open.untagged.extend(left.map(|digest| (at.clone(), *digest)));
         let moved = [old, live].into_iter().flatten().filter(|_| old != live);
         for digest in moved.chain(lost.symmetric_difference(&losers).copied()) {
             open.look_at(scope, &at, digest, Cause::Named);
@@ -277,8 +282,11 @@ impl Writing<'_> {
 
     /// Decides of each of these whether it is alive, and of all whose life hangs on it.
     fn settle(&mut self, mut open: Open, due: Timestamp) -> Result<(), Failure> {
+        for (at, digest) in &open.untagged {
+            self.note_untagged(at, digest, due)?;
+        }
         // What only seems to be over: its turn may come before that of what names it from now on.
-        let mut over = BTreeSet::new();
+        let (mut over, mut missing) = (BTreeSet::new(), BTreeSet::new());
         while let Some(((scope, at, digest), cause)) = open.manifests.pop_first() {
             let topic = Topic::manifest(scope, &at.name, &digest);
             let is_held = open.projects.get(&scope).is_some_and(|project| project.is_held);
@@ -288,20 +296,14 @@ impl Writing<'_> {
             }
             let (key, is_alive) = (tables::item(&at, &digest), is_own || self.is_named(&at, &digest)?);
             let is_here = self.tables.manifests.has(&key)?;
-            if is_alive && !is_here {
-                self.tables.absent.mark(&tables::absent(&at, &digest))?;
+            self.follow_remote(&scope, &at, &digest, is_alive)?;
+            let (item, changes) = ((scope, at.clone(), digest), if is_here { &mut over } else { &mut missing });
+            if is_alive == is_here {
+                changes.remove(&item);
             } else {
-                self.tables.absent.remove(&tables::absent(&at, &digest))?;
+                changes.insert(item);
             }
-            let named = if is_alive {
-                over.remove(&(at.clone(), digest));
-                self.names(&topic)?
-            } else {
-                if is_here {
-                    over.insert((at.clone(), digest));
-                }
-                BTreeSet::new()
-            };
+            let named = if is_alive { self.names(&topic)? } else { BTreeSet::new() };
             let before = self.tables.children.digests(&key)?;
             for child in before.symmetric_difference(&named) {
                 let (down, up) = (tables::pin(&at, &digest, child), tables::pin(&at, child, &digest));
@@ -316,10 +318,11 @@ impl Writing<'_> {
                 open.look_at(scope, &at, *child, Cause::Named);
             }
         }
-        for (at, digest) in over {
+        for (scope, at, digest) in over {
+            self.begin_hold(scope, &at, &digest, due)?;
             self.drop_manifest(&at, &digest, due)?;
         }
-        Ok(())
+        self.restore_held(missing, due)
     }
 
     /// Whether a tag or a live manifest names it.

@@ -176,6 +176,7 @@ impl Writing<'_> {
         }
         row.blob.quarantined = Some(act.at);
         self.tables.held.put(&key, &row)?;
+        self.blob_health_changed(digest)?;
         self.tell(act, EventDetail::BlobQuarantined { digest: *digest })?;
         Ok(())
     }

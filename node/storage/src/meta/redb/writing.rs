@@ -32,6 +32,11 @@ pub(super) struct Writing<'t> {
     pub(super) pen: Pen,
     /// Who may write what, by the acts of trust in this transaction.
     pub(super) trust: Arc<MeshTrust>,
+    /// Whether the record being followed was asked for at this site, and not through another one.
+    pub(super) is_local_act: bool,
+    /// The manifest whose record a push is writing. Its rows follow, so it is not listed as remote.
+    pub(super) pushing: Option<Digest>,
+    pub(super) images: crate::meta::ImageChanges,
     before: (Totals, Option<Pen>),
 }
 
@@ -40,6 +45,7 @@ pub(super) struct Writing<'t> {
 pub(super) struct Ended {
     /// Whether there is anything to commit.
     pub(super) changed: bool,
+    pub(super) images: crate::meta::ImageChanges,
     /// What is trusted from then on.
     pub(super) trust: Arc<MeshTrust>,
 }
@@ -59,19 +65,30 @@ impl<'t> Writing<'t> {
             // A new store, or one that lost sight of what it wrote: a new life begins.
             None => author.take_up(tables.author.get(CLOCK)?.unwrap_or_default()),
         };
-        Ok(Self { tables, totals, author, pen, trust, before: (totals, before) })
+        Ok(Self {
+            tables,
+            totals,
+            author,
+            pen,
+            trust,
+            is_local_act: false,
+            pushing: None,
+            images: Default::default(),
+            before: (totals, before),
+        })
     }
 
     /// Closes it.
     pub(super) fn end(mut self) -> Result<Ended, Failure> {
         if self.totals != self.before.0 {
+            self.tables.pack_new_topics(self.before.0.numbers, self.totals.numbers)?;
             self.tables.totals.put(TOTALS, &self.totals)?;
         }
         if Some(self.pen) != self.before.1 {
             self.tables.author.put(PEN, &self.pen)?;
             self.tables.author.put(CLOCK, &self.pen.last)?;
         }
-        Ok(Ended { changed: self.tables.changed(), trust: self.trust })
+        Ok(Ended { changed: self.tables.changed(), images: self.images, trust: self.trust })
     }
 
     /// Notes that something was pushed to a repository.
@@ -135,9 +152,15 @@ impl<'t> Writing<'t> {
         if old.is_none() {
             self.totals.bytes += blob.size;
         }
+        if old.is_some_and(|old| old.blob.quarantined.is_some()) {
+            self.blob_health_changed(digest)?;
+        }
         let holder = tables::holder(digest, kind, at);
         if !self.tables.holders.has(&holder)? {
             self.tables.holders.mark(&holder)?;
+            if kind == Kind::Blob {
+                self.blob_linked(at, digest)?;
+            }
             // A blob counts from when a manifest pins it; one that comes after its manifest, at once.
             if kind == Kind::Manifest || self.tables.pins.any(&tables::item(at, digest))? {
                 self.count(at.project, digest, blob.size)?;
@@ -178,6 +201,7 @@ impl<'t> Writing<'t> {
         let key = tables::counted(project, digest);
         let times = self.tables.counted.number(&key)?.unwrap_or_default();
         if times == 0 {
+            self.charge_claim(project, digest, false)?;
             self.change_usage(project, |usage| usage.bytes = usage.bytes.saturating_add(size))?;
         }
         self.tables.counted.put_raw(&key, &(times + 1).to_be_bytes())
@@ -190,6 +214,7 @@ impl<'t> Writing<'t> {
             0 => Err(self.tables.counted.damaged(&key, "a published digest has no reference count")),
             1 => {
                 self.tables.counted.remove(&key)?;
+                self.charge_claim(project, digest, true)?;
                 self.change_usage(project, |usage| usage.bytes = usage.bytes.saturating_sub(size))
             }
             times => self.tables.counted.put_raw(&key, &(times - 1).to_be_bytes()),
@@ -258,10 +283,11 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         }
     }
 
-    /// Whether any repository holds bytes.
+    /// Whether any repository, or a delete hold, keeps bytes.
     pub(super) fn is_held(&self, digest: &Digest) -> Result<bool, Failure> {
         Ok(self.holders.any(&tables::holders(digest, Kind::Blob))?
-            || self.holders.any(&tables::holders(digest, Kind::Manifest))?)
+            || self.holders.any(&tables::holders(digest, Kind::Manifest))?
+            || self.delete_hold_pins.has(&digest.to_key())?)
     }
 
     /// A candidate as it stands here; `None` when nothing was ever said of its project, so that it has no rows.
@@ -300,7 +326,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
         if until > now {
             return Ok(Verdict::Leased(until));
         }
-        let shared = self.other_holder(at, digest)?;
+        let shared = self.other_holder(at, digest)? || self.delete_hold_pins.has(&digest.to_key())?;
         Ok(if shared { Verdict::Unlink } else { Verdict::Free { size: blob.size } })
     }
 
@@ -324,7 +350,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
                 }
                 Err(failure) => return Err(failure),
             };
-            if !self.is_needed(&found.digest)? {
+            if !self.is_needed(&found.digest)? && !self.delete_hold_pins.has(&found.digest.to_key())? {
                 let row: HeldRow = self.held.promised(&found.digest.to_key())?;
                 count_waiting(&mut waiting, seen.insert(found.digest).then_some(row.blob.size), until);
             }
@@ -334,7 +360,7 @@ impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
     }
 
     /// Whether a manifest anywhere needs bytes, or is made of them.
-    fn is_needed(&self, digest: &Digest) -> Result<bool, Failure> {
+    pub(super) fn is_needed(&self, digest: &Digest) -> Result<bool, Failure> {
         let mut is_needed = self.holders.any(&tables::holders(digest, Kind::Manifest))?;
         if !is_needed {
             self.holders.scan(&tables::holders(digest, Kind::Blob), None, |holder, _| {

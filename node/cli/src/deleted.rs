@@ -1,0 +1,119 @@
+//! `portolan deleted`: deleted projects, and the deleted images that a site holds.
+
+use clap::Subcommand;
+use protocol::ProjectName;
+use wire::Received;
+use wire::deleted::{ChangeOrigin, DeletedContent, DeletedProject, HoldTotals, ImageOnHold};
+use wire::node::GcReport;
+
+use super::Session;
+use super::connection::LONG;
+use super::exit::Exit;
+use super::failure::Failure;
+use super::maintenance::coming_text;
+use super::words::{bytes, count, moment, table};
+
+const PATH: &str = "/api/v2.0/mesh/node/deleted";
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Deleted {
+    /// List deleted projects, and the deleted or void images that this site holds.
+    List {
+        /// Only projects of this name.
+        #[arg(long, value_name = "PROJECT")]
+        project: Option<ProjectName>,
+        /// Maximum number of entries in each list.
+        #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+        limit: u16,
+    },
+    /// Stop holding deleted images at this site. Garbage collection then removes them. Does not work with --site.
+    Release {
+        /// Only projects of this name.
+        #[arg(long, value_name = "PROJECT")]
+        project: Option<ProjectName>,
+    },
+}
+
+impl Deleted {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let node = session.connection()?;
+        match self {
+            Self::List { project, limit } => {
+                let only = project.as_ref().map_or_else(String::new, |project| format!("&project={project}"));
+                let list: Received<DeletedContent> = node.get(&format!("{PATH}?limit={limit}{only}"))?;
+                session.terminal.answer(&list_text(&list), &list)?;
+            }
+            Self::Release { project } => {
+                let place = project.as_ref().map_or_else(|| "all projects".into(), |name| format!("project {name}"));
+                session.sure(&format!("Release the deleted images of {place}? This site may have their last copy."))?;
+                let only = project.as_ref().map_or_else(String::new, |project| format!("?project={project}"));
+                let report: GcReport = node.post(&format!("{PATH}/release{only}"), LONG)?;
+                let text = format!("{} released\n{}", manifests(report.released), coming_text(&report.coming));
+                session.terminal.answer(&text, &report)?;
+            }
+        }
+        Ok(Exit::Ok)
+    }
+}
+
+fn manifests(number: u64) -> String {
+    count(number, "deleted manifest", "deleted manifests")
+}
+
+/// What is on hold, for `status` and `gc`; empty if nothing is.
+pub(super) fn held_text(held: &HoldTotals) -> String {
+    let mut text = String::new();
+    if let Some(next) = held.next_end {
+        let (least, size, next) = (if held.more { "at least " } else { "" }, bytes(held.bytes), moment(next));
+        text += &format!(
+            "{} ({least}{size}) on hold, the first until {next}: portolan deleted list\n",
+            manifests(held.manifests)
+        );
+    }
+    if let Some(early) = held.ended_early {
+        let (lost, at) = (manifests(early.manifests), moment(early.at));
+        text += &format!("the disk was nearly full: {lost} removed before the hold ended, last at {at}\n");
+    }
+    text
+}
+
+fn origin(by: &ChangeOrigin) -> String {
+    format!("{} by {} at {}", moment(by.at), by.actor, by.site)
+}
+
+fn project_row(project: &DeletedProject) -> Vec<String> {
+    let notes = [(project.unseen, "unseen pushes"), (project.name_taken, "name taken")];
+    let notes: Vec<_> = notes.iter().filter(|(applies, _)| *applies).map(|(_, note)| *note).collect();
+    let deleted: Vec<_> = project.deleted.iter().map(origin).collect();
+    vec![project.name.to_string(), project.id.clone(), deleted.join("; "), notes.join(", ")]
+}
+
+fn image_row(image: &ImageOnHold) -> Vec<String> {
+    let deleted = match (&image.deleted, &image.deleted_project) {
+        (Some(by), _) => origin(by),
+        (None, Some(id)) => format!("with project {id}"),
+        (None, None) => "its push is void".into(),
+    };
+    let name = format!("{}@{}", image.repository, image.digest);
+    vec![name, image.tags.join(","), bytes(image.size), deleted, moment(image.until)]
+}
+
+fn list_text(list: &DeletedContent) -> String {
+    let pushes = list.projects.iter().flat_map(|project| {
+        project.pushes.iter().map(|push| vec![push.image.clone(), project.id.clone(), origin(&push.pushed)])
+    });
+    let tables: [(&[&str], Vec<Vec<String>>); 3] = [
+        (&["PROJECT", "ID", "DELETED", "NOTE"], list.projects.iter().map(project_row).collect()),
+        (&["POSSIBLY UNSEEN PUSH", "PROJECT ID", "PUSHED"], pushes.collect()),
+        (&["IMAGE", "TAGS", "SIZE", "DELETED", "HELD UNTIL"], list.images.iter().map(image_row).collect()),
+    ];
+    let mut parts: Vec<_> =
+        tables.iter().filter(|(_, rows)| !rows.is_empty()).map(|(head, rows)| table(head, rows)).collect();
+    if parts.is_empty() {
+        return "no deleted projects, and no images on hold\n".into();
+    }
+    if list.more {
+        parts.push("there is more: use --project or a higher --limit\n".into());
+    }
+    parts.join("\n")
+}

@@ -1,0 +1,188 @@
+//! The list of deleted projects and of images on hold, and the operator's order to release the holds. No state.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use protocol::record::{ScopeId, StoredRecord};
+use protocol::view::Topic;
+use protocol::{Digest, ProjectName, RepositoryName};
+use wire::deleted::{ChangeOrigin, DeletedContent, DeletedProject, DeletedProjectPush, ImageOnHold};
+
+use super::maintenance::{GcMode, GcReport};
+use super::{InternalFault, Registry};
+use crate::jobs::JobWaitError;
+use crate::policy::AdminPermit;
+use ground::workers::breathe;
+use storage::meta::closed::ClosedProject;
+use storage::meta::holds::ManifestHold;
+use storage::meta::{MetaError, Page};
+
+/// Holds or tags read at once.
+const PAGE: usize = 256;
+
+/// The newest tags of a deleted project, among which the pushes of other sites are looked for.
+const NEWEST_TAGS: usize = 10_000;
+
+/// Versions of a tag in which its last digest is looked for.
+const VERSIONS: usize = 8;
+
+/// The ID under which a deleted project is shown.
+fn project_id(scope: &ScopeId) -> String {
+    scope.to_string().chars().take(16).collect()
+}
+
+impl Registry {
+    /// The deleted project with this name and ID.
+    pub(super) async fn deleted_project(
+        &self,
+        name: &ProjectName,
+        id: &str,
+    ) -> Result<Option<ClosedProject>, MetaError> {
+        let closed = self.store.meta().closed_projects(0).await?;
+        Ok(closed.into_iter().find(|project| project.name == *name && project_id(&project.scope) == id))
+    }
+
+    /// The names of the projects that were deleted with unseen pushes.
+    pub(super) async fn deleted_unseen(&self) -> Result<Vec<String>, MetaError> {
+        let closed = self.store.meta().closed_projects(0).await?;
+        Ok(closed.iter().filter(|project| project.unseen).map(|project| project.name.to_string()).collect())
+    }
+
+    /// What was deleted, in all projects or in those of one name. Each list has at most `limit` entries.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn deleted_content(
+        &self,
+        _permit: &AdminPermit,
+        project: Option<&ProjectName>,
+        limit: usize,
+    ) -> Result<DeletedContent, InternalFault> {
+        let is_meant = |name: &str| project.is_none_or(|project| project.as_str() == name);
+        let (meta, mut list) = (self.store.meta(), DeletedContent::default());
+        let closed = meta.closed_projects(NEWEST_TAGS).await?;
+        for closed in closed.iter().filter(|closed| is_meant(closed.name.as_str())) {
+            let mut shown = self.show_deleted_project(closed).await?;
+            list.more |= shown.pushes.len() > limit;
+            shown.pushes.truncate(limit);
+            list.projects.push(shown);
+            breathe().await;
+        }
+        list.projects.sort_by_key(|project| Reverse((project.unseen, project.deleted.last().map(|last| last.at))));
+        list.more |= list.projects.len() > limit;
+        list.projects.truncate(limit);
+
+        let (mut newest, mut after) = (VecDeque::new(), None);
+        loop {
+            let page = meta.holds(after, PAGE).await?;
+            let Some((last, _)) = page.last() else { break };
+            after = Some(last.clone());
+            for (hold, is_part) in page {
+                if !is_part && is_meant(hold.repository.project_str()) {
+                    newest.push_front(hold);
+                }
+            }
+            list.more |= newest.len() > limit;
+            newest.truncate(limit);
+            breathe().await;
+        }
+        let mut tags = BTreeMap::new();
+        for hold in newest {
+            let until = self.store.hold_end(&hold);
+            let ManifestHold { project, repository, digest, size, .. } = hold;
+            let deleted_project = closed.iter().any(|closed| closed.scope == project).then(|| project_id(&project));
+            let mut image =
+                ImageOnHold { repository, digest, tags: Vec::new(), size, deleted: None, deleted_project, until };
+            let repository = &image.repository;
+            if meta.scope(&repository.project()).await? == Some(project) {
+                if !tags.contains_key(repository) {
+                    tags.insert(repository.clone(), self.last_tags(repository).await?);
+                }
+                image.tags = tags.get_mut(repository).and_then(|tags| tags.remove(&digest)).unwrap_or_default();
+                let deletes = meta.heads(&Topic::manifest(project, repository, &digest)).await?;
+                image.deleted = deletes.first().map(|delete| self.change_origin(delete));
+            }
+            list.images.push(image);
+        }
+        Ok(list)
+    }
+
+    async fn show_deleted_project(&self, closed: &ClosedProject) -> Result<DeletedProject, MetaError> {
+        let meta = self.store.meta();
+        let mut closings = meta.held_records(closed.closings.clone()).await?;
+        closings.sort_by_key(|closing| closing.record.time());
+        let mut pushes = Vec::new();
+        for (_, repository, tag) in closed.tags.iter().rev() {
+            let heads = meta.heads(&Topic::tag(closed.scope, repository, tag)).await?;
+            // A delete has only a fingerprint of what its site saw. That site did see its own pushes.
+            let is_of_other =
+                |push: &&StoredRecord| closings.iter().all(|by| by.record.author() != push.record.author());
+            if let Some(push) = heads.first().filter(is_of_other) {
+                pushes.push(DeletedProjectPush {
+                    image: format!("{repository}:{tag}"),
+                    pushed: self.change_origin(push),
+                });
+            }
+        }
+        Ok(DeletedProject {
+            name: closed.name.clone(),
+            id: project_id(&closed.scope),
+            deleted: closings.iter().map(|closing| self.change_origin(closing)).collect(),
+            name_taken: meta.scope(&closed.name).await?.is_some(),
+            unseen: closed.unseen,
+            pushes,
+        })
+    }
+
+    fn change_origin(&self, stored: &StoredRecord) -> ChangeOrigin {
+        let (trust, body) = (self.store.meta().trust(), stored.record.body());
+        ChangeOrigin {
+            actor: body.map(|body| body.actor.clone()).unwrap_or_default(),
+            site: body.and_then(|body| trust.grant(&body.grant)).map(|grant| grant.site.clone()).unwrap_or_default(),
+            at: stored.record.time().moment(),
+        }
+    }
+
+    /// The deleted tags of a repository, by the digest that each pointed to last.
+    async fn last_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Vec<String>>, MetaError> {
+        let (meta, mut found, mut after) = (self.store.meta(), BTreeMap::<Digest, Vec<String>>::new(), None);
+        loop {
+            let page = meta.tags_ever(repository, Page { after, limit: PAGE }).await?;
+            for tag in &page.items {
+                let versions = match meta.tag_history(repository, tag, VERSIONS).await {
+                    // A version that another site wrote may be unreadable.
+                    Err(MetaError::Damaged(_)) => continue,
+                    versions => versions?,
+                };
+                if versions.first().is_some_and(|newest| newest.digest.is_none())
+                    && let Some(digest) = versions.iter().find_map(|version| version.digest)
+                {
+                    found.entry(digest).or_default().push(tag.to_string());
+                }
+            }
+            if !page.more {
+                return Ok(found);
+            }
+            after = page.items.last().map(ToString::to_string);
+            breathe().await;
+        }
+    }
+
+    /// Ends this site's holds, in all projects or in those of one name, and collects garbage.
+    ///
+    /// # Errors
+    /// [`JobWaitError`]; what was released so far stays released.
+    pub async fn release_holds(
+        &self,
+        permit: &AdminPermit,
+        project: Option<&ProjectName>,
+        request: &Arc<str>,
+    ) -> Result<GcReport, JobWaitError<InternalFault>> {
+        let released = self.store.release_holds(project).await.map_err(|error| JobWaitError::Failed(error.into()))?;
+        let actor = self.act(permit.actor(), request).actor;
+        tracing::warn!(released, %actor, "deleted images were released before their holds ended");
+        let report = self.collect_garbage(permit, GcMode::None, None, request).await?;
+        Ok(GcReport { released: released + report.released, ..report })
+    }
+}

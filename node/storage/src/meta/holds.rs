@@ -1,0 +1,127 @@
+//! What both engines know about the delete hold ([`protocol::delete_hold`]). Owns no state.
+//!
+//! A stored manifest that stops being alive in a mesh goes on hold, with the blobs that its repository had for it. A hold
+//! keeps the rows of these bytes and is no link, so it serves, mounts and counts nothing. The transaction that makes the
+//! manifest alive again puts all of it back and ends the hold.
+
+use bytes::Bytes;
+use protocol::delete_hold::RETENTION_ACTOR;
+use protocol::record::ScopeId;
+use protocol::{Digest, Manifest, MediaType, RepositoryName, Timestamp};
+use serde::{Deserialize, Serialize};
+use wire::deleted::HoldTotals;
+
+use super::closed::ClosedProject;
+use super::{Act, ActorOrigin, Answer, Credential, LinkOf, PublishManifest};
+
+/// The part of [`super::MetaStore`] about deleted content.
+pub trait HoldStore {
+    /// Holds in the order of their starts, after one, at most `limit`. With each: whether an index on hold names it.
+    fn holds(&self, after: Option<ManifestHold>, limit: usize) -> Answer<'_, Vec<(ManifestHold, bool)>>;
+
+    /// The hold of a manifest.
+    fn hold_of<'a>(&'a self, place: &'a LinkOf, digest: &'a Digest) -> Answer<'a, Option<ManifestHold>>;
+
+    /// Ends a hold and returns what it kept; nothing if it has ended or begun anew since it was read. Bytes that no
+    /// repository has become candidates that are due at time 0.
+    fn release_hold(&self, hold: ManifestHold) -> Answer<'_, Vec<Digest>>;
+
+    /// The number of holds, and the size of the first `limit` digests on hold that no live manifest needs.
+    fn hold_totals(&self, limit: usize) -> Answer<'_, HoldTotals>;
+
+    /// All deleted projects, by name. Those with unseen pushes come with at most `tags` of their tags.
+    fn closed_projects(&self, tags: usize) -> Answer<'_, Vec<ClosedProject>>;
+}
+
+/// A manifest on hold.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManifestHold {
+    /// The scope of its project.
+    pub project: ScopeId,
+    /// Its repository.
+    pub repository: RepositoryName,
+    /// Its digest.
+    pub digest: Digest,
+    /// The media type that it was served with.
+    pub media_type: MediaType,
+    /// Its size with its blobs and children.
+    pub size: u64,
+    /// When it was first pushed.
+    pub pushed: Timestamp,
+    /// The hold period counts from this time.
+    pub start: Timestamp,
+    /// Whether somebody deleted it at this site, and not through another one.
+    pub is_own: bool,
+    /// Whether a retention rule deleted it.
+    pub by_retention: bool,
+}
+
+/// What a hold keeps.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct HoldParts {
+    /// The manifest's bytes, which a transaction can't read from their file.
+    pub(super) manifest: Vec<u8>,
+    /// The blobs that its repository had for it.
+    pub(super) blobs: Vec<Digest>,
+}
+
+/// The key of a hold.
+pub(super) fn hold_key(project: &ScopeId, repository: &RepositoryName, digest: &Digest) -> Vec<u8> {
+    [&project.0[..], repository.as_str().as_bytes(), b"\0", &digest.to_key()].concat()
+}
+
+/// The act under which a retention rule signs its delete.
+pub(super) fn by_retention(act: &Act) -> Act {
+    Act { actor: format!("{RETENTION_ACTOR}{}", act.actor).into(), ..act.clone() }
+}
+
+impl Act {
+    /// Whether somebody asked for it at this site, and not through another one.
+    pub(super) fn is_local(&self) -> bool {
+        match self.via.credential {
+            Credential::Socket => true,
+            Credential::None | Credential::Site => false,
+            Credential::Password | Credential::RobotSecret | Credential::Token | Credential::Session => {
+                self.via.address.is_some()
+            }
+        }
+    }
+}
+
+impl ManifestHold {
+    pub(super) fn key(&self) -> Vec<u8> {
+        hold_key(&self.project, &self.repository, &self.digest)
+    }
+
+    /// Its place in the order of [`HoldStore::holds`].
+    pub(super) fn order(&self) -> Vec<u8> {
+        [&self.start.0.to_be_bytes()[..], &self.key()].concat()
+    }
+
+    /// Whether retention rules leave its referrers alone. A revocation may bring it back, and would not undo their delete.
+    pub(super) const fn keeps_referrers(&self) -> bool {
+        !self.is_own && !self.by_retention
+    }
+
+    /// The digests that it keeps.
+    pub(super) fn kept(&self, parts: &HoldParts) -> Vec<Digest> {
+        parts.blobs.iter().copied().chain([self.digest]).collect()
+    }
+
+    /// The keys that the holds of its children would have.
+    pub(super) fn children(&self, parts: &HoldParts) -> Vec<Vec<u8>> {
+        let parsed = Manifest::parse(&parts.manifest, Some(&self.media_type)).ok();
+        let children = parsed.iter().flat_map(Manifest::children);
+        children.map(|child| hold_key(&self.project, &self.repository, &child.digest)).collect()
+    }
+
+    /// The intent that puts it back; `None` if this version can't read the manifest.
+    pub(super) fn restoring(&self, parts: &HoldParts, due: Timestamp) -> Option<PublishManifest> {
+        let bytes = Bytes::copy_from_slice(&parts.manifest);
+        let parsed = Manifest::parse(&bytes, Some(&self.media_type)).ok()?;
+        let act =
+            Act { actor: "portolan".into(), at: self.pushed, request: "hold".into(), via: ActorOrigin::default() };
+        let publish = PublishManifest::of(&self.repository, self.digest, &parsed, bytes, due, act);
+        Some(PublishManifest { project: Some(self.project), sparse: true, ..publish })
+    }
+}

@@ -1,0 +1,236 @@
+//! The delete hold in the embedded engine; see [`crate::meta::holds`]. Owns no state.
+
+use std::collections::BTreeSet;
+
+use protocol::delete_hold::{HoldCause, holds_deletes};
+use protocol::record::ScopeId;
+use protocol::view::{ProjectFacts, Topic};
+use protocol::{Digest, RepositoryName, Timestamp};
+use redb::ReadableTable;
+use wire::deleted::HoldTotals;
+
+use super::RedbMeta;
+use super::failure::Failure;
+use super::tables::{self, StoredRepository, Tables, View};
+use super::writing::Writing;
+use crate::meta::closed::ClosedProject;
+use crate::meta::holds::{HoldParts, HoldStore, ManifestHold, by_retention, hold_key};
+use crate::meta::rows::{self, HeldRow, ManifestRow, PartsRow, TagRow};
+use crate::meta::{Act, Answer, EventDetail, LinkOf};
+
+impl Writing<'_> {
+    /// Notes that a stored manifest lost a tag: after a retention rule, its hold counts from here.
+    pub(super) fn note_untagged(
+        &mut self,
+        at: &StoredRepository,
+        digest: &Digest,
+        due: Timestamp,
+    ) -> Result<(), Failure> {
+        if holds_deletes(&self.trust, self.author.key()) && self.tables.manifests.has(&tables::item(at, digest))? {
+            self.keep_until(digest, due.max(self.pen.last.moment()))?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a manifest without tags, by a record that says that a retention rule did it.
+    pub(super) fn delete_by_retention(
+        &mut self,
+        (repository, scope): (&RepositoryName, ScopeId),
+        digest: &Digest,
+        due: Timestamp,
+        act: &Act,
+    ) -> Result<(), Failure> {
+        self.tell(
+            act,
+            EventDetail::ManifestDeleted { repository: repository.clone(), digest: *digest, tags: Vec::new() },
+        )?;
+        self.say(Topic::manifest(scope, repository, digest), None, due, &by_retention(act)).map(drop)
+    }
+
+    /// Puts a stored manifest on hold, before its rows are dropped.
+    pub(super) fn begin_hold(
+        &mut self,
+        scope: ScopeId,
+        at: &StoredRepository,
+        digest: &Digest,
+        due: Timestamp,
+    ) -> Result<(), Failure> {
+        let me = self.author.key();
+        if !holds_deletes(&self.trust, me) {
+            return Ok(());
+        }
+        let Some(manifest) = self.tables.manifest_bytes.raw(&digest.to_key())? else { return Ok(()) };
+        if let Some(earlier) = self.tables.delete_holds.get(&hold_key(&scope, &at.name, digest))? {
+            self.end_hold(&earlier)?;
+        }
+        let item = tables::item(at, digest);
+        let row: ManifestRow = self.tables.manifests.promised(&item)?;
+        let mut parts = HoldParts { manifest: manifest.to_vec(), blobs: Vec::new() };
+        for blob in self.tables.parts.promised::<PartsRow>(&item)?.blobs {
+            if self.tables.links.has(&tables::item(at, &blob))? {
+                parts.blobs.push(blob);
+            }
+        }
+        let topic = Topic::manifest(scope, &at.name, digest);
+        let mut cause = self.view(|view, set, trust| HoldCause::of(view, set, trust, me, &topic))?;
+        // A referrer is in use without a tag.
+        cause.by_retention &= row.subject.is_none();
+        let stored: HeldRow = self.tables.held.promised(&digest.to_key())?;
+        let hold = ManifestHold {
+            project: scope,
+            repository: at.name.clone(),
+            digest: *digest,
+            media_type: row.media_type,
+            size: row.total,
+            pushed: row.pushed,
+            start: cause.start(due, self.pen.last.moment(), stored.keep.max(stored.blob.committed).max(row.pushed)),
+            is_own: cause.is_own && self.is_local_act,
+            by_retention: cause.by_retention,
+        };
+        for kept in hold.kept(&parts) {
+            let count = self.tables.delete_hold_pins.number(&kept.to_key())?.unwrap_or_default();
+            self.tables.delete_hold_pins.put_raw(&kept.to_key(), &(count + 1).to_be_bytes())?;
+        }
+        for child in hold.children(&parts) {
+            self.tables.delete_hold_children.mark(&tables::join(&[&child, &digest.to_key()]))?;
+        }
+        self.tables.delete_hold_order.mark(&hold.order())?;
+        self.tables.delete_hold_parts.put(&hold.key(), &parts)?;
+        self.tables.delete_holds.put(&hold.key(), &hold)
+    }
+
+    /// Puts back those of these manifests that are on hold. All are alive and not stored.
+    pub(super) fn restore_held(
+        &mut self,
+        missing: BTreeSet<(ScopeId, StoredRepository, Digest)>,
+        due: Timestamp,
+    ) -> Result<(), Failure> {
+        let mut held = Vec::new();
+        for (scope, at, digest) in missing {
+            let hold: Option<ManifestHold> = self.tables.delete_holds.get(&hold_key(&scope, &at.name, &digest))?;
+            held.extend(hold.map(|hold| (at, hold)));
+        }
+        // Children first: the size of an index includes theirs.
+        held.sort_by_key(|(_, hold)| hold.size);
+        for (at, hold) in held {
+            let parts: HoldParts = self.tables.delete_hold_parts.promised(&hold.key())?;
+            let Some(publish) = hold.restoring(&parts, due) else { continue };
+            for blob in &parts.blobs {
+                let row: HeldRow = self.tables.held.promised(&blob.to_key())?;
+                self.link(&at, blob, row.blob, due, hold.pushed)?;
+            }
+            let before: HeldRow = self.tables.held.promised(&hold.digest.to_key())?;
+            if self.receive(&hold.project, &at, &publish)? {
+                // No new file came, so a quarantine goes on.
+                self.tables.held.put(&hold.digest.to_key(), &before)?;
+                self.end_hold(&hold)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// See [`HoldStore::release_hold`].
+    fn end_hold(&mut self, hold: &ManifestHold) -> Result<Vec<Digest>, Failure> {
+        let key = hold.key();
+        if self.tables.delete_holds.get::<ManifestHold>(&key)?.as_ref() != Some(hold) {
+            return Ok(Vec::new());
+        }
+        let parts: HoldParts = self.tables.delete_hold_parts.promised(&key)?;
+        self.tables.delete_holds.remove(&key)?;
+        self.tables.delete_hold_parts.remove(&key)?;
+        self.tables.delete_hold_order.remove(&hold.order())?;
+        for child in hold.children(&parts) {
+            self.tables.delete_hold_children.remove(&tables::join(&[&child, &hold.digest.to_key()]))?;
+        }
+        let kept = hold.kept(&parts);
+        for digest in &kept {
+            let key = digest.to_key();
+            match self.tables.delete_hold_pins.number(&key)?.unwrap_or_default() {
+                0 | 1 => drop(self.tables.delete_hold_pins.remove(&key)?),
+                count => self.tables.delete_hold_pins.put_raw(&key, &(count - 1).to_be_bytes())?,
+            }
+            if !self.tables.is_held(digest)? {
+                self.nominate(Timestamp(0), digest, None)?;
+            }
+        }
+        Ok(kept)
+    }
+}
+
+impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
+    /// See [`ManifestHold::keeps_referrers`].
+    pub(super) fn hold_keeps_referrers(&self, at: &StoredRepository, subject: &Digest) -> Result<bool, Failure> {
+        let Some(scope) = self.meant(at.name.project_str())? else { return Ok(false) };
+        let hold: Option<ManifestHold> = self.delete_holds.get(&hold_key(&scope, &at.name, subject))?;
+        Ok(hold.is_some_and(|hold| hold.keeps_referrers()))
+    }
+}
+
+impl View {
+    fn hold_page(&self, after: Option<&ManifestHold>, limit: usize) -> Result<Vec<(ManifestHold, bool)>, Failure> {
+        let (holds, children) = (self.delete_holds()?, self.delete_hold_children()?);
+        let mut page = Vec::new();
+        self.delete_hold_order()?.scan(&[], after.map(ManifestHold::order).as_deref(), |order, _| {
+            let key = order.get(size_of::<u64>()..).unwrap_or_default();
+            page.push((holds.promised(key)?, children.any(key)?));
+            Ok(page.len() < limit)
+        })?;
+        Ok(page)
+    }
+
+    fn count_holds(&self, limit: usize) -> Result<HoldTotals, Failure> {
+        let tables = self.all()?;
+        let pins = tables.delete_hold_pins.page(&[], None, limit, |key, _| Ok(Digest::from_key(key)))?;
+        let mut totals =
+            HoldTotals { manifests: tables.delete_holds.count()?, more: pins.more, ..HoldTotals::default() };
+        for digest in pins.items {
+            if !tables.is_needed(&digest)? {
+                totals.bytes += tables.held.promised::<HeldRow>(&digest.to_key())?.blob.size;
+            }
+        }
+        Ok(totals)
+    }
+
+    fn closed(&self, most_tags: usize) -> Result<Vec<ClosedProject>, Failure> {
+        let (tables, mut closed) = (self.all()?, Vec::new());
+        for (name, scope) in self.scopes()? {
+            let Some(facts) = tables.facts.get(&scope.0)?.filter(ProjectFacts::is_closed) else { continue };
+            let unseen = tables.held_scopes.has(&tables::named(&name, &scope))?;
+            let closings = facts.closings().collect();
+            let mut project = ClosedProject { name, scope, closings, unseen, tags: BTreeSet::new() };
+            if let Some(number) = tables.project_number(&scope)?.filter(|_| unseen && most_tags > 0) {
+                tables.tags.scan(&number.key(), None, |key, row| {
+                    let tag = tables::text(key).and_then(|key| key.split_once('\0')).and_then(|(repository, tag)| {
+                        Some((rows::decode::<TagRow>(row).ok()?.pushed, repository.parse().ok()?, tag.parse().ok()?))
+                    });
+                    project.add_tag(tag.ok_or_else(|| tables.tags.damaged(key, "the tag can't be read"))?, most_tags);
+                    Ok(true)
+                })?;
+            }
+            closed.push(project);
+        }
+        Ok(closed)
+    }
+}
+
+impl HoldStore for RedbMeta {
+    fn holds(&self, after: Option<ManifestHold>, limit: usize) -> Answer<'_, Vec<(ManifestHold, bool)>> {
+        self.read(|view| view.hold_page(after.as_ref(), limit))
+    }
+
+    fn hold_of<'a>(&'a self, place: &'a LinkOf, digest: &'a Digest) -> Answer<'a, Option<ManifestHold>> {
+        self.read(|view| view.delete_holds()?.get(&hold_key(&place.project, &place.repository, digest)))
+    }
+
+    fn release_hold(&self, hold: ManifestHold) -> Answer<'_, Vec<Digest>> {
+        self.write(move |writing| writing.end_hold(&hold))
+    }
+
+    fn hold_totals(&self, limit: usize) -> Answer<'_, HoldTotals> {
+        self.read(|view| view.count_holds(limit))
+    }
+
+    fn closed_projects(&self, tags: usize) -> Answer<'_, Vec<ClosedProject>> {
+        self.read(|view| view.closed(tags))
+    }
+}

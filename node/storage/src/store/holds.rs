@@ -1,0 +1,176 @@
+//! When holds on deleted content end: after their period, on an operator's order, or last of all on a nearly full disk.
+//!
+//! State: [`HoldWatch`], which a restart resets to the safe side, and a setting that says what a full disk took.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use protocol::delete_hold::HoldClock;
+use protocol::seam::Clock;
+use protocol::{ProjectName, Timestamp};
+use wire::deleted::{HoldTotals, HoldsEndedEarly};
+
+use super::{GcMode, GcReport, Store, StoreError};
+use crate::meta::holds::ManifestHold;
+use crate::meta::{Candidate, MetaError, Verdict};
+
+/// Holds read at once.
+const PAGE: usize = 256;
+
+/// Digests whose sizes are added up for a report.
+const COUNTED: usize = 16_384;
+
+/// How long the disk must be nearly full before it ends holds. Caches give their space back in this time.
+const FULL_FOR: Duration = Duration::from_secs(60);
+
+/// The setting that holds a [`HoldsEndedEarly`].
+const ENDED_EARLY: &str = "holds.ended_early";
+
+type Stop<'a> = &'a (dyn Fn() -> bool + Send + Sync);
+
+/// What runs of garbage collection have seen of the clock and the disk.
+#[derive(Debug)]
+pub(super) struct HoldWatch {
+    clock: HoldClock,
+    full_since: Option<Duration>,
+}
+
+impl HoldWatch {
+    pub(super) fn new(clock: &dyn Clock) -> Self {
+        Self { clock: HoldClock::new(clock.now(), clock.monotonic()), full_since: None }
+    }
+}
+
+impl Store {
+    /// When a hold ends.
+    #[must_use]
+    pub fn hold_end(&self, hold: &ManifestHold) -> Timestamp {
+        hold.start.plus(self.leases.hold)
+    }
+
+    /// How much is on hold.
+    ///
+    /// # Errors
+    /// [`StoreError::Meta`].
+    pub async fn on_hold(&self) -> Result<HoldTotals, StoreError> {
+        let next_end = self.meta().holds(None, 1).await?.first().map(|(hold, _)| self.hold_end(hold));
+        Ok(HoldTotals { next_end, ended_early: self.ended_early().await?, ..self.meta().hold_totals(COUNTED).await? })
+    }
+
+    async fn ended_early(&self) -> Result<Option<HoldsEndedEarly>, StoreError> {
+        let noted = self.meta().setting(ENDED_EARLY).await?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        Ok(noted.filter(|noted: &HoldsEndedEarly| noted.at.plus(self.leases.hold) > self.now()))
+    }
+
+    /// Ends all holds, or those in the projects of one name, and returns their number. The next run of garbage
+    /// collection takes the bytes.
+    ///
+    /// # Errors
+    /// [`StoreError::Meta`]; what was released so far stays released.
+    pub async fn release_holds(&self, project: Option<&ProjectName>) -> Result<u64, StoreError> {
+        let (mut after, mut released) = (None, 0);
+        loop {
+            let page = self.meta().holds(after, PAGE).await?;
+            let Some((last, _)) = page.last() else { return Ok(released) };
+            after = Some(last.clone());
+            self.make_room();
+            for (hold, _) in page {
+                if project.is_none_or(|project| hold.repository.project_str() == project.as_str()) {
+                    released += u64::from(!self.meta().release_hold(hold).await?.is_empty());
+                }
+            }
+        }
+    }
+
+    /// The last step of a run of garbage collection. `doubt` is as for [`Store::collect_one`].
+    pub(super) async fn end_holds(
+        &self,
+        mode: GcMode,
+        doubt: Option<Duration>,
+        report: &mut GcReport,
+        stop: Stop<'_>,
+    ) -> Result<(), StoreError> {
+        let watch = || self.hold_watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let expired = watch().clock.expired_through(self.leases.hold, self.now(), self.clock.monotonic());
+        // The parts of an index stay as long as it does, and go in the second round.
+        for _ in 0..if mode == GcMode::Dry { 1 } else { 2 } {
+            let mut after = None;
+            'round: loop {
+                let page = self.meta().holds(after, PAGE).await?;
+                let Some((last, _)) = page.last() else { break };
+                after = Some(last.clone());
+                for (hold, is_part) in page {
+                    let is_over = Some(hold.start) <= expired;
+                    let frees_own = mode == GcMode::Now || (doubt.is_some() && self.is_tight());
+                    if !(is_over || frees_own) || stop() {
+                        break 'round;
+                    }
+                    if mode == GcMode::Dry {
+                        report.released += 1;
+                    } else if !is_part && (is_over || hold.is_own) {
+                        self.end_hold(hold, doubt, report).await?;
+                    }
+                }
+            }
+        }
+        if mode == GcMode::Dry {
+            return Ok(());
+        }
+        let (is_full, now) = (doubt.is_some() && self.is_tight(), self.clock.monotonic());
+        let full_since = watch().full_since.unwrap_or(now);
+        if is_full && now.saturating_sub(full_since) >= FULL_FOR {
+            self.end_holds_early(doubt, report, stop).await?;
+        }
+        watch().full_since = self.is_tight().then_some(full_since);
+        Ok(())
+    }
+
+    /// Ends the oldest holds until the disk has space again.
+    async fn end_holds_early(
+        &self,
+        doubt: Option<Duration>,
+        report: &mut GcReport,
+        stop: Stop<'_>,
+    ) -> Result<(), StoreError> {
+        let (before, leased) = (report.released, report.leased);
+        // Bytes under a lease come back later. Going on would end more holds than the space needs.
+        while !stop() && self.is_tight() && report.leased == leased {
+            let Some((hold, _)) = self.meta().holds(None, 1).await?.pop() else { break };
+            tracing::warn!(repository = %hold.repository, digest = %hold.digest,
+                "the disk is nearly full: a deleted image is removed before its hold ends");
+            self.end_hold(hold, doubt, report).await?;
+        }
+        if report.released > before {
+            let earlier = self.ended_early().await?.map_or(0, |noted| noted.manifests);
+            let noted = HoldsEndedEarly { manifests: earlier + report.released - before, at: self.now() };
+            let bytes =
+                postcard::to_extend(&noted, Vec::new()).map_err(|error| MetaError::Engine(error.to_string()))?;
+            self.meta().put_setting(ENDED_EARLY, bytes).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends a hold and collects what only it kept.
+    async fn end_hold(
+        &self,
+        hold: ManifestHold,
+        doubt: Option<Duration>,
+        report: &mut GcReport,
+    ) -> Result<(), StoreError> {
+        self.make_room();
+        let kept = self.meta().release_hold(hold).await?;
+        report.released += u64::from(!kept.is_empty());
+        for digest in kept {
+            let candidate = Candidate { due: Timestamp(0), digest, link: None };
+            match self.collect_one(&candidate, self.now(), doubt).await? {
+                Verdict::Free { size } => {
+                    report.freed += 1;
+                    report.freed_bytes += size;
+                }
+                Verdict::Leased(_) => report.leased += 1,
+                Verdict::Needed | Verdict::Unlink => {}
+            }
+        }
+        if doubt.is_some() { self.empty_trash(report, true).await } else { Ok(()) }
+    }
+}

@@ -1,0 +1,96 @@
+//! Deleted projects, and deleted images that a site still holds.
+
+use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// What was deleted and may be restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedContent {
+    /// Those with unseen pushes first, then the newest.
+    pub projects: Vec<DeletedProject>,
+    /// The manifests on hold at this site, newest first. The parts of a listed index are left out.
+    pub images: Vec<ImageOnHold>,
+    /// Whether a list was cut at the limit.
+    pub more: bool,
+}
+
+/// Who made a change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangeOrigin {
+    /// The account.
+    pub actor: String,
+    pub site: String,
+    /// In milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub at: Timestamp,
+}
+
+/// A deleted project.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedProject {
+    #[schemars(with = "String")]
+    pub name: ProjectName,
+    /// Tells deleted projects of one name apart.
+    pub id: String,
+    /// One entry for each delete, oldest first.
+    pub deleted: Vec<ChangeOrigin>,
+    /// Whether another project has the name now.
+    pub name_taken: bool,
+    /// Whether its content differs from what the deleting site had seen. It then stays until it is discarded.
+    pub unseen: bool,
+    /// With `unseen`: the latest tags that other sites than the deleting ones pushed, newest first.
+    pub pushes: Vec<DeletedProjectPush>,
+}
+
+/// A tag in a deleted project.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedProjectPush {
+    /// `repository:tag`.
+    pub image: String,
+    pub pushed: ChangeOrigin,
+}
+
+/// A manifest that is deleted or void, and whose content this site holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ImageOnHold {
+    #[schemars(with = "String")]
+    pub repository: RepositoryName,
+    #[schemars(with = "String")]
+    pub digest: Digest,
+    /// Deleted tags that pointed to it last.
+    pub tags: Vec<String>,
+    /// In bytes, with its layers and parts.
+    pub size: u64,
+    /// Null if it is void, or went with its project.
+    pub deleted: Option<ChangeOrigin>,
+    /// The ID of its project, if that is deleted.
+    pub deleted_project: Option<String>,
+    /// When the hold ends, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub until: Timestamp,
+}
+
+/// The amount of deleted content that a site holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HoldTotals {
+    pub manifests: u64,
+    /// The space that nothing else needs.
+    pub bytes: u64,
+    /// Whether counting the bytes stopped at its limit.
+    pub more: bool,
+    /// When the first hold ends, in milliseconds since 1970.
+    #[schemars(with = "Option<u64>")]
+    pub next_end: Option<Timestamp>,
+    /// Set for one hold period after a nearly full disk ended holds early.
+    pub ended_early: Option<HoldsEndedEarly>,
+}
+
+/// Holds that a nearly full disk ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HoldsEndedEarly {
+    pub manifests: u64,
+    /// When it last happened, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub at: Timestamp,
+}

@@ -1,0 +1,128 @@
+//! The delete hold: a site of a mesh keeps the bytes of an image for a while after it was deleted or became void.
+//!
+//! This file decides when a hold starts and when it is over. The store keeps the holds.
+
+use std::time::Duration;
+
+use crate::Timestamp;
+use crate::identity::NodeKey;
+use crate::record::{GrantAction, MAX_PREV, Record, RecordId, RecordLookup, ScopeId};
+use crate::trust::MeshTrust;
+use crate::view::{Topic, View, ViewStore};
+
+/// Stands before the actor of a delete that a retention rule made. No account's name contains a colon.
+pub const RETENTION_ACTOR: &str = "retention:";
+
+/// The longest time for which no hold ends after a start or a jump of the clock.
+const LONGEST_PAUSE: Duration = Duration::from_secs(6 * 3600);
+
+/// A step of the clock beyond this is a jump.
+const JUMP: Duration = Duration::from_secs(3600);
+
+/// Whether a node puts anything on hold: only once its mesh has had a second site.
+#[must_use]
+pub fn holds_deletes(trust: &MeshTrust, me: NodeKey) -> bool {
+    trust.nodes().any(|node| node != me && node != *trust.root())
+}
+
+/// Why a manifest is no longer alive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HoldCause {
+    /// This site deleted it, or its project.
+    pub is_own: bool,
+    /// A retention rule deleted it, at this site or at an authority.
+    pub by_retention: bool,
+}
+
+impl HoldCause {
+    /// The cause for the topic of a manifest that is not alive, at the site `me`.
+    #[must_use]
+    pub fn of<K: ViewStore>(
+        view: &View<K>,
+        records: &impl RecordLookup,
+        trust: &MeshTrust,
+        me: NodeKey,
+        manifest: &Topic,
+    ) -> Self {
+        let state = view.topic(manifest);
+        if state.voids > 0 {
+            return Self::default();
+        }
+        let deletes: Vec<RecordId> = if state.is_deleted() {
+            view.kept().heads(manifest, true, MAX_PREV).into_iter().map(|rank| rank.id).collect()
+        } else {
+            view.facts(&manifest.scope).closings().take(MAX_PREV).collect()
+        };
+        let deletes: Vec<Record> = deletes.iter().filter_map(|id| Some(records.get(id)?.record)).collect();
+        let mesh_wide = ScopeId::mesh_wide(trust.mesh());
+        let is_retention = |record: &Record| {
+            record.body().is_some_and(|body| {
+                body.actor.starts_with(RETENTION_ACTOR)
+                    && (record.author() == me || trust.allows(&body.grant, GrantAction::Administer, &mesh_wide, None))
+            })
+        };
+        Self {
+            is_own: deletes.iter().any(|record| record.author() == me),
+            by_retention: state.is_deleted() && deletes.iter().all(is_retention),
+        }
+    }
+
+    /// When the hold starts. The time of the newest record corrects a clock that is behind.
+    ///
+    /// After a retention rule, the time that the image spent without a tag counts. `last_tagged` must be what this site
+    /// saw itself, because a captured site dates its records as it likes.
+    #[must_use]
+    pub fn start(self, now: Timestamp, newest_record: Timestamp, last_tagged: Timestamp) -> Timestamp {
+        if self.by_retention { last_tagged } else { now.max(newest_record) }
+    }
+}
+
+/// Says which holds are over. None is for a while after a start, so that a site that was switched off hears of
+/// verdicts first, and after a jump of the clock, so that a wrong date can be corrected.
+#[derive(Clone, Copy, Debug)]
+pub struct HoldClock {
+    wall: Timestamp,
+    monotonic: Duration,
+}
+
+impl HoldClock {
+    /// The clock of a node that starts now.
+    #[must_use]
+    pub const fn new(wall: Timestamp, monotonic: Duration) -> Self {
+        Self { wall, monotonic }
+    }
+
+    /// Holds that started at or before the answer have lasted for `period`.
+    pub fn expired_through(&mut self, period: Duration, wall: Timestamp, monotonic: Duration) -> Option<Timestamp> {
+        let expected = self.wall.plus(monotonic.saturating_sub(self.monotonic));
+        if wall.since(expected).max(expected.since(wall)) > JUMP {
+            *self = Self::new(wall, monotonic);
+        }
+        if monotonic.saturating_sub(self.monotonic) < (period / 30).min(LONGEST_PAUSE) {
+            return None;
+        }
+        wall.0.checked_sub(u64::try_from(period.as_millis()).ok()?).map(Timestamp)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_hold_ends_for_six_hours_after_a_start_or_a_jump() {
+        let hours = |count: u64| Duration::from_secs(count * 3600);
+        let at = |hour| Timestamp(0).plus(hours(hour));
+        let mut clock = HoldClock::new(at(1000), hours(0));
+        for (wall, uptime, expired) in [
+            (1005, 5, None),
+            (1006, 6, Some(286)),
+            (9000, 7, None),
+            (9005, 12, None),
+            (1013, 13, None),
+            (1019, 19, Some(299)),
+        ] {
+            assert_eq!(clock.expired_through(hours(720), at(wall), hours(uptime)), expired.map(at), "{wall}");
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Deletes and verdicts that are taken back, on real nodes, with the commands of `docs/how-to/undo-a-delete.md`.
+
+use serde_json::{Value, json};
+use tests::image::digest_of;
+use tests::node::TestNode;
+use tests::push::{self, PushedImage};
+use tests::wait;
+
+use super::{SOON, has_project, invite, said, setup, until_administered};
+use crate::backup::move_by_pipe;
+
+fn two_sites() -> (TestNode, TestNode) {
+    let first = TestNode::with(setup(None));
+    let plant = TestNode::with(setup(Some(invite(&first, "plant", &["--authority"]))));
+    until_administered(&plant);
+    (first, plant)
+}
+
+/// Whether a node serves the whole image under this name.
+fn serves(node: &TestNode, name: &str, image: &PushedImage) -> bool {
+    let (repository, reference) = name.split_once([':', '@']).unwrap();
+    let get = |path: String| node.admin().get(&format!("/v2/{repository}/{path}")).body;
+    get(format!("manifests/{reference}")) == image.manifest
+        && [&image.config, &image.layers[0]].iter().all(|blob| get(format!("blobs/{}", digest_of(blob))) == **blob)
+}
+
+fn until(what: &str, is_so: impl Fn() -> bool) {
+    wait::until(what, SOON, || is_so().then_some(()));
+}
+
+fn delete(node: &TestNode, repository: &str, image: &PushedImage) {
+    node.admin().send("DELETE", &format!("/v2/{repository}/manifests/{}", image.digest), &[], &[]).expect(202);
+}
+
+fn deleted(node: &TestNode, project: &str) -> Value {
+    said(node, &["deleted", "list", "--project", project])
+}
+
+fn held_after_gc(node: &TestNode) -> Value {
+    said(node, &["gc", "--now"])["held"]["manifests"].clone()
+}
+
+#[test]
+fn what_a_thief_deleted_or_a_wrong_verdict_voided_returns_from_the_own_disk() {
+    let (mut first, mut plant) = two_sites();
+    let ours = push::image(&first.admin(), "library/app", "ours", "ours");
+    let theirs = push::image(&plant.admin(), "library/app", "theirs", "theirs");
+    until("both images", || serves(&plant, "library/app:ours", &ours) && serves(&first, "library/app:theirs", &theirs));
+    delete(&plant, "library/app", &ours);
+    until("the delete", || held_after_gc(&first) == 1);
+    let listed = &deleted(&first, "library")["images"][0];
+    assert_eq!((&listed["tags"], &listed["deleted"]["site"]), (&json!(["ours"]), &json!("plant")));
+    assert!(first.cli(&["status"]).stdout().contains("1 deleted manifest ("));
+    let name = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
+    assert!(plant.cli(&["--site", &name, "deleted", "release", "--yes"]).expect_failure().contains("directly"));
+    plant.stop();
+
+    first.stop();
+    let folder = tempfile::tempdir().unwrap();
+    move_by_pipe(&first.data(), &folder.path().join("data")).expect_success();
+    first.setup_mut().data = Some(folder.path().join("data"));
+    first.restart();
+    assert_eq!(held_after_gc(&first), 1);
+    first.admin().get(&format!("/v2/library/app/blobs/{}", digest_of(&ours.layers[0]))).expect(404);
+
+    // Much too early, which voids the plant's push with its delete; then too late, which lets both count.
+    for (since, served) in [("1", [true, false]), ("0s", [false, true])] {
+        said(&first, &["mesh", "revoke", "plant", "--since", since, "--yes"]);
+        assert_eq!(held_after_gc(&first), 1);
+        assert_eq!([serves(&first, "library/app:ours", &ours), serves(&first, "library/app:theirs", &theirs)], served);
+    }
+    said(&first, &["undelete", "library/app:ours"]);
+    assert!(serves(&first, "library/app:ours", &ours));
+    assert_eq!(held_after_gc(&first), 0);
+    delete(&first, "library/app", &ours);
+    assert_eq!(held_after_gc(&first), 0, "what was deleted here gives its space back");
+}
+
+#[test]
+fn deletes_that_crossed_other_changes_can_be_taken_back() {
+    let (mut first, mut plant) = two_sites();
+    let names = ["library/app:gone", "library/app:again", "twice/app:1", "remade/app:1"];
+    let [gone, again, twice, _] = names.map(|name| {
+        let (repository, tag) = name.split_once(':').unwrap();
+        let image = push::image(&first.admin(), repository, tag, name);
+        until(name, || serves(&plant, name, &image));
+        image
+    });
+    plant.stop();
+    delete(&first, "library/app", &gone);
+    delete(&first, "library/app", &again);
+    for project in ["twice", "remade"] {
+        said(&first, &["project", "delete", project, "--full", "--yes"]);
+    }
+    said(&first, &["project", "create", "remade"]);
+    push::image(&first.admin(), "library/app", "both", "at the first site");
+    first.stop();
+    plant.restart();
+    said(&plant, &["project", "delete", "twice", "--full", "--yes"]);
+    push::image(&plant.admin(), "library/app", "again", "library/app:again");
+    push::image(&plant.admin(), "library/app", "both", "at the plant");
+    let unseen = push::image(&plant.admin(), "remade/app", "platform", "unseen");
+    let index = push::index(&[&unseen.manifest]).to_string();
+    push::manifest(&plant.admin(), "remade/app", "important", index.as_bytes()).expect(201);
+    let mut signature = push::image_manifest(&unseen.config, &[&unseen.layers[0]]);
+    signature["subject"] = push::descriptor("application/vnd.oci.image.index.v1+json", index.as_bytes());
+    let signature = signature.to_string().into_bytes();
+    push::manifest(&plant.admin(), "remade/app", &digest_of(&signature), &signature).expect(201);
+    first.restart();
+
+    for node in [&first, &plant] {
+        until("the second push", || {
+            serves(node, "library/app:again", &again) && !serves(node, "library/app:gone", &gone)
+        });
+        until("the conflict", || said(node, &["conflicts", "list"]).to_string().contains("library/app:both"));
+        until("both deletes", || deleted(node, "twice")["projects"][0]["deleted"][1].is_object());
+        until("the unseen push", || node.cli(&["deleted", "list"]).stdout().contains("remade/app:important"));
+        until("the new project", || has_project(node, "remade"));
+        assert!(node.cli(&["status"]).stdout().contains("remade was deleted with unseen pushes"));
+    }
+    assert_eq!(said(&first, &["project", "undelete", "twice"]), json!({ "manifests": 1, "lost": 0, "not_here": 0 }));
+    assert!(serves(&first, "twice/app:1", &twice));
+
+    assert!(first.cli(&["project", "undelete", "remade"]).expect_failure().contains("--from ID"));
+    let id = deleted(&first, "remade")["projects"][0]["id"].as_str().unwrap().to_owned();
+    assert!(first.cli(&["undelete", "remade/app:important", "--from", &id]).expect_failure().contains("--site"));
+    said(&first, &["--site", "plant", "undelete", "remade/app:important", "--from", &id]);
+    assert_eq!(plant.admin().get("/v2/remade/app/manifests/important").text(), index);
+    plant.admin().get(&format!("/v2/remade/app/manifests/{}", digest_of(&signature))).expect(200);
+    plant.admin().get("/v2/remade/app/manifests/1").expect(404);
+
+    said(&plant, &["project", "discard", "remade", "--id", &id, "--yes"]);
+    assert_eq!(said(&plant, &["deleted", "release", "--project", "remade", "--yes"])["released"], 4);
+    said(&plant, &["gc", "--now"]);
+    until("the discard", || !first.cli(&["status"]).stdout().contains("unseen"));
+    until("the copy", || serves(&first, &format!("remade/app@{}", unseen.digest), &unseen));
+}
