@@ -109,6 +109,7 @@ fn kind_of(call: &Call) -> AuditResource {
         "member" => AuditResource::Member,
         "repository" => AuditResource::Repository,
         "artifact" => AuditResource::Artifact,
+        "" if call.path().starts_with("/v2/") => AuditResource::Artifact,
         "user" => AuditResource::User,
         "usergroup" => AuditResource::UserGroup,
         "robot" => AuditResource::Robot,

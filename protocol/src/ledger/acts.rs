@@ -3,10 +3,10 @@
 use super::{Ledger, WriteError};
 use crate::record::governed::Member;
 use crate::record::value::{ManifestValue, ProjectLife, ProjectSettings, ProjectValue, TagMode, TagValue, Value};
-use crate::record::{GrantAction, Record, RecordId, RecordKey, RecordKind, ScopeId};
+use crate::record::{GrantAction, Record, RecordId, RecordKey, RecordKind, ScopeId, ValueLayout};
 use crate::trust::{Endorsement, Farewell, Grant, Revocation, Suspension};
 use crate::view::Topic;
-use crate::{Digest, ProjectName, RepositoryName, Tag, Timestamp, canonical};
+use crate::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 
 /// Something to be written.
 #[derive(Clone, Debug)]
@@ -30,14 +30,8 @@ pub struct Say<'a> {
 impl<'a> Say<'a> {
     /// A value of a kind.
     #[must_use]
-    pub fn value(
-        scope: ScopeId,
-        kind: RecordKind,
-        key: RecordKey,
-        value: &impl serde::Serialize,
-        actor: &'a str,
-    ) -> Self {
-        let value = Some(canonical::encode(value));
+    pub fn value(scope: ScopeId, kind: RecordKind, key: RecordKey, value: &impl ValueLayout, actor: &'a str) -> Self {
+        let value = Some(value.to_bytes());
         Self { scope, kind, key, value, action: kind.action(), actor, name: None }
     }
 
@@ -60,7 +54,9 @@ impl<'a> Say<'a> {
         let read = value.map(|value| Value::read(body.kind, value));
         let action = match (body.kind, &read) {
             (RecordKind::MANIFEST, None)
-            | (RecordKind::TAG, Some(Ok(Value::Tagged(TagValue { digest: None, .. })))) => Some(GrantAction::Delete),
+            | (RecordKind::TAG, Some(Ok(Value::Tagged(TagValue { digest: None, withdrawn: false, .. })))) => {
+                Some(GrantAction::Delete)
+            }
             _ => body.kind.action(),
         };
         let name = match read {
@@ -201,7 +197,7 @@ impl Ledger {
         let (epoch, home) = self.tagging(scope)?;
         let action = if digest.is_some() { GrantAction::Tag } else { GrantAction::Delete };
         let key = RecordKey::tag(repository, tag);
-        let say = Say::value(scope, RecordKind::TAG, key, &TagValue { digest, epoch, home }, actor);
+        let say = Say::value(scope, RecordKind::TAG, key, &TagValue::new(digest, epoch, home), actor);
         self.write(Say { action: Some(action), ..say }, now)
     }
 
@@ -315,7 +311,7 @@ impl Ledger {
     /// [`WriteError`].
     pub fn revoke(&mut self, revocation: &Revocation, actor: &str, now: Timestamp) -> Result<RecordId, WriteError> {
         // A key of its own: verdicts stand side by side, and the strictest holds.
-        let key = RecordKey::hash(blake3::hash(&canonical::encode(revocation)).as_bytes());
+        let key = RecordKey::hash(blake3::hash(&revocation.to_bytes()).as_bytes());
         self.act_of_trust(RecordKind::REVOCATION, key, revocation, actor, now)
     }
 
@@ -340,7 +336,7 @@ impl Ledger {
         &mut self,
         kind: RecordKind,
         key: RecordKey,
-        value: &impl serde::Serialize,
+        value: &impl ValueLayout,
         actor: &str,
         now: Timestamp,
     ) -> Result<RecordId, WriteError> {
@@ -380,7 +376,7 @@ impl Ledger {
 
     fn list<'a>(scope: ScopeId, endorsement: &Endorsement, actor: &'a str) -> Say<'a> {
         // A key of its own: lists stand side by side.
-        let key = RecordKey::hash(blake3::hash(&canonical::encode(endorsement)).as_bytes());
+        let key = RecordKey::hash(blake3::hash(&endorsement.to_bytes()).as_bytes());
         Say::value(scope, RecordKind::ENDORSEMENT, key, endorsement, actor)
     }
 }

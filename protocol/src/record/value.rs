@@ -119,7 +119,7 @@ impl ProjectSettings {
 }
 
 /// A version of a tag.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TagValue {
     /// What the tag names; `None`: it is deleted.
     pub digest: Option<Digest>,
@@ -127,11 +127,25 @@ pub struct TagValue {
     pub epoch: u32,
     /// Whether that was the mode `home`.
     pub home: bool,
+    /// Whether versions of earlier epochs can't cover it.
+    pub guarded: bool,
+    /// For a delete: it needs no right to delete, and counts only if its author wrote what it removes.
+    pub withdrawn: bool,
 }
 
 layout!(TagValue {
     base: [digest, epoch, home];
+    1 => guarded, level 2, optional;
+    2 => withdrawn, level 2, optional;
 });
+
+impl TagValue {
+    /// A version that every level reads.
+    #[must_use]
+    pub const fn new(digest: Option<Digest>, epoch: u32, home: bool) -> Self {
+        Self { digest, epoch, home, guarded: false, withdrawn: false }
+    }
+}
 
 impl KindValue for TagValue {
     const SINCE: FormatLevel = FormatLevel::FIRST;
@@ -153,8 +167,8 @@ impl KindValue for TagValue {
     }
 }
 
-/// A version of a manifest. A delete has no value.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A version of a manifest. A delete has no value, unless it is a withdrawal.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManifestValue {
     /// Under which it is served.
     pub media_type: MediaType,
@@ -168,10 +182,13 @@ pub struct ManifestValue {
     pub subject: Option<Digest>,
     /// Blobs, with the roots the author claims. As many as fit; the others travel by digest alone.
     pub blobs: Vec<BlobClaim>,
+    /// Without children and blobs: a delete that counts only if its author wrote what it removes.
+    pub withdrawn: bool,
 }
 
 layout!(ManifestValue {
     base: [media_type, size, root, children, subject, blobs];
+    1 => withdrawn, level 2, optional;
 });
 
 impl KindValue for ManifestValue {
@@ -187,6 +204,10 @@ impl KindValue for ManifestValue {
     /// Unchanged: the record keeps content alive. Access is decided by the project.
     fn strictest(self) -> Self {
         self
+    }
+
+    fn deletes(&self) -> bool {
+        self.withdrawn && self.children.is_empty() && self.blobs.is_empty()
     }
 }
 

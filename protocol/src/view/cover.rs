@@ -6,29 +6,38 @@
 /// What became of one node of the graph.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Covered {
-    /// Whether it is a head: valid, and no valid node reaches it without being reached.
+    /// Whether it is a head: valid, and no valid node that passes its guard reaches it without being reached.
     pub(super) head: bool,
     /// Whether it lies on a circle.
     pub(super) circular: bool,
 }
 
-/// The heads among nodes `0..edges.len()`.
-pub(super) fn heads(edges: &[Vec<usize>], valid: &[bool]) -> Vec<Covered> {
+/// The epochs of a valid node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Epochs {
+    /// The one it was written in.
+    pub(super) own: u32,
+    /// The least from which it can be covered.
+    pub(super) guard: u32,
+}
+
+/// The heads among nodes `0..edges.len()`. A void node has no epochs.
+pub(super) fn heads(edges: &[Vec<usize>], valid: &[Option<Epochs>]) -> Vec<Covered> {
     let circles = circles(edges);
     let mut found = vec![Covered::default(); edges.len()];
-    let mut is_covered = vec![false; edges.len()];
+    // For each node, the greatest epoch of the valid nodes that reach it.
+    let mut reached_from: Vec<Option<u32>> = vec![None; edges.len()];
     // Circles come after all that they reach; so from the last on, whatever covers a circle is done before it.
     for circle in circles.iter().rev() {
-        let covered = circle.iter().any(|&node| is_covered[node]);
-        let covers = covered || circle.iter().any(|&node| valid[node]);
+        let above = circle.iter().filter_map(|&node| reached_from[node]).max();
+        let passed_on = circle.iter().filter_map(|&node| valid[node]).map(|epochs| epochs.own).max().max(above);
         for &node in circle {
-            found[node] = Covered { head: valid[node] && !covered, circular: circle.len() > 1 };
+            let head = valid[node].is_some_and(|epochs| above.is_none_or(|above| above < epochs.guard));
+            found[node] = Covered { head, circular: circle.len() > 1 };
         }
-        if covers {
-            // Marks the circle itself too, which no longer matters.
-            for &next in circle.iter().flat_map(|&node| &edges[node]) {
-                is_covered[next] = true;
-            }
+        // Marks the circle itself too, which no longer matters.
+        for &next in circle.iter().flat_map(|&node| &edges[node]) {
+            reached_from[next] = reached_from[next].max(passed_on);
         }
     }
     found
@@ -92,7 +101,7 @@ mod tests {
     use super::*;
 
     /// The definition, word for word.
-    fn by_definition(edges: &[Vec<usize>], valid: &[bool]) -> Vec<Covered> {
+    fn by_definition(edges: &[Vec<usize>], valid: &[Option<Epochs>]) -> Vec<Covered> {
         let count = edges.len();
         let mut reaches = vec![vec![false; count]; count];
         for (from, row) in reaches.iter_mut().enumerate() {
@@ -104,15 +113,16 @@ mod tests {
                 }
             }
         }
-        let is_covered = |v: usize| (0..count).any(|u| valid[u] && reaches[u][v] && !reaches[v][u]);
-        let of = |v| Covered { head: valid[v] && !is_covered(v), circular: reaches[v][v] };
+        let passes = |u: usize, v: usize| valid[u].zip(valid[v]).is_some_and(|(u, v)| u.own >= v.guard);
+        let is_covered = |v: usize| (0..count).any(|u| passes(u, v) && reaches[u][v] && !reaches[v][u]);
+        let of = |v: usize| Covered { head: valid[v].is_some() && !is_covered(v), circular: reaches[v][v] };
         (0..count).map(of).collect()
     }
 
     #[test]
     fn a_long_chain_needs_no_stack() {
         let edges: Vec<Vec<usize>> = (0..200_000).map(|n: usize| n.checked_sub(1).into_iter().collect()).collect();
-        let found = heads(&edges, &vec![true; edges.len()]);
+        let found = heads(&edges, &vec![Some(Epochs { own: 0, guard: 0 }); edges.len()]);
         assert_eq!(found.iter().position(|node| node.head), Some(199_999));
         assert_eq!(found.iter().filter(|node| node.head).count(), 1);
     }
@@ -122,8 +132,9 @@ mod tests {
         #[test]
         fn heads_are_as_defined(
             pairs in proptest::collection::vec((0_usize..9, 0_usize..9), 0..24),
-            valid in proptest::collection::vec(any::<bool>(), 9),
+            valid in proptest::collection::vec(proptest::option::of((0..3_u32, 0..3_u32)), 9),
         ) {
+            let valid: Vec<_> = valid.iter().map(|node| node.map(|(own, guard)| Epochs { own, guard })).collect();
             let mut edges = vec![Vec::new(); 9];
             for (from, to) in pairs {
                 if from != to {
@@ -132,7 +143,7 @@ mod tests {
             }
             let found = heads(&edges, &valid);
             prop_assert_eq!(&found, &by_definition(&edges, &valid));
-            prop_assert_eq!(found.iter().any(|node| node.head), valid.contains(&true));
+            prop_assert_eq!(found.iter().any(|node| node.head), valid.iter().any(Option::is_some));
         }
     }
 }

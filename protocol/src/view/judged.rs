@@ -1,5 +1,6 @@
 //! One version, judged: whether it counts, and by what it competes. No state.
 
+use super::withdrawal::is_withdrawal;
 use super::{ProjectFacts, Rank, Topic, VersionState};
 use crate::record::value::{ProjectValue, TagMode, Value};
 use crate::record::{
@@ -104,6 +105,19 @@ impl Reading {
         }
     }
 
+    pub(super) const fn value(&self) -> Option<&Value> {
+        if let Self::Value(value) = self { Some(value) } else { None }
+    }
+
+    pub(super) fn is_withdrawal(&self) -> bool {
+        self.value().is_some_and(is_withdrawal)
+    }
+
+    /// The least epoch from which it can be covered.
+    pub(super) const fn guard(&self) -> u32 {
+        if matches!(self, Self::Value(Value::Tagged(tag)) if tag.guarded) { self.epoch() } else { 0 }
+    }
+
     const fn epoch(&self) -> u32 {
         if let Self::Value(Value::Tagged(tagged)) = self { tagged.epoch } else { 0 }
     }
@@ -124,7 +138,7 @@ pub(super) fn opens_binding(mesh: &MeshId, scope: &ScopeId, project: &ProjectVal
 }
 
 impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
-    /// Judges a version. Whether it is a head is not known yet.
+    /// Judges a version. Whether it is a head, and whether a withdrawal reaches too far, is not known yet.
     pub(super) fn judge(&self, topic: &Topic, held: &StoredRecord, memory: Option<&VersionState>) -> Judged {
         let record = &held.record;
         let reading = Reading::of(topic.kind, held, memory);
@@ -150,7 +164,7 @@ impl<R: RecordLookup, J: Judge> Circumstances<'_, R, J> {
         if reading.project().is_some_and(|project| !opens_binding(self.mesh, &topic.scope, project)) {
             return Err(VoidReason::Scope);
         }
-        let takes_away = removes_content(topic.kind, held, reading);
+        let takes_away = removes_content(topic.kind, held, reading) && !reading.is_withdrawal();
         let action = if takes_away { Some(GrantAction::Delete) } else { topic.kind.action() };
         self.judge.judge(record, action, self.facts.name.as_ref())?;
         match reading {

@@ -3,7 +3,7 @@
 //! The ordinary record is a new version that nothing follows yet. It costs the lookups of its predecessors, however
 //! many versions its topic has: nobody reaches it, so it covers whatever it reaches, and below a covered valid version
 //! there is no head to look for. Everything else recomputes whole topics: a record that comes after its followers, one
-//! judged anew, the tags of a project whose modes changed.
+//! judged anew, the tags of a project whose modes changed, a withdrawal, a tag of an earlier epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -181,7 +181,7 @@ impl<K: ViewStore> View<K> {
         }
     }
 
-    /// Takes in a version that nothing follows; `None`, and nothing done, when something does.
+    /// Takes in a version that nothing follows; `None`, and nothing done, when the topic has to be recomputed.
     fn append(
         &mut self,
         records: &impl RecordLookup,
@@ -197,9 +197,13 @@ impl<K: ViewStore> View<K> {
         }
         let (judged, facts) = self.judge(records, judge, topic, held, None);
         let is_valid = judged.standing.void.is_none();
-        let covered = if is_valid { self.heads_below(records, topic, record)? } else { Vec::new() };
-
         let mut view = self.kept.topic(topic).unwrap_or_default();
+        // A withdrawal depends on all versions below it, and a delete can make a void withdrawal count.
+        if is_valid && judged.standing.deletes && (judged.reading.is_withdrawal() || view.voids > 0) {
+            return None;
+        }
+        let epoch = judged.standing.rank.epoch;
+        let covered = if is_valid { self.heads_below(records, topic, record, epoch)? } else { Vec::new() };
         for standing in covered {
             let count = if standing.deletes { &mut view.deletes } else { &mut view.heads };
             *count = count.saturating_sub(1);
@@ -245,16 +249,27 @@ impl<K: ViewStore> View<K> {
         (judged, is_its_project.then_some(facts))
     }
 
-    /// The heads a version reaches. `None`: a version on the way is not in the view yet.
-    fn heads_below(&self, records: &impl RecordLookup, topic: &Topic, record: &Record) -> Option<Vec<VersionState>> {
+    /// The heads a version reaches. `None`: a version on the way is not in the view yet, or a guard may be in the way.
+    fn heads_below(
+        &self,
+        records: &impl RecordLookup,
+        topic: &Topic,
+        record: &Record,
+        epoch: u32,
+    ) -> Option<Vec<VersionState>> {
         let mut seen = BTreeSet::from([record.id()]);
         let mut open = self.followed(records, topic, record);
         let mut heads = Vec::new();
+        let guard = if topic.kind == RecordKind::TAG && !open.is_empty() { self.latest_epoch(topic) } else { 0 };
         while let Some(held) = open.pop() {
             if !seen.insert(held.record.id()) {
                 continue;
             }
             let standing = self.kept.version(&held.record.id())?;
+            // A guarded head can lie below a version of an earlier epoch, or on a circle that is covered otherwise.
+            if epoch.min(standing.rank.epoch) < guard || (standing.circular && guard > 0) {
+                return None;
+            }
             if standing.head {
                 heads.push(standing);
             }
@@ -264,6 +279,12 @@ impl<K: ViewStore> View<K> {
             }
         }
         Some(heads)
+    }
+
+    /// The greatest epoch among the heads of a topic.
+    fn latest_epoch(&self, topic: &Topic) -> u32 {
+        let greatest = [false, true].into_iter().flat_map(|deletes| self.kept.heads(topic, deletes, 1));
+        greatest.map(|rank| rank.epoch).max().unwrap_or(0)
     }
 
     /// The versions of its topic that a version follows, as far as they are here.
@@ -359,7 +380,7 @@ impl<K: ViewStore> View<K> {
         else {
             return false;
         };
-        let is_covered = standing.void.is_none() && !standing.head;
+        let is_covered = standing.void.is_none() && !standing.head && !standing.deletes;
         let describes = || self.topic(&topic).said == Some(standing.rank);
         topic.kind.is_trimmable() && value.len > TRIMMABLE && is_covered && !describes()
     }

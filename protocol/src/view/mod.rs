@@ -5,6 +5,8 @@
 //!   nothing, except that a path may run through them.
 //! - A version **covers** what it names in `prev` and what its author wrote before it on that topic in the same
 //!   incarnation, and what those cover. **Heads** are the valid versions that no valid version covers one-sidedly.
+//! - A *guarded* tag is covered only from its own epoch or a later one. A *withdrawal* is a delete that is void if it would
+//!   remove another author's version. [`View::fit`] chooses these forms for a writer.
 //! - **Live** is the greatest head by [`Rank`] that is no delete; deletes never compete. Two heads that are no deletes
 //!   are a **conflict**: shown, and all kept, until someone resolves it ([`View::resolve`]). What is *in force*
 //!   meanwhile is for some kinds the stricter of them ([`effective()`]).
@@ -23,6 +25,8 @@
 mod alive;
 mod cover;
 mod effective;
+mod fit;
+mod hidden;
 mod immutable;
 mod judged;
 mod kept;
@@ -31,6 +35,7 @@ mod project;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod withdrawal;
 mod write;
 
 use std::collections::BTreeSet;
@@ -42,6 +47,7 @@ use crate::record::{MeshId, RecordId, RecordKey, RecordKind, ScopeId};
 
 pub use alive::{Alive, Usage};
 pub use effective::{Said, effective};
+pub use fit::ContentRefusal;
 pub use immutable::{SecondDigest, is_immutable, refuse};
 pub use judged::TRIMMABLE;
 pub use kept::{AuthorLine, MemoryViewStore, Rank, TopicView, VersionState, ViewStore};

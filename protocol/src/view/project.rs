@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::judged::{Judged, opens_binding};
 use super::{Topic, View, ViewStore, fingerprint};
-use crate::record::value::{ProjectLife, ProjectSettings, ProjectValue, TagMode, Value};
+use crate::record::value::{ProjectLife, ProjectValue, TagMode, Value};
 use crate::record::{HybridTime, MeshId, RecordId, RecordKind, RecordLookup, ScopeId};
 use crate::{ProjectName, Timestamp};
 
@@ -189,35 +189,6 @@ impl<K: ViewStore> View<K> {
         let Value::Project(project) = self.in_force(records, &Topic::project(*scope))? else { return None };
         let Census { seen, fingerprint } = self.census(scope);
         Some(ProjectValue { life: ProjectLife::Closed { seen, fingerprint }, ..project })
-    }
-
-    /// What a record that opens a closed project again says: its settings as they were said last, and that it undoes the
-    /// last record that closed it. Of several closed projects of a name, the one closed last. `None` when there is none,
-    /// or one of that name is open.
-    #[must_use]
-    pub fn reopening(&self, records: &impl RecordLookup, name: &ProjectName) -> Option<(ScopeId, ProjectValue)> {
-        let Named { open, closed } = self.named(name);
-        if !open.is_empty() {
-            return None;
-        }
-        let time = |id: &RecordId| records.get(id).map(|held| held.record.time());
-        let closings = closed.into_iter().flat_map(|scope| {
-            let closings: Vec<RecordId> = self.facts(&scope).closings().collect();
-            closings.into_iter().map(move |id| (id, scope))
-        });
-        let (closing, scope) = closings.max_by_key(|(id, _)| (time(id), *id))?;
-        let topic = Topic::project(scope);
-        let mut versions = self.versions(records, &topic);
-        versions.retain(|version| version.void.is_none());
-        versions.sort_by_key(|version| version.rank);
-        versions.iter().rev().find_map(|version| {
-            let said = Value::read(topic.kind, records.get(&version.rank.id)?.value.as_deref()?).ok()?;
-            let Value::Project(ProjectValue { name, nonce, life: ProjectLife::Open(settings) }) = said else {
-                return None;
-            };
-            let settings = ProjectSettings { reopens: Some(closing), ..settings };
-            Some((scope, ProjectValue { name, nonce, life: ProjectLife::Open(settings) }))
-        })
     }
 
     /// What a name stands for. It means the open project that was made first.

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::cover::{self, Covered};
+use super::cover::{self, Covered, Epochs};
 use super::judged::{Circumstances, Judged, Reading};
+use super::withdrawal::void_overreaching;
 use super::{AuthorLine, ProjectFacts, Rank, Topic, TopicView, VersionState};
 use crate::record::{MeshId, Record, RecordId, RecordLookup, StoredRecord};
 use crate::trust::Judge;
@@ -22,18 +23,21 @@ pub(super) fn compute<R: RecordLookup, J: Judge>(
     by: &Circumstances<'_, R, J>,
     memory: impl Fn(&RecordId) -> Option<VersionState>,
 ) -> Computed {
-    let ids = by.records.versions(&topic.scope, topic.kind, &topic.key);
-    let held: Vec<StoredRecord> = ids.iter().filter_map(|id| by.records.get(id)).collect();
+    let held = versions(by.records, topic);
     let mut facts = (*topic == Topic::project(topic.scope)).then(|| name(by.mesh, topic, &held, by.facts));
     let by = Circumstances { facts: facts.as_ref().unwrap_or(by.facts), ..*by };
     let judge = |held: &StoredRecord| by.judge(topic, held, memory(&held.record.id()).as_ref());
-    let judged: Vec<Judged> = held.iter().map(judge).collect();
+    let mut judged: Vec<Judged> = held.iter().map(judge).collect();
     if let Some(facts) = &mut facts {
         judged.iter().for_each(|version| facts.learn(version));
     }
-    let mut valid: Vec<bool> = judged.iter().map(|version| version.standing.void.is_none()).collect();
     let edges = edges(topic, &held);
-    valid.resize(edges.len(), false);
+    void_overreaching(&held, &edges, &mut judged);
+    let epochs = |Judged { standing, reading }: &Judged| {
+        standing.void.is_none().then(|| Epochs { own: standing.rank.epoch, guard: reading.guard() })
+    };
+    let mut valid: Vec<Option<Epochs>> = judged.iter().map(epochs).collect();
+    valid.resize(edges.len(), None);
     let covered = cover::heads(&edges, &valid);
     let stand = |(version, covered): (&Judged, &Covered)| VersionState {
         head: covered.head,
@@ -57,15 +61,28 @@ fn name(mesh: &MeshId, topic: &Topic, held: &[StoredRecord], before: &ProjectFac
     facts
 }
 
+/// All versions of a topic.
+pub(super) fn versions(records: &impl RecordLookup, topic: &Topic) -> Vec<StoredRecord> {
+    records.versions(&topic.scope, topic.kind, &topic.key).iter().filter_map(|id| records.get(id)).collect()
+}
+
+/// Which versions each version names as its predecessors.
+pub(super) fn named_edges(held: &[StoredRecord]) -> Vec<Vec<usize>> {
+    let places: BTreeMap<RecordId, usize> = held.iter().enumerate().map(|(at, held)| (held.record.id(), at)).collect();
+    let named = |held: &StoredRecord| -> Vec<usize> {
+        let prev = held.record.body().into_iter().flat_map(|body| &body.prev);
+        prev.filter_map(|id| places.get(id).copied()).collect()
+    };
+    held.iter().map(named).collect()
+}
+
 /// Whom each version follows. Places beyond the versions' stand between groups, so that many versions by one author at
 /// one place don't make an edge for each pair.
 fn edges(topic: &Topic, held: &[StoredRecord]) -> Vec<Vec<usize>> {
-    let places: BTreeMap<RecordId, usize> = held.iter().enumerate().map(|(at, held)| (held.record.id(), at)).collect();
-    let mut edges: Vec<Vec<usize>> = vec![Vec::new(); held.len()];
+    let mut edges = named_edges(held);
     let mut lines: BTreeMap<AuthorLine, BTreeMap<u64, Vec<usize>>> = BTreeMap::new();
     for (at, held) in held.iter().enumerate() {
         let Some(body) = held.record.body() else { continue };
-        edges[at].extend(body.prev.iter().filter_map(|prev| places.get(prev)));
         let line = AuthorLine::of(topic, &held.record, body.position.incarnation);
         lines.entry(line).or_default().entry(body.position.seq).or_default().push(at);
     }

@@ -42,7 +42,10 @@ impl<K: ViewStore> View<K> {
     ) -> Result<Option<Vec<u8>>, LevelRefusal> {
         let heads = [false, true].into_iter().flat_map(|deletes| self.kept().heads(topic, deletes, MAX_PREV));
         let values = heads.filter_map(|rank| records.get(&rank.id)?.value);
-        topic.kind.carry_over(edit, values).map_err(|_| LevelRefusal::NewerValue(topic.kind))
+        topic
+            .kind
+            .carry_over(edit, &mut values.map(|value| value[..].to_vec()))
+            .map_err(|_| LevelRefusal::NewerValue(topic.kind))
     }
 
     /// Whether a record with so many predecessors names all heads.

@@ -68,6 +68,9 @@ pub(crate) struct Enrol {
 /// The options that invitations and enrolment keys share.
 #[derive(Debug, Args)]
 struct Open {
+    /// Let the site delete what other sites pushed, also while offline. Without this, an authority makes such deletes.
+    #[arg(long)]
+    may_delete: bool,
     /// Hours until the token expires.
     #[arg(long, value_name = "HOURS", default_value_t = 24)]
     hours: u64,
@@ -82,7 +85,7 @@ impl Open {
     }
 
     fn apply_to(&self, invite: InviteReq) -> InviteReq {
-        InviteReq { hours: Some(self.hours), addresses: self.addresses(), ..invite }
+        InviteReq { hours: Some(self.hours), addresses: self.addresses(), may_delete: self.may_delete, ..invite }
     }
 }
 
@@ -144,6 +147,7 @@ impl Enrol {
             name: self.name.clone(),
             labels: labels(&self.labels)?,
             projects: self.projects.clone(),
+            may_delete: self.open.may_delete,
             hours: Some(self.open.hours),
             addresses: self.open.addresses(),
         };
@@ -208,7 +212,7 @@ mod tests {
             labels: vec!["region=north".into()],
             projects: vec!["shop*".into()],
             authority: false,
-            open: Open { hours: 2, addresses: vec!["10.0.0.1:7420".parse().unwrap()] },
+            open: Open { may_delete: false, hours: 2, addresses: vec!["10.0.0.1:7420".parse().unwrap()] },
         }
     }
 

@@ -5,6 +5,7 @@
 //! checked (`checked`), guesses and sessions are in memory, bounded.
 
 mod by_password;
+mod carried;
 mod vouched;
 
 use std::net::IpAddr;
@@ -12,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use protocol::Timestamp;
+use protocol::identity::NodeSecret;
 use protocol::seam::{Clock, Entropy};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::OwnedSemaphorePermit;
@@ -27,6 +29,7 @@ use crate::directory::{Directory, DirectoryError, DirectorySnapshot, Profile, Ro
 use ground::workers::TaskScope;
 use storage::Store;
 use storage::meta::{Act, ActorOrigin, Credential, MetaError};
+use storage::sealed::Sealer;
 
 /// The audience of our tokens, and the `service` of the challenge.
 pub const SERVICE: &str = "portolan";
@@ -104,6 +107,8 @@ pub struct OpenAuth {
 pub struct Authenticator {
     parts: OpenAuth,
     tokens: Reader,
+    /// Encrypts the passwords that tokens carry.
+    carrier: Sealer,
     sessions: Sessions,
     checked_key: Key,
     checked: Mutex<Checked>,
@@ -125,7 +130,10 @@ impl Authenticator {
     ) -> Result<(Self, Option<ClientSecret>), AuthError> {
         let tokens = Self::open_token_key(&parts).await?;
         let (checked_key, session_key) = (Self::random_key(&parts)?, Self::random_key(&parts)?);
+        let mut seed = [0; 32];
+        parts.entropy.fill(&mut seed);
         let this = Self {
+            carrier: Sealer::of(&NodeSecret::from_seed(seed)),
             tokens: Reader::new(tokens),
             sessions: Sessions::new(session_key),
             checked_key,
@@ -225,7 +233,7 @@ impl Authenticator {
     }
 
     fn by_token(&self, token: &ClientSecret) -> Result<Principal, AuthError> {
-        let claims = self.tokens.open(token.reveal()).ok_or(AuthError::Invalid)?;
+        let claims = self.tokens.open(carried::bare(token.reveal())).ok_or(AuthError::Invalid)?;
         let now = self.parts.clock.now();
         if &*claims.audience != SERVICE || claims.expires <= now {
             return Err(AuthError::Invalid);

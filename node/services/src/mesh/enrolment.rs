@@ -52,6 +52,9 @@ pub struct Key {
     pub labels: BTreeMap<String, String>,
     /// Which projects they are for.
     pub over: Vec<RightExtent>,
+    /// Whether they may delete what other sites pushed. Stored after the list.
+    #[serde(skip)]
+    pub may_delete: bool,
     /// [`InvitationSecret::hash`] of what shows it.
     pub secret: [u8; 32],
     /// Until when it is good.
@@ -75,6 +78,9 @@ pub struct Machine {
     pub labels: BTreeMap<String, String>,
     /// Which projects it is for.
     pub over: Vec<RightExtent>,
+    /// Whether it may delete what other sites pushed. Stored after the list.
+    #[serde(skip)]
+    pub may_delete: bool,
     /// What its site is to be called, once it is approved.
     pub site: Option<String>,
     /// The grant it got.
@@ -142,9 +148,20 @@ impl Enrolment {
                 if self.machines.len() >= MAX_ASKED || from_there >= MAX_FROM_ONE {
                     return Heard::Full;
                 }
-                let (key, labels, over) = (key.name.clone(), key.labels.clone(), key.over.clone());
+                let Key { name: key, labels, over, may_delete, .. } = key.clone();
                 let (site, grant) = (None, None);
-                self.machines.push(Machine { node, key, from, first: now, last: now, labels, over, site, grant });
+                self.machines.push(Machine {
+                    node,
+                    key,
+                    from,
+                    first: now,
+                    last: now,
+                    labels,
+                    over,
+                    may_delete,
+                    site,
+                    grant,
+                });
                 Heard::Waits(true)
             }
         }
@@ -176,7 +193,7 @@ mod tests {
     fn enrolment() -> Enrolment {
         let (labels, over) = (BTreeMap::new(), vec![RightExtent::Everything]);
         let expires = NOW.plus(Duration::from_secs(3600));
-        let key = Key { name: "vans".into(), labels, over, secret: SECRET.hash(), expires };
+        let key = Key { name: "vans".into(), labels, over, may_delete: false, secret: SECRET.hash(), expires };
         let mut enrolment = Enrolment::default();
         assert!(enrolment.add(key.clone()) && !enrolment.add(key), "one of a name");
         enrolment

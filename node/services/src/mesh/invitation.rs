@@ -78,6 +78,9 @@ pub struct Invitation {
     pub over: Vec<RightExtent>,
     /// Whether it is to take others in and administer.
     pub authority: bool,
+    /// Whether it may delete what other sites pushed. Stored after the list.
+    #[serde(skip)]
+    pub may_delete: bool,
     /// [`InvitationSecret::hash`] of what shows it.
     pub secret: [u8; 32],
     /// Until when it is good.
@@ -151,6 +154,7 @@ mod tests {
             labels: BTreeMap::new(),
             over: vec![RightExtent::Everything],
             authority: false,
+            may_delete: false,
             secret: secret.hash(),
             expires: Timestamp(5000),
             used: None,
@@ -182,6 +186,7 @@ mod tests {
             labels: BTreeMap::new(),
             over: vec![RightExtent::Everything],
             authority: false,
+            may_delete: false,
             secret: InvitationSecret([secret; 32]).hash(),
             expires: Timestamp(5000),
             used: None,

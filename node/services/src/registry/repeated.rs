@@ -13,7 +13,7 @@ use protocol::record::{HybridTime, Incarnation, Position, RecordDraft, RecordKin
 use protocol::view::Topic;
 
 use crate::directory::ProjectEntry;
-use storage::meta::{MetaError, MetaStore, TagVersion};
+use storage::meta::{MetaError, MetaStore, TagVersion, pushed_as};
 
 /// Versions of a tag looked through for one that is there.
 const HISTORY: usize = 1000;
@@ -80,8 +80,8 @@ impl Voice<'_> {
         let topic = Topic { scope: project.scope, ..old };
         let there = self.into.heads(&topic).await?;
         match Value::read(topic.kind, value) {
-            Ok(Value::Pushed(_)) => {
-                let is_there = there.iter().any(|head| head.value.is_some());
+            Ok(Value::Pushed(_)) if pushed_as(held).is_some() => {
+                let is_there = there.iter().any(|head| pushed_as(head).is_some());
                 Ok((!is_there && !self.was_said(&there, held).await?).then(|| (topic, value.to_vec())))
             }
             Ok(Value::Tagged(TagValue { digest: Some(digest), .. })) => {
@@ -96,7 +96,7 @@ impl Voice<'_> {
                     }
                 }
                 let home = matches!(project.settings.mode, TagMode::Home(_));
-                let tagged = TagValue { digest: Some(digest), epoch: project.settings.epoch, home };
+                let tagged = TagValue::new(Some(digest), project.settings.epoch, home);
                 Ok(Some((topic, tagged.to_bytes())))
             }
             _ => Ok(None),

@@ -10,7 +10,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 
 use super::ask::{Ask, changes};
 use super::route::{Matched, Need};
-use super::{elsewhere, paths};
+use super::{deletes, elsewhere, paths};
 use crate::auth::ClientCredentials;
 use crate::http::Response;
 use crate::http::body::Receiving;
@@ -72,13 +72,18 @@ async fn answer(Extension(matched): Extension<Matched>, mut current: CurrentRequ
 async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let handler = matched.route.handler;
     let surveys = matched.route.surveys;
+    let deleted = deletes::target(&matched);
     let answered = match Ask::open(call, matched, body) {
         Ok(Ask { matched, .. }) if surveys => surveys::answer(call, |call| survey(call, matched)).await,
+        Ok(Ask { matched, .. }) if changes(call.method()) => super::changes::answer(call, matched, body).await,
         Ok(mut ask) => handler(&mut ask).await,
         Err(error) => Err(error),
     };
     match (answered, call.through()) {
-        (Err(error), None) if error.is_for_authority() => elsewhere::by_authority(call, body).await,
+        (Err(error), None) if error.is_for_authority() => match deleted {
+            Some((name, reference)) => deletes::by_authority(call, &name, reference.as_ref(), &error).await,
+            None => elsewhere::by_authority(call, body).await,
+        },
         (answered, Some(through)) => {
             let status = answered.as_ref().map_or_else(Error::status, Response::status);
             refusals::note_over(call, &through.caller.site, status.as_u16());

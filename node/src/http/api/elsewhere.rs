@@ -33,7 +33,7 @@ use crate::workers::places::WorkSlot;
 const TURN: Duration = Duration::from_secs(20);
 
 /// How long an authority may take for a change.
-const CHANGE: Duration = Duration::from_secs(30);
+pub(super) const CHANGE: Duration = Duration::from_secs(30);
 
 /// How long a site may take for what was asked of it by name: it may read all it has.
 const NAMED: Duration = Duration::from_secs(280);
@@ -114,7 +114,7 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
 }
 
 /// Waits until the caller may have one more request under way to another site.
-async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
+pub(super) async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
     let over_authority = !call.registry().site().administers();
     in_time(call.app.forwards.take(surveys::party(call), site, over_authority)).await
 }
@@ -134,28 +134,36 @@ async fn in_time<T, E>(turn: impl Future<Output = Result<T, E>>) -> Result<T, Er
 
 /// The request as another site is asked it; `further`: it names the site that is to answer.
 fn asked(call: &Call, body: Bytes, further: bool) -> Result<ForwardedRequest, Error> {
-    let shown =
-        call.header(AUTHORIZATION).filter(|text| text.get(..6).is_some_and(|w| w.eq_ignore_ascii_case("basic ")));
     let asker = if call.registry().site().administers() {
         call.authenticator().named(&call.principal).map(ForwardedIdentity::Said)
     } else {
-        shown.map(|text| ForwardedIdentity::Shown(text.to_owned()))
+        password(call).map(|text| ForwardedIdentity::Shown(text.to_owned()))
     };
     let asker = asker.ok_or_else(|| {
         let why = "this site does not administer the mesh, so other sites do not accept its log-ins: give a user name \
                    and password (--user NAME), or do this at an authority (`portolan mesh sites` shows them)";
         Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", why)
     })?;
+    Ok(request(call, asker, &body, further))
+}
+
+/// The `Authorization` header, if it holds a name and password.
+pub(super) fn password(call: &Call) -> Option<&str> {
+    call.header(AUTHORIZATION).filter(|text| text.get(..6).is_some_and(|w| w.eq_ignore_ascii_case("basic ")))
+}
+
+/// As [`asked`], for a given caller.
+pub(super) fn request(call: &Call, asker: ForwardedIdentity, body: &[u8], further: bool) -> ForwardedRequest {
     let header = |name: &&str| Some(((*name).to_owned(), call.header(*name)?.to_owned()));
     let target = call.head.uri.path_and_query().map_or_else(|| call.path(), |target| target.as_str());
-    Ok(ForwardedRequest {
+    ForwardedRequest {
         request: call.id.to_string(),
         asker,
         method: call.method().as_str().to_owned(),
         target: target.to_owned(),
         headers: TOLD.iter().chain(further.then_some(&PORTOLAN_SITE)).filter_map(header).collect(),
         body: body.to_vec(),
-    })
+    }
 }
 
 /// The site a request came over, when it is not for all projects.

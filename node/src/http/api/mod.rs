@@ -6,7 +6,9 @@
 
 mod ask;
 mod audit;
+pub(in crate::http) mod changes;
 mod content;
+pub(in crate::http) mod deletes;
 pub(in crate::http) mod dispatch;
 mod elsewhere;
 pub(crate) mod error;

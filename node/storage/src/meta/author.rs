@@ -16,12 +16,12 @@ use protocol::record::{
     RaiseBound, Record, RecordDraft, RecordId, RecordKey, RecordLookup, ScopeId, StoredRecord, ValueLayout as _,
 };
 use protocol::seam::Entropy;
-use protocol::trust::{IdBlock, LevelRefusal, MeshTrust};
+use protocol::trust::{IdBlock, MeshTrust};
 use protocol::view::{Topic, View, ViewStore};
 use protocol::{Digest, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Act, PublishManifest, StoredProject};
+use super::{Act, MetaError, PublishManifest, StoredProject};
 
 /// Bytes of a blob's claim: two hashes of up to 64 and 32 bytes, lengths and the like.
 const CLAIM: usize = 64 + 32 + 16;
@@ -78,8 +78,8 @@ impl MeshMembership {
     }
 }
 
-/// How far the last time given out may be ahead of the clock. What is as little ahead waits at other sites for as long.
-pub(super) const AHEAD: Duration = Duration::from_secs(10);
+/// How far the last time given out may be ahead of a correct clock: as far as records of others, and a margin.
+pub(super) const AHEAD: Duration = protocol::record::TOLERATED_AHEAD.saturating_add(Duration::from_secs(10));
 
 /// Where the author's hand is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,7 +182,7 @@ impl Author {
         (ScopeId::project(&self.mesh(), &project.name, &nonce), value.to_bytes())
     }
 
-    /// Checks a new version of `topic` against the level of the mesh, and adds the unknown fields it has to keep.
+    /// Checks a new version of `topic` against this site's rights and the level of the mesh, and adds the fields it needs.
     pub(super) fn prepare(
         &self,
         view: &View<impl ViewStore>,
@@ -190,7 +190,9 @@ impl Author {
         trust: &MeshTrust,
         topic: &Topic,
         value: Option<&[u8]>,
-    ) -> Result<Prepared, LevelRefusal> {
+    ) -> Result<Prepared, MetaError> {
+        let fitted = view.fit(records, trust, self.key(), &self.membership().grant, topic, value)?;
+        let value = fitted.as_deref().or(value);
         let levels = trust.levels(self.key());
         let before = levels.check_write(&self.membership().grant, topic.kind, value)?;
         let own = |kind| Topic { scope: ScopeId::trust(trust.mesh()), kind, key: RecordKey::hash(&self.key().0) };
@@ -274,7 +276,7 @@ impl From<u32> for Era {
 /// What a record of a tag says. `None`: it is deleted.
 pub(super) fn tagged(digest: Option<Digest>, era: impl Into<Era>) -> Vec<u8> {
     let Era { epoch, home } = era.into();
-    TagValue { digest, epoch, home }.to_bytes()
+    TagValue::new(digest, epoch, home).to_bytes()
 }
 
 /// What a record of a manifest says, with as many of `claims` as fit; `None` when its children alone are too many.
@@ -289,6 +291,7 @@ pub(super) fn pushed(publish: &PublishManifest, claims: impl IntoIterator<Item =
         children: publish.children.clone(),
         subject: publish.subject,
         blobs: Vec::new(),
+        withdrawn: false,
     };
     let bare = pushed.to_bytes().len();
     if bare > MAX_VALUE {
@@ -365,7 +368,7 @@ pub(crate) mod tests {
         let claims: Vec<_> = (0..20_000).map(claim).collect();
         let value = pushed(&publish, claims.clone()).unwrap();
         assert!(value.len() <= MAX_VALUE);
-        let read: ManifestValue = protocol::canonical::decode(&value).unwrap();
+        let (read, _) = ManifestValue::decode(&value).unwrap();
         assert!(read.blobs.len() > 500 && read.blobs[..] == claims[..read.blobs.len()]);
         publish.children = (0..MAX_CHILDREN as u64).map(|n| Digest::sha256(&n.to_be_bytes())).collect();
         assert!(pushed(&publish, claims.clone()).is_some_and(|value| value.len() <= MAX_VALUE));

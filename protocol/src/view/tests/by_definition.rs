@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::{Rank, Topic, TopicView};
 use super::{Fake, MESH};
 use crate::canonical;
-use crate::record::value::{ProjectLife, ProjectValue, TagMode, TagValue, Value};
-use crate::record::{GrantAction, RecordId, RecordKind, RecordLookup, RecordSet, ScopeId, StoredRecord};
+use crate::record::value::{ManifestValue, ProjectLife, ProjectValue, TagMode, TagValue, Value};
+use crate::record::{
+    GrantAction, KindValue as _, RecordId, RecordKind, RecordLookup, RecordSet, ScopeId, StoredRecord,
+};
 use crate::trust::{Judge, VoidReason};
 
 /// One version: why it is void, whether it is a head.
@@ -22,7 +24,20 @@ fn project(held: &StoredRecord) -> Option<ProjectValue> {
 }
 
 fn tagged(held: &StoredRecord) -> Option<TagValue> {
-    canonical::decode(held.value.as_deref()?).ok()
+    TagValue::from_bytes(held.value.as_deref().filter(|_| held.record.body().unwrap().kind == RecordKind::TAG)?).ok()
+}
+
+fn withdraws(topic: &Topic, held: &StoredRecord) -> bool {
+    let manifest = held.value.as_deref().filter(|_| topic.kind == RecordKind::MANIFEST);
+    manifest.is_some_and(|bytes| ManifestValue::from_bytes(bytes).is_ok_and(|manifest| manifest.withdrawn))
+        || tagged(held).is_some_and(|tag| tag.withdrawn && tag.digest.is_none())
+}
+
+/// Whether a delete may remove a version.
+fn may_remove(topic: &Topic, delete: &StoredRecord, version: &StoredRecord) -> bool {
+    !withdraws(topic, delete)
+        || delete.record.author() == version.record.author()
+        || tagged(delete).zip(tagged(version)).is_some_and(|(delete, tag)| delete.home && tag.epoch <= delete.epoch)
 }
 
 fn opens(scope: &ScopeId, project: &ProjectValue) -> bool {
@@ -33,7 +48,7 @@ fn deletes(topic: &Topic, held: &StoredRecord) -> bool {
     match topic.kind {
         RecordKind::TAG => tagged(held).is_some_and(|tagged| tagged.digest.is_none()),
         RecordKind::PROJECT => project(held).is_some_and(|project| matches!(project.life, ProjectLife::Closed { .. })),
-        _ => held.record.value().is_none(),
+        _ => held.record.value().is_none() || withdraws(topic, held),
     }
 }
 
@@ -60,7 +75,7 @@ fn void(set: &RecordSet, judge: &Fake, topic: &Topic, held: &StoredRecord) -> Op
     }
     let shown = of_project.iter().filter_map(project).find(|project| opens(&topic.scope, project));
     let is_removal = matches!(topic.kind, RecordKind::TAG | RecordKind::MANIFEST) && deletes(topic, held);
-    let action = if is_removal { Some(GrantAction::Delete) } else { topic.kind.action() };
+    let action = if is_removal && !withdraws(topic, held) { Some(GrantAction::Delete) } else { topic.kind.action() };
     if let Err(void) = judge.judge(&held.record, action, shown.as_ref().map(|project| &project.name)) {
         return Some(void);
     }
@@ -95,24 +110,45 @@ fn follows(versions: &[StoredRecord], of: &StoredRecord) -> Vec<RecordId> {
     in_line.chain(body.prev.iter().copied().filter(|id| versions.iter().any(|held| held.record.id() == *id))).collect()
 }
 
-/// What a topic comes to.
-pub(super) fn topic(set: &RecordSet, judge: &Fake, topic: &Topic) -> (Versions, TopicView) {
-    let versions = held(set, topic);
+/// What each version reaches by these steps.
+fn closure(
+    versions: &[StoredRecord],
+    step: impl Fn(&StoredRecord) -> Vec<RecordId>,
+) -> BTreeMap<RecordId, BTreeSet<RecordId>> {
     let mut reaches: BTreeMap<RecordId, BTreeSet<RecordId>> = BTreeMap::new();
-    let edges: BTreeMap<RecordId, Vec<RecordId>> =
-        versions.iter().map(|held| (held.record.id(), follows(&versions, held))).collect();
+    let edges: BTreeMap<RecordId, Vec<RecordId>> = versions.iter().map(|held| (held.record.id(), step(held))).collect();
     for from in edges.keys() {
         let (mut open, mut seen) = (edges[from].clone(), BTreeSet::new());
         while let Some(id) = open.pop() {
             if seen.insert(id) {
-                open.extend(&edges[&id]);
+                open.extend(edges.get(&id).into_iter().flatten());
             }
         }
         reaches.insert(*from, seen);
     }
-    let voids: BTreeMap<RecordId, Option<VoidReason>> =
+    reaches
+}
+
+/// What a topic comes to.
+pub(super) fn topic(set: &RecordSet, judge: &Fake, topic: &Topic) -> (Versions, TopicView) {
+    let versions = held(set, topic);
+    let reaches = closure(&versions, |held| follows(&versions, held));
+    let saw = closure(&versions, |held| held.record.body().unwrap().prev.clone());
+    let mut voids: BTreeMap<RecordId, Option<VoidReason>> =
         versions.iter().map(|held| (held.record.id(), void(set, judge, topic, held))).collect();
-    let covers = |u: &RecordId, v: &RecordId| reaches[u].contains(v) && !reaches[v].contains(u);
+    let (removals, mut undeleted): (Vec<&StoredRecord>, Vec<&StoredRecord>) =
+        versions.iter().filter(|held| voids[&held.record.id()].is_none()).partition(|held| deletes(topic, held));
+    undeleted
+        .retain(|v| !removals.iter().any(|d| saw[&d.record.id()].contains(&v.record.id()) && may_remove(topic, d, v)));
+    for delete in removals {
+        let id = delete.record.id();
+        if undeleted.iter().any(|v| reaches[&id].contains(&v.record.id()) && !may_remove(topic, delete, v)) {
+            voids.insert(id, Some(VoidReason::NoRight));
+        }
+    }
+    let tag = |id: &RecordId| tagged(&set.get(id)?);
+    let passes = |u: &RecordId, v: &RecordId| tag(u).zip(tag(v)).is_none_or(|(u, v)| !v.guarded || u.epoch >= v.epoch);
+    let covers = |u: &RecordId, v: &RecordId| reaches[u].contains(v) && !reaches[v].contains(u) && passes(u, v);
     let is_covered = |v: &RecordId| voids.iter().any(|(u, void)| void.is_none() && covers(u, v));
     let found: Versions = voids.iter().map(|(id, void)| (*id, (*void, void.is_none() && !is_covered(id)))).collect();
 

@@ -1,7 +1,10 @@
 //! A mesh of a few authors that say whatever a test wants, and a judge that believes whom it is told to.
 
 mod by_definition;
+mod costs;
+mod fitting;
 mod newer;
+mod overreach;
 mod property;
 mod rules;
 mod settings;
@@ -15,7 +18,7 @@ use crate::identity::{NodeKey, NodeSecret};
 use crate::record::value::{BlobClaim, ManifestValue, ProjectLife, ProjectSettings, ProjectValue, TagMode, TagValue};
 use crate::record::{
     GrantAction, HybridTime, Incarnation, MeshId, Position, Record, RecordDraft, RecordId, RecordKey, RecordKind,
-    RecordSet, ScopeId,
+    RecordSet, ScopeId, ValueLayout,
 };
 use crate::trust::{Judge, VoidReason};
 use crate::{ContentRoot, Digest, ProjectName, RepositoryName, Timestamp, canonical};
@@ -122,18 +125,24 @@ fn project(settings: ProjectSettings) -> Vec<u8> {
 }
 
 fn names(n: Option<u64>, epoch: u32, home: bool) -> Vec<u8> {
-    canonical::encode(&TagValue { digest: n.map(digest), epoch, home })
+    TagValue::new(n.map(digest), epoch, home).to_bytes()
 }
 
 fn pushed(children: &[u64], blobs: u64) -> Vec<u8> {
-    canonical::encode(&ManifestValue {
+    ManifestValue {
         media_type: "application/vnd.oci.image.index.v1+json".parse().unwrap(),
         size: 100,
         root: ContentRoot([1; 32]),
         children: children.iter().copied().map(digest).collect(),
         subject: None,
         blobs: (0..blobs).map(|n| BlobClaim { digest: digest(1000 + n), size: 10, root: None }).collect(),
-    })
+        withdrawn: false,
+    }
+    .to_bytes()
+}
+
+fn withdrawn_manifest() -> Vec<u8> {
+    ManifestValue { withdrawn: true, ..ManifestValue::decode(&pushed(&[], 0)).unwrap().0 }.to_bytes()
 }
 
 /// A site, and authors that write to it.

@@ -10,9 +10,9 @@ use super::super::{MemoryViewStore, StaleJudgements, Topic, View, ViewStore};
 use super::{
     Fake, MESH, by_definition, grant, library, manifest, named, names, node, open, project, project_of, pushed,
 };
-use super::{scope, sign, site, tag};
-use crate::record::value::{ProjectLife, TagMode};
-use crate::record::{Incarnation, Position, Record, RecordId, RecordKind, RecordSet, ScopeId};
+use super::{scope, sign, site, tag, withdrawn_manifest};
+use crate::record::value::{ProjectLife, TagMode, TagValue};
+use crate::record::{Incarnation, Position, Record, RecordId, RecordKind, RecordSet, ScopeId, ValueLayout as _};
 
 /// What someone says.
 #[derive(Clone, Debug)]
@@ -22,11 +22,14 @@ enum Word {
         digest: Option<u64>,
         epoch: u32,
         home: bool,
+        guarded: bool,
+        withdrawn: bool,
     },
     Push {
         big: bool,
     },
     Delete,
+    Withdraw,
     Open {
         home: Option<usize>,
         epoch: u32,
@@ -65,12 +68,38 @@ struct Line {
     flip: Option<(usize, bool)>,
 }
 
+fn tag_word(which: bool, digest: Option<u64>, epoch: u32, home: bool) -> impl Strategy<Value = Word> {
+    any::<(bool, bool)>().prop_map(move |(guarded, withdrawn)| Word::Tag {
+        which,
+        digest,
+        epoch,
+        home,
+        guarded,
+        withdrawn,
+    })
+}
+
+/// Three epochs, and many versions of one tag across them: guards and withdrawals need histories of some depth.
+fn contested_tag() -> impl Strategy<Value = Vec<Line>> {
+    let word = (proptest::option::weighted(0.6, 0..3_u64), 0..3_u32)
+        .prop_flat_map(|(digest, epoch)| tag_word(true, digest, epoch, epoch == 1));
+    let version = (line(), word).prop_map(|(line, word)| Line { word, author: line.author % 2, ..line });
+    proptest::collection::vec(version, 4..12).prop_map(|mut lines| {
+        for (line, (home, epoch)) in lines.iter_mut().zip([(Some(1), 1), (None, 2)]) {
+            let word = Word::Open { home, epoch, reopens: false };
+            *line = Line { word, author: 4, prev: 0, place: 0, late: false, ..*line };
+        }
+        lines
+    })
+}
+
 fn word() -> impl Strategy<Value = Word> {
     prop_oneof![
         8 => (any::<bool>(), proptest::option::weighted(0.8, 0..3_u64), 0..2_u32, prop::bool::weighted(0.3))
-            .prop_map(|(which, digest, epoch, home)| Word::Tag { which, digest, epoch, home }),
+            .prop_flat_map(|(which, digest, epoch, home)| tag_word(which, digest, epoch, home)),
         2 => any::<bool>().prop_map(|big| Word::Push { big }),
         1 => Just(Word::Delete),
+        1 => Just(Word::Withdraw),
         4 => (proptest::option::of(0..3_usize), 0..2_u32, any::<bool>())
             .prop_map(|(home, epoch, reopens)| Word::Open { home, epoch, reopens }),
         1 => Just(Word::Close),
@@ -111,11 +140,14 @@ fn said(lines: &[Line]) -> Vec<Said> {
     for line in lines {
         let of_project = Topic::project(scope());
         let (topic, value) = match &line.word {
-            Word::Tag { which, digest, epoch, home } => {
-                (tag(if *which { "v1" } else { "v2" }), Some(names(*digest, *epoch, *home)))
+            Word::Tag { which, digest, epoch, home, guarded, withdrawn } => {
+                let plain = TagValue::new(digest.map(super::digest), *epoch, *home);
+                let value = TagValue { guarded: *guarded, withdrawn: *withdrawn, ..plain };
+                (tag(if *which { "v1" } else { "v2" }), Some(value.to_bytes()))
             }
             Word::Push { big } => (manifest(0), Some(pushed(&[1], if *big { 40 } else { 0 }))),
             Word::Delete => (manifest(0), None),
+            Word::Withdraw => (manifest(0), Some(withdrawn_manifest())),
             Word::Open { home, epoch, reopens } => {
                 let mode = home.map_or(TagMode::Converge, |n| TagMode::Home(site(n)));
                 let mut settings = open(mode, *epoch);
@@ -240,6 +272,15 @@ proptest! {
     fn the_kept_view_is_the_one_from_scratch(lines in proptest::collection::vec(line(), 1..16)) {
         let mut order: Vec<usize> = (0..lines.len()).collect();
         order.sort_by_key(|at| lines[*at].place);
+        arrive(&lines, &order)?;
+    }
+
+    #[test]
+    fn guards_and_withdrawals_hold_in_any_order(lines in contested_tag(), shuffled in any::<bool>()) {
+        let mut order: Vec<usize> = (0..lines.len()).collect();
+        if shuffled {
+            order.sort_by_key(|at| lines[*at].place);
+        }
         arrive(&lines, &order)?;
     }
 

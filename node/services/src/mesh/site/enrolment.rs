@@ -12,6 +12,7 @@ use protocol::record::RecordId;
 use protocol::trust::Grant;
 use wire::membership::{OpenToken, PendingJoins, PendingMachine};
 
+use super::delete_right::{limited, read_with_flags};
 use super::ids::free_ids;
 use super::inviting::{MAX_INVITED, check};
 use super::welcome::not_now;
@@ -32,6 +33,8 @@ pub struct NewEnrolmentKey {
     pub labels: BTreeMap<String, String>,
     /// Which projects they are for: names, or beginnings of names followed by `*`; none: all.
     pub projects: Vec<String>,
+    /// Whether they may delete what other sites pushed.
+    pub may_delete: bool,
     /// How long it is good.
     pub good_for: Duration,
     /// Where this node can be reached, when not as configured.
@@ -41,14 +44,21 @@ pub struct NewEnrolmentKey {
 impl Site {
     async fn enrolment(&self, now: Timestamp) -> Result<Enrolment, MeshError> {
         let Some(bytes) = self.store.meta().setting(ENROLMENT).await? else { return Ok(Enrolment::default()) };
-        let mut enrolment: Enrolment = postcard::from_bytes(&bytes)
-            .map_err(|_| MetaError::Damaged("the list of pending machines can't be read".into()))?;
+        let (mut enrolment, flags) = read_with_flags::<Enrolment>(&bytes)
+            .ok_or_else(|| MetaError::Damaged("the list of pending machines can't be read".into()))?;
+        let of_keys = enrolment.keys.iter_mut().map(|key| &mut key.may_delete);
+        let of_machines = enrolment.machines.iter_mut().map(|machine| &mut machine.may_delete);
+        for (may_delete, stored) in of_keys.chain(of_machines).zip(flags) {
+            *may_delete = stored;
+        }
         enrolment.tidy(now);
         Ok(enrolment)
     }
 
     async fn keep_enrolment(&self, enrolment: &Enrolment) -> Result<(), MeshError> {
-        let bytes = postcard::to_allocvec(enrolment).map_err(|error| MetaError::Engine(error.to_string()))?;
+        let of_keys = enrolment.keys.iter().map(|key| key.may_delete);
+        let flags: Vec<bool> = of_keys.chain(enrolment.machines.iter().map(|machine| machine.may_delete)).collect();
+        let bytes = postcard::to_allocvec(&(enrolment, flags)).map_err(|error| MetaError::Engine(error.to_string()))?;
         Ok(self.store.meta().put_setting(ENROLMENT, bytes).await?)
     }
 
@@ -65,7 +75,14 @@ impl Site {
         let now = self.clock.now();
         let mut enrolment = self.enrolment(now).await?;
         let (secret, expires) = (self.secret(), now.plus(enrol.good_for.min(MAX_INVITED)));
-        let key = Key { name: enrol.name, labels: enrol.labels, over, secret: secret.hash(), expires };
+        let key = Key {
+            name: enrol.name,
+            labels: enrol.labels,
+            over,
+            may_delete: enrol.may_delete,
+            secret: secret.hash(),
+            expires,
+        };
         let name = key.name.clone();
         if !enrolment.add(key) {
             return Err(MeshError::Taken(name));
@@ -78,6 +95,7 @@ impl Site {
     pub(super) async fn enrolled(
         &self,
         newcomer: NodeKey,
+        is_old: bool,
         secret: &InvitationSecret,
         from: Option<IpAddr>,
         now: Timestamp,
@@ -99,7 +117,7 @@ impl Site {
         let grant = match machine.grant {
             Some(grant) => grant,
             None => {
-                let grant = self.grant_to(machine, now).await.map_err(not_now)?;
+                let grant = self.grant_to(machine, is_old, now).await.map_err(not_now)?;
                 machine.grant = Some(grant);
                 self.keep_enrolment(&enrolment).await.map_err(not_now)?;
                 grant
@@ -108,13 +126,13 @@ impl Site {
         self.admission(grant).await.map_err(not_now)
     }
 
-    async fn grant_to(&self, machine: &Machine, now: Timestamp) -> Result<RecordId, MeshError> {
+    async fn grant_to(&self, machine: &Machine, is_old: bool, now: Timestamp) -> Result<RecordId, MeshError> {
         self.issues()?;
         let trust = self.records.trust();
         let ids = free_ids(&trust, self.shared_ids(&trust), false).ok_or(MeshError::NoIds)?;
         let (site, labels) = (machine.site.clone().unwrap_or_default(), machine.labels.clone());
         let grant = Grant::of_invited(machine.node, site, labels, &self.veiled(&machine.over), false, ids, now);
-        self.write_grant(&grant, Operation::Create).await
+        self.write_grant(&limited(grant, machine.may_delete, is_old), Operation::Create).await
     }
 
     /// Lets a machine in that waits; what its site is called. It hears of it when it asks next.

@@ -8,6 +8,7 @@ use mesh::join::InvitationSecret;
 use protocol::Timestamp;
 use protocol::trust::RightExtent;
 
+use super::delete_right::read_with_flags;
 use super::ids::{blocks, free_blocks};
 use super::{MeshError, Site, taken};
 use crate::mesh::invitation::{Invitation, InvitationToken, MAX_ADDRESSES};
@@ -42,6 +43,8 @@ pub struct SiteToInvite {
     pub projects: Vec<String>,
     /// Whether it is to take others in.
     pub authority: bool,
+    /// Whether it may delete what other sites pushed. An authority always may.
+    pub may_delete: bool,
     /// How long the invitation is good.
     pub good_for: Duration,
     /// Where this node can be reached, when not as configured.
@@ -127,6 +130,7 @@ impl Site {
             labels: invite.labels,
             over,
             authority: invite.authority,
+            may_delete: invite.may_delete || invite.authority,
             secret: secret.hash(),
             expires,
             used: None,
@@ -164,11 +168,15 @@ impl Site {
 
     pub(super) async fn invitations(&self) -> Result<Vec<Invitation>, MeshError> {
         let Some(bytes) = self.store.meta().setting(INVITATIONS).await? else { return Ok(Vec::new()) };
-        postcard::from_bytes(&bytes).map_err(|_| MetaError::Damaged("the invitations can't be read".into()).into())
+        let (invitations, flags) = read_with_flags::<Vec<Invitation>>(&bytes)
+            .ok_or_else(|| MetaError::Damaged("the invitations can't be read".into()))?;
+        Ok(invitations.into_iter().zip(flags).map(|(stored, may_delete)| Invitation { may_delete, ..stored }).collect())
     }
 
     pub(super) async fn keep(&self, invitations: &[Invitation]) -> Result<(), MeshError> {
-        let bytes = postcard::to_allocvec(invitations).map_err(|error| MetaError::Engine(error.to_string()))?;
+        let flags: Vec<bool> = invitations.iter().map(|invitation| invitation.may_delete).collect();
+        let bytes =
+            postcard::to_allocvec(&(invitations, flags)).map_err(|error| MetaError::Engine(error.to_string()))?;
         Ok(self.store.meta().put_setting(INVITATIONS, bytes).await?)
     }
 }
@@ -185,6 +193,9 @@ pub(super) fn check(
     };
     if !is_word(site) {
         return Err(MeshError::Invalid(format!("a site's name must have 1 to {MAX_WORD} letters, digits and -_.:/")));
+    }
+    if protocol::allowance::limit_of(labels).is_err() {
+        return Err(MeshError::Invalid("the label record-limit takes a whole number, such as 40000000".into()));
     }
     if labels.len() > MAX_LABELS {
         return Err(MeshError::Invalid(format!("a site may have at most {MAX_LABELS} labels")));

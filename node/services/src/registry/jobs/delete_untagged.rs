@@ -52,7 +52,15 @@ impl JobKind for DeleteUntaggedJob {
         let Some(sites) = &self.sites else { return true };
         let sites: BTreeSet<_> = sites.split(',').map(|site| site.trim().to_owned()).collect();
         let me = registry.store.meta().author();
-        is_executor(&registry.mesh, me, Self::RULES.name, |roster, site| roster.is_one_of(site, &sites)).await
+        let roster = registry.mesh.records().present();
+        // A site that deletes only its own manifests can't do the work of the others.
+        if registry.mesh.deletes_only_its_own() {
+            return roster.is_one_of(&me, &sites);
+        }
+        is_executor(&registry.mesh, me, Self::RULES.name, |roster, site| {
+            roster.is_one_of(site, &sites) && registry.mesh.may_delete(site)
+        })
+        .await
     }
 }
 
@@ -72,5 +80,8 @@ pub(super) async fn delete(
     let untagged = UntaggedFilter { older_than: age.0.saturating_add(registry.now().since(job.created())), project };
     let deleted = registry.delete_untagged(&untagged, false, &job.act(), &|| job.should_stop()).await?;
     job.log(format!("untagged manifests deleted: {deleted}"));
+    if registry.mesh.deletes_only_its_own() {
+        job.log("this site may not delete what other sites pushed: run the job at an authority too");
+    }
     Ok(deleted)
 }

@@ -1,7 +1,5 @@
 //! What can go wrong inside the engine, before it is told to a caller. Owns no state.
 
-use protocol::trust::LevelRefusal;
-
 use crate::meta::MetaError;
 
 /// Why an intent or a read did not come to its answer.
@@ -9,8 +7,8 @@ use crate::meta::MetaError;
 pub(super) enum Failure {
     /// A row can't be read back: this intent fails alone.
     Damaged(String),
-    /// Sites run different versions, and the record must not be written: this intent fails alone.
-    Level(LevelRefusal),
+    /// The record must not be written: this intent fails alone.
+    Refused(MetaError),
     /// The database or the disk under it: the whole transaction fails.
     Engine(Box<redb::Error>),
 }
@@ -30,7 +28,7 @@ impl Failure {
     /// Whether the disk had no room.
     pub(super) fn is_full(&self) -> bool {
         match self {
-            Self::Damaged(_) | Self::Level(_) => false,
+            Self::Damaged(_) | Self::Refused(_) => false,
             Self::Engine(error) => {
                 matches!(&**error, redb::Error::Io(error) if error.kind() == std::io::ErrorKind::StorageFull)
             }
@@ -42,7 +40,7 @@ impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Damaged(what) => f.write_str(what),
-            Self::Level(refusal) => std::fmt::Display::fmt(refusal, f),
+            Self::Refused(refusal) => std::fmt::Display::fmt(refusal, f),
             Self::Engine(error) => std::fmt::Display::fmt(error, f),
         }
     }
@@ -55,7 +53,7 @@ impl From<Failure> for MetaError {
         }
         match failure {
             Failure::Damaged(what) => Self::Damaged(what),
-            Failure::Level(refusal) => Self::Level(refusal),
+            Failure::Refused(refusal) => refusal,
             Failure::Engine(error) => {
                 if let redb::Error::Corrupted(what) = &*error {
                     return Self::Damaged(what.clone());

@@ -1,0 +1,42 @@
+//! Deletes at a site that may delete only what it pushed itself. No state.
+
+use std::time::Duration;
+
+use protocol::{Reference, RepositoryName};
+use storage::meta::MetaError;
+
+use super::Registry;
+
+/// How long a delete that an authority made is waited for, so that the caller sees it here.
+const HEARD: Duration = Duration::from_secs(2);
+
+impl Registry {
+    /// Waits briefly until an artifact, or without a reference the repository, is gone at this site too.
+    pub async fn await_deleted(&self, name: &RepositoryName, reference: Option<&Reference>) {
+        let meta = self.store.meta();
+        let mut commits = meta.commits();
+        let gone = async {
+            loop {
+                let is_here = match reference {
+                    Some(reference) => matches!(meta.artifact(name, reference).await, Ok(Some(_))),
+                    None => matches!(meta.repository(name).await, Ok(Some(_))),
+                };
+                if !is_here || commits.changed().await.is_err() {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            () = gone => {}
+            () = self.clock.sleep(HEARD) => {}
+        }
+    }
+}
+
+/// The outcome of a delete that only tidies up: what this site may not delete stays, and gives `skipped`.
+pub(super) fn or_skipped<T>(outcome: Result<T, MetaError>, skipped: T) -> Result<T, MetaError> {
+    match outcome {
+        Err(MetaError::Content(refusal)) if refusal.is_for_authority() => Ok(skipped),
+        outcome => outcome,
+    }
+}

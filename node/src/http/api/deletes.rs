@@ -1,0 +1,121 @@
+//! Deletes of tags, manifests and repositories that this site may not make: an authority makes them, after it has checked
+//! the caller's own password. No state.
+
+use http::StatusCode;
+use protocol::{Reference, RepositoryName};
+
+use super::elsewhere::{self, CHANGE};
+use super::route::{Matched, ProjectKey};
+use crate::auth::ClientCredentials;
+use crate::http::call::Call;
+use crate::http::error::Error;
+use crate::http::forwarded::repeated;
+use crate::http::v2::route::Route;
+use crate::http::{Response, refusals};
+use crate::mesh::forward::{ForwardError, ForwardedIdentity, ForwardedResponse};
+
+/// Whether a request is a delete of a tag or manifest by `/v2`, the only one there that sites forward.
+pub(in crate::http) fn is_of_client(method: &str, target: &str) -> bool {
+    let path = target.split_once('?').map_or(target, |(path, _)| path);
+    method == "DELETE" && matches!(Route::parse(path), Ok(Route::Manifest { .. }))
+}
+
+/// Answers a delete by `/v2`, at the site of the client and at the authority. `here` tries it at this site.
+pub(in crate::http) async fn of_client(
+    call: &Call,
+    name: &RepositoryName,
+    reference: &Reference,
+    here: impl Future<Output = Result<Response, Error>>,
+) -> Result<Response, Error> {
+    let Some(through) = call.through() else {
+        return match here.await {
+            Err(refusal) if refusal.is_for_authority() => by_authority(call, name, Some(reference), &refusal).await,
+            answer => answer,
+        };
+    };
+    let project = ProjectKey::Name(name.project_str().to_owned());
+    let is_its_project = call.registry().site_covers_project(&through.caller.node, &project);
+    let answer = if is_its_project { here.await } else { Err(super::error::not_found("project")) };
+    let status = answer.as_ref().map_or_else(Error::status, Response::status);
+    refusals::note_over(call, &through.caller.site, status.as_u16());
+    answer
+}
+
+/// The content that a request of the administration API deletes, if any.
+pub(super) fn target(matched: &Matched) -> Option<(RepositoryName, Option<Reference>)> {
+    let reference = match matched.route.operation {
+        "deleteRepository" => None,
+        "deleteArtifact" => Some(matched.param("reference")?.parse().ok()?),
+        "deleteTag" => Some(matched.param("tag_name")?.parse().ok()?),
+        _ => return None,
+    };
+    let name = format!("{}/{}", matched.param("project_name")?, matched.param("repository_name")?);
+    Some((name.parse().ok()?, reference))
+}
+
+/// Forwards a delete that the caller is allowed and this site is not.
+pub(super) async fn by_authority(
+    call: &Call,
+    name: &RepositoryName,
+    reference: Option<&Reference>,
+    refusal: &Error,
+) -> Result<Response, Error> {
+    let why = refusal.entries().first().map_or("", |entry| &entry.message);
+    let shown = if let Ok(ClientCredentials::Bearer(token)) = call.credentials() {
+        call.authenticator().carried(&token)
+    } else {
+        elsewhere::password(call).map(str::to_owned)
+    };
+    let Some(shown) = shown else {
+        return Err(super::error::denied(format!(
+            "{why}: log in with a user name and password (--user NAME), which an authority checks, or delete it at an \
+             authority"
+        )));
+    };
+    let asked = elsewhere::request(call, ForwardedIdentity::Shown(shown), &[], false);
+    let place = elsewhere::place(call, None).await?;
+    let answered = match call.registry().site().ask_authority(&asked, CHANGE).await {
+        Err(ForwardError::Unreachable(_)) => {
+            return Err(Error::unavailable(10, format!("{why}, and no authority can be reached: try again later")));
+        }
+        answered => answered?,
+    };
+    drop(place);
+    refusals::note_elsewhere(call, "an authority", answered.status);
+    if is_unsupported(&answered) {
+        return Err(super::error::denied(format!(
+            "{why}, and the authority is too old for this request: delete it there"
+        )));
+    }
+    if (200..300).contains(&answered.status) {
+        call.registry().await_deleted(name, reference).await;
+    }
+    Ok(repeated(answered))
+}
+
+/// Version 0.2 answers 404 to a forwarded `/v2` request, which a client would take for "already deleted".
+fn is_unsupported(answered: &ForwardedResponse) -> bool {
+    let body: serde_json::Value = serde_json::from_slice(&answered.body).unwrap_or_default();
+    answered.status == StatusCode::NOT_FOUND && body.pointer("/errors/0/code").is_some_and(|code| code == "UNSUPPORTED")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_the_registry_api_only_deletes_of_manifests_are_forwarded() {
+        let blob = format!("/v2/a/b/blobs/sha256:{}", "0".repeat(64));
+        for (method, target, expected) in [
+            ("DELETE", "/v2/a/b/manifests/1", true),
+            ("GET", "/v2/a/b/manifests/1", false),
+            ("PUT", "/v2/a/b/manifests/1", false),
+            ("DELETE", &blob, false),
+            ("DELETE", &format!("{blob}?/manifests/1"), false),
+            ("DELETE", &format!("{blob}#/manifests/1"), false),
+            ("DELETE", "/service/token", false),
+        ] {
+            assert_eq!(is_of_client(method, target), expected, "{method} {target}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Repairs the view after a machine went back to a snapshot, or ran twice. No state.
+//!
+//! Such a machine uses its places a second time, and a later place covers earlier ones even if its author had forgotten
+//! them. When the author receives its forgotten records, it signs each hidden version again in an incarnation of its own.
+//! The copy is an ordinary record, so sites of every version show the conflict.
+
+use std::collections::BTreeSet;
+
+use super::topic::versions;
+use super::{Topic, VersionState, View, ViewStore};
+use crate::identity::{NodeKey, NodeSecret};
+use crate::record::{Incarnation, Position, RecordDraft, RecordId, RecordKind, RecordLookup, ScopeId, StoredRecord};
+
+impl<K: ViewStore> View<K> {
+    /// The records that the holder of `secret` has to add after it has taken in `fresh`. They follow from the hidden
+    /// versions alone, so two machines under one key write the same ones.
+    #[must_use]
+    pub fn restate_hidden(
+        &self,
+        records: &impl RecordLookup,
+        secret: &NodeSecret,
+        fresh: &[RecordId],
+    ) -> Vec<StoredRecord> {
+        let (author, trust) = (secret.key(), ScopeId::trust(&self.mesh));
+        // Another author's record matters only if it closes a gap in a history.
+        let matters =
+            |held: &StoredRecord| held.record.author() == author || !records.followers(&held.record.id()).is_empty();
+        let fresh = fresh.iter().filter_map(|id| records.get(id)).filter(matters);
+        let mut topics: BTreeSet<Topic> = fresh.filter_map(|held| Topic::of(&held.record)).collect();
+        // Acts of trust count whether they are covered or not, and an upstream is asked again.
+        topics.retain(|topic| {
+            topic.scope != trust && !matches!(topic.kind, RecordKind::ENDORSEMENT | RecordKind::UPSTREAM_TAG)
+        });
+        let hidden = topics.iter().flat_map(|topic| self.hidden(records, topic, author));
+        hidden.filter_map(|held| restate(&held, secret)).collect()
+    }
+
+    /// An author's valid versions that are covered although no version names them. None while a predecessor is missing,
+    /// because it may name them.
+    fn hidden(&self, records: &impl RecordLookup, topic: &Topic, author: NodeKey) -> Vec<StoredRecord> {
+        let mut held = versions(records, topic);
+        let here: BTreeSet<RecordId> = held.iter().map(|held| held.record.id()).collect();
+        let named: BTreeSet<RecordId> =
+            held.iter().filter_map(|held| held.record.body()).flat_map(|body| body.prev.iter().copied()).collect();
+        if !named.is_subset(&here) {
+            return Vec::new();
+        }
+        // The closing of a project counts whether it is covered or not.
+        let is_hidden = |state: VersionState| {
+            state.void.is_none() && !state.head && (!state.deletes || topic.kind != RecordKind::PROJECT)
+        };
+        held.retain(|held| {
+            let id = held.record.id();
+            held.record.author() == author && !named.contains(&id) && self.kept.version(&id).is_some_and(is_hidden)
+        });
+        held
+    }
+}
+
+/// A copy that follows the version. It keeps its time, so the later push stays live. `None` if the value is not here.
+fn restate(held: &StoredRecord, secret: &NodeSecret) -> Option<StoredRecord> {
+    let (record, body) = (&held.record, held.record.body()?);
+    record.check_value(held.value.as_deref()).ok()?;
+    let seed = blake3::derive_key("portolan restated record 1", &record.id().0);
+    let draft = RecordDraft {
+        scope: record.scope(),
+        time: record.time(),
+        kind: body.kind,
+        key: body.key.clone(),
+        value: held.value.as_deref(),
+        position: Position { incarnation: Incarnation(u64::from_le_bytes(*seed.first_chunk()?)), seq: 1 },
+        grant: body.grant,
+        actor: &body.actor,
+        prev: vec![record.id()],
+    };
+    Some(StoredRecord { record: draft.sign(secret).ok()?, value: held.value.clone() })
+}

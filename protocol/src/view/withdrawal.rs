@@ -1,0 +1,97 @@
+//! Withdrawals: deletes by a site that may delete only what it wrote itself. No state.
+//!
+//! A withdrawal is void if it reaches an undeleted version by another author, also through its author's own versions.
+//! Otherwise a site could push over another site's image and then delete it as its own.
+
+use std::collections::BTreeMap;
+
+use super::judged::Judged;
+use super::topic::named_edges;
+use crate::identity::NodeKey;
+use crate::record::StoredRecord;
+use crate::record::value::Value;
+use crate::trust::VoidReason;
+
+/// Which versions a withdrawal may remove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ownership {
+    author: NodeKey,
+    /// The home of a tag also owns the versions up to its epoch, because no other site can delete them.
+    home_in: Option<u32>,
+}
+
+impl Ownership {
+    /// That of the author of a value; `None` unless the value is a withdrawal.
+    pub(super) fn of(author: NodeKey, value: &Value) -> Option<Self> {
+        let home_in = if let Value::Tagged(tag) = value { tag.home.then_some(tag.epoch) } else { None };
+        is_withdrawal(value).then_some(Self { author, home_in })
+    }
+
+    pub(super) fn includes(self, held: &StoredRecord, version: &Judged) -> bool {
+        held.record.author() == self.author || self.home_in.is_some_and(|epoch| version.standing.rank.epoch <= epoch)
+    }
+}
+
+pub(super) fn is_withdrawal(value: &Value) -> bool {
+    let is_marked = matches!(value, Value::Tagged(tag) if tag.withdrawn)
+        || matches!(value, Value::Pushed(manifest) if manifest.withdrawn);
+    is_marked && value.deletes()
+}
+
+/// The valid deletes of a topic by what they may remove; `None`: anything.
+fn deletes(held: &[StoredRecord], judged: &[Judged]) -> BTreeMap<Option<Ownership>, Vec<usize>> {
+    let mut deletes: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    for (at, version) in judged.iter().enumerate() {
+        if version.standing.void.is_none() && version.standing.deletes {
+            let ownership = version.reading.value().and_then(|value| Ownership::of(held[at].record.author(), value));
+            deletes.entry(ownership).or_default().push(at);
+        }
+    }
+    deletes
+}
+
+/// The valid versions that name content and that nobody deleted who may. Only named predecessors count here: an author
+/// can invent places, but not hashes.
+pub(super) fn undeleted(held: &[StoredRecord], judged: &[Judged]) -> Vec<usize> {
+    let names_content = |at: &usize| judged[*at].standing.void.is_none() && !judged[*at].standing.deletes;
+    let mut left: Vec<usize> = (0..held.len()).filter(names_content).collect();
+    let named = named_edges(held);
+    for (ownership, deletes) in deletes(held, judged) {
+        let seen = reached(&named, deletes);
+        left.retain(|&at| !seen[at] || ownership.is_some_and(|own| !own.includes(&held[at], &judged[at])));
+    }
+    left
+}
+
+/// Voids the withdrawals that would remove what is not their author's.
+pub(super) fn void_overreaching(held: &[StoredRecord], edges: &[Vec<usize>], judged: &mut [Judged]) {
+    if !judged.iter().any(|version| version.reading.is_withdrawal()) {
+        return;
+    }
+    let mut followers = vec![Vec::new(); edges.len()];
+    for (from, targets) in edges.iter().enumerate() {
+        for &to in targets {
+            followers[to].push(from);
+        }
+    }
+    let undeleted = undeleted(held, judged);
+    for (ownership, withdrawals) in deletes(held, judged) {
+        let Some(own) = ownership else { continue };
+        let of_others = undeleted.iter().copied().filter(|&at| !own.includes(&held[at], &judged[at]));
+        let follows_others = reached(&followers, of_others.collect());
+        for at in withdrawals.into_iter().filter(|&at| follows_others[at]) {
+            judged[at].standing.void = Some(VoidReason::NoRight);
+        }
+    }
+}
+
+/// For each node, whether it is among `open` or reached from there.
+fn reached(edges: &[Vec<usize>], mut open: Vec<usize>) -> Vec<bool> {
+    let mut seen = vec![false; edges.len()];
+    while let Some(node) = open.pop() {
+        if !std::mem::replace(&mut seen[node], true) {
+            open.extend(&edges[node]);
+        }
+    }
+    seen
+}
