@@ -22,11 +22,12 @@ use protocol::ByteRange;
 use protocol::seam::File;
 
 use super::blocks::{Block, Blocks};
+use super::budget::{self, MemoryBudget, MemoryShare};
 use super::error::Error;
 use super::following::Following;
 use super::traffic::Exchange;
-use super::unread::UnreadShare;
 use crate::fetch::{DownloadReader, FetchError};
+use crate::workers::places::Party;
 use crate::workers::{LostTask, TaskScope};
 
 /// Largest block read from a file at once.
@@ -150,38 +151,51 @@ impl Receiving {
     /// The whole body, if it has at most `limit` bytes and comes within the time that one piece may take elsewhere.
     ///
     /// # Errors
-    /// 413 when it has more, and those of [`Receiving::next`].
-    pub async fn collect(&mut self, limit: usize, what: &str) -> Result<Bytes, Error> {
+    /// 413 when it has more, 429 when it is large and the party has used up its budget, and those of [`Receiving::next`].
+    pub(super) async fn collect(
+        &mut self,
+        limit: usize,
+        what: &str,
+        budget: (&MemoryBudget, Party),
+    ) -> Result<Bytes, Error> {
         let within = self.idle;
-        tokio::time::timeout(within, self.gather(limit, what)).await.unwrap_or_else(|_| Err(stalled()))
+        tokio::time::timeout(within, self.gather(limit, what, Some(budget))).await.unwrap_or_else(|_| Err(stalled()))
     }
 
-    /// [`Receiving::collect`] for what fits into a packet or two; again it gives the same.
+    /// The whole of a body that fits into a packet or two. A second call gives the same.
     ///
     /// # Errors
-    /// As there.
+    /// 413 when it has more than `limit` bytes, and those of [`Receiving::next`].
     pub async fn collect_short(&mut self, limit: usize, what: &str) -> Result<Bytes, Error> {
         if let Some(all) = &self.short {
             return Ok(all.clone());
         }
         let within = self.idle.min(SHORT);
-        let all = tokio::time::timeout(within, self.gather(limit, what)).await.unwrap_or_else(|_| Err(stalled()))?;
+        let all =
+            tokio::time::timeout(within, self.gather(limit, what, None)).await.unwrap_or_else(|_| Err(stalled()))?;
         self.short = Some(all.clone());
         Ok(all)
     }
 
-    async fn gather(&mut self, limit: usize, what: &str) -> Result<Bytes, Error> {
-        let Some(first) = self.next().await? else { return Ok(Bytes::new()) };
-        let mut whole = BytesMut::new();
-        let mut piece = Some(first);
-        while let Some(bytes) = piece {
-            if whole.len() + bytes.len() > limit {
+    async fn gather(
+        &mut self,
+        limit: usize,
+        what: &str,
+        mut budget: Option<(&MemoryBudget, Party)>,
+    ) -> Result<Bytes, Error> {
+        let (mut whole, mut share) = (BytesMut::new(), None);
+        while let Some(bytes) = self.next().await? {
+            let length = whole.len() + bytes.len();
+            if length > limit {
                 return Err(Error::too_large(limit as u64, what));
             }
+            if let Some((budget, party)) = budget.take_if(|_| length as u64 > budget::SMALL) {
+                let busy = || Error::too_many(2, "too many large requests are in progress: try again in a moment");
+                share = Some(budget.take(party, limit as u64).ok_or_else(busy)?);
+            }
             whole.extend_from_slice(&bytes);
-            piece = self.next().await?;
         }
-        Ok(whole.freeze())
+        Ok(if let Some(share) = share { share.tie(whole.freeze()) } else { whole.freeze() })
     }
 }
 
@@ -208,7 +222,7 @@ pub enum Piece {
 pub struct Body {
     kind: Kind,
     exchange: Option<Exchange>,
-    share: Option<Box<UnreadShare>>,
+    share: Option<Box<MemoryShare>>,
 }
 
 #[derive(Debug)]
@@ -257,7 +271,7 @@ impl Body {
     }
 
     /// Counts a body in memory as unread until the connection has sent it.
-    pub(super) fn counted(self, share: UnreadShare) -> Self {
+    pub(super) fn counted(self, share: MemoryShare) -> Self {
         Self { share: Some(Box::new(share)), ..self }
     }
 
@@ -495,124 +509,5 @@ fn short() -> io::Error {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use super::*;
-
-    /// A file in memory; `cold` parts say they would block.
-    #[derive(Debug)]
-    pub(crate) struct MemoryFile {
-        pub(crate) bytes: Vec<u8>,
-        pub(crate) cold: bool,
-    }
-
-    impl File for MemoryFile {
-        fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-            let rest = self.bytes.get(usize::try_from(offset).unwrap()..).unwrap_or_default();
-            let n = rest.len().min(buf.len());
-            buf[..n].copy_from_slice(&rest[..n]);
-            Ok(n)
-        }
-        fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-            if self.cold { Err(io::ErrorKind::WouldBlock.into()) } else { self.read_at(buf, offset) }
-        }
-        fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-            Err(io::ErrorKind::Unsupported.into())
-        }
-        fn len(&self) -> io::Result<u64> {
-            Ok(self.bytes.len() as u64)
-        }
-        fn set_len(&self, _: u64) -> io::Result<()> {
-            Err(io::ErrorKind::Unsupported.into())
-        }
-        fn sync(&self) -> io::Result<()> {
-            Ok(())
-        }
-        fn start_writeback(&self, _: u64, _: u64) {}
-        fn allocate(&self, _: u64) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    pub(crate) fn pattern(len: usize) -> Vec<u8> {
-        (0..len).map(|n| (n % 251) as u8).collect()
-    }
-
-    fn whole(bytes: &[u8]) -> Vec<Piece> {
-        vec![Piece::Part(ByteRange { start: 0, end: bytes.len() as u64 - 1 })]
-    }
-
-    #[test]
-    fn who_trickles_is_told_from_who_is_slow() {
-        let mut body = Receiving::new(Source::Memory(Bytes::new()), Duration::from_secs(60));
-        let wait = Duration::from_secs(59);
-        assert!(!body.trickles(wait, 1), "the first pause is allowed");
-        assert!(body.trickles(wait, 1), "a byte now and then is not");
-        assert!((0..1000).all(|_| !body.trickles(Duration::from_secs(1), 1100)), "slow is no fault");
-        assert!((0..1000).all(|_| !body.trickles(Duration::ZERO, 1)), "only waiting counts");
-        assert!(!body.trickles(wait, 1 << 17), "a pause that is made up for");
-    }
-
-    #[tokio::test]
-    async fn hot_and_cold_files_arrive_whole() {
-        let bytes = pattern(BLOCK * 3 + 17);
-        for cold in [false, true] {
-            let file = Arc::new(MemoryFile { bytes: bytes.clone(), cold });
-            let body = Body::file(file, whole(&bytes), &Blocks::default(), &TaskScope::new());
-            assert_eq!(body.len(), bytes.len() as u64);
-            assert_eq!(body.collect().await.unwrap().to_bytes(), bytes, "cold {cold}");
-        }
-    }
-
-    #[tokio::test]
-    async fn who_reads_slowly_keeps_nobody_from_the_disk() {
-        let (bytes, blocks, scope) = (pattern(BLOCK * 3), Blocks::default(), TaskScope::new());
-        let cold = || Arc::new(MemoryFile { bytes: bytes.clone(), cold: true });
-        let mut slow = Vec::new();
-        for _ in 0..16 {
-            let mut body = Body::file(cold(), whole(&bytes), &blocks, &scope);
-            // One block is taken, and with that the next one begun.
-            body.frame().await.unwrap().unwrap();
-            slow.push(body);
-        }
-        let quick = Body::file(cold(), whole(&bytes), &blocks, &scope).collect();
-        let quick = tokio::time::timeout(Duration::from_secs(60), quick).await.expect("it has its turns");
-        assert_eq!(quick.unwrap().to_bytes(), bytes);
-    }
-
-    #[tokio::test]
-    async fn text_and_parts_keep_their_order() {
-        let bytes = pattern(1000);
-        for cold in [false, true] {
-            let pieces = vec![
-                Piece::Text("<".into()),
-                Piece::Part(ByteRange { start: 10, end: 19 }),
-                Piece::Text("|".into()),
-                Piece::Part(ByteRange { start: 500, end: 500 }),
-                Piece::Text(">".into()),
-            ];
-            let file = Arc::new(MemoryFile { bytes: bytes.clone(), cold });
-            let body = Body::file(file, pieces, &Blocks::default(), &TaskScope::new());
-            assert_eq!(body.len(), 14);
-            let want = [b"<", &bytes[10..20], b"|", &bytes[500..501], b">"].concat();
-            assert_eq!(body.collect().await.unwrap().to_bytes(), want, "cold {cold}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_file_that_is_too_short_breaks_the_body() {
-        for cold in [false, true] {
-            let file = Arc::new(MemoryFile { bytes: pattern(100), cold });
-            let pieces = vec![Piece::Part(ByteRange { start: 0, end: 199 })];
-            let body = Body::file(file, pieces, &Blocks::default(), &TaskScope::new());
-            assert!(matches!(body.collect().await, Err(BodyError::Read(_))), "cold {cold}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_request_body_is_bounded() {
-        let body = |len| Receiving::new(Source::Memory(pattern(len).into()), Duration::from_secs(1));
-        assert_eq!(body(10).collect(10, "x").await.unwrap().len(), 10);
-        assert_eq!(body(11).collect(10, "x").await.unwrap_err().status(), http::StatusCode::PAYLOAD_TOO_LARGE);
-        assert!(body(0).collect(10, "x").await.unwrap().is_empty());
-    }
-}
+#[path = "body_tests.rs"]
+pub(crate) mod tests;

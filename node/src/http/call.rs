@@ -12,10 +12,11 @@ use super::client::Client;
 use super::error::Error;
 use super::forwarded::Through;
 use super::query::{Query, QueryError};
-use super::{AppState, Origin, Surface, credentials, intake};
+use super::{AppState, Origin, Surface, credentials};
 use crate::auth::{AuthError, Authenticator, ClientCredentials, ClientSecret, Principal, RepositoryAction};
 use crate::policy::{AccessDenial, CatalogPermit, Gate, Permit, RepositoryRight};
 use crate::registry::Registry;
+use crate::workers::places::client_network;
 
 /// What is said of a wrong password where not everybody logs in: the same for all names, so that nobody learns who there is.
 const NOT_HERE: &str = "wrong name or password, or this account may not log in at this site: `portolan user login-at \
@@ -176,7 +177,7 @@ impl Call {
     /// Who the request counts for: the client's address, or its network, or the site it came over. The operator's socket
     /// has none.
     pub(super) fn party(&self) -> Option<IpAddr> {
-        self.through().map(Through::party).or_else(|| self.client.address.map(intake::whose))
+        self.through().map(Through::party).or_else(|| self.client.address.map(client_network))
     }
 
     pub(super) fn method(&self) -> &Method {

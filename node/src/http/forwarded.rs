@@ -1,5 +1,5 @@
 //! Requests that another site hands on: they take the same way as any other, and nothing but the administration interface
-//! is open to them. No state.
+//! and deletes of manifests are open to them. No state.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) const PORTOLAN_SITE: &str = "portolan-site";
 pub(super) const TOLD: [&str; 3] = ["content-type", "accept", "x-is-resource-name"];
 
 /// What of an answer's headers another site repeats.
-const REPEATED: [&str; 6] = ["content-type", "location", "link", "x-total-count", "retry-after", "allow"];
+const REPEATED: [&str; 7] = ["content-type", "warning", "location", "link", "x-total-count", "retry-after", "allow"];
 
 /// The site a request came over.
 #[derive(Clone, Debug)]
@@ -70,7 +70,8 @@ impl ForwardedApi {
     fn request(&self, caller: Caller, asked: ForwardedRequest) -> Result<(Arc<Origin>, Request<Source>), Error> {
         let ForwardedRequest { request, asker, method, target, headers, body } = asked;
         let malformed = |error: http::Error| Error::bad("BAD_REQUEST", error.to_string());
-        if !target.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with('/')) {
+        let is_api = target.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with('/'));
+        if !is_api && !super::api::deletes::is_of_client(&method, &target) {
             return Err(Error::no_route());
         }
         let mut made = Request::builder().method(&*method).uri(target).header(X_REQUEST_ID, request);
@@ -123,7 +124,10 @@ fn refusal(error: &Error, request: &str) -> ForwardedResponse {
 /// What another site answered, as an answer of this one.
 pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
     let mut response = super::Response::new(super::body::Body::full(answered.body));
-    *response.status_mut() = StatusCode::from_u16(answered.status).unwrap_or(StatusCode::BAD_GATEWAY);
+    // The API never redirects. A client would follow with its credentials and body to a place that the other site chose.
+    let status = StatusCode::from_u16(answered.status).ok();
+    let status = status.filter(|status| !status.is_redirection() && !status.is_informational());
+    *response.status_mut() = status.unwrap_or(StatusCode::BAD_GATEWAY);
     for (name, value) in answered.headers {
         // Another site says what it says, not what this one does with connections and cookies.
         let known = REPEATED.contains(&name.as_str()).then(|| HeaderName::try_from(name).ok()).flatten();
@@ -132,4 +136,17 @@ pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
         }
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_site_cannot_redirect_a_client() {
+        for (status, shown) in [(201, 201), (404, 404), (101, 502), (302, 502), (307, 502), (0, 502)] {
+            let headers = vec![("location".into(), "/v2/a/b/manifests/1".into())];
+            assert_eq!(repeated(ForwardedResponse { status, headers, body: Bytes::new() }).status(), shown);
+        }
+    }
 }

@@ -1,98 +1,204 @@
-//! Who may connect: a bound on all connections together, and one on those of an address, before anything is read.
+//! Who may connect: a bound on all connections of a listener, and one on those of an address, before anything is read.
+//!
+//! A full listener closes a connection of the address that has the most. State: the open connections of each address.
 
-use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, oneshot};
 
-/// Connections by address.
-type Addresses = Arc<Mutex<HashMap<IpAddr, usize>>>;
+use super::traffic::Traffic;
+use crate::workers::places::client_network;
 
-/// The bounds of a listener, or of several together. Cheap to clone.
+/// Connections that one machine needs. Beyond these, an address can lose busy ones too.
+const USUAL: usize = 32;
+
+/// A connection is idle after this long without a request or a byte.
+const IDLE: Duration = Duration::from_secs(1);
+
+/// The bounds of a listener. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Intake {
-    all: Arc<Semaphore>,
+    all: usize,
     per_address: usize,
-    addresses: Addresses,
+    table: Arc<Mutex<Table>>,
+    freed: Arc<Notify>,
+}
+
+/// A client's network; `None` for trusted proxies and the operator's socket, which have no limit of their own.
+type Address = Option<IpAddr>;
+
+#[derive(Debug, Default)]
+struct Table {
+    open: HashMap<Address, BTreeMap<u64, Connection>>,
+    count: usize,
+    last_id: u64,
+}
+
+#[derive(Debug)]
+struct Connection {
+    traffic: Arc<Traffic>,
+    /// Its bytes when it was last seen busy, and that time. Only a full listener looks, so requests pay nothing for it.
+    seen: (u64, Duration),
+    /// Dropping this ends the connection.
+    _keep: oneshot::Sender<()>,
 }
 
 /// The place of one connection, given back when dropped.
 #[derive(Debug)]
 pub(super) struct Place {
-    _all: OwnedSemaphorePermit,
-    address: Option<(IpAddr, Addresses)>,
+    intake: Intake,
+    key: (Address, u64),
+    kept: oneshot::Receiver<()>,
+    /// Whether its address had the usual number of connections already.
+    pub(super) is_extra: bool,
+}
+
+/// Why a connection gets no place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NoPlace {
+    /// Its address has its share: close it.
+    Refused,
+    /// All places are in fair use: try again after [`Intake::changed`].
+    Wait,
+}
+
+impl Connection {
+    fn is_idle(&mut self, now: Duration) -> bool {
+        let (moved, is_active) = self.traffic.progress();
+        if is_active || moved != self.seen.0 {
+            self.seen = (moved, now);
+        }
+        now.saturating_sub(self.seen.1) >= IDLE
+    }
+}
+
+impl Table {
+    /// The connection that makes room for an address with `own` connections: the oldest idle one of an address with no
+    /// fewer, else the newest of an address with unusually many. Addresses with more go first.
+    fn victim(&mut self, own: usize, now: Duration) -> Option<(Address, u64)> {
+        let candidates = self.open.iter_mut().filter(|(_, open)| open.len() >= own).filter_map(|(address, open)| {
+            let idle = open.iter_mut().find_map(|(id, connection)| connection.is_idle(now).then_some(*id));
+            let has_too_many = address.is_some() && open.len() > USUAL.max(2 * own);
+            let id = idle.or_else(|| open.keys().next_back().copied().filter(|_| has_too_many))?;
+            Some(((idle.is_some(), open.len()), (*address, id)))
+        });
+        candidates.max().map(|(_, key)| key)
+    }
+
+    fn remove(&mut self, (address, id): (Address, u64)) {
+        let Some(open) = self.open.get_mut(&address) else { return };
+        self.count -= usize::from(open.remove(&id).is_some());
+        if open.is_empty() {
+            self.open.remove(&address);
+        }
+    }
 }
 
 impl Intake {
     pub(super) fn new(all: usize, per_address: usize) -> Self {
-        Self { all: Arc::new(Semaphore::new(all.max(1))), per_address: per_address.max(1), addresses: Arc::default() }
+        Self { all: all.max(1), per_address: per_address.max(1), table: Arc::default(), freed: Arc::default() }
     }
 
-    /// Waits until there is room for one more connection; those who come meanwhile wait in the kernel's queue.
-    pub(super) async fn room(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.all).acquire_owned().await.ok()
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place for a connection from `address`; `None` when it has as many as it may.
-    pub(super) fn place(&self, room: OwnedSemaphorePermit, address: Option<IpAddr>) -> Option<Place> {
-        let Some(address) = address.map(whose) else { return Some(Place { _all: room, address: None }) };
-        let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = addresses.entry(address).or_default();
-        if *count >= self.per_address {
-            return None;
+    /// A place for a connection from `address`, at the monotonic time `now`.
+    pub(super) fn place(&self, address: Address, traffic: &Arc<Traffic>, now: Duration) -> Result<Place, NoPlace> {
+        let (address, mut table) = (address.map(client_network), self.table());
+        let own = table.open.get(&address).filter(|_| address.is_some()).map_or(0, BTreeMap::len);
+        let is_extra = own >= USUAL;
+        if own >= self.per_address {
+            return Err(NoPlace::Refused);
         }
-        *count += 1;
-        Some(Place { _all: room, address: Some((address, Arc::clone(&self.addresses))) })
+        if table.count >= self.all {
+            // A connection that waits holds up all behind it, so an extra one may not.
+            let victim = table.victim(own, now).ok_or(if is_extra { NoPlace::Refused } else { NoPlace::Wait })?;
+            table.remove(victim);
+        }
+        table.count += 1;
+        table.last_id += 1;
+        let (id, (keep, kept)) = (table.last_id, oneshot::channel());
+        let connection = Connection { traffic: Arc::clone(traffic), seen: (0, now), _keep: keep };
+        table.open.entry(address).or_default().insert(id, connection);
+        Ok(Place { intake: self.clone(), key: (address, id), kept, is_extra })
+    }
+
+    /// Returns when a connection has ended, or one may have become idle.
+    pub(super) async fn changed(&self) {
+        let _ = tokio::time::timeout(IDLE / 4, self.freed.notified()).await;
+    }
+}
+
+impl Place {
+    /// Returns when the place has gone to another connection. This one must then close at once.
+    pub(super) async fn evicted(&mut self) {
+        let _ = (&mut self.kept).await;
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let Some((address, addresses)) = self.address.take() else { return };
-        let mut addresses = addresses.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = addresses.get_mut(&address) {
-            *count -= 1;
-            if *count == 0 {
-                addresses.remove(&address);
-            }
-        }
-    }
-}
-
-/// One party has a whole /64 of IPv6 addresses.
-pub(super) fn whose(address: IpAddr) -> IpAddr {
-    match address {
-        IpAddr::V4(_) => address,
-        IpAddr::V6(v6) => match v6.to_ipv4_mapped() {
-            Some(v4) => IpAddr::V4(v4),
-            None => IpAddr::V6(Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64)),
-        },
+        self.intake.table().remove(self.key);
+        self.intake.freed.notify_one();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::world::RealClock;
 
-    #[tokio::test]
-    async fn an_address_has_its_share_and_gives_it_back() {
-        let intake = Intake::new(10, 2);
-        let one: IpAddr = "10.0.0.1".parse().unwrap();
-        let take = async |a| intake.place(intake.room().await.unwrap(), Some(a));
-        let (a, b) = (take(one).await, take(one).await);
-        assert!(a.is_some() && b.is_some() && take(one).await.is_none());
-        assert!(take("10.0.0.2".parse().unwrap()).await.is_some());
-        drop(a);
-        assert!(take("::ffff:10.0.0.1".parse().unwrap()).await.is_some());
-        drop(b);
-        assert!(intake.addresses.lock().unwrap().is_empty());
-        assert_eq!(intake.all.available_permits(), 10);
+    /// Client 0 is a trusted proxy.
+    fn address(client: u8) -> Address {
+        (client > 0).then(|| IpAddr::from([10, 0, 0, client]))
+    }
+
+    fn traffic() -> Arc<Traffic> {
+        Traffic::new(Arc::new(RealClock::new()))
     }
 
     #[test]
-    fn a_network_of_ipv6_is_one_party() {
-        assert_eq!(whose("2001:db8::1".parse().unwrap()), whose("2001:db8::ffff:1".parse().unwrap()));
-        assert_ne!(whose("2001:db8::1".parse().unwrap()), whose("2001:db8:0:1::1".parse().unwrap()));
+    fn an_address_has_its_share_and_gives_it_back() {
+        let intake = Intake::new(10, 2);
+        let take = |client| intake.place(address(client), &traffic(), Duration::ZERO);
+        let held = [1, 1, 0, 0, 0].map(|client| take(client).unwrap());
+        assert!(take(1).is_err() && take(2).is_ok());
+        drop(held);
+        assert!(take(1).is_ok());
+        let table = intake.table();
+        assert_eq!((table.open.len(), table.count), (0, 0));
+    }
+
+    #[test]
+    fn a_full_listener_makes_room_at_the_cost_of_the_largest_address() {
+        const BUSY: bool = true;
+        // Two clients with their connections, the client that comes, and the one that loses a connection.
+        for (open, comes, loses) in [
+            ([(1, 3, !BUSY), (2, 5, !BUSY)], 3, Ok(2)),
+            ([(1, 3, !BUSY), (2, 50, BUSY)], 3, Ok(1)),
+            ([(1, 40, BUSY), (2, 50, BUSY)], 3, Ok(2)),
+            ([(1, 40, BUSY), (2, 50, BUSY)], 1, Err(NoPlace::Refused)),
+            ([(1, 3, !BUSY), (2, 50, BUSY)], 2, Err(NoPlace::Refused)),
+            ([(1, 3, BUSY), (2, 32, BUSY)], 3, Err(NoPlace::Wait)),
+            ([(0, 50, BUSY), (2, 5, BUSY)], 3, Err(NoPlace::Wait)),
+            ([(0, 50, BUSY), (2, 40, BUSY)], 0, Ok(2)),
+        ] {
+            let (intake, mut held) = (Intake::new(open[0].1 + open[1].1, 100), Vec::new());
+            for (client, count, is_busy) in open {
+                let traffic = traffic();
+                held.extend(
+                    (0..count).map(|_| (client, intake.place(address(client), &traffic, Duration::ZERO).unwrap())),
+                );
+                traffic.moved(usize::from(is_busy));
+            }
+            let placed = intake.place(address(comes), &traffic(), IDLE);
+            held.retain_mut(|(_, place)| place.kept.try_recv() == Err(oneshot::error::TryRecvError::Closed));
+            assert_eq!(held.len(), usize::from(loses.is_ok()), "{open:?} {comes}");
+            assert_eq!(placed.map(|_| held[0].0), loses, "{open:?} {comes}");
+        }
     }
 }

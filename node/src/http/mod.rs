@@ -9,9 +9,11 @@ mod acme;
 mod api;
 pub mod blocks;
 pub mod body;
+mod budget;
 mod call;
 pub mod challenge;
 pub mod client;
+mod counted;
 pub mod credentials;
 pub mod error;
 mod following;
@@ -31,7 +33,6 @@ mod surveys;
 mod tls;
 pub mod token;
 pub mod traffic;
-mod unread;
 pub mod v2;
 
 #[cfg(test)]
@@ -50,12 +51,15 @@ use crate::policy::Gate;
 use crate::registry::Registry;
 use crate::telemetry::{Metrics, RequestIds};
 use crate::workers::TaskScope;
-use crate::workers::places::WorkSlots;
+use crate::workers::places::{WorkLimits, WorkSlots};
 use storage::Health;
 
 pub use api::{Term, path_of, terms_of};
 pub use respond::respond;
 pub use server::{BindError, BoundAddresses, PeerAcceptor, Server};
+
+/// Pushes of large manifests at the same time. The memory budget bounds the bytes of those that wait.
+const LARGE_PUSHES: WorkLimits = WorkLimits { places: 8, places_each: 1, waiting: 1024, waiting_each: 256 };
 
 /// An answer on its way out.
 pub type Response = http::Response<body::Body>;
@@ -139,9 +143,16 @@ pub struct AppState {
     parts: HttpParts,
     ids: RequestIds,
     blocks: blocks::Blocks,
-    unread: unread::UnreadAnswers,
+    /// Answers that their clients have not read yet.
+    unread: budget::MemoryBudget,
+    /// Request bodies in memory.
+    collected: budget::MemoryBudget,
+    large_pushes: WorkSlots,
+    changes: api::changes::ChangeShares,
     readiness: Readiness,
     surveys: WorkSlots,
+    /// For those of them that wait for manifests of other sites.
+    waiting_surveys: WorkSlots,
     /// Requests that wait for another site.
     forwards: forward_limits::ForwardLimits,
     /// The first proxy that was seen not to say whether clients come by HTTPS.
@@ -161,9 +172,13 @@ impl AppState {
             parts,
             ids,
             blocks,
-            unread: unread::UnreadAnswers::default(),
+            unread: budget::MemoryBudget::default(),
+            collected: budget::MemoryBudget::default(),
+            large_pushes: WorkSlots::new(LARGE_PUSHES),
+            changes: api::changes::ChangeShares::new(),
             readiness,
             surveys: surveys::places(cores),
+            waiting_surveys: WorkSlots::new(surveys::ASIDE),
             forwards: forward_limits::ForwardLimits::new(),
             silent_proxy: OnceLock::new(),
             certificate: OnceLock::new(),

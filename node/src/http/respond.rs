@@ -65,7 +65,7 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
 /// Refuses a large answer from memory to a caller who has not read its earlier ones.
 fn within_budget(call: &Call, response: Response) -> Result<Response, Error> {
     let bytes = response.body().len();
-    if bytes <= super::unread::SMALL || response.body().is_file() || call.method() != Method::GET {
+    if bytes <= super::budget::SMALL || response.body().is_file() || call.method() != Method::GET {
         return Ok(response);
     }
     let share = call.app.unread.take(super::surveys::party(call), bytes);

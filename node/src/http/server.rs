@@ -1,16 +1,13 @@
 //! Listeners and connections.
-//!
 //! [`Server::bind`] takes the addresses, [`Server::serve`] answers on them until the scope stops: then nothing new is
 //! accepted, running requests get the time of `http.drain`, and what is left is cut. Everything a stranger can make
 //! this file hold is bounded, in number and in time: connections, those of one address, handshakes, heads, streams,
 //! idle connections, and answers nobody reads.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use http::Request;
@@ -21,13 +18,14 @@ use hyper_util::server::conn::auto;
 use protocol::seam::Clock;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
 use super::body::Source;
 use super::client::Peer;
-use super::intake::{Intake, Place};
+use super::counted::Counted;
+use super::intake::{Intake, NoPlace, Place};
 use super::tls::{self, TlsError};
 use super::traffic::{Look, Traffic};
 use super::{AppState, Origin, Surface, operator, respond};
@@ -39,8 +37,8 @@ use crate::workers::TaskScope;
 const HTTP1_BUFFER: usize = 128 * 1024;
 /// Largest list of headers over HTTP/2.
 const HTTP2_HEADERS: u32 = 32 * 1024;
-/// Streams of one HTTP/2 connection at the same time.
-const HTTP2_STREAMS: u32 = 100;
+/// Streams of one HTTP/2 connection at the same time, and of an extra one of its address. Each can hold an unread answer.
+const HTTP2_STREAMS: (u32, u32) = (100, 8);
 /// Streams a client may reset before they were accepted, and those we reset for its faults (rapid reset).
 const HTTP2_RESETS: usize = 20;
 /// What a client may send ahead of being read, on a stream and on a connection.
@@ -49,9 +47,6 @@ const HTTP2_WINDOWS: (u32, u32) = (1 << 20, 2 << 20);
 const HTTP2_SEND: usize = 256 * 1024;
 /// How often a silent HTTP/2 client is asked whether it is there, and how long it may take to say so.
 const HTTP2_PING: Duration = Duration::from_secs(20);
-/// A connection whose input was not read stays open for the client to read its answer: until the input pauses for so
-/// long, for so long in all, and for so many bytes.
-const LINGER: (Duration, Duration, usize) = (Duration::from_millis(500), Duration::from_secs(10), 8 << 20);
 /// Connections kept apart for telemetry, and for the operator's socket, so that a full node can still be looked at.
 const RESERVED: usize = 64;
 /// Connections to the listener for HTTP-01 challenges: in all, and from one address.
@@ -298,7 +293,6 @@ impl Door {
     async fn tcp(self, listener: TcpListener, tls: Option<Arc<ServerConfig>>, surface: Surface) {
         let local = listener.local_addr().ok();
         loop {
-            let Some(room) = self.room().await else { return };
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = self.scope.stopping() => return,
@@ -312,12 +306,8 @@ impl Door {
             };
             // A proxy's connections are those of many clients, whose number is for it to bound.
             let one = Some(peer.ip()).filter(|peer| !self.app.parts.settings.proxies.have(*peer));
-            let Some(place) = self.intake.place(room, one) else {
-                self.app.metrics().refused("address_limit");
-                tracing::debug!(%peer, "too many connections from this address");
-                continue;
-            };
             let origin = self.origin(surface.clone(), tls.is_some(), local, Some(Peer::new(peer)));
+            let Some(place) = self.place(one, &origin).await else { continue };
             let (door, tls) = (self.clone(), tls.clone());
             self.scope.spawn("connection", async move { door.connection(stream, tls, origin, place).await });
         }
@@ -325,7 +315,6 @@ impl Door {
 
     async fn unix(self, listener: UnixListener) {
         loop {
-            let Some(room) = self.room().await else { return };
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = self.scope.stopping() => return,
@@ -337,18 +326,28 @@ impl Door {
                     continue;
                 }
             };
-            let Some(place) = self.intake.place(room, None) else { continue };
             let origin = self.origin(Surface::Socket, false, None, None);
+            let Some(place) = self.place(None, &origin).await else { continue };
             let door = self.clone();
             self.scope.spawn("operator connection", async move { door.http(stream, None, origin, place).await });
         }
     }
 
-    async fn room(&self) -> Option<tokio::sync::OwnedSemaphorePermit> {
-        tokio::select! {
-            room = self.intake.room() => room,
-            () = self.scope.stopping() => None,
+    /// `None`: close the connection. While this waits, later ones stay in the kernel's queue.
+    async fn place(&self, address: Option<IpAddr>, origin: &Origin) -> Option<Place> {
+        loop {
+            match self.intake.place(address, &origin.traffic, self.app.clock().monotonic()) {
+                Ok(place) => return Some(place),
+                Err(NoPlace::Refused) => break,
+                Err(NoPlace::Wait) => tokio::select! {
+                    () = self.intake.changed() => {}
+                    () = self.scope.stopping() => return None,
+                },
+            }
         }
+        self.app.metrics().refused("address_limit");
+        tracing::debug!(peer = ?origin.peer, "too many connections from this address");
+        None
     }
 
     /// What failed is one connection, or the process is out of files: either way the listener goes on.
@@ -370,7 +369,13 @@ impl Door {
         })
     }
 
-    async fn connection(self, stream: TcpStream, tls: Option<Arc<ServerConfig>>, origin: Arc<Origin>, place: Place) {
+    async fn connection(
+        self,
+        stream: TcpStream,
+        tls: Option<Arc<ServerConfig>>,
+        origin: Arc<Origin>,
+        mut place: Place,
+    ) {
         // Small answers must not wait for an acknowledgement of the one before.
         let _ = stream.set_nodelay(true);
         let Some(config) = tls else { return self.http(stream, None, origin, place).await };
@@ -391,6 +396,7 @@ impl Door {
         };
         let shaken = tokio::select! {
             shaken = tokio::time::timeout(self.times.head, shaking) => shaken,
+            () = place.evicted() => return self.app.metrics().refused("evicted"),
             () = self.scope.stopping() => return,
         };
         match shaken {
@@ -412,13 +418,13 @@ impl Door {
     }
 
     /// Serves one connection to its end. `h2`: what was agreed on, if anything.
-    async fn http<S>(self, stream: S, h2: Option<bool>, origin: Arc<Origin>, place: Place)
+    async fn http<S>(self, stream: S, h2: Option<bool>, origin: Arc<Origin>, mut place: Place)
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let metrics = Arc::clone(self.app.metrics());
         metrics.connections.inc();
-        let builder = builder(self.times, h2, Streams(self.scope.clone()));
+        let builder = builder(self.times, h2, place.is_extra, Streams(self.scope.clone()));
         let stream = TokioIo::new(Counted::new(stream, Arc::clone(&origin.traffic)));
         let (app, of) = (Arc::clone(&self.app), Arc::clone(&origin));
         let service = service_fn(move |request: Request<Incoming>| {
@@ -428,6 +434,10 @@ impl Door {
         let mut connection = Box::pin(builder.serve_connection(stream, service));
         let ended = tokio::select! {
             ended = &mut connection => ended.map_err(|error| error.to_string()),
+            () = place.evicted() => {
+                metrics.refused("evicted");
+                Err("closed to make room for another client".into())
+            }
             why = self.watch(&origin.traffic) => {
                 connection.as_mut().graceful_shutdown();
                 self.wind_down(connection, why).await
@@ -513,7 +523,7 @@ fn judge(before: Option<Look>, now: Look, idle: Duration) -> Option<End> {
 }
 
 /// Every bound on the two protocols. A time limit without a timer would be silently no limit.
-fn builder(times: Times, h2: Option<bool>, streams: Streams) -> auto::Builder<Streams> {
+fn builder(times: Times, h2: Option<bool>, is_extra: bool, streams: Streams) -> auto::Builder<Streams> {
     let mut builder = auto::Builder::new(streams);
     builder
         .http1()
@@ -529,7 +539,7 @@ fn builder(times: Times, h2: Option<bool>, streams: Streams) -> auto::Builder<St
         .timer(TokioTimer::new())
         .keep_alive_interval(HTTP2_PING)
         .keep_alive_timeout(HTTP2_PING)
-        .max_concurrent_streams(HTTP2_STREAMS)
+        .max_concurrent_streams(if is_extra { HTTP2_STREAMS.1 } else { HTTP2_STREAMS.0 })
         .max_header_list_size(HTTP2_HEADERS)
         .max_pending_accept_reset_streams(HTTP2_RESETS)
         .max_local_error_reset_streams(HTTP2_RESETS * 8)
@@ -556,105 +566,6 @@ where
         self.0.spawn("stream", async move {
             stream.await;
         });
-    }
-}
-
-/// A stream whose bytes are counted, and which closes so that a last answer arrives.
-struct Counted<S> {
-    inner: S,
-    traffic: Arc<Traffic>,
-    closing: Option<Closing>,
-}
-
-/// What is left of the time and the bytes for closing.
-struct Closing {
-    quiet: Pin<Box<tokio::time::Sleep>>,
-    until: tokio::time::Instant,
-    left: usize,
-}
-
-impl Closing {
-    fn begin() -> Self {
-        let now = tokio::time::Instant::now();
-        Self { quiet: Box::pin(tokio::time::sleep(LINGER.0)), until: now + LINGER.1, left: LINGER.2 }
-    }
-
-    /// Reads and drops input; ready when there is none left, or no more of it is waited for.
-    fn poll_drop<S: AsyncRead + Unpin>(&mut self, input: &mut S, cx: &mut Context<'_>) -> Poll<()> {
-        let mut space = [0; 8192];
-        loop {
-            let mut scrap = ReadBuf::new(&mut space);
-            match Pin::new(&mut *input).poll_read(cx, &mut scrap) {
-                Poll::Ready(Ok(())) if !scrap.filled().is_empty() => {
-                    let Some(left) = self.left.checked_sub(scrap.filled().len()) else { return Poll::Ready(()) };
-                    self.left = left;
-                    let quiet = tokio::time::Instant::now() + LINGER.0;
-                    self.quiet.as_mut().reset(quiet.min(self.until));
-                }
-                Poll::Ready(Ok(()) | Err(_)) => return Poll::Ready(()),
-                Poll::Pending => return self.quiet.as_mut().poll(cx),
-            }
-        }
-    }
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for Counted<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        let polled = Pin::new(&mut self.inner).poll_read(cx, buf);
-        self.traffic.moved(buf.filled().len() - before);
-        polled
-    }
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Counted<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.inner).poll_write(cx, buf);
-        self.count(polled)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.inner).poll_write_vectored(cx, bufs);
-        self.count(polled)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.inner.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_flush(cx)
-    }
-
-    /// A socket closed with input in it resets the connection, and the reset takes the answer from a client that is
-    /// still sending (a refused upload). So the input is read to its end, for a moment, once ours has ended.
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.closing.is_none() {
-            ready!(Pin::new(&mut self.inner).poll_shutdown(cx))?;
-            if !self.traffic.has_unread() {
-                return Poll::Ready(Ok(()));
-            }
-        }
-        let this = &mut *self;
-        let closing = this.closing.get_or_insert_with(Closing::begin);
-        closing.poll_drop(&mut this.inner, cx).map(Ok)
-    }
-}
-
-impl<S> Counted<S> {
-    const fn new(inner: S, traffic: Arc<Traffic>) -> Self {
-        Self { inner, traffic, closing: None }
-    }
-
-    fn count(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        if let Poll::Ready(Ok(written)) = &polled {
-            self.traffic.moved(*written);
-        }
-        polled
     }
 }
 

@@ -9,11 +9,14 @@ use std::time::Duration;
 
 use super::call::Call;
 use super::error::Error;
-use crate::auth::PrincipalKind;
+use crate::workers::aside::SlotPools;
 use crate::workers::places::{Party, WorkLimits, WorkSlots};
 
 /// Those who may wait, in all and of one party. Programs ask for some dozens of lists at once.
 const WAITING: (usize, usize) = (1024, 128);
+
+/// Lists that have given up their place to wait for other sites; each keeps a thread. Further ones answer from records.
+pub(super) const ASIDE: WorkLimits = WorkLimits { places: 128, places_each: 32, waiting: 128, waiting_each: 32 };
 
 /// Longest time for a place, and for an answer from then on.
 const LONGEST: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(30));
@@ -42,19 +45,14 @@ pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error
     let own = call.clone();
     let work = move || async move {
         // Held until the work has ended, also when nobody waits for it any more.
-        let _place = place;
-        tokio::time::timeout(LONGEST.1, answer(own)).await
+        let pools = SlotPools { working: own.app.surveys.clone(), waiting: own.app.waiting_surveys.clone() };
+        pools.run(party(&own), place, tokio::time::timeout(LONGEST.1, answer(own))).await
     };
     let answered = call.app.parts.scope.drive("survey", work).await.map_err(Error::internal)?;
     answered.map_err(|_| Error::unavailable(AGAIN, "the search takes too long: narrow it down"))?
 }
 
-/// An account has one share wherever it asks from. Anonymous callers share by address.
+/// Whose share a request uses.
 pub(super) fn party(call: &Call) -> Party {
-    match call.principal.kind() {
-        PrincipalKind::User(id) => Party::User(id),
-        PrincipalKind::Robot(id) => call.registry().party_of_robot(id),
-        PrincipalKind::Operator => Party::Operator,
-        PrincipalKind::Anonymous => call.party().map_or(Party::Operator, Party::Address),
-    }
+    call.registry().party_of(call.principal.kind(), call.party())
 }

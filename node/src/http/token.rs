@@ -17,7 +17,7 @@ use super::challenge::Challenge;
 use super::error::Error;
 use super::query::Query;
 use super::router::CurrentRequest;
-use crate::auth::{ClientCredentials, IssuedToken, Principal, TokenScope};
+use crate::auth::{ClientCredentials, ClientSecret, IssuedToken, Principal, RepositoryAction, TokenScope};
 use crate::policy::MAX_SCOPES;
 
 /// Longest form.
@@ -41,7 +41,7 @@ async fn get(call: &mut Call) -> Result<Response, Error> {
         call.registry().note_login(&call.principal.actor(), &call.id);
     }
     let scopes = scopes(call.query()?.all("scope"));
-    issue(call, &call.principal, &scopes)
+    issue(call, &call.principal, call.credentials().ok(), &scopes)
 }
 
 async fn post(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
@@ -61,13 +61,19 @@ async fn post(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
     let checked = call.check(name, password).await;
     let principal = checked.map_err(|error| call.not_let_in(error, Challenge::administration()))?;
     call.registry().note_login(&principal.actor(), &call.id);
-    issue(call, &principal, &scopes(form.all("scope")))
+    let shown = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
+    issue(call, &principal, Some(shown), &scopes(form.all("scope")))
 }
 
-fn issue(call: &Call, principal: &Principal, asked: &[TokenScope]) -> Result<Response, Error> {
+fn issue(call: &Call, principal: &Principal, shown: Option<ClientCredentials>, asked: &[TokenScope]) -> Result<Response, Error> {
     let granted = call.gate().grant(principal, asked);
+    let deletes = |scope: &TokenScope| matches!(scope, TokenScope::Repository { actions, .. } if actions.contains(&RepositoryAction::Delete));
+    let needs_authority = granted.iter().any(deletes) && call.registry().site().deletes_only_its_own();
     let issued = call.authenticator().issue(principal, granted);
-    let issued = issued.map_err(|error| Error::authentication(error, Challenge::administration()))?;
+    let mut issued = issued.map_err(|error| Error::authentication(error, Challenge::administration()))?;
+    if needs_authority && let Some(ClientCredentials::Basic { name, password }) = shown {
+        call.authenticator().carry(&mut issued, &name, &password);
+    }
     Ok(secret_json(StatusCode::OK, &token(&issued)?))
 }
 
@@ -102,7 +108,6 @@ fn scopes<'a>(parameters: impl Iterator<Item = &'a str>) -> Vec<TokenScope> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::RepositoryAction;
     use proptest::prelude::*;
 
     #[test]

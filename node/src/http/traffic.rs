@@ -67,6 +67,11 @@ impl Traffic {
         self.unread.load(Ordering::Relaxed)
     }
 
+    /// The bytes that have moved, and whether a request is being answered.
+    pub(super) fn progress(&self) -> (u64, bool) {
+        (self.moved.load(Ordering::Relaxed), self.active.load(Ordering::Relaxed) > 0)
+    }
+
     /// How things stand.
     #[must_use]
     pub fn look(&self) -> Look {

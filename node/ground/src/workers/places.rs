@@ -1,10 +1,10 @@
 //! Places for costly work: few at a time, with a share for each party, and a short line in which parties take turns.
 //!
-//! State: who has places, and who waits for one. A free place goes to the party that has waited longest since it got one,
-//! so who asks for much waits for itself.
+//! State: who has places, and who waits for one. A free place goes to the party that has the fewest, and among equals
+//! to the one that has waited longest. A full line drops the newest request of the party with the most.
 
 use std::collections::{HashMap, VecDeque};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
@@ -24,6 +24,15 @@ pub enum Party {
     Operator,
 }
 
+/// The address by which a client is counted: one party has a whole /64 of IPv6 addresses.
+#[must_use]
+pub fn client_network(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => v4.into(),
+        IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64).into(),
+    }
+}
+
 /// How much is done at a time, and how much may wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkLimits {
@@ -35,6 +44,14 @@ pub struct WorkLimits {
     pub waiting: usize,
     /// Those of one party who wait.
     pub waiting_each: usize,
+}
+
+impl WorkLimits {
+    /// Limits for work that pulls wait for. The line is long enough for a cluster that pulls with one account.
+    #[must_use]
+    pub const fn for_pulls(places: usize, places_each: usize) -> Self {
+        Self { places, places_each, waiting: 4096, waiting_each: 2048 }
+    }
 }
 
 /// The line is full.
@@ -81,6 +98,12 @@ impl State {
         self.line.retain(|party| shares.get(party).is_some_and(|share| !share.waiting.is_empty()));
     }
 
+    /// Makes room in a full line for a party with `own` requests in it, at the cost of a party that keeps no fewer.
+    fn drop_from_longest(&mut self, own: usize) -> bool {
+        let longest = self.shares.values_mut().map(|share| &mut share.waiting).max_by_key(|waiting| waiting.len());
+        longest.filter(|waiting| waiting.len() > own + 1).and_then(VecDeque::pop_back).is_some()
+    }
+
     /// Who is next, when there is a place for them: it is taken.
     fn next(&mut self, bounds: &WorkLimits) -> Option<(Party, oneshot::Sender<WorkSlot>)> {
         self.forget_gone();
@@ -88,8 +111,9 @@ impl State {
             return None;
         }
         let shares = &self.shares;
-        let has_room = |party: &Party| shares.get(party).is_some_and(|share| share.taken < bounds.places_each);
-        let party = self.line.remove(self.line.iter().position(has_room)?)?;
+        let taken = self.line.iter().enumerate().filter_map(|(at, party)| Some((shares.get(party)?.taken, at)));
+        let (_, at) = taken.min().filter(|(taken, _)| *taken < bounds.places_each)?;
+        let party = self.line.remove(at)?;
         let share = self.shares.get_mut(&party)?;
         let next = share.waiting.pop_front()?;
         if !share.waiting.is_empty() {
@@ -121,11 +145,10 @@ impl WorkSlots {
     /// A place, as soon as it is this party's turn. Who stops waiting is out of the line.
     ///
     /// # Errors
-    /// [`WorkQueueFull`], at once.
+    /// [`WorkQueueFull`]: at once, or when the request makes room for another party.
     pub async fn take(&self, party: Party) -> Result<WorkSlot, WorkQueueFull> {
         let waiting = self.line_up(party)?;
         self.hand_on();
-        // Nobody drops the other end but with the places themselves.
         waiting.await.map_err(|_| WorkQueueFull)
     }
 
@@ -138,11 +161,14 @@ impl WorkSlots {
         let of_party = share.waiting.len();
         let is_next = is_free && of_party == 0 && share.taken < self.bounds.places_each;
         // Who gets a place at once does not wait.
-        if !is_next && (in_all >= self.bounds.waiting || of_party >= self.bounds.waiting_each) {
+        if !is_next
+            && (of_party >= self.bounds.waiting_each
+                || (in_all >= self.bounds.waiting && !state.drop_from_longest(of_party)))
+        {
             return Err(WorkQueueFull);
         }
         let (sender, receiver) = oneshot::channel();
-        share.waiting.push_back(sender);
+        state.shares.entry(party).or_default().waiting.push_back(sender);
         if of_party == 0 {
             state.line.push_back(party);
         }
@@ -235,16 +261,33 @@ mod tests {
     fn a_full_line_refuses_and_who_went_away_does_not_stand_in_it() {
         let places = places();
         let held = [ask(&places, A), ask(&places, A)];
-        let waiting = [ask(&places, A), ask(&places, A), ask(&places, A)];
+        let mut waiting = [ask(&places, A), ask(&places, A), ask(&places, A)];
         assert!(matches!(ask(&places, A).1, Some(Err(WorkQueueFull))), "three of a party wait");
         let other = ask(&places, B).1.unwrap().expect("there is a place");
-        let fourth = ask(&places, B);
+        let fourth = [ask(&places, B), ask(&places, B)];
+        assert!(matches!(poll(&mut waiting[2].0), Some(Err(WorkQueueFull))), "the longest party made room");
         assert!(matches!(ask(&places, B).1, Some(Err(WorkQueueFull))), "four wait in all");
         drop(waiting);
-        assert_eq!(places.load(), (3, 1));
+        assert_eq!(places.load(), (3, 2));
         assert!(ask(&places, A).1.is_none(), "it waits");
         drop((held, other, fourth));
         assert_eq!(places.load(), (0, 0));
         assert!(places.state().line.is_empty());
+    }
+
+    #[test]
+    fn a_free_place_goes_to_the_party_with_the_fewest() {
+        let places = WorkSlots::new(WorkLimits::for_pulls(2, 2));
+        let (first, _second) = (ask(&places, A), ask(&places, A));
+        let (mut earlier, mut later) = (ask(&places, A).0, ask(&places, B).0);
+        drop(first);
+        assert!(poll(&mut earlier).is_none() && poll(&mut later).is_some());
+    }
+
+    #[test]
+    fn a_network_of_ipv6_is_one_party() {
+        let of = |text: &str| client_network(text.parse().unwrap());
+        assert_eq!((of("2001:db8::1"), of("::ffff:10.0.0.1")), (of("2001:db8::ffff:1"), of("10.0.0.1")));
+        assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));
     }
 }

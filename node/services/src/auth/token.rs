@@ -60,6 +60,9 @@ mod scopes_as_text {
 /// Tokens remembered as read; more begin anew.
 const REMEMBERED: usize = 4096;
 
+/// Longer tokens are read each time: anybody can ask for one with many long scopes.
+const REMEMBERED_LEN: usize = 1024;
+
 /// Reads tokens, and remembers what the last ones said: a client shows one token on every request of a pull. Each is
 /// verified each time; only reading its text is spared.
 #[derive(Debug)]
@@ -86,6 +89,9 @@ impl Reader {
             return Some(Arc::clone(claims));
         }
         let claims = Arc::new(read(payload)?);
+        if token.len() > REMEMBERED_LEN {
+            return Some(claims);
+        }
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         if read.len() >= REMEMBERED {
             read.clear();
@@ -197,6 +203,15 @@ mod tests {
             String::new(),
         ] {
             assert!(key.open(&forged).is_none(), "{forged}");
+        }
+    }
+
+    #[test]
+    fn a_long_token_is_read_and_not_remembered() {
+        let reader = Reader::new(Key::new(&[7; 32]).unwrap());
+        for claims in [claims(), Claims { scopes: vec![TokenScope::Catalog; 64].into(), ..claims() }] {
+            assert_eq!(*reader.open(&reader.sign(&claims).unwrap()).unwrap(), claims);
+            assert_eq!(reader.read.lock().unwrap().len(), 1);
         }
     }
 

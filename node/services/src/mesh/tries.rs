@@ -1,6 +1,7 @@
 //! How often addresses showed secrets that were none. Pure; owned by the site, and forgotten with the process.
 //!
-//! A secret is 32 random bytes, so nobody finds one by trying; who tries is kept from making this site look.
+//! A secret is 32 random bytes, so nobody finds one by trying; the limit only saves work. An address is slowed and not
+//! shut out, because a machine with an expired invitation may share it with machines that have good ones.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -8,18 +9,22 @@ use std::time::Duration;
 
 use protocol::Timestamp;
 
-/// Wrong secrets from an address before it is not heard for a while.
+/// Wrong secrets from an address before it is slowed.
 const MOST: u32 = 10;
 
 /// How long.
-const SHUT: Duration = Duration::from_secs(60 * 60);
+const SLOWED: Duration = Duration::from_secs(60 * 60);
+
+/// The time between two attempts of a slowed address, and the longest wait of one.
+const APART: Duration = Duration::from_millis(250);
+const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
 /// Most addresses remembered; the one that failed longest ago makes room.
 const ADDRESSES: usize = 1024;
 
-/// See the module.
+/// By address: its wrong secrets, the time of the last, and the monotonic time of its next turn.
 #[derive(Debug, Default)]
-pub(super) struct Tries(BTreeMap<IpAddr, (u32, Timestamp)>);
+pub(super) struct Tries(BTreeMap<IpAddr, (u32, Timestamp, Duration)>);
 
 /// Who has an IPv6 address has all of its network.
 fn network(address: IpAddr) -> IpAddr {
@@ -30,21 +35,27 @@ fn network(address: IpAddr) -> IpAddr {
 }
 
 impl Tries {
-    /// Whether an address is not heard now.
-    pub(super) fn is_shut(&self, from: Option<IpAddr>, now: Timestamp) -> bool {
-        let failed = from.and_then(|from| self.0.get(&network(from)));
-        failed.is_some_and(|(count, last)| *count >= MOST && now.since(*last) < SHUT)
+    /// How long an attempt from this address waits; `None`: too many wait already.
+    pub(super) fn turn(&mut self, from: Option<IpAddr>, now: Timestamp, monotonic: Duration) -> Option<Duration> {
+        match from.and_then(|from| self.0.get_mut(&network(from))) {
+            Some((count, last, next)) if *count >= MOST && now.since(*last) < SLOWED => {
+                let wait = Some(next.saturating_sub(monotonic)).filter(|wait| *wait <= LONGEST_WAIT)?;
+                *next = monotonic + wait + APART;
+                Some(wait)
+            }
+            Some(_) | None => Some(Duration::ZERO),
+        }
     }
 
     /// An address showed a secret that is none.
     pub(super) fn failed(&mut self, from: Option<IpAddr>, now: Timestamp) {
         let Some(from) = from.map(network) else { return };
         if self.0.len() >= ADDRESSES && !self.0.contains_key(&from) {
-            let oldest = self.0.iter().min_by_key(|(_, (_, last))| *last).map(|(address, _)| *address);
+            let oldest = self.0.iter().min_by_key(|(_, (_, last, _))| *last).map(|(address, _)| *address);
             oldest.and_then(|oldest| self.0.remove(&oldest));
         }
-        let (count, last) = self.0.entry(from).or_insert((0, now));
-        if now.since(*last) >= SHUT {
+        let (count, last, _) = self.0.entry(from).or_insert((0, now, Duration::ZERO));
+        if now.since(*last) >= SLOWED {
             *count = 0;
         }
         (*count, *last) = (count.saturating_add(1), now);
@@ -55,21 +66,28 @@ impl Tries {
 mod tests {
     use super::*;
 
+    /// Whether the second of two attempts waits. Both must be heard.
+    fn is_slowed(tries: &mut Tries, from: Option<IpAddr>, now: Timestamp) -> bool {
+        let [_, second] = [(); 2].map(|()| tries.turn(from, now, Duration::ZERO).unwrap());
+        !second.is_zero()
+    }
+
     #[test]
-    fn who_tries_too_often_is_not_heard_for_an_hour() {
+    fn an_address_with_many_wrong_secrets_is_slowed_for_an_hour_and_still_heard() {
         let mut tries = Tries::default();
         let at = |text: &str| Some(text.parse().unwrap());
         let now = Timestamp(1_000_000);
         for _ in 0..MOST {
-            assert!(!tries.is_shut(at("10.0.0.1"), now));
+            assert!(!is_slowed(&mut tries, at("10.0.0.1"), now));
             tries.failed(at("10.0.0.1"), now);
             tries.failed(at("2001:db8:0:12ab::7"), now);
         }
-        assert!(tries.is_shut(at("10.0.0.1"), now) && !tries.is_shut(at("10.0.0.2"), now));
-        assert!(tries.is_shut(at("2001:db8:0:12cd::9"), now), "of the same network");
-        assert!(!tries.is_shut(at("10.0.0.1"), now.plus(SHUT)));
-        tries.failed(at("10.0.0.1"), now.plus(SHUT));
-        assert!(!tries.is_shut(at("10.0.0.1"), now.plus(SHUT)), "it begins anew");
+        assert!(is_slowed(&mut tries, at("10.0.0.1"), now) && !is_slowed(&mut tries, at("10.0.0.2"), now));
+        assert!(is_slowed(&mut tries, at("2001:db8:0:12cd::9"), now), "of the same network");
+        assert_eq!((0..100).filter_map(|_| tries.turn(at("10.0.0.1"), now, LONGEST_WAIT)).count(), 21);
+        assert!(!is_slowed(&mut tries, at("10.0.0.1"), now.plus(SLOWED)));
+        tries.failed(at("10.0.0.1"), now.plus(SLOWED));
+        assert!(!is_slowed(&mut tries, at("10.0.0.1"), now.plus(SLOWED)), "it begins anew");
         for n in 0..3 * ADDRESSES as u32 {
             tries.failed(Some(IpAddr::V4(n.into())), now.plus(Duration::from_secs(u64::from(n))));
         }

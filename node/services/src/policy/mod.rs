@@ -58,6 +58,7 @@ impl RepositoryRight for DeleteRight {
 #[derive(Debug)]
 pub struct Permit<R> {
     actor: Actor,
+    holder: PrincipalKind,
     repository: RepositoryName,
     project: Option<ScopeId>,
     right: PhantomData<fn() -> R>,
@@ -65,7 +66,14 @@ pub struct Permit<R> {
 
 impl<R: RepositoryRight> Permit<R> {
     fn new(principal: &Principal, repository: &RepositoryName, project: Option<ScopeId>) -> Self {
-        Self { actor: principal.actor(), repository: repository.clone(), project, right: PhantomData }
+        let (actor, holder) = (principal.actor(), principal.kind());
+        Self { actor, holder, repository: repository.clone(), project, right: PhantomData }
+    }
+
+    /// The account that holds it.
+    #[must_use]
+    pub const fn holder(&self) -> PrincipalKind {
+        self.holder
     }
 
     /// The scope of the project in which the right was found; `None`: there is no such project yet.

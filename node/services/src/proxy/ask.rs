@@ -15,8 +15,9 @@ use super::guard::Guard;
 use super::health::{Allowance, Closed, retry_after};
 use super::name::RemoteName;
 use super::place::RemoteUrl;
-use super::pool::{Answer, Question, Size, late};
+use super::pool::{Answer, Question, Size};
 use super::tokens::Tokens;
+use ground::workers::places::Party;
 
 /// Most redirects that are followed: a registry, its storage, and the storage's region.
 const MAX_HOPS: usize = 5;
@@ -38,19 +39,22 @@ pub(super) struct Ask<'a> {
 
 impl Inner {
     /// The answer to a question; errors that may be over in a moment are waited for, within bounds.
-    pub(super) async fn ask(&self, ask: &Ask<'_>) -> Result<Answer, UpstreamError> {
+    pub(super) async fn ask(&self, party: Party, ask: &Ask<'_>) -> Result<Answer, UpstreamError> {
         let mut tries = 0;
         loop {
-            self.may_ask()?;
-            let error = match Box::pin(self.once(ask)).await {
-                Ok(answer) => {
+            self.may_ask(party)?;
+            let turn = Box::pin(self.turn(party, ask.size)).await?;
+            let error = match Box::pin(self.once(party, ask)).await {
+                Ok(mut answer) => {
+                    answer.body.party_turn = Some(turn);
                     self.health.lock().unwrap_or_else(PoisonError::into_inner).answered();
                     *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = None;
                     return Ok(answer);
                 }
                 Err(error) => error,
             };
-            self.note(&error);
+            drop(turn);
+            self.note(party, &error);
             *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
             tries += 1;
             let Some(pause) = self.pause(&error, tries) else { return Err(error) };
@@ -59,9 +63,9 @@ impl Inner {
         }
     }
 
-    fn may_ask(&self) -> Result<(), UpstreamError> {
+    fn may_ask(&self, party: Party) -> Result<(), UpstreamError> {
         let now = self.seams.clock.monotonic();
-        let open = self.health.lock().unwrap_or_else(PoisonError::into_inner).ask(now);
+        let open = self.health.lock().unwrap_or_else(PoisonError::into_inner).ask(now, party);
         let host = || self.terms.origin.host().into();
         open.map_err(|closed| match closed {
             Closed::Resting(rest) => UpstreamError::Resting { host: host(), rest },
@@ -70,7 +74,7 @@ impl Inner {
     }
 
     /// What an error says about the upstream's health.
-    fn note(&self, error: &UpstreamError) {
+    fn note(&self, party: Party, error: &UpstreamError) {
         let now = self.seams.clock.monotonic();
         let mut health = self.health.lock().unwrap_or_else(PoisonError::into_inner);
         match error {
@@ -88,7 +92,12 @@ impl Inner {
             | UpstreamError::Broken { .. }
             | UpstreamError::Failing { .. } => {
                 self.failures.fetch_add(1, Ordering::Relaxed);
-                health.failed(now);
+                // Once connected, a failure may be due to the name that the party chose.
+                let is_down = matches!(
+                    error,
+                    UpstreamError::Unreachable { .. } | UpstreamError::Late { stage: Stage::Connect, .. }
+                );
+                health.failed(now, (!is_down).then_some(party));
             }
             UpstreamError::Limited { .. } | UpstreamError::Denied { .. } | UpstreamError::Hostile { .. } => {
                 health.answered()
@@ -98,8 +107,8 @@ impl Inner {
 
     /// [`Inner::ask`] for a list that not every registry has; `None`: this one has none. The specification says 404, and
     /// routers that do not know the path say other things.
-    pub(super) async fn ask_if_known(&self, ask: &Ask<'_>) -> Result<Option<Answer>, UpstreamError> {
-        let answer = self.ask(ask).await?;
+    pub(super) async fn ask_if_known(&self, party: Party, ask: &Ask<'_>) -> Result<Option<Answer>, UpstreamError> {
+        let answer = self.ask(party, ask).await?;
         match answer.status().as_u16() {
             200 => Ok(Some(answer)),
             400 | 404 | 405 | 406 | 415 | 501 => {
@@ -140,7 +149,7 @@ impl Inner {
     }
 
     /// One try: as many requests as credentials and redirects take.
-    async fn once(&self, ask: &Ask<'_>) -> Result<Answer, UpstreamError> {
+    async fn once(&self, party: Party, ask: &Ask<'_>) -> Result<Answer, UpstreamError> {
         let (mut scope, path) = match ask.repository.map(|name| self.remote(name)) {
             Some(repository) => (format!("repository:{repository}:pull"), format!("/v2/{repository}/{}", ask.path)),
             None => (REGISTRY.to_owned(), format!("/v2/{}", ask.path)),
@@ -149,7 +158,7 @@ impl Inner {
         let mut authorization = self.tokens.authorization(&self.pool, &scope, None).await?;
         let (mut trail, mut at_home, mut challenged, mut visiting) = (Vec::new(), true, false, false);
         loop {
-            self.keep_pace(&place).await?;
+            self.keep_pace(party).await?;
             let mut headers = ask.headers.clone();
             headers.extend(authorization.clone().map(|shown| (AUTHORIZATION, shown)));
             let question = Question { method: ask.method.clone(), headers, body: Bytes::new(), size: ask.size };
@@ -246,17 +255,5 @@ impl Inner {
             408 | 500 | 502 | 503 | 504 => Err(UpstreamError::Failing { host, status }),
             _ => Ok(()),
         }
-    }
-
-    /// Waits for this request's turn within the limit of requests; who would wait too long is told so at once.
-    async fn keep_pace(&self, to: &RemoteUrl) -> Result<(), UpstreamError> {
-        let (now, longest) = (self.seams.clock.monotonic(), self.terms.patience.turn);
-        let wait = self.requests.lock().unwrap_or_else(PoisonError::into_inner).take_within(now, 1, longest);
-        let wait = wait.ok_or_else(|| late(&to.origin, Stage::Turn, longest))?;
-        if !wait.is_zero() {
-            self.pool.note_wait(wait);
-            self.seams.clock.sleep(wait).await;
-        }
-        Ok(())
     }
 }

@@ -35,7 +35,7 @@ impl UpstreamClient {
         let path = format!("blobs/{digest}");
         let mut offset = from;
         let (answer, size) = loop {
-            let answer = match self.0.ask(&get(repository, &path, offset)).await {
+            let answer = match self.0.ask(self.1, &get(repository, &path, offset)).await {
                 Err(UpstreamError::Denied { .. }) if offset > 0 => {
                     offset = 0;
                     continue;
@@ -102,7 +102,7 @@ impl UpstreamClient {
             headers: HeaderMap::new(),
             size: Size::Small,
         };
-        let answer = self.0.ask(&ask).await?;
+        let answer = self.0.ask(self.1, &ask).await?;
         let size = if answer.status().as_u16() == 200 { answer.header(CONTENT_LENGTH.as_str())? } else { None };
         let size = size.and_then(|text| text.parse().ok());
         answer.leave().await;

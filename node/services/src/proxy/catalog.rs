@@ -67,7 +67,7 @@ impl UpstreamClient {
                 headers: HeaderMap::new(),
                 size: Size::Small,
             };
-            let Some(answer) = self.0.ask_if_known(&ask).await? else { return Ok(None) };
+            let Some(answer) = self.0.ask_if_known(self.1, &ask).await? else { return Ok(None) };
             let (next, origin) = (trail.next(&answer)?, answer.origin().clone());
             let page = answer.whole(MAX_PAGE).await?;
             let page: Page = serde_json::from_slice(&page)

@@ -209,6 +209,22 @@ fn tls_advice(error: &io::Error) -> &'static str {
 }
 
 impl UpstreamError {
+    /// What any client may be told: no host, address, file name or output of a credential helper.
+    #[must_use]
+    pub const fn summary(&self) -> &'static str {
+        match self {
+            Self::Terms(_) | Self::Credentials { .. } => "has settings or credentials that can't be used",
+            Self::Unreachable { .. } | Self::Broken { .. } | Self::Resting { .. } => "can't be reached",
+            Self::Tls { .. } => "failed the TLS handshake",
+            Self::Late { stage: Stage::Turn, .. } => "has too many requests waiting at this node",
+            Self::Late { .. } => "does not answer in time",
+            Self::Denied { .. } => "refuses this name or the credentials",
+            Self::Limited { .. } => "is rate-limiting requests",
+            Self::Failing { .. } => "reports an error",
+            Self::Hostile { .. } => "sent a response that was rejected",
+        }
+    }
+
     /// Whether it may be over in a moment: then another try, another upstream, or an older copy is what helps.
     #[must_use]
     pub const fn is_passing(&self) -> bool {

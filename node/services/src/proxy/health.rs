@@ -7,6 +7,8 @@ use http::HeaderMap;
 use http::header::RETRY_AFTER;
 use protocol::Timestamp;
 
+use ground::workers::places::Party;
+
 /// So many failures in a row open the circuit.
 const FAILURES: u32 = 5;
 /// How long an upstream is left alone at first; twice as long each time it fails again.
@@ -46,6 +48,8 @@ impl Allowance {
 pub(super) struct Health {
     failures: u32,
     rests: u32,
+    /// The party that had all of the failures. Others do not wait for the rest.
+    only: Option<Party>,
     // Monotonic times until which nobody asks.
     resting: Option<Duration>,
     limited: Option<Duration>,
@@ -62,14 +66,14 @@ pub(super) enum Closed {
 
 impl Health {
     /// Whether it may be asked now. When a rest is over one request goes first, and the others wait for how it ends.
-    pub(super) fn ask(&mut self, now: Duration) -> Result<(), Closed> {
+    pub(super) fn ask(&mut self, now: Duration, party: Party) -> Result<(), Closed> {
         if let Some(until) = self.limited {
             if now < until {
                 return Err(Closed::Limited(until.saturating_sub(now)));
             }
             self.limited = None;
         }
-        if let Some(until) = self.resting {
+        if let Some(until) = self.resting.filter(|_| self.only.is_none_or(|only| only == party)) {
             if now < until {
                 return Err(Closed::Resting(until.saturating_sub(now)));
             }
@@ -86,8 +90,9 @@ impl Health {
         self.resting = None;
     }
 
-    /// It did not answer, or with an error of its own.
-    pub(super) fn failed(&mut self, now: Duration) {
+    /// It did not answer, or with an error of its own. `party`: the caller, if its request may be the cause.
+    pub(super) fn failed(&mut self, now: Duration, party: Option<Party>) {
+        self.only = party.filter(|_| self.failures == 0 || self.only == party);
         self.failures = self.failures.saturating_add(1);
         if self.failures >= FAILURES {
             let rest = FIRST_REST.saturating_mul(1 << self.rests.min(8)).min(LONGEST_REST);
@@ -131,19 +136,23 @@ mod tests {
     fn who_fails_again_and_again_is_left_alone_ever_longer() {
         let (mut health, mut now) = (Health::default(), secs(100));
         for _ in 1..FAILURES {
-            health.failed(now);
-            assert_eq!(health.ask(now), Ok(()));
+            health.failed(now, None);
+            assert_eq!(health.ask(now, Party::Operator), Ok(()));
         }
         for rest in [5, 10, 20, 40, 80, 120, 120] {
-            health.failed(now);
-            assert_eq!(health.ask(now), Err(Closed::Resting(secs(rest))));
+            health.failed(now, None);
+            assert_eq!(health.ask(now, Party::Operator), Err(Closed::Resting(secs(rest))));
             now += secs(rest);
-            assert_eq!(health.ask(now), Ok(()), "one goes first");
-            assert_eq!(health.ask(now), Err(Closed::Resting(FIRST_REST)), "and the others wait for it");
+            assert_eq!(health.ask(now, Party::Operator), Ok(()), "one goes first");
+            assert_eq!(
+                health.ask(now, Party::Operator),
+                Err(Closed::Resting(FIRST_REST)),
+                "and the others wait for it"
+            );
         }
         health.answered();
-        health.failed(now);
-        assert_eq!(health.ask(now), Ok(()));
+        health.failed(now, None);
+        assert_eq!(health.ask(now, Party::Operator), Ok(()));
         assert!(!health.is_resting(now));
     }
 
@@ -163,7 +172,10 @@ mod tests {
         assert_eq!(after("soon", true), None);
         let (mut health, now) = (Health::default(), secs(1));
         health.limit(now, secs(9));
-        assert_eq!((health.ask(now), health.ask(secs(10))), (Err(Closed::Limited(secs(9))), Ok(())));
+        assert_eq!(
+            (health.ask(now, Party::Operator), health.ask(secs(10), Party::Operator)),
+            (Err(Closed::Limited(secs(9))), Ok(()))
+        );
     }
 
     #[test]

@@ -106,7 +106,7 @@ impl UpstreamClient {
         let headers = HeaderMap::from_iter([(ACCEPT, KINDS)]);
         let path = format!("manifests/{reference}");
         let ask = Ask { repository: Some(repository), path: &path, method: Method::HEAD, headers, size: Size::Small };
-        let answer = self.0.ask(&ask).await?;
+        let answer = self.0.ask(self.1, &ask).await?;
         let described = match answer.status().as_u16() {
             200 => described(&answer, reference)?.map(Some),
             404 => Some(None),
@@ -142,7 +142,7 @@ impl UpstreamClient {
         let conditional = known.is_some_and(|known| known.write(&mut headers));
         let path = format!("manifests/{reference}");
         let ask = Ask { repository: Some(repository), path: &path, method: Method::GET, headers, size: Size::Small };
-        let answer = self.0.ask(&ask).await?;
+        let answer = self.0.ask(self.1, &ask).await?;
         match answer.status().as_u16() {
             200 => self.0.here(answer, reference).await.map(ManifestAnswer::Here),
             304 if conditional => {

@@ -34,6 +34,7 @@ mod tags;
 mod terms;
 mod tls;
 mod tokens;
+mod turns;
 mod within;
 
 use std::fmt;
@@ -62,6 +63,7 @@ pub use terms::{
 
 use dial::Dial;
 use ground::workers::TaskScope;
+use ground::workers::places::Party;
 use ground::world::Network;
 use guard::Guards;
 use health::Health;
@@ -86,7 +88,7 @@ pub struct UpstreamSeams {
 
 /// One registry outside the mesh. Clones are the same upstream: they share connections, tokens and limits.
 #[derive(Clone)]
-pub struct UpstreamClient(Arc<Inner>);
+pub struct UpstreamClient(Arc<Inner>, Party);
 
 struct Inner {
     terms: UpstreamTerms,
@@ -94,6 +96,7 @@ struct Inner {
     guards: Guards,
     pool: Arc<Pool>,
     tokens: Tokens,
+    turns: turns::Turns,
     health: Mutex<Health>,
     allowance: Mutex<Option<Allowance>>,
     requests: Mutex<UpstreamThrottle>,
@@ -137,7 +140,8 @@ impl UpstreamClient {
         let dial = Dial::new(&terms, Arc::clone(&seams.network), Arc::clone(&clock), guards)?;
         let pool = Pool::new(dial, Arc::clone(&clock), (&terms.limits, terms.patience), guards, scope.clone());
         let keyring = Keyring::new(&terms, guards, Arc::clone(&seams.fs), Arc::clone(&clock), scope);
-        Ok(Self(Arc::new(Inner {
+        let inner = Inner {
+            turns: turns::Turns::new(&terms.limits),
             tokens: Tokens::new(terms.origin.clone(), keyring, clock, guards),
             pool,
             health: Mutex::default(),
@@ -149,7 +153,14 @@ impl UpstreamClient {
             terms,
             seams,
             guards,
-        })))
+        };
+        Ok(Self(Arc::new(inner), Party::Operator))
+    }
+
+    /// The same upstream, whose requests use the share of `party`.
+    #[must_use]
+    pub fn for_party(self, party: Party) -> Self {
+        Self(self.0, party)
     }
 
     /// Why the last request failed; `None`: it was answered, or there was none.

@@ -22,6 +22,7 @@ use super::place::{RemoteOrigin, RemoteUrl};
 use super::terms::{Limits, UpstreamTimeouts};
 use super::within::within;
 use ground::workers::TaskScope;
+use ground::workers::places::WorkSlot;
 
 /// Most idle connections, all origins together, and how long they are kept.
 const MAX_IDLE: usize = 8;
@@ -80,6 +81,15 @@ pub(super) struct Body {
     pub(super) origin: RemoteOrigin,
     pool: Arc<Pool>,
     _turn: OwnedSemaphorePermit,
+    /// Its party's turn, which lasts as long as the body.
+    pub(super) party_turn: Option<WorkSlot>,
+}
+
+/// The connections for small answers, and those for blobs.
+pub(super) fn split_connections(limits: &Limits) -> (usize, usize) {
+    let all = limits.connections.clamp(2, 1024);
+    let small = (all / 4).max(1);
+    (small, all - small)
 }
 
 impl Pool {
@@ -90,16 +100,15 @@ impl Pool {
         guards: Guards,
         scope: TaskScope,
     ) -> Arc<Self> {
-        let all = limits.connections.clamp(2, 1024);
-        let small = (all / 4).max(1);
+        let (small, large) = split_connections(limits);
         Arc::new(Self {
             dial,
             clock,
             patience,
             guards,
-            all,
+            all: small + large,
             small: Arc::new(Semaphore::new(small)),
-            large: Arc::new(Semaphore::new(all - small)),
+            large: Arc::new(Semaphore::new(large)),
             idle: Mutex::default(),
             scope,
             requests: AtomicU64::default(),
@@ -133,7 +142,7 @@ impl Pool {
         Ok(self.begun(to, turn, connection, answer))
     }
 
-    /// Waits for one of the connections: who came first goes first.
+    /// Waits for one of the connections. Few wait here: parties have taken turns before (`turns`).
     async fn turn(&self, to: &RemoteUrl, size: Size) -> Result<OwnedSemaphorePermit, UpstreamError> {
         let (turns, limit) = match size {
             Size::Small => (&self.small, self.patience.turn),
@@ -185,7 +194,10 @@ impl Pool {
     ) -> Answer {
         let (head, incoming) = answer.into_parts();
         let (origin, pool) = (to.origin.clone(), Arc::clone(self));
-        Answer { head, body: Body { incoming, connection: Some(connection), origin, pool, _turn: turn } }
+        Answer {
+            head,
+            body: Body { incoming, connection: Some(connection), origin, pool, _turn: turn, party_turn: None },
+        }
     }
 
     /// An idle connection there, the one used last.

@@ -20,6 +20,9 @@ use super::place::encode;
 use super::pool::Size;
 use super::tags::Trail;
 
+/// Most bytes of all pages together. Anybody who pushes to the upstream decides their size.
+const MAX_LIST: usize = 4 * MAX_BYTES;
+
 /// What a list of referrers is said to be.
 const LISTS: [&str; 2] = [OCI_INDEX, "application/json"];
 
@@ -65,6 +68,7 @@ impl UpstreamClient {
             query.push_str("artifactType=");
             encode(&mut query, artifact_type.as_str());
         }
+        let mut bytes = 0;
         let (mut listed, mut trail) = (Vec::new(), Trail::new(self.0.guards));
         loop {
             let path = format!("referrers/{digest}?{query}");
@@ -76,7 +80,7 @@ impl UpstreamClient {
                 headers,
                 size: Size::Small,
             };
-            let Some(answer) = self.0.ask_if_known(&ask).await? else { return Ok(None) };
+            let Some(answer) = self.0.ask_if_known(self.1, &ask).await? else { return Ok(None) };
             let said = answer.header(CONTENT_TYPE.as_str())?.and_then(|text| MediaType::from_header(text).ok());
             // A page to log in at, or whatever stands where the path leads.
             if said.as_ref().is_some_and(|said| !LISTS.contains(&said.as_str())) {
@@ -85,10 +89,17 @@ impl UpstreamClient {
             }
             let (next, origin) = (trail.next(&answer)?, answer.origin().clone());
             let page = answer.whole(MAX_BYTES as u64).await?;
+            bytes += page.len();
+            if bytes > MAX_LIST {
+                return Err(hostile(&origin, UpstreamViolation::TooLarge(MAX_LIST as u64)));
+            }
             if listed.is_empty() && !is_list(&page, said.as_ref()) {
                 return Ok(None);
             }
-            let index = Manifest::parse(&page, said.as_ref())
+            let parse = move || Manifest::parse(&page, said.as_ref());
+            let index = self.0.seams.scope.run_blocking("referrers of an upstream", parse).await;
+            let index = index
+                .map_err(|lost| UpstreamError::Terms(lost.to_string()))?
                 .map_err(|fault| hostile(&origin, UpstreamViolation::Manifest(fault)))?;
             listed.extend_from_slice(index.children());
             if listed.len() > MAX_DESCRIPTORS {

@@ -84,7 +84,7 @@ impl UpstreamClient {
             let headers = HeaderMap::new();
             let ask =
                 Ask { repository: Some(repository), path: &path, method: Method::GET, headers, size: Size::Small };
-            let answer = self.0.ask(&ask).await?;
+            let answer = self.0.ask(self.1, &ask).await?;
             match answer.status().as_u16() {
                 200 => {}
                 404 => {

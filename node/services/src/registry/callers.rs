@@ -1,19 +1,41 @@
 //! Questions about the caller of a request that need the whole directory. The answers name nothing private.
 
-use ground::workers::places::Party;
+use std::net::IpAddr;
+
+use ground::workers::places::{Party, client_network};
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 
 use super::Registry;
+use super::mirror::ProxiedRepository;
 use crate::auth::{Principal, PrincipalKind};
 use crate::directory::DirectorySnapshot;
 use crate::policy::why::{self, ExplanationAudience};
-use crate::policy::{AccessDenial, AccessTarget, Explanation, Permission, ProjectKey, Resource, Verb, rights};
+use crate::policy::{
+    AccessDenial, AccessTarget, Explanation, Permission, Permit, ProjectKey, PullRight, Resource, Verb, rights,
+};
 
 impl Registry {
+    /// An account has one share of costly work wherever it asks from. Anonymous callers share by address.
+    pub fn party_of(&self, caller: PrincipalKind, address: Option<IpAddr>) -> Party {
+        match caller {
+            PrincipalKind::User(id) => Party::User(id),
+            PrincipalKind::Robot(id) => self.party_of_robot(id),
+            PrincipalKind::Operator => Party::Operator,
+            PrincipalKind::Anonymous => address.map(client_network).map_or(Party::Operator, Party::Address),
+        }
+    }
+
+    /// The permit's repository if it is in a proxy project. Requests to its upstreams use the holder's share.
+    pub(super) fn proxied_for(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
+        let mut place = self.mirror.place(permit.repository())?;
+        place.party = self.party_of(permit.holder(), permit.actor().via.address);
+        Some(place)
+    }
+
     /// The share of costly work that a robot uses. Anybody can create a project with robots, so these use the share of its
     /// owner. In an administrator's project they have one share together.
-    pub fn party_of_robot(&self, id: u32) -> Party {
+    fn party_of_robot(&self, id: u32) -> Party {
         self.directory.read(|book| {
             let project = book.robot_by_id(id).and_then(|robot| book.project_of(robot.scope.as_ref()?));
             let owner = project.and_then(|project| book.owner_of(project)).filter(|owner| !owner.is.administrator);

@@ -8,6 +8,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::asking::{PILOT, basic_of};
 use super::{Answer, Edge, basic, quick};
+use crate::workers::places::Party;
+use crate::world::until::until;
 
 #[tokio::test]
 async fn bodies_are_bounded_and_authorised_before_they_are_read() {
@@ -208,5 +210,36 @@ async fn who_lost_a_right_while_sending_a_body_does_nothing_by_it() {
             let status = Answer::read(&bytes).status;
             assert_eq!(status, if still { kept } else { 403 }, "{method} {target} {still}");
         }
+    }
+}
+
+#[tokio::test]
+async fn large_bodies_use_the_budget_and_the_turn_of_their_party() {
+    const AT: &str = "/v2/open/a/manifests/1";
+    const INDEX: &str = protocol::media_type::OCI_INDEX;
+    let (edge, admin) = (Edge::start().await, Party::User(1));
+    let put = async |size| {
+        let notes = json!({ "note": "x".repeat(size) });
+        let body = json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": [], "annotations": notes });
+        edge.admin("PUT", AT, &format!("Content-Type: {INDEX}\r\n"), body.to_string().as_bytes()).await.status
+    };
+    let used_up = edge.app.collected.take(admin, 64 << 20);
+    assert_eq!([put(10).await, put(70_000).await], [201, 429]);
+    drop(used_up);
+
+    let _nearly_used_up = edge.app.collected.take(admin, (64 << 20) - 1);
+    let turn = edge.app.large_pushes.take(admin).await;
+    let meanwhile = async {
+        until("the large push waits", || edge.app.large_pushes.load() == (1, 1)).await;
+        assert_eq!([put(10).await, put(70_000).await], [201, 429], "a body counts while it waits");
+        drop(turn);
+    };
+    assert_eq!(tokio::join!(put(300_000), meanwhile).0, 201);
+    until("its share is returned", || edge.app.collected.take(admin, 1).is_some()).await;
+
+    let _unread = edge.app.unread.take(admin, 64 << 20);
+    for at in [AT, "/api/v2.0/mesh/openapi.json"] {
+        let (own, other) = (edge.admin("GET", at, "", b"").await, edge.send("GET", at, "", b"").await);
+        assert_eq!((own.status, other.status), (429, 200), "{at}");
     }
 }

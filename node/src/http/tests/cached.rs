@@ -202,3 +202,36 @@ async fn numbers_name_upstreams_to_those_who_may_list_them() {
     let seen = edge.get_by("", "/projects/hub").await.json();
     assert!(seen["mirror_of"].as_str().unwrap().starts_with("http://127.0.0.1:"), "{seen}");
 }
+
+#[tokio::test]
+async fn a_project_of_prefetched_images_fetches_no_other_digest() {
+    let (far, edge, digest) = hub().await;
+    let manifest = far.send("GET", "/v2/open/app/manifests/v1", "", b"").await.json();
+    let parts = [format!("manifests/{digest}"), format!("blobs/{}", manifest["config"]["digest"].as_str().unwrap())];
+    let pinned = json!({ "metadata": { "proxy_cache_freshness": "pinned" } });
+    assert_eq!(edge.by("admin", "PUT", "/projects/hub", &pinned).await.status, 200);
+    let answers = async |status| {
+        for (method, part) in parts.iter().flat_map(|part| [("HEAD", part), ("GET", part)]) {
+            let answer = edge.send(method, &format!("/v2/hub/open/app/{part}"), "", b"").await;
+            assert_eq!(answer.status, status, "{method} {part}");
+        }
+    };
+    answers(404).await;
+    let prefetch = format!("/mesh/projects/hub/prefetch?image=hub/open/app@{digest}");
+    assert_eq!(edge.by("admin", "POST", &prefetch, &Value::Null).await.status, 200);
+    answers(200).await;
+}
+
+#[tokio::test]
+async fn no_failure_tells_a_client_the_host_of_an_upstream() {
+    let (far, edge, _) = hub().await;
+    edge.pull_all("hub/open/app", "v1").await;
+    let private = json!({ "metadata": { "public": "false" } });
+    assert_eq!(far.by("admin", "PUT", "/projects/open", &private).await.status, 200);
+    let blob = format!("open/app/blobs/{}", protocol::Digest::sha256(b""));
+    for at in ["open/app/manifests/v1", "open/app/manifests/v2", "open/other/tags/list", &blob] {
+        let answer = edge.send("GET", &format!("/v2/hub/{at}"), "", b"").await;
+        let text = format!("{}{}", answer.head, String::from_utf8_lossy(&answer.body));
+        assert!((text.contains("upstream") || text.contains("last known")) && !text.contains("127.0.0.1"), "{text}");
+    }
+}

@@ -75,3 +75,37 @@ async fn draining_finishes_what_runs_and_takes_nothing_new() {
     let (left, ()) = tokio::join!(stop, rest);
     assert_eq!(left, 0);
 }
+
+#[tokio::test]
+async fn a_full_node_closes_an_idle_connection_and_keeps_a_busy_one() {
+    let mut config = crate::config::Config::default();
+    config.limits.connections = 2;
+    let edge = Edge::with(config).await;
+    let mut busy = edge.connect().await;
+    let head = "POST /service/token HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 1\r\n\r\n";
+    busy.write_all(head.as_bytes()).await.unwrap();
+    until("the request", || edge.app.metrics().in_flight.get() == 1).await;
+    let mut idle = edge.connect().await;
+    idle.write_all(b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    assert_eq!(edge.send("GET", "/livez", "", b"").await.status, 200);
+    assert!(ends(&mut idle).await);
+    busy.write_all(b"x").await.unwrap();
+    let mut bytes = Vec::new();
+    busy.read_to_end(&mut bytes).await.unwrap();
+    assert_eq!(Answer::read(&bytes).status, 400);
+}
+
+#[tokio::test]
+async fn extra_connections_of_an_address_get_few_streams() {
+    let (edge, mut open) = (Edge::start().await, Vec::new());
+    for streams in std::iter::repeat_n(100, 32).chain([8]) {
+        let mut stream = edge.connect().await;
+        stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).await.unwrap();
+        let mut settings = vec![0; head[2].into()];
+        stream.read_exact(&mut settings).await.unwrap();
+        assert!(settings.chunks(6).any(|setting| setting == [0, 3, 0, 0, 0, streams]), "{}: {settings:?}", open.len());
+        open.push(stream);
+    }
+}

@@ -140,7 +140,7 @@ async fn every_survey_of_the_table_and_no_other_read_is_refused_when_too_many_wa
     let places = *edge.app.surveys.bounds();
     let (mut taken, mut held) = (Vec::new(), Vec::new());
     for n in 0.. {
-        let mut taking = Box::pin(edge.app.surveys.take(Party::User(1000 + n / 8)));
+        let mut taking = Box::pin(edge.app.surveys.take(Party::User(1000 + n)));
         match taking.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             std::task::Poll::Ready(Ok(place)) => taken.push(place),
             std::task::Poll::Ready(Err(WorkQueueFull)) => break,

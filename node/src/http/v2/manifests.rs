@@ -6,10 +6,10 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use protocol::manifest::MAX_BYTES;
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 
-use super::super::Response;
 use super::super::body::{Body, Receiving};
 use super::super::call::Call;
 use super::super::error::Error;
+use super::super::{Response, surveys};
 use super::{bare, is_known, location, not_modified, set, set_digest};
 use crate::policy::{DeleteRight, PullRight, PushRight};
 use crate::registry::mirror::MirroredManifest;
@@ -20,6 +20,9 @@ const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
 
 /// A tag may move at any moment; a digest never does, but who may read it does.
 const CACHE: &str = "no-cache";
+
+/// A manifest of this size takes milliseconds to parse and store, so that is done off the threads that serve pulls.
+const LARGE: usize = 256 << 10;
 
 /// `Accept` is not looked at: a registry has one form of a manifest, and refusing it helps nobody.
 pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
@@ -77,13 +80,28 @@ pub(super) async fn put(
     call.permit::<PushRight>(name)?;
     let tags = call.query()?.all("tag").map(str::parse).collect::<Result<Vec<Tag>, _>>()?;
     let media_type = content_type(call)?;
-    if call.content_length().is_some_and(|length| length > MAX_BYTES as u64) {
+    let length = call.content_length().map_or(MAX_BYTES, |length| usize::try_from(length).unwrap_or(usize::MAX));
+    if length > MAX_BYTES {
         return Err(Error::too_large(MAX_BYTES as u64, "a manifest"));
     }
-    let body = body.collect(MAX_BYTES, "a manifest").await?;
-    // Who sends slowly may have lost the right meanwhile, or the project.
-    let permit = call.permit::<PushRight>(name)?;
+    let party = surveys::party(call);
+    let body = body.collect(length, "a manifest", (&call.app.collected, party)).await?;
     let push = registry::ManifestPush { reference: reference.clone(), tags, media_type, body };
+    if push.body.len() < LARGE {
+        return publish(call, name, push).await;
+    }
+    let turn = call.app.large_pushes.take(party).await.map_err(|full| Error::too_many(2, full.to_string()))?;
+    let (own, name) = (call.clone(), name.clone());
+    let work = move || async move {
+        let _turn = turn;
+        publish(&own, &name, push).await
+    };
+    call.app.parts.scope.drive("push of a large manifest", work).await.map_err(Error::internal)?
+}
+
+async fn publish(call: &Call, name: &RepositoryName, push: registry::ManifestPush) -> Result<Response, Error> {
+    // A client that sends slowly may have lost the right meanwhile, or the project.
+    let permit = call.permit::<PushRight>(name)?;
     let pushed = call.registry().push_manifest(&permit, push, &call.id).await?;
     Ok(created(name, &pushed))
 }

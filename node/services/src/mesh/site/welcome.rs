@@ -8,9 +8,10 @@ use mesh::link::{CloseCode, Link};
 use protocol::Timestamp;
 use protocol::broadcast::EncodedRecord;
 use protocol::identity::NodeKey;
-use protocol::record::RecordId;
+use protocol::record::{FormatLevel, RecordId};
 use protocol::trust::Grant;
 
+use super::delete_right::limited;
 use super::ids::free_ids;
 use super::{MeshError, Operation, Site};
 use crate::mesh::invitation::{self, Invitation};
@@ -32,8 +33,9 @@ impl Site {
             }
         };
         let required = self.records.trust().levels(self.store.meta().author()).required();
+        let is_old = reply.check_level(FormatLevel::NUMBERED_FIELDS).is_err();
         let outcome = match reply.check_level(required) {
-            Ok(()) => self.admit(newcomer, &secret, link.remote().map(|remote| remote.ip())).await,
+            Ok(()) => self.admit(newcomer, is_old, &secret, link.remote().map(|remote| remote.ip())).await,
             Err(refusal) => Err(refusal),
         };
         match outcome {
@@ -62,21 +64,23 @@ impl Site {
     async fn admit(
         &self,
         newcomer: NodeKey,
+        is_old: bool,
         secret: &InvitationSecret,
         from: Option<IpAddr>,
     ) -> Result<Admission, JoinRefusal> {
+        let wait = self.tries().turn(from, self.clock.now(), self.clock.monotonic()).ok_or(JoinRefusal::NotNow)?;
+        if !wait.is_zero() {
+            self.clock.sleep(wait).await;
+        }
         let _turn = self.turn.lock().await;
         let now = self.clock.now();
-        if self.tries().is_shut(from, now) {
-            return Err(JoinRefusal::NotInvited);
-        }
         let trust = self.records.trust();
         if trust.grants_of(&newcomer).next().is_some() && trust.lasting(&newcomer).is_none() {
             return Err(JoinRefusal::Ended);
         }
         let mut invitations = self.invitations().await.map_err(not_now)?;
         let Some(at) = invitation::shown(&invitations, secret, &newcomer, now) else {
-            let outcome = self.enrolled(newcomer, secret, from, now).await;
+            let outcome = self.enrolled(newcomer, is_old, secret, from, now).await;
             if matches!(outcome, Err(JoinRefusal::NotInvited)) {
                 self.tries().failed(from, now);
             }
@@ -86,7 +90,7 @@ impl Site {
         let grant = match &invitation.used {
             Some((_, grant)) => *grant,
             None => {
-                let grant = self.grant(newcomer, invitation, now).await.map_err(not_now)?;
+                let grant = self.grant(newcomer, is_old, invitation, now).await.map_err(not_now)?;
                 invitation.used = Some((newcomer, grant));
                 self.keep(&invitations).await.map_err(not_now)?;
                 grant
@@ -99,13 +103,13 @@ impl Site {
         self.tries.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    async fn grant(&self, node: NodeKey, invitation: &Invitation, now: Timestamp) -> Result<RecordId, MeshError> {
+    async fn grant(&self, node: NodeKey, is_old: bool, invitation: &Invitation, now: Timestamp) -> Result<RecordId, MeshError> {
         self.issues()?;
         let trust = self.records.trust();
         let ids = free_ids(&trust, self.shared_ids(&trust), invitation.authority).ok_or(MeshError::NoIds)?;
         let Invitation { site, labels, over, authority, .. } = invitation.clone();
         let grant = Grant::of_invited(node, site, labels, &self.veiled(&over), authority, ids, now);
-        self.write_grant(&grant, Operation::Create).await
+        self.write_grant(&limited(grant, invitation.may_delete, is_old), Operation::Create).await
     }
 
     pub(super) async fn admission(&self, grant: RecordId) -> Result<Admission, MeshError> {

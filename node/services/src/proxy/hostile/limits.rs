@@ -254,3 +254,57 @@ async fn the_way_may_lead_through_a_proxy() {
     let refused = pulled(&closed.with(Guards::default(), through), &latest()).await;
     assert!(matches!(refused, Err(UpstreamError::Unreachable { .. })), "{refused:?}");
 }
+
+#[tokio::test]
+async fn a_party_does_not_wait_behind_the_queue_of_another() {
+    for (connections, rate) in [(2, 0), (400, 60)] {
+        let evil = Evil::new(|_| index(MANIFEST)).await;
+        let upstream = evil.with(Guards::default(), |terms| {
+            unhurried(terms);
+            (terms.limits.connections, terms.limits.requests_per_minute) = (connections, rate);
+        });
+        let pull = |user, tag: &str| {
+            let (upstream, tag) = (upstream.clone().for_party(Party::User(user)), tag.parse().unwrap());
+            Box::pin(async move { pulled(&upstream, &tag).await.unwrap() })
+        };
+        let mut pulls: Vec<_> = (0..20).map(|_| pull(1, "loop")).chain([pull(2, "other")]).collect();
+        let all = std::future::poll_fn(|cx| {
+            pulls.retain_mut(|pull| pull.as_mut().poll(cx).is_pending());
+            if pulls.is_empty() { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
+        });
+        while_time_passes(&evil, STEP * 2, all).await;
+        let at = evil.asked().iter().position(|asked| asked.is("/other")).unwrap();
+        assert!(at < 10, "request {at} with {connections} connections and a rate of {rate}");
+    }
+}
+
+#[tokio::test]
+async fn the_layers_of_one_party_leave_a_connection_to_others() {
+    let stalled = || vec![Act::Say(head(200, &[("content-length", "10")])), Act::Wait(Arc::new(Semaphore::new(0)))];
+    let evil = Evil::new(move |_| stalled()).await;
+    let upstream = evil.with(Guards::default(), |terms| terms.limits.connections = 5);
+    let (name, digest, mut open) = (repository(), Digest::sha256(b""), Vec::new());
+    for _ in 0..3 {
+        open.push(soon(upstream.blob(&name, &digest, None, 0)).await.unwrap());
+    }
+    let other = upstream.clone().for_party(Party::User(2));
+    tokio::select! {
+        biased;
+        _ = upstream.blob(&name, &digest, None, 0) => panic!("one party has all four connections"),
+        blob = soon(other.blob(&name, &digest, None, 0)) => assert!(blob.is_ok()),
+    }
+}
+
+#[tokio::test]
+async fn the_failing_requests_of_one_party_pause_only_that_party() {
+    for (users, is_paused_for_all) in [([1, 1, 1, 1, 1], false), ([1, 1, 2, 1, 1], true)] {
+        let evil = Evil::new(|asked| if asked.number < 5 { answer(500, &[], "") } else { index(MANIFEST) }).await;
+        let upstream = evil.upstream(Guards::default());
+        let pull = async |user| pulled(&upstream.clone().for_party(Party::User(user)), &latest()).await;
+        for user in users {
+            assert!(matches!(pull(user).await, Err(UpstreamError::Failing { .. })));
+        }
+        assert!(matches!(pull(1).await, Err(UpstreamError::Resting { .. })));
+        assert_eq!(pull(3).await.is_err(), is_paused_for_all);
+    }
+}

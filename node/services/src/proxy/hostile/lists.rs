@@ -172,3 +172,15 @@ async fn referrers_come_by_the_api_or_by_the_tag_that_stands_in_for_it() {
         assert!(evil.asked().iter().all(|asked| !asked.is(&none.hex())));
     }
 }
+
+#[tokio::test]
+async fn all_pages_of_referrers_together_have_a_size() {
+    let page = format!("{MANIFEST}{}", " ".repeat(3 << 20));
+    let evil = Evil::new(move |asked| {
+        let next = if asked.number < 8 { format!("<?page={}>; rel=\"next\"", asked.number) } else { String::new() };
+        answer(200, &[("content-type", INDEX), ("link", &next)], &page)
+    })
+    .await;
+    let listed = soon(evil.upstream(Guards::default()).referrers(&repository(), &Digest::sha256(b""), None)).await;
+    assert_eq!((fault(listed), evil.asked().len()), (UpstreamViolation::TooLarge(16 << 20), 6));
+}

@@ -42,9 +42,10 @@ impl Mirror {
         digest: &Digest,
     ) -> Result<Option<u64>, MirrorError> {
         place.taken()?;
+        self.0.check_prefetched(place, digest)?;
         let mut why = None;
         for upstream in &place.upstreams {
-            let said = match self.client(upstream).await {
+            let said = match self.client(upstream, place.party).await {
                 Ok(client) => client.blob_size(&place.remote, digest).await,
                 Err(error) => Err(error),
             };
@@ -74,6 +75,7 @@ impl Mirror {
         digest: &Digest,
     ) -> Result<Piece, MirrorError> {
         place.taken()?;
+        self.0.check_prefetched(place, digest)?;
         let named = self.0.said_of(place, digest);
         if let Some(named) = named
             && self.may_link(place, digest).await?
@@ -111,7 +113,7 @@ impl Mirror {
         let source = |upstream: &_| {
             let (mirror, upstream) = (Arc::clone(&self.0), Arc::clone(upstream));
             let (repository, share) = (place.remote.clone(), Arc::clone(&share));
-            Arc::new(FromUpstream { mirror, upstream, repository, share }) as Arc<dyn ContentSource>
+            Arc::new(FromUpstream { mirror, upstream, repository, share, party: place.party }) as Arc<dyn ContentSource>
         };
         let begun = self.0.parts.fetch.blob(wanted, place.upstreams.iter().map(source).collect()).await;
         let follower = begun.map_err(|error| failed(error, place))?;
@@ -138,6 +140,11 @@ impl Mirror {
 }
 
 impl Inner {
+    /// A project that serves only prefetched images fetches no digest but the parts of these.
+    pub(super) fn check_prefetched(&self, place: &ProxiedRepository, digest: &Digest) -> Result<(), MirrorError> {
+        if place.only_prefetched && self.said_of(place, digest).is_none() { Err(MirrorError::Pinned) } else { Ok(()) }
+    }
+
     fn said_of(&self, place: &ProxiedRepository, digest: &Digest) -> Option<Named> {
         let shelf = self.shelf();
         place.repositories().find_map(|name| shelf.named((place.scope, name), digest))
@@ -155,6 +162,7 @@ impl Inner {
             self.parts.directory.read(|book| book.projects().filter(open).map(|project| project.scope).collect())
         };
         for project in open {
+            tokio::task::coop::consume_budget().await;
             if self.parts.store.meta().is_in_project(digest, &project).await.map_err(StoreError::from)? {
                 return Ok(true);
             }

@@ -34,7 +34,7 @@ impl Mirror {
             here.into_iter().filter(|tag| last.is_none_or(|last| tag.as_str() > last)).collect();
         let mut why = None;
         for upstream in &place.upstreams {
-            let listed = match self.client(upstream).await {
+            let listed = match self.client(upstream, place.party).await {
                 Ok(client) => client.tags(&place.remote, after.as_ref(), page.limit).await,
                 Err(error) => Err(error),
             };
@@ -78,12 +78,16 @@ impl Mirror {
         if !place.proxied.referrers {
             return Ok(Vec::new());
         }
+        // The list is cached, and would open the manifests that it names.
+        if place.only_prefetched && self.0.local(place, subject).await?.is_none() {
+            return Err(MirrorError::Pinned);
+        }
         let hash: String = subject.hex().chars().take(64).collect();
         let tag: Option<Tag> = format!("{}-{hash}", subject.algorithm()).parse().ok();
         let Some(tag) = tag else { return Ok(Vec::new()) };
         let mut why = None;
         for upstream in &place.upstreams {
-            let listed = match self.client(upstream).await {
+            let listed = match self.client(upstream, place.party).await {
                 Ok(client) => client.referrers(&place.remote, subject, None).await,
                 Err(error) => Err(error),
             };

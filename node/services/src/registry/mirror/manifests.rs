@@ -14,6 +14,9 @@ use crate::proxy::{ManifestAnswer, UpstreamClient, UpstreamError, VerifiedManife
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
 
+/// A cached manifest of this size is parsed off the threads that serve pulls, and only a few at a time.
+const LARGE: u64 = 256 << 10;
+
 /// What a question to the upstreams brought.
 #[derive(Clone, Debug)]
 pub(super) struct Brought {
@@ -84,6 +87,7 @@ impl Mirror {
             self.0.numbers.hits.fetch_add(1, Ordering::Relaxed);
             return Ok(here.into());
         }
+        self.0.check_prefetched(place, digest)?;
         if head {
             return self.0.described(place, reference).await;
         }
@@ -126,14 +130,22 @@ impl Inner {
         let store = &self.parts.store;
         // Also of one that is known: it may have gone from this repository, or been found damaged.
         let row = store.meta().blob(repository, digest).await.map_err(StoreError::from)?;
+        let is_large = row.as_ref().is_some_and(|row| row.size >= LARGE);
         if row.is_none_or(|row| row.quarantined.is_some() || row.size > MAX_BYTES as u64) {
             return Ok(None);
         }
         if let Some(known) = self.verified.get(digest) {
             return Ok(Some(known));
         }
+        let turn = if is_large { Arc::clone(&self.parsing).acquire_owned().await.ok() } else { None };
         let Some(bytes) = store.read_whole(digest, MAX_BYTES as u64, &self.parts.scope).await? else { return Ok(None) };
-        let Some(parsed) = read(&bytes) else { return Ok(None) };
+        let parsed = if is_large {
+            let bytes = bytes.clone();
+            self.parts.scope.run_blocking("parse a large manifest", move || (read(&bytes), turn)).await?.0
+        } else {
+            read(&bytes)
+        };
+        let Some(parsed) = parsed else { return Ok(None) };
         let manifest = StoredManifest { digest: *digest, media_type: parsed.kind().media_type(), bytes };
         let read = Arc::new(Read::of(manifest, &parsed));
         self.verified.keep(Arc::clone(&read));
@@ -194,7 +206,7 @@ impl Inner {
         self.numbers.misses.fetch_add(1, Ordering::Relaxed);
         let mut why = MirrorError::Absent(place.names());
         for upstream in &place.upstreams {
-            let said = match self.client(upstream).await {
+            let said = match self.client(upstream, place.party).await {
                 Ok(client) => ask(&client, place, reference, known).await,
                 Err(error) => Err(error),
             };
@@ -224,7 +236,7 @@ impl Inner {
         }
         let mut why = MirrorError::Absent(place.names());
         for upstream in &place.upstreams {
-            let said = match self.client(upstream).await {
+            let said = match self.client(upstream, place.party).await {
                 Ok(client) => client.head(&place.remote, reference).await,
                 Err(error) => Err(error),
             };

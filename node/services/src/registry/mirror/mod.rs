@@ -29,7 +29,7 @@ mod tags;
 mod tests;
 mod verified;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -40,10 +40,11 @@ use protocol::seam::{Clock, Entropy, FileSystem};
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
 use super::governed::UpstreamLogin;
-use crate::directory::{Directory, ProxySettings, UpstreamEntry};
+use crate::directory::{Directory, Freshness, ProxySettings, UpstreamEntry};
 use crate::fetch::Fetch;
 use crate::policy::rights::matches;
 use crate::proxy::{AddressBlock, RemoteName, UpstreamClient, UpstreamError, UpstreamSeams, UpstreamStatistics};
+use ground::workers::places::Party;
 use ground::workers::{LostTask, TaskScope};
 use ground::world::Network;
 use storage::Store;
@@ -97,6 +98,24 @@ pub enum MirrorError {
     /// This node.
     #[error("the content can't be stored or read here: {0}")]
     Here(String),
+}
+
+impl MirrorError {
+    /// The message for a client. The cause can name hosts and files, so it is only logged.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        match self {
+            Self::Absent(_) | Self::NotTaken(_) | Self::Pinned => self.to_string(),
+            Self::Upstream(error) => {
+                format!(
+                    "the content is not cached, and the upstream {}: see `portolan why pull IMAGE`",
+                    error.summary()
+                )
+            }
+            Self::Broken(_) => "the content is not cached, and its download from the upstream failed".into(),
+            Self::Here(_) => "the content can't be stored or read here".into(),
+        }
+    }
 }
 
 impl From<StoreError> for MirrorError {
@@ -167,6 +186,8 @@ struct Inner {
     /// Which tags were asked for without anybody waiting, and until when that is enough, in monotonic time.
     background: Mutex<BTreeMap<TagKey, Duration>>,
     verified: Verified,
+    /// Turns to read a large cached manifest.
+    parsing: Arc<tokio::sync::Semaphore>,
     shares: Shares,
     /// What is known to be absent, until a monotonic time.
     absent: Mutex<BTreeMap<Key, (Duration, MirrorError)>>,
@@ -179,8 +200,8 @@ struct Inner {
     /// When it is written next, in monotonic seconds.
     write_at: AtomicU64,
     numbers: Numbers,
-    /// How many tags were written for all sites in which hour, by monotonic time.
-    told: Mutex<(u64, u32)>,
+    /// How many tags were written for all sites in which hour of monotonic time, by party.
+    told: Mutex<(u64, HashMap<Party, u32>)>,
 }
 
 /// What was done so far.
@@ -226,6 +247,10 @@ pub(super) struct ProxiedRepository {
     pub(super) scope: ScopeId,
     pub(super) proxied: Arc<ProxySettings>,
     pub(super) upstreams: Vec<UpstreamEntry>,
+    /// Whose share of the upstreams is used: the caller's, or else the project's.
+    pub(super) party: Party,
+    /// Whether only prefetched images are served. A prefetch clears it.
+    only_prefetched: bool,
 }
 
 impl ProxiedRepository {
@@ -290,6 +315,7 @@ impl Mirror {
             asked: Mutex::default(),
             background: Mutex::default(),
             verified: Verified::default(),
+            parsing: Arc::new(tokio::sync::Semaphore::new(2)),
             shares: Shares::default(),
             absent: Mutex::default(),
             manifests: Flights::default(),
@@ -314,16 +340,18 @@ impl Mirror {
                 None => (repository.clone(), None),
             };
             let remote = repository.path().parse().ok()?;
-            Some(ProxiedRepository { repository, short, remote, scope: project.scope, proxied, upstreams })
+            let (scope, party) = (project.scope, Party::Project(project.scope));
+            let only_prefetched = proxied.freshness == Freshness::Pinned;
+            Some(ProxiedRepository { repository, short, remote, scope, proxied, upstreams, party, only_prefetched })
         })
     }
 
-    /// The client of an upstream, for who tries it.
+    /// The client of an upstream, for the requests of one party.
     ///
     /// # Errors
     /// [`UpstreamError`].
-    pub(super) async fn client(&self, upstream: &UpstreamEntry) -> Result<UpstreamClient, UpstreamError> {
-        self.0.client(upstream).await
+    pub(super) async fn client(&self, upstream: &UpstreamEntry, party: Party) -> Result<UpstreamClient, UpstreamError> {
+        self.0.client(upstream, party).await
     }
 
     /// Whether an upstream answers that may not be known yet. `is_known`: it is one as it is, which may see what the operator
@@ -413,15 +441,15 @@ impl Inner {
         }
     }
 
-    async fn client(&self, upstream: &UpstreamEntry) -> Result<UpstreamClient, UpstreamError> {
+    async fn client(&self, upstream: &UpstreamEntry, party: Party) -> Result<UpstreamClient, UpstreamError> {
         if let Some(client) = self.clients.open(upstream) {
-            return Ok(client);
+            return Ok(client.for_party(party));
         }
         let parts = &self.parts;
         let login = UpstreamLogin::stored(&parts.store, upstream).await;
         let login = login.map_err(|error| UpstreamError::Terms(error.to_string()))?;
         let terms = clients::terms(upstream, login, &parts.own, self.file_login_for(upstream).await?, &*parts.fs)?;
-        self.clients.make(upstream, terms, self.seams())
+        Ok(self.clients.make(upstream, terms, self.seams())?.for_party(party))
     }
 
     fn seams(&self) -> UpstreamSeams {

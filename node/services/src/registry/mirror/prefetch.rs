@@ -62,6 +62,7 @@ impl Mirror {
         job: &JobHandle,
     ) -> Result<Prefetched, MirrorError> {
         place.taken()?;
+        let place = &ProxiedRepository { only_prefetched: false, ..place.clone() };
         let mut fetched = Prefetched::default();
         let first = match reference {
             Reference::Digest(digest) => *digest,

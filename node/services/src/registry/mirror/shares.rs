@@ -9,39 +9,38 @@ use std::time::Duration;
 
 use protocol::ProjectName;
 use protocol::seam::Clock;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::directory::ProxySettings;
 use crate::fetch::SourceError;
 use crate::proxy::{UpstreamThrottle, UpstreamTimeouts};
+use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
 
 /// The limits of one project, and what is taken under them.
 #[derive(Debug)]
 pub(super) struct Share {
     most: Option<u32>,
     speed: Option<u64>,
-    turns: Arc<Semaphore>,
+    turns: WorkSlots,
     pace: Mutex<UpstreamThrottle>,
 }
 
 /// The right to take one blob; it ends with this.
 #[derive(Debug)]
-pub(super) struct Turn(#[expect(dead_code, reason = "held, not read")] Option<OwnedSemaphorePermit>);
+pub(super) struct Turn(#[expect(dead_code, reason = "held, not read")] Option<WorkSlot>);
 
 impl Share {
     fn new(most: Option<u32>, speed: Option<u64>) -> Self {
-        let turns = most.map_or(Semaphore::MAX_PERMITS, |most| (most as usize).clamp(1, Semaphore::MAX_PERMITS));
+        let turns = most.map_or(usize::MAX, |most| (most as usize).max(1));
         let pace = Mutex::new(UpstreamThrottle::new(speed.unwrap_or_default(), Duration::from_secs(1)));
-        Self { most, speed, turns: Arc::new(Semaphore::new(turns)), pace }
+        Self { most, speed, turns: WorkSlots::new(WorkLimits::for_pulls(turns, turns)), pace }
     }
 
-    /// Waits until one more blob may be taken: who came first goes first, and nobody waits for ever.
-    pub(super) async fn turn(&self, clock: &dyn Clock) -> Result<Turn, SourceError> {
+    /// Waits until one more blob may be taken: parties take turns, and nobody waits for ever.
+    pub(super) async fn turn(&self, clock: &dyn Clock, party: Party) -> Result<Turn, SourceError> {
         let Some(most) = self.most else { return Ok(Turn(None)) };
         tokio::select! {
             biased;
-            // The semaphore is never closed.
-            turn = Arc::clone(&self.turns).acquire_owned() => Ok(Turn(turn.ok())),
+            Ok(turn) = self.turns.take(party) => Ok(Turn(Some(turn))),
             () = clock.sleep(UpstreamTimeouts::QUEUE) => Err(SourceError::Unreachable(format!(
                 "the project downloads at most {most} blobs at once (max_upstream_conn), and no slot became free \
                  within {} s",
@@ -87,14 +86,14 @@ mod tests {
         let [hub, quay]: [ProjectName; 2] = ["hub", "quay"].map(|name| name.parse().unwrap());
         let two = ProxySettings { connections: Some(2), ..ProxySettings::default() };
         let share = shares.of(hub.clone(), &two);
-        let first = share.turn(&clock).await.unwrap();
-        let _second = shares.of(hub.clone(), &two).turn(&clock).await.unwrap();
-        drop(shares.of(quay, &two).turn(&clock).await.unwrap());
+        let first = share.turn(&clock, Party::Operator).await.unwrap();
+        let _second = shares.of(hub.clone(), &two).turn(&clock, Party::Operator).await.unwrap();
+        drop(shares.of(quay, &two).turn(&clock, Party::Operator).await.unwrap());
         let order = Mutex::new(Vec::new());
         let wait = |name: &'static str| {
             let (share, clock, order) = (&share, &clock, &order);
             async move {
-                let turn = share.turn(clock).await;
+                let turn = share.turn(clock, Party::Operator).await;
                 order.lock().unwrap().push(name);
                 turn.map(drop)
             }
@@ -103,10 +102,11 @@ mod tests {
         let (third, fourth, ()) = tokio::join!(wait("third"), wait("fourth"), free);
         assert!(third.is_ok() && fourth.is_ok());
         assert_eq!(*order.lock().unwrap(), ["third", "fourth"]);
-        let _third = share.turn(&clock).await.unwrap();
-        let (late, ()) = tokio::join!(share.turn(&clock), async { clock.advance(UpstreamTimeouts::QUEUE) });
+        let _third = share.turn(&clock, Party::Operator).await.unwrap();
+        let (late, ()) =
+            tokio::join!(share.turn(&clock, Party::Operator), async { clock.advance(UpstreamTimeouts::QUEUE) });
         assert!(matches!(late, Err(SourceError::Unreachable(why)) if why.contains("max_upstream_conn")));
-        drop(shares.of(hub, &ProxySettings::default()).turn(&clock).await.unwrap());
+        drop(shares.of(hub, &ProxySettings::default()).turn(&clock, Party::Operator).await.unwrap());
     }
 
     #[test]

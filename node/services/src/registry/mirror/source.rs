@@ -11,6 +11,7 @@ use super::shares::{Share, Turn};
 use crate::directory::UpstreamEntry;
 use crate::fetch::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
 use crate::proxy::{RemoteName, UpstreamBlobStream, UpstreamError};
+use ground::workers::places::Party;
 
 /// One upstream's repository.
 #[derive(Debug)]
@@ -20,6 +21,7 @@ pub(super) struct FromUpstream {
     pub(super) repository: RemoteName,
     /// What its project takes at most.
     pub(super) share: Arc<Share>,
+    pub(super) party: Party,
 }
 
 struct Coming {
@@ -43,8 +45,8 @@ impl ContentSource for FromUpstream {
     fn open<'a>(&'a self, wanted: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream> {
         Box::pin(async move {
             let clock = Arc::clone(&self.mirror.parts.clock);
-            let turn = self.share.turn(&*clock).await?;
-            let client = self.mirror.client(&self.upstream).await.map_err(|error| failed(&error))?;
+            let turn = self.share.turn(&*clock, self.party).await?;
+            let client = self.mirror.client(&self.upstream, self.party).await.map_err(|error| failed(&error))?;
             let incoming = client.blob(&self.repository, &wanted.digest, wanted.size, from).await;
             let incoming = incoming.map_err(|error| failed(&error))?;
             let incoming = incoming.ok_or_else(|| SourceError::Absent(self.upstream.name.clone()))?;
@@ -56,6 +58,10 @@ impl ContentSource for FromUpstream {
                 pieces: Box::new(Coming { incoming, clock, share, due: Duration::ZERO, _turn: turn }),
             })
         })
+    }
+
+    fn party(&self) -> Option<Party> {
+        Some(self.party)
     }
 
     fn misled(&self, wanted: &WantedContent) {

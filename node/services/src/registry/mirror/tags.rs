@@ -16,11 +16,13 @@ use super::manifests::Brought;
 use super::{BACKGROUND, Checked, Inner, MOST_KNOWN, Mirror, MirrorError, PATIENCE, ProxiedRepository, Served};
 use crate::directory::Freshness;
 use crate::policy::rights::matches;
+use ground::workers::places::Party;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
 
-/// Most tags of upstreams written for all sites in an hour.
+/// Tags of upstreams written for all sites in an hour. As many again are kept for parties below [`TOLD_RESERVED`].
 const TOLD_AN_HOUR: u32 = 1000;
+const TOLD_RESERVED: u32 = 50;
 
 /// What would be done at a pull of a tag, and why: for people.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,9 +97,10 @@ impl Mirror {
                 Ok(inner.stale(copy, "has no such tag any more", place))
             }
             Err(why @ (MirrorError::Absent(_) | MirrorError::NotTaken(_) | MirrorError::Pinned)) => Err(why),
-            Err(MirrorError::Upstream(error)) => Ok(inner.stale(copy, &format!("can't be asked ({error})"), place)),
+            Err(MirrorError::Upstream(error)) => Ok(inner.stale(copy, error.summary(), place)),
             Err(MirrorError::Broken(error) | MirrorError::Here(error)) => {
-                Ok(inner.stale(copy, &format!("was not asked ({error})"), place))
+                tracing::info!(repository = %place.repository, %tag, error, "a tag could not be checked");
+                Ok(inner.stale(copy, "was not asked", place))
             }
         }
     }
@@ -208,7 +211,7 @@ impl Inner {
 
     /// Writes what a tag names, for later and for other sites. Without it a restart costs a question.
     pub(super) async fn observe(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest) {
-        if !self.may_tell() {
+        if !self.may_tell(place.party) {
             return;
         }
         let value = Value::Observed(ObservedTag { digest, at: self.parts.clock.now() });
@@ -222,14 +225,19 @@ impl Inner {
 
     /// Every site keeps such a word for good, and whoever may pull has this one ask for as many tags as there are. What is beyond the
     /// bound is known here alone.
-    pub(super) fn may_tell(&self) -> bool {
+    pub(super) fn may_tell(&self, party: Party) -> bool {
         let hour = self.parts.clock.monotonic().as_secs() / 3600;
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         if told.0 != hour {
-            *told = (hour, 0);
+            told.0 = hour;
+            told.1.clear();
         }
-        told.1 += 1;
-        told.1 <= TOLD_AN_HOUR
+        let (all, own) = (told.1.values().sum::<u32>(), told.1.get(&party).copied().unwrap_or_default());
+        let may = all < TOLD_AN_HOUR || (own < TOLD_RESERVED && all < 2 * TOLD_AN_HOUR);
+        if may {
+            told.1.insert(party, own + 1);
+        }
+        may
     }
 
     fn stale(&self, copy: StoredManifest, why: &str, place: &ProxiedRepository) -> Served {

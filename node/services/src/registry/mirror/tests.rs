@@ -243,7 +243,8 @@ async fn a_disk_that_fills_up_gets_room_from_caches_before_a_push_is_refused() {
 #[tokio::test]
 async fn who_may_pull_has_no_more_tags_written_for_all_sites_than_the_hour_allows() {
     let hub = Hub::new("local-first", |_| index(MANIFEST)).await;
-    assert!((0..1000).all(|_| hub.mirror.0.may_tell()));
+    assert!((0..1000).all(|_| hub.mirror.0.may_tell(hub.place.party)));
+    assert!(hub.mirror.0.may_tell(Party::User(7)), "another party has a share left");
     hub.pull().await.unwrap();
     let topic = Inner::topic(&hub.place, &hub.place.repository, &"v1".parse().unwrap());
     assert!(hub.site.store.meta().heads(&topic).await.unwrap().is_empty(), "it is known here alone");
@@ -351,7 +352,7 @@ async fn a_login_from_a_file_goes_to_a_new_realm_only_when_the_operator_allows_i
         let wider = Arc::new(governed::Upstream { realms, ..(*hub.place.upstreams[0]).clone() });
         let refused = soon(hub.mirror.ping(&wider, None, true)).await.unwrap_err().to_string();
         assert!(refused.contains("there.allow") && refused.contains("realm elsewhere.test"), "{refused}");
-        assert!(hub.mirror.client(&wider).await.is_err() && hub.evil.asked().is_empty());
+        assert!(hub.mirror.client(&wider, Party::Operator).await.is_err() && hub.evil.asked().is_empty());
         std::fs::write(operators.join("there.allow"), "realm elsewhere.test\n").unwrap();
         soon(hub.mirror.ping(&wider, None, true)).await.unwrap();
         assert!(hub.evil.asked().iter().any(|asked| asked.is("/token") && asked.header("authorization").is_some()));

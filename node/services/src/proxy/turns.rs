@@ -1,0 +1,77 @@
+//! The order in which parties use one upstream's connections and its rate of requests. State: the three lines.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use super::Inner;
+use super::error::{Stage, UpstreamError};
+use super::pool::{Size, late, split_connections};
+use super::terms::{Limits, UpstreamTimeouts};
+use super::within::within;
+use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
+
+pub(super) struct Turns {
+    small: WorkSlots,
+    large: WorkSlots,
+    /// One place, for the request that the rate allows next.
+    rate: WorkSlots,
+}
+
+impl Turns {
+    pub(super) fn new(limits: &Limits) -> Self {
+        let (small, large) = split_connections(limits);
+        let line = |places, each| WorkSlots::new(WorkLimits::for_pulls(places, each));
+        // A layer can take minutes, so one party leaves a quarter of their connections free.
+        Self { small: line(small, small), large: line(large, large - large / 4), rate: line(1, 1) }
+    }
+}
+
+impl Inner {
+    /// Waits until a party may use a connection. The turn covers a question's token requests and redirects too.
+    pub(super) async fn turn(&self, party: Party, size: Size) -> Result<WorkSlot, UpstreamError> {
+        let limit = self.terms.patience.turn;
+        match size {
+            Size::Small => self.wait_in(&self.turns.small, party, limit).await,
+            Size::Large => self.wait_in(&self.turns.large, party, limit.max(UpstreamTimeouts::QUEUE)).await,
+        }
+    }
+
+    /// Waits until the rate allows a request of this party.
+    pub(super) async fn keep_pace(&self, party: Party) -> Result<(), UpstreamError> {
+        if self.terms.limits.requests_per_minute == 0 {
+            return Ok(());
+        }
+        let longest = self.terms.patience.turn;
+        let _next = self.wait_in(&self.turns.rate, party, longest).await?;
+        let now = self.seams.clock.monotonic();
+        // The request counts only after the wait, so a caller that hangs up uses nothing of the rate.
+        let mut preview = *self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let wait =
+            preview.take_within(now, 1, longest).ok_or_else(|| late(&self.terms.origin, Stage::Turn, longest))?;
+        if !wait.is_zero() {
+            self.pool.note_wait(wait);
+            self.seams.clock.sleep(wait).await;
+        }
+        *self.requests.lock().unwrap_or_else(PoisonError::into_inner) = preview;
+        Ok(())
+    }
+
+    async fn wait_in(&self, line: &WorkSlots, party: Party, limit: Duration) -> Result<WorkSlot, UpstreamError> {
+        let (clock, origin) = (&*self.seams.clock, &self.terms.origin);
+        let mut taking = Box::pin(line.take(party));
+        let at_once = tokio::select! {
+            biased;
+            taken = &mut taking => Some(taken),
+            () = std::future::ready(()) => None,
+        };
+        let taken = if let Some(taken) = at_once {
+            taken
+        } else {
+            let began = clock.monotonic();
+            let taken = within(clock, origin, Stage::Turn, limit, taking).await;
+            self.pool.note_wait(clock.monotonic().saturating_sub(began));
+            taken?
+        };
+        taken.map_err(|_| late(origin, Stage::Turn, limit))
+    }
+}

@@ -1,0 +1,114 @@
+//! The stream of one connection: it counts bytes, and closes without losing the last answer.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::traffic::Traffic;
+
+/// A connection whose input was not read stays open for the client to read its answer: until the input pauses for so
+/// long, for so long in all, and for so many bytes.
+const LINGER: (Duration, Duration, usize) = (Duration::from_millis(500), Duration::from_secs(10), 8 << 20);
+
+/// A stream whose bytes are counted, and which closes so that a last answer arrives.
+pub(super) struct Counted<S> {
+    inner: S,
+    traffic: Arc<Traffic>,
+    closing: Option<Closing>,
+}
+
+/// What is left of the time and the bytes for closing.
+struct Closing {
+    quiet: Pin<Box<tokio::time::Sleep>>,
+    until: tokio::time::Instant,
+    left: usize,
+}
+
+impl Closing {
+    fn begin() -> Self {
+        let now = tokio::time::Instant::now();
+        Self { quiet: Box::pin(tokio::time::sleep(LINGER.0)), until: now + LINGER.1, left: LINGER.2 }
+    }
+
+    /// Reads and drops input; ready when there is none left, or no more of it is waited for.
+    fn poll_drop<S: AsyncRead + Unpin>(&mut self, input: &mut S, cx: &mut Context<'_>) -> Poll<()> {
+        let mut space = [0; 8192];
+        loop {
+            let mut scrap = ReadBuf::new(&mut space);
+            match Pin::new(&mut *input).poll_read(cx, &mut scrap) {
+                Poll::Ready(Ok(())) if !scrap.filled().is_empty() => {
+                    let Some(left) = self.left.checked_sub(scrap.filled().len()) else { return Poll::Ready(()) };
+                    self.left = left;
+                    let quiet = tokio::time::Instant::now() + LINGER.0;
+                    self.quiet.as_mut().reset(quiet.min(self.until));
+                }
+                Poll::Ready(Ok(()) | Err(_)) => return Poll::Ready(()),
+                Poll::Pending => return self.quiet.as_mut().poll(cx),
+            }
+        }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Counted<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buf.filled().len();
+        let polled = Pin::new(&mut self.inner).poll_read(cx, buf);
+        self.traffic.moved(buf.filled().len() - before);
+        polled
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Counted<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.inner).poll_write(cx, buf);
+        self.count(polled)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.inner).poll_write_vectored(cx, bufs);
+        self.count(polled)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.inner.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_flush(cx)
+    }
+
+    /// A socket closed with input in it resets the connection, and the reset takes the answer from a client that is
+    /// still sending (a refused upload). So the input is read to its end, for a moment, once ours has ended.
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.closing.is_none() {
+            ready!(Pin::new(&mut self.inner).poll_shutdown(cx))?;
+            if !self.traffic.has_unread() {
+                return Poll::Ready(Ok(()));
+            }
+        }
+        let this = &mut *self;
+        let closing = this.closing.get_or_insert_with(Closing::begin);
+        closing.poll_drop(&mut this.inner, cx).map(Ok)
+    }
+}
+
+impl<S> Counted<S> {
+    pub(super) const fn new(inner: S, traffic: Arc<Traffic>) -> Self {
+        Self { inner, traffic, closing: None }
+    }
+
+    fn count(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(written)) = &polled {
+            self.traffic.moved(*written);
+        }
+        polled
+    }
+}

@@ -1,0 +1,51 @@
+//! Changes through the API: a party waits for its own, and creates a bounded number of objects.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::Edge;
+use crate::workers::places::Party;
+use crate::world::until::until;
+
+/// The first account after `admin`.
+const EVE: Party = Party::User(2);
+
+#[tokio::test]
+async fn a_change_waits_only_for_its_own_party_and_then_needs_its_right() {
+    let edge = Edge::start().await;
+    edge.person("eve").await;
+    edge.push_image("open/a", Some("1"), "one").await;
+    for (line, at, body) in [
+        (&edge.app.changes.turns, "/projects/open/metadatas/", json!({ "severity": "low" })),
+        (&edge.app.changes.artifacts, "/projects/open/repositories/a/artifacts/1/tags", json!({ "name": "2" })),
+    ] {
+        let (member, mut turns) = (edge.member("open", "eve", 1).await, Vec::new());
+        for _ in 0..line.bounds().places_each {
+            turns.push(line.take(EVE).await);
+        }
+        let meanwhile = async {
+            until("her change waits", || line.load().1 == 1).await;
+            assert!(edge.by("admin", "POST", at, &body).await.status < 300, "{at}");
+            edge.by("admin", "DELETE", &format!("/projects/open/members/{member}"), &json!(null)).await;
+            drop(turns);
+        };
+        assert_eq!(tokio::join!(edge.by("eve", "POST", at, &body), meanwhile).0.status, 403, "{at}");
+    }
+}
+
+#[tokio::test]
+async fn an_account_cannot_use_up_the_ids_of_a_site_in_a_day() {
+    let edge = Edge::start().await;
+    edge.person("eve").await;
+    let now = edge.app.clock().monotonic();
+    edge.app.changes.count(EVE, now, 9_999);
+    edge.app.changes.count(Party::User(1), now, 10_000);
+    for (who, name, status) in
+        [("eve", "open", 409), ("eve", "last", 201), ("eve", "more", 429), ("admin", "more", 201)]
+    {
+        assert_eq!(edge.by(who, "POST", "/projects", &json!({ "project_name": name })).await.status, status, "{name}");
+    }
+    assert_eq!(edge.by("eve", "DELETE", "/projects/last", &json!(null)).await.status, 200);
+    assert_eq!(edge.app.changes.count(EVE, now + Duration::from_secs(24 * 3600), 0), 0);
+}
