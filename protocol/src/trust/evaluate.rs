@@ -3,7 +3,7 @@
 //! The root is level 0; an act under a grant of level n that counts makes grants of level n + 1. An act affects nodes
 //! whose level is greater than its own alone, so everything an act of level n depends on is settled when level n is
 //! looked at. Within a level suspensions come first, then endorsements, then grants and revocations; nothing depends on
-//! a later one of these.
+//! a later one of these. A verdict with terms names its lists by id, so they are read with it, whoever wrote them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::standing::{Counted, Ending, Extent, Judged, Standing, upto};
 use super::{
     Compromise, Endorsement, EndorsementLists, Grant, LevelStatement, MeshTrust, Revocation, RevocationVerdict, Target,
-    VoidReason,
+    VerdictTerms, VoidReason,
 };
 use crate::identity::NodeKey;
 use crate::record::value::Value;
@@ -43,6 +43,7 @@ struct Acts {
     farewells: BTreeMap<RecordId, Act>,
     statements: BTreeMap<NodeKey, LevelStatement>,
     pins: Vec<Act>,
+    receipts: Vec<Act>,
     /// Suspensions that the root's word follows, however far back.
     lifted: BTreeSet<RecordId>,
 }
@@ -69,23 +70,54 @@ impl MeshTrust {
     /// What follows from these records; others than acts of trust are passed over. Their order does not matter.
     #[must_use]
     pub fn evaluate<'a>(root: NodeKey, records: impl IntoIterator<Item = &'a StoredRecord>) -> Self {
+        Self::evaluate_with(root, records, None)
+    }
+
+    /// The same with a verdict on a node that is not written yet.
+    pub(super) fn evaluate_with<'a>(
+        root: NodeKey,
+        records: impl IntoIterator<Item = &'a StoredRecord>,
+        proposed: Option<&(NodeKey, Ending)>,
+    ) -> Self {
         let mesh = MeshId::of(&root);
         let mut acts = Acts::read(&ScopeId::trust(&mesh), records);
+        let (issuers, known) = acts.admitted(&root);
+        for some in [&mut acts.grants, &mut acts.revocations, &mut acts.pins, &mut acts.receipts] {
+            some.retain(|act| issuers.contains(&act.record.author()));
+        }
         acts.lifted = acts.lifted_by(&root);
+        acts.suspensions.retain(|act| issuers.contains(&act.record.author()) || acts.lifted.contains(&act.record.id()));
+        let (named_nodes, named_authors, named_records) = acts.named();
         let (statements, pinned) = (std::mem::take(&mut acts.statements), FormatLevel::FIRST);
-        let trust = Self {
+        let mut trust = Self {
             root,
             mesh,
             grants: BTreeMap::new(),
             nodes: BTreeMap::new(),
-            known: acts.known(&root),
+            known,
+            issuers,
+            named_nodes,
+            named_authors,
+            named_records,
+            acted: BTreeMap::new(),
+            receipts: BTreeMap::new(),
             statements,
             pinned,
         };
+        for act in &acts.receipts {
+            if let Value::Receipt(receipt) = &act.value {
+                trust.note_receipt(act.record.author(), receipt);
+            }
+        }
         let (endorsed, counted) = (BTreeMap::new(), BTreeSet::new());
         let mut evaluation = Evaluation { trust, acts: &acts, endorsed, counted, said: Vec::new() };
         for level in 0..MAX_LEVEL {
             evaluation.level(level);
+            if let Some((node, ending)) = proposed
+                && let Some(standing) = evaluation.trust.nodes.get_mut(node)
+            {
+                standing.endings.insert(RecordId::NONE, ending.clone());
+            }
             // Nobody is left who could say more.
             if !evaluation.trust.grants.values().any(|counted| counted.level == level + 1) {
                 break;
@@ -93,7 +125,31 @@ impl MeshTrust {
         }
         let mut trust = evaluation.trust;
         trust.pinned = acts.pins.iter().filter_map(|act| trust.pinned_by(act)).fold(pinned, Ord::max);
+        // The root signs offline and writes no pin, so its verdict is one.
+        let has_terms = |act: &Act| matches!(&act.value, Value::Revocation(revocation) if revocation.terms.is_some());
+        if acts.revocations.iter().any(|act| act.record.author() == root && has_terms(act)) {
+            trust.pinned = trust.pinned.max(VerdictTerms::LEVEL);
+        }
         trust
+    }
+
+    /// Adds a grant that counts, written at this level.
+    pub(super) fn count_grant(&mut self, record: &Record, grant: &Grant, level: u32, is_unreadable: bool) {
+        let issuer = record.body().map(|body| body.grant).filter(|_| level > 0);
+        let written = record.time().moment();
+        // A restriction of the issuer's grant also holds for the grants issued under it.
+        let is_unreadable = is_unreadable || issuer.is_some_and(|issuer| self.is_unreadable(&issuer));
+        let reading = if is_unreadable { grant.clone().strictest() } else { grant.clone() };
+        let counted = Counted { grant: Arc::new(reading), is_unreadable, written, level: level + 1, issuer };
+        self.nodes.entry(grant.node).or_insert_with(|| Standing::at(level + 1)).grants.insert(record.id());
+        self.grants.insert(record.id(), counted);
+        self.note_act(record);
+    }
+
+    /// The verdicts with terms that end the grant under which an act was written.
+    fn verdicts_over(&self, act: &Act) -> impl Iterator<Item = &Compromise> {
+        let endings = self.endings(&act.record.author()).map(|(_, ending)| ending);
+        endings.filter(|ending| ending.terms.is_some() && self.ends(ending, &act.grant)).filter_map(Ending::compromise)
     }
 
     /// The level of the mesh that an act pins, if its author is an authority over everything. Unlike other acts, a
@@ -136,6 +192,7 @@ impl Acts {
                 RecordKind::SUSPENSION => acts.suspensions.push(act),
                 RecordKind::ENDORSEMENT => acts.endorsements.push(act),
                 RecordKind::RULES => acts.pins.push(act),
+                RecordKind::RECEIPT => acts.receipts.push(act),
                 RecordKind::FAREWELL => {
                     acts.farewells.insert(act.record.id(), act);
                 }
@@ -158,7 +215,7 @@ impl Acts {
         });
         let granted: BTreeMap<RecordId, NodeKey> = granted.collect();
         let accused = self.revocations.iter().filter_map(|act| {
-            let Value::Revocation(Revocation { target, verdict: RevocationVerdict::Compromised(_) }) = &act.value
+            let Value::Revocation(Revocation { target, verdict: RevocationVerdict::Compromised(_), .. }) = &act.value
             else {
                 return None;
             };
@@ -198,20 +255,66 @@ impl Acts {
         lifted
     }
 
-    /// Nodes that ever had a grant chaining to the root, whatever became of it: whose records are taken in at all.
-    fn known(&self, root: &NodeKey) -> BTreeSet<NodeKey> {
-        let mut by_issuer: BTreeMap<NodeKey, Vec<NodeKey>> = BTreeMap::new();
+    /// The nodes that could ever admit others, and all nodes that those admitted, whatever became of them.
+    fn admitted(&self, root: &NodeKey) -> (BTreeSet<NodeKey>, BTreeSet<NodeKey>) {
+        let mut by_issuer: BTreeMap<NodeKey, Vec<&Grant>> = BTreeMap::new();
         for act in &self.grants {
             if let Value::Grant(grant) = &act.value {
-                by_issuer.entry(act.record.author()).or_default().push(grant.node);
+                by_issuer.entry(act.record.author()).or_default().push(grant);
             }
         }
-        let mut known = BTreeSet::from([*root]);
-        let mut next = vec![*root];
+        let (mut issuers, mut known, mut next) = (BTreeSet::from([*root]), BTreeSet::from([*root]), vec![*root]);
         while let Some(issuer) = next.pop() {
-            next.extend(by_issuer.get(&issuer).into_iter().flatten().filter(|node| known.insert(**node)));
+            for grant in by_issuer.get(&issuer).into_iter().flatten() {
+                known.insert(grant.node);
+                if grant.admits() && issuers.insert(grant.node) {
+                    next.push(grant.node);
+                }
+            }
         }
-        known
+        (issuers, known)
+    }
+
+    /// The targets, authors and records that revocations and suspensions name.
+    fn named(&self) -> (BTreeSet<NodeKey>, BTreeSet<NodeKey>, BTreeSet<RecordId>) {
+        let (mut nodes, mut authors, mut records) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        for act in self.suspensions.iter().chain(&self.revocations) {
+            if let Value::Suspension(suspension) = &act.value {
+                nodes.insert(suspension.node);
+            }
+            if self.lifted.contains(&act.record.id()) {
+                authors.insert(act.record.author());
+                records.extend(act.prev.iter().copied());
+            }
+            let Value::Revocation(revocation) = &act.value else { continue };
+            match revocation.target {
+                Target::Node(node) => nodes.insert(node),
+                Target::Grant(grant) => records.insert(grant),
+            };
+            match &revocation.verdict {
+                RevocationVerdict::Retired { farewell } => records.extend(*farewell),
+                RevocationVerdict::Compromised(verdict) => {
+                    authors.extend(verdict.scopes.values().map(|lists| lists.by))
+                }
+                RevocationVerdict::Narrowed { .. } => {}
+            }
+        }
+        (nodes, authors, records)
+    }
+
+    /// The records that a verdict with terms keeps in a scope. `None` while a part of its list is missing.
+    fn listed(&self, node: &NodeKey, scope: &ScopeId, lists: &EndorsementLists) -> Option<BTreeSet<RecordId>> {
+        let (mut listed, mut next) = (BTreeSet::new(), Some(RecordId(lists.digest)));
+        for _ in 0..lists.count {
+            let act = &self.endorsements[self.endorsements.binary_search_by_key(&next?, |act| act.record.id()).ok()?];
+            let Value::Endorsement(part) = &act.value else { return None };
+            if (part.node, act.record.scope(), act.record.author()) != (*node, *scope, lists.by) {
+                return None;
+            }
+            listed.extend(part.records.iter().copied());
+            next = part.records.first().copied();
+        }
+        Some(listed)
     }
 }
 
@@ -220,7 +323,9 @@ impl<'a> Evaluation<'a> {
         let acts = self.acts;
         for act in &acts.suspensions {
             // A suspension is never itself suspended, or two authorities that accuse each other would both go on.
-            if self.counts(act, level, &|void| matches!(void, VoidReason::Suspended(_))) {
+            if self.counts(act, level, &|void| matches!(void, VoidReason::Suspended(_)))
+                && self.trust.verdicts_over(act).next().is_none()
+            {
                 self.said.push((act, level));
                 self.suspend(act, level);
             }
@@ -237,6 +342,7 @@ impl<'a> Evaluation<'a> {
         }
         for act in &acts.revocations {
             if self.counts(act, level, &|_| false) {
+                self.trust.note_act(&act.record);
                 self.said.push((act, level));
             }
         }
@@ -262,28 +368,18 @@ impl<'a> Evaluation<'a> {
 
     fn grant(&mut self, act: &Act, level: u32) {
         let Value::Grant(grant) = &act.value else { return };
-        if grant.node == self.trust.root {
-            return;
+        if grant.node != self.trust.root {
+            self.trust.count_grant(&act.record, grant, level, self.acts.unreadable.contains(&act.record.id()));
         }
-        let id = act.record.id();
-        let issuer = (level > 0).then_some(act.grant);
-        let written = act.record.time().moment();
-        // A restriction of the issuer's grant also holds for the grants issued under it.
-        let is_unreadable =
-            self.acts.unreadable.contains(&id) || issuer.is_some_and(|issuer| self.trust.is_unreadable(&issuer));
-        let reading = if is_unreadable { Grant::clone(grant).strictest() } else { Grant::clone(grant) };
-        let counted = Counted { grant: Arc::new(reading), is_unreadable, written, level: level + 1, issuer };
-        let standing = self.trust.nodes.entry(grant.node).or_insert_with(|| Standing::at(level + 1));
-        standing.grants.insert(id);
-        self.trust.grants.insert(id, counted);
     }
 
     fn suspend(&mut self, act: &Act, level: u32) {
         let Value::Suspension(suspension) = &act.value else { return };
         let lifted = self.acts.lifted.contains(&act.record.id());
+        let spared = self.trust.spared(act.record.author(), suspension.node, &suspension.last);
         let Some(standing) = self.trust.nodes.get_mut(&suspension.node) else { return };
         if !suspension.lifted && !lifted && level <= standing.level {
-            standing.suspended.insert(act.record.id(), upto(&suspension.last));
+            standing.suspended.insert(act.record.id(), spared);
         }
     }
 
@@ -331,16 +427,30 @@ impl<'a> Evaluation<'a> {
         if self.trust.nodes.get(&node).is_some_and(is_known) {
             return;
         }
+        // A thief must not cut off the authority that has the lists of the verdict on him.
+        if self.trust.verdicts_over(act).any(|verdict| verdict.endorsers.contains(&node)) {
+            return;
+        }
+        let terms =
+            revocation.terms.clone().filter(|_| matches!(revocation.verdict, RevocationVerdict::Compromised(_)));
         let extent = match &revocation.verdict {
             RevocationVerdict::Retired { farewell: None } => Extent::Everything,
             RevocationVerdict::Retired { farewell: Some(id) } => self.farewell(id, &node),
             RevocationVerdict::Narrowed { last } => Extent::UpTo(upto(last)),
+            RevocationVerdict::Compromised(compromise) if terms.is_some() => {
+                let scopes = compromise.scopes.iter().map(|(scope, lists)| {
+                    let listed = self.acts.listed(&node, scope, lists);
+                    (*scope, Judged { complete: listed.is_some(), endorsed: Arc::new(listed.unwrap_or_default()) })
+                });
+                Extent::Endorsed(compromise.clone(), scopes.collect())
+            }
             RevocationVerdict::Compromised(compromise) => Extent::Endorsed(compromise.clone(), BTreeMap::new()),
         };
         // Who may issue for some projects alone ends nothing but what he began.
         let below = (level > 0 && !self.trust.issues_everywhere(&act.grant)).then_some(act.grant);
-        let by_root = level == 0;
-        let ending = Ending { level, by_root, author: act.record.author(), target: revocation.target, below, extent };
+        let (author, written, target) = (act.record.author(), act.record.time().moment(), revocation.target);
+        let narrows = matches!(revocation.verdict, RevocationVerdict::Narrowed { .. });
+        let ending = Ending { level, by_root: level == 0, author, written, target, below, narrows, extent, terms };
         let Some(standing) = self.trust.nodes.get_mut(&node) else { return };
         if level < standing.level {
             standing.endings.insert(act.record.id(), ending);
@@ -358,13 +468,13 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    /// Fills in what is endorsed of a node, for each verdict and scope.
+    /// Fills in what is endorsed of a node, for each scope of each verdict without terms.
     fn judge_again(&mut self, node: &NodeKey) {
         let Some(standing) = self.trust.nodes.get(node) else { return };
         let level = standing.level;
         let mut judged: Vec<(RecordId, BTreeMap<ScopeId, Judged>)> = Vec::new();
         for (id, ending) in &standing.endings {
-            let Some(compromise) = ending.compromise() else { continue };
+            let Some(compromise) = ending.compromise().filter(|_| ending.terms.is_none()) else { continue };
             let scopes = compromise.scopes.iter();
             let of = |(scope, lists): (&ScopeId, &EndorsementLists)| {
                 (*scope, self.judged(node, level, ending, compromise, scope, lists))

@@ -4,24 +4,31 @@
 //! record affects only nodes strictly below its author. Nothing here depends on the order of arrival, and no time of
 //! day decides whether a record counts (`docs/why/trust.md`).
 
+mod change;
 mod charter;
 mod evaluate;
 mod level;
+mod receipt;
+mod rulings;
 mod standing;
 #[cfg(test)]
 mod tests;
 mod value;
+mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use change::TrustImpact;
 pub use charter::{GRANT_DAYS, RENEW_DAYS, RootStatement};
 pub use evaluate::{MAX_LEVEL, list_digest};
 pub use level::{LevelRefusal, LevelSurvey};
-pub use standing::{Handshake, TrustImpact};
+pub use receipt::ActsReceipt;
+pub use standing::Handshake;
 pub use value::{
     Compromise, Endorsement, EndorsementLists, Farewell, Grant, GrantRight, IdBlock, LevelStatement, MAX_ENDORSED,
-    Revocation, RevocationVerdict, RightExtent, Suspension, Target,
+    Revocation, RevocationVerdict, RightExtent, Suspension, Target, VerdictTerms,
 };
+pub use verdict::{VerdictDraft, VerdictOrder, VerdictPlan};
 
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +44,18 @@ pub struct MeshTrust {
     grants: BTreeMap<RecordId, standing::Counted>,
     nodes: BTreeMap<NodeKey, standing::Standing>,
     known: BTreeSet<NodeKey>,
+    /// See [`MeshTrust::may_admit`].
+    issuers: BTreeSet<NodeKey>,
+    /// The nodes that a revocation or suspension names, whether it counts or not.
+    named_nodes: BTreeSet<NodeKey>,
+    /// The authors of lists that a verdict names, and of suspensions that the root lifted.
+    named_authors: BTreeSet<NodeKey>,
+    /// The grants and farewells that a revocation names, and the predecessors of lifted suspensions.
+    named_records: BTreeSet<RecordId>,
+    /// The last grants and revocations of each authority that count.
+    acted: BTreeMap<NodeKey, standing::UpTo>,
+    /// What the first node has confirmed of the second node's acts.
+    receipts: BTreeMap<(NodeKey, NodeKey), standing::UpTo>,
     /// The latest statement of each node about levels.
     statements: BTreeMap<NodeKey, LevelStatement>,
     /// The highest level that an authority has pinned.

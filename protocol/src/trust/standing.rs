@@ -1,12 +1,10 @@
-//! What the evaluation found out of each grant and node, and the questions it answers. Owned by [`MeshTrust`]; replaced
-//! as a whole when an act of trust comes in.
+//! What the evaluation found out of each grant and node, and the questions it answers. Owned by [`MeshTrust`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Compromise, Grant, GrantRight, IdBlock, Judge, MeshTrust, RightExtent, Target, VoidReason};
+use super::{Compromise, Grant, GrantRight, IdBlock, Judge, MeshTrust, RightExtent, Target, VerdictTerms, VoidReason};
 use crate::identity::NodeKey;
-use crate::record::value::Value;
 use crate::record::{GrantAction, Incarnation, MeshId, Position, Record, RecordId, RecordKind, ScopeId};
 use crate::{ProjectName, Timestamp};
 
@@ -41,10 +39,14 @@ pub(super) struct Ending {
     pub(super) level: u32,
     pub(super) by_root: bool,
     pub(super) author: NodeKey,
+    pub(super) written: Timestamp,
     pub(super) target: Target,
     /// It ends only what was issued under this grant.
     pub(super) below: Option<RecordId>,
+    /// Whether an authority chose the last positions, and not the node by its farewell.
+    pub(super) narrows: bool,
     pub(super) extent: Extent,
+    pub(super) terms: Option<VerdictTerms>,
 }
 
 /// What stands of a node's records after an ending.
@@ -91,14 +93,22 @@ impl Ending {
 
 pub(super) fn upto(last: &[Position]) -> UpTo {
     let mut upto = UpTo::new();
+    raise(&mut upto, last.iter().copied());
+    upto
+}
+
+pub(super) fn raise(upto: &mut UpTo, last: impl IntoIterator<Item = Position>) {
     for position in last {
         let seq = upto.entry(position.incarnation).or_default();
         *seq = position.seq.max(*seq);
     }
-    upto
 }
 
-fn reaches(upto: &UpTo, position: Position) -> bool {
+pub(super) fn positions(upto: &UpTo) -> impl Iterator<Item = Position> {
+    upto.iter().map(|(&incarnation, &seq)| Position { incarnation, seq })
+}
+
+pub(super) fn reaches(upto: &UpTo, position: Position) -> bool {
     upto.get(&position.incarnation).is_some_and(|&last| position.seq <= last)
 }
 
@@ -115,34 +125,7 @@ impl RightExtent {
     }
 }
 
-/// What a record is to trust.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TrustImpact {
-    /// Nothing.
-    None,
-    /// One of the acts trust is evaluated from, which changes nothing as things stand.
-    Later,
-    /// One of the acts; trust is to be evaluated anew.
-    Now,
-}
-
 impl MeshTrust {
-    /// What a record is to trust. An endorsement says nothing of a node until a verdict falls on it, which is of the
-    /// trust scope and looks back at all of them: so an archive of lists costs one evaluation, and not one each.
-    #[must_use]
-    pub fn bearing(&self, record: &Record, value: Option<&[u8]>) -> TrustImpact {
-        if record.scope() == ScopeId::trust(&self.mesh) {
-            return TrustImpact::Now;
-        }
-        if record.body().is_none_or(|body| body.kind != RecordKind::ENDORSEMENT) {
-            return TrustImpact::None;
-        }
-        match value.map(|value| Value::read(RecordKind::ENDORSEMENT, value)) {
-            Some(Ok(Value::Endorsement(endorsement))) if self.is_compromised(&endorsement.node) => TrustImpact::Now,
-            Some(_) | None => TrustImpact::Later,
-        }
-    }
-
     /// The root all trust begins at.
     #[must_use]
     pub const fn root(&self) -> &NodeKey {
@@ -289,11 +272,16 @@ impl MeshTrust {
 
     /// Whether a verdict ends this grant of the node.
     fn has_ended(&self, standing: &Standing, id: &RecordId) -> bool {
-        let hits = |ending: &Ending| match ending.target {
-            Target::Node(_) => self.is_below(id, ending.below),
-            Target::Grant(grant) => grant == *id && self.is_below(id, ending.below),
+        standing.endings.values().any(|ending| self.ends(ending, id))
+    }
+
+    /// Whether a revocation of a node applies to this grant of the node.
+    pub(super) fn ends(&self, ending: &Ending, id: &RecordId) -> bool {
+        let is_meant = match ending.target {
+            Target::Node(_) => true,
+            Target::Grant(grant) => grant == *id,
         };
-        standing.endings.values().any(hits)
+        is_meant && self.is_below(id, ending.below)
     }
 
     /// The grants of a node that no verdict ended; they may have lapsed.
@@ -364,14 +352,8 @@ impl MeshTrust {
         {
             return Err(VoidReason::NoRight);
         }
-        for (id, ending) in &standing.endings {
-            let hits = match ending.target {
-                Target::Node(_) => true,
-                Target::Grant(grant) => grant == body.grant,
-            };
-            if hits && self.is_below(&body.grant, ending.below) {
-                ending.stands(*id, record, body.position)?;
-            }
+        if let Some(reason) = self.voided(record) {
+            return Err(reason);
         }
         if matches!(body.kind, RecordKind::GRANT | RecordKind::REVOCATION | RecordKind::ENDORSEMENT | RecordKind::RULES)
             && let Some((id, _)) = standing.suspended.iter().find(|(_, upto)| !reaches(upto, body.position))
@@ -393,23 +375,6 @@ impl MeshTrust {
     }
 }
 
-impl Ending {
-    fn stands(&self, id: RecordId, record: &Record, position: Position) -> Result<(), VoidReason> {
-        match &self.extent {
-            Extent::Everything => Ok(()),
-            Extent::UpTo(upto) if reaches(upto, position) => Ok(()),
-            Extent::UpTo(_) => Err(VoidReason::Revoked(id)),
-            Extent::Endorsed(_, scopes) => match scopes.get(&record.scope()) {
-                Some(judged) if judged.complete && !judged.endorsed.contains(&record.id()) => {
-                    Err(VoidReason::NotEndorsed(id))
-                }
-                // Not named, or the lists are still on their way: nothing is lost meanwhile.
-                Some(_) | None => Ok(()),
-            },
-        }
-    }
-}
-
 impl Judge for MeshTrust {
     fn judge(
         &self,
@@ -425,14 +390,6 @@ impl Judge for MeshTrust {
     }
 
     fn is_judged(&self, scope: &ScopeId) -> bool {
-        self.nodes.values().all(|standing| {
-            let verdicts = standing.endings.values().filter_map(|ending| match &ending.extent {
-                Extent::Everything | Extent::UpTo(_) => None,
-                Extent::Endorsed(_, scopes) => Some(scopes.get(scope).map(|judged| judged.complete)),
-            });
-            // What does not fit into one verdict on a node is in another.
-            let verdicts: Vec<Option<bool>> = verdicts.collect();
-            verdicts.is_empty() || (verdicts.contains(&Some(true)) && !verdicts.contains(&Some(false)))
-        })
+        self.nodes().all(|node| self.is_judged_for(node, scope))
     }
 }

@@ -118,17 +118,52 @@ impl IdBlock {
     }
 }
 
-/// A node or a grant ends, or ends in part. Several: the strictest holds.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A node or a grant ends, or ends in part. Several: the strictest holds, unless it is replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revocation {
     /// Whom it is about.
     pub target: Target,
     /// What becomes of it.
     pub verdict: RevocationVerdict,
+    /// Selects the rules of [`VerdictTerms`] for a compromise. Other verdicts ignore it.
+    pub terms: Option<VerdictTerms>,
+}
+
+impl Revocation {
+    /// A revocation without terms, which every version reads.
+    #[must_use]
+    pub const fn new(target: Target, verdict: RevocationVerdict) -> Self {
+        Self { target, verdict, terms: None }
+    }
+}
+
+/// The terms of a verdict on a compromised node. With them:
+///
+/// - only the lists that the verdict names count, whatever becomes of their author;
+/// - all records of the node are void in a scope within reach that the verdict does not name;
+/// - the node's suspensions end, and so do its revocations of the verdict's endorsers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerdictTerms {
+    /// The first scope within reach. A verdict with too many scopes for one record is split into ranges.
+    pub from: Option<ScopeId>,
+    /// The first scope beyond reach.
+    pub until: Option<ScopeId>,
+    /// Earlier revocations of the node that void nothing any more, unless their author has a higher rank.
+    pub replaces: Vec<RecordId>,
+}
+
+impl VerdictTerms {
+    /// The level of the mesh from which verdicts have terms.
+    pub const LEVEL: FormatLevel = FormatLevel::NUMBERED_FIELDS;
+
+    pub(super) fn reaches(&self, scope: &ScopeId) -> bool {
+        self.from.is_none_or(|from| from <= *scope) && self.until.is_none_or(|until| *scope < until)
+    }
 }
 
 layout!(Revocation {
     base: [target, verdict];
+    1 => terms, level 2, critical;
 });
 
 impl KindValue for Revocation {
@@ -176,11 +211,11 @@ pub enum RevocationVerdict {
 /// A node fell into other hands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compromise {
-    /// From when on, as far as one knows. For people; nothing is decided by it.
+    /// From when on, as far as one knows. No record is judged by it.
     pub since: Timestamp,
-    /// The scopes judged, each with its endorsement lists. A scope not named voids nothing and is shown as unjudged.
+    /// The scopes judged, each with its endorsement lists. Without [`VerdictTerms`], nothing is void in other scopes.
     pub scopes: BTreeMap<ScopeId, EndorsementLists>,
-    /// For an authority: others whose endorsements count besides those of the verdict's author.
+    /// The authorities that the root relies on. Without [`VerdictTerms`], all their endorsements count.
     pub endorsers: Vec<NodeKey>,
 }
 
@@ -193,7 +228,8 @@ pub struct EndorsementLists {
     pub list: u64,
     /// How many records they take.
     pub count: u32,
-    /// BLAKE3 over their ids in ascending order.
+    /// BLAKE3 over their ids in ascending order. With [`VerdictTerms`]: the id of the last record, and each record but
+    /// the first begins its list with the id of the one before.
     pub digest: [u8; 32],
 }
 
@@ -205,7 +241,7 @@ pub struct Endorsement {
     /// The list it is a part of, a random number: a verdict names it, and what is endorsed later belongs to none of
     /// those it names.
     pub list: u64,
-    /// Which, ascending, at most [`MAX_ENDORSED`].
+    /// Which, at most [`MAX_ENDORSED`].
     pub records: Vec<RecordId>,
 }
 
@@ -236,7 +272,7 @@ pub struct Suspension {
     pub node: NodeKey,
     /// Lifts an earlier suspension of that node; only the root's word does.
     pub lifted: bool,
-    /// The last places the author had seen; incarnations not named: none.
+    /// The last places the author had seen; incarnations not named: none. The author's receipts extend them.
     pub last: Vec<Position>,
 }
 

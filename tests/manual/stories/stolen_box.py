@@ -2,6 +2,7 @@
 
 from kit import images, nodes
 from kit.machine import Machine
+from kit.nodes import PASSWORD
 from kit.world import World, story
 
 PAGE = "docs/how-to/stolen-box.md"
@@ -26,14 +27,31 @@ def from_now(world: World) -> None:
     first.run("portolan artifact show library/app:1")
 
     nodes.join(first, world.machine("hub"), "--authority")
-    first.type_block("mesh suspend")
-    assert nodes.site(first, "hub")["standing"] == "suspended"
-    first.run("portolan mesh root sign request --yes | portolan mesh root apply -")
+    first.run("portolan mesh root export portolan-root", password=PASSWORD)
+    first.type_block("mesh suspend", password=PASSWORD, confirm=True).has("hub is suspended")
     assert nodes.site(first, "hub")["standing"] == "ended"
 
 
 @story(PAGE)
 def from_earlier(world: World) -> None:
     first = shop_that_pushed(world)
-    first.type("--since").has("shop-7 is removed")
+    first.type_block("--dry-run", confirm=True).has("tag library/app:1", "shop-7 is removed")
+    first.type("--since 30m", confirm=True)
     first.eventually("portolan artifact show library/app:1; (($? == 3))")
+
+
+@story(PAGE)
+def first_site(world: World) -> None:
+    first = nodes.first_site(world)
+    hub = nodes.join(first, world.machine("hub"), "--authority")
+    name = first.json("portolan mesh status -o json")["site"]
+    # This mesh is younger than the page's two hours, so the hub needs a grant from the root.
+    first.run("portolan mesh root request authority hub | portolan mesh root sign - --yes > signed")
+    hub.write("signed", first.read("signed"))
+    hub.run("portolan mesh root apply signed")
+    first.run("portolan mesh root export portolan-root", password=PASSWORD)
+    hub.write("portolan-root", first.read("portolan-root"))
+    hub.type("FIRST-SITE", fill={"FIRST-SITE": name})
+    hub.type("root sign", password=PASSWORD, confirm=True)
+    hub.type("root apply")
+    assert nodes.site(hub, name)["standing"] == "ended"

@@ -12,7 +12,10 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::plain::line;
 use crate::transport::API;
-use crate::words::count;
+use crate::words::{ago, count, moment};
+
+/// Most items printed of each list of a preview.
+const SHOWN: usize = 20;
 
 pub(super) fn remove(session: &mut Session<'_>, site: &str) -> Result<Exit, Failure> {
     session.sure(&format!(
@@ -22,15 +25,20 @@ pub(super) fn remove(session: &mut Session<'_>, site: &str) -> Result<Exit, Fail
     end(session, &RemoveSiteReq { site: site.into(), how: RemovalReason::Retired, since: None, preview: false })
 }
 
-pub(super) fn revoke(session: &mut Session<'_>, site: &str, since: Option<u64>) -> Result<Exit, Failure> {
-    let (how, since) = (RemovalReason::Compromised, since.map(Timestamp));
+pub(super) fn revoke(
+    session: &mut Session<'_>,
+    site: &str,
+    since: Option<&str>,
+    dry_run: bool,
+) -> Result<Exit, Failure> {
+    let (how, since) = (RemovalReason::Compromised, super::since::read(session, since)?);
     let request = |preview| RemoveSiteReq { site: site.into(), how, since, preview };
-    if !session.global.yes {
-        // If the preview fails, the removal fails for the same reason and reports it.
-        let path = format!("{API}/mesh/endings");
-        if let Ok(preview) = session.connection()?.call::<RemovalPreview>(&path, &request(true), LONG) {
-            session.terminal.warn(&preview_text(site, &preview));
-        }
+    match session.connection()?.call::<RemovalPreview>(&format!("{API}/mesh/endings"), &request(true), LONG) {
+        Ok(preview) if dry_run => return print_preview(session, site, &preview, &preview),
+        Ok(preview) => announce(session, site, &preview),
+        Err(failure) if dry_run => return Err(failure),
+        // A box must be revocable even if its preview takes too long.
+        Err(failure) => session.terminal.warn(&format!("no preview: {}", failure.cause)),
     }
     session.sure(&format!("Permanently remove {site} from the mesh, and discard its unconfirmed records?"))?;
     end(session, &request(false))
@@ -54,14 +62,46 @@ fn end(session: &mut Session<'_>, request: &RemoveSiteReq) -> Result<Exit, Failu
     session.print(&removal_text(&removed), &removed)
 }
 
-fn preview_text(site: &str, preview: &RemovalPreview) -> String {
-    let mut text = format!("All sites will discard the records of {site} that did not reach the authority in time.");
+/// Prints a preview as the result of a dry run.
+pub(super) fn print_preview(
+    session: &mut Session<'_>,
+    site: &str,
+    preview: &RemovalPreview,
+    data: &impl serde::Serialize,
+) -> Result<Exit, Failure> {
+    let text = preview_text(site, preview, session.host.clock.now());
+    let exit = session.print(&format!("{text}\nnothing was changed\n"), data);
+    preview.warnings.iter().for_each(|warning| session.terminal.warn(warning));
+    exit
+}
+
+/// Shows a preview before the command acts.
+pub(super) fn announce(session: &mut Session<'_>, site: &str, preview: &RemovalPreview) {
+    session.terminal.progress(&preview_text(site, preview, session.host.clock.now()));
+    preview.warnings.iter().for_each(|warning| session.terminal.warn(warning));
+}
+
+fn preview_text(site: &str, preview: &RemovalPreview, now: Timestamp) -> String {
+    let since = preview.since.map(Timestamp);
+    let by = since.map_or_else(|| "in time".into(), |at| format!("by {} ({})", moment(at), ago(now, at)));
+    let mut text = format!("All sites will discard the records of {site} that did not reach the authority {by}.");
     for records in &preview.written {
         let project = records.project.as_ref().map_or_else(|| "mesh-wide".into(), |name| format!("in {name}"));
         let kept = count(records.stands, "record", "records");
         text.push_str(&format!("\n{}: {kept} kept, {} discarded", line(&project), records.void));
     }
-    if !preview.issued.is_empty() {
+    for (heading, list) in [("goes", &preview.goes), ("comes back", &preview.returns), ("stays", &preview.stays)] {
+        for item in list.items.iter().take(SHOWN) {
+            let digest: String = item.digest.iter().flat_map(|digest| digest.chars().take(19)).collect();
+            let row = format!("{} {} {digest}", item.kind, item.name);
+            text.push_str(&format!("\n{heading:<10}  {}", line(row.trim_end())));
+        }
+        if list.total > SHOWN as u64 {
+            text.push_str(&format!("\n{heading:<10}  and {} more", list.total - SHOWN as u64));
+        }
+    }
+    // An older node does not say which of them stay.
+    if since.is_none() && !preview.issued.is_empty() {
         text.push_str(&format!(
             "\nsites it admitted that may need a new invitation: {}",
             line(&preview.issued.join(" "))
@@ -109,10 +149,19 @@ give these robots new secrets: robot$shop+ci
     }
 
     #[test]
+    fn a_long_list_of_a_preview_is_cut_and_counted() {
+        let tag = json!({ "kind": "tag", "name": "shop/till:1", "digest": format!("sha256:{}", "a".repeat(64)) });
+        let preview = json!({ "since": 0, "goes": { "total": 500, "items": vec![tag; 100] } });
+        let text = preview_text("van", &answer_of(&preview), Timestamp(7_200_000));
+        assert!(text.contains("(2h ago).\ngoes        tag shop/till:1 sha256:aaaaaaaaaaaa\n"), "{text}");
+        assert!(text.ends_with("and 480 more") && text.lines().count() == SHOWN + 2, "{text}");
+    }
+
+    #[test]
     fn a_revocation_is_previewed() {
         let written =
             json!([{ "project": null, "stands": 2, "void": 0 }, { "project": "shop", "stands": 7, "void": 3 }]);
-        let text = preview_text("van", &answer_of(&json!({ "written": written, "issued": ["van-2"] })));
+        let text = preview_text("van", &answer_of(&json!({ "written": written, "issued": ["van-2"] })), Timestamp(0));
         assert!(
             text.contains("\nin shop: 7 records kept, 3 discarded") && text.ends_with("a new invitation: van-2"),
             "{text}"

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Subcommand, ValueEnum};
-use protocol::Timestamp;
 use protocol::identity::NodeSecret;
 use protocol::seam::Access;
 use serde_json::json;
 use wire::membership::{RootAction, RootActionReq, RootApplied, RootSignedReq, RootSigningRequest};
 
+use super::removal;
 use crate::Session;
 use crate::connection::{LONG, SHORT, file_or_stdin, unreadable};
 use crate::exit::Exit;
@@ -41,9 +41,12 @@ pub(crate) enum Root {
         act: Act,
         /// The site that the action applies to.
         site: String,
-        /// For revoke: when the site was compromised, in milliseconds since 1970. Default: now.
-        #[arg(long, value_name = "MILLISECONDS")]
-        since: Option<u64>,
+        /// For revoke: when the site was compromised, as for `portolan mesh revoke`.
+        #[arg(long, value_name = "TIME")]
+        since: Option<String>,
+        /// For revoke: show what would go, stay and come back, and print no request.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Sign a request, on the machine that has the root key. It needs no node.
     Sign {
@@ -94,11 +97,19 @@ impl Root {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         match self {
             Self::Export { file, passphrase_file } => export(session, file, passphrase_file.as_deref()),
-            Self::Request { act, site, since } => {
-                let request = RootActionReq { act: act.action(), site: site.clone(), since: since.map(Timestamp) };
+            Self::Request { act, site, since, dry_run } => {
+                let (since, preview) = (super::since::read(session, since.as_deref())?, dry_run.then_some(true));
+                let request = RootActionReq { act: act.action(), site: site.clone(), since, preview };
                 let path = format!("{API}/mesh/root/requests");
                 let answer = session.connection()?.call::<RootSigningRequest>(&path, &request, LONG)?;
-                session.terminal.progress(&format!("request for the root key: {}", line(&answer.asks.join(" "))));
+                match &answer.effect {
+                    Some(effect) if *dry_run => {
+                        return removal::print_preview(session, site, effect, &answer.json["effect"]);
+                    }
+                    Some(effect) => removal::announce(session, site, effect),
+                    None => {}
+                }
+                session.terminal.progress(&format!("request for the root key: {}", line(&answer.asks.join("; "))));
                 session.terminal.answer(&format!("{}\n", line(&answer.request)), &answer)?;
                 Ok(Exit::Ok)
             }
@@ -109,7 +120,7 @@ impl Root {
                 let request = RootSignedReq { signed: text(signed)?.trim().into() };
                 let path = format!("{API}/mesh/root/words");
                 let answer = session.connection()?.call::<RootApplied>(&path, &request, SHORT)?;
-                session.done(&format!("applied to the mesh: {}", line(&answer.said.join(" "))), &answer.json)
+                session.done(&format!("applied to the mesh: {}", line(&answer.said.join("; "))), &answer.json)
             }
         }
     }

@@ -157,7 +157,7 @@ fn line(kind: RecordKind, value: &[u8]) -> String {
                 rights.join(", ").to_lowercase()
             )
         }
-        Ok(Value::Revocation(Revocation { target, verdict })) => {
+        Ok(Value::Revocation(Revocation { target, verdict, terms })) => {
             let whom = match target {
                 Target::Node(node) => format!("the node {}", fingerprint(&node)),
                 Target::Grant(grant) => format!("the grant {grant}"),
@@ -166,7 +166,16 @@ fn line(kind: RecordKind, value: &[u8]) -> String {
                 RevocationVerdict::Retired { .. } => "is retired: its records stay valid".to_owned(),
                 RevocationVerdict::Narrowed { .. } => "ends, and only some of its records stay valid".to_owned(),
                 RevocationVerdict::Compromised(verdict) => {
-                    format!("is compromised since {}: only its endorsed records stay valid", day(verdict.since))
+                    let by: Vec<String> = verdict.endorsers.iter().map(fingerprint).collect();
+                    let corrects = terms.is_some_and(|terms| !terms.replaces.is_empty());
+                    format!(
+                        "is compromised since {} {:02}:{:02} UTC: only its records endorsed by {} stay valid{}",
+                        day(verdict.since),
+                        verdict.since.as_secs() / 3600 % 24,
+                        verdict.since.as_secs() / 60 % 60,
+                        if by.is_empty() { "an authority".into() } else { by.join(", ") },
+                        if corrects { "; this replaces earlier revocations" } else { "" },
+                    )
                 }
             };
             format!("{whom} {how}")
@@ -236,7 +245,7 @@ mod tests {
         let lifted = canonical::encode(&Suspension { node, lifted: true, last: Vec::new() });
         assert!(line(RecordKind::SUSPENSION, &lifted).ends_with("is no longer suspended"));
         let verdict = RevocationVerdict::Retired { farewell: None };
-        let retired = canonical::encode(&Revocation { target: Target::Node(node), verdict });
+        let retired = Value::Revocation(Revocation::new(Target::Node(node), verdict)).encode();
         assert_eq!(
             line(RecordKind::REVOCATION, &retired),
             "the node 0707-0707-0707-0707-0707 is retired: its records stay valid"

@@ -40,7 +40,7 @@ fn the_root_ends_a_site_that_an_authority_let_in() {
     assert_eq!(mesh.trust().handshake(&key(3), NOW, false), Handshake::Refused);
     let grant = mesh.grants[&4];
     let verdict = RevocationVerdict::Narrowed { last: Vec::new() };
-    mesh.act(0, RecordKind::REVOCATION, &Revocation { target: Target::Grant(grant), verdict });
+    mesh.say(0, &Revocation::new(Target::Grant(grant), verdict));
     assert!(matches!(mesh.judge(&other), Err(VoidReason::Revoked(_))));
 }
 

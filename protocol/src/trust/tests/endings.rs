@@ -45,11 +45,7 @@ fn one_grant_may_end_and_another_hold() {
     let mut mesh = Mesh::new();
     let first = mesh.tag(3, scope(7));
     let old = mesh.grants[&3];
-    mesh.act(
-        1,
-        RecordKind::REVOCATION,
-        &Revocation { target: Target::Grant(old), verdict: RevocationVerdict::Narrowed { last: Vec::new() } },
-    );
+    mesh.say(1, &Revocation::new(Target::Grant(old), RevocationVerdict::Narrowed { last: Vec::new() }));
     assert!(matches!(mesh.judge(&first), Err(VoidReason::Revoked(_))));
     mesh.admit(1, 3, site());
     let second = mesh.tag(3, scope(7));

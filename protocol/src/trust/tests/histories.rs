@@ -13,6 +13,11 @@ enum Deed {
     Compromise { by: u8, node: u8, endorse: bool },
     Suspend { by: u8, node: u8 },
     Tag { by: u8 },
+    AdmitSite { by: u8, node: u8 },
+    Verdict { by: u8, node: u8, since: Option<u64> },
+    Confirm { by: u8, node: u8 },
+    Leave { by: u8, node: u8 },
+    Lift { node: u8 },
 }
 
 fn deeds() -> impl Strategy<Value = Vec<Deed>> {
@@ -24,6 +29,15 @@ fn deeds() -> impl Strategy<Value = Vec<Deed>> {
         (node(), 1u8..7, any::<bool>()).prop_map(|(by, node, endorse)| Deed::Compromise { by, node, endorse }),
         (node(), 1u8..7).prop_map(|(by, node)| Deed::Suspend { by, node }),
         node().prop_map(|by| Deed::Tag { by }),
+        (node(), 1u8..7).prop_map(|(by, node)| Deed::AdmitSite { by, node }),
+        (node(), 1u8..7, proptest::option::of(0u64..30)).prop_map(|(by, node, since)| Deed::Verdict {
+            by,
+            node,
+            since
+        }),
+        (node(), 1u8..7).prop_map(|(by, node)| Deed::Confirm { by, node }),
+        (node(), 1u8..5).prop_map(|(by, node)| Deed::Leave { by, node }),
+        (1u8..7).prop_map(|node| Deed::Lift { node }),
     ];
     proptest::collection::vec(deed, 1..24)
 }
@@ -38,6 +52,10 @@ fn history(deeds: Vec<Deed>) -> Mesh {
             | Deed::Narrow { by, .. }
             | Deed::Compromise { by, .. }
             | Deed::Suspend { by, .. }
+            | Deed::AdmitSite { by, .. }
+            | Deed::Verdict { by, .. }
+            | Deed::Confirm { by, .. }
+            | Deed::Leave { by, .. }
             | Deed::Tag { by }
                 if unknown(&by) => {}
             Deed::Admit { by, node, rights } => {
@@ -62,6 +80,25 @@ fn history(deeds: Vec<Deed>) -> Mesh {
                 let seen = Position { incarnation: Incarnation(u64::from(node)), seq: 1 };
                 suspend(&mut mesh, by, node, seen);
             }
+            Deed::AdmitSite { by, node } => {
+                mesh.admit(by, node, site());
+                mesh.reads(node, 2);
+            }
+            Deed::Verdict { by, node, since } => {
+                mesh.declare(by, by.max(1), node, since, VerdictTerms::LEVEL);
+            }
+            Deed::Confirm { by, node } => {
+                mesh.say(by, &ActsReceipt { seen: [(key(node), vec![mesh.position(node)])].into() });
+            }
+            Deed::Leave { by, node } => {
+                let farewell = Some(mesh.say(node, &Farewell { last: Vec::new() }));
+                mesh.revoke(by, node, RevocationVerdict::Retired { farewell });
+            }
+            Deed::Lift { node } => {
+                let prev = mesh.held.iter().rev().take(8).map(|held| held.record.id()).collect();
+                let lift = Suspension { node: key(node), lifted: true, last: Vec::new() };
+                mesh.write(0, Mesh::trust_scope(), RecordKind::SUSPENSION, &lift, prev);
+            }
             Deed::Tag { by } => {
                 mesh.tag(by, scope(7));
             }
@@ -80,6 +117,22 @@ proptest! {
         shuffled.sort_by_key(|(rank, _)| *rank);
         let other = MeshTrust::evaluate(key(0), shuffled.into_iter().map(|(_, held)| held));
         prop_assert_eq!(other, mesh.trust());
+    }
+
+    #[test]
+    fn trust_kept_up_by_change_equals_trust_evaluated_anew(deeds in deeds(), late: Vec<bool>, batch in 1usize..3) {
+        let mut held: Vec<_> = history(deeds).held.into_iter().enumerate().collect();
+        held.sort_by_key(|(n, _)| *n > 1 && late.get(*n) == Some(&true));
+        let held: Vec<StoredRecord> = held.into_iter().map(|(_, held)| held).collect();
+        let (mut trust, mut taken) = (MeshTrust::evaluate(key(0), []), 0);
+        for records in held.chunks(batch) {
+            taken += records.len();
+            let evaluated = MeshTrust::evaluate(key(0), &held[..taken]);
+            if let Some(extended) = trust.extended(records) {
+                prop_assert_eq!(&extended, &evaluated);
+            }
+            trust = evaluated;
+        }
     }
 
     #[test]

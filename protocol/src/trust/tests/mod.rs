@@ -6,6 +6,7 @@ mod endings;
 mod histories;
 mod levels;
 mod rights;
+mod thefts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,9 @@ use serde::Serialize;
 
 use super::*;
 use crate::identity::NodeSecret;
-use crate::record::{HybridTime, Incarnation, Position, RecordDraft, RecordKey, RecordKind, StoredRecord};
+use crate::record::{
+    HybridTime, Incarnation, OfKind, Position, RecordDraft, RecordKey, RecordKind, StoredRecord, ValueLayout,
+};
 use crate::{Timestamp, canonical};
 
 const NOW: Timestamp = Timestamp(1_795_000_000_000);
@@ -78,10 +81,20 @@ impl Mesh {
         value: &impl Serialize,
         prev: Vec<RecordId>,
     ) -> Record {
+        self.write_bytes(node, scope, kind, canonical::encode(value), prev)
+    }
+
+    fn write_bytes(
+        &mut self,
+        node: u8,
+        scope: ScopeId,
+        kind: RecordKind,
+        value: Vec<u8>,
+        prev: Vec<RecordId>,
+    ) -> Record {
         let seq = self.seqs.entry(node).or_default();
         *seq += 1;
         let position = Position { incarnation: Incarnation(u64::from(node)), seq: *seq };
-        let value = canonical::encode(value);
         let record = RecordDraft {
             scope,
             time: HybridTime::at(Timestamp(NOW.0 + *seq)),
@@ -109,7 +122,11 @@ impl Mesh {
     }
 
     fn revoke(&mut self, by: u8, node: u8, verdict: RevocationVerdict) -> RecordId {
-        self.act(by, RecordKind::REVOCATION, &Revocation { target: Target::Node(key(node)), verdict })
+        self.say(by, &Revocation::new(Target::Node(key(node)), verdict))
+    }
+
+    fn say<T: OfKind + ValueLayout>(&mut self, by: u8, value: &T) -> RecordId {
+        self.write_bytes(by, Self::trust_scope(), T::KIND, value.to_bytes(), Vec::new()).id()
     }
 
     /// A tag written in a project's scope.

@@ -70,7 +70,7 @@ fn a_grant_of_one_who_may_not_issue_is_none() {
     mesh.admit(3, 5, site());
     let tag = mesh.tag(5, scope(7));
     assert_eq!(mesh.judge(&tag), Err(VoidReason::NoGrant));
-    assert!(mesh.trust().is_known(&key(5)), "its records are taken in all the same, and judged at read");
+    assert!(!mesh.trust().is_known(&key(5)), "or one site could write under any number of keys");
     assert!(!mesh.trust().is_known(&key(6)));
 }
 

@@ -1,15 +1,16 @@
 //! Rights that end: sites taken down, sites in other hands, authorities that are stopped for now. Owns no state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{
-    GrantAction, Incarnation, Position, Record, RecordId, RecordKey, RecordKind, ScopeId, ValueLayout as _,
+    FormatLevel, GrantAction, Incarnation, Position, Record, RecordKey, RecordKind, ScopeId, StoredRecord,
+    TOLERATED_AHEAD, ValueLayout as _,
 };
 use protocol::trust::{
-    Compromise, Endorsement, EndorsementLists, Handshake, MAX_ENDORSED, MeshTrust, Revocation, RevocationVerdict,
-    Suspension, Target, list_digest,
+    Handshake, MeshTrust, Revocation, RevocationVerdict, Suspension, Target, VerdictDraft, VerdictOrder, VerdictTerms,
 };
 use protocol::view::Topic;
 use serde_json::json;
@@ -17,13 +18,13 @@ use wire::membership::{AdmittedSite, RemovedSite};
 
 use super::arrivals::Seen;
 use super::{MeshError, Operation, Site, names, newest, told};
-use storage::meta::Act;
+use storage::meta::{Act, EventDetail};
 
 /// Records looked at in one go when a node's are endorsed.
 const PAGE: usize = 4096;
 
-/// Most scopes judged by one verdict: more do not fit into a record. Others follow in verdicts of their own.
-const JUDGED: usize = 500;
+/// Times that were probably given in seconds: as milliseconds they lie before 1974, as seconds after 2000.
+pub const LIKELY_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
 
 /// How a site ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,48 +33,21 @@ pub enum SiteEndReason {
     Retired,
     /// It fell into other hands: nothing of it stands but what this site had received before.
     Compromised {
-        /// From when on it is not believed.
-        since: Timestamp,
+        /// From when on it is not believed. `None`: as an earlier verdict says, or else from now.
+        since: Option<Timestamp>,
     },
 }
 
-/// How much a site wrote that is here, and how much of that falls if it was in other hands.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SiteRecordCounts {
-    /// Records that stand.
-    pub stands: u64,
-    /// Records that are void then.
-    pub void: u64,
+/// Who signs a verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VerdictSigner {
+    /// This site, as an authority.
+    ThisSite,
+    /// The root key, at the request of this site.
+    Root,
 }
 
 impl Site {
-    /// What would come of ending a site that fell into other hands: what it wrote, by scope, and whom it had let in. Changes
-    /// nothing.
-    ///
-    /// # Errors
-    /// [`MeshError`].
-    pub async fn would_void(
-        &self,
-        site: &str,
-        since: Timestamp,
-    ) -> Result<(BTreeMap<ScopeId, SiteRecordCounts>, Vec<String>), MeshError> {
-        let own = self.issues()?;
-        let trust = self.records.trust();
-        let node = self.node_of(&trust, site)?;
-        if !trust.is_above(&own, &node) {
-            return Err(self.not_below(&trust, &node));
-        }
-        let mut written: BTreeMap<ScopeId, SiteRecordCounts> = BTreeMap::new();
-        let seen = self.seen_at(since).await?;
-        self.each_seen(node, seen, |record, had_arrived| {
-            let count = written.entry(record.scope()).or_default();
-            let stands = had_arrived.unwrap_or_else(|| record.time().moment() < since);
-            *(if stands { &mut count.stands } else { &mut count.void }) += 1;
-        })
-        .await?;
-        Ok((written, under(&trust, &node).into_iter().map(|(_, site)| site).collect()))
-    }
-
     /// Ends a site's rights.
     ///
     /// # Errors
@@ -88,21 +62,15 @@ impl Site {
             return Err(self.not_below(&trust, &node));
         }
         let under = under(&trust, &node);
-        let (verdicts, how) = match ending {
+        match ending {
             SiteEndReason::Retired => {
-                (vec![RevocationVerdict::Retired { farewell: None }], json!({ "ended": "retired" }))
+                let retired = Revocation::new(Target::Node(node), RevocationVerdict::Retired { farewell: None });
+                let told = told(Operation::Delete, site, Some(json!({ "ended": "retired" })));
+                self.write_revocations(node, vec![retired], &act, Some(told)).await?;
             }
             SiteEndReason::Compromised { since } => {
-                let verdicts = self.endorse(node, since, &act).await?;
-                let how = json!({ "ended": "compromised", "since": since.0 });
-                (verdicts.into_iter().map(RevocationVerdict::Compromised).collect(), how)
+                self.declare_compromised(site, self.order(&trust, site, since, VerdictSigner::ThisSite)?, &act).await?;
             }
-        };
-        let mut told = Some(told(Operation::Delete, site, Some(how)));
-        for verdict in verdicts {
-            let value = Revocation { target: Target::Node(node), verdict }.to_bytes();
-            let topic = self.topic(RecordKind::REVOCATION, &node);
-            self.store.meta().testify(topic, Some(value), self.store.due(), act.clone(), told.take()).await?;
         }
         let (trust, now) = (self.records.trust(), self.clock.now());
         if trust.handshake(&node, now, false) != Handshake::Refused {
@@ -116,6 +84,78 @@ impl Site {
             issued: issued.collect(),
             ..RemovedSite::default()
         })
+    }
+
+    async fn declare_compromised(&self, site: &str, order: VerdictOrder, act: &Act) -> Result<(), MeshError> {
+        // If only the thief's machines hold the level back, a first verdict shuts them out and a second has terms.
+        for is_first in [true, false] {
+            let trust = self.records.trust();
+            let draft = self.draft(&trust, order).await?;
+            let afterwards = draft.level_afterwards();
+            let level = afterwards.min(trust.levels(order.by).level());
+            let how = json!({ "ended": "compromised", "since": draft.since().0 });
+            let told = is_first.then(|| told(Operation::Delete, site, Some(how)));
+            self.write_revocations(order.node, self.write_lists(&draft, level, act).await?, act, told).await?;
+            if level >= afterwards.min(VerdictTerms::LEVEL) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_revocations(
+        &self,
+        node: NodeKey,
+        revocations: Vec<Revocation>,
+        act: &Act,
+        mut told: Option<EventDetail>,
+    ) -> Result<(), MeshError> {
+        for revocation in revocations {
+            let (topic, value) = (self.topic(RecordKind::REVOCATION, &node), revocation.to_bytes());
+            self.store.meta().testify(topic, Some(value), self.store.due(), act.clone(), told.take()).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks an operator's request for a verdict: this site's right, the time, and that the name is unambiguous.
+    pub(super) fn order(
+        &self,
+        trust: &MeshTrust,
+        site: &str,
+        since: Option<Timestamp>,
+        signer: VerdictSigner,
+    ) -> Result<VerdictOrder, MeshError> {
+        let grant = match signer {
+            VerdictSigner::ThisSite => Some(self.issues()?),
+            VerdictSigner::Root => self.is_authority().map(|_| None)?,
+        };
+        let (node, now) = (self.node_of(trust, site)?, self.clock.now());
+        if grant.is_some_and(|own| !trust.is_above(&own, &node)) {
+            return Err(self.not_below(trust, &node));
+        }
+        if let Some(Timestamp(seconds)) = since.filter(|since| LIKELY_SECONDS.contains(&since.0)) {
+            return Err(MeshError::Invalid(format!(
+                "since is in milliseconds, and {seconds} looks like seconds: use {seconds}000"
+            )));
+        }
+        if since.is_some_and(|since| since > now.plus(TOLERATED_AHEAD)) {
+            return Err(MeshError::Invalid(
+                "the time of the theft is in the future: check its time zone and unit".into(),
+            ));
+        }
+        // A late correction must not hit the box that replaced the stolen one.
+        let others = namesakes(trust, &node, site);
+        if !others.is_empty()
+            && (trust.lasting(&node).is_none() || since.is_some_and(|since| since < joined(trust, &node)))
+        {
+            let mut all = [others, vec![node]].concat();
+            all.sort_by_key(|node| joined(trust, node));
+            let keys = all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            return Err(MeshError::Invalid(format!(
+                "several sites were called {site:?}: give a key instead of the name. Oldest first: {keys}"
+            )));
+        }
+        Ok(VerdictOrder { node, by: self.store.meta().author(), grant, since, now })
     }
 
     /// Who may judge a node when this site may not.
@@ -141,15 +181,19 @@ impl Site {
 
     /// Everything a node wrote that is here, one by one.
     pub(super) async fn each_of(&self, node: NodeKey, mut look: impl FnMut(&Record) + Send) -> Result<(), MeshError> {
-        self.each_seen(node, Seen::UNKNOWN, |record, _| look(record)).await
+        self.each_seen(Seen::UNKNOWN, |held, _| {
+            if held.record.author() == node {
+                look(&held.record);
+            }
+        })
+        .await
     }
 
-    /// The same, and whether it had arrived at the moment from which it is seen; `None`: it may have.
-    async fn each_seen(
+    /// Every record here, and whether it had arrived at the moment from which it is seen; `None`: it may have.
+    pub(super) async fn each_seen(
         &self,
-        node: NodeKey,
         seen: Seen,
-        mut look: impl FnMut(&Record, Option<bool>) + Send,
+        mut look: impl FnMut(&StoredRecord, Option<bool>) + Send,
     ) -> Result<(), MeshError> {
         let (mut place, mut page) = (0, PAGE);
         loop {
@@ -162,8 +206,8 @@ impl Site {
                 continue;
             }
             let had_arrived = seen.had_arrived(last);
-            let of_node = some.iter().map(|held| &held.record).filter(|record| record.author() == node);
-            of_node.for_each(|record| look(record, had_arrived));
+            some.iter().for_each(|held| look(held, had_arrived));
+            ground::workers::breathe().await;
             (place, page) = (last, PAGE);
         }
     }
@@ -181,49 +225,34 @@ impl Site {
         Ok(last.into_iter().map(|(incarnation, seq)| Position { incarnation, seq }).collect())
     }
 
-    /// Writes the endorsement lists of a node: all that was received of it before that time. Where that is not known any more,
-    /// what it says itself of when it was written counts.
-    pub(super) async fn endorse(
+    /// A draft that has seen every record here.
+    pub(super) async fn draft<'a>(
         &self,
-        node: NodeKey,
-        since: Timestamp,
+        trust: &'a MeshTrust,
+        order: VerdictOrder,
+    ) -> Result<VerdictDraft<'a>, MeshError> {
+        let mut draft = VerdictDraft::new(trust, order);
+        let seen = self.seen_at(draft.since()).await?;
+        self.each_seen(seen, |held, had_arrived| draft.see(held, had_arrived)).await?;
+        Ok(draft)
+    }
+
+    /// Writes the endorsement lists of a verdict, and returns the revocations that name them.
+    pub(super) async fn write_lists(
+        &self,
+        draft: &VerdictDraft<'_>,
+        level: FormatLevel,
         act: &Act,
-    ) -> Result<Vec<Compromise>, MeshError> {
-        let mut by_scope: BTreeMap<ScopeId, BTreeSet<RecordId>> = BTreeMap::new();
-        let seen = self.seen_at(since).await?;
-        self.each_seen(node, seen, |record, had_arrived| {
-            let list = by_scope.entry(record.scope()).or_default();
-            if had_arrived.unwrap_or_else(|| record.time().moment() < since) {
-                list.insert(record.id());
-            }
-        })
-        .await?;
-        let (list, me) = (self.random(), self.store.meta().author());
-        let mut scopes = Vec::new();
-        for (scope, records) in by_scope {
-            let records: Vec<RecordId> = records.into_iter().collect();
-            let mut ids = Vec::new();
-            // A scope of which nothing stands has one empty list, so that it is judged.
-            let parts: Vec<&[RecordId]> =
-                if records.is_empty() { vec![&[]] } else { records.chunks(MAX_ENDORSED).collect() };
-            for (number, part) in (0_u32..).zip(parts) {
-                let value = Endorsement { node, list, records: part.to_vec() }.to_bytes();
-                let key = [&list.to_le_bytes()[..], &number.to_le_bytes()].concat();
-                let topic =
-                    Topic { scope, kind: RecordKind::ENDORSEMENT, key: RecordKey::hash(blake3::hash(&key).as_bytes()) };
-                ids.push(self.store.meta().testify(topic, Some(value), self.store.due(), act.clone(), None).await?);
-            }
-            let count = u32::try_from(ids.len()).unwrap_or(u32::MAX);
-            scopes.push((scope, EndorsementLists { by: me, list, count, digest: list_digest(&ids) }));
+    ) -> Result<Vec<Revocation>, MeshError> {
+        let Some(mut plan) = draft.plan(level, self.random()) else { return Ok(Vec::new()) };
+        while let Some((scope, list)) = plan.next_list() {
+            let value = list.to_bytes();
+            let topic =
+                Topic { scope, kind: RecordKind::ENDORSEMENT, key: RecordKey::hash(blake3::hash(&value).as_bytes()) };
+            let id = self.store.meta().testify(topic, Some(value), self.store.due(), act.clone(), None).await?;
+            plan.wrote_list(scope, id);
         }
-        let verdict = |scopes: &[(ScopeId, EndorsementLists)]| Compromise {
-            since,
-            scopes: scopes.iter().cloned().collect(),
-            endorsers: Vec::new(),
-        };
-        // There is one also on who wrote nothing.
-        let first = scopes.split_at(scopes.len().min(JUDGED));
-        Ok(std::iter::once(first.0).chain(first.1.chunks(JUDGED)).map(verdict).collect())
+        Ok(plan.revocations())
     }
 
     /// Suspends another authority until the root lifts the suspension: its new membership decisions are ignored.
@@ -250,8 +279,18 @@ impl Site {
     }
 }
 
+/// When a node was first admitted.
+pub(super) fn joined(trust: &MeshTrust, node: &NodeKey) -> Timestamp {
+    trust.grants_of(node).filter_map(|id| Some(trust.grant(&id)?.not_before)).min().unwrap_or(Timestamp(0))
+}
+
+/// The other nodes whose site was called so.
+pub(super) fn namesakes(trust: &MeshTrust, node: &NodeKey, site: &str) -> Vec<NodeKey> {
+    names(trust).into_iter().filter(|(other, name)| other != node && name == site).map(|(other, _)| other).collect()
+}
+
 /// Sites that are in by a grant this node gave, or one under it.
-fn under(trust: &MeshTrust, node: &NodeKey) -> Vec<(NodeKey, String)> {
+pub(super) fn under(trust: &MeshTrust, node: &NodeKey) -> Vec<(NodeKey, String)> {
     let is_under = |(other, _): &(NodeKey, String)| {
         let above = trust.lasting(other).map(|grant| trust.path(&grant)).unwrap_or_default();
         other != node && above.iter().filter_map(|id| trust.grant(id)).any(|grant| grant.node == *node)

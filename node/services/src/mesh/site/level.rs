@@ -1,10 +1,10 @@
 //! This site's part in the level of the mesh: it states what it reads, and pins the level if it is an authority.
-//! [`protocol::trust::LevelSurvey`] decides. Owns no state.
+//! [`protocol::trust::LevelSurvey`] decides. An authority also writes its receipts here. Owns no state.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use protocol::record::RecordKind;
+use protocol::record::{RecordKind, ValueLayout as _};
 
 use super::leaving::has_left;
 use super::{MeshError, Site};
@@ -33,6 +33,8 @@ impl Site {
         let mut due = meta.trust().levels(meta.author()).due(&meta.membership().grant);
         // Once per run: two machines with one key and different versions would correct each other for ever.
         due.retain(|(kind, _)| *kind != RecordKind::LEVEL || !*has_stated);
+        let receipt = meta.trust().receipt_due(&meta.author(), &meta.membership().grant);
+        due.extend(receipt.map(|receipt| (RecordKind::RECEIPT, receipt.to_bytes())));
         // A record after the site's farewell would be void.
         if due.is_empty() || self.leaves.load(Ordering::SeqCst) || has_left(meta).await? {
             return Ok(());

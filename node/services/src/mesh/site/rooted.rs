@@ -2,12 +2,13 @@
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{RecordKey, RecordKind, ValueLayout as _};
+use protocol::record::{MAX_PREV, RecordId, RecordKey, RecordKind, ValueLayout as _};
 use protocol::trust::{
-    Compromise, Grant, IdBlock, MeshTrust, Revocation, RevocationVerdict, RightExtent, RootStatement, Suspension,
-    Target,
+    Grant, IdBlock, MeshTrust, Revocation, RevocationVerdict, RightExtent, RootStatement, Suspension, Target,
+    VerdictOrder, VerdictTerms,
 };
 
+use super::ending::VerdictSigner;
 use super::ids::{AUTHORITY_BLOCKS, free_ids};
 use super::renewal::check_readable;
 use super::{MeshError, Site};
@@ -25,8 +26,8 @@ pub enum RootAct {
     Retire,
     /// Take a site out that fell into other hands.
     Revoke {
-        /// From when on it is not believed.
-        since: Timestamp,
+        /// From when on it is not believed. `None`: as an earlier verdict says, or else from now.
+        since: Option<Timestamp>,
     },
     /// Lift the suspensions of an authority.
     Reinstate,
@@ -57,28 +58,57 @@ impl Site {
                     if what == RootAct::Renew { grant.renewed(grant.ids, at) } else { authority(&trust, grant, at)? };
                 vec![RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node).await?)]
             }
-            RootAct::Retire => vec![self.ends(node, RevocationVerdict::Retired { farewell: None }).await?],
+            RootAct::Retire => {
+                let retired = Revocation::new(Target::Node(node), RevocationVerdict::Retired { farewell: None });
+                vec![self.ends(node, &retired).await?]
+            }
             RootAct::Revoke { since } => {
-                self.is_authority()?;
-                let mut words = Vec::new();
-                for verdict in self.endorse(node, since, &act).await? {
-                    // What this site endorses later counts as well: records may still be on their way from others.
-                    let verdict = Compromise { endorsers: vec![self.store.meta().author()], ..verdict };
-                    words.push(self.ends(node, RevocationVerdict::Compromised(verdict)).await?);
-                }
-                words
+                self.verdict(&trust, self.order(&trust, site, since, VerdictSigner::Root)?, &act).await?
             }
-            RootAct::Reinstate => {
-                let value = Suspension { node, lifted: true, last: Vec::new() }.to_bytes();
-                let prev = self.heads(RecordKind::SUSPENSION, &node).await?;
-                vec![RootStatement { kind: RecordKind::SUSPENSION, key: RecordKey::hash(&node.0), value, prev }]
-            }
+            RootAct::Reinstate => vec![lifting(node, self.heads(RecordKind::SUSPENSION, &node).await?)],
         };
         Ok(UnsignedRootStatements { root, at, words })
     }
 
-    async fn ends(&self, node: NodeKey, verdict: RevocationVerdict) -> Result<RootStatement, MeshError> {
-        let value = Revocation { target: Target::Node(node), verdict }.to_bytes();
+    /// Writes the lists of the root's verdict, and returns what the root has to sign.
+    async fn verdict(
+        &self,
+        trust: &MeshTrust,
+        order: VerdictOrder,
+        act: &Act,
+    ) -> Result<Vec<RootStatement>, MeshError> {
+        let draft = self.draft(trust, order).await?;
+        let level = draft.level_afterwards();
+        // No authority might be left to correct the time.
+        if order.by != order.node && draft.outcome(level).lasting(&order.by).is_none() {
+            return Err(MeshError::Invalid(format!(
+                "this site would be removed too: give a time after it joined, or first run `portolan mesh root request \
+                 authority {}`",
+                self.name()
+            )));
+        }
+        let mut words = Vec::new();
+        for revocation in self.write_lists(&draft, level, act).await? {
+            words.push(self.ends(order.node, &revocation).await?);
+        }
+        if level >= VerdictTerms::LEVEL {
+            return Ok(words);
+        }
+        // Without terms, lists count only from an authority of at least the thief's rank, and his suspensions last.
+        let own = self.is_authority()?;
+        if let Some(grant) = trust.grant(&own).filter(|_| !trust.is_beside(&own, &order.node)) {
+            check_readable(trust, &own)?;
+            let heads = self.heads(RecordKind::GRANT, &order.by).await?;
+            words.push(RootStatement::grant(&authority(trust, grant, order.now)?, heads));
+        }
+        for (node, suspensions) in draft.suspensions() {
+            words.extend(suspensions.chunks(MAX_PREV).map(|some| lifting(node, some.to_vec())));
+        }
+        Ok(words)
+    }
+
+    async fn ends(&self, node: NodeKey, revocation: &Revocation) -> Result<RootStatement, MeshError> {
+        let value = revocation.to_bytes();
         let prev = self.heads(RecordKind::REVOCATION, &node).await?;
         Ok(RootStatement { kind: RecordKind::REVOCATION, key: RecordKey::hash(&node.0), value, prev })
     }
@@ -96,6 +126,12 @@ impl Site {
         self.see_to_grant().await?;
         Ok(lines)
     }
+}
+
+/// The statement that lifts these suspensions of a node.
+fn lifting(node: NodeKey, prev: Vec<RecordId>) -> RootStatement {
+    let value = Suspension { node, lifted: true, last: Vec::new() }.to_bytes();
+    RootStatement { kind: RecordKind::SUSPENSION, key: RecordKey::hash(&node.0), value, prev }
 }
 
 /// The grant of a site as an authority: it keeps its labels, and its ids if there are enough to share out.

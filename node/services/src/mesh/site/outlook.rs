@@ -1,0 +1,240 @@
+//! The preview of a verdict: which sites, projects, tags and images go, stay and come back. It compares the view under
+//! the present trust with the view under the trust after the verdict, and writes nothing. Owns no state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::ProjectName;
+use protocol::identity::NodeKey;
+use protocol::record::value::Value;
+use protocol::record::{RecordId, RecordKind, RecordLookup as _, RecordSet, ScopeId};
+use protocol::trust::{Judge as _, MeshTrust, VerdictDraft, VerdictTerms, VoidReason};
+use protocol::view::{MemoryViewStore, Topic, View};
+use wire::membership::{AffectedItem, AffectedItems, AffectedRecords, RemovalPreview};
+
+use super::arrivals::Seen;
+use super::ending::{VerdictSigner, joined, namesakes, under};
+use super::{MeshError, Site, names};
+
+/// Most items named in each list.
+const MAX_NAMED: usize = 100;
+
+/// Most topics compared: so many whose records change, and so many more whose records stay.
+const MAX_TOPICS: usize = 20_000;
+
+/// Most memory for their versions.
+const MAX_BYTES: usize = 128 << 20;
+
+/// The memory of a record and its place in two views, without its value.
+const RECORD_BYTES: usize = 1024;
+
+/// What a verdict does to the records of this site.
+#[derive(Default)]
+struct Survey {
+    /// The topics with a record that becomes void or valid.
+    changed: BTreeSet<Topic>,
+    /// The topics with a record of the node that stays valid.
+    kept: BTreeSet<Topic>,
+    written: BTreeMap<Option<String>, AffectedRecords>,
+    /// Records that should stay, and that another verdict voids.
+    overruled: u64,
+    /// Whether a bound was reached.
+    is_partial: bool,
+}
+
+impl Site {
+    /// The effect of declaring a site compromised. Changes nothing.
+    ///
+    /// # Errors
+    /// [`MeshError`], as the verdict itself.
+    pub async fn outlook(
+        &self,
+        site: &str,
+        since: Option<protocol::Timestamp>,
+        signer: VerdictSigner,
+    ) -> Result<RemovalPreview, MeshError> {
+        let before = self.records.trust();
+        let draft = self.draft(&before, self.order(&before, site, since, signer)?).await?;
+        let (node, level) = (draft.order().node, draft.level_afterwards());
+        let after = draft.outcome(level);
+        let projects = self.store.meta().scopes().await?.into_iter().map(|(name, scope)| (scope, name)).collect();
+        let mut survey = self.survey(&draft, &before, &after, &projects).await?;
+        let mut topics: BTreeSet<Topic> = survey.changed.union(&survey.kept).cloned().collect();
+        let surveyed = topics.len();
+        let records = self.versions(&mut topics).await?;
+        survey.is_partial |= topics.len() < surveyed;
+
+        let mut lists = Lists::default();
+        let admitted = under(&before, &node);
+        lists.add_sites(&before, &after, &admitted);
+        lists.add_content(&before, &after, &records, &topics, node);
+
+        let mut warnings = Vec::new();
+        if draft.since() < joined(&before, &node) {
+            warnings.push(format!("that time is before {site} joined the mesh, so all its records are discarded"));
+        }
+        if let Some(other) = namesakes(&before, &node, site).first() {
+            warnings.push(format!("an earlier site had this name; to revoke that one, give its key: {other}"));
+        }
+        if level < VerdictTerms::LEVEL {
+            warnings.push(format!(
+                "because of older versions at {}, the revocation reaches only the projects known here; upgrade those \
+                 sites and repeat it",
+                after.levels(draft.order().by).held_back_by().join(", ")
+            ));
+        }
+        if draft.cuts_off(level) {
+            warnings.push("until all sites are upgraded, a later time can't bring these records back".into());
+        }
+        if survey.overruled > 0 {
+            warnings.push(format!(
+                "{} records stay discarded by an earlier revocation; correct it where it was made, with all sites upgraded",
+                survey.overruled
+            ));
+        }
+        if survey.is_partial {
+            warnings.push("there are too many tags and images to compare, so the lists and totals are partial".into());
+        }
+        Ok(RemovalPreview {
+            written: survey.written.into_values().collect(),
+            issued: admitted.into_iter().map(|(_, site)| site).collect(),
+            since: Some(draft.since().0),
+            goes: bounded(lists.goes),
+            stays: bounded(lists.stays),
+            returns: bounded(lists.returns),
+            warnings,
+        })
+    }
+
+    async fn survey(
+        &self,
+        draft: &VerdictDraft<'_>,
+        before: &MeshTrust,
+        after: &MeshTrust,
+        projects: &BTreeMap<ScopeId, ProjectName>,
+    ) -> Result<Survey, MeshError> {
+        let (node, authors) = (draft.order().node, after.changed_since(before));
+        let wanted: BTreeSet<RecordId> = draft.kept().collect();
+        let mut survey = Survey::default();
+        self.each_seen(Seen::UNKNOWN, |held, _| {
+            let (record, is_own) = (&held.record, held.record.author() == node);
+            if !is_own && !authors.contains(&record.author()) {
+                return;
+            }
+            let judged = after.judge(record, None, None);
+            if is_own {
+                let project = projects.get(&record.scope()).map(ToString::to_string);
+                let count = survey.written.entry(project.clone()).or_default();
+                count.project = project;
+                *(if judged.is_ok() { &mut count.stands } else { &mut count.void }) += 1;
+                let by_verdict = matches!(judged, Err(VoidReason::Revoked(_) | VoidReason::NotEndorsed(_)));
+                survey.overruled += u64::from(by_verdict && wanted.contains(&record.id()));
+            }
+            let topics = match (before.judge(record, None, None).is_ok(), judged.is_ok()) {
+                (true, false) | (false, true) => &mut survey.changed,
+                (true, true) if is_own => &mut survey.kept,
+                _ => return,
+            };
+            let is_shown =
+                |topic: &Topic| matches!(topic.kind, RecordKind::PROJECT | RecordKind::TAG | RecordKind::MANIFEST);
+            if topics.len() < MAX_TOPICS {
+                topics.extend(Topic::of(record).filter(is_shown));
+            } else {
+                survey.is_partial = true;
+            }
+        })
+        .await?;
+        Ok(survey)
+    }
+
+    /// All versions of the topics and of their projects. Removes the topics for which there is no room.
+    async fn versions(&self, topics: &mut BTreeSet<Topic>) -> Result<RecordSet, MeshError> {
+        let mut projects: BTreeSet<Topic> = topics.iter().map(|topic| Topic::project(topic.scope)).collect();
+        let (mut records, mut bytes) = (RecordSet::default(), 0);
+        self.each_seen(Seen::UNKNOWN, |held, _| {
+            let topic = Topic::of(&held.record).filter(|topic| topics.contains(topic) || projects.contains(topic));
+            let Some(topic) = topic else { return };
+            bytes += RECORD_BYTES + held.value.as_deref().map_or(0, <[u8]>::len);
+            if bytes > MAX_BYTES || records.insert(held.record.clone(), held.value.clone()).is_err() {
+                topics.remove(&topic);
+                projects.remove(&topic);
+            }
+        })
+        .await?;
+        topics.retain(|topic| projects.contains(&Topic::project(topic.scope)));
+        Ok(records)
+    }
+}
+
+#[derive(Default)]
+struct Lists {
+    goes: Vec<AffectedItem>,
+    stays: Vec<AffectedItem>,
+    returns: Vec<AffectedItem>,
+}
+
+impl Lists {
+    /// An unchanged item is listed only if it comes from the compromised site.
+    fn add(&mut self, before: Option<AffectedItem>, after: Option<AffectedItem>, is_from_site: bool) {
+        if before != after {
+            self.goes.extend(before);
+            self.returns.extend(after);
+        } else if is_from_site {
+            self.stays.extend(after);
+        }
+    }
+
+    fn add_sites(&mut self, before: &MeshTrust, after: &MeshTrust, admitted: &[(NodeKey, String)]) {
+        let mut sites = names(before);
+        sites.extend(names(after));
+        for (node, name) in sites {
+            let site = |trust: &MeshTrust| trust.lasting(&node).map(|_| item("site", name.clone(), None));
+            self.add(site(before), site(after), admitted.iter().any(|(other, _)| *other == node));
+        }
+    }
+
+    fn add_content(
+        &mut self,
+        before: &MeshTrust,
+        after: &MeshTrust,
+        records: &RecordSet,
+        topics: &BTreeSet<Topic>,
+        node: NodeKey,
+    ) {
+        let views = [before, after].map(|trust| View::from_scratch(*trust.mesh(), records, trust));
+        for topic in topics {
+            let [before, after] = views.each_ref().map(|view| live(view, records, topic).unzip());
+            self.add(before.0, after.0, after.1 == Some(node));
+        }
+    }
+}
+
+fn item(kind: &str, name: String, digest: Option<String>) -> AffectedItem {
+    AffectedItem { kind: kind.into(), name, digest }
+}
+
+/// The project, tag or image that a view shows for a topic, and who wrote it.
+fn live(view: &View<MemoryViewStore>, records: &RecordSet, topic: &Topic) -> Option<(AffectedItem, NodeKey)> {
+    let facts = view.facts(&topic.scope);
+    let held = records.get(&view.topic(topic).live.filter(|_| facts.is_open())?)?;
+    let shown = match topic.kind {
+        RecordKind::TAG => {
+            let (repository, tag) = topic.key.as_tag()?;
+            let Value::Tagged(value) = Value::read(topic.kind, held.value.as_deref()?).ok()? else { return None };
+            item("tag", format!("{repository}:{tag}"), Some(value.digest?.to_string()))
+        }
+        RecordKind::MANIFEST => {
+            let (repository, digest) = topic.key.as_manifest()?;
+            item("image", repository.to_string(), Some(digest.to_string()))
+        }
+        _ => item("project", facts.name?.to_string(), None),
+    };
+    Some((shown, held.record.author()))
+}
+
+fn bounded(mut items: Vec<AffectedItem>) -> AffectedItems {
+    let rank = |item: &AffectedItem| ["site", "project", "tag", "image"].iter().position(|kind| *kind == item.kind);
+    items.sort_by(|one, other| (rank(one), &one.name).cmp(&(rank(other), &other.name)));
+    let total = items.len() as u64;
+    items.truncate(MAX_NAMED);
+    AffectedItems { total, items }
+}

@@ -1,0 +1,102 @@
+//! Keeps trust up to date without evaluating it: which records change nothing, and which can be applied one by one.
+//! Only revocations, their lists, suspensions, pins and grants that these or an authority's rights depend on need a new
+//! evaluation. No state.
+
+use super::{Grant, MeshTrust};
+use crate::identity::NodeKey;
+use crate::record::value::Value;
+use crate::record::{GrantAction, Record, RecordKind, ScopeId, StoredRecord};
+
+/// What a record is to trust.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrustImpact {
+    /// Nothing.
+    None,
+    /// It changes nothing now, but later evaluations have to read it.
+    Later,
+    /// It may change trust: call [`MeshTrust::extended`].
+    Now,
+}
+
+impl Grant {
+    /// Whether it claims the right to admit others.
+    pub(super) fn admits(&self) -> bool {
+        self.rights.iter().any(|right| right.action == GrantAction::Issue)
+    }
+}
+
+impl MeshTrust {
+    /// Whether the node ever had the right to admit others by a chain of grants from the root. It may have lost it.
+    #[must_use]
+    pub fn may_admit(&self, node: &NodeKey) -> bool {
+        self.issuers.contains(node)
+    }
+
+    /// What a record is to trust.
+    #[must_use]
+    pub fn bearing(&self, record: &Record, value: Option<&[u8]>) -> TrustImpact {
+        let Some(kind) = record.body().map(|body| body.kind) else { return TrustImpact::None };
+        if kind != RecordKind::ENDORSEMENT && record.scope() != ScopeId::trust(&self.mesh) {
+            return TrustImpact::None;
+        }
+        let author = record.author();
+        let is_heard = self.may_admit(&author) || self.named_authors.contains(&author);
+        let read = || Value::read(kind, value?).ok();
+        let changes = match kind {
+            RecordKind::GRANT | RecordKind::REVOCATION | RecordKind::RULES | RecordKind::RECEIPT => {
+                self.may_admit(&author)
+            }
+            RecordKind::SUSPENSION => is_heard || self.named_records.contains(&record.id()),
+            RecordKind::FAREWELL => self.named_records.contains(&record.id()),
+            RecordKind::LEVEL => matches!(read(), Some(Value::Level(new)) if self.statements.get(&author) < Some(&new)),
+            // A verdict looks back at all lists, so those that precede it cost one evaluation together.
+            RecordKind::ENDORSEMENT => {
+                is_heard && matches!(read(), Some(Value::Endorsement(list)) if self.is_compromised(&list.node))
+            }
+            _ => return TrustImpact::None,
+        };
+        if changes { TrustImpact::Now } else { TrustImpact::Later }
+    }
+
+    /// What [`MeshTrust::evaluate`] would return with these records added. `None`: it has to be called.
+    #[must_use]
+    pub fn extended(&self, records: &[StoredRecord]) -> Option<Self> {
+        let mut trust = self.clone();
+        for StoredRecord { record, value } in records {
+            if self.bearing(record, value.as_deref()) == TrustImpact::Now {
+                trust.apply(record, value.as_deref()?)?;
+            }
+        }
+        Some(trust)
+    }
+
+    fn apply(&mut self, record: &Record, value: &[u8]) -> Option<()> {
+        let (value, _) = Value::decode(record.body()?.kind, value).ok().filter(|(_, unknown)| unknown.is_empty())?;
+        if let Value::Level(statement) = value {
+            let latest = self.statements.entry(record.author()).or_insert(statement);
+            *latest = statement.max(*latest);
+            return Some(());
+        }
+        if let Value::Receipt(receipt) = &value {
+            let limits_a_suspension = receipt.seen.keys().any(|node| self.is_suspended(node));
+            return (!limits_a_suspension).then(|| self.note_receipt(record.author(), receipt));
+        }
+        let Value::Grant(grant) = &value else { return None };
+        let level = self.grants.get(&record.body()?.grant)?.level;
+        let issuer = self.nodes.get(&record.author())?;
+        let counts = level < super::MAX_LEVEL
+            && issuer.endings.is_empty()
+            && issuer.suspended.is_empty()
+            && self.weigh(record, Some(GrantAction::Issue), None).is_ok();
+        let affects_other_acts = grant.admits()
+            || self.may_admit(&grant.node)
+            || self.named_nodes.contains(&grant.node)
+            || self.named_authors.contains(&grant.node)
+            || self.named_records.contains(&record.id())
+            || self.nodes.get(&grant.node).is_some_and(|standing| standing.level > level + 1);
+        (counts && !affects_other_acts).then(|| {
+            self.known.insert(grant.node);
+            self.count_grant(record, grant, level, false);
+        })
+    }
+}

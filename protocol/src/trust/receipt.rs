@@ -1,0 +1,87 @@
+//! Receipts keep a suspension from taking anything back. No state.
+//!
+//! A suspension names the last acts that its author had seen, and a thief can claim to have seen none. So authorities of
+//! equal rank confirm each other's grants and revocations as they arrive, and a suspension spares what its author has
+//! confirmed.
+
+use std::collections::BTreeMap;
+
+use super::MeshTrust;
+use super::standing::{UpTo, positions, raise, reaches, upto};
+use crate::identity::NodeKey;
+use crate::record::layout::layout;
+use crate::record::{FormatLevel, GrantAction, KindValue, Position, Record, RecordId, ScopeId};
+
+/// Most positions in one receipt. The rest follows in the next.
+const MAX_CONFIRMED: usize = 1000;
+
+/// An authority's confirmation of the acts of others. The key of its record is its author's. Receipts add up.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ActsReceipt {
+    /// For each other authority, the positions of its last acts.
+    pub seen: BTreeMap<NodeKey, Vec<Position>>,
+}
+
+layout!(ActsReceipt {
+    base: [];
+    1 => seen, level 2, optional;
+});
+
+impl KindValue for ActsReceipt {
+    const SINCE: FormatLevel = FormatLevel::NUMBERED_FIELDS;
+    const TRIMMABLE: bool = false;
+    const DELETE_WINS: bool = false;
+    const EDITED: bool = false;
+
+    fn stricter(_: Self, later: Self) -> Self {
+        later
+    }
+
+    /// Unchanged: confirming less would shut sites out.
+    fn strictest(self) -> Self {
+        self
+    }
+}
+
+impl MeshTrust {
+    /// The receipt that the node `me` should write now under `grant`.
+    #[must_use]
+    pub fn receipt_due(&self, me: &NodeKey, grant: &RecordId) -> Option<ActsReceipt> {
+        if !self.allows(grant, GrantAction::Issue, &ScopeId::trust(&self.mesh), None)
+            || !self.sound_grants(me).any(|sound| sound == *grant)
+            || self.levels(*me).level() < ActsReceipt::SINCE
+        {
+            return None;
+        }
+        let is_equal = |node: &NodeKey| node != me && self.is_beside(grant, node) && !self.is_above(grant, node);
+        let acts = self.acted.iter().filter(|(node, _)| is_equal(node));
+        let acts = acts.flat_map(|(node, last)| positions(last).map(move |position| (*node, position)));
+        let is_new = |(node, position): &(NodeKey, Position)| {
+            self.receipts.get(&(*me, *node)).is_none_or(|confirmed| !reaches(confirmed, *position))
+        };
+        let mut receipt = ActsReceipt::default();
+        for (node, position) in acts.filter(is_new).take(MAX_CONFIRMED) {
+            receipt.seen.entry(node).or_default().push(position);
+        }
+        (!receipt.seen.is_empty()).then_some(receipt)
+    }
+
+    /// A receipt binds only its author, so it counts whatever became of the author.
+    pub(super) fn note_receipt(&mut self, author: NodeKey, receipt: &ActsReceipt) {
+        for (node, last) in &receipt.seen {
+            raise(self.receipts.entry((author, *node)).or_default(), last.iter().copied());
+        }
+    }
+
+    /// Notes a grant or revocation that counts.
+    pub(super) fn note_act(&mut self, record: &Record) {
+        raise(self.acted.entry(record.author()).or_default(), record.body().map(|body| body.position));
+    }
+
+    /// The acts of `node` that a suspension by `author` spares.
+    pub(super) fn spared(&self, author: NodeKey, node: NodeKey, last: &[Position]) -> UpTo {
+        let mut spared = upto(last);
+        raise(&mut spared, self.receipts.get(&(author, node)).into_iter().flat_map(positions));
+        spared
+    }
+}
