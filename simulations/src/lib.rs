@@ -12,6 +12,7 @@ pub mod faults;
 pub mod fleet;
 pub mod invariants;
 pub mod machine;
+pub mod mishaps;
 pub mod network;
 pub mod report;
 pub mod rng;

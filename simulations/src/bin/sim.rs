@@ -10,6 +10,7 @@ use clap::{Parser, Subcommand};
 use simulations::event_log::EventLog;
 use simulations::fleet::charter::Safeguards;
 use simulations::fleet::scenarios::{self, Size};
+use simulations::mishaps::{MishapCounts, MishapRun};
 use simulations::report::{Report, Verdict};
 use simulations::scenario::Scenario;
 use simulations::world::World;
@@ -34,6 +35,18 @@ enum Command {
         from: u64,
         /// A built-in name or a path; all built-in ones without it.
         scenario: Option<String>,
+    },
+    /// Run schedules of verdicts, deletes, partitions, wrong clocks and upgrades, and print what was counted.
+    Mishaps {
+        /// How many seeds.
+        #[arg(long, default_value_t = 10_000)]
+        seeds: u64,
+        /// The first of them.
+        #[arg(long, default_value_t = 0)]
+        from: u64,
+        /// Print every event.
+        #[arg(long)]
+        log: bool,
     },
     /// Run fleets of sites and print what was counted, as a table.
     Fleet {
@@ -87,6 +100,23 @@ fn perform(command: Command, out: &mut impl Write) -> Result<bool, Box<dyn Error
                 good &= verdict.is_good();
             }
             Ok(good)
+        }
+        Command::Mishaps { seeds, from, log } => {
+            let (mut total, mut failed) = (MishapCounts::new(), 0);
+            for seed in from..from.saturating_add(seeds) {
+                let run = MishapRun::of(seed, None);
+                run.add_to(&mut total);
+                if log {
+                    writeln!(out, "{}", run.log.join("\n"))?;
+                }
+                if let Some(violation) = run.violation {
+                    failed += 1;
+                    writeln!(out, "{violation} (cargo sim mishaps --from {seed} --seeds 1 --log)")?;
+                }
+            }
+            total.iter().try_for_each(|(event, count)| writeln!(out, "{count:9} {event}"))?;
+            writeln!(out, "{failed} of {seeds} schedules failed")?;
+            Ok(failed == 0)
         }
         Command::Fleet { name, long, seed } => {
             let size = if long { Size::Long } else { Size::Small };

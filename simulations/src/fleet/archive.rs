@@ -81,10 +81,10 @@ impl Archive {
     pub fn write(&mut self, author: &NodeSecret, time: HybridTime, say: Say) -> u32 {
         let number = self.entries.len();
         let value = match say.revokes {
-            Some(node) => protocol::canonical::encode(&Revocation {
-                target: Target::Node(node),
-                verdict: RevocationVerdict::Retired { farewell: None },
-            }),
+            Some(node) => protocol::record::ValueLayout::to_bytes(&Revocation::new(
+                Target::Node(node),
+                RevocationVerdict::Retired { farewell: None },
+            )),
             None => vec![0x5a; say.size],
         };
         let draft = RecordDraft {

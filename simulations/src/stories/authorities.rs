@@ -38,7 +38,7 @@ fn two_authorities_accuse_each_other_and_the_sites_go_on_until_the_root_speaks()
     for (authority, other) in [("north", of_north), ("south", of_south)] {
         let refused = islands.act(authority, |ledger, now| {
             let verdict = RevocationVerdict::Retired { farewell: None };
-            let revocation = protocol::trust::Revocation { target: protocol::trust::Target::Node(key("ci")), verdict };
+            let revocation = protocol::trust::Revocation::new(protocol::trust::Target::Node(key("ci")), verdict);
             ledger.revoke(&revocation, "admin", now)
         });
         assert_eq!(refused, Err(WriteError::Void(VoidReason::Suspended(other))), "each stops until the root speaks");
@@ -63,7 +63,7 @@ fn two_authorities_accuse_each_other_and_the_sites_go_on_until_the_root_speaks()
     });
     let ending = islands.act("north", |ledger, now| {
         let verdict = RevocationVerdict::Retired { farewell: None };
-        let revocation = protocol::trust::Revocation { target: protocol::trust::Target::Node(key("ci")), verdict };
+        let revocation = protocol::trust::Revocation::new(protocol::trust::Target::Node(key("ci")), verdict);
         ledger.revoke(&revocation, "admin", now)
     });
     assert!(ending.is_ok());

@@ -345,7 +345,7 @@ fn strangers_fill_their_half_of_the_waiting_room_and_keep_nobody_out() {
     assert_eq!(knock(&mut islands, MAX_WAITING as u64), Reception::NoRoom);
     // Whoever is of now comes in as ever; who is a little early waits.
     let own = islands.tag("box", scope, "v1", "of now");
-    islands.site_mut("box").clock = Clock::Off(60_000);
+    islands.site_mut("box").clock = Clock::Off(11 * 60_000);
     let early = islands.tag("box", scope, "v1", "early");
     islands.sync("box", "paris");
     assert_eq!(view_of(islands.at("paris"), scope, "v1").live, Some(own));

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use protocol::canonical;
 use protocol::ledger::Ledger;
+use protocol::record::ValueLayout as _;
 use protocol::record::value::TagValue;
 use protocol::record::{MAX_PREV, RecordId, RecordLookup};
 use protocol::trust::{Handshake, MAX_ENDORSED, VoidReason};
@@ -11,7 +11,7 @@ use protocol::trust::{Handshake, MAX_ENDORSED, VoidReason};
 use super::islands::{DAY, Forged, Islands, START, image, key, named, tag_topic, view_of, void, voids};
 
 fn evil() -> Vec<u8> {
-    canonical::encode(&TagValue { digest: Some(image("evil")), epoch: 0, home: false })
+    TagValue::new(Some(image("evil")), 0, false).to_bytes()
 }
 
 fn holds(ledger: &Ledger, id: &RecordId) -> bool {

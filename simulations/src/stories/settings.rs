@@ -5,7 +5,8 @@ use std::sync::Arc;
 use protocol::Timestamp;
 use protocol::canonical;
 use protocol::identity::Signature;
-use protocol::ledger::Ledger;
+use protocol::ledger::{Ledger, Say};
+use protocol::record::ValueLayout as _;
 use protocol::record::governed::Member;
 use protocol::record::value::{Denial, Value};
 use protocol::record::{
@@ -117,8 +118,9 @@ fn kinds_and_formats_of_a_later_version_travel_untouched_through_an_old_site() {
     // Both, in the project and among the records of trust.
     let mut strange: Vec<RecordId> = Vec::new();
     for scope in [scope, trust] {
-        let topic = Topic { scope, kind: RecordKind(999), key: RecordKey::named("x") };
-        strange.push(islands.act_value("later", &topic, &"a value of a kind to come"));
+        let value = Some(b"a value of a kind to come".to_vec());
+        let say = Say { value, ..Say::delete(scope, RecordKind(999), RecordKey::named("x"), "admin") };
+        strange.push(islands.act("later", |ledger, now| ledger.write(say, now)).unwrap());
         let held = of_format_9("later", scope, islands.now, b"a value of a format to come");
         strange.push(held.record.id());
         let now = islands.now_at("later");
@@ -150,8 +152,7 @@ fn a_value_of_a_later_version_is_void_and_a_predecessor_of_one_is_no_fault() {
     let strange = islands.forge("later", Forged { topic, value: Some(value), at, place: (5, 1), prev: vec![first] });
     let foreign = of_format_9("later", scope, islands.now, b"x");
     let prev = vec![strange, foreign.record.id()];
-    let value =
-        canonical::encode(&protocol::record::value::TagValue { digest: Some(image("b")), epoch: 0, home: false });
+    let value = protocol::record::value::TagValue::new(Some(image("b")), 0, false).to_bytes();
     let forged = Forged { topic: tag_topic(scope, "v1"), value: Some(&value), at, place: (6, 1), prev };
     let last = islands.forge("later", forged);
     let now = islands.now_at("later");

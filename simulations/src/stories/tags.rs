@@ -1,7 +1,7 @@
 //! Tags and manifests written, moved and deleted at several sites at once, in each tag mode.
 
-use protocol::canonical;
 use protocol::ledger::{Ledger, Reception, WriteError};
+use protocol::record::ValueLayout as _;
 use protocol::record::value::{BlobClaim, ManifestValue, TagMode, TagValue, Value};
 use protocol::record::{RecordId, RecordLookup, ScopeId};
 use protocol::trust::VoidReason;
@@ -30,7 +30,7 @@ fn forge_tag(
     said: (u32, bool),
     place: u64,
 ) -> RecordId {
-    let value = canonical::encode(&TagValue { digest: Some(image("forged")), epoch: said.0, home: said.1 });
+    let value = TagValue::new(Some(image("forged")), said.0, said.1).to_bytes();
     let (topic, at) = (tag_topic(scope, tag), islands.now);
     islands.forge(by, Forged { topic, value: Some(&value), at, place: (place, 1), prev: Vec::new() })
 }

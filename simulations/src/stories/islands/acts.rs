@@ -77,7 +77,7 @@ impl Islands {
     }
 
     pub(crate) fn revoke(&mut self, by: &str, who: &str, verdict: RevocationVerdict) -> RecordId {
-        let revocation = Revocation { target: Target::Node(key(who)), verdict };
+        let revocation = Revocation::new(Target::Node(key(who)), verdict);
         self.act(by, |ledger, now| ledger.revoke(&revocation, "admin", now)).unwrap()
     }
 
@@ -124,7 +124,12 @@ impl Islands {
         self.at(at).set().iter().filter(own).map(|held| held.record.id()).collect()
     }
 
-    pub(crate) fn act_value<T: serde::Serialize>(&mut self, at: &str, topic: &Topic, value: &T) -> RecordId {
+    pub(crate) fn act_value<T: protocol::record::ValueLayout>(
+        &mut self,
+        at: &str,
+        topic: &Topic,
+        value: &T,
+    ) -> RecordId {
         let say = Say::value(topic.scope, topic.kind, topic.key.clone(), value, "admin");
         self.act(at, |ledger, now| ledger.write(say, now)).unwrap()
     }

@@ -126,8 +126,15 @@ impl Site {
         let media_type: MediaType =
             "application/vnd.oci.image.manifest.v1+json".parse().map_err(|_| "no media type")?;
         let root = ContentRoot([7; 32]);
-        let pushed =
-            ManifestValue { media_type, size: 100, root, children: Vec::new(), subject: None, blobs: Vec::new() };
+        let pushed = ManifestValue {
+            withdrawn: false,
+            media_type,
+            size: 100,
+            root,
+            children: Vec::new(),
+            subject: None,
+            blobs: Vec::new(),
+        };
         let now = self.now();
         let pushed = self.ledger.push(scope, repository, &digest, &pushed, "ci", now).map_err(|error| said(&error))?;
         let tagged = self.ledger.tag(scope, repository, tag, Some(digest), "ci", now);

@@ -46,7 +46,7 @@ impl Site {
                 RevocationVerdict::Compromised(Compromise { since: now, scopes, endorsers })
             }
         };
-        self.ledger.revoke(&Revocation { target, verdict }, "admin", now).map(drop)
+        self.ledger.revoke(&Revocation::new(target, verdict), "admin", now).map(drop)
     }
 
     /// Endorses most of what it holds of a node, in every scope; by right, or because a verdict is to ask for it.
