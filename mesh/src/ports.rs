@@ -64,6 +64,8 @@ pub struct RecordInfo {
     pub author: NodeKey,
     /// Whether the others of its scope are judged by it.
     pub leads: bool,
+    /// Whether it is an endorsement, which bears on trust in any scope.
+    pub endorses: bool,
 }
 
 impl RecordInfo {
@@ -79,7 +81,9 @@ impl RecordInfo {
             bytes: u32::try_from(size).unwrap_or(u32::MAX),
             urgent: kind.is_some_and(record::RecordKind::is_urgent),
         };
-        Self { notice, time: record.time(), author: record.author(), leads: kind == Some(record::RecordKind::PROJECT) }
+        let [leads, endorses] =
+            [record::RecordKind::PROJECT, record::RecordKind::ENDORSEMENT].map(|is| kind == Some(is));
+        Self { notice, time: record.time(), author: record.author(), leads, endorses }
     }
 }
 

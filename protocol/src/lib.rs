@@ -5,9 +5,11 @@
 //! and the network are inputs, described as traits in [`seam`] and implemented elsewhere. A test on this crate's
 //! dependency tree and the lints in `protocol/.clippy.toml` keep it so.
 
+pub mod allowance;
 pub mod broadcast;
 pub mod byte_range;
 pub mod canonical;
+pub mod delete_hold;
 pub mod descriptor;
 pub mod digest;
 pub mod draw;

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
+use crate::allowance::RecordAllowance;
 use crate::identity::NodeKey;
-use crate::record::{ScopeId, StoredRecord};
+use crate::record::{RecordId, ScopeId, StoredRecord};
 
 /// Where a site stands, by the labels and rights of its grant: an authority signed them, so a site can't choose its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +55,21 @@ pub trait Roster {
 
     /// Whether a site may hold a scope: without it neither a record, nor a hash, nor a name of it is said to that site.
     fn may_hold(&self, site: &NodeKey, scope: &ScopeId) -> bool;
+
+    /// The limits on the records of an author; `None`: it has none.
+    fn allowance(&self, _author: &NodeKey) -> Option<RecordAllowance> {
+        None
+    }
+
+    /// Whether a verdict on its author lets this record stand. Such a record is accepted beyond any limit.
+    fn is_endorsed(&self, _author: &NodeKey, _scope: &ScopeId, _id: &RecordId) -> bool {
+        false
+    }
+
+    /// The name of a site that would be let in.
+    fn site_name(&self, _site: &NodeKey) -> Option<&str> {
+        None
+    }
 
     /// Whether this site takes a record that it is given; `None`: that can't be said before the record is here by which the
     /// scope has its name.

@@ -16,7 +16,7 @@ use protocol::identity::NodeKey;
 use protocol::overlay::{Overlay, RememberedPeer, Slots};
 use protocol::presence::{self, Presence, ProcessLife};
 use protocol::reconcile::Meetings;
-use protocol::record::{MeshId, RecordId};
+use protocol::record::{MeshId, RecordId, ScopeId};
 use protocol::roster::Roster;
 use tokio::sync::{mpsc, watch};
 
@@ -30,6 +30,7 @@ use super::reach::Way;
 use super::shelf::Shelf;
 use super::swaps::Swaps;
 use super::unkept::Unkept;
+use super::usage::{AuthorUsage, Limited};
 use super::{Command, Event, MemberParts, MeshSnapshot, Network, SitePresence};
 use crate::beacon::NearbySite;
 use crate::endpoint::{Arrival, PeerAddress};
@@ -88,6 +89,9 @@ pub(super) struct Actor {
     pub(super) presence: Presence,
     pub(super) holdings: Holdings,
     pub(super) shelf: Shelf,
+    pub(super) usage: AuthorUsage,
+    /// As of the last tick.
+    pub(super) limited: Limited,
     pub(super) waiting: Waiting,
     pub(super) turns: Meetings,
     pub(super) meetings: BTreeMap<(NodeKey, bool), On>,
@@ -150,11 +154,13 @@ impl Actor {
         };
         let changes = store.changes();
         let roster = store.roster();
-        let (mut shelf, mut place) = (Shelf::default(), 0);
+        let usage = AuthorUsage::new(ScopeId::trust(&mesh));
+        let (mut shelf, mut place) = (Shelf::new(ScopeId::trust(&mesh)), 0);
         loop {
             let (some, last) = store.kept(place, PAGE).await?;
             for stored in &some {
                 shelf.insert(stored);
+                usage.count(stored, false);
             }
             if last == place {
                 break;
@@ -178,8 +184,14 @@ impl Actor {
             book.told(peer, &addresses, now);
         }
         let (keeper, jobs) = mpsc::channel(keeper::QUEUE);
-        let keeping =
-            Keeper { store: Arc::clone(&store), clock: Arc::clone(&clock), guards, jobs, waiting: BTreeMap::new() };
+        let keeping = Keeper {
+            store: Arc::clone(&store),
+            clock: Arc::clone(&clock),
+            guards,
+            usage: usage.clone(),
+            jobs,
+            waiting: BTreeMap::new(),
+        };
         tasks.spawn("records on their way in", keeping.run(events.clone()));
         let me = secret.key();
         let carrier = Carrier { store, services, giver, clock, guards, tasks, events, keeper };
@@ -195,6 +207,8 @@ impl Actor {
             presence: Presence::new(secret.clone(), presence::PresencePlan::default(), seeds_of_machines()),
             holdings: Holdings::new(secret, life, seeds_of_machines()),
             shelf,
+            usage,
+            limited: Limited::default(),
             waiting: Waiting::default(),
             turns: Meetings::default(),
             meetings: BTreeMap::new(),
@@ -263,6 +277,7 @@ impl Actor {
         if now >= self.next_tick {
             self.next_tick = now + TICK;
             self.linked = if self.conns.is_empty() { self.linked } else { now };
+            self.tick_limits(now);
             self.tell_of_this_site(now);
             self.tick_gossip(now);
             self.tick_meetings(now);
@@ -281,6 +296,9 @@ impl Actor {
             if fields.addresses.len() < presence::MAX_ADDRESSES && !fields.addresses.contains(&at) {
                 fields.addresses.push(at);
             }
+        }
+        if fields.last_error.is_empty() {
+            fields.last_error = self.slowed_neighbour().unwrap_or_default();
         }
         let was_doubled = std::mem::replace(&mut self.is_doubled, self.presence.is_doubled(now));
         if self.is_doubled {
@@ -343,6 +361,9 @@ impl Actor {
                 self.heard(peer, stream, &bytes, now);
             }
             Event::Wrong(id, peer, why) if self.is_current(id, &peer) => self.blame(peer, why),
+            Event::Declined(id, peer, declined) if self.is_current(id, &peer) => {
+                self.hear_declined(peer, declined, now)
+            }
             Event::MeetAsked(which, out) if self.is_current(which.conn, &which.peer) => self.meet_asked(which, out),
             Event::MeetHeard(which, part) if self.is_on(&which) => {
                 self.meet_heard(which.peer, which.began, &part, now);
@@ -359,6 +380,7 @@ impl Actor {
             }
             Event::Heard(..)
             | Event::Wrong(..)
+            | Event::Declined(..)
             | Event::MeetAsked(..)
             | Event::MeetHeard(..)
             | Event::MeetGone(..)
@@ -452,6 +474,7 @@ impl Actor {
             place: self.place,
             alone,
             refused_by: self.refused_by.iter().copied().collect(),
+            limited: self.limited.states.clone(),
         }
     }
 
@@ -724,6 +747,7 @@ impl Actor {
             return;
         }
         self.roster = Arc::clone(&roster);
+        self.shelf.roster_changed();
         self.swaps.keep(|peer| roster.place(peer).is_some());
         self.refused_by.retain(|peer| roster.place(peer).is_some());
         let ended: Vec<NodeKey> = self.conns.keys().filter(|peer| roster.place(peer).is_none()).copied().collect();
@@ -764,7 +788,10 @@ impl Actor {
     }
 
     fn kept(&mut self, outcome: keeper::Outcome, now: Duration) {
-        let keeper::Outcome { from, came, kept, refused, wrong, waiting, failed } = outcome;
+        let keeper::Outcome { from, came, kept, refused, wrong, waiting, failed, is_ahead } = outcome;
+        if let Some(conn) = self.conns.get_mut(&from) {
+            conn.declines.is_ahead |= is_ahead;
+        }
         if failed {
             self.unkept.failed(from, now);
             self.agreeing = None;
@@ -793,6 +820,7 @@ impl Actor {
     /// These are durable here: on the shelf, and on to the neighbours.
     fn on_shelf(&mut self, stored: &[RecordInfo], came: RecordArrival, now: Duration) {
         let fresh: Vec<&RecordInfo> = stored.iter().filter(|stored| self.shelf.insert(stored)).collect();
+        fresh.iter().filter(|stored| stored.author == self.me).for_each(|stored| self.usage.count(stored, false));
         if let RecordArrival::Bulk(peer) | RecordArrival::Reconciled(peer) = came
             && !fresh.is_empty()
         {

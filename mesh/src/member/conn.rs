@@ -13,7 +13,8 @@ use protocol::record::{ScopeId, UnverifiedRecord};
 use protocol::seam::Clock;
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::keeper::Job;
+use super::decline::{self, Declines};
+use super::keeper::{self, Job};
 use super::reach::{ASK_TIME, Introductions, QUIC_AFTER, Question};
 use super::wire::{self, Part};
 use super::{Event, Stream, Which};
@@ -57,6 +58,10 @@ pub(super) struct Conn {
     pub(super) introductions: Introductions,
     /// When QUIC is tried again, if this is not by QUIC, and how long after that.
     pub(super) quic: (Duration, Duration),
+    pub(super) declines: Declines,
+    /// The peer's places in the keeper's queue, for broadcast and for reconciliation.
+    pub(super) pushed: Arc<Semaphore>,
+    reconciled: Arc<Semaphore>,
 }
 
 /// What is to go out on the stream of a reconciliation.
@@ -94,10 +99,25 @@ impl Carrier {
         ] {
             self.tasks.spawn(name, write(link.clone(), head, queue));
         }
-        self.tasks.spawn("streams of a peer", self.clone().accept(id, link.clone(), pause.subscribe()));
+        let [pushed, reconciled] = [keeper::PUSHED, keeper::RECONCILED].map(|places| Arc::new(Semaphore::new(places)));
+        let accept = self.clone().accept(id, link.clone(), pause.subscribe(), Arc::clone(&reconciled));
+        self.tasks.spawn("streams of a peer", accept);
         let introductions = Introductions::new(since);
         let quic = (since + QUIC_AFTER, 2 * QUIC_AFTER);
-        Conn { id, link, since, talk, cast, urgent, pause, introductions, quic }
+        Conn {
+            id,
+            link,
+            since,
+            talk,
+            cast,
+            urgent,
+            pause,
+            introductions,
+            quic,
+            declines: Declines::default(),
+            pushed,
+            reconciled,
+        }
     }
 
     /// Takes a link that is for the node's services alone: one for blobs, or one to renew over.
@@ -136,7 +156,7 @@ impl Carrier {
     }
 
     /// Everything the peer begins, until the link ends.
-    async fn accept(self, id: ConnId, link: Link, pause: watch::Receiver<Duration>) {
+    async fn accept(self, id: ConnId, link: Link, pause: watch::Receiver<Duration>, places: Arc<Semaphore>) {
         let peer = link.peer();
         let served = Arc::new(Semaphore::new(MAX_SERVED));
         let blobs = LinkBlobServer::new(link.clone(), Arc::clone(&self.giver));
@@ -153,6 +173,8 @@ impl Carrier {
                 }
                 let pause = (stream == Stream::Cast).then(|| pause.clone());
                 self.tasks.spawn("words of a peer", self.clone().read(id, link.clone(), exchange, stream, pause));
+            } else if head == wire::DECLINE {
+                self.tasks.spawn("records a peer declines", decline::read(id, peer, exchange, self.events.clone()));
             } else if head == wire::MEET {
                 let (out, queue) = mpsc::channel(MEET_QUEUE);
                 meetings += 1;
@@ -161,7 +183,7 @@ impl Carrier {
                     break;
                 }
                 let Exchange { send, recv, .. } = exchange;
-                self.carry_meeting(which, (send, recv), queue);
+                self.carry_meeting(which, (send, recv), queue, Arc::clone(&places));
             } else if let Some(question) = Question::of(&head) {
                 let place = tokio::select! {
                     place = Arc::clone(&served).acquire_owned() => place,
@@ -221,22 +243,28 @@ impl Carrier {
     /// Begins a reconciliation.
     pub(super) fn meet(&self, conn: &Conn, which: Which) -> mpsc::Sender<Out> {
         let (out, queue) = mpsc::channel(MEET_QUEUE);
-        let (carrier, link) = (self.clone(), conn.link.clone());
+        let (carrier, link, places) = (self.clone(), conn.link.clone(), Arc::clone(&conn.reconciled));
         self.tasks.spawn("reconciliation with a peer", async move {
             match link.open(wire::MEET).await {
-                Ok(streams) => carrier.carry_meeting(which, streams, queue),
+                Ok(streams) => carrier.carry_meeting(which, streams, queue, places),
                 Err(_) => drop(carrier.events.send(Event::MeetGone(which)).await),
             }
         });
         out
     }
 
-    fn carry_meeting(&self, which: Which, (send, recv): (Send, Recv), queue: mpsc::Receiver<Out>) {
+    fn carry_meeting(
+        &self,
+        which: Which,
+        (send, recv): (Send, Recv),
+        queue: mpsc::Receiver<Out>,
+        places: Arc<Semaphore>,
+    ) {
         self.tasks.spawn("answers of a reconciliation", self.clone().write_meeting(which, send, queue));
-        self.tasks.spawn("words of a reconciliation", self.clone().read_meeting(which, recv));
+        self.tasks.spawn("words of a reconciliation", self.clone().read_meeting(which, recv, places));
     }
 
-    async fn read_meeting(self, which: Which, mut recv: Recv) {
+    async fn read_meeting(self, which: Which, mut recv: Recv, places: Arc<Semaphore>) {
         let Which { conn, peer, .. } = which;
         let mut count = 0;
         loop {
@@ -254,10 +282,11 @@ impl Carrier {
                         } else {
                             RecordArrival::Reconciled(peer)
                         };
+                        let Ok(_place) = Arc::clone(&places).acquire_owned().await else { return };
                         // First, or the store's own word of them may be taken for something written here.
                         let ids = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
                         if self.events.send(Event::MeetRecords(which, ids)).await.is_err()
-                            || self.keeper.send(Job { from: peer, came, parcels }).await.is_err()
+                            || self.keeper.send(Job { from: peer, came, parcels, _place }).await.is_err()
                         {
                             return;
                         }

@@ -164,10 +164,11 @@ impl Actor {
         now: Duration,
     ) {
         let ids: Vec<_> = parcels.iter().map(|(parcel, _)| parcel.id()).collect();
-        let job = Job { from, came: RecordArrival::Pushed(from), parcels };
-        match self.carrier.keeper.try_send(job) {
-            Ok(()) => self.arriving.extend(ids),
-            Err(_) => {
+        let place = self.conns.get(&from).and_then(|conn| Arc::clone(&conn.pushed).try_acquire_owned().ok());
+        let job = place.map(|_place| Job { from, came: RecordArrival::Pushed(from), parcels, _place });
+        match job.and_then(|job| self.carrier.keeper.try_send(job).ok()) {
+            Some(()) => self.arriving.extend(ids),
+            None => {
                 // The disk does not keep up: these come again by reconciliation.
                 ids.iter().for_each(|id| self.cast.refused(id));
                 let wait = self.draw.about(Duration::from_secs(10));

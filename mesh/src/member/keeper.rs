@@ -3,8 +3,9 @@
 //! Owns the records whose time has not come: they wait here, outside the set, and are gone with the process; reconciliation
 //! brings them again. Nothing is delivered that is not durable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::broadcast::RecordArrival;
 use protocol::identity::NodeKey;
@@ -12,14 +13,19 @@ use protocol::reconcile::Item;
 use protocol::record::{self, Record, RecordId, ScopeId, StoredRecord, Timeliness, UnverifiedRecord};
 use protocol::roster::Roster;
 use protocol::seam::Clock;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::meeting::Waiting;
+use super::usage::AuthorUsage;
 use crate::guard::{Guard, Guards};
 use crate::ports::{RecordInfo, RecordStore};
 
 /// Most batches that wait to be kept.
-pub(super) const QUEUE: usize = 64;
+pub(super) const QUEUE: usize = 128;
+
+/// Most of them from one peer's broadcast, and from its reconciliations: no peer can fill the queue.
+pub(super) const PUSHED: usize = 64;
+pub(super) const RECONCILED: usize = 32;
 
 /// Signatures checked in one go, before other tasks have their turn.
 const CHECKED: usize = 64;
@@ -30,6 +36,9 @@ const BATCH: usize = 1024;
 /// Most records that wait for their time; more come again by reconciliation.
 const MAX_WAITING: usize = 4096;
 
+/// The largest record that waits, in bytes.
+const MAX_WAITING_SIZE: u32 = 8 * 1024;
+
 /// Records as they came.
 #[derive(Debug)]
 pub(super) struct Job {
@@ -39,6 +48,8 @@ pub(super) struct Job {
     pub(super) came: RecordArrival,
     /// With the values that came along.
     pub(super) parcels: Vec<(UnverifiedRecord, Option<Vec<u8>>)>,
+    /// The sender's place in the queue.
+    pub(super) _place: OwnedSemaphorePermit,
 }
 
 /// What became of them.
@@ -56,17 +67,31 @@ pub(super) struct Outcome {
     pub(super) waiting: Option<Waiting>,
     /// The store took nothing.
     pub(super) failed: bool,
+    /// A record was too far ahead to be taken now.
+    pub(super) is_ahead: bool,
 }
 
 impl Outcome {
     const fn new(from: NodeKey, came: RecordArrival) -> Self {
-        Self { from, came, kept: Vec::new(), refused: Vec::new(), wrong: None, waiting: None, failed: false }
+        Self {
+            from,
+            came,
+            kept: Vec::new(),
+            refused: Vec::new(),
+            wrong: None,
+            waiting: None,
+            failed: false,
+            is_ahead: false,
+        }
     }
 }
 
 /// Jobs while they are taken.
 struct Taking {
     roster: Arc<dyn Roster + Send + Sync>,
+    usage: AuthorUsage,
+    /// By the monotonic clock.
+    began: Duration,
     /// One for each job that was begun.
     outcomes: Vec<Outcome>,
     /// What is to be kept, and for which outcome.
@@ -76,32 +101,51 @@ struct Taking {
 }
 
 impl Taking {
-    fn new(roster: Arc<dyn Roster + Send + Sync>) -> Self {
-        Self { roster, outcomes: Vec::new(), good: Vec::new(), doubtful: Vec::new() }
+    fn new(keeper: &Keeper) -> Self {
+        let (roster, usage, began) = (keeper.store.roster(), keeper.usage.clone(), keeper.clock.monotonic());
+        Self { roster, usage, began, outcomes: Vec::new(), good: Vec::new(), doubtful: Vec::new() }
     }
 
-    /// Keeps what was found good, and says so in the outcomes.
+    /// Keeps what was found good and is within its author's limits, and says so in the outcomes.
     async fn keep(&mut self, store: &dyn RecordStore) {
-        let good = std::mem::take(&mut self.good);
-        for batch in good.chunks(BATCH) {
-            let outcomes = &mut self.outcomes;
-            match store.take_in(batch.iter().map(|(_, held)| held.clone()).collect()).await {
-                Ok(taken) => {
-                    for (number, held) in batch {
-                        let id = held.record.id();
-                        if taken.strangers.contains(&id) {
-                            outcomes[*number].refused.push(id);
-                        } else {
-                            outcomes[*number].kept.push(RecordInfo::of(held));
-                        }
+        let mut rest = std::mem::take(&mut self.good);
+        // A second look: the first may have stored a grant or a verdict that makes room, or met duplicates.
+        for _ in 0..2 {
+            let offered = rest.iter().map(|(number, held)| (self.outcomes[*number].from, RecordInfo::of(held)));
+            let mut fits = self.usage.admit(offered, &*store.roster(), self.began).into_iter();
+            let admitted: Vec<_>;
+            (admitted, rest) = rest.into_iter().partition(|_| fits.next() == Some(true));
+            for batch in admitted.chunks(BATCH) {
+                self.commit(batch, store).await;
+            }
+        }
+        for (number, held) in rest {
+            self.outcomes[number].refused.push(held.record.id());
+        }
+    }
+
+    async fn commit(&mut self, batch: &[(usize, StoredRecord)], store: &dyn RecordStore) {
+        match store.take_in(batch.iter().map(|(_, held)| held.clone()).collect()).await {
+            Ok(taken) => {
+                let mut new: BTreeSet<RecordId> = taken.taken.into_iter().collect();
+                for (number, held) in batch {
+                    let (outcome, info) = (&mut self.outcomes[*number], RecordInfo::of(held));
+                    if taken.strangers.contains(&info.notice.id) {
+                        outcome.refused.push(info.notice.id);
+                        continue;
                     }
+                    // The actor counts this site's own records, wherever they come from.
+                    if new.remove(&info.notice.id) && info.author != self.roster.me() {
+                        self.usage.count(&info, info.author == outcome.from);
+                    }
+                    outcome.kept.push(info);
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "records from a peer could not be stored; they will be fetched again");
-                    for (number, held) in batch {
-                        outcomes[*number].refused.push(held.record.id());
-                        outcomes[*number].failed = true;
-                    }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "records from a peer could not be stored; they will be fetched again");
+                for (number, held) in batch {
+                    self.outcomes[*number].refused.push(held.record.id());
+                    self.outcomes[*number].failed = true;
                 }
             }
         }
@@ -121,6 +165,7 @@ pub(super) struct Keeper {
     pub(super) store: Arc<dyn RecordStore>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) guards: Guards,
+    pub(super) usage: AuthorUsage,
     pub(super) jobs: mpsc::Receiver<Job>,
     pub(super) waiting: BTreeMap<Item, Early>,
 }
@@ -168,10 +213,10 @@ impl Keeper {
         }
     }
 
-    fn next_due(&self) -> std::time::Duration {
-        let wait = self.waiting.first_key_value().map(|((time, _), _)| time.moment().0);
+    fn next_due(&self) -> Duration {
+        let wait = self.waiting.first_key_value().map(|((time, _), _)| time.due().0);
         let now = self.clock.now().0;
-        std::time::Duration::from_millis(wait.map_or(60_000, |at| at.saturating_sub(now).clamp(1, 60_000)))
+        Duration::from_millis(wait.map_or(60_000, |at| at.saturating_sub(now).clamp(1, 60_000)))
     }
 
     /// Keeps what was checked, and meanwhile checks what waits: the disk and a processor work at the same time.
@@ -184,15 +229,18 @@ impl Keeper {
             }
         });
         self.settle(&mut taking).await;
+        if let Some(outcome) = taking.outcomes.iter_mut().find(|outcome| outcome.is_ahead) {
+            outcome.waiting = Some(self.named());
+        }
         (taking.outcomes, next)
     }
 
     /// Checks a job, and with it as many of those that wait as make up a batch: one commit costs about as much as
     /// another, whatever is in it.
     async fn check(&mut self, first: Job) -> Taking {
-        let mut taking = Taking::new(self.store.roster());
+        let mut taking = Taking::new(self);
         let (mut job, mut records) = (Some(first), 0);
-        while let Some(Job { from, came, parcels }) = job {
+        while let Some(Job { from, came, parcels, .. }) = job {
             records += parcels.len();
             taking.outcomes.push(Outcome::new(from, came));
             let mut parcels = parcels.into_iter().peekable();
@@ -227,7 +275,10 @@ impl Keeper {
         let (id, number) = (record.id(), taking.outcomes.len() - 1);
         match self.judge(&record, value.as_deref()) {
             Err(wrong) => taking.refuse(id, Some(wrong)),
-            Ok(Timeliness::TooFarAhead) => taking.refuse(id, None),
+            Ok(Timeliness::TooFarAhead) => {
+                taking.outcomes[number].is_ahead = true;
+                taking.refuse(id, None);
+            }
             Ok(timeliness) => {
                 let held = StoredRecord { record, value: value.map(Arc::from) };
                 if self.guards.has(Guard::Rights) && taking.roster.takes(&held) != Some(true) {
@@ -246,7 +297,7 @@ impl Keeper {
         let outcome = &mut taking.outcomes[number];
         outcome.refused.push(held.record.id());
         self.put_off(outcome.from, held);
-        outcome.waiting = Some(self.named());
+        outcome.is_ahead = true;
     }
 
     /// Looks again at what this site may not hold: what was kept since may have given it the right, or the scope its name.
@@ -282,7 +333,7 @@ impl Keeper {
     }
 
     fn put_off(&mut self, from: NodeKey, held: StoredRecord) {
-        if self.waiting.len() < MAX_WAITING {
+        if self.waiting.len() < MAX_WAITING && RecordInfo::of(&held).notice.bytes <= MAX_WAITING_SIZE {
             self.waiting.insert((held.record.time(), held.record.id()), Early { from, record: held });
         }
     }
@@ -309,7 +360,7 @@ impl Keeper {
         if by_sender.is_empty() {
             return Vec::new();
         }
-        let mut taking = Taking::new(self.store.roster());
+        let mut taking = Taking::new(self);
         for (number, (from, records)) in by_sender.into_iter().enumerate() {
             taking.outcomes.push(Outcome { waiting: Some(self.named()), ..Outcome::new(from, RecordArrival::Here) });
             taking.good.extend(records.into_iter().map(|held| (number, held)));

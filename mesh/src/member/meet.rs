@@ -13,6 +13,7 @@ use super::Which;
 use super::actor::Actor;
 use super::conn::Out;
 use super::meeting::{Do, Meeting};
+use super::shelf::Omitted;
 use super::wire::Part;
 use crate::guard::Guard;
 
@@ -33,6 +34,7 @@ const AGAIN: Duration = Duration::from_secs(5);
 pub(super) struct On {
     which: Which,
     meeting: Meeting,
+    omitted: Omitted,
     out: mpsc::Sender<Out>,
     /// When anything last came of it.
     heard: Duration,
@@ -103,11 +105,15 @@ impl Actor {
         self.begun += 1;
         let which = Which { conn: conn.id, peer, began: true, number: self.begun };
         let out = self.carrier.meet(conn, which);
-        let (seed, roots) = (self.seed(), self.shelf.roots(self.may_both(peer)));
+        let (seed, may, omitted) = (self.seed(), self.may_both(peer), self.omitted(&peer, true));
+        let roots = self.shelf.without(&omitted, &*self.roster).roots(may);
         let (meeting, part) = Meeting::begin(self.mesh, seed, roots, Arc::clone(&self.waiting));
         // A new queue has room.
+        if !omitted.accounts.is_empty() {
+            drop(out.try_send(Out::Part(Part::Omit(omitted.accounts.clone()))));
+        }
         drop(out.try_send(Out::Part(part)));
-        self.meetings.insert((peer, true), On { which, meeting, out, heard: now });
+        self.meetings.insert((peer, true), On { which, meeting, omitted, out, heard: now });
     }
 
     fn come_back(&mut self, peer: NodeKey, now: Duration) {
@@ -127,10 +133,10 @@ impl Actor {
             self.meetings.remove(&(peer, true));
         }
         let may = self.may_both(peer);
-        let (seed, roots) = (self.seed(), self.shelf.roots(&may));
+        let (seed, omitted) = (self.seed(), self.omitted(&peer, false));
         let allowed = self.shelf.scopes().iter().filter(|scope| may(scope)).copied().collect();
-        let meeting = Meeting::answer(self.mesh, seed, roots, Arc::clone(&self.waiting), allowed);
-        self.meetings.insert((peer, false), On { which, meeting, out, heard: now });
+        let meeting = Meeting::answer(self.mesh, seed, Arc::clone(&self.waiting), allowed);
+        self.meetings.insert((peer, false), On { which, meeting, omitted, out, heard: now });
     }
 
     /// A word of one, anything but records.
@@ -145,7 +151,12 @@ impl Actor {
         let may = self.may_both(peer);
         let Some(on) = self.meetings.get_mut(&(peer, began)) else { return };
         on.heard = now;
-        let done = on.meeting.hear(part, &mut self.shelf, &may);
+        if let Part::Omit(accounts) = part
+            && on.meeting.is_unasked()
+        {
+            return on.omitted.accounts.clone_from(accounts);
+        }
+        let done = on.meeting.hear(part, &mut self.shelf.without(&on.omitted, &*self.roster), &may);
         self.on_meeting(peer, began, done, now);
     }
 
@@ -186,7 +197,8 @@ impl Actor {
         for step in done {
             match step {
                 Do::Say(part) => self.say(peer, began, Out::Part(part)),
-                Do::Send(lane, scope, items) => {
+                Do::Send(lane, scope, mut items) => {
+                    self.drop_declined(&peer, &scope, &mut items);
                     self.turns.gave(peer, side(began), now);
                     self.say(peer, began, Out::Records(lane, scope, items));
                 }

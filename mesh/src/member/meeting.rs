@@ -15,7 +15,7 @@ use protocol::reconcile::{
 };
 use protocol::record::{MeshId, ScopeId};
 
-use super::shelf::{Inventory, Shelf};
+use super::shelf::{Inventory, Offered};
 use super::wire::Part;
 
 /// Sessions of one meeting at the same time.
@@ -46,7 +46,7 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    fn add(&mut self, scope: ScopeId, shelf: &mut Shelf) {
+    fn add(&mut self, scope: ScopeId, shelf: &mut Offered<'_>) {
         self.scopes.entry(scope).or_insert_with(|| shelf.copy(&scope));
     }
 }
@@ -77,6 +77,8 @@ pub(super) struct Meeting {
     nonce: Nonce,
     seed: [u8; 32],
     roots: Roots,
+    /// The side that answers reads its roots at the first question, when it knows what is omitted.
+    is_unasked: bool,
     /// What the peer may see, for the side that answers.
     allowed: Vec<ScopeId>,
     lanes: BTreeMap<u8, Session>,
@@ -101,8 +103,8 @@ impl Meeting {
     }
 
     /// The other side. `allowed`: the scopes this site may hold and the peer, too, whether anything of them is here or not.
-    pub(super) fn answer(mesh: MeshId, seed: [u8; 32], roots: Roots, waiting: Waiting, allowed: Vec<ScopeId>) -> Self {
-        Self { allowed, ..Self::new(false, mesh, seed, roots, waiting) }
+    pub(super) fn answer(mesh: MeshId, seed: [u8; 32], waiting: Waiting, allowed: Vec<ScopeId>) -> Self {
+        Self { allowed, ..Self::new(false, mesh, seed, Roots::new(), waiting) }
     }
 
     fn new(began: bool, mesh: MeshId, seed: [u8; 32], roots: Roots, waiting: Waiting) -> Self {
@@ -110,7 +112,24 @@ impl Meeting {
         nonce.0.copy_from_slice(&blake3::derive_key("portolan mesh meeting nonce 1", &seed)[..16]);
         let snapshot = Snapshot { scopes: BTreeMap::new(), none: Vec::new(), waiting };
         let (allowed, lanes, later) = (Vec::new(), BTreeMap::new(), Vec::new());
-        Self { began, mesh, nonce, seed, roots, allowed, lanes, later, snapshot, tally: Tally::default() }
+        Self {
+            began,
+            mesh,
+            nonce,
+            seed,
+            roots,
+            is_unasked: !began,
+            allowed,
+            lanes,
+            later,
+            snapshot,
+            tally: Tally::default(),
+        }
+    }
+
+    /// Whether this side answers and has heard nothing yet.
+    pub(super) const fn is_unasked(&self) -> bool {
+        self.is_unasked
     }
 
     fn lane_seed(&self, lane: u8) -> [u8; 32] {
@@ -120,7 +139,10 @@ impl Meeting {
     }
 
     /// Takes a part; records are none of its business. `may`: whether the peer may hold a scope, and this site.
-    pub(super) fn hear(&mut self, part: &Part, shelf: &mut Shelf, may: &dyn Fn(&ScopeId) -> bool) -> Vec<Do> {
+    pub(super) fn hear(&mut self, part: &Part, shelf: &mut Offered<'_>, may: &dyn Fn(&ScopeId) -> bool) -> Vec<Do> {
+        if std::mem::take(&mut self.is_unasked) {
+            self.roots = shelf.roots(may);
+        }
         match (part, self.began) {
             (Part::Ask(bytes), false) => match overview::answer(bytes, &self.roots) {
                 Ok(answer) => vec![Do::Say(Part::Answer(answer.into()))],
@@ -160,7 +182,7 @@ impl Meeting {
         }
     }
 
-    fn open(&mut self, scopes: Vec<ScopeId>, shelf: &mut Shelf, may: &dyn Fn(&ScopeId) -> bool) -> Vec<Do> {
+    fn open(&mut self, scopes: Vec<ScopeId>, shelf: &mut Offered<'_>, may: &dyn Fn(&ScopeId) -> bool) -> Vec<Do> {
         // The other side says what differs; only what both may see is asked about.
         let scopes: Vec<ScopeId> = scopes.into_iter().filter(|scope| may(scope)).collect();
         scopes.iter().for_each(|scope| self.snapshot.add(*scope, shelf));

@@ -8,10 +8,13 @@
 mod actor;
 mod book;
 mod conn;
+mod decline;
 mod gossip;
 #[cfg(test)]
 mod hostile;
 mod keeper;
+#[cfg(test)]
+mod limit_tests;
 mod meet;
 mod meeting;
 mod mirror;
@@ -21,6 +24,7 @@ mod shelf;
 mod stories;
 mod swaps;
 mod unkept;
+mod usage;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -48,6 +52,7 @@ use crate::tasks::Tasks;
 use actor::Actor;
 use conn::{ConnId, Out};
 use reach::{Guide, Way};
+pub use usage::RecordLimitState;
 use wire::Part;
 
 /// How long [`MeshMember::stop`] waits for tasks to see that it is over.
@@ -142,6 +147,7 @@ enum Event {
     Closed(ConnId, NodeKey),
     Heard(ConnId, NodeKey, Stream, Bytes),
     Wrong(ConnId, NodeKey, &'static str),
+    Declined(ConnId, NodeKey, decline::Declined),
     MeetAsked(Which, mpsc::Sender<Out>),
     MeetHeard(Which, Part),
     /// These are on their way to the keeper.
@@ -247,6 +253,8 @@ pub struct MeshSnapshot {
     pub alone: Option<Duration>,
     /// Sites that let this one in no more.
     pub refused_by: Vec<NodeKey>,
+    /// Authors that are at or near a limit on their records, this site included.
+    pub limited: BTreeMap<NodeKey, RecordLimitState>,
 }
 
 /// A site in its mesh. Dropped, it leaves without a farewell.

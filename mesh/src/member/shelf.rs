@@ -1,15 +1,17 @@
-//! What this site holds of records, as the machines ask for it: times and ids, in memory, about 100 bytes a record.
+//! What this site holds of records, as the machines ask for it: times and ids, in memory, about 120 bytes a record.
 //!
 //! [`Shelf`] is owned by the actor. What is on it is durable in the node's store, from which it is filled at the start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::broadcast::{Notice, NoticeLookup, ShortRecordId};
 use protocol::reconcile::overview::Roots;
 use protocol::reconcile::{DayHashes, Item, Root};
-use protocol::record::{RecordId, ScopeId};
+use protocol::record::{HybridTime, RecordId, ScopeId};
+use protocol::roster::Roster;
 
+use super::usage::Account;
 use crate::ports::RecordInfo;
 
 /// Records of a scope that go to a newcomer before the others; of a project that was changed more often the rest comes
@@ -21,12 +23,42 @@ const MAX_AHEAD: usize = 64;
 struct Rack {
     /// Ascending.
     items: Arc<Vec<Item>>,
+    /// The account of each item, by number.
+    accounts: Vec<u32>,
+    /// Each of those once.
+    distinct: BTreeSet<u32>,
+    /// The last copy that omitted something.
+    reduced: Option<Reduced>,
     /// Not among them yet: records come one by one, and are looked at seldom.
-    fresh: Vec<Item>,
+    fresh: Vec<(Item, u32)>,
     days: DayHashes,
     root: Option<Root>,
     /// Those by which the others are judged, at most [`MAX_AHEAD`].
     ahead: Vec<Item>,
+}
+
+/// The first `end` items of a rack, without the unendorsed records of some accounts.
+#[derive(Debug)]
+struct Reduced {
+    end: usize,
+    without: Vec<u32>,
+    inventory: Inventory,
+}
+
+/// The records that a reconciliation leaves out.
+#[derive(Debug)]
+pub(super) struct Omitted {
+    /// All that are later than this.
+    pub(super) after: Option<HybridTime>,
+    /// Those of these accounts, unless they are endorsed.
+    pub(super) accounts: BTreeSet<Account>,
+}
+
+/// The shelf as one reconciliation sees it.
+pub(super) struct Offered<'a> {
+    shelf: &'a mut Shelf,
+    omitted: &'a Omitted,
+    roster: &'a dyn Roster,
 }
 
 /// What is to be known of a record besides its scope and time: the other half of its id, its scope by number, its size.
@@ -34,6 +66,7 @@ struct Rack {
 struct Place {
     rest: [u8; 16],
     scope: u32,
+    account: u32,
     bytes: u32,
     urgent: bool,
 }
@@ -48,8 +81,12 @@ pub(super) struct Inventory {
 }
 
 /// See the module.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Shelf {
+    trust_scope: ScopeId,
+    newest: HybridTime,
+    accounts: Vec<Account>,
+    account_numbers: BTreeMap<Account, u32>,
     racks: BTreeMap<ScopeId, Rack>,
     scopes: Vec<ScopeId>,
     numbers: BTreeMap<ScopeId, u32>,
@@ -59,17 +96,15 @@ pub(super) struct Shelf {
 impl Rack {
     /// Puts the fresh ones among the others.
     fn settle(&mut self) {
-        if self.fresh.is_empty() {
-            return;
-        }
-        self.fresh.sort_unstable();
+        let Some(oldest) = self.fresh.iter().map(|(item, _)| *item).min() else { return };
         let items = Arc::make_mut(&mut self.items);
-        // What is new is mostly newer than all there is.
-        let is_after = items.last().is_none_or(|last| self.fresh.first().is_some_and(|first| first > last));
-        items.append(&mut self.fresh);
-        if !is_after {
-            items.sort();
-        }
+        // What is new is mostly newer than all there is, so little is sorted again.
+        let start = items.partition_point(|item| *item < oldest);
+        let mut tail: Vec<(Item, u32)> = items.drain(start..).zip(self.accounts.drain(start..)).collect();
+        tail.extend(std::mem::take(&mut self.fresh));
+        tail.sort();
+        items.extend(tail.iter().map(|(item, _)| *item));
+        self.accounts.extend(tail.iter().map(|(_, account)| *account));
     }
 
     fn copy(&mut self) -> Inventory {
@@ -80,7 +115,75 @@ impl Rack {
     }
 }
 
+impl Offered<'_> {
+    /// As [`Shelf::roots`].
+    pub(super) fn roots(&mut self, may: impl Fn(&ScopeId) -> bool) -> Roots {
+        let scopes: Vec<ScopeId> = self.shelf.scopes.iter().copied().filter(may).collect();
+        let copies = scopes.into_iter().map(|scope| (scope, self.copy(&scope)));
+        copies.filter(|(_, copy)| !copy.items.is_empty()).map(|(scope, copy)| (scope, copy.root)).collect()
+    }
+
+    /// As [`Shelf::copy`].
+    pub(super) fn copy(&mut self, scope: &ScopeId) -> Inventory {
+        let whole = self.shelf.copy(scope);
+        let Shelf { racks, accounts, account_numbers, .. } = &mut *self.shelf;
+        let Some(rack) = racks.get_mut(scope) else { return whole };
+        let end = whole.items.partition_point(|(time, _)| self.omitted.after.is_none_or(|after| *time <= after));
+        let numbers = self.omitted.accounts.iter().filter_map(|account| account_numbers.get(account).copied());
+        let mut without: Vec<u32> = numbers.filter(|number| rack.distinct.contains(number)).collect();
+        without.sort_unstable();
+        if end == whole.items.len() && without.is_empty() {
+            return whole;
+        }
+        if let Some(known) = rack.reduced.as_ref().filter(|known| known.end == end && known.without == without) {
+            return known.inventory.clone();
+        }
+        let stays = |(item, number): &(&Item, &u32)| {
+            without.binary_search(number).is_err()
+                || self.roster.is_endorsed(&accounts[**number as usize].author, scope, &item.1)
+        };
+        let items: Vec<Item> =
+            whole.items[..end].iter().zip(&rack.accounts).filter(stays).map(|(item, _)| *item).collect();
+        let inventory = Inventory { root: DayHashes::of(&items).root(&items), items: Arc::new(items), ..whole };
+        rack.reduced = Some(Reduced { end, without, inventory: inventory.clone() });
+        inventory
+    }
+}
+
 impl Shelf {
+    pub(super) const fn new(trust_scope: ScopeId) -> Self {
+        Self {
+            trust_scope,
+            newest: HybridTime(0),
+            accounts: Vec::new(),
+            account_numbers: BTreeMap::new(),
+            racks: BTreeMap::new(),
+            scopes: Vec::new(),
+            numbers: BTreeMap::new(),
+            places: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn without<'a>(&'a mut self, omitted: &'a Omitted, roster: &'a dyn Roster) -> Offered<'a> {
+        Offered { shelf: self, omitted, roster }
+    }
+
+    /// Other records may be endorsed now.
+    pub(super) fn roster_changed(&mut self) {
+        self.racks.values_mut().for_each(|rack| rack.reduced = None);
+    }
+
+    /// The greatest time of any record.
+    pub(super) const fn newest(&self) -> HybridTime {
+        self.newest
+    }
+
+    /// The account of a record, and its size in bytes.
+    pub(super) fn account_of(&self, id: &RecordId) -> Option<(Account, u32)> {
+        let place = self.places.get(&ShortRecordId::of(id))?;
+        Some((*self.accounts.get(place.account as usize)?, place.bytes))
+    }
+
     /// Takes a record in; whether it was new.
     pub(super) fn insert(&mut self, stored: &RecordInfo) -> bool {
         let Notice { id, scope, bytes, urgent } = stored.notice;
@@ -95,15 +198,21 @@ impl Shelf {
             self.scopes.push(scope);
             u32::try_from(self.scopes.len() - 1).unwrap_or(u32::MAX)
         });
-        self.places.insert(short, Place { rest, scope: number, bytes, urgent });
+        let account = *self.account_numbers.entry(Account::of(stored, &self.trust_scope)).or_insert_with_key(|new| {
+            self.accounts.push(*new);
+            u32::try_from(self.accounts.len() - 1).unwrap_or(u32::MAX)
+        });
+        self.newest = self.newest.max(stored.time);
+        self.places.insert(short, Place { rest, scope: number, account, bytes, urgent });
         let rack = self.racks.entry(scope).or_default();
         let item = (stored.time, id);
         rack.days.added(&item);
-        rack.fresh.push(item);
+        rack.fresh.push((item, account));
+        rack.distinct.insert(account);
         if stored.leads && rack.ahead.len() < MAX_AHEAD {
             rack.ahead.push(item);
         }
-        rack.root = None;
+        (rack.root, rack.reduced) = (None, None);
         true
     }
 
@@ -150,7 +259,7 @@ impl Shelf {
 
 impl NoticeLookup for Shelf {
     fn find(&self, short: &ShortRecordId) -> Option<Notice> {
-        let Place { rest, scope, bytes, urgent } = *self.places.get(short)?;
+        let Place { rest, scope, bytes, urgent, .. } = *self.places.get(short)?;
         let scope = *self.scopes.get(scope as usize)?;
         let mut id = [0; 32];
         id[..16].copy_from_slice(&short.0);
@@ -163,19 +272,22 @@ impl NoticeLookup for Shelf {
 mod tests {
     use protocol::identity::NodeKey;
     use protocol::reconcile::Items;
-    use protocol::record::HybridTime;
 
     use super::*;
+
+    fn empty() -> Shelf {
+        Shelf::new(ScopeId([255; 32]))
+    }
 
     fn stored(scope: u8, time: u64, n: u64) -> RecordInfo {
         let id = RecordId(*blake3::hash(&n.to_le_bytes()).as_bytes());
         let notice = Notice { id, scope: ScopeId([scope; 32]), bytes: 300, urgent: n.is_multiple_of(5) };
-        RecordInfo { notice, time: HybridTime(time << 20), author: NodeKey([1; 32]), leads: n < 3 }
+        RecordInfo { notice, time: HybridTime(time << 20), author: NodeKey([1; 32]), leads: n < 3, endorses: false }
     }
 
     #[test]
     fn records_are_found_by_half_of_their_id_and_roots_follow_what_is_held() {
-        let mut shelf = Shelf::default();
+        let mut shelf = empty();
         // Out of order, some twice, some after a look.
         for n in (0..500).chain(100..200) {
             let one = stored((n % 3) as u8, n * 7919 % 501, n);
@@ -210,7 +322,7 @@ mod tests {
 
     #[test]
     fn the_fingerprint_is_that_of_the_records_in_any_order() {
-        let (mut one, mut other) = (Shelf::default(), Shelf::default());
+        let (mut one, mut other) = (empty(), empty());
         for n in 0..20 {
             one.insert(&stored((n % 3) as u8, n, n));
             other.insert(&stored(((19 - n) % 3) as u8, 19 - n, 19 - n));
@@ -222,7 +334,7 @@ mod tests {
 
     #[test]
     fn a_copy_stays_as_it_was() {
-        let mut shelf = Shelf::default();
+        let mut shelf = empty();
         shelf.insert(&stored(1, 5, 1));
         let Inventory { root, items, .. } = shelf.copy(&ScopeId([1; 32]));
         shelf.insert(&stored(1, 4, 2));

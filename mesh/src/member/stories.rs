@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use protocol::allowance::RecordAllowance;
 use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::{NodeKey, NodeSecret};
@@ -31,11 +32,13 @@ use crate::stage::{Fixed, Hand, secret, settled};
 
 /// Who may hold what; everyone the trust scope and [`open`].
 #[derive(Clone, Debug, Default)]
-struct Rights {
+pub(super) struct Rights {
     sites: BTreeSet<NodeKey>,
     narrow: BTreeMap<ScopeId, BTreeSet<NodeKey>>,
     /// Whose names are not known yet.
     nameless: BTreeSet<ScopeId>,
+    pub(super) allowances: BTreeMap<NodeKey, RecordAllowance>,
+    pub(super) endorsed: BTreeSet<RecordId>,
 }
 
 #[derive(Debug)]
@@ -85,6 +88,18 @@ impl Roster for Seen {
         self.rights.sites.contains(site) && narrow.is_none_or(|members| members.contains(site))
     }
 
+    fn allowance(&self, author: &NodeKey) -> Option<RecordAllowance> {
+        self.rights.allowances.get(author).copied()
+    }
+
+    fn is_endorsed(&self, _: &NodeKey, _: &ScopeId, id: &RecordId) -> bool {
+        self.rights.endorsed.contains(id)
+    }
+
+    fn site_name(&self, _: &NodeKey) -> Option<&str> {
+        Some("shop")
+    }
+
     fn takes(&self, held: &StoredRecord) -> Option<bool> {
         let scope = held.record.scope();
         (!self.rights.nameless.contains(&scope)).then(|| self.may_hold(&self.me, &scope))
@@ -97,6 +112,7 @@ struct Shelves {
     order: Vec<RecordInfo>,
     records: BTreeMap<RecordId, StoredRecord>,
     memory: SavedPeers,
+    sent: usize,
 }
 
 /// A store that forgets.
@@ -111,7 +127,8 @@ pub(super) struct Store {
 impl Store {
     fn new(me: NodeKey, rights: &Rights) -> Arc<Self> {
         let roster = Seen::new(me, rights);
-        let shelves = Shelves { roster, order: Vec::new(), records: BTreeMap::new(), memory: SavedPeers::default() };
+        let shelves =
+            Shelves { roster, order: Vec::new(), records: BTreeMap::new(), memory: SavedPeers::default(), sent: 0 };
         Arc::new(Self { shelves: Mutex::new(shelves), changes: watch::Sender::new(0), disk: Default::default() })
     }
 
@@ -129,6 +146,11 @@ impl Store {
         shelves.roster = Seen::new(shelves.roster.me, rights);
         drop(shelves);
         self.changes.send_modify(|n| *n += 1);
+    }
+
+    /// How many records were read for sending.
+    pub(super) fn sent(&self) -> usize {
+        self.shelves.lock().unwrap().sent
     }
 
     pub(super) fn ids(&self) -> BTreeSet<RecordId> {
@@ -159,7 +181,8 @@ impl RecordStore for Store {
     }
 
     fn sheets(&self, records: Vec<RecordId>) -> PortFuture<'_, Vec<EncodedRecord>> {
-        let shelves = self.shelves.lock().unwrap();
+        let mut shelves = self.shelves.lock().unwrap();
+        shelves.sent += records.len();
         let sheets = records.iter().filter_map(|id| Some(EncodedRecord::of(shelves.records.get(id)?))).collect();
         Box::pin(async move { Ok(sheets) })
     }
@@ -167,7 +190,8 @@ impl RecordStore for Store {
     fn take_in(&self, heard: Vec<StoredRecord>) -> PortFuture<'_, IntakeOutcome> {
         Box::pin(async move {
             let _disk = self.disk.lock().await;
-            let taken = heard.iter().map(|held| held.record.id()).collect();
+            let is_new = |id: &RecordId| !self.shelves.lock().unwrap().records.contains_key(id);
+            let taken = heard.iter().map(|held| held.record.id()).filter(is_new).collect();
             heard.into_iter().for_each(|held| self.put(held));
             Ok(IntakeOutcome { taken, strangers: Vec::new() })
         })
@@ -345,7 +369,7 @@ impl Network for Gate {
 
 /// Some members, and the scene they are on.
 pub(super) struct Scene {
-    clock: Hand,
+    pub(super) clock: Hand,
     wires: Arc<Wires>,
     rights: Rights,
     pub(super) mesh: MeshId,
@@ -384,7 +408,7 @@ impl Scene {
         let rights = Rights {
             sites: (0..count + strangers).map(key).collect(),
             narrow: [(narrow(), [key(0), key(1)].into())].into(),
-            nameless: BTreeSet::new(),
+            ..Rights::default()
         };
         let wires = Arc::new(Wires {
             doors: Mutex::default(),
@@ -443,6 +467,12 @@ impl Scene {
             prev: Vec::new(),
         };
         StoredRecord { record: draft.sign(&site(n)).unwrap(), value: Some(Arc::from(value)) }
+    }
+
+    /// Changes the rights at all sites.
+    pub(super) fn change_rights(&mut self, change: impl FnOnce(&mut Rights)) {
+        change(&mut self.rights);
+        self.stores.iter().for_each(|store| store.rights_are(&self.rights));
     }
 
     /// A site says something.
@@ -711,13 +741,13 @@ async fn a_record_with_anothers_value_is_not_kept() {
 async fn a_record_of_the_future_waits_and_one_of_far_ahead_is_not_taken() {
     for guard in [None, Some(&[Guard::Time][..])] {
         let mut scene = alone(guard).await;
-        let soon = scene.record(1, open(), b"soon", Duration::from_secs(600));
+        let soon = scene.record(1, open(), b"soon", Duration::from_secs(630));
         let far = scene.record(1, open(), b"far", Duration::from_secs(25 * 60 * 60));
         give(&scene, vec![EncodedRecord::of(&soon), EncodedRecord::of(&far)]).await;
         assert_eq!(scene.stores[0].ids().len(), if guard.is_none() { 0 } else { 2 });
         assert_eq!(scene.blamed(0, 1).await, None, "clocks differ; that is no wrong");
         if guard.is_none() {
-            scene.within(Duration::from_secs(700), |scene| scene.stores[0].ids().contains(&soon.record.id())).await;
+            scene.within(Duration::from_secs(31), |scene| scene.stores[0].ids().contains(&soon.record.id())).await;
             assert!(!scene.stores[0].ids().contains(&far.record.id()));
         }
     }

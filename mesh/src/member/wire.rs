@@ -4,9 +4,13 @@
 //! without holding up who is there ([`TALK`]) or what is urgent ([`URGENT`]); and one stream for each reconciliation
 //! ([`MEET`]), on which both speak. All other heads are the node's ([`crate::ports::Services`]).
 
+use std::collections::BTreeSet;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::broadcast::EncodedRecord;
 use protocol::{broadcast, canonical, holdings, overlay, presence, reconcile};
+
+use super::usage::Account;
 
 /// The head of the stream for the overlay, presence and holdings.
 pub(super) const TALK: &[u8] = b"talk/1";
@@ -19,6 +23,9 @@ pub(super) const URGENT: &[u8] = b"urgent/1";
 
 /// The head of the stream of a reconciliation.
 pub(super) const MEET: &[u8] = b"meet/1";
+
+/// The head of the stream on which a site says which records it declines.
+pub(super) const DECLINE: &[u8] = b"decline/1";
 
 /// The head of the question where a site may be found: its key, answered by addresses.
 pub(super) const WHERE: &[u8] = b"where/1";
@@ -100,6 +107,8 @@ pub(super) enum Part {
     Busy,
     /// The side that began is through.
     Done,
+    /// Before the overview: both sides leave out these accounts. Only for a peer that has used [`DECLINE`].
+    Omit(BTreeSet<Account>),
 }
 
 /// Most bytes of a frame of [`MEET`]: a record of the greatest size and what stands around it.
@@ -120,6 +129,7 @@ impl Part {
             Self::Records(bytes) => tagged(3, bytes),
             Self::Busy => tagged(4, &[]),
             Self::Done => tagged(5, &[]),
+            Self::Omit(accounts) => tagged(6, &canonical::encode(accounts)),
         }
     }
 
@@ -134,6 +144,7 @@ impl Part {
             3 => Some(Self::Records(rest())),
             4 if frame.len() == 1 => Some(Self::Busy),
             5 if frame.len() == 1 => Some(Self::Done),
+            6 if fits => canonical::decode(&rest()).ok().map(Self::Omit),
             _ => None,
         }
     }

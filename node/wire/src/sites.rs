@@ -74,6 +74,19 @@ pub struct SiteOverview {
     pub status: Option<SiteReport>,
     /// How often the site was disconnected for breaking the protocol, and the last reason.
     pub blamed: Option<(u32, String)>,
+    /// Set while the site is at or near a limit on the records it writes.
+    pub record_limit: Option<RecordLimitWarning>,
+}
+
+/// A site is at or near a limit on the records it writes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecordLimitWarning {
+    /// `near`, `slowed` or `full`.
+    pub state: String,
+    /// Which limit, in words.
+    pub problem: String,
+    /// What to type at an authority.
+    pub fix: String,
 }
 
 impl SiteOverview {

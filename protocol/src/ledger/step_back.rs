@@ -10,7 +10,7 @@ impl Ledger {
     /// others let them wait, and will take them: what is written for one names it, and so covers it when it is back.
     /// Records of others wait.
     pub fn step_back(&mut self, life: Incarnation, now: Timestamp) -> Vec<RecordId> {
-        let ahead = |record: &Record| record.time().moment() > now;
+        let ahead = |record: &Record| record.time().due() > now;
         let held: Vec<_> = self.set.iter().cloned().collect();
         let (future, present): (Vec<_>, Vec<_>) = held.into_iter().partition(|held| ahead(&held.record));
         let latest = present.iter().map(|held| held.record.time()).max().unwrap_or_default();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::record::ValueLayout as _;
 use crate::record::value::{BlobClaim, ManifestValue, ProjectSettings, TagMode, TagValue, Value};
 use crate::record::{GrantAction, RecordKey, RecordKind, ScopeId};
 use crate::trust::{
@@ -89,7 +90,7 @@ fn tag_topic(scope: ScopeId) -> Topic {
 }
 
 fn retired(node: u8) -> Revocation {
-    Revocation { target: Target::Node(secret(node).key()), verdict: RevocationVerdict::Retired { farewell: None } }
+    Revocation::new(Target::Node(secret(node).key()), RevocationVerdict::Retired { farewell: None })
 }
 
 fn project(ledger: &mut Ledger) -> ScopeId {
@@ -169,7 +170,7 @@ fn what_was_withdrawn_and_comes_back_is_covered_by_what_was_written_for_it() {
 #[test]
 fn records_wait_for_their_authors_grant_and_for_their_time() {
     let (mut root, mut site, scope) = pair();
-    let id = tag(&mut site, scope, b"a", later(5000));
+    let id = tag(&mut site, scope, b"a", later(5000).plus(crate::record::TOLERATED_AHEAD));
     let record = site.set().get(&id).unwrap();
     let mut stranger =
         Ledger::open(Identity { secret: secret(5), root: secret(0).key(), grant: RecordId::NONE }, [], life(1));
@@ -240,6 +241,7 @@ fn a_value_is_trimmed_where_no_view_depends_on_it_and_comes_back() {
     let digest = Digest::sha256(b"a");
     let blob = |n: u8| BlobClaim { digest: Digest::sha256(&[n]), size: 1, root: Some(crate::ContentRoot([n; 32])) };
     let pushed = ManifestValue {
+        withdrawn: false,
         media_type: crate::MediaType::from_header("application/json").unwrap(),
         size: 1,
         root: crate::ContentRoot([1; 32]),
@@ -271,12 +273,11 @@ fn what_comes_together_with_a_verdict_on_its_author_is_seen_by_what_follows_it()
     let mut other = joined(2, &mut root);
     let mut stranger = Ledger::open(Identity { secret: secret(5), ..other.identity.clone() }, [], life(1));
     pass(&other, &mut stranger, NOW);
-    let early = tag(&mut site, scope, b"a", later(5000));
-    let ending =
-        Revocation { target: Target::Node(site.key()), verdict: RevocationVerdict::Narrowed { last: Vec::new() } };
-    root.revoke(&ending, "admin", later(5000)).unwrap();
+    let early = tag(&mut site, scope, b"a", later(5000).plus(crate::record::TOLERATED_AHEAD));
+    let ending = Revocation::new(Target::Node(site.key()), RevocationVerdict::Narrowed { last: Vec::new() });
+    root.revoke(&ending, "admin", later(5000).plus(crate::record::TOLERATED_AHEAD)).unwrap();
     // Of another tag, naming the one that is still to come.
-    let value = crate::canonical::encode(&TagValue { digest: None, epoch: 0, home: false });
+    let value = TagValue::new(None, 0, false).to_bytes();
     let draft = RecordDraft {
         scope,
         time: HybridTime::at(NOW),
@@ -398,7 +399,7 @@ fn endorsements_of_a_node_nobody_accuses_cost_no_evaluation_and_a_verdict_finds_
     // A verdict that names the last of them.
     let lists = EndorsementLists { by: root.key(), list: 5000, count: 1, digest: list_digest(&ids[1000..]) };
     let compromise = Compromise { since: NOW, scopes: [(scope, lists)].into(), endorsers: Vec::new() };
-    let fall = Revocation { target: Target::Node(node), verdict: RevocationVerdict::Compromised(compromise) };
+    let fall = Revocation::new(Target::Node(node), RevocationVerdict::Compromised(compromise));
     let verdict = root.revoke(&fall, "admin", later(6000)).unwrap();
     pass(&root, &mut site, later(6000));
     assert_eq!(site.evaluations, before + 1);
@@ -431,7 +432,7 @@ fn a_list_asked_of_a_site_counts_when_the_verdict_comes_and_the_view_notices() {
     assert!(home.is_view_sound());
     let lists = EndorsementLists { by: home.key(), list: 1, count: 1, digest: list_digest(&[list]) };
     let compromise = Compromise { since: NOW, scopes: [(scope, lists)].into(), endorsers: Vec::new() };
-    let fall = Revocation { target: Target::Node(fallen.key()), verdict: RevocationVerdict::Compromised(compromise) };
+    let fall = Revocation::new(Target::Node(fallen.key()), RevocationVerdict::Compromised(compromise));
     root.revoke(&fall, "admin", later(4)).unwrap();
     sync(&mut root, &mut home, later(5));
     for ledger in [&root, &home] {

@@ -39,7 +39,7 @@ pub use kind::{GrantAction, MAX_KEY, RecordKey, RecordKind};
 pub use kind_value::{KindValue, OfKind};
 pub use layout::{DeclaredFields, FieldTag, FormatLevel, NumberedFields, ValueLayout};
 pub use set::{RecordLookup, RecordSet, StoredRecord};
-pub use time::{HybridClock, HybridTime, MOST_AHEAD, RaiseBound, Timeliness};
+pub use time::{HybridClock, HybridTime, MOST_AHEAD, RaiseBound, TOLERATED_AHEAD, Timeliness};
 
 /// The format this version writes and interprets.
 pub const FORMAT: u16 = 1;

@@ -10,6 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
 
+/// How far ahead of its wall clock a site takes a record at once. The hybrid clock then runs ahead by as much, but the
+/// next record is judged by the wall clock again, so sites can't push each other further.
+pub const TOLERATED_AHEAD: Duration = Duration::from_secs(10 * 60);
+
 /// How far ahead of its own wall clock a site takes a record at all. Up to that it waits outside the set; beyond, its
 /// author is told to write it again.
 pub const MOST_AHEAD: Duration = Duration::from_secs(24 * 60 * 60);
@@ -38,6 +42,12 @@ impl HybridTime {
         Timestamp(self.0 >> COUNTER_BITS)
     }
 
+    /// The earliest wall-clock time at which a site takes a record of this time, or an honest site writes one.
+    #[must_use]
+    pub const fn due(self) -> Timestamp {
+        Timestamp(self.moment().0.saturating_sub(TOLERATED_AHEAD.as_secs() * 1000))
+    }
+
     /// The day it falls in, counted from 1970.
     #[must_use]
     pub const fn day(self) -> u32 {
@@ -53,7 +63,7 @@ impl HybridTime {
 /// What a site does with a record because of its time alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timeliness {
-    /// It is of now or of the past.
+    /// It is at most [`TOLERATED_AHEAD`] ahead.
     Due,
     /// It waits, durably and outside the set, until this moment.
     WaitsUntil(Timestamp),
@@ -65,11 +75,10 @@ impl Timeliness {
     /// Judges a time by the wall clock of this site.
     #[must_use]
     pub fn of(time: HybridTime, now: Timestamp) -> Self {
-        let moment = time.moment();
-        if moment <= now {
+        if time.due() <= now {
             Self::Due
-        } else if moment <= now.plus(MOST_AHEAD) {
-            Self::WaitsUntil(moment)
+        } else if time.moment() <= now.plus(MOST_AHEAD) {
+            Self::WaitsUntil(time.due())
         } else {
             Self::TooFarAhead
         }
@@ -112,8 +121,8 @@ impl HybridClock {
         self.bound = self.bound.max(bound);
     }
 
-    /// A record of this time is in the set: whatever is written from now on is later. One that is far ahead never gets
-    /// into the set before its time, so a wrong clock elsewhere does not move this one.
+    /// A record of this time is in the set: whatever is written from now on is later. A wrong clock elsewhere moves
+    /// this one by at most [`TOLERATED_AHEAD`].
     pub fn observe(&mut self, time: HybridTime) {
         self.last = self.last.max(time);
     }
@@ -173,12 +182,26 @@ mod tests {
     fn a_record_ahead_of_time_waits_or_is_sent_back() {
         let now = Timestamp(1_000_000);
         let ahead = |ms| Timeliness::of(HybridTime::at(Timestamp(now.0 + ms)), now);
-        assert_eq!(ahead(0), Timeliness::Due);
-        assert_eq!(ahead(1), Timeliness::WaitsUntil(Timestamp(now.0 + 1)));
-        assert_eq!(ahead(86_400_000), Timeliness::WaitsUntil(Timestamp(now.0 + 86_400_000)));
+        assert_eq!(ahead(600_000), Timeliness::Due);
+        assert_eq!(ahead(600_001), Timeliness::WaitsUntil(Timestamp(now.0 + 1)));
+        assert_eq!(ahead(86_400_000), Timeliness::WaitsUntil(Timestamp(now.0 + 85_800_000)));
         assert_eq!(ahead(86_400_001), Timeliness::TooFarAhead);
         assert_eq!(Timeliness::of(HybridTime(u64::MAX), now), Timeliness::TooFarAhead);
         assert_eq!(HybridTime::at(Timestamp(u64::MAX)), HybridTime(u64::MAX));
+    }
+
+    #[test]
+    fn a_site_that_always_writes_further_ahead_moves_another_by_the_tolerance_only() {
+        let mut clock = HybridClock::resume(HybridTime::default());
+        let mut lead = Duration::ZERO;
+        for now in (1..100).map(|second| second * 1000) {
+            let further = HybridTime::at(next(&mut clock, now).moment().plus(Duration::from_secs(61)));
+            if Timeliness::of(further, Timestamp(now)) == Timeliness::Due {
+                clock.observe(further);
+            }
+            lead = lead.max(next(&mut clock, now).moment().since(Timestamp(now)));
+        }
+        assert_eq!(lead, TOLERATED_AHEAD);
     }
 
     #[test]

@@ -51,3 +51,56 @@ fn a_machine_without_a_battery_clock_keeps_contact() {
     }
     wait::until("the first site to believe its own clock", SOON, || (behind(&first) == 0).then_some(()));
 }
+
+fn restart_with_skew(node: &mut TestNode, skew: i64) {
+    node.stop();
+    node.setup_mut().skew = skew;
+    node.restart();
+}
+
+/// Waits, for less than the two minutes of the smallest skew, until `latest` names an image.
+fn until_latest(node: &TestNode, image: &push::PushedImage) {
+    wait::until("the image under latest", Duration::from_secs(90), || {
+        let answer = node.web().send("GET", "/v2/library/app/manifests/latest", &[("accept", push::MANIFEST)], &[]);
+        (answer.text().as_bytes() == image.manifest).then_some(())
+    });
+}
+
+#[test]
+fn a_push_after_one_from_a_clock_two_minutes_ahead_stays() {
+    if !tools::can_skew() {
+        return;
+    }
+    let first = TestNode::with(setup(None));
+    let shop = TestNode::with(Setup { skew: 120, ..setup(Some(invite(&first, "shop", &[]))) });
+    until_latest(&first, &push::image(&limits::developer(&first, &shop), "library/app", "latest", "build 2"));
+    let last = push::image(&first.admin(), "library/app", "latest", "build 3");
+    for node in [&shop, &first] {
+        until_latest(node, &last);
+    }
+    // The first site now dates its grants ahead too. A newcomer must not set its clock by that.
+    let token = invite(&first, "van", &[]);
+    let mut van = TestNode::with(setup(Some(token)));
+    until_latest(&van, &last);
+    assert_eq!(behind(&first), 0);
+    drop((first, shop));
+    restart_with_skew(&mut van, 0);
+    assert_eq!(behind(&van), 0);
+}
+
+#[test]
+fn pushes_of_a_box_days_ahead_arrive_once_its_clock_is_right() {
+    if !tools::can_skew() {
+        return;
+    }
+    let first = TestNode::with(setup(None));
+    let mut shop = TestNode::with(setup(Some(invite(&first, "shop", &[]))));
+    restart_with_skew(&mut shop, 3 * DAY);
+    let ci = limits::developer(&first, &shop);
+    push::image(&ci, "library/app", "latest", "build 1");
+    let last = push::image(&ci, "library/app", "latest", "build 2");
+    pushed(&first, &first.admin(), "from-first", &shop);
+    assert_eq!(tags(&first, "library/app"), ["from-first"]);
+    restart_with_skew(&mut shop, 0);
+    until_latest(&first, &last);
+}

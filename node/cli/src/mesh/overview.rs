@@ -24,7 +24,7 @@ const SITES: [Field<SiteOverview>; 8] = [
     ("PATH", |site| or_empty(site.path.as_ref())),
     ("RECORDS", |site| or_empty(site.status.as_ref().map(|status| status.records))),
     ("LAG", |site| or_empty(site.status.as_ref().map(|status| period(Duration::from_secs(status.lag))))),
-    ("ERROR", last_error),
+    ("ERROR", errors),
 ];
 
 const HOLDERS: [Field<ImageHolder>; 4] = [
@@ -101,6 +101,11 @@ fn last_error(site: &SiteOverview) -> String {
     or_empty(site.status.as_ref().map(|status| &status.last_error))
 }
 
+fn errors(site: &SiteOverview) -> String {
+    let limit = or_empty(site.record_limit.as_ref().map(|limit| &limit.problem));
+    [limit, last_error(site)].into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join("; ")
+}
+
 fn pinged(ping: &SitePing) -> String {
     let times: Vec<String> =
         ping.microseconds.iter().map(|micros| format!("{}.{:03} ms", micros / 1000, micros % 1000)).collect();
@@ -129,6 +134,9 @@ fn glance(mesh: &MeshOverview) -> String {
             "suspended" => "suspended until the root key reinstates it".into(),
             _ => last_error(site),
         };
+        if let Some(limit) = &site.record_limit {
+            lines.push(format!("{} {}. At an authority: {}", site.site, limit.problem, limit.fix));
+        }
         if !problem.is_empty() {
             lines.push(format!("{}: {problem}", site.site));
         }

@@ -21,6 +21,11 @@ struct PathLabel {
     path: Word,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct StateLabel {
+    state: Word,
+}
+
 /// The mesh in numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MeshLevels {
@@ -28,6 +33,8 @@ pub struct MeshLevels {
     pub standings: [(&'static str, u64); 4],
     /// Connections by what carries them.
     pub links: [(&'static str, u64); 2],
+    /// Sites at or near a limit on their records, by state.
+    pub limited: [(&'static str, u64); 3],
     /// Sites that were seen lately.
     pub fresh: u64,
     /// Records here.
@@ -49,6 +56,7 @@ pub struct MeshLevels {
 pub(super) struct MeshGauges {
     standings: Family<StandingLabel, Level>,
     links: Family<PathLabel, Level>,
+    limited: Family<StateLabel, Level>,
     fresh: Level,
     records: Level,
     lag: Level,
@@ -63,6 +71,7 @@ impl MeshGauges {
         r.register("mesh_sites", "Sites ever admitted, by membership state", self.standings.clone());
         r.register("mesh_links", "Connections to other sites, by transport", self.links.clone());
         r.register("mesh_sites_fresh", "Sites seen recently, including this site", self.fresh.clone());
+        r.register("mesh_sites_limited", "Sites at or near a limit on their records", self.limited.clone());
         r.register("mesh_records", "Mesh records stored at this site", self.records.clone());
         r.register("mesh_lag_seconds", "Time since this site was last in sync with another site", self.lag.clone());
         r.register("mesh_worst_lag_seconds", "Highest lag reported by another site", self.worst_lag.clone());
@@ -81,6 +90,9 @@ impl MeshGauges {
         }
         for (path, count) in now.links {
             self.links.get_or_create(&PathLabel { path: Word(path) }).set(count);
+        }
+        for (state, count) in now.limited {
+            self.limited.get_or_create(&StateLabel { state: Word(state) }).set(count);
         }
         self.fresh.set(now.fresh);
         self.records.set(now.records);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use mesh::hello::{Door, HelloVerdict};
 use mesh::ports::{PortFuture, RecordStore as _};
+use protocol::allowance::RecordAllowance;
 use protocol::identity::NodeKey;
 use protocol::record::{MeshId, StoredRecord};
 use protocol::seam::Clock;
@@ -35,12 +36,22 @@ impl Door for SiteDoor {
     fn judge(&self, peer: NodeKey, chain: Vec<StoredRecord>) -> PortFuture<'_, HelloVerdict> {
         Box::pin(async move {
             let meta = self.store.meta();
-            let trust = meta.trust();
             // A chain that holds in itself may be news here: a site taken in by another authority a moment ago.
-            if chain.iter().any(|held| trust.grant(&held.record.id()).is_none()) {
+            for held in chain {
+                let (trust, id, author) = (meta.trust(), held.record.id(), held.record.author());
+                if trust.grant(&id).is_some() {
+                    continue;
+                }
+                // Any site can sign a grant. Storing those would let it pass its limit with every hello.
+                if RecordAllowance::of(&trust, &author).is_some()
+                    && !trust.is_endorsed(&author, &held.record.scope(), &id)
+                {
+                    break;
+                }
                 // On a full disk it is judged by what is known: its earlier grant may be good still.
-                if let Err(error) = self.records.take_in(chain).await {
+                if let Err(error) = self.records.take_in(vec![held]).await {
                     tracing::warn!(?peer, %error, "a peer's new grants can't be stored");
+                    break;
                 }
             }
             Ok(match meta.trust().handshake(&peer, self.clock.now(), false) {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use protocol::allowance::RecordAllowance;
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
 use protocol::record::{GrantAction, RecordId, ScopeId, StoredRecord};
@@ -39,6 +40,8 @@ pub struct SiteRoster {
     trust: Arc<MeshTrust>,
     keys: Vec<NodeKey>,
     sites: BTreeMap<NodeKey, Site>,
+    /// Of every node that has a grant, ended or not.
+    allowances: BTreeMap<NodeKey, Option<RecordAllowance>>,
     /// A grant of each class: what it may hold, all of the class may.
     classes: Vec<Vec<RecordId>>,
     names: BTreeMap<ScopeId, ProjectName>,
@@ -81,6 +84,7 @@ impl SiteRoster {
         let names = scopes.iter().map(|(name, scope)| (*scope, name.clone())).collect();
         let mut roster = Self {
             me,
+            allowances: trust.nodes().map(|node| (node, RecordAllowance::of(&trust, &node))).collect(),
             trust,
             keys,
             sites,
@@ -237,6 +241,18 @@ impl Roster for SiteRoster {
                     })
             }
         }
+    }
+
+    fn allowance(&self, author: &NodeKey) -> Option<RecordAllowance> {
+        self.allowances.get(author).copied().unwrap_or_else(|| RecordAllowance::of(&self.trust, author))
+    }
+
+    fn is_endorsed(&self, author: &NodeKey, scope: &ScopeId, id: &RecordId) -> bool {
+        self.trust.is_endorsed(author, scope, id)
+    }
+
+    fn site_name(&self, site: &NodeKey) -> Option<&str> {
+        Some(&self.trust.grant(&self.sites.get(site)?.grant)?.site)
     }
 
     fn takes(&self, held: &StoredRecord) -> Option<bool> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use protocol::Timestamp;
-use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord, ValueLayout as _};
+use protocol::record::{HybridTime, MAX_PREV, RecordId, RecordKind, ScopeId, StoredRecord, ValueLayout as _};
 use protocol::trust::Grant;
 use protocol::view::Topic;
 
@@ -66,24 +66,33 @@ async fn say_again(
     }
     let act =
         Act { actor: (&*body.actor).into(), at: now, request: "clock".into(), via: super::ActorOrigin::default() };
-    let mut prev = vec![held.record.id()];
-    prev.extend(followed(meta, held, now).await?);
-    Ok(meta.restate(topic, value, prev, due, act).await?.is_some())
+    let (mut head, mut earlier) = (held.record.id(), followed(meta, held, now).await?.into_iter());
+    loop {
+        let prev = std::iter::once(head).chain(earlier.by_ref().take(MAX_PREV - 1)).collect();
+        match meta.restate(topic.clone(), value.clone(), prev, due, act.clone()).await? {
+            Some(again) if earlier.len() > 0 => head = again,
+            last => return Ok(last.is_some()),
+        }
+    }
 }
 
-/// What a record of the future follows, by way of others of the future: what other sites have of it.
+/// What a record of the future follows, by way of others of the future: first what other sites have, then those
+/// others. They arrive there one by one as their times come, and each would be live until the next unless it is named.
 async fn followed(meta: &dyn MetaStore, held: &StoredRecord, now: Timestamp) -> Result<Vec<RecordId>, MetaError> {
     let (mut seen, mut there, mut open) = (BTreeSet::new(), Vec::new(), vec![held.clone()]);
+    let mut future = Vec::new();
     while let Some(held) = open.pop() {
         let prev = held.record.body().map(|body| body.prev.clone()).unwrap_or_default();
         let prev = prev.into_iter().filter(|id| seen.insert(*id)).collect();
         for before in meta.held_records(prev).await? {
             if before.record.time().moment() > now.plus(AHEAD) {
+                future.push(before.record.id());
                 open.push(before);
             } else {
                 there.push(before.record.id());
             }
         }
     }
+    there.extend(future);
     Ok(there)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesh::member::SitePresence;
+use mesh::member::{RecordLimitState, SitePresence};
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
@@ -10,6 +10,7 @@ use protocol::trust::{Handshake, MeshTrust};
 use wire::sites::{MeshOverview, SiteOverview, SiteReport};
 
 use super::leaving::has_left;
+use super::limits;
 use super::ping::word;
 use super::{Site, newest};
 use ground::telemetry::MeshLevels;
@@ -94,8 +95,11 @@ impl Site {
         let now = self.clock.now();
         let seen: BTreeMap<NodeKey, SitePresence> =
             picture.iter().flat_map(|picture| &picture.sites).map(|site| (site.key, site.clone())).collect();
-        let mut sites: Vec<SiteOverview> =
-            trust.nodes().filter_map(|node| self.site_shown(&trust, node, now, seen.get(&node))).collect();
+        let limited = |node: &NodeKey| picture.as_ref()?.limited.get(node).copied();
+        let mut sites: Vec<SiteOverview> = trust
+            .nodes()
+            .filter_map(|node| self.site_shown(&trust, node, now, seen.get(&node), limited(&node)))
+            .collect();
         sites.sort_by(|a, b| a.site.cmp(&b.site).then_with(|| a.node.cmp(&b.node)));
         let records = picture.as_ref().map_or(0, |picture| picture.records);
         let fingerprint = format!("{:016x}", picture.as_ref().map_or(0, |picture| picture.fingerprint));
@@ -138,6 +142,7 @@ impl Site {
         node: NodeKey,
         now: Timestamp,
         seen: Option<&SitePresence>,
+        limited: Option<RecordLimitState>,
     ) -> Option<SiteOverview> {
         let grant = newest(trust, &node)?;
         let standing = match trust.handshake(&node, now, false) {
@@ -172,6 +177,7 @@ impl Site {
             remote: link.and_then(|(_, remote)| remote).map(|remote| remote.to_string()),
             status,
             blamed: seen.and_then(|seen| seen.blamed).map(|(times, why)| (times, why.into())),
+            record_limit: limited.and_then(|state| limits::warning(trust, &node, &grant.site, state)),
         })
     }
 
@@ -183,6 +189,8 @@ impl Site {
         MeshLevels {
             standings: ["in", "suspended", "lapsed", "ended"].map(|word| (word, count(&|site| site.standing == word))),
             links: ["quic", "tcp"].map(|word| (word, count(&|site| site.path.as_deref() == Some(word)))),
+            limited: ["near", "slowed", "full"]
+                .map(|word| (word, count(&|site| site.record_limit.as_ref().is_some_and(|limit| limit.state == word)))),
             fresh: count(&|site| site.fresh),
             records: shown.records,
             agreed: shown.agreed,
@@ -218,6 +226,7 @@ mod tests {
             remote: None,
             status: None,
             blamed: None,
+            record_limit: None,
         }
     }
 

@@ -29,7 +29,7 @@ const ASKED: usize = 7;
 /// How long one may take to answer.
 const WITHIN: Duration = Duration::from_secs(3);
 
-/// A clock that is off by less is right: records that are as little ahead wait for it.
+/// A clock that is off by less is right.
 const SLACK: Duration = Duration::from_secs(5);
 
 /// How soon it is looked whether there is anybody to ask.

@@ -37,6 +37,8 @@ checks! {
     a_value_that_was_missing_comes_later
     two_machines_under_one_key_part_ways
     what_a_clock_that_was_ahead_wrote_is_said_again
+    older_pushes_of_a_fast_clock_do_not_return_when_their_time_comes
+    records_a_few_minutes_ahead_are_not_written_again
     settings_that_contradict_each_other_are_settled_by_a_choice
 }
 
@@ -307,6 +309,32 @@ async fn what_a_clock_that_was_ahead_wrote_is_said_again(site: Site) {
     site.sound().await;
 }
 
+async fn older_pushes_of_a_fast_clock_do_not_return_when_their_time_comes(site: Site) {
+    let (mut others, scope) = site.among_others().await;
+    let (day, other) = (24 * 3_600_000, &mut others.sites[0]);
+    // More than one record can name.
+    for n in 2..70 {
+        let push = manifest("p/a", if n == 69 { "last" } else { "older" });
+        site.published(PublishManifest { act: act(n * day), tags: vec![tag("t")], ..push }).await;
+    }
+    redate(&*site.meta, at(1000), at(2000)).await.unwrap();
+    let written = all_of(&*site.meta).await;
+    for now in [1000, 2 * day, 30 * day, 70 * day].map(at) {
+        for held in written.iter().cloned() {
+            other.take(held.record, held.value, now);
+        }
+        other.wake(now);
+        assert_eq!(other.tagged(scope, &repository("p/a"), &tag("t")), Some(blob("last")), "at {now}");
+    }
+}
+
+async fn records_a_few_minutes_ahead_are_not_written_again(site: Site) {
+    site.among_others().await;
+    site.published(PublishManifest { act: act(600_000), ..manifest("p/a", "ahead") }).await;
+    assert!(!site.meta.set_back(at(1000)).await.unwrap());
+    assert_eq!(redate(&*site.meta, at(1000), at(2000)).await.unwrap(), 0);
+}
+
 async fn a_manifest_goes_with_the_last_that_names_it(site: Site) {
     let (mut others, scope) = site.among_others().await;
     let a = repository("p/a");
@@ -342,7 +370,7 @@ async fn what_a_compromised_site_said_is_taken_back(site: Site) {
     let thief: NodeKey = secret(8).key();
     let lists = EndorsementLists { by: tests_author().key(), list: 1, count: 0, digest: list_digest(&[]) };
     let verdict = Compromise { since: at(40), scopes: [(scope, lists)].into(), endorsers: vec![] };
-    let revocation = Revocation { target: Target::Node(thief), verdict: RevocationVerdict::Compromised(verdict) };
+    let revocation = Revocation::new(Target::Node(thief), RevocationVerdict::Compromised(verdict));
     others.operator.revoke(&revocation, "operator", at(60)).unwrap();
     meet(&*site.meta, others.ledger(0)).await;
     let kept = site.meta.tag_history(&a, &t, 9).await.unwrap();
