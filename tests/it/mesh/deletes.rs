@@ -75,6 +75,7 @@ fn an_invited_site_deletes_its_own_content_and_asks_an_authority_for_the_rest() 
         hub.web().get(gone).expect(404);
         until_status(&shop, gone, 404);
     }
+    ann.get(&format!("{REPOSITORIES}/hub4")).expect(404);
 
     hub.stop();
     let refusal = delete(&ann, release).expect(503).text();

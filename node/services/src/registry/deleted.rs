@@ -11,7 +11,7 @@ use super::Registry;
 const HEARD: Duration = Duration::from_secs(2);
 
 impl Registry {
-    /// Waits briefly until an artifact, or without a reference the repository, is gone at this site too.
+    /// Waits briefly until an artifact, or without a reference the repository's content, is gone at this site too.
     pub async fn await_deleted(&self, name: &RepositoryName, reference: Option<&Reference>) {
         let meta = self.store.meta();
         let mut commits = meta.commits();
@@ -19,7 +19,7 @@ impl Registry {
             loop {
                 let is_here = match reference {
                     Some(reference) => matches!(meta.artifact(name, reference).await, Ok(Some(_))),
-                    None => matches!(meta.repository(name).await, Ok(Some(_))),
+                    None => matches!(meta.repository(name).await, Ok(Some(view)) if view.artifacts > 0),
                 };
                 if !is_here || commits.changed().await.is_err() {
                     break;

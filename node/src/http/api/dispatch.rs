@@ -72,7 +72,7 @@ async fn answer(Extension(matched): Extension<Matched>, mut current: CurrentRequ
 async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let handler = matched.route.handler;
     let surveys = matched.route.surveys;
-    let deleted = deletes::target(&matched);
+    let deleted = deletes::target(&matched).map(|target| (target, matched.clone()));
     let answered = match Ask::open(call, matched, body) {
         Ok(Ask { matched, .. }) if surveys => surveys::answer(call, |call| survey(call, matched)).await,
         Ok(Ask { matched, .. }) if changes(call.method()) => super::changes::answer(call, matched, body).await,
@@ -81,7 +81,17 @@ async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Res
     };
     match (answered, call.through()) {
         (Err(error), None) if error.is_for_authority() => match deleted {
-            Some((name, reference)) => deletes::by_authority(call, &name, reference.as_ref(), &error).await,
+            Some(((name, reference), matched)) => {
+                let answer = deletes::by_authority(call, &name, reference.as_ref(), &error).await?;
+                if reference.is_none()
+                    && answer.status().is_success()
+                    && let Ok(mut ask) = Ask::open(call, matched, body)
+                {
+                    // The entry of an emptied repository is local to each site. If it stays, the content is gone all the same.
+                    let _ = handler(&mut ask).await;
+                }
+                Ok(answer)
+            }
             None => elsewhere::by_authority(call, body).await,
         },
         (answered, Some(through)) => {
