@@ -21,6 +21,7 @@ use crate::process;
 use crate::report::{Bar, Report};
 use crate::server::Ground;
 
+mod growth;
 mod simulated;
 
 const SITES: usize = 8;
@@ -34,10 +35,11 @@ const TAGGERS: usize = 8;
 /// Measures the rows the plan wants.
 pub(crate) fn run(ground: &Ground, plan: &Plan, report: &mut Report) -> io::Result<()> {
     type Part = fn(&Ground, &Plan, &mut Report);
-    let parts: [(Row, Part); 3] = [(Row::Mesh, eight), (Row::Newcomer, newcomer), (Row::Rest, rest)];
+    let parts: [(Row, Part); 4] =
+        [(Row::Mesh, eight), (Row::Newcomer, newcomer), (Row::Rest, rest), (Row::Growth, growth::growth)];
     for (row, part) in parts.into_iter().filter(|(row, _)| plan.wants(*row)) {
         plan.announce(row);
-        if row != Row::Rest && !tests::net::present() {
+        if matches!(row, Row::Mesh | Row::Newcomer) && !tests::net::present() {
             report.note(format!("{}: not available: no network namespaces can be made here", row.name()));
         } else if catch_unwind(AssertUnwindSafe(|| part(ground, plan, report))).is_err() {
             // The kit fails by panics; what is measured until then stands.
@@ -221,7 +223,7 @@ fn at_home(ground: &Ground, name: &str, invitation: Option<String>) -> TestNode 
     let data = ground.dir.join(format!("mesh-{name}"));
     std::fs::create_dir_all(&data).expect("the site's directory");
     TestNode::with(Setup {
-        config: format!("[mesh]\nlisten = \"127.0.0.1:{}\"\n", port::free()),
+        config: format!("[mesh]\nlisten = \"127.0.0.1:{}\"\ndiscover = \"off\"\n", port::free()),
         environment: invitation.map(|token| ("PORTOLAN__MESH__JOIN".to_owned(), token)).into_iter().collect(),
         program: Some(ground.portolan.clone()),
         data: Some(data),

@@ -68,13 +68,15 @@ pub(crate) enum Row {
     Newcomer,
     /// One at rest among many sites.
     Rest,
+    /// The disk of a site that pulls nothing, after many pushes.
+    Growth,
     /// Through a cache, beside straight from the upstream.
     Proxy,
 }
 
 impl Row {
     /// Every row, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::Large1,
         Self::Large16,
         Self::Large64,
@@ -93,6 +95,7 @@ impl Row {
         Self::Mesh,
         Self::Newcomer,
         Self::Rest,
+        Self::Growth,
         Self::Proxy,
     ];
 
@@ -117,6 +120,7 @@ impl Row {
             Self::Mesh => "mesh",
             Self::Newcomer => "newcomer",
             Self::Rest => "rest",
+            Self::Growth => "growth",
             Self::Proxy => "proxy",
         }
     }

@@ -35,6 +35,11 @@ pub(crate) fn disk_read(pids: &[u32]) -> u64 {
     pids.iter().filter_map(|pid| keyed(&format!("/proc/{pid}/io"), "read_bytes:")).sum()
 }
 
+/// Bytes that a process has written to files on a disk.
+pub(crate) fn disk_written(pid: u32) -> Option<u64> {
+    keyed(&format!("/proc/{pid}/io"), "write_bytes:")
+}
+
 /// Numeric field `n` of `/proc/PID/stat`, counted from the state behind the command's name (which may hold spaces).
 fn stat_field(pid: u32, n: usize) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;

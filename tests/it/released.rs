@@ -7,7 +7,13 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use tests::image::digest_of;
 use tests::node::{Setup, TestNode};
-use tests::{process, push};
+use tests::{process, push, wait};
+
+use crate::mesh::{SOON, invite, setup, tags};
+
+fn previous() -> PathBuf {
+    std::env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary").into()
+}
 
 /// Whether today's answer has all that the recorded one had; it may have more fields.
 fn includes(today: &Value, recorded: &Value) -> bool {
@@ -42,6 +48,57 @@ fn answers_as_recorded(data: PathBuf, recorded: &Value) {
     push::image(&client(Some("admin")), "team/app", "upgraded", "upgraded");
     node.cli(&["scrub"]).expect_success();
     node.cli(&["audit", "verify"]).expect_success();
+}
+
+#[test]
+#[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
+fn snapshots_of_the_version_before_serve_for_a_rebuild_and_for_the_way_back() {
+    let mut node = TestNode::with(Setup { program: Some(previous()), ..Setup::default() });
+    push::image(&node.admin(), "library/app", "1", "one");
+    // The back-up has the running node take a snapshot.
+    let way_back = tempfile::tempdir().unwrap();
+    crate::backup::move_by_pipe(&node.data(), way_back.path()).expect_success();
+    node.setup_mut().program = None;
+    for expected in [&["1"][..], &["1", "2"]] {
+        node.stop();
+        std::fs::write(node.data().join("meta.redb"), "damaged").unwrap();
+        let said = node.cli(&["rebuild-index", "--yes"]).expect_success().everything();
+        assert!(said.contains("differs in 0 places"), "{said}");
+        node.restart();
+        assert_eq!(tags(&node, "library/app"), expected);
+        node.cli(&["snapshot"]).expect_success();
+        push::image(&node.admin(), "library/app", "2", "two");
+        node.cli(&["snapshot"]).expect_success();
+    }
+    let node =
+        TestNode::with(Setup { program: Some(previous()), data: Some(way_back.path().into()), ..Setup::default() });
+    node.admin().get("/v2/library/app/manifests/1").expect(200);
+}
+
+#[test]
+#[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
+fn a_site_of_the_version_before_lists_the_images_of_others_after_its_upgrade() {
+    let hub = TestNode::with(setup(None));
+    let mut edge = TestNode::with(Setup { program: Some(previous()), ..setup(Some(invite(&hub, "edge", &[]))) });
+    push::project(&hub.admin(), "app", true);
+    // The old version fetches the second manifest, but can't get the first.
+    edge.stop();
+    let absent = push::image(&hub.admin(), "app/ci", "1", "absent");
+    let hex = absent.digest.trim_start_matches("sha256:");
+    std::fs::remove_file(hub.data().join("blobs/sha256").join(&hex[..2]).join(hex)).unwrap();
+    push::image(&hub.admin(), "app/ci", "2", "stored");
+    edge.restart();
+    let listed = |node: &TestNode| node.web().get("/api/v2.0/projects/app/repositories/ci/artifacts").json();
+    wait::until("the second manifest", SOON, || (edge.web().get("/v2/app/ci/manifests/2").status == 200).then_some(()));
+    wait::until("both tags", SOON, || (tags(&edge, "app/ci").len() == 2).then_some(()));
+    edge.stop();
+    edge.setup_mut().program = None;
+    edge.restart();
+    assert_eq!(listed(&edge).as_array().unwrap().len(), 2);
+    edge.cli(&["snapshot"]).expect_success();
+    edge.stop();
+    let said = edge.cli(&["rebuild-index", "--yes"]).expect_success().everything();
+    assert!(said.contains("differs in 0 places"), "{said}");
 }
 
 #[test]

@@ -88,13 +88,8 @@ impl Ground {
             limits: upload_limits(config),
         })
         .map_err(unusable)?;
-        let snapshots = Snapshots {
-            meta: Arc::clone(&meta),
-            fs: Arc::clone(fs),
-            dir: data.join("snapshots"),
-            kept: config.storage.snapshots_kept as usize,
-            scope: scope.clone(),
-        };
+        let kept = config.storage.snapshots_kept as usize;
+        let snapshots = Snapshots::new(Arc::clone(&meta), Arc::clone(fs), data.join("snapshots"), kept, scope.clone());
         let engines_of_store = Engines {
             meta,
             blobs: Arc::new(blobs.map_err(unusable)?),
@@ -198,5 +193,10 @@ fn upload_limits(config: &Config) -> UploadLimits {
 }
 
 fn leases(config: &Config) -> Leases {
-    Leases { blob: config.gc.blob_lease.0, exists: config.gc.exists_lease.0, trash: config.gc.trash_ttl.0 }
+    Leases {
+        blob: config.gc.blob_lease.0,
+        exists: config.gc.exists_lease.0,
+        trash: config.gc.trash_ttl.0,
+        hold: config.gc.delete_hold.0,
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::ground::{Absent, lock, make_directories};
 use super::*;
+use storage::meta::redb::SnapshotFolder;
 
 /// Makes the index again, while no node runs: from the newest good snapshot, then from the blobs.
 ///
@@ -33,12 +34,14 @@ fn start_over(config: &Config, world: &World) -> Result<(), ServeError> {
     make_directories(fs, data).map_err(unusable)?;
     // Whoever it was about to be, it is first.
     earlier::complete(config, world)?;
-    let snapshot = newest_good(fs, &data.join("snapshots"))?;
+    let snapshot = SnapshotFolder::read(fs, &data.join("snapshots"))?.newest_intact();
     // Before anything is moved: records of a copy are of no use without the key that signed them.
     identity::open_by(config.storage.key.as_deref(), fs, data, &world.entropy, world.clock.now(), snapshot.is_some())?;
     let part = data.join(format!("{METADATA}.part"));
     if let Some(snapshot) = &snapshot {
-        copy(fs, snapshot, &part).map_err(unusable)?;
+        let file = fs.open(&part, Access::Create).map_err(unusable)?;
+        snapshot.write_database(&file)?;
+        file.sync().map_err(unusable)?;
     }
     let (meta, aside) = (data.join(METADATA), data.join(format!("{SET_ASIDE}{:020}", world.clock.now().0)));
     if fs.file_len(&meta).map_err(unusable)?.is_some() {
@@ -48,20 +51,4 @@ fn start_over(config: &Config, world: &World) -> Result<(), ServeError> {
         fs.rename(&part, &meta).map_err(unusable)?;
     }
     fs.sync_dir(data).map_err(unusable)
-}
-
-/// Copies a file and syncs the copy's bytes.
-fn copy(fs: &dyn FileSystem, from: &Path, to: &Path) -> io::Result<()> {
-    let (source, target) = (fs.open(from, Access::Read)?, fs.open(to, Access::Create)?);
-    target.set_len(0)?;
-    let (mut buffer, mut at) = (vec![0; 1 << 20], 0);
-    loop {
-        let read = source.read_at(&mut buffer, at)?;
-        if read == 0 {
-            break;
-        }
-        target.write_all_at(&buffer[..read], at)?;
-        at += read as u64;
-    }
-    target.sync()
 }

@@ -4,6 +4,7 @@ mod away;
 mod backup;
 mod grants;
 mod joining;
+mod quiet;
 mod taken_port;
 
 use std::sync::atomic::{AtomicU32, Ordering};

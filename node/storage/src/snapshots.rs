@@ -1,96 +1,94 @@
-//! Copies of the metadata: taken now and then, a few kept, the newest good one to start again from.
-//!
-//! A snapshot is named by the time it was taken, in milliseconds, so names sort by age. When the clock went back, by one
-//! more than the newest name there is: the newest copy is never the one that is let go as the oldest.
+//! Snapshots of a running node's metadata: takes them off the async threads, and knows whether one is needed.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use protocol::Timestamp;
 use protocol::seam::FileSystem;
 
-use super::meta::MetaError;
-use super::meta::redb::{RedbMeta, prune, snapshots};
+use super::meta::redb::{RedbMeta, SnapshotFolder};
+use super::meta::{MetaError, MetaStore as _};
 use ground::workers::TaskScope;
 
-/// Takes and keeps snapshots of one engine. Cheap to clone.
+/// How often the newest snapshot is checked for damage while nothing is committed.
+const CHECK_EVERY: Duration = Duration::from_secs(24 * 3600);
+
+/// Takes and keeps snapshots of one engine, one at a time. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Snapshots {
-    /// The engine.
-    pub meta: Arc<RedbMeta>,
-    /// The disk.
-    pub fs: Arc<dyn FileSystem>,
-    /// Where they are kept.
-    pub dir: PathBuf,
-    /// How many.
-    pub kept: usize,
-    /// Where the blocking work runs.
-    pub scope: TaskScope,
+    meta: Arc<RedbMeta>,
+    fs: Arc<dyn FileSystem>,
+    dir: PathBuf,
+    kept: usize,
+    scope: TaskScope,
+    last: Arc<Mutex<Option<LastSnapshot>>>,
+}
+
+/// What this process knows of the newest snapshot.
+#[derive(Clone, Copy, Debug)]
+struct LastSnapshot {
+    /// It holds at least this many commits of the process.
+    commits: u64,
+    /// The time in its file's name.
+    named: Option<Timestamp>,
+    /// When it was written, or read and found intact.
+    checked: Timestamp,
+    /// When it was last found to hold all commits.
+    current: Timestamp,
 }
 
 impl Snapshots {
-    /// Takes a snapshot, named by `now`, and lets the oldest ones go.
+    /// Keeps `kept` snapshots in `dir`. The blocking work runs in `scope`.
+    #[must_use]
+    pub fn new(meta: Arc<RedbMeta>, fs: Arc<dyn FileSystem>, dir: PathBuf, kept: usize, scope: TaskScope) -> Self {
+        Self { meta, fs, dir, kept, scope, last: Arc::default() }
+    }
+
+    fn last(&self) -> MutexGuard<'_, Option<LastSnapshot>> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn newest_name(&self) -> Option<Timestamp> {
+        SnapshotFolder::read(&*self.fs, &self.dir).ok()?.newest_time()
+    }
+
+    /// See [`RedbMeta::snapshot`].
     ///
     /// # Errors
-    /// [`MetaError`]; older snapshots are untouched then.
+    /// [`MetaError`].
     pub async fn take(&self, now: Timestamp) -> Result<(), MetaError> {
         let this = self.clone();
         let work = move || {
-            let after = this.newest().map_or(now, |newest| now.max(Timestamp(newest.0.saturating_add(1))));
-            this.meta.snapshot(&this.dir, &name(after))?;
-            prune(&*this.fs, &this.dir, this.kept)?;
-            Ok(())
+            let commits = *this.meta.commits().borrow();
+            let taken = this.meta.snapshot(&this.dir, now, this.kept);
+            let last = LastSnapshot { commits, named: this.newest_name(), checked: now, current: now };
+            *this.last() = taken.is_ok().then_some(last);
+            taken
         };
         self.scope.run_blocking("snapshot", work).await.map_err(|lost| MetaError::Engine(lost.to_string()))?
     }
 
-    /// When the newest one was taken; `None` when there is none. Files of other names are nobody's snapshots.
+    /// Like [`Snapshots::take`], but reads no file if nothing was committed since a recent snapshot.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn take_if_needed(&self, now: Timestamp) -> Result<(), MetaError> {
+        let (named, commits) = (self.newest_name(), *self.meta.commits().borrow());
+        if let Some(last) = &mut *self.last()
+            && (last.commits, last.named) == (commits, named)
+            && (last.checked..last.checked.plus(CHECK_EVERY)).contains(&now)
+        {
+            last.current = now;
+            return Ok(());
+        }
+        self.take(now).await
+    }
+
+    /// When the newest snapshot was taken, or last found to be up to date; `None` when there is none.
     #[must_use]
     pub fn newest(&self) -> Option<Timestamp> {
-        let names = snapshots(&*self.fs, &self.dir).ok()?;
-        names.iter().rev().find_map(|name| name.parse().ok()).map(Timestamp)
-    }
-}
-
-fn name(now: Timestamp) -> String {
-    format!("{:020}", now.0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Health;
-    use crate::meta::redb::OpenRedb;
-    use ground::world::faulty::Faulty;
-    use ground::world::scratch::Scratch;
-
-    #[tokio::test]
-    async fn a_clock_that_went_back_costs_no_new_snapshot() {
-        let (dir, scope) = (Scratch::new(), TaskScope::new());
-        let fs: Arc<dyn FileSystem> = Arc::new(Faulty::default());
-        let path = dir.path("meta.redb");
-        let options = OpenRedb {
-            fs: Arc::clone(&fs),
-            path,
-            cache: 1 << 20,
-            sync: false,
-            health: Health::new(),
-            author: crate::meta::tests_author(),
-            scope: scope.clone(),
-        };
-        let meta = Arc::new(RedbMeta::open(options).unwrap());
-        let dir = dir.path("snapshots");
-        fs.create_dir_all(&dir).unwrap();
-        let all = Snapshots { meta, fs: Arc::clone(&fs), dir: dir.clone(), kept: 2, scope };
-        let names = || snapshots(&*fs, &dir).unwrap();
-        for now in [5_000, 6_000] {
-            all.take(Timestamp(now)).await.unwrap();
-        }
-        all.take(Timestamp(1_000)).await.unwrap();
-        assert_eq!(names(), [name(Timestamp(6_000)), name(Timestamp(6_001))], "the new one stays, the oldest goes");
-        all.take(Timestamp(1_000)).await.unwrap();
-        assert_eq!(all.newest(), Some(Timestamp(6_002)));
-        all.take(Timestamp(7_000)).await.unwrap();
-        assert_eq!(all.newest(), Some(Timestamp(7_000)), "and the time counts again once it is there");
+        let named = self.newest_name()?;
+        Some(self.last().filter(|last| last.named == Some(named)).map_or(named, |last| last.current))
     }
 }

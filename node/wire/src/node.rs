@@ -6,6 +6,8 @@ use protocol::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::deleted::HoldTotals;
+
 /// The status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
@@ -37,6 +39,12 @@ pub struct NodeStatus {
     pub contested_ids: Vec<String>,
     /// Projects that were created at two disconnected sites and need a decision, each with advice.
     pub made_twice: Vec<String>,
+    /// Deleted content that this site holds.
+    #[serde(default)]
+    pub held: HoldTotals,
+    /// Projects that were deleted with pushes that the deleting site had not seen.
+    #[serde(default)]
+    pub deleted_unseen: Vec<String>,
     /// The number of projects that set `auto_scan`. This node scans no images.
     pub unscanned: u64,
     /// A reverse proxy that does not report whether clients use HTTPS.
@@ -72,7 +80,7 @@ pub struct ContentCounts {
     pub projects: u64,
     /// Repositories with at least one push.
     pub repositories: u64,
-    /// Manifests, counted once for each repository that holds them.
+    /// Manifests, counted once for each repository, including those stored only at other sites.
     pub manifests: u64,
     pub tags: u64,
     /// Distinct blobs and manifests.
@@ -129,6 +137,12 @@ pub struct GcReport {
     /// Untagged manifests deleted.
     #[serde(default)]
     pub untagged: u64,
+    /// Deleted manifests whose holds ended.
+    #[serde(default)]
+    pub released: u64,
+    /// Deleted content that is still on hold.
+    #[serde(default)]
+    pub held: HoldTotals,
     #[serde(default)]
     pub coming: ReclaimableSpace,
 }

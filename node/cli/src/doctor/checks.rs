@@ -99,14 +99,15 @@ pub fn all(facts: &Facts) -> Vec<Check> {
         grant,
     ];
     let https = facts.mesh.as_ref().and_then(|mesh| Some(certificate::check(mesh.https.as_ref()?, facts.now)));
+    let limits = facts.mesh.iter().flat_map(|mesh| &mesh.sites).filter_map(super::record_limits::check);
     if let Some(url) = &facts.login {
         // The disk and the ports of this machine say nothing about that node.
         let remote: [fn(&Facts) -> Check; 8] = [config, ballast, node, ready, health, other_sites, authorities, grant];
         let cause = format!("{url} is checked; for a machine's disk and ports, run portolan doctor --data DIR on it");
         let checks = remote.iter().map(|check| check(facts));
-        return std::iter::once(Check::ok("log-in", cause)).chain(checks).chain(https).collect();
+        return std::iter::once(Check::ok("log-in", cause)).chain(checks).chain(https).chain(limits).collect();
     }
-    checks.iter().map(|check| check(facts)).chain([passwords(facts)]).chain(https).collect()
+    checks.iter().map(|check| check(facts)).chain([passwords(facts)]).chain(https).chain(limits).collect()
 }
 
 fn config(facts: &Facts) -> Check {
@@ -299,7 +300,8 @@ fn snapshot(facts: &Facts) -> Check {
     let every = facts.config.storage.snapshot_every.0;
     let age = status.snapshot.map_or(Duration::from_secs(status.uptime_seconds), |at| facts.now.since(at));
     let cause = status.snapshot.map_or_else(|| "none yet".into(), |at| ago(facts.now, at));
-    if age > every.saturating_mul(2) {
+    // The snapshot of a quiet node is old until its first check after the start.
+    if age > every.saturating_mul(2) && status.uptime_seconds > 300 {
         let effect = "a damaged index could only be rebuilt from an old snapshot";
         Check::warn(name, cause, effect, "portolan snapshot")
     } else {
@@ -320,8 +322,12 @@ fn clock(facts: &Facts) -> Check {
             let effect = "the node uses the time of the mesh; other programs here do not";
             Check::warn("clock", format!("{off} behind the mesh"), effect, "timedatectl set-ntp true")
         }
+        _ if behind.unsigned_abs() <= protocol::record::TOLERATED_AHEAD.as_secs() => {
+            let effect = "pushes to this site can win conflicts against later pushes elsewhere";
+            Check::warn("clock", format!("{off} ahead of the mesh"), effect, "timedatectl set-ntp true")
+        }
         _ => {
-            let effect = "pushes to this site reach other sites only when their clocks catch up, or never";
+            let effect = "pushes to this site reach other sites late, or once the clock is corrected";
             Check::fail(
                 "clock",
                 format!("{off} ahead of the mesh"),

@@ -149,6 +149,7 @@ fn the_node() {
     assert_eq!(found(status(|s| s.disk.ballast = false)), [("ballast", State::Warn)]);
     assert_eq!(found(status(|s| s.snapshot = Some(Timestamp(0)))), [("snapshot", State::Warn)]);
     assert_eq!(found(status(|s| s.snapshot = None)), []);
+    assert_eq!(found(status(|s| (s.snapshot, s.uptime_seconds) = (Some(Timestamp(0)), 9))), []);
     let never = |s: &mut services::registry::maintenance::Status| (s.snapshot, s.uptime_seconds) = (None, 7201);
     assert_eq!(found(status(never)), [("snapshot", State::Warn)]);
 }
@@ -169,7 +170,8 @@ fn sites_that_are_away() {
 fn the_machine() {
     assert_eq!(found(|f| f.now = Timestamp(1)), [("clock", State::Fail),]);
     let off = |clock_behind| found(|f| f.mesh = Some(MeshOverview { clock_behind, ..MeshOverview::default() }));
-    assert_eq!((off(90), off(-90)), (vec![("clock", State::Warn)], vec![("clock", State::Fail)]));
+    assert_eq!(off(-90), [("clock", State::Warn)]);
+    assert_eq!((off(90), off(-900)), (vec![("clock", State::Warn)], vec![("clock", State::Fail)]));
     assert_eq!(found(|f| f.open_files = Some(1024)), [("open files", State::Warn)]);
     assert_eq!(found(|f| f.open_files = None), []);
     assert_eq!(found(|f| f.password_files = vec!["d/password".into()]), [("passwords", State::Warn)]);

@@ -21,6 +21,7 @@ mod reach;
 mod registries;
 mod sessions;
 mod settings;
+mod shares;
 mod shelf;
 mod surveys;
 mod undelete;
@@ -89,8 +90,8 @@ fn open_meta(dir: &Scratch, health: &Health) -> RedbMeta {
 
 fn upkeep(store: &Arc<Store>, meta: Arc<RedbMeta>, dir: &Scratch, scope: &TaskScope) -> Arc<Upkeep> {
     let (clock, fs): (Arc<dyn Clock>, Arc<dyn FileSystem>) = (Arc::new(RealClock::new()), Arc::new(RealDisk));
-    let snapshots = Snapshots { meta, fs: Arc::clone(&fs), dir: dir.path("snapshots"), kept: 3, scope: scope.clone() };
-    fs.create_dir_all(&snapshots.dir).unwrap();
+    let snapshots = Snapshots::new(meta, Arc::clone(&fs), dir.path("snapshots"), 3, scope.clone());
+    fs.create_dir_all(&dir.path("snapshots")).unwrap();
     let limits = RoomLimits { ballast: 0, refuse_uploads_at: 100, keep_free: 0 };
     let room = Room::open(fs, dir.root().into(), limits, Arc::clone(&clock)).unwrap();
     let (store, data) = (Arc::clone(store), dir.root().display().to_string());

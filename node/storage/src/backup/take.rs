@@ -18,7 +18,7 @@ use crate::audit::log::{Segment, segments};
 use crate::blobs::files::{blob_path, tree_of};
 use crate::identity;
 use crate::layout::{self, InBackup, LOCK, METADATA};
-use crate::meta::redb::{MetadataCopy, newest};
+use crate::meta::redb::{MetadataCopy, SnapshotFolder};
 
 /// Most snapshots one back-up takes. Each round copies only what came during the round before.
 const ROUNDS: usize = 20;
@@ -76,6 +76,8 @@ pub fn take(
             let has_node_key = state.files.iter().any(|found| found.name == key);
             return archive.finish(BackupContents { has_node_key, ..contents });
         }
+        // Frees the room of its temporary database.
+        drop(state);
         state = source.state(lock.is_none())?;
         if state.metadata.format() != header.metadata_format {
             return Err(BackupError::NoSnapshot("it was upgraded during the back-up".into()));
@@ -110,22 +112,26 @@ impl BackupSource<'_> {
         Ok(Some(OpenFile { name, len: file.len().map_err(about(path))?, file }))
     }
 
+    /// Has the node take a snapshot of its database, and makes a database of that.
+    fn snapshot_of(&self, live: OpenFile) -> Result<OpenFile, BackupError> {
+        (self.snapshot)().map_err(BackupError::NoSnapshot)?;
+        let dir = self.data.join("snapshots");
+        let snapshot = SnapshotFolder::read(self.fs, &dir)?.newest()?;
+        let snapshot = snapshot.ok_or_else(|| BackupError::NoSnapshot("its file is gone".into()))?;
+        let file = snapshot.temporary_database(self.fs, &dir, live.len)?;
+        Ok(OpenFile { name: live.name, len: file.len().map_err(about(&dir))?, file })
+    }
+
     fn state(&self, is_running: bool) -> Result<NodeState, BackupError> {
-        let path = if is_running {
-            (self.snapshot)().map_err(BackupError::NoSnapshot)?;
-            newest(self.fs, &self.data.join("snapshots"))?
-        } else {
-            Some(self.data.join(METADATA))
-        };
-        let found = path.map(|path| self.open(&path)).transpose()?.flatten();
-        let found = found.ok_or_else(|| BackupError::NoSnapshot("its file is gone".into()))?;
+        let live = self.open(&self.data.join(METADATA))?.ok_or_else(|| BackupError::NoNode(self.data.to_owned()))?;
+        let found = if is_running { self.snapshot_of(live)? } else { live };
         // After the snapshot: the log has to reach at least to the entry that the metadata knows as its last.
         let mut files = self.audit_log()?;
         for (name, _) in layout::ENTRIES.iter().filter(|(_, in_backup)| *in_backup == InBackup::AsFound) {
             each_file(self.fs, &self.data.join(name), &mut |path| self.open(path).map(|file| files.extend(file)))?;
         }
         let metadata = MetadataCopy::open(Arc::clone(&found.file))?;
-        files.push(OpenFile { name: METADATA.into(), ..found });
+        files.push(found);
         Ok(NodeState { metadata, files })
     }
 

@@ -1,8 +1,9 @@
-//! The job `snapshot`: a consistent copy of the metadata.
+//! The job `snapshot`: saves what changed in the metadata.
 
 use ground::config::Config;
 use protocol::Timestamp;
 use serde::{Deserialize, Serialize};
+use wire::jobs::JobTrigger;
 
 use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError};
 use crate::policy::AdminPermit;
@@ -20,10 +21,19 @@ impl JobKind for SnapshotJob {
     // Stored earlier, the job would be in its own snapshot, and every restore would run it again.
     const RULES: JobRules = JobRules { storage: JobStorage::AtEnd, ..JobRules::new("snapshot", "Copy the metadata") };
 
-    async fn run(&self, registry: &Registry, _job: &JobHandle) -> Result<Timestamp, InternalFault> {
-        let now = registry.now();
-        registry.upkeep.parts.snapshots.take(now).await?;
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Timestamp, InternalFault> {
+        let (now, snapshots) = (registry.now(), &registry.upkeep.parts.snapshots);
+        if job.info().trigger == JobTrigger::Manual {
+            snapshots.take(now).await?;
+        } else {
+            snapshots.take_if_needed(now).await?;
+        }
         Ok(now)
+    }
+
+    /// Storing a scheduled run would change the metadata, and so call for another snapshot.
+    fn was_idle(_: &Timestamp) -> bool {
+        true
     }
 
     async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {

@@ -29,6 +29,8 @@ pub(super) struct Shared {
     pub(super) author: Author,
     /// By the acts of trust that are committed.
     trust: RwLock<Arc<MeshTrust>>,
+    /// Committed changes of images that nobody has taken yet.
+    pub(super) images: std::sync::Mutex<crate::meta::ImageChanges>,
     /// Counts commits that changed something.
     pub(super) commits: watch::Sender<u64>,
 }
@@ -65,7 +67,17 @@ impl Shared {
         let open = Open::on_disk(Arc::clone(&file), sync, cache).map_err(Failure::from)?;
         let trust = RwLock::new(super::prepare(&open.database, &author, last_event)?);
         let commits = watch::Sender::new(0);
-        Ok(Self { open: RwLock::new(open), file, sync, cache, health, author, trust, commits })
+        Ok(Self {
+            open: RwLock::new(open),
+            images: Default::default(),
+            file,
+            sync,
+            cache,
+            health,
+            author,
+            trust,
+            commits,
+        })
     }
 
     /// Who may write what, by what is committed.

@@ -1,186 +1,151 @@
-//! Consistent copies of the database: taken while it is in use, and found again.
+//! Taking a snapshot: the rows in which the database differs from an earlier snapshot, its *parent*.
 //!
-//! Owns the files `meta-<name>.redb` of a directory given by the caller, and nothing else in it. A snapshot has its
-//! name only once it is whole and durable; a crash leaves at most a file with the ending `.part`, which the next one
-//! removes.
+//! A snapshot is a *chain* of files: one with all rows, then those with differences. The differences are found by reading
+//! chain and database side by side, so commits do no work for snapshots, and damage to the chain is noticed. A file gets
+//! its name when it is complete and synced, and never changes.
+//!
+//! In a snapshot, a row's key is the name of its table, NUL, and its key there. The name alone stands for the table.
 
-use std::path::{Path, PathBuf};
+mod file;
+mod folder;
+mod restore;
+#[cfg(test)]
+mod tests;
 
-use protocol::seam::{Access, EntryKind, FileSystem};
-use redb::{Builder, Database, ReadTransaction};
+use std::io;
+use std::path::Path;
 
-use super::backend::OnDisk;
+use protocol::Timestamp;
+use protocol::seam::{Access, FileSystem};
+use redb::{ReadTransaction, ReadableTable as _};
+
+use self::file::{ChainRows, ChangeWriter, CheckedFile};
 use super::failure::Failure;
-use super::tables::{self, Definition};
-use super::{MetadataCopy, RedbMeta, opening};
+use super::{RedbMeta, opening, tables};
 use crate::meta::MetaError;
 
-/// What the name of a snapshot begins with.
-const PREFIX: &str = "meta-";
-/// What it ends with.
-const SUFFIX: &str = ".redb";
-/// What follows while it is being written.
-const PART: &str = ".part";
+pub use folder::SnapshotFolder;
+pub use restore::MetadataSnapshot;
 
-/// Bytes of rows copied in one transaction: bounds the memory a snapshot takes.
-const BATCH: usize = 4 * 1024 * 1024;
-/// What a copy leaves free on the disk beyond its own length: several full groups of commits, for a copy may be taken
-/// again in an hour and the store can't.
+/// What a snapshot leaves free on the disk: several full groups of commits.
 const LEAVES: u64 = 128 * 1024 * 1024;
 
-/// Pages kept in memory while copying: everything is read and written once, in order.
-const CACHE: usize = 8 * 1024 * 1024;
+/// A file of differences is merged with those after it when they are this many times as large. So the length of a chain, and
+/// how often a row is written again, grow with the logarithm of its size.
+const MERGE_AT: u64 = 3;
+
+/// The database file is about this many times as large as a file with all its rows.
+const SHRINKS_BY: u64 = 4;
 
 impl RedbMeta {
-    /// Writes a copy of the last committed state as `meta-<name>.redb` into a directory that exists, and returns its
-    /// path. Choose names that sort by time. Blocks on the disk for as long as the copy takes; the pages of the state
-    /// copied are not reused meanwhile.
+    /// Makes sure that the newest snapshot in `dir` is intact and holds the last committed state, and removes all but `keep`
+    /// snapshots. Blocks on the disk; the pages of that state are not reused meanwhile.
     ///
     /// # Errors
-    /// As [`RedbMeta::open`]; [`MetaError::Full`] before anything is written when the copy would leave the store itself
-    /// too little room. The store itself goes on: nothing was promised of the copy. One that is listed all the same
-    /// is whole, but may not survive a power cut.
-    pub fn snapshot(&self, dir: &Path, name: &str) -> Result<PathBuf, MetaError> {
+    /// [`MetaError::Full`] when the snapshot would leave the store too little room, [`MetaError::Engine`] when the disk
+    /// fails. The store goes on, and the newest snapshots stay.
+    pub fn snapshot(&self, dir: &Path, now: Timestamp, keep: usize) -> Result<(), MetaError> {
         let fs = &*self.fs;
-        let target = path_of(dir, name);
-        let part = dir.join(format!("{PREFIX}{name}{SUFFIX}{PART}"));
-        remove_parts(fs, dir).map_err(|error| opening(dir, &error))?;
-        self.check_room(dir)?;
-        let copied = self.copy(&part, &target);
-        if copied.is_err() {
-            // Best effort: the next snapshot removes what is left.
-            let _ = fs.remove_file(&part);
+        let folder = SnapshotFolder::read(fs, dir)?;
+        folder.remove_parts()?;
+        let (chain, is_intact) = folder.newest_chain();
+        if !is_intact || !compare(&self.shared.begin_read()?, &chain, |_, _| Ok(false))? {
+            let (parents, merged) = chain.split_at(files_to_keep(&chain));
+            let expected = if chain.is_empty() {
+                self.shared.file_len().map_err(disk)? / SHRINKS_BY
+            } else {
+                merged.iter().map(|file| file.len).sum()
+            };
+            check_room(fs, dir, expected).map_err(disk)?;
+            let part = SnapshotFolder::part_path(dir, "next");
+            self.write_differences(dir, &part, parents).inspect_err(|_| drop(fs.remove_file(&part)))?;
+            fs.rename(&part, &folder.next_path(now, parents.last())).map_err(|error| opening(&part, &error))?;
         }
-        copied.map(|()| target)
+        // Also without a new file: a process may have been killed between the rename and the sync.
+        if self.sync {
+            fs.sync_dir(dir).map_err(|error| opening(dir, &error))?;
+        }
+        SnapshotFolder::read(fs, dir)?.prune(keep)
     }
 
-    /// Refuses a copy that the disk has no room for: written all the same, it would be the copy that fills the disk
-    /// under the commits. A disk that does not say how much room it has is tried.
-    fn check_room(&self, dir: &Path) -> Result<(), MetaError> {
-        let len = self.shared.file_len().map_err(|error| opening(dir, &error))?;
-        match self.fs.space(dir) {
-            Ok(space) if space.available < len.saturating_add(LEAVES) => Err(MetaError::Full),
-            Ok(_) | Err(_) => Ok(()),
-        }
-    }
-
-    fn copy(&self, part: &Path, target: &Path) -> Result<(), MetaError> {
-        let failed = |error: std::io::Error| opening(part, &error);
-        let from = self.shared.begin_read()?;
+    fn write_differences(&self, dir: &Path, part: &Path, parents: &[CheckedFile]) -> Result<(), MetaError> {
+        let failed = |error: io::Error| opening(part, &error);
         let file = self.fs.open(part, Access::CreateNew).map_err(failed)?;
-        // Not synced at each commit but once, below: nobody looks at it before.
-        let to = Builder::new()
-            .set_cache_size(CACHE)
-            .create_with_backend(OnDisk::new(std::sync::Arc::clone(&file), false))
-            .map_err(Failure::from)?;
-        for table in tables::ALL {
-            copy_table(&from, &to, *table)?;
-        }
-        to.close().map_err(Failure::from)?;
-        if self.sync {
-            file.sync().map_err(failed)?;
-        }
-        self.fs.rename(part, target).map_err(failed)?;
-        if self.sync {
-            self.fs.sync_dir(super::backend::parent(target)).map_err(failed)?;
-        }
-        Ok(())
+        let has_room = |len| check_room(&*self.fs, dir, len);
+        let mut writer = ChangeWriter::begin(&file, parents.last(), &has_room).map_err(failed)?;
+        compare(&self.shared.begin_read()?, parents, |key, value| writer.add(key, value).map(|()| true))?;
+        writer.finish().map_err(failed)?;
+        if self.sync { file.sync().map_err(failed) } else { Ok(()) }
     }
 }
 
-/// Copies a table in batches of bounded size.
-fn copy_table(from: &ReadTransaction, to: &Database, table: Definition) -> Result<(), Failure> {
-    let source = from.open_table(table)?;
-    let mut rows = source.range::<&[u8]>(..)?;
-    loop {
-        let transaction = super::shared::begin_write(to)?;
-        let (mut bytes, mut done) = (0, true);
-        {
-            let mut target = transaction.open_table(table)?;
-            for row in rows.by_ref() {
-                let (key, value) = row?;
-                // Whoever goes on from a copy does not know what was written since: it begins a new incarnation.
-                if tables::name(&table) == tables::AUTHOR && key.value() == tables::PEN {
-                    continue;
-                }
-                bytes += key.value().len() + value.value().len();
-                target.insert(key.value(), value.value())?;
-                if bytes >= BATCH {
-                    done = false;
-                    break;
-                }
+/// On how many files of a chain the next snapshot builds. On none, once the differences are as large as the first file.
+fn files_to_keep(chain: &[CheckedFile]) -> usize {
+    let is_outgrown = |at: &usize| {
+        let later: u64 = chain[at + 1..].iter().map(|file| file.len).sum();
+        later >= chain[*at].len * if *at == 0 { 1 } else { MERGE_AT }
+    };
+    (0..chain.len()).find(is_outgrown).unwrap_or(chain.len())
+}
+
+/// Visits the rows in which `state` differs from `chain`, in key order, with no value for a removed row. Returns `false` as
+/// soon as `visit` does.
+fn compare(
+    state: &ReadTransaction,
+    chain: &[CheckedFile],
+    mut visit: impl FnMut(&[u8], Option<&[u8]>) -> io::Result<bool>,
+) -> Result<bool, Failure> {
+    let mut rows = ChainRows::open(chain).map_err(disk)?;
+    let mut old = rows.next_row().map_err(disk)?;
+    // `None` is the end of the database.
+    let mut step = |row: Option<(&[u8], &[u8])>| -> io::Result<bool> {
+        while let Some((key, value)) = old.take_if(|(key, _)| row.is_none_or(|(new, _)| key.as_slice() <= new)) {
+            old = rows.next_row()?;
+            if let Some((_, new)) = row.filter(|(new, _)| *new == key) {
+                return Ok(new == value || visit(&key, Some(new))?);
+            }
+            if !visit(&key, None)? {
+                return Ok(false);
             }
         }
-        transaction.commit()?;
-        if done {
-            return Ok(());
+        row.map_or(Ok(true), |(key, value)| visit(key, Some(value)))
+    };
+    Ok(each_row(state, |key, value| step(Some((key, value))))? && step(None).map_err(disk)?)
+}
+
+/// Visits all that a snapshot holds of a database, in key order. Returns `false` as soon as `visit` does.
+fn each_row(state: &ReadTransaction, mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<bool>) -> Result<bool, Failure> {
+    let mut all = tables::ALL.to_vec();
+    all.sort_by_cached_key(tables::name);
+    for definition in all {
+        let (name, table) = (tables::name(&definition), state.open_table(definition)?);
+        if !visit(name.as_bytes(), &[]).map_err(disk)? {
+            return Ok(false);
+        }
+        for row in table.iter()? {
+            let (key, value) = row?;
+            // A node that starts from a snapshot does not know what it signed since, so it begins a new incarnation.
+            let is_pen = name == tables::AUTHOR && key.value() == tables::PEN;
+            if !is_pen && !visit(&tables::join(&[name.as_bytes(), b"\0", key.value()]), value.value()).map_err(disk)? {
+                return Ok(false);
+            }
         }
     }
+    Ok(true)
 }
 
-fn remove_parts(fs: &dyn FileSystem, dir: &Path) -> std::io::Result<()> {
-    for entry in fs.list(dir)? {
-        if entry.kind == EntryKind::File && entry.name.starts_with(PREFIX) && entry.name.ends_with(PART) {
-            fs.remove_file(&dir.join(&entry.name))?;
-        }
-    }
-    Ok(())
+/// The name of the table, and the key in it.
+fn split_key(key: &[u8]) -> (&[u8], Option<&[u8]>) {
+    let mut parts = key.splitn(2, |byte| *byte == 0);
+    (parts.next().unwrap_or_default(), parts.next())
 }
 
-/// The names of the snapshots in a directory, oldest first, as given to [`RedbMeta::snapshot`].
-///
-/// # Errors
-/// [`MetaError::Engine`] when the directory can't be read.
-pub fn snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<String>, MetaError> {
-    let entries = fs.list(dir).map_err(|error| opening(dir, &error))?;
-    let mut names: Vec<String> = entries
-        .iter()
-        .filter(|entry| entry.kind == EntryKind::File)
-        .filter_map(|entry| Some(entry.name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.to_owned()))
-        .collect();
-    names.sort_unstable();
-    Ok(names)
+/// Refuses bytes that would take the room that commits need. A disk that does not tell its room is tried.
+fn check_room(fs: &dyn FileSystem, dir: &Path, len: u64) -> io::Result<()> {
+    let is_full = fs.space(dir).is_ok_and(|space| space.available < len.saturating_add(LEAVES));
+    if is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
 }
 
-/// Removes all but the newest `keep` snapshots; returns the names of those removed. At least one stays.
-///
-/// # Errors
-/// [`MetaError::Engine`] when one can't be removed.
-pub fn prune(fs: &dyn FileSystem, dir: &Path, keep: usize) -> Result<Vec<String>, MetaError> {
-    let mut names = snapshots(fs, dir)?;
-    names.truncate(names.len().saturating_sub(keep.max(1)));
-    for name in &names {
-        let path = path_of(dir, name);
-        fs.remove_file(&path).map_err(|error| opening(&path, &error))?;
-    }
-    Ok(names)
-}
-
-fn path_of(dir: &Path, name: &str) -> PathBuf {
-    dir.join(format!("{PREFIX}{name}{SUFFIX}"))
-}
-
-/// The snapshot that the node took last. A copy that a person named otherwise than by a time is passed over.
-///
-/// # Errors
-/// [`MetaError::Engine`] when the directory can't be read.
-pub fn newest(fs: &dyn FileSystem, dir: &Path) -> Result<Option<PathBuf>, MetaError> {
-    let timed = snapshots(fs, dir)?.into_iter().filter_map(|name| Some((name.parse::<u64>().ok()?, name)));
-    Ok(timed.max().map(|(_, name)| path_of(dir, &name)))
-}
-
-/// The newest snapshot that opens, has a format this program knows, and whose every row can be reached; `None` when
-/// there is none. Reads it whole.
-///
-/// # Errors
-/// [`MetaError::Engine`] when the directory can't be read. A snapshot that is no good is logged and passed over.
-pub fn newest_good(fs: &dyn FileSystem, dir: &Path) -> Result<Option<PathBuf>, MetaError> {
-    for name in snapshots(fs, dir)?.iter().rev() {
-        let path = path_of(dir, name);
-        match fs.open(&path, Access::Read).map_err(|error| opening(&path, &error)).and_then(MetadataCopy::open) {
-            Ok(_) => return Ok(Some(path)),
-            Err(error) => tracing::warn!(snapshot = %path.display(), %error, "a snapshot is unusable"),
-        }
-    }
-    Ok(None)
+fn disk(error: io::Error) -> Failure {
+    redb::StorageError::Io(error).into()
 }

@@ -132,7 +132,7 @@ tables! {
     tags_of = "tags_by_digest_2";
     /// [`item`] of a manifest → [`rows::ManifestRow`].
     manifests = "manifests_2";
-    /// [`absent`] → nothing: manifests that are alive and have no bytes here.
+    /// [`absent`] → how it is listed (`remote.rs`): manifests that are alive and have no bytes here.
     absent = "manifests_absent_2";
     /// Digest → the bytes of a manifest, once for all repositories.
     manifest_bytes = "manifest_bytes_1";
@@ -160,6 +160,22 @@ tables! {
     candidates = "candidates_2";
     /// [`position`] → [`crate::meta::Event`].
     outbox = "outbox_2";
+    /// What the records of a project claim about content that is not stored here (`claims.rs`).
+    claims = "content_claims_1";
+    /// [`item`] of a stored manifest whose layers are elsewhere → the number of its record.
+    claimants = "manifest_claimants_1";
+    /// [`absent`] → nothing: absent manifests that this site fetches in the background.
+    wanted = "manifests_wanted_1";
+    /// [`crate::meta::holds::hold_key`] → [`crate::meta::holds::ManifestHold`].
+    delete_holds = "delete_holds_1";
+    /// The same key → [`crate::meta::holds::HoldParts`].
+    delete_hold_parts = "delete_hold_parts_1";
+    /// The start of a hold and its key → nothing.
+    delete_hold_order = "delete_hold_order_1";
+    /// Digest → how many holds keep it, eight bytes.
+    delete_hold_pins = "delete_hold_pins_1";
+    /// The hold key of a manifest, and the digest of an index on hold that names it → nothing.
+    delete_hold_children = "delete_hold_children_1";
     /// [`TOTALS`] → [`rows::Totals`].
     totals = "totals_1";
 }
@@ -628,6 +644,16 @@ impl Rows<Writable<'_>> {
             self.remove(&join(&[prefix, &rest]))?;
         }
         Ok(())
+    }
+
+    /// Takes out the rows from a key on, and writes them again in order.
+    pub(super) fn rewrite_from(&mut self, first: &[u8]) -> Result<(), Failure> {
+        let mut rows = Vec::new();
+        self.table.retain_in::<&[u8], _>((Bound::Included(first), Bound::Unbounded), |key, value| {
+            rows.push((key.to_vec(), value.to_vec()));
+            false
+        })?;
+        rows.iter().try_for_each(|(key, value)| self.put_raw(key, value))
     }
 
     /// Removes every row up to and including a key.

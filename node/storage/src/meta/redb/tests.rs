@@ -1,6 +1,7 @@
 //! What only the embedded engine promises: durability, group commit, and what it does when the disk fails.
 
 mod levels;
+mod size;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,13 +11,13 @@ use std::time::Duration;
 use protocol::identity::NodeSecret;
 use protocol::record::value::{self, ProjectLife, ProjectSettings, Value};
 use protocol::record::{HybridTime, Incarnation, ScopeId, StoredRecord};
-use protocol::seam::FileSystem;
+use protocol::seam::{Access, FileSystem};
 use protocol::view::Topic;
 use protocol::{ContentRoot, Digest, ProjectName, RepositoryName, Timestamp};
 
 use super::memory_disk::MemoryDisk;
 use super::records::{self, NumberRow};
-use super::{OpenRedb, RedbMeta, newest_good, prune, snapshots};
+use super::{OpenRedb, RedbMeta, SnapshotFolder};
 use crate::Health;
 use crate::meta::{Act, Author, LinkBlob, MetaError, MetaStore, PublishOutcome, StoredProject};
 use ground::workers::TaskScope;
@@ -406,91 +407,6 @@ async fn after_stop_the_queue_is_emptied_and_closed() {
     assert!(node.has(1).await);
 }
 
-#[tokio::test]
-async fn a_snapshot_is_a_whole_copy_and_the_newest_good_one_is_found() {
-    let disk = MemoryDisk::default();
-    let dir = Path::new(SNAPSHOTS);
-    let node = Node::with_project(&disk).await;
-    assert_eq!(newest_good(&disk, dir).unwrap(), None);
-    for n in 0..4 {
-        node.meta.link_blob(link(n)).await.unwrap();
-        let path = node.meta.snapshot(dir, &format!("{n}")).unwrap();
-        node.meta.link_blob(link(10 + n)).await.unwrap();
-        let copy = Node::try_open(&disk, path.to_str().unwrap()).unwrap();
-        assert!(copy.has(n).await && !copy.has(10 + n).await, "the state of that moment");
-        assert_eq!(copy.meta.counts().await.unwrap().blobs, 2 * n as u64 + 1);
-        copy.close().await;
-    }
-    disk.put(&dir.join("meta-9.redb.part"), b"half".to_vec());
-    assert_eq!(snapshots(&disk, dir).unwrap(), ["0", "1", "2", "3"]);
-    assert_eq!(prune(&disk, dir, 3).unwrap(), ["0"]);
-    assert_eq!(newest_good(&disk, dir).unwrap().unwrap(), dir.join("meta-3.redb"));
-    let before = disk.bytes(&dir.join("meta-2.redb"));
-    // Damaged, cut short, and no database at all.
-    let mut bytes = disk.bytes(&dir.join("meta-3.redb"));
-    let named: Vec<usize> = (0..bytes.len() - 8).filter(|at| bytes[*at..].starts_with(b"projects")).collect();
-    assert!(!named.is_empty());
-    for at in named {
-        bytes[at] ^= 1;
-    }
-    disk.put(&dir.join("meta-3.redb"), bytes);
-    disk.put(&dir.join("meta-4.redb"), before[..before.len() / 3].to_vec());
-    disk.put(&dir.join("meta-5.redb"), b"not a database".to_vec());
-    disk.put(&dir.join("meta-6.redb"), Vec::new());
-    assert_eq!(newest_good(&disk, dir).unwrap().unwrap(), dir.join("meta-2.redb"));
-    assert_eq!(disk.bytes(&dir.join("meta-2.redb")), before, "checking changes nothing");
-    node.meta.snapshot(dir, "7").unwrap();
-    assert!(disk.file_len(&dir.join("meta-9.redb.part")).unwrap().is_none(), "what a crash left is gone");
-    assert_eq!(newest_good(&disk, dir).unwrap().unwrap(), dir.join("meta-7.redb"));
-    node.close().await;
-}
-
-#[tokio::test]
-async fn a_snapshot_goes_in_batches_and_fails_clean() {
-    let disk = MemoryDisk::default();
-    let dir = Path::new(SNAPSHOTS);
-    let node = Node::with_project(&disk).await;
-    for n in 0..5_u8 {
-        let key = [n];
-        let row = vec![n; 3 * 1024 * 1024];
-        node.meta.queue.write(0, move |writing| writing.tables.manifest_bytes.put_raw(&key, &row)).await.unwrap();
-    }
-    let path = node.meta.snapshot(dir, "a").unwrap();
-    let copy = Node::try_open(&disk, path.to_str().unwrap()).unwrap();
-    for n in 0..5_u8 {
-        let bytes = copy.meta.shared.view().unwrap().manifest_bytes().unwrap().raw(&[n]).unwrap().unwrap();
-        assert!(bytes.len() == 3 * 1024 * 1024 && bytes.iter().all(|byte| *byte == n));
-    }
-    copy.close().await;
-    disk.dials.fail_sync_in.store(1, Ordering::SeqCst);
-    assert!(node.meta.snapshot(dir, "b").is_err());
-    assert_eq!(snapshots(&disk, dir).unwrap(), ["a"]);
-    assert!(node.health.read_only().is_none(), "a snapshot is not the store");
-    node.close().await;
-}
-
-#[tokio::test]
-async fn a_snapshot_the_disk_has_no_room_for_writes_nothing() {
-    let disk = MemoryDisk::default();
-    let dir = Path::new(SNAPSHOTS);
-    let node = Node::with_project(&disk).await;
-    let len = disk.file_len(Path::new(PATH)).unwrap().unwrap();
-    let files = || disk.list(dir).unwrap().len();
-    disk.dials.used.store((1 << 40) - len - (100 << 20), Ordering::SeqCst);
-    let writes = disk.dials.writes.load(Ordering::SeqCst);
-    assert!(matches!(node.meta.snapshot(dir, "a"), Err(MetaError::Full)));
-    assert_eq!((disk.dials.writes.load(Ordering::SeqCst), files()), (writes, 0), "nothing was written");
-    assert!(node.meta.link_blob(link(1)).await.unwrap(), "and the store has its room");
-    disk.dials.used.store(0, Ordering::SeqCst);
-    disk.dials.full.store(true, Ordering::SeqCst);
-    assert!(matches!(node.meta.snapshot(dir, "a"), Err(MetaError::Full)));
-    assert_eq!(files(), 0, "a failed one leaves no part");
-    assert!(node.health.read_only().is_none());
-    disk.dials.full.store(false, Ordering::SeqCst);
-    node.meta.snapshot(dir, "a").unwrap();
-    node.close().await;
-}
-
 /// Where the records stand among those of their author, and their times, oldest first.
 async fn positions(node: &Node) -> Vec<(Incarnation, u64, HybridTime)> {
     let all = node.meta.records(None, 1000).await.unwrap().items;
@@ -511,7 +427,9 @@ async fn places_and_times_go_on_over_a_restart_and_anew_from_a_copy() {
     let disk = MemoryDisk::default();
     let node = Node::with_project(&disk).await;
     make(&node, "a").await;
-    let copy = node.meta.snapshot(Path::new(SNAPSHOTS), "1").unwrap();
+    node.meta.snapshot(Path::new(SNAPSHOTS), Timestamp(1), 1).unwrap();
+    let snapshot = SnapshotFolder::read(&disk, Path::new(SNAPSHOTS)).unwrap().newest_intact().unwrap();
+    snapshot.write_database(&disk.open(Path::new("/data/copy"), Access::Create).unwrap()).unwrap();
     let crashed = disk.bytes(Path::new(PATH));
     node.close().await;
     disk.put(Path::new(PATH), crashed);
@@ -522,7 +440,7 @@ async fn places_and_times_go_on_over_a_restart_and_anew_from_a_copy() {
     assert!(told.windows(2).all(|pair| pair[0].0 == pair[1].0 && pair[0].2 < pair[1].2), "{told:?}");
     node.close().await;
     // The copy does not know of b. Whatever it gives out now must not be taken for it.
-    let node = Node::try_open(&disk, copy.to_str().unwrap()).unwrap();
+    let node = Node::try_open(&disk, "/data/copy").unwrap();
     make(&node, "c").await;
     let after = positions(&node).await;
     assert_eq!(after[..2], told[..2]);

@@ -139,6 +139,7 @@ impl Writing<'_> {
         for (name, scopes) in shared {
             self.divide(&name, &scopes, &numbers)?;
         }
+        self.index_remote_manifests()?;
         tracing::info!(rows = count, "the metadata is up to date");
         Ok(())
     }

@@ -71,6 +71,9 @@ fn age(meta: &RedbMeta) {
     for added in [&mut tables.named_projects, &mut tables.named_repositories, &mut tables.numbered_scopes] {
         added.remove_below(&[]).unwrap();
     }
+    for added in [&mut tables.claims, &mut tables.claimants, &mut tables.wanted] {
+        added.remove_below(&[]).unwrap();
+    }
     tables.settings.put_raw(FORMAT_SETTING.as_bytes(), b"7").unwrap();
     drop(writing);
     transaction.commit().unwrap();

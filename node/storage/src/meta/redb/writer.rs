@@ -203,7 +203,7 @@ impl Writer {
             for (at, job) in group.iter_mut().enumerate() {
                 match job.apply(&mut writing) {
                     Ok(()) => {}
-                    Err(failure @ (Failure::Damaged(_) | Failure::Level(_))) => {
+                    Err(failure @ (Failure::Damaged(_) | Failure::Refused(_))) => {
                         bad = Some((at, failure));
                         break;
                     }
@@ -218,6 +218,7 @@ impl Writer {
                 }
                 transaction.commit()?;
                 self.shared.put_trust(ended.trust);
+                self.shared.images.lock().unwrap_or_else(std::sync::PoisonError::into_inner).merge(ended.images);
                 self.shared.commits.send_modify(|commits| *commits += 1);
                 return Ok(());
             };

@@ -1,0 +1,101 @@
+//! Making a database from a snapshot, for `rebuild-index` and back-ups.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use protocol::seam::{Access, File, FileSystem};
+use redb::{Builder, TableDefinition};
+
+use super::file::{ChainRows, CheckedFile, FileCursor};
+use super::folder::{SnapshotFolder, remove};
+use super::{check_room, disk, split_key};
+use crate::meta::MetaError;
+use crate::meta::redb::backend::OnDisk;
+use crate::meta::redb::failure::Failure;
+use crate::meta::redb::shared::begin_write;
+use crate::meta::redb::{MetadataCopy, opening};
+
+/// Bytes of rows in one transaction: bounds the memory.
+pub(super) const BATCH: usize = 4 * 1024 * 1024;
+
+/// Pages kept in memory: everything is written once, in order.
+const CACHE: usize = 8 * 1024 * 1024;
+
+/// A snapshot that matched its checksums. Its files are open, so it stays readable when the node removes them.
+#[derive(Debug)]
+pub struct MetadataSnapshot(Source);
+
+#[derive(Debug)]
+enum Source {
+    Chain(Vec<CheckedFile>),
+    Database(Arc<dyn File>),
+}
+
+impl MetadataSnapshot {
+    pub(super) const fn of_chain(chain: Vec<CheckedFile>) -> Self {
+        Self(Source::Chain(chain))
+    }
+
+    pub(super) fn of_database(file: Arc<dyn File>) -> Result<Self, MetaError> {
+        MetadataCopy::open(Arc::clone(&file))?;
+        Ok(Self(Source::Database(file)))
+    }
+
+    /// Replaces the content of `file` by a database with this snapshot's rows. Does not sync it.
+    ///
+    /// # Errors
+    /// [`MetaError`] when the disk fails or is full.
+    pub fn write_database(&self, file: &Arc<dyn File>) -> Result<(), MetaError> {
+        file.set_len(0).map_err(disk)?;
+        match &self.0 {
+            Source::Chain(chain) => fill(file, chain)?,
+            Source::Database(from) => {
+                io::copy(&mut FileCursor::at(from, 0), &mut FileCursor::at(file, 0)).map_err(disk)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// This snapshot as a database to read. It takes up to `len` bytes in the snapshots' folder `dir` until it is closed.
+    ///
+    /// # Errors
+    /// [`MetaError`] when the disk fails or can't spare the room.
+    pub fn temporary_database(&self, fs: &dyn FileSystem, dir: &Path, len: u64) -> Result<Arc<dyn File>, MetaError> {
+        if let Source::Database(file) = &self.0 {
+            return Ok(Arc::clone(file));
+        }
+        check_room(fs, dir, len).map_err(disk)?;
+        let path = SnapshotFolder::part_path(dir, &format!("backup-{}", std::process::id()));
+        let file = fs.open(&path, Access::CreateNew).map_err(|error| opening(&path, &error))?;
+        remove(fs, &path)?;
+        self.write_database(&file)?;
+        Ok(file)
+    }
+}
+
+fn fill(file: &Arc<dyn File>, chain: &[CheckedFile]) -> Result<(), Failure> {
+    let database = Builder::new().set_cache_size(CACHE).create_with_backend(OnDisk::new(Arc::clone(file), false))?;
+    let mut rows = ChainRows::open(chain).map_err(disk)?;
+    let mut next = rows.next_row().map_err(disk)?;
+    while next.is_some() {
+        let (transaction, mut bytes) = (begin_write(&database)?, 0);
+        while let Some((first, _)) = next.as_ref().filter(|_| bytes < BATCH) {
+            let name = String::from_utf8_lossy(split_key(first).0).into_owned();
+            if name.is_empty() || name.as_bytes() != split_key(first).0 {
+                return Err(Failure::Damaged("the snapshot has a row of no table".into()));
+            }
+            let mut table = transaction.open_table(TableDefinition::<&[u8], &[u8]>::new(&name))?;
+            while let Some((key, value)) = next.take_if(|(key, _)| bytes < BATCH && split_key(key).0 == name.as_bytes())
+            {
+                if let (_, Some(key)) = split_key(&key) {
+                    table.insert(key, value.as_slice())?;
+                }
+                bytes += key.len() + value.len();
+                next = rows.next_row().map_err(disk)?;
+            }
+        }
+        transaction.commit()?;
+    }
+    Ok(database.close()?)
+}
