@@ -25,6 +25,24 @@ pub fn holds_deletes(trust: &MeshTrust, me: NodeKey) -> bool {
     trust.nodes().any(|node| node != me && node != *trust.root())
 }
 
+/// A site that handed a request to an authority, by the first bytes of its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ForwardingSite([u8; 8]);
+
+impl ForwardingSite {
+    /// The site with this key.
+    #[must_use]
+    pub fn of(node: &NodeKey) -> Self {
+        Self(node.0.first_chunk().copied().unwrap_or_default())
+    }
+
+    /// Ends the actor of the deletes that the authority writes for it, so that they can be undone if it was stolen.
+    #[must_use]
+    pub fn actor_suffix(self) -> String {
+        format!(" via:{:016x}", u64::from_be_bytes(self.0))
+    }
+}
+
 /// Why a manifest is no longer alive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HoldCause {

@@ -8,6 +8,7 @@ use tests::wait;
 
 use super::{SOON, has_project, invite, said, setup, until_administered};
 use crate::backup::move_by_pipe;
+use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
 
 fn two_sites() -> (TestNode, TestNode) {
     let first = TestNode::with(setup(None));
@@ -134,4 +135,38 @@ fn deletes_that_crossed_other_changes_can_be_taken_back() {
     said(&plant, &["gc", "--now"]);
     until("the discard", || !first.cli(&["status"]).stdout().contains("unseen"));
     until("the copy", || serves(&first, &format!("remade/app@{}", unseen.digest), &unseen));
+}
+
+#[test]
+fn a_revocation_undoes_the_deletes_that_the_authority_made_for_the_stolen_site() {
+    let hub = TestNode::with(setup(None));
+    enrol(&hub.admin(), "ann");
+    appoint(&hub.admin(), "library", "ann", 1);
+    let [good, dead] = ["good", "dead"].map(|tag| push::image(&hub.admin(), "library/app", tag, tag));
+    delete(&hub, "library/app", &dead);
+    let shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    until_let_in(&shop, "ann", PILOT);
+    let (thief, path) = (shop.web().signed_in("ann", PILOT), format!("/v2/library/app/manifests/{}", good.digest));
+    until("the image", || thief.get("/v2/library/app/manifests/good").status == 200);
+    thief.send("DELETE", &path, &[], &[]).expect(202);
+    assert_eq!(held_after_gc(&hub), 1, "a forwarded delete is not the hub's own");
+
+    said(&hub, &["mesh", "revoke", "shop", "--yes"]);
+    assert!(!serves(&hub, "library/app:good", &good), "it was deleted before the theft");
+    let preview = hub.cli(&["mesh", "revoke", "shop", "--since", "1h", "--dry-run"]).stdout();
+    assert!(preview.contains("comes back  tag library/app:good"), "{preview}");
+    said(&hub, &["mesh", "revoke", "shop", "--since", "1h", "--yes"]);
+    assert!(serves(&hub, "library/app:good", &good) && !serves(&hub, "library/app:dead", &dead));
+}
+
+#[test]
+fn a_revocation_undoes_the_deletes_that_a_stolen_authority_ordered_at_another_site() {
+    let (first, plant) = two_sites();
+    let image = push::image(&first.admin(), "library/app", "1", "app");
+    until("the image", || serves(&plant, "library/app:1", &image));
+    let name = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
+    plant.cli(&["--site", &name, "artifact", "delete", "library/app:1", "--yes"]).expect_success();
+    assert!(!serves(&first, "library/app:1", &image));
+    said(&first, &["mesh", "revoke", "plant", "--since", "1h", "--yes"]);
+    assert!(serves(&first, "library/app:1", &image));
 }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use protocol::record::{RecordId, StoredRecord};
+use protocol::record::value::ManifestValue;
+use protocol::record::{MAX_PREV, RecordId, StoredRecord, ValueLayout as _};
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Tag, manifest};
 use wire::history::{HistoryEntry, OpenConflict};
 
@@ -10,7 +11,7 @@ use super::{InternalFault, ManifestError, Registry};
 use crate::policy::AdminPermit;
 use storage::meta::{
     Act, Choice, ChooseHead, ChooseHeadOutcome, Conflict, DecideTag, DecideTagOutcome, LinkOf, MetaError,
-    PublishManifest, TagVersion, called,
+    PublishManifest, TagVersion, Topic, called,
 };
 
 /// Most versions, or conflicts, in one answer.
@@ -247,6 +248,25 @@ impl Registry {
             }
         }
         let publish = PublishManifest::of(repository, *digest, &parsed, body, self.store.due(), act);
+        if !is_held && !self.was_pushed(&Topic::manifest(scope, repository, digest), &publish).await? {
+            return Err(RecordsError::BytesGone);
+        }
         Ok(self.publish(PublishManifest { sparse: project.sparse || is_held, ..publish }).await?)
+    }
+
+    /// Whether a recent version names the root of these bytes. A forged one could name the digest of a private manifest.
+    async fn was_pushed(&self, manifest: &Topic, publish: &PublishManifest) -> Result<bool, RecordsError> {
+        const GENERATIONS: usize = 8;
+        let mut versions = self.store.meta().heads(manifest).await?;
+        for _ in 0..GENERATIONS {
+            let mut values = versions.iter().filter_map(|held| ManifestValue::decode(held.value.as_deref()?).ok());
+            if values.any(|(value, _)| value.root == publish.root) {
+                return Ok(true);
+            }
+            let earlier = versions.iter().filter_map(|held| held.record.body()).flat_map(|body| &body.prev);
+            let earlier = earlier.copied().take(MAX_PREV).collect();
+            versions = self.store.meta().held_records(earlier).await?;
+        }
+        Ok(false)
     }
 }

@@ -89,7 +89,7 @@ pub(super) async fn undelete(ask: &mut Ask<'_>) -> Result<Response, Error> {
         }
         VersionReq { .. } => return Err(error::bad_request("set repository, and either tag or digest")),
     };
-    let (registry, from) = (call.registry(), call.query()?.one("from")?.map(str::to_owned));
+    let (registry, from) = (call.registry(), call.query()?.one("deleted_project")?.map(str::to_owned));
     let digest = match (from, reference) {
         (Some(id), reference) => {
             Box::pin(registry.undelete_from(permit, (&repository, reference), &id, &call.id)).await?

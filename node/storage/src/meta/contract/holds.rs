@@ -37,7 +37,7 @@ struct World {
 }
 
 fn by(credential: Credential) -> Act {
-    Act { via: ActorOrigin { credential, address: None }, ..act(20) }
+    Act { via: ActorOrigin { credential, ..ActorOrigin::default() }, ..act(20) }
 }
 
 fn descriptor(content: &str) -> Value {
