@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ground::workers::places::{Party, WorkLimits, WorkSlots};
 use protocol::manifest::MAX_BYTES;
 use protocol::tree::GROUP;
 use protocol::{Digest, Manifest, Reference, RepositoryName};
@@ -36,6 +37,8 @@ pub(super) type Outcome = watch::Receiver<Option<Result<bool, FetchError>>>;
 #[derive(Debug)]
 pub(super) struct ManifestDownloads {
     pull_slots: Arc<Semaphore>,
+    /// Projects take turns to wait for such a slot.
+    pull_turns: WorkSlots,
     state: Mutex<State>,
 }
 
@@ -48,7 +51,8 @@ struct State {
 
 impl Default for ManifestDownloads {
     fn default() -> Self {
-        Self { pull_slots: Arc::new(Semaphore::new(AT_ONCE)), state: Mutex::default() }
+        let pull_turns = WorkSlots::new(WorkLimits::for_pulls(AT_ONCE, AT_ONCE * 3 / 4));
+        Self { pull_slots: Arc::new(Semaphore::new(AT_ONCE)), pull_turns, state: Mutex::default() }
     }
 }
 
@@ -93,6 +97,11 @@ impl Fetch {
         let item = (repository.clone(), *digest);
         if self.is_absent(&item).await? {
             let arrival = async {
+                let party = self.scope_of(repository).map_or(Party::Operator, Party::Project);
+                let _turn = match self.0.manifests.running(&item) {
+                    None => Some(self.0.manifests.pull_turns.take(party).await.ok()?),
+                    Some(_) => None,
+                };
                 let mut outcome = self.start_in_turn(item, &self.0.manifests.pull_slots).await?;
                 outcome.wait_for(Option::is_some).await.ok()?.clone()
             };

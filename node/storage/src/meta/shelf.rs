@@ -38,7 +38,7 @@ pub struct RepositoryView {
     pub id: u32,
     /// Its name.
     pub name: RepositoryName,
-    /// When something was first pushed to it; 0 when the first word of it came from another site.
+    /// When something was first pushed to it; 0 while only a tag of it has come from another site.
     pub created: Timestamp,
     /// When a manifest was last pushed to it, or it was described.
     pub updated: Timestamp,

@@ -124,7 +124,8 @@ async fn a_quota_counts_content_at_other_sites_once_wherever_its_bytes_are(site:
     let [one, two] = [("p/a", "one"), ("p/b", "two")]
         .map(|(repository, name)| PublishManifest { blobs: vec![needed("layer")], ..manifest(repository, name) });
     hear(&site, &mut mesh, &one, &["layer"]).await;
-    hear(&site, &mut mesh, &two, &["layer"]).await;
+    hear(&site, &mut mesh, &PublishManifest { tags: vec![tag("t")], ..two.clone() }, &["layer"]).await;
+    assert_eq!(site.meta.repository(&two.repository).await.unwrap().unwrap().created, at(50));
     let full = before + 3 + 3 + 5;
     let refused = site.publish(PublishManifest { quota: Some(full), ..manifest("p/a", "more") }).await;
     assert_eq!(refused, PublishOutcome::OverQuota { used: full, adds: 4, limit: full });

@@ -59,6 +59,9 @@ impl State {
     pub(super) fn touch(&mut self, place: &LinkOf, at: Timestamp) {
         if let Some(known) = self.known.get_mut(place) {
             known.updated = known.updated.max(at);
+            if known.since.0 == 0 {
+                known.since = at;
+            }
         }
     }
 

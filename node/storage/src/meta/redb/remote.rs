@@ -247,6 +247,9 @@ impl Writing<'_> {
         self.change_repository(at, |row| {
             row.manifests = row.manifests.saturating_add_signed(change);
             row.updated = row.updated.max(updated);
+            if row.since.0 == 0 {
+                row.since = updated;
+            }
         })?;
         let count: u64 = self.tables.totals.get(REMOTE_COUNT)?.unwrap_or_default();
         self.tables.totals.put(REMOTE_COUNT, &count.saturating_add_signed(change))
