@@ -175,8 +175,10 @@ pub(crate) fn believe(admission: Admission, root: NodeKey, me: NodeKey) -> Resul
     let chain = chain.ok_or(MeshJoinError::Malformed("a grant is not signed by its author"))?;
     let own: Option<RecordId> = chain.last().map(|held| held.record.id());
     let trust = MeshTrust::evaluate(root, &chain);
-    if own.is_some_and(|own| trust.grants_of(&me).any(|grant| grant == own)) {
-        Ok(chain)
+    if let Some(own) = own.filter(|own| trust.grants_of(&me).any(|grant| grant == *own)) {
+        // Any peer can offer a renewal, and the answer is stored without a look at record limits or dates.
+        let path = trust.path(&own);
+        Ok(chain.into_iter().filter(|held| path.contains(&held.record.id())).collect())
     } else {
         Err(MeshJoinError::Malformed("its chain of grants does not end at this node"))
     }
@@ -277,6 +279,15 @@ mod tests {
 
     fn sheets(chain: &[StoredRecord]) -> Vec<EncodedRecord> {
         chain.iter().map(EncodedRecord::of).collect()
+    }
+
+    #[test]
+    fn records_beside_the_chain_are_dropped() {
+        let root = MeshOf::root(9);
+        let chain = root.chain_under(1, 2);
+        let padded = [sheets(&MeshOf::root(3).chain(4)), sheets(&root.chain(3)), sheets(&chain)].concat();
+        let kept = believe(Admission { root: root.key(), chain: padded }, root.key(), secret(2).key()).unwrap();
+        assert_eq!(ids(&kept), ids(&chain));
     }
 
     #[tokio::test]

@@ -55,7 +55,7 @@ use storage::audit::{Audit, AuditError, AuditLog, AuditParts};
 use storage::blobs::files::FileBlobs;
 use storage::identity::{self, IdentityError, IdentityFiles};
 use storage::layout::{LOCK, METADATA};
-use storage::meta::redb::{OpenRedb, RedbMeta, newest_good};
+use storage::meta::redb::{OpenRedb, RedbMeta};
 use storage::meta::{MetaError, MetaStore};
 use storage::note::Note;
 use storage::rebuild::Rebuild;

@@ -1,10 +1,17 @@
 //! Sites that know and trust each other: real nodes over loopback, joined by invitation.
 
 mod clocks;
+mod deletes;
 mod https;
+mod limits;
 mod migration;
+mod on_demand;
+mod outcomes;
 mod privacy;
+mod rollback;
 mod sites;
+mod stolen;
+mod undelete;
 
 use std::time::Duration;
 

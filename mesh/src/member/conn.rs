@@ -33,6 +33,9 @@ const MEET_QUEUE: usize = 1024;
 /// Most exchanges of a peer that the node serves at once.
 const MAX_SERVED: usize = 8;
 
+/// The same for a blob link, and for a control link, which replaces it when the peer can't dial this site.
+const MAX_SERVICES: usize = 64;
+
 /// How long the node may serve one.
 pub(super) const SERVE_TIME: Duration = Duration::from_secs(300);
 
@@ -159,6 +162,7 @@ impl Carrier {
     async fn accept(self, id: ConnId, link: Link, pause: watch::Receiver<Duration>, places: Arc<Semaphore>) {
         let peer = link.peer();
         let served = Arc::new(Semaphore::new(MAX_SERVED));
+        let services = Arc::new(Semaphore::new(MAX_SERVICES));
         let blobs = LinkBlobServer::new(link.clone(), Arc::clone(&self.giver));
         let (mut said, mut meetings) = ([false; 3], 0);
         while let Ok(exchange) = link.accept().await {
@@ -202,7 +206,7 @@ impl Carrier {
                 // Who can't be dialled asks over the link it dialled, and is asked over it.
                 blobs.answer(exchange);
             } else {
-                self.serve(&link, PeerTerms::Full, exchange, &served).await;
+                self.serve(&link, PeerTerms::Full, exchange, &services).await;
             }
         }
         drop(self.events.send(Event::Closed(id, peer)).await);
@@ -359,7 +363,7 @@ impl Carrier {
 }
 
 fn link_streams(link: &Link) -> usize {
-    if link.lane() == crate::link::Lane::Blob { 64 } else { 1 }
+    if link.lane() == crate::link::Lane::Blob { MAX_SERVICES } else { 1 }
 }
 
 fn scope_of(sheet: &EncodedRecord) -> Option<ScopeId> {

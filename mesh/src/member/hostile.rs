@@ -173,3 +173,16 @@ fn a_message_that_contained_itself_would_end_the_process() {
     let ended = reader.env(READER, "1").output().unwrap();
     assert!(ended.status.signal().is_some(), "{ended:?}");
 }
+
+#[tokio::test]
+async fn unfinished_requests_do_not_block_a_control_link() {
+    let scene = alone(None).await;
+    let (link, mut running) = (scene.stranger(1, 0), Vec::new());
+    for _ in 0..20 {
+        let (mut send, mut recv) = soon(link.open(b"echo")).await.unwrap();
+        recv.allow(1024);
+        send.send(Bytes::from_static(b"ping")).await.unwrap();
+        assert!(soon(recv.next()).await.unwrap().is_some());
+        running.push((send, recv));
+    }
+}

@@ -12,6 +12,7 @@ mod completions;
 mod config;
 mod connection;
 mod content;
+mod deleted;
 pub mod doctor;
 pub mod exit;
 pub mod failure;
@@ -228,6 +229,9 @@ enum Command {
     Conflicts(record::Conflicts),
     /// Restore a deleted tag to its last digest, or a deleted manifest whose data is still stored.
     Undelete(record::Undelete),
+    /// List deleted projects and images, or stop holding the images.
+    #[command(subcommand)]
+    Deleted(deleted::Deleted),
     /// Read and verify the audit log.
     #[command(subcommand)]
     Audit(audit::Audit),
@@ -390,6 +394,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Mesh(mesh) => mesh.run(session),
         Command::Tag(tags) => tags.run(session),
         Command::Conflicts(conflicts) => conflicts.run(session),
+        Command::Deleted(deleted) => deleted.run(session),
         Command::Undelete(undelete) => undelete.run(session),
         Command::Audit(audit) => audit.run(session),
         Command::Config(configuration) => configuration.run(session),

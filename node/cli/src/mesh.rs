@@ -6,6 +6,7 @@ mod joining;
 mod overview;
 mod removal;
 mod root;
+mod since;
 
 use clap::Subcommand;
 
@@ -82,13 +83,17 @@ pub(super) enum Mesh {
         site: String,
     },
     /// Remove a compromised site. Its changes stay valid only if this node received them before the compromise.
-    /// Shows the effect and asks first, unless --yes is given.
+    /// Shows the effect, and asks first unless --yes is given. Repeat it with --since to correct the time.
     Revoke {
         /// Site name.
         site: String,
-        /// When the site was compromised, in milliseconds since 1970. Default: now.
-        #[arg(long, value_name = "MILLISECONDS")]
-        since: Option<u64>,
+        /// When the site was compromised: 2h, "3 days ago", "2026-01-31 18:00+01:00", or milliseconds since 1970.
+        /// Default: the time of an earlier revocation, or else now.
+        #[arg(long, value_name = "TIME")]
+        since: Option<String>,
+        /// Show what would go, stay and come back, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Set labels of a site, such as region=north. An empty value removes a label.
     Label {
@@ -131,7 +136,7 @@ impl Mesh {
             Self::Ca => overview::ca(session),
             Self::Ping { site } => overview::ping(session, site),
             Self::Remove { site } => removal::remove(session, site),
-            Self::Revoke { site, since } => removal::revoke(session, site, *since),
+            Self::Revoke { site, since, dry_run } => removal::revoke(session, site, since.as_deref(), *dry_run),
             Self::Suspend { site } => removal::suspend(session, site),
             Self::Leave => removal::leave(session),
             Self::Root(root) => root.run(session),

@@ -278,8 +278,8 @@ fn undelete(
     };
     let manifests = |number: i64| count(number.unsigned_abs(), "manifest", "manifests");
     let mut text = format!("{name} is restored, with {}", manifests(back.manifests));
-    if back.lost > 0 {
-        text += &format!("; {} must be pushed again", manifests(back.lost));
+    if back.lost > back.not_here {
+        text += &format!("; {} must be pushed again", manifests(back.lost - back.not_here));
     }
     if back.not_here > 0 {
         text += &format!("; {} can be pulled only if another site still has the content", manifests(back.not_here));

@@ -141,7 +141,10 @@ impl Conflicts {
 
 impl Undelete {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
-        let route = self.from.as_ref().map_or_else(|| "undelete".into(), |id| format!("undelete?deleted_project={}", segment(id)));
+        let route = self
+            .from
+            .as_ref()
+            .map_or_else(|| "undelete".into(), |id| format!("undelete?deleted_project={}", segment(id)));
         let Some((repository, digest)) = self.name.split_once('@') else {
             let named = Named::parse(&self.name)?;
             let settled = settle(&session.connection()?, &route, &named, None)?;

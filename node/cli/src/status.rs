@@ -8,6 +8,7 @@ use wire::node::{LastRun, NodeStatus};
 use super::Session;
 use super::certificate;
 use super::connection::Connection;
+use super::deleted::held_text;
 use super::doctor::checks::{Check, State};
 use super::exit::Exit;
 use super::failure::Failure;
@@ -93,6 +94,10 @@ fn screen(status: &NodeStatus, https: Option<&Check>, wrong: &[String], now: Tim
         row("scrub", last(status.scrub.as_ref(), now, scrub_text)),
         row("snapshot", status.snapshot.map_or_else(|| "none yet".into(), |at| ago(now, at))),
     ]);
+    rows.extend(held_text(&status.held).lines().map(|line| row("deleted", line.into())));
+    for name in &status.deleted_unseen {
+        rows.push(row("deleted", format!("project {name} was deleted with unseen pushes: portolan deleted list")));
+    }
     if let Some(check) = https {
         rows.push(row(check.name, check.cause.clone()));
         rows.extend(check.fix.iter().map(|fix| row("", format!("fix: {fix}"))));

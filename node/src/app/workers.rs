@@ -58,8 +58,8 @@ impl Node {
     fn follow_the_mesh(&self, config: &Config) {
         let records = Arc::clone(self.site.records());
         self.until_stopped("roster", async move { records.follow().await });
-        let fetch = self.fetch.clone();
-        self.until_stopped("manifests of other sites", async move { fetch.follow().await });
+        let (fetch, kept) = (self.fetch.clone(), config.mesh.manifests);
+        self.until_stopped("manifests of other sites", async move { fetch.follow(kept).await });
         let fetch = self.fetch.clone();
         self.until_stopped("images told to other sites", async move { fetch.tell_holdings().await });
         if let Some(migration) = &self.migration {

@@ -13,6 +13,10 @@ const EACH_SITE: WorkLimits = WorkLimits { places: 16, places_each: 4, waiting: 
 /// For all destinations that are reached over an authority: fewer than a link has streams.
 const OVER_AUTHORITY: WorkLimits = WorkLimits { places: 48, places_each: 16, waiting: 512, waiting_each: 128 };
 
+/// For the requests that one site has forwarded to this one. A client that hangs up frees its place at the sender, while
+/// the work goes on here. None may wait, because it would keep one of the link's exchanges.
+const FROM_SITE: WorkLimits = WorkLimits { waiting: 0, waiting_each: 0, ..OVER_AUTHORITY };
+
 /// For questions to all sites about an image: half of the exchanges that a peer serves on a link, so that blobs keep the rest.
 const ALL_SITES: WorkLimits = WorkLimits { places: 8, places_each: 4, waiting: 512, waiting_each: 128 };
 
@@ -21,6 +25,7 @@ const ALL_SITES: WorkLimits = WorkLimits { places: 8, places_each: 4, waiting: 5
 pub(super) struct ForwardLimits {
     by_site: Mutex<HashMap<Option<NodeKey>, WorkSlots>>,
     over_authority: WorkSlots,
+    by_sender: Mutex<HashMap<NodeKey, WorkSlots>>,
     pub(super) all_sites: WorkSlots,
 }
 
@@ -28,9 +33,16 @@ impl ForwardLimits {
     pub(super) fn new() -> Self {
         Self {
             by_site: Mutex::default(),
+            by_sender: Mutex::default(),
             over_authority: WorkSlots::new(OVER_AUTHORITY),
             all_sites: WorkSlots::new(ALL_SITES),
         }
+    }
+
+    /// The places for requests that `sender` forwards to this site.
+    pub(super) fn incoming(&self, sender: NodeKey) -> WorkSlots {
+        let mut by_sender = self.by_sender.lock().unwrap_or_else(PoisonError::into_inner);
+        by_sender.entry(sender).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
     }
 
     /// Waits until `party` may send one more request to `site`, or to any authority.
@@ -57,6 +69,18 @@ mod tests {
     use std::task::{Context, Poll, Waker};
 
     use super::*;
+
+    #[tokio::test]
+    async fn one_account_cannot_fill_a_link_with_forwarded_requests() {
+        let (limits, mut running) = (ForwardLimits::new(), Vec::new());
+        let places = |site| limits.incoming(NodeKey([site; 32]));
+        for _ in 0..100 {
+            running.extend(places(1).take(Party::User(1)).await.ok());
+        }
+        assert_eq!(running.len(), FROM_SITE.places_each);
+        assert!(places(1).take(Party::User(2)).await.is_ok());
+        assert!(places(2).take(Party::User(1)).await.is_ok());
+    }
 
     #[test]
     fn a_site_that_stalls_leaves_room_for_the_others() {

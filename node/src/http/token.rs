@@ -65,7 +65,12 @@ async fn post(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
     issue(call, &principal, Some(shown), &scopes(form.all("scope")))
 }
 
-fn issue(call: &Call, principal: &Principal, shown: Option<ClientCredentials>, asked: &[TokenScope]) -> Result<Response, Error> {
+fn issue(
+    call: &Call,
+    principal: &Principal,
+    shown: Option<ClientCredentials>,
+    asked: &[TokenScope],
+) -> Result<Response, Error> {
     let granted = call.gate().grant(principal, asked);
     let deletes = |scope: &TokenScope| matches!(scope, TokenScope::Repository { actions, .. } if actions.contains(&RepositoryAction::Delete));
     let needs_authority = granted.iter().any(deletes) && call.registry().site().deletes_only_its_own();

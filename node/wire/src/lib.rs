@@ -10,6 +10,7 @@
 
 mod client;
 pub mod content;
+pub mod deleted;
 pub mod errors;
 pub mod history;
 pub mod https;

@@ -20,6 +20,9 @@ pub struct InviteReq {
     /// Whether the site may admit other sites and administer the mesh.
     #[serde(default)]
     pub authority: bool,
+    /// Whether the site may delete what other sites pushed. Otherwise an authority makes such deletes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_delete: bool,
     /// Hours of validity. Default: 24.
     pub hours: Option<u64>,
     /// Addresses of this node for the new machine, such as `quic:10.0.0.1:7420`. Default: `mesh.advertise`.
@@ -44,6 +47,9 @@ pub struct EnrolReq {
     /// Projects that the site receives: names, or prefixes followed by `*`. Default: all.
     #[serde(default)]
     pub projects: Vec<String>,
+    /// Whether the site may delete what other sites pushed. Otherwise an authority makes such deletes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_delete: bool,
     /// Hours of validity. Default: 24.
     pub hours: Option<u64>,
     /// Addresses of this node for the new machine, such as `quic:10.0.0.1:7420`. Default: `mesh.advertise`.
@@ -127,7 +133,7 @@ pub struct DenyReq {
 pub struct RemoveSiteReq {
     pub site: String,
     pub how: RemovalReason,
-    /// When the site was compromised, in milliseconds since 1970. Default: now.
+    /// When the site was compromised, in milliseconds since 1970. Default: the time of an earlier revocation, or else now.
     #[schemars(with = "Option<u64>")]
     pub since: Option<Timestamp>,
     /// Change nothing, and report the effect of removing the site as compromised.
@@ -188,6 +194,34 @@ pub struct RemovalPreview {
     pub written: Vec<AffectedRecords>,
     /// Sites that it admitted. Some may need a new invitation.
     pub issued: Vec<String>,
+    /// The time of the compromise that applies, in milliseconds since 1970.
+    pub since: Option<u64>,
+    /// What exists now and not afterwards. A tag that moves back is also in `returns`, with its other digest.
+    pub goes: AffectedItems,
+    /// What the site admitted, created or pushed, and still exists afterwards.
+    pub stays: AffectedItems,
+    /// What exists afterwards and not now.
+    pub returns: AffectedItems,
+    /// What to check before going on.
+    pub warnings: Vec<String>,
+}
+
+/// Sites, projects, tags and images, in that order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AffectedItems {
+    pub total: u64,
+    /// The first 100.
+    pub items: Vec<AffectedItem>,
+}
+
+/// Something that a revocation affects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AffectedItem {
+    /// `site`, `project`, `tag` or `image`.
+    pub kind: String,
+    /// For a tag `repository:tag`, for an image its repository.
+    pub name: String,
+    pub digest: Option<String>,
 }
 
 /// The records that a site wrote in one project.
@@ -219,9 +253,11 @@ pub struct LeaveReceipt {
 pub struct RootActionReq {
     pub act: RootAction,
     pub site: String,
-    /// When the site was compromised, in milliseconds since 1970. Default: now.
+    /// When the site was compromised, in milliseconds since 1970. Default: the time of an earlier revocation, or else now.
     #[schemars(with = "Option<u64>")]
     pub since: Option<Timestamp>,
+    /// For `revoke`: change nothing, and answer with `effect` and an empty request.
+    pub preview: Option<bool>,
 }
 
 /// The actions that need the root key.
@@ -242,6 +278,8 @@ pub struct RootSigningRequest {
     pub request: String,
     /// The statements to be signed, in words.
     pub asks: Vec<String>,
+    /// For `revoke`: the effect of applying the signed request.
+    pub effect: Option<RemovalPreview>,
 }
 
 /// Statements signed by the root key.

@@ -80,9 +80,9 @@ pub struct GroupMembers {
 pub struct Undeleted {
     /// Manifests that are served again.
     pub manifests: i64,
-    /// Manifests whose data is no longer stored. They must be pushed again.
+    /// Manifests whose data this site does not store. They must be pushed again, unless another site has them.
     pub lost: i64,
-    /// In a mesh, instead of `lost`: manifests that the answering site does not store. Another site may.
+    /// Those of `lost` that another site may store.
     #[serde(default)]
     pub not_here: i64,
 }

@@ -12,6 +12,7 @@ mod acts;
 mod step_back;
 #[cfg(test)]
 mod tests;
+mod verdict;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -333,12 +334,20 @@ impl Ledger {
             }
             ids.push(id);
         }
-        let authors = if bears_on_trust { self.trust_again() } else { BTreeSet::new() };
+        let authors = if bears_on_trust { self.trust_after(&ids) } else { BTreeSet::new() };
         // What is new first: judging anew would take it in without a look at what follows it.
         self.view.insert_all(&self.set, &self.trust, &ids);
         if !authors.is_empty() {
             self.view.rejudge(&self.set, &self.trust, &StaleJudgements { authors, ..StaleJudgements::default() });
         }
+    }
+
+    /// As [`Ledger::trust_again`], without an evaluation if the new records allow it.
+    fn trust_after(&mut self, fresh: &[RecordId]) -> BTreeSet<NodeKey> {
+        let fresh: Vec<_> = fresh.iter().filter_map(|id| self.set.get(id)).collect();
+        let Some(trust) = self.trust.extended(&fresh) else { return self.trust_again() };
+        let earlier = std::mem::replace(&mut self.trust, trust);
+        self.trust.changed_since(&earlier)
     }
 
     /// Evaluates trust anew; gives back whose records may be worth something else now.

@@ -58,27 +58,30 @@ fn of_trust() -> Vec<Row> {
     let scopes = [(SCOPE, EndorsementLists { by: NODE, list: 1, count: 2, digest: [3; 32] })].into();
     let stolen = RevocationVerdict::Compromised(Compromise { since: TIMES.0, scopes, endorsers: vec![NODE] });
     let target = Target::Node(NODE);
+    let terms = Some(VerdictTerms { from: Some(SCOPE), until: None, replaces: vec![RECORD] });
     vec![
         row(
             1,
             grant,
             "aa*32 'shop 01 'k 'v 08 00 01 'p 01 02 cc*32 02 00 03 00 04 00 05 00 06 00 07 00 01 02 05 ac 02 03",
         ),
+        row(2, Revocation::new(target, RevocationVerdict::Retired { farewell: Some(RECORD) }), "00 aa*32 00 01 bb*32"),
         row(
             2,
-            Revocation { target, verdict: RevocationVerdict::Retired { farewell: Some(RECORD) } },
-            "00 aa*32 00 01 bb*32",
-        ),
-        row(
-            2,
-            Revocation { target: Target::Grant(RECORD), verdict: RevocationVerdict::Narrowed { last: last() } },
+            Revocation::new(Target::Grant(RECORD), RevocationVerdict::Narrowed { last: last() }),
             "01 bb*32 01 01 08 09",
         ),
-        row(2, Revocation { target, verdict: stolen }, "00 aa*32 02 05 01 cc*32 aa*32 01 02 03*32 01 aa*32"),
+        row(2, Revocation::new(target, stolen.clone()), "00 aa*32 02 05 01 cc*32 aa*32 01 02 03*32 01 aa*32"),
+        row(
+            2,
+            Revocation { target, verdict: stolen, terms },
+            "00 aa*32 02 05 01 cc*32 aa*32 01 02 03*32 01 aa*32 03 44 01 01 cc*32 00 01 bb*32",
+        ),
         row(3, Endorsement { node: NODE, list: 7, records: vec![RECORD] }, "aa*32 07 01 bb*32"),
         row(4, Suspension { node: NODE, lifted: true, last: last() }, "aa*32 01 01 08 09"),
         row(5, Farewell { last: last() }, "01 08 09"),
         row(7, LevelStatement { serial: 4, reads: FormatLevel(3), wrote: FormatLevel(2) }, "04 03 02"),
+        row(8, ActsReceipt { seen: [(NODE, last())].into() }, "02 24 01 aa*32 01 08 09"),
         row(13, Rules { version: 2 }, "02"),
     ]
 }
@@ -98,6 +101,7 @@ fn of_content() -> Vec<Row> {
     };
     let (digest, long) = (digest(Algorithm::Sha256), digest(Algorithm::Sha512));
     let pushed = ManifestValue {
+        withdrawn: false,
         media_type: "a/b".parse().unwrap(),
         size: 9,
         root: ContentRoot([3; 32]),
@@ -109,9 +113,19 @@ fn of_content() -> Vec<Row> {
         row(20, project(ProjectLife::Open(plain)), "'app 06*16 00 01 00 05 00 00 00 00 00 05 00"),
         row(20, project(ProjectLife::Open(full)), "'app 06*16 00 01 00 05 01 'hub 02 01 bb*32 07 'ann ac 02 01 'k 'v"),
         row(20, project(ProjectLife::Closed { seen: 2, fingerprint: [3; 32] }), "'app 06*16 01 02 03*32"),
-        row(24, pushed, "'a/b 09 03*32 01 21 01 dd*32 01 41 02 ee*64 01 21 01 dd*32 08 01 04*32"),
-        row(25, TagValue { digest: Some(digest), epoch: 2, home: true }, "01 21 01 dd*32 02 01"),
-        row(25, TagValue { digest: None, epoch: 2, home: false }, "00 02 00"),
+        row(24, pushed.clone(), "'a/b 09 03*32 01 21 01 dd*32 01 41 02 ee*64 01 21 01 dd*32 08 01 04*32"),
+        row(25, TagValue::new(Some(digest), 2, true), "01 21 01 dd*32 02 01"),
+        row(25, TagValue::new(None, 2, false), "00 02 00"),
+        row(
+            25,
+            TagValue { guarded: true, withdrawn: true, ..TagValue::new(None, 2, true) },
+            "00 02 01 02 01 01 04 01 01",
+        ),
+        row(
+            24,
+            ManifestValue { children: vec![], subject: None, blobs: vec![], withdrawn: true, ..pushed },
+            "'a/b 09 03*32 00 00 00 02 01 01",
+        ),
         row(26, Denial { denied: false, reason: "why".into() }, "00 'why"),
         row(30, Policy { rules: 2, repository: Some("p/a".parse().unwrap()), body: vec![9] }, "02 01 'p/a 01 09"),
         row(32, ObservedTag { digest, at: TIMES.0 }, "21 01 dd*32 05"),

@@ -40,7 +40,7 @@ pub trait KindValue: ValueLayout + Clone {
     #[must_use]
     fn strictest(self) -> Self;
 
-    /// Whether the value stands for a delete. Only tags and projects have such values.
+    /// Whether the value stands for a delete. Only tags, manifests and projects have such values.
     fn deletes(&self) -> bool {
         false
     }

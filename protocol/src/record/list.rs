@@ -68,7 +68,7 @@ macro_rules! kinds {
             pub(crate) fn carry_over(
                 self,
                 edit: &[u8],
-                heads: impl Iterator<Item = impl AsRef<[u8]>>,
+                heads: &mut dyn Iterator<Item = Vec<u8>>,
             ) -> Result<Option<Vec<u8>>, NeedsNewerVersion> {
                 match self.0 {
                     $($($number => kind_value::carry_over::<$type>(edit, heads),)?)*
@@ -174,6 +174,8 @@ kinds! {
     CUT = 6, "cut", Some(GrantAction::Issue);
     /// A node's own statement of the level it reads.
     LEVEL = 7, "level", None => Level(trust::LevelStatement);
+    /// An authority confirms the acts of authorities of equal rank.
+    RECEIPT = 8, "receipt", Some(GrantAction::Issue) => Receipt(trust::ActsReceipt);
     /// What a site is called and where it is.
     SITE = 10, "site", Some(GrantAction::Administer);
     /// A person.

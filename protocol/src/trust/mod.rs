@@ -91,6 +91,8 @@ pub enum VoidReason {
     Key,
     /// It names a record of another scope or key as its predecessor.
     Prev,
+    /// Its author deleted it, by a withdrawal that may not remove what lies beneath it.
+    Retracted,
 }
 
 /// The judge of records: [`MeshTrust`], or a stand-in in a test of what stands above it.

@@ -63,7 +63,7 @@ impl MeshTrust {
     }
 
     /// Whether the verdicts on its author keep the record. `None`: none has decided on it.
-    pub(super) fn ruling(&self, record: &Record) -> Option<bool> {
+    pub fn ruling(&self, record: &Record) -> Option<bool> {
         if self.voided(record).is_some() {
             return Some(false);
         }

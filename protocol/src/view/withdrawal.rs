@@ -1,7 +1,8 @@
 //! Withdrawals: deletes by a site that may delete only what it wrote itself. No state.
 //!
 //! A withdrawal is void if it reaches an undeleted version by another author, also through its author's own versions.
-//! Otherwise a site could push over another site's image and then delete it as its own.
+//! Otherwise a site could push over another site's image and then delete it as its own. It still *retracts* its author's
+//! versions, so the other author's version is live again, and not the deleted one.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +64,7 @@ pub(super) fn undeleted(held: &[StoredRecord], judged: &[Judged]) -> Vec<usize> 
     left
 }
 
-/// Voids the withdrawals that would remove what is not their author's.
+/// Voids the withdrawals that would remove what is not their author's, and the versions that they retract.
 pub(super) fn void_overreaching(held: &[StoredRecord], edges: &[Vec<usize>], judged: &mut [Judged]) {
     if !judged.iter().any(|version| version.reading.is_withdrawal()) {
         return;
@@ -79,8 +80,15 @@ pub(super) fn void_overreaching(held: &[StoredRecord], edges: &[Vec<usize>], jud
         let Some(own) = ownership else { continue };
         let of_others = undeleted.iter().copied().filter(|&at| !own.includes(&held[at], &judged[at]));
         let follows_others = reached(&followers, of_others.collect());
-        for at in withdrawals.into_iter().filter(|&at| follows_others[at]) {
+        let overreaching: Vec<usize> = withdrawals.into_iter().filter(|&at| follows_others[at]).collect();
+        for &at in &overreaching {
             judged[at].standing.void = Some(VoidReason::NoRight);
+        }
+        for ((held, version), is_beneath) in held.iter().zip(judged.iter_mut()).zip(reached(edges, overreaching)) {
+            let is_own_push = held.record.author() == own.author && !version.standing.deletes;
+            if is_beneath && is_own_push && version.reading.guard() <= own.home_in.unwrap_or(0) {
+                version.standing.void.get_or_insert(VoidReason::Retracted);
+            }
         }
     }
 }

@@ -84,7 +84,7 @@ impl Journal {
             let follows = |by: &Write, push: &Write| {
                 by.past.shown.contains(&push.id) && stands(by) == Some(true) && is_linked(by)
             };
-            // A site's delete of its own push is void if another site's push turns out to lie undeleted beneath it.
+            // A site's delete of its own push leaves another site's push that turns out to lie undeleted beneath it.
             let is_exposed = |push: &Write| {
                 let deletes =
                     |by: &Write| by.deletes && (by.may_delete || by.author == push.author) && follows(by, push);
@@ -98,13 +98,18 @@ impl Journal {
                     && voids.contains(&(write.id, VoidReason::NoRight))
                     && writes.iter().filter(is_beneath).any(is_exposed)
             };
-            let counts = |write: &Write| if overreaches(write) { Some(false) } else { stands(write) };
-            *total.entry("own delete void, because it reaches another site's push").or_default() +=
+            let is_retracted = |push: &Write| {
+                let saw = |by: &&Write| by.author == push.author && by.past.known.contains(&push.id);
+                voids.contains(&(push.id, VoidReason::Retracted)) && writes.iter().filter(saw).any(overreaches)
+            };
+            let is_undone = |write: &Write| overreaches(write) || is_retracted(write);
+            let counts = |write: &Write| if is_undone(write) { Some(false) } else { stands(write) };
+            *total.entry("own delete that uncovers another site's push").or_default() +=
                 writes.iter().filter(|write| overreaches(write)).count() as u64;
             let heads = site.ledger.view().heads(topic);
             for push in writes.iter().filter(|write| !write.deletes) {
                 let may_replace = |by: &Write| by.past.known.contains(&push.id) && counts(by) != Some(false);
-                let replaces = |by: &Write| follows(by, push) && !overreaches(by);
+                let replaces = |by: &Write| follows(by, push) && (by.author == push.author || !is_undone(by));
                 let is_head = heads.contains(&push.id);
                 let outcome = if counts(push) == Some(false) || writes.iter().any(replaces) {
                     if is_head {

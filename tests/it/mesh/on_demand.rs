@@ -146,6 +146,26 @@ fn a_connected_site_answers_like_the_site_that_has_the_images() {
 }
 
 #[test]
+fn manifests_that_went_with_their_site_are_unknown_and_block_no_referrers() {
+    let mut sparing = setup(None);
+    sparing.config.push_str("manifests = \"used\"\n");
+    let hub = TestNode::with(sparing);
+    let mut van = TestNode::with(setup(Some(invite(&hub, "van", &[]))));
+    until_administered(&van);
+    wait::until("the project", SOON, || (van.admin().get(REPOSITORIES).status == 200).then_some(()));
+    let image = large(&van.admin(), "1");
+    sign(&van.admin(), &image, "ci");
+    until_in_step(&hub, &van);
+    van.stop();
+    hub.cli(&["mesh", "remove", "van", "--yes"]).expect_success();
+    let referrers = format!("/v2/{APP}/referrers/{}", image.digest);
+    wait::until("the referrers", SOON, || (hub.web().get(&referrers).status == 200).then_some(()));
+    assert_eq!(hub.web().get(&referrers).json()["manifests"], json!([]));
+    let unknown = hub.web().get("/v2/library/app/manifests/1").expect(404).json();
+    assert_eq!(unknown["errors"][0]["code"], "MANIFEST_UNKNOWN");
+}
+
+#[test]
 fn a_site_that_is_cut_off_serves_its_images_with_their_signatures_and_admits_the_others() {
     let mut hub = TestNode::with(setup(None));
     let mut office = TestNode::with(setup(Some(invite(&hub, "office", &["--authority"]))));

@@ -92,6 +92,39 @@ fn no_route_shows_what_another_project_of_the_same_name_holds() {
 }
 
 #[test]
+fn a_wrong_size_in_a_manifest_cuts_off_no_site() {
+    let (first, second) = two_authorities();
+    first.cli(&["project", "create", "odd", "--sparse"]).expect_success();
+    let layer = vec![7_u8; 100];
+    let mut manifest = push::image_manifest(b"{}", &[&layer]);
+    manifest["layers"][0]["size"] = 1_000_000.into();
+    push::blob(&first.admin(), "odd/app", b"{}");
+    push::manifest(&first.admin(), "odd/app", "1", manifest.to_string().as_bytes()).expect(201);
+    push::blob(&first.admin(), "odd/app", &layer);
+    let arrives = |path: &str| wait::until(path, SOON, || (second.admin().get(path).status == 200).then_some(()));
+    arrives("/v2/odd/app/manifests/1");
+    second.admin().get(&format!("/v2/odd/app/blobs/{}", digest_of(&layer))).expect(503);
+    push::image(&first.admin(), "library/honest", "1", "honest");
+    arrives("/v2/library/honest/manifests/1");
+}
+
+#[test]
+fn a_layer_arrives_however_many_other_repositories_have_it() {
+    let (first, second) = two_authorities();
+    first.cli(&["project", "create", "vault", "--sparse"]).expect_success();
+    let (web, layer) = (first.admin(), vec![7_u8; 100_000]);
+    let (manifest, digest) = (push::image_manifest(b"{}", &[&layer]), digest_of(&layer));
+    push::manifest(&web, "vault/app", "1", manifest.to_string().as_bytes()).expect(201);
+    push::blob(&web, "vault/app", &layer);
+    for n in 0..1024 {
+        web.send("POST", &format!("/v2/library/r{n}/blobs/uploads/?mount={digest}&from=vault/app"), &[], &[])
+            .expect(201);
+    }
+    let blob = format!("/v2/vault/app/blobs/{digest}");
+    wait::until("the layer", SOON, || (second.admin().get(&blob).status == 200).then_some(()));
+}
+
+#[test]
 fn a_digest_in_a_manifest_brings_nothing_from_another_repository() {
     const FOREIGN: &str = "application/vnd.oci.image.layer.nondistributable.v1.tar";
     let (first, second) = two_authorities();

@@ -200,6 +200,8 @@ fn a_stolen_authority_is_suspended_and_its_own_suspension_ends_with_it() {
     let (suspend, revoke) = blocks()[3].split_once('\n').unwrap();
     desk.run(&first, suspend);
     stands(&first, "hub", "suspended");
+    let refusal = hub.cli(&["--site", &founder, "mesh", "invite", "evil", "--authority"]).expect_failure();
+    assert!(refusal.contains("the forwarding site is suspended"), "{refusal}");
     push::image(&first.admin(), "library/app", "1", "pushes go on");
     shows(&desk.run(&first, "portolan mesh root request revoke hub --dry-run"), "goes", "site hub");
     desk.run(&first, revoke);
@@ -221,7 +223,7 @@ fn the_root_undoes_what_a_stolen_first_site_did() {
     until_upgraded(&hub);
     restart(0, [&mut first, &mut hub, &mut shop]);
 
-    let _evil = start(0, Some(invite(&first, "evil", &["--authority"])));
+    let evil = start(0, Some(invite(&first, "evil", &["--authority"])));
     desk.run(&first, "portolan mesh revoke shop --since 1");
     stands(&hub, "evil", "in");
     wait::until("the thief's verdict", SOON, || tags(&hub, "library/app").is_empty().then_some(()));
@@ -239,4 +241,8 @@ fn the_root_undoes_what_a_stolen_first_site_did() {
     for node in [&hub, &shop] {
         wait::until("the thief's machine to be out", SOON, || site(node, "evil").is_none().then_some(()));
     }
+    let mut names = (0..).map(|n| format!("evil-{n}"));
+    wait::until("the thief's machine to stop inviting", SOON, || {
+        evil.cli(&["mesh", "invite", &names.next()?]).stderr().contains("refuses this site").then_some(())
+    });
 }

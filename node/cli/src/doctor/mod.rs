@@ -7,6 +7,7 @@ pub mod facts;
 pub mod mounts;
 pub mod port;
 pub mod probe;
+mod record_limits;
 
 use serde_json::json;
 

@@ -85,6 +85,22 @@ pub struct Mesh {
     /// `portolan mesh join`.
     #[schemars(example = "portolan-join-1.…")]
     pub join: Option<String>,
+    /// Which manifests and image configurations of other sites this site stores in advance. The others are fetched when
+    /// somebody asks for them.
+    pub manifests: KeptManifests,
+}
+
+/// Which manifests of other sites are stored in advance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum KeptManifests {
+    /// `all` at an authority, `used` at other sites.
+    #[default]
+    Auto,
+    /// Those of all images in the site's projects.
+    All,
+    /// The signatures, other referrers and platforms of images that were pushed, pulled or prefetched here.
+    Used,
 }
 
 /// Where sites of one LAN look for each other.
@@ -357,6 +373,8 @@ pub struct Gc {
     pub exists_lease: Period,
     /// How long removed blobs stay in the trash, if disk space allows.
     pub trash_ttl: Period,
+    /// In a mesh: how long this site keeps the content of deleted or void images, if disk space allows.
+    pub delete_hold: Period,
     /// How long to keep a manifest that no tag or index refers to. Zero: until it is deleted explicitly.
     pub untagged_after: Period,
 }
@@ -368,6 +386,7 @@ impl Default for Gc {
             blob_lease: Period(Duration::from_secs(24 * 3600)),
             exists_lease: Period(Duration::from_secs(3600)),
             trash_ttl: Period(Duration::from_secs(24 * 3600)),
+            delete_hold: Period(Duration::from_secs(30 * 24 * 3600)),
             untagged_after: Period(Duration::ZERO),
         }
     }
@@ -431,7 +450,7 @@ impl Default for Auth {
 #[serde(default, deny_unknown_fields)]
 #[serde(rename = "Limits")]
 pub struct LimitsConfig {
-    /// Open connections, all listeners together.
+    /// Open connections of the main listener. The mirror listener may have as many.
     pub connections: u32,
     /// Open connections from one address.
     pub connections_per_address: u32,

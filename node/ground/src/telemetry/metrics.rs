@@ -342,7 +342,7 @@ impl Metrics {
         self.auth.get_or_create(&OutcomeLabel { outcome: Word(outcome) }).inc();
     }
 
-    /// Counts a connection that was not served: `address_limit`, `handshake`, `idle`, `stalled`.
+    /// Counts a connection that was not served: `address_limit`, `evicted`, `handshake`, `idle`, `stalled`.
     pub fn refused(&self, reason: &'static str) {
         self.refused.get_or_create(&OutcomeLabel { outcome: Word(reason) }).inc();
     }

@@ -228,7 +228,7 @@ impl Authenticator {
 
     #[expect(clippy::unused_self, reason = "none but an authenticator makes principals")]
     fn principal(&self, kind: PrincipalKind, name: &Arc<str>, credential: Credential) -> Principal {
-        let via = ActorOrigin { credential, address: None };
+        let via = ActorOrigin { credential, ..ActorOrigin::default() };
         Principal { kind, name: Arc::clone(name), scopes: None, interactive: true, via, generation: 0 }
     }
 

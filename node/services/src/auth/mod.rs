@@ -205,6 +205,13 @@ impl Principal {
         self
     }
 
+    /// The same one, whose delete this site forwarded.
+    #[must_use]
+    pub fn forwarded_by(mut self, site: Option<&protocol::identity::NodeKey>) -> Self {
+        self.via.forwarded_by = site.map(protocol::delete_hold::ForwardingSite::of);
+        self
+    }
+
     /// Whether nobody logged in.
     #[must_use]
     pub const fn is_anonymous(&self) -> bool {

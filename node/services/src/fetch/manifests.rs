@@ -25,6 +25,9 @@ const AT_ONCE: usize = 64;
 const FIRST: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(600);
 
+/// Most small blobs that follow a manifest. Its download keeps a slot meanwhile, and it may name thousands.
+const MAX_SMALL_BLOBS: usize = 32;
+
 /// Most failures that are remembered.
 const MAX_FAILURES: usize = 100_000;
 
@@ -98,11 +101,19 @@ impl Fetch {
         if self.is_absent(&item).await? {
             let arrival = async {
                 let party = self.scope_of(repository).map_or(Party::Operator, Party::Project);
-                let _turn = match self.0.manifests.running(&item) {
+                let turn = match self.0.manifests.running(&item) {
                     None => Some(self.0.manifests.pull_turns.take(party).await.ok()?),
                     Some(_) => None,
                 };
                 let mut outcome = self.start_in_turn(item, &self.0.manifests.pull_slots).await?;
+                if let Some(turn) = turn {
+                    // The download keeps its slot after the caller has left, so it keeps the turn too.
+                    let mut running = outcome.clone();
+                    self.0.parts.scope.spawn("turn of a manifest", async move {
+                        while running.changed().await.is_ok() {}
+                        drop(turn);
+                    });
+                }
                 outcome.wait_for(Option::is_some).await.ok()?.clone()
             };
             let outcome = tokio::select! {
@@ -200,9 +211,7 @@ impl Fetch {
 
     /// Those that do not arrive now are fetched when somebody asks for them.
     async fn small_blobs(&self, repository: &RepositoryName, manifest: &Manifest) {
-        let small: Vec<Digest> =
-            manifest.required_blobs().filter(|blob| blob.size <= GROUP as u64).map(|blob| blob.digest).collect();
-        for digest in small {
+        for digest in first_small_blobs(manifest) {
             if let Err(why) = self.whole_blob(repository, &digest).await {
                 tracing::debug!(%digest, %repository, %why, "a small blob of an image could not be fetched");
                 if matches!(why, FetchError::Unreachable(_)) {
@@ -211,6 +220,11 @@ impl Fetch {
             }
         }
     }
+}
+
+fn first_small_blobs(manifest: &Manifest) -> Vec<Digest> {
+    let small = manifest.required_blobs().filter(|blob| blob.size <= GROUP as u64);
+    small.take(MAX_SMALL_BLOBS).map(|blob| blob.digest).collect()
 }
 
 /// All of a manifest, in memory.
@@ -228,4 +242,21 @@ async fn whole(source: &dyn ContentSource, wanted: &WantedContent) -> Result<Byt
         all.extend_from_slice(&piece);
     }
     Ok(all.freeze())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_configuration_and_few_layers_follow_a_manifest() {
+        let digest = |n: u8| Digest::sha256(&[n]);
+        let blob = |n| json!({ "mediaType": "application/octet-stream", "digest": digest(n).to_string(), "size": 1 });
+        let (kind, layers) = ("application/vnd.oci.image.manifest.v1+json", (1..200).map(blob).collect::<Vec<_>>());
+        let body = json!({ "schemaVersion": 2, "mediaType": kind, "config": blob(0), "layers": layers });
+        let small = first_small_blobs(&Manifest::parse(&Bytes::from(body.to_string()), None).unwrap());
+        assert_eq!((small.len(), small[0]), (MAX_SMALL_BLOBS, digest(0)));
+    }
 }

@@ -259,7 +259,8 @@ impl Fetch {
     }
 
     fn failed(&self, peer: NodeKey, fault: &PeerBlobError) -> SourceError {
-        if fault.is_lie() {
+        // The expected size comes from a manifest, whose author can write any number.
+        if fault.is_lie() && !matches!(fault, PeerBlobError::Size { .. }) {
             tracing::warn!(?peer, %fault, "a site sent invalid data and is skipped for a while");
             self.0.shunned.add(peer, self.0.parts.clock.monotonic());
         }

@@ -16,7 +16,7 @@ use ground::workers::{TaskScope, breathe};
 use storage::Store;
 use storage::blobs::OpenBlob;
 
-/// Most repositories of one blob that are compared with a [`repository_scope`].
+/// Most repositories of one blob that are read on the threads that serve pulls.
 const MOST_REPOSITORIES: usize = 1024;
 
 /// What a request for a blob names in place of a project's scope, to get the blob only from this repository.
@@ -89,7 +89,18 @@ impl BlobRights for SiteBlobs {
             if roster.may_hold(peer, scope) && self.site.is_in(scope, digest).await.map_err(io::Error::other)? {
                 return Ok(true);
             }
-            for repository in meta.blob_repositories(digest, MOST_REPOSITORIES).await.map_err(io::Error::other)? {
+            let mut holders = meta.blob_repositories(digest, MOST_REPOSITORIES).await.map_err(io::Error::other)?;
+            if holders.len() == MOST_REPOSITORIES {
+                // Any account can put a blob into that many repositories.
+                let (store, digest) = (Arc::clone(&self.store), *digest);
+                let all = move || async move { store.meta().blob_repositories(&digest, usize::MAX).await };
+                let all = self.scope.drive("holders of a blob", all).await.map_err(io::Error::other)?;
+                holders = all.map_err(io::Error::other)?;
+            }
+            for (at, repository) in holders.into_iter().enumerate() {
+                if at % 64 == 63 {
+                    breathe().await;
+                }
                 let project = meta.scope(&repository.project()).await.map_err(io::Error::other)?;
                 if let Some(project) = project.filter(|project| repository_scope(project, &repository) == *scope) {
                     return Ok(roster.may_hold(peer, &project));

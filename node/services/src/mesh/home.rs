@@ -85,7 +85,7 @@ pub trait Home: fmt::Debug + Send + Sync + 'static {
     fn scope(&self, project: &ProjectName) -> Option<ScopeId>;
 
     /// Commits them in the project of this scope, or says why not.
-    fn tag(&self, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_>;
+    fn tag(&self, peer: NodeKey, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_>;
 }
 
 impl Site {
@@ -134,7 +134,7 @@ pub(super) async fn serve(home: &dyn Home, site: &Site, peer: NodeKey, exchange:
         .filter(|scope| meant.is_none_or(|meant| meant == scope.to_string()))
         .filter(|scope| site.records().present().may_tag(&peer, scope, &name));
     let verdict = match may {
-        Some(project) => home.tag(project, tagging).await,
+        Some(project) => home.tag(peer, project, tagging).await,
         None => HomeVerdict::Refused(
             "the name now belongs to a different project, or the forwarding site may not tag in this project".into(),
         ),

@@ -24,11 +24,12 @@ pub mod invitation;
 pub mod records;
 pub mod root;
 pub mod roster;
+mod saved_peers;
 pub mod services;
 pub mod site;
 mod tries;
 
-pub use site::ending::{SiteEndReason, SiteRecordCounts};
+pub use site::ending::{LIKELY_SECONDS, SiteEndReason, VerdictSigner};
 pub use site::enrolment::NewEnrolmentKey;
 pub use site::renewal::Labels;
 pub use site::rooted::RootAct;

@@ -152,6 +152,9 @@ impl RecordStore for SiteRecords {
 
     fn remember(&self, memory: SavedPeers) -> PortFuture<'_, ()> {
         Box::pin(async move {
+            if !super::saved_peers::is_worth_saving(&self.recall().await?, &memory) {
+                return Ok(());
+            }
             let bytes = postcard::to_allocvec(&memory).map_err(std::io::Error::other)?;
             self.store.meta().put_setting(MEMORY, bytes).await.map_err(io)
         })

@@ -8,13 +8,16 @@
 
 mod arrivals;
 pub mod certify;
+mod delete_right;
 pub mod ending;
 pub mod enrolment;
 mod ids;
 mod inviting;
 pub mod leaving;
 mod level;
+mod limits;
 pub mod names;
+mod outlook;
 pub mod ping;
 pub mod renewal;
 pub mod rooted;
@@ -157,6 +160,8 @@ pub struct Site {
     turn: tokio::sync::Mutex<()>,
     /// One renewal of this site's own grant at a time.
     renewing: tokio::sync::Mutex<()>,
+    /// Held while a farewell is checked, which reads all records.
+    checking_farewell: tokio::sync::Mutex<()>,
     /// Its own grant is to be looked at now.
     look: Notify,
     /// Who showed secrets that were none.
@@ -173,7 +178,8 @@ impl Site {
         let clock = Arc::<CorrectedClock>::clone(&time);
         // A box without a battery clock begins in 1970: the grants it lives by were written since.
         if let Some(moment) = store.meta().trust().passed(&store.meta().membership().grant) {
-            time.has_passed(moment);
+            // Their author may have followed a fast clock.
+            time.has_passed(protocol::record::HybridTime::at(moment).due());
         }
         Arc::new(Self {
             store,
@@ -192,6 +198,7 @@ impl Site {
             exchanges: OnceLock::new(),
             turn: tokio::sync::Mutex::default(),
             renewing: tokio::sync::Mutex::default(),
+            checking_farewell: tokio::sync::Mutex::default(),
             look: Notify::new(),
             tries: Mutex::default(),
             leaves: AtomicBool::default(),
@@ -211,6 +218,8 @@ impl Site {
     /// The node takes part from now on.
     pub fn takes_part(&self, member: Arc<MeshMember>) {
         drop(self.member.set(member));
+        // A grant that was due at the start could not be renewed until now.
+        self.look.notify_one();
     }
 
     /// Notes why the node takes no part in its mesh, though it should; or that it does.

@@ -1,8 +1,12 @@
 //! Tags of projects that have a home: what is pushed elsewhere is kept whole there, and acknowledged when the home has
-//! committed its tags. No state.
+//! committed its tags. State: each site's places at the home.
 
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
+use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::{Manifest, ProjectName, Reference};
 
@@ -20,6 +24,23 @@ const AGAIN: Duration = Duration::from_millis(200);
 
 /// How long tags committed at the home are waited for here, so that who pushed them finds them.
 const HEARD: Duration = Duration::from_secs(5);
+
+/// For the requests of one site. Each keeps an exchange of the link while layers arrive, so none waits: the site asks again.
+const FROM_SITE: WorkLimits = WorkLimits { places: 12, places_each: 8, waiting: 0, waiting_each: 0 };
+
+/// Each project's share of the tags that a site hands to this one.
+#[derive(Debug, Default)]
+pub(super) struct HomeShares(Mutex<HashMap<NodeKey, WorkSlots>>);
+
+impl HomeShares {
+    async fn take(&self, peer: NodeKey, party: Party) -> Option<WorkSlot> {
+        let places = {
+            let mut by_site = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            by_site.entry(peer).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
+        };
+        places.take(party).await.ok()
+    }
+}
 
 impl Registry {
     /// Keeps a manifest here without its tags, and has the home of its project commit them.
@@ -87,7 +108,7 @@ impl Registry {
         let parsed = Manifest::parse(&found.bytes, Some(&found.media_type))?;
         let project = self.store.meta().project(&repository.project()).await.map_err(InternalFault::from)?;
         let project = project.ok_or(ManifestError::NoProject)?;
-        let via = ActorOrigin { credential: Credential::Site, address: None };
+        let via = ActorOrigin { credential: Credential::Site, ..ActorOrigin::default() };
         let act = Act { actor: actor.into(), at: self.clock.now(), request: request.into(), via };
         let publish = PublishManifest::of(&repository, digest, &parsed, found.bytes, self.store.due(), act);
         let (sparse, quota) = (project.sparse, self.quota_of(&project.name));
@@ -112,11 +133,14 @@ impl Home for Registry {
         self.directory.read(|book| book.project(project).map(|project| project.scope))
     }
 
-    fn tag(&self, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_> {
+    fn tag(&self, peer: NodeKey, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_> {
         Box::pin(async move {
             if self.is_leaving() {
                 return HomeVerdict::NotYet;
             }
+            let Some(_place) = self.upkeep.home_tags.take(peer, Party::Project(project)).await else {
+                return HomeVerdict::NotYet;
+            };
             self.tag_here(project, tagging).await.unwrap_or_else(|error| match error {
                 // It is on its way, or will be.
                 ManifestError::Fetch(why) => {
@@ -144,5 +168,21 @@ impl Home for Registry {
                 | ManifestError::OverQuota { .. } => HomeVerdict::Refused(error.to_string()),
             })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn one_party_cannot_fill_the_link_to_a_home() {
+        let (shares, site, mut running) = (HomeShares::default(), NodeKey([1; 32]), Vec::new());
+        for _ in 0..100 {
+            running.extend(shares.take(site, Party::User(1)).await);
+        }
+        assert_eq!(running.len(), FROM_SITE.places_each);
+        assert!(shares.take(site, Party::User(2)).await.is_some());
+        assert!(shares.take(NodeKey([2; 32]), Party::User(1)).await.is_some());
     }
 }

@@ -59,6 +59,7 @@ pub struct Upkeep {
     jobs: Arc<Jobs<Registry>>,
     /// Each party's share of the prefetch jobs.
     pub(super) prefetches: WorkSlots,
+    pub(super) home_tags: super::home::HomeShares,
     /// Set when the jobs are opened.
     /// Weak, because the metrics read their gauges from this value.
     pub(super) metrics: OnceLock<std::sync::Weak<Metrics>>,
@@ -71,7 +72,16 @@ impl Upkeep {
         let started = (parts.clock.now(), parts.clock.monotonic());
         let jobs = Jobs::new(kinds(), Arc::clone(&parts.store), Arc::clone(&parts.clock), parts.scope.clone());
         let prefetches = WorkSlots::new(PREFETCH_LIMITS);
-        Arc::new(Self { parts, started, listen: OnceLock::new(), jobs, prefetches, metrics: OnceLock::new() })
+        let home_tags = super::home::HomeShares::default();
+        Arc::new(Self {
+            parts,
+            started,
+            listen: OnceLock::new(),
+            jobs,
+            prefetches,
+            home_tags,
+            metrics: OnceLock::new(),
+        })
     }
 
     /// Notes the addresses the node listens on; the first call counts.
@@ -128,6 +138,8 @@ impl Upkeep {
             other_sites: Vec::new(),
             contested_ids: Vec::new(),
             made_twice: Vec::new(),
+            held: Default::default(),
+            deleted_unseen: Vec::new(),
             unscanned: 0,
             silent_proxy: None,
         })
@@ -150,7 +162,8 @@ impl Registry {
             let asks = |set: &Metadata| set.get("auto_scan").is_some_and(|on| on == "true");
             book.projects().filter(|project| asks(&project.settings.metadata)).count() as u64
         });
-        let status = self.upkeep.status().await?;
+        let (held, deleted_unseen) = (self.store.on_hold().await?, self.deleted_unseen().await?);
+        let status = Status { held, deleted_unseen, ..self.upkeep.status().await? };
         Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, ..status })
     }
 

@@ -151,7 +151,10 @@ impl Registry {
         permit: &Permit<PullRight>,
         reference: &Reference,
     ) -> Result<StoredManifest, ManifestError> {
-        self.pushed_manifest(permit.repository(), reference).await?.ok_or(ManifestError::Unknown)
+        match self.pushed_manifest(permit.repository(), reference).await {
+            Err(ManifestError::Fetch(FetchError::Absent)) => Err(ManifestError::Unknown),
+            found => found?.ok_or(ManifestError::Unknown),
+        }
     }
 
     /// Counts a pull: the manifest was given, and not by its name alone.

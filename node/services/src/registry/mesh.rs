@@ -8,14 +8,14 @@ use protocol::record::ScopeId;
 use protocol::record::governed::Entity;
 use protocol::roster::Roster as _;
 use serde_json::json;
-use wire::membership::{AffectedRecords, PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate};
+use wire::membership::{PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate};
 use wire::sites::{MeshOverview, SitePing};
 
 use super::Registry;
 use crate::auth::full_name;
 use crate::directory::DirectorySnapshot;
 use crate::mesh::root::{SignedRootStatements, UnsignedRootStatements};
-use crate::mesh::{Labels, MeshError, NewEnrolmentKey, RootAct, Site, SiteEndReason, SiteRecordCounts, SiteToInvite};
+use crate::mesh::{Labels, MeshError, NewEnrolmentKey, RootAct, Site, SiteEndReason, SiteToInvite, VerdictSigner};
 use crate::policy::AdminPermit;
 use storage::audit::{AuditDraft, AuditEvent, AuditResource};
 use storage::meta::Operation;
@@ -85,7 +85,10 @@ impl Registry {
         enrol: NewEnrolmentKey,
         request: &Arc<str>,
     ) -> Result<String, MeshError> {
-        let (name, terms) = (enrol.name.clone(), json!({ "enrolment_key": { "projects": enrol.projects } }));
+        let (name, terms) = (
+            enrol.name.clone(),
+            json!({ "enrolment_key": { "projects": enrol.projects, "may_delete": enrol.may_delete } }),
+        );
         let token = self.mesh.enrol(enrol).await?;
         self.note_site(permit, &name, terms, request);
         Ok(token.to_string())
@@ -151,6 +154,7 @@ impl Registry {
         let had = self.scopes_of(site);
         let ended = self.mesh.end(site, ending, self.act(permit.actor(), request)).await?;
         self.hear_of_accounts().await;
+        Box::pin(self.undo_forwarded_deletes(&ended.node, &self.act(permit.actor(), request))).await?;
         let rotate = match ending {
             SiteEndReason::Retired => SecretsToRotate::default(),
             SiteEndReason::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had)),
@@ -166,22 +170,15 @@ impl Registry {
         &self,
         _permit: &AdminPermit,
         site: &str,
-        since: Timestamp,
+        since: Option<Timestamp>,
+        signer: VerdictSigner,
     ) -> Result<RemovalPreview, MeshError> {
-        let (written, issued) = self.mesh.would_void(site, since).await?;
-        let mut by_project: BTreeMap<Option<String>, SiteRecordCounts> = BTreeMap::new();
-        self.directory.read(|book| {
-            for (scope, some) in &written {
-                let count =
-                    by_project.entry(book.project_of(scope).map(|project| project.name.to_string())).or_default();
-                (count.stands, count.void) = (count.stands + some.stands, count.void + some.void);
-            }
-        });
-        let written = by_project
-            .into_iter()
-            .map(|(project, SiteRecordCounts { stands, void })| AffectedRecords { project, stands, void })
-            .collect();
-        Ok(RemovalPreview { written, issued })
+        let is_by_this_site = matches!(signer, VerdictSigner::ThisSite);
+        let mut preview = self.mesh.outlook(site, since, signer).await?;
+        if is_by_this_site {
+            Box::pin(self.preview_forwarded_deletes(site, &mut preview)).await?;
+        }
+        Ok(preview)
     }
 
     /// The projects a site may hold.
@@ -264,7 +261,8 @@ impl Registry {
 
 /// The site and the terms of an invitation, for the audit log.
 fn audited(invite: &SiteToInvite) -> (String, serde_json::Value) {
-    (invite.site.clone(), json!({ "invited": { "authority": invite.authority, "projects": invite.projects } }))
+    let SiteToInvite { site, authority, projects, may_delete, .. } = invite;
+    (site.clone(), json!({ "invited": { "authority": authority, "projects": projects, "may_delete": may_delete } }))
 }
 
 /// Whose secrets a site may know that had these projects.

@@ -3,6 +3,7 @@
 //! Every method takes a permit of [`crate::policy`] that proves the caller may perform that action. It returns a value
 //! or an error enum defined in the same file; the HTTP server turns them into status codes.
 
+mod artifact_changes;
 mod artifacts;
 mod attached;
 mod audit;
@@ -12,7 +13,9 @@ mod callers;
 pub mod chart;
 mod configuration;
 mod copy;
+mod deleted;
 mod describe;
+mod forwarded_deletes;
 pub mod governed;
 mod holders;
 mod home;
@@ -25,12 +28,14 @@ mod mesh;
 pub mod metadata;
 pub mod migration;
 pub mod mirror;
+mod on_hold;
 mod people;
 mod projects;
 mod proxied;
 mod pulls;
 mod records;
 mod referrers;
+mod remote;
 mod repeated;
 mod robots;
 mod shelf;

@@ -6,11 +6,16 @@ use protocol::{Digest, MediaType, Reference, RepositoryName};
 
 use super::remote::manifests_unavailable;
 use super::{InternalFault, ManifestError, Registry};
+use crate::fetch::FetchError;
 use crate::policy::{Permit, PullRight};
+use ground::workers::aside::wait_aside;
 use storage::meta::{Listing, Page, Referrer};
 
 /// Most referrers that are fetched from other sites to filter them by artifact type.
 const MAX_FILTERED: usize = 10_000;
+
+/// Most referrers that are fetched one by one before their page is refused.
+const MAX_RETRIED: usize = 16;
 
 /// A page of referrers.
 #[derive(Clone, Debug)]
@@ -59,7 +64,7 @@ impl Registry {
     }
 
     /// A referrer that can't be fetched is listed by its record, without artifact type and annotations. A page with no other
-    /// entry is refused: a client would conclude that the image has no signature.
+    /// entry is refused while a site may have it: a client would conclude that the image has no signature.
     async fn pushed_referrers(
         &self,
         repository: &RepositoryName,
@@ -78,9 +83,28 @@ impl Registry {
                 remote.extend(absent.map_err(InternalFault::from)?);
             }
         }
+        let again = Page { after: page.after.clone(), limit: page.limit };
         let listing = meta.referrers(repository, subject, artifact_type, page).await.map_err(InternalFault::from)?;
-        if !remote.is_empty() && listing.items.iter().all(|entry| remote.contains(&entry.digest)) {
+        if remote.is_empty() || listing.items.iter().any(|entry| !remote.contains(&entry.digest)) {
+            return Ok(listing);
+        }
+        // As for a pull: no wait after an earlier failure, and "no site has it" is an answer.
+        let (mut lost, is_partial) = (BTreeSet::new(), remote.len() > MAX_RETRIED);
+        for digest in remote.into_iter().take(MAX_RETRIED) {
+            match wait_aside(Box::pin(self.fetch.manifest(repository, &digest))).await {
+                Ok(Ok(true)) => {}
+                Ok(Ok(false) | Err(FetchError::Absent)) => lost.extend([digest]),
+                Ok(Err(_)) | Err(_) => return Err(manifests_unavailable()),
+            }
+        }
+        if is_partial {
             return Err(manifests_unavailable());
+        }
+        let mut listing =
+            meta.referrers(repository, subject, artifact_type, again).await.map_err(InternalFault::from)?;
+        // The next page begins after the last entry of this one.
+        if !listing.more {
+            listing.items.retain(|entry| !lost.contains(&entry.digest));
         }
         Ok(listing)
     }

@@ -24,9 +24,6 @@ const STEP: usize = 200;
 /// Most items of one page of a listing by place.
 pub(super) const MAX_PAGE: usize = 100;
 
-/// Most repositories that are looked at as having a blob.
-const MAX_HOLDERS: usize = 10_000;
-
 /// To see repositories in a list.
 pub const LIST_REPOSITORIES: Permission = Permission::new(Resource::Repository, Verb::List);
 const READ: Permission = Permission::new(Resource::Repository, Verb::Read);
@@ -237,7 +234,8 @@ impl Registry {
         };
         let mut asked = asked;
         if let Some(blob) = &asked.blob {
-            let holders = self.store.meta().blob_repositories(blob, MAX_HOLDERS).await?;
+            // A limit would count hidden repositories too, and so reveal them.
+            let holders = self.store.meta().blob_repositories(blob, usize::MAX).await?;
             // Harbor mounts from the first one named, and does not notice when the mount is declined.
             let pulled = self.directory.read(|book| sight.repositories(book, PULL, project));
             let holders = holders.into_iter().filter(|holder| pulled.has(holder)).collect();

@@ -26,6 +26,8 @@ pub fn healthy() -> Status {
         other_sites: Vec::new(),
         contested_ids: vec![],
         made_twice: vec![],
+        held: Default::default(),
+        deleted_unseen: Vec::new(),
         unscanned: 0,
         silent_proxy: None,
     }

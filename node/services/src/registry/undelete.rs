@@ -88,10 +88,9 @@ impl Registry {
                     && self.store.receive(PublishManifest { project: Some(scope), sparse: true, ..publish }).await?
                 {
                     (back.manifests, found_any) = (back.manifests + 1, true);
-                } else if in_mesh {
-                    back.not_here += 1;
                 } else {
                     back.lost += 1;
+                    back.not_here += i64::from(in_mesh);
                 }
             }
         }

@@ -13,9 +13,6 @@ use storage::meta::MountBlob;
 use storage::store::StoreError;
 use storage::uploads::{self as staging, NewUpload, SessionInfo, UploadId, Writer};
 
-/// Most repositories tried as the source of an anonymous mount.
-const MOUNT_SOURCES: usize = 32;
-
 /// Why an upload did not go on.
 #[derive(Debug, thiserror::Error)]
 pub enum UploadError {
@@ -171,8 +168,8 @@ impl Registry {
         }
     }
 
-    /// Makes a blob of another repository part of this one. Without `from`, any repository will do that what the
-    /// principal shows lets it pull from. Whatever the reason it can't be done, the answer is a new session: it tells nothing about `from`.
+    /// Makes a blob of another repository part of this one. Whatever the reason it can't be done, the answer is a new
+    /// session: it tells nothing about `from`.
     ///
     /// # Errors
     /// [`UploadError`], as for a new session.
@@ -186,7 +183,9 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<MountOutcome, UploadError> {
         self.check_project(permit, request).await?;
-        if let Some(from) = self.mount_source(gate, principal, digest, from).await? {
+        if let Some(from) = from
+            && let Some(from) = self.mount_source(gate, principal, digest, from).await
+        {
             Box::pin(self.fetch.try_small_blob(from.repository(), digest, super::remote::SMALL_BLOB)).await;
             let mount = MountBlob {
                 from: from.repository().clone(),
@@ -202,23 +201,34 @@ impl Registry {
         Ok(MountOutcome::Upload(self.store.uploads().begin(Self::begin(permit, digest.algorithm())).await?))
     }
 
+    /// A source for a mount that names none. It reads all holders of the blob, so call it as a survey. With a limit, the
+    /// answer would tell how many hidden repositories sort before the caller's.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn find_mount_source(
+        &self,
+        gate: &Gate,
+        principal: &Principal,
+        digest: &Digest,
+    ) -> Result<Option<RepositoryName>, InternalFault> {
+        for holder in self.store.meta().blob_repositories(digest, usize::MAX).await? {
+            if self.mount_source(gate, principal, digest, &holder).await.is_some() {
+                return Ok(Some(holder));
+            }
+        }
+        Ok(None)
+    }
+
     /// A permit to read the blob where it is. A token's scopes bound it as they bound a pull.
     async fn mount_source(
         &self,
         gate: &Gate,
         principal: &Principal,
         digest: &Digest,
-        from: Option<&RepositoryName>,
-    ) -> Result<Option<Permit<PullRight>>, UploadError> {
-        // The same look-up is made whether or not `from` may be read: the time it takes tells nothing.
-        let holders = self.store.meta().blob_repositories(digest, MOUNT_SOURCES).await.map_err(InternalFault::from)?;
-        for repository in from.into_iter().chain(holders.iter().filter(|_| from.is_none())) {
-            if let Ok(allowed) = gate.permit::<PullRight>(principal, repository)
-                && self.check_patterns(repository, digest).await.is_ok()
-            {
-                return Ok(Some(allowed));
-            }
-        }
-        Ok(None)
+        from: &RepositoryName,
+    ) -> Option<Permit<PullRight>> {
+        let allowed = gate.permit::<PullRight>(principal, from).ok()?;
+        self.check_patterns(from, digest).await.is_ok().then_some(allowed)
     }
 }

@@ -1,6 +1,7 @@
 //! Grants that end: whole nodes in one process, over loopback, with a calendar moved by hand.
 
 mod levels;
+mod limits;
 
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -62,7 +63,7 @@ fn world(calendar: &Calendar) -> World {
 }
 
 /// Where a site is to be.
-fn place() -> (Scratch, Config) {
+pub(super) fn place() -> (Scratch, Config) {
     let dir = Scratch::new();
     let mut config = config(&dir);
     // Below the ports that the system hands out, so that no connection takes it while the site restarts.
@@ -87,7 +88,7 @@ impl Running {
         Self::open(dir, config, world).await
     }
 
-    async fn open(dir: Scratch, config: Config, world: World) -> Self {
+    pub(super) async fn open(dir: Scratch, config: Config, world: World) -> Self {
         let node = Node::open(&config, &world, &mut None).await.unwrap();
         node.start_workers(&config).await;
         let part = Part::take(node.means(&config)).await.unwrap();
@@ -108,7 +109,8 @@ impl Running {
     pub(super) async fn invite(&self, site: &str, authority: bool) -> String {
         let (labels, projects, addresses) = (BTreeMap::new(), Vec::new(), Vec::new());
         let good_for = Duration::from_secs(3600);
-        let invite = SiteToInvite { site: site.into(), labels, projects, authority, good_for, addresses };
+        let invite =
+            SiteToInvite { site: site.into(), labels, projects, authority, may_delete: false, good_for, addresses };
         self.node.site.invite(invite).await.unwrap().to_string()
     }
 
@@ -301,11 +303,17 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     let born = shop.world.clock.now();
     let tags = async |digest: &[u8], at: Timestamp| {
         let topic = Topic::tag(scope, &"app/till".parse().unwrap(), &"1".parse().unwrap());
-        let value = TagValue { digest: Some(protocol::Digest::sha256(digest)), epoch: 0, home: false };
+        let value = TagValue::new(Some(protocol::Digest::sha256(digest)), 0, false);
         let act = Act { at, ..act(&shop.world) };
         // A thief writes by whatever clock he likes.
         shop.node.store.meta().set_back(at).await.unwrap();
-        let said = shop.node.store.meta().testify(topic, Some(canonical::encode(&value)), Timestamp(0), act, None);
+        let said = shop.node.store.meta().testify(
+            topic,
+            Some(protocol::record::ValueLayout::to_bytes(&value)),
+            Timestamp(0),
+            act,
+            None,
+        );
         let id = said.await.unwrap();
         let there = first.node.store.meta();
         eventually("its word", async || !there.held_records(vec![id]).await.unwrap().is_empty()).await;
@@ -327,11 +335,35 @@ async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     let dated_back = tags(b"the thief's", Timestamp(born.0 - DAY)).await;
     first.node.site.mark_arrival(&mut quiet).await.unwrap();
     assert!(dated_back.record.time() < honest.record.time());
-    first.node.site.end("shop", SiteEndReason::Compromised { since: stolen }, act(&first.world)).await.unwrap();
+    first.node.site.end("shop", SiteEndReason::Compromised { since: Some(stolen) }, act(&first.world)).await.unwrap();
     let trust = first.node.store.meta().trust();
     assert_eq!(trust.judge(&honest.record, None, None), Ok(()));
     assert!(matches!(trust.judge(&dated_back.record, None, None), Err(VoidReason::NotEndorsed(_))));
     shop.stop().await;
+    first.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_suspension_that_claims_to_have_seen_nothing_shuts_no_site_out() {
+    let calendar = Calendar::new();
+    let first = Running::start(&calendar, None).await;
+    let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
+    let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
+    let request = first.node.site.request(RootAct::Authority, "hub", act(&first.world)).await.unwrap();
+    let root = papers(&first.config, &first.world).root().unwrap().unwrap();
+    hub.sees("shop").await;
+    hub.node.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
+    let (there, here) = (hub.node.store.meta(), first.node.store.meta());
+    let scope = protocol::record::ScopeId::trust(here.trust().mesh());
+    let receipts = Topic { scope, kind: RecordKind::RECEIPT, key: RecordKey::hash(&hub.key().0) };
+    eventually("the hub's receipt", async || !here.heads(&receipts).await.unwrap().is_empty()).await;
+    let lie = protocol::trust::Suspension { node: first.key(), lifted: false, last: Vec::new() };
+    let topic = Topic { scope, kind: RecordKind::SUSPENSION, key: RecordKey::hash(&first.key().0) };
+    there.testify(topic, Some(canonical::encode(&lie)), Timestamp(0), act(&hub.world), None).await.unwrap();
+    eventually("the suspension", async || !first.node.site.may_issue()).await;
+    assert_eq!(here.trust().lasting(&shop.key()), Some(shop.grant()));
+    shop.stop().await;
+    hub.stop().await;
     first.stop().await;
 }
 
@@ -361,7 +393,7 @@ async fn who_may_say_what_of_whom() {
     let refused = first.node.site.end("hub", SiteEndReason::Retired, act()).await;
     assert!(matches!(refused, Err(MeshError::Suspended)), "{refused:?}");
     first.node.site.suspend("hub", act()).await.unwrap();
-    first.node.site.request(RootAct::Revoke { since: Timestamp(0) }, "hub", act()).await.unwrap();
+    first.node.site.request(RootAct::Revoke { since: Some(Timestamp(0)) }, "hub", act()).await.unwrap();
     let request = hub.node.site.request(RootAct::Reinstate, &founder, act()).await.unwrap();
     let signed = request.sign(&root, &*first.world.entropy).unwrap();
     hub.node.site.hear_root(signed).await.unwrap();

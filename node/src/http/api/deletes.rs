@@ -33,6 +33,7 @@ pub(in crate::http) async fn of_client(
             answer => answer,
         };
     };
+    let _place = elsewhere::incoming_place(call).await?;
     let project = ProjectKey::Name(name.project_str().to_owned());
     let is_its_project = call.registry().site_covers_project(&through.caller.node, &project);
     let answer = if is_its_project { here.await } else { Err(super::error::not_found("project")) };

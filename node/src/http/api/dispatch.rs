@@ -61,6 +61,8 @@ async fn protect_browsers(current: CurrentRequest, request: Request, next: Next)
 
 async fn answer(Extension(matched): Extension<Matched>, mut current: CurrentRequest) -> Result<Response, Error> {
     let (call, body) = current.parts();
+    let _place = elsewhere::incoming_place(call).await?;
+    elsewhere::check_suspension(call, &matched)?;
     elsewhere::check(call, &matched, body).await?;
     match elsewhere::by_name(call, &matched, body).await? {
         Some(response) => Ok(response),

@@ -41,6 +41,31 @@ const NAMED: Duration = Duration::from_secs(280);
 /// How long a change made elsewhere is waited for here, so that who made it sees it.
 const HEARD: Duration = Duration::from_secs(2);
 
+/// The operations that change which sites are in the mesh, or their grants.
+const MEMBERSHIP: [&str; 10] = [
+    "inviteSite",
+    "inviteSites",
+    "enrolSites",
+    "approveSite",
+    "denySite",
+    "endSite",
+    "labelSite",
+    "suspendSite",
+    "leaveMesh",
+    "askRoot",
+];
+
+/// Refuses a membership decision that a suspended authority forwards: this site would sign it in its place.
+pub(super) fn check_suspension(call: &Call, matched: &Matched) -> Result<(), Error> {
+    if let Some(through) = call.through()
+        && MEMBERSHIP.contains(&matched.route.operation)
+        && call.registry().site().records().trust().is_suspended(&through.caller.node)
+    {
+        return Err(error::denied("the forwarding site is suspended: connect to this site directly"));
+    }
+    Ok(())
+}
+
 /// Answers what is for another site; `None`: it is for this one.
 pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving) -> Result<Option<Response>, Error> {
     let Some(name) = call.header(PORTOLAN_SITE) else { return Ok(None) };
@@ -117,6 +142,14 @@ pub(super) async fn by_authority(call: &Call, body: &mut Receiving) -> Result<Re
 pub(super) async fn place(call: &Call, site: Option<NodeKey>) -> Result<Vec<WorkSlot>, Error> {
     let over_authority = !call.registry().site().administers();
     in_time(call.app.forwards.take(surveys::party(call), site, over_authority)).await
+}
+
+/// The caller's place for a request that another site has forwarded; `None` for a direct request.
+pub(super) async fn incoming_place(call: &Call) -> Result<Option<WorkSlot>, Error> {
+    let Some(through) = call.through() else { return Ok(None) };
+    let places = call.app.forwards.incoming(through.caller.node);
+    let place = places.take(surveys::party(call)).await;
+    place.map(Some).map_err(|_| Error::too_many(5, "too many forwarded requests are still running: try again"))
 }
 
 /// Waits until the caller may ask all sites about an image.

@@ -15,7 +15,7 @@ use super::error;
 use crate::http::Response;
 use crate::http::error::Error;
 use crate::mesh::root::{MAX_TEXT, SignedRootStatements};
-use crate::mesh::{NewEnrolmentKey, RootAct, SiteEndReason, SiteToInvite};
+use crate::mesh::{NewEnrolmentKey, RootAct, SiteEndReason, SiteToInvite, VerdictSigner};
 
 /// The default validity of an invitation, in hours.
 const A_DAY: u64 = 24;
@@ -36,6 +36,7 @@ fn invite_of(asked: InviteReq) -> Result<SiteToInvite, Error> {
         site: asked.site,
         labels: asked.labels,
         projects: asked.projects,
+        may_delete: asked.may_delete,
         authority: asked.authority,
     })
 }
@@ -92,6 +93,7 @@ pub(super) async fn enrol_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
         name: asked.name,
         labels: asked.labels,
         projects: asked.projects,
+        may_delete: asked.may_delete,
     };
     let token = ask.call.registry().enrol(ask.administrator()?, enrol, &ask.call.id).await?;
     Ask::json(&JoinToken { token })
@@ -121,14 +123,13 @@ pub(super) async fn end_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let RemoveSiteReq { site, how, since, preview } = ask.read::<RemoveSiteReq>().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
     if preview {
-        let since = since.unwrap_or_else(|| call.registry().now());
-        return Ask::json(&RemovalAnswer::Preview(call.registry().outlook(permit, &site, since).await?));
+        return Ask::json(&RemovalAnswer::Preview(
+            call.registry().outlook(permit, &site, since, VerdictSigner::ThisSite).await?,
+        ));
     }
     let ending = match how {
         RemovalReason::Retired => SiteEndReason::Retired,
-        RemovalReason::Compromised => {
-            SiteEndReason::Compromised { since: since.unwrap_or_else(|| call.registry().now()) }
-        }
+        RemovalReason::Compromised => SiteEndReason::Compromised { since },
     };
     Ask::json(&RemovalAnswer::Removed(call.registry().end_site(permit, &site, ending, &call.id).await?))
 }
@@ -148,17 +149,28 @@ pub(super) async fn leave_mesh(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn ask_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let RootActionReq { act, site, since } = ask.read().await?;
+    let RootActionReq { act, site, since, preview } = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
+    let mut answer = RootSigningRequest::default();
+    if act == RootAction::Revoke {
+        answer.effect = Some(call.registry().outlook(permit, &site, since, VerdictSigner::Root).await?);
+    }
+    if preview == Some(true) {
+        return if answer.effect.is_some() {
+            Ask::json(&answer)
+        } else {
+            Err(error::bad_request("only revoke has a preview"))
+        };
+    }
     let act = match act {
         RootAction::Renew => RootAct::Renew,
         RootAction::Authority => RootAct::Authority,
         RootAction::Retire => RootAct::Retire,
-        RootAction::Revoke => RootAct::Revoke { since: since.unwrap_or_else(|| call.registry().now()) },
+        RootAction::Revoke => RootAct::Revoke { since },
         RootAction::Reinstate => RootAct::Reinstate,
     };
     let request = call.registry().ask_root(permit, act, &site, &call.id).await?;
-    Ask::json(&RootSigningRequest { request: request.to_string(), asks: request.lines() })
+    Ask::json(&RootSigningRequest { request: request.to_string(), asks: request.lines(), ..answer })
 }
 
 pub(super) async fn hear_root(ask: &mut Ask<'_>) -> Result<Response, Error> {

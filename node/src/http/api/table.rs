@@ -4,6 +4,7 @@
 use std::sync::LazyLock;
 
 use serde_json::Value;
+use wire::deleted::DeletedContent;
 use wire::history::{ChosenManifest, ConflictResolution, HistoryEntry, OpenConflict, VersionReq};
 use wire::images::{ImageHolders, PrefetchReport, PullExplanation};
 use wire::membership::{
@@ -326,7 +327,13 @@ const LISTED: &[Route] = routes! { |ask|
             .takes(of::<VersionReq>, &["repository"]).gives(of::<ConflictResolution>);
     "undelete" => node::undelete(ask).await,
         post("/mesh/node/undelete", "mesh", Administrator, "Restores a deleted tag or manifest.")
-            .takes(of::<VersionReq>, &["repository"]).gives(of::<ChosenManifest>);
+            .takes(of::<VersionReq>, &["repository"]).with(&[Param::text("deleted_project", Names::Nothing)]).gives(of::<ChosenManifest>);
+    "listDeleted" => node::list_deleted(ask).await,
+        get("/mesh/node/deleted", "mesh", Administrator, "Deleted projects, and the deleted images that this site holds.")
+            .with(&[Param::text("project", Names::Project), Param::number("limit", Names::Nothing)]).gives(of::<DeletedContent>).surveys();
+    "releaseDeleted" => node::release_deleted(ask).await,
+        post("/mesh/node/deleted/release", "mesh", Administrator, "Ends this site's holds on deleted images.")
+            .with(&[Param::text("project", Names::Project)]).gives(of::<GcReport>);
     "verifyAudit" => node::verify_audit(ask).await,
         post("/mesh/node/audit/verify", "mesh", Administrator, "Verifies the hash chain of the audit log.")
             .gives(of::<AuditVerification>);
@@ -402,7 +409,10 @@ const LISTED: &[Route] = routes! { |ask|
         delete("/mesh/projects/{project_name}/merge", "mesh", Administrator, "Stops merging. Images that were merged already stay.");
     "undeleteProject" => project::undelete(ask).await,
         post("/mesh/projects/{project_name}/undelete", "mesh", Administrator, "Restores the last deleted project of this name, with the content that is still stored.")
-            .gives(of::<Undeleted>);
+            .with(&[Param::text("id", Names::Nothing)]).gives(of::<Undeleted>);
+    "discardProject" => project::discard(ask).await,
+        post("/mesh/projects/{project_name}/discard", "mesh", Administrator, "Confirms the deletion of a project that has unseen pushes.")
+            .with(&[Param::needed("id", Names::Nothing)]);
     "getGroupMembers" => groups::get_group_members(ask),
         get("/mesh/usergroups/{group_id}/members", "mesh", system(R::UserGroup, Read), "The local accounts in a group.")
             .gives(of::<GroupMembers>);

@@ -72,7 +72,7 @@ impl Error {
     fn mirror(error: MirrorError, absent: &'static str) -> Self {
         let seconds =
             |wait: Option<Duration>| wait.map_or(10, |wait| u32::try_from(wait.as_secs()).unwrap_or(u32::MAX));
-        let message = error.to_string();
+        let message = error.summary();
         match &error {
             // Many registries refuse what is not there.
             MirrorError::Absent(_)
@@ -171,7 +171,12 @@ impl From<MetaError> for Error {
             MetaError::ReadOnly(cause) => Self::read_only(cause),
             MetaError::Full => Self::full(&error),
             MetaError::Busy => Self::unavailable(1, "too many writes are waiting; try again shortly"),
-            MetaError::Level(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string()),
+            MetaError::Content(refusal) if refusal.is_for_authority() => {
+                Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string()).for_authority()
+            }
+            MetaError::Level(_) | MetaError::Content(_) => {
+                Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string())
+            }
             MetaError::Damaged(_) | MetaError::Engine(_) => Self::internal(&error),
         }
     }
@@ -334,6 +339,7 @@ impl From<RecordsError> for Error {
             | RecordsError::NeedsDigest(..)
             | RecordsError::ManifestGone(_)
             | RecordsError::BytesGone
+            | RecordsError::ProjectDeleted(_)
             | RecordsError::Refused(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string()),
             RecordsError::Fault(fault) => fault.into(),
         }

@@ -70,6 +70,18 @@ async fn a_robot_appoints_to_what_it_may_do_itself() {
 }
 
 #[tokio::test]
+async fn a_mount_does_not_count_hidden_repositories() {
+    let edge = Edge::start().await;
+    let digest = edge.push_blob("own/source", b"layer").await;
+    for n in 0..40 {
+        edge.push_blob(&format!("hidden/r{n}"), b"layer").await;
+    }
+    let token = edge.token(&super::basic(), "repository:own/app:pull,push&scope=repository:own/source:pull").await;
+    let target = format!("/v2/own/app/blobs/uploads/?mount={digest}");
+    assert_eq!(edge.send("POST", &target, &token, b"").await.status, 201);
+}
+
+#[tokio::test]
 async fn a_mount_takes_from_what_the_token_opens() {
     let edge = Edge::start().await;
     let digest = edge.push_blob("beta/app", b"layer").await;

@@ -83,7 +83,10 @@ async fn handle(call: &Call, route: &Route, body: &mut Receiving) -> Result<Resp
         (Route::Manifest { name, reference }, Method::PUT) => {
             Box::pin(manifests::put(call, name, reference, body)).await
         }
-        (Route::Manifest { name, reference }, Method::DELETE) => manifests::delete(call, name, reference).await,
+        (Route::Manifest { name, reference }, Method::DELETE) => {
+            let here = manifests::delete(call, name, reference);
+            Box::pin(super::api::deletes::of_client(call, name, reference, here)).await
+        }
         (Route::Blob { name, digest }, Method::GET) => blobs::get(call, name, digest).await,
         (Route::Blob { name, digest }, Method::HEAD) => blobs::head(call, name, digest).await,
         (Route::Blob { name, digest }, Method::DELETE) => blobs::delete(call, name, digest).await,

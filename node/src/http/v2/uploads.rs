@@ -14,6 +14,7 @@ use super::super::call::Call;
 use super::super::challenge::Challenge;
 use super::super::error::Error;
 use super::super::query::Query;
+use super::super::surveys;
 use super::{bare, location, set, set_digest};
 use crate::auth::RepositoryAction;
 use crate::policy::{Permit, PushRight};
@@ -31,13 +32,13 @@ pub(super) async fn post(call: &Call, name: &RepositoryName, body: &mut Receivin
     })?;
     if let Some(text) = query.one("mount")? {
         let digest: Digest = text.parse()?;
+        if query.one("from")?.is_none_or(str::is_empty) {
+            let source = any_source(call, digest).await;
+            // Rights may have changed during the wait for a turn.
+            return mount(call, &call.permit::<PushRight>(name)?, &digest, source.as_ref()).await;
+        }
         // A source that can't be a name is like one that may not be read: a session begins instead.
-        let odd_source = from.is_none() && query.one("from")?.is_some_and(|text| !text.is_empty());
-        return if odd_source {
-            begin(call, &permit, digest.algorithm()).await
-        } else {
-            mount(call, &permit, &digest, from.as_ref()).await
-        };
+        return mount(call, &permit, &digest, from.as_ref()).await;
     }
     if let Some(text) = query.one("digest")? {
         return whole(call, &permit, text.parse()?, body).await;
@@ -51,6 +52,14 @@ async fn begin(call: &Call, permit: &Permit<PushRight>, algorithm: Algorithm) ->
     let session = begun.map_err(|error| Error::upload(error, permit.repository()))?;
     call.app.metrics().uploads_begun.inc();
     Ok(progress(StatusCode::ACCEPTED, &session))
+}
+
+/// A repository from which the caller may mount a blob. If the search fails, the client uploads the blob.
+async fn any_source(call: &Call, digest: Digest) -> Option<RepositoryName> {
+    let found = surveys::answer(call, move |call| async move {
+        Ok(call.registry().find_mount_source(call.gate(), &call.principal, &digest).await?)
+    });
+    found.await.ok().flatten()
 }
 
 async fn mount(

@@ -220,6 +220,8 @@ impl Author {
         let seq = pen.seq.saturating_add(1);
         // More are merged in steps: what is not named here stays a head.
         let prev = heads.iter().take(MAX_PREV).copied().collect();
+        let suffix = act.via.forwarded_by.map(|site| site.actor_suffix()).unwrap_or_default();
+        let actor = format!("{}{suffix}", shortened(&act.actor, MAX_ACTOR - suffix.len()));
         let draft = RecordDraft {
             scope: topic.scope,
             time,
@@ -228,7 +230,7 @@ impl Author {
             value,
             position: Position { incarnation: pen.incarnation, seq },
             grant: self.membership().grant,
-            actor: shortened(&act.actor),
+            actor: &actor,
             prev,
         };
         let record = draft.sign(&self.secret)?;
@@ -250,8 +252,8 @@ fn next_time(last: HybridTime, act: &Act) -> HybridTime {
 }
 
 /// An actor's name, cut where a record has no room for more.
-fn shortened(actor: &str) -> &str {
-    let mut end = actor.len().min(MAX_ACTOR);
+fn shortened(actor: &str, most: usize) -> &str {
+    let mut end = actor.len().min(most);
     while !actor.is_char_boundary(end) {
         end -= 1;
     }

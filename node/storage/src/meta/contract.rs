@@ -7,6 +7,7 @@ mod absent;
 mod blobs;
 mod entries;
 mod garbage;
+mod holds;
 mod manifests;
 mod namesakes;
 mod others;

@@ -23,7 +23,9 @@ use crate::sealed::Sealer;
 ///
 /// Who asks by the name of a project or a repository is told of the project that has the name, and of no other: what is held
 /// for one that was deleted, is contested or counts for nothing is neither shown nor counted, served, linked nor changed.
-pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
+pub trait MetaStore:
+    std::fmt::Debug + super::RemoteManifests + super::holds::HoldStore + Send + Sync + 'static
+{
     /// A small value kept with the metadata under a name of this node's choosing (format version, password verifier).
     fn setting(&self, name: &'static str) -> Answer<'_, Option<Vec<u8>>>;
 
@@ -39,7 +41,7 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
     /// Projects by name.
     fn projects(&self, page: Page) -> Answer<'_, Listing<StoredProject>>;
 
-    /// Bytes a project uses: of the manifests in its repositories and the blobs that are linked in one and pinned by a
+    /// Bytes a project stores here: of the manifests in its repositories and the blobs that are linked in one and pinned by a
     /// manifest of it, each digest once. What was uploaded and never published does not count.
     fn project_bytes<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, u64>;
 
@@ -409,7 +411,7 @@ pub trait MetaStore: std::fmt::Debug + Send + Sync + 'static {
         slice: ListingRange,
     ) -> Answer<'a, Option<CountedPage<ArtifactView>>>;
 
-    /// The artifact a reference names in a repository.
+    /// The artifact a reference names in a repository, stored or remote.
     fn artifact<'a>(
         &'a self,
         repository: &'a RepositoryName,

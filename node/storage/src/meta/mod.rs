@@ -3,7 +3,7 @@
 //! [`MetaStore`] offers intents, not tables: each method is one atomic operation of the product. Each intent documents
 //! its invariants, and one suite (`contract.rs`) tests every engine against them.
 //!
-//! Engines: [`redb`] (embedded, the default) and [`memory`] (for tests of what stands above).
+//! Engines: [`redb`] (embedded, the default) and `memory` (for tests of what stands above).
 //!
 //! **Durability**: when an intent that writes returns `Ok`, its effects survive a power cut. Many waiting intents may
 //! share one synced transaction (group commit).
@@ -16,15 +16,19 @@
 
 mod author;
 pub mod check;
+pub mod closed;
 #[cfg(test)]
 mod contract;
 mod engine;
 pub mod entry;
 mod event;
+pub mod holds;
 mod intent;
+#[cfg(any(test, feature = "testing"))]
 pub mod memory;
 pub mod redate;
 pub mod redb;
+mod remote;
 mod rows;
 mod shelf;
 
@@ -51,6 +55,7 @@ pub use intent::{
     LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, Taken, UnlinkedBlob,
 };
 pub use protocol::view::Topic;
+pub use remote::{ImageChanges, ManifestLocation, RecordedBlob, RemoteManifests};
 pub use shelf::{
     ArtifactOrder, ArtifactView, CountedPage, DeletedRepository, DeletedTo, FindRepositories, ListingRange, MAX_ID,
     ManifestPulls, ProjectTotals, RepositoryFilter, RepositoryKey, RepositoryOrder, RepositoryView, TagView,
@@ -81,6 +86,9 @@ pub enum MetaError {
     /// Refused because the sites of the mesh run different versions; nothing was written.
     #[error(transparent)]
     Level(#[from] protocol::trust::LevelRefusal),
+    /// Refused because the record would have no effect; nothing was written.
+    #[error(transparent)]
+    Content(#[from] protocol::view::ContentRefusal),
     /// The engine failed.
     #[error("the metadata engine failed: {0}")]
     Engine(String),
@@ -106,6 +114,9 @@ pub struct ActorOrigin {
     pub credential: Credential,
     /// The client's address; none for the machine's own operator and for what the node does by itself.
     pub address: Option<IpAddr>,
+    /// The site, no authority, that forwarded a delete. It goes into the records, and is not stored otherwise.
+    #[serde(skip)]
+    pub forwarded_by: Option<protocol::delete_hold::ForwardingSite>,
 }
 
 /// What an actor showed.
@@ -299,7 +310,7 @@ impl TagVersion {
 /// The media type a manifest was pushed under, when this version of it says one.
 pub fn pushed_as(held: &StoredRecord) -> Option<MediaType> {
     match Value::read(held.record.body()?.kind, held.value.as_deref()?) {
-        Ok(Value::Pushed(pushed)) => Some(pushed.media_type),
+        Ok(Value::Pushed(pushed)) if !protocol::record::KindValue::deletes(&pushed) => Some(pushed.media_type),
         _ => None,
     }
 }

@@ -79,7 +79,7 @@ impl Yard {
         let room = Room::open(fs, self.dir.root().into(), room, Arc::clone(&clock)).unwrap();
         let engines = Engines { meta, blobs, uploads: self.uploads.clone(), health: self.health.clone(), room };
         let hour = Duration::from_secs(3600);
-        Arc::new(Store::new(engines, Leases { blob: hour, exists: hour, trash: hour }, clock))
+        Arc::new(Store::new(engines, Leases { blob: hour, exists: hour, trash: hour, hold: 30 * 24 * hour }, clock))
     }
 }
 

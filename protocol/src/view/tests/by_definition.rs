@@ -144,6 +144,13 @@ pub(super) fn topic(set: &RecordSet, judge: &Fake, topic: &Topic) -> (Versions, 
         let id = delete.record.id();
         if undeleted.iter().any(|v| reaches[&id].contains(&v.record.id()) && !may_remove(topic, delete, v)) {
             voids.insert(id, Some(VoidReason::NoRight));
+            let home_in = tagged(delete).filter(|tag| tag.home).map_or(0, |tag| tag.epoch);
+            for own in versions.iter().filter(|v| v.record.author() == delete.record.author() && !deletes(topic, v)) {
+                let is_guarded = tagged(own).is_some_and(|tag| tag.guarded && tag.epoch > home_in);
+                if reaches[&id].contains(&own.record.id()) && !is_guarded {
+                    voids.get_mut(&own.record.id()).unwrap().get_or_insert(VoidReason::Retracted);
+                }
+            }
         }
     }
     let tag = |id: &RecordId| tagged(&set.get(id)?);

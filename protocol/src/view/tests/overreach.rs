@@ -76,6 +76,16 @@ fn a_site_withdraws_only_what_no_other_site_pushed() {
 }
 
 #[test]
+fn a_withdrawal_over_another_sites_tag_brings_that_back_and_not_the_deleted_one() {
+    let (mut world, _) = World::with_project(TagMode::Converge);
+    let other = world.write(0, &tag("v1"), Some(&names(Some(1), 0, false)), &[]);
+    let own = world.write(1, &tag("v1"), Some(&names(Some(2), 0, false)), &[other]);
+    let withdrawal = TagValue { withdrawn: true, ..TagValue::new(None, 0, false) };
+    world.write(1, &tag("v1"), Some(&withdrawal.to_bytes()), &[own]);
+    assert_eq!(world.live(&tag("v1")), Some(other));
+}
+
+#[test]
 fn a_home_withdraws_the_tags_up_to_its_epoch() {
     for (epoch, is_deleted) in [(0, true), (2, false)] {
         let (mut world, _) = with_release();

@@ -101,7 +101,22 @@ impl Site {
         Ok(tokens)
     }
 
+    /// A revoked authority is not told so; it only notices that the others refuse it.
+    async fn check_not_refused(&self) -> Result<(), MeshError> {
+        let Some(member) = self.member() else { return Ok(()) };
+        let refusing = member.picture().await.map(|picture| picture.refused_by).unwrap_or_default();
+        let trust = self.records.trust();
+        let mut authorities = refusing.iter().filter(|node| trust.may_admit(node) && !trust.is_suspended(node));
+        let Some(grant) = authorities.find_map(|node| trust.grant(&trust.lasting(node)?)) else { return Ok(()) };
+        Err(MeshError::Invalid(format!(
+            "the authority {} refuses this site, which may have been revoked: invite there, or revoke that authority \
+             if it was stolen",
+            grant.site
+        )))
+    }
+
     async fn adding(&self) -> Result<Adding, MeshError> {
+        self.check_not_refused().await?;
         let (trust, now) = (self.records.trust(), self.clock.now());
         let mut invitations = self.invitations().await?;
         invitations.retain(|invitation| invitation.used.is_some() || now <= invitation.expires);

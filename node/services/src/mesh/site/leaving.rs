@@ -17,7 +17,7 @@ use protocol::broadcast::EncodedRecord;
 use protocol::canonical;
 use protocol::identity::NodeKey;
 use protocol::record::{
-    Incarnation, KindValue as _, Position, RecordKind, StoredRecord, UnverifiedRecord, ValueLayout as _,
+    Incarnation, KindValue as _, Position, RecordKind, StoredRecord, Timeliness, UnverifiedRecord, ValueLayout as _,
 };
 use protocol::trust::{Farewell, Revocation, RevocationVerdict, Target};
 use serde::{Deserialize, Serialize};
@@ -222,19 +222,19 @@ impl Site {
         if !trust.is_above(&own, &peer) {
             return Ok(Answer::NotHere);
         }
-        // Places are given out without gaps, so as many as the last one's number is all of them.
-        let mut here: BTreeMap<Incarnation, u64> = BTreeMap::new();
-        let last: BTreeMap<Incarnation, u64> =
-            farewell.last.iter().map(|position| (position.incarnation, position.seq)).collect();
+        // This site's next records would be dated after it, and other sites would not take them.
+        if Timeliness::of(held.record.time(), self.clock.now()) != Timeliness::Due {
+            return Ok(Answer::NotYet);
+        }
+        let _checking = self.checking_farewell.lock().await;
+        let mut tally = FarewellTally::of(&farewell);
         self.each_of(peer, |record| {
-            let position = record.body().map(|body| body.position);
-            if let Some(position) = position.filter(|at| last.get(&at.incarnation).is_some_and(|last| at.seq <= *last))
-            {
-                *here.entry(position.incarnation).or_default() += 1;
+            if let Some(body) = record.body() {
+                tally.count(body.kind, body.position);
             }
         })
         .await?;
-        if last.iter().any(|(life, last)| here.get(life).is_none_or(|count| count < last)) {
+        if !tally.matches() {
             return Ok(Answer::NotYet);
         }
         let _turn = self.turn.lock().await;
@@ -242,12 +242,39 @@ impl Site {
         meta.take_in(vec![held], self.store.due()).await?;
         let site = newest(&trust, &peer).map(|grant| grant.site.clone()).unwrap_or_default();
         let verdict = RevocationVerdict::Retired { farewell: Some(id) };
-        let value = Revocation { target: Target::Node(peer), verdict }.to_bytes();
+        let value = Revocation::new(Target::Node(peer), verdict).to_bytes();
         let told = told(Operation::Delete, &site, Some(json!({ "ended": "left" })));
         let (topic, act) = (self.topic(RecordKind::REVOCATION, &peer), self.own_act("leave"));
         meta.testify(topic, Some(value), self.store.due(), act, Some(told)).await?;
         tracing::info!(site, "a site has left the mesh");
         Ok(Answer::Out)
+    }
+}
+
+/// Compares a farewell with the records of its author that are here.
+struct FarewellTally {
+    /// For each incarnation, the last position that the farewell names and the number of records up to it.
+    named: BTreeMap<Incarnation, (u64, u64)>,
+    /// A record that the farewell omits would become void, and no verdict could restore it.
+    omits_records: bool,
+}
+
+impl FarewellTally {
+    fn of(farewell: &Farewell) -> Self {
+        let named = farewell.last.iter().map(|last| (last.incarnation, (last.seq, 0))).collect();
+        Self { named, omits_records: false }
+    }
+
+    fn count(&mut self, kind: RecordKind, position: Position) {
+        match self.named.get_mut(&position.incarnation) {
+            Some((last, count)) if position.seq <= *last => *count += 1,
+            Some(_) | None => self.omits_records |= kind != RecordKind::FAREWELL,
+        }
+    }
+
+    /// Positions have no gaps, so all records are here if their number is the last position.
+    fn matches(&self) -> bool {
+        !self.omits_records && self.named.values().all(|(last, count)| count >= last)
     }
 }
 
@@ -280,4 +307,28 @@ fn read(frame: &[u8], by: &NodeKey) -> Option<(StoredRecord, Farewell)> {
     let is_farewell = record.author() == *by && record.body()?.kind == RecordKind::FAREWELL;
     let farewell = Farewell::from_bytes(&value).ok()?;
     is_farewell.then(|| (StoredRecord { record, value: Some(Arc::from(value)) }, farewell))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_farewell_has_to_name_exactly_the_records_that_are_here() {
+        let at = |life, seq| Position { incarnation: Incarnation(life), seq };
+        for (last, expected) in [
+            (vec![at(1, 2), at(2, 1)], true),
+            (vec![at(1, 3), at(2, 1)], false),
+            (vec![at(1, 1), at(2, 1)], false),
+            (vec![at(2, 1)], false),
+            (Vec::new(), false),
+        ] {
+            let mut tally = FarewellTally::of(&Farewell { last: last.clone() });
+            for position in [at(1, 1), at(1, 2), at(2, 1)] {
+                tally.count(RecordKind::TAG, position);
+            }
+            tally.count(RecordKind::FAREWELL, at(2, 2));
+            assert_eq!(tally.matches(), expected, "{last:?}");
+        }
+    }
 }

@@ -82,6 +82,17 @@ impl Site {
                 after.levels(draft.order().by).held_back_by().join(", ")
             ));
         }
+        let levels = before.levels(draft.order().by);
+        if level >= VerdictTerms::LEVEL && levels.level() < VerdictTerms::LEVEL {
+            let older = levels.held_back_by();
+            if older.iter().any(|name| name != site) {
+                warnings.push(format!(
+                    "this removes the last sites with an older version ({}); upgrade them before a corrected time \
+                     brings them back",
+                    older.join(", ")
+                ));
+            }
+        }
         if draft.cuts_off(level) {
             warnings.push("until all sites are upgraded, a later time can't bring these records back".into());
         }

@@ -103,7 +103,13 @@ impl Site {
         self.tries.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    async fn grant(&self, node: NodeKey, is_old: bool, invitation: &Invitation, now: Timestamp) -> Result<RecordId, MeshError> {
+    async fn grant(
+        &self,
+        node: NodeKey,
+        is_old: bool,
+        invitation: &Invitation,
+        now: Timestamp,
+    ) -> Result<RecordId, MeshError> {
         self.issues()?;
         let trust = self.records.trust();
         let ids = free_ids(&trust, self.shared_ids(&trust), invitation.authority).ok_or(MeshError::NoIds)?;

@@ -8,16 +8,20 @@
 //! refused, reads go on over what was committed. A write that found no room fails its group alone.
 
 pub(crate) mod backend;
+mod claims;
 mod copy;
 mod entries;
 mod failure;
 mod fill;
 mod follow;
+mod holds;
 mod intents;
+mod packing;
 mod publish;
 mod reads;
 mod records;
 mod referring;
+mod remote;
 mod set;
 mod shared;
 mod shelf;
@@ -68,7 +72,7 @@ use ground::workers::TaskScope;
 
 pub use copy::{MetadataCopy, mark_as_copy};
 pub use fill::Fill;
-pub use snapshot::{newest, newest_good, prune, snapshots};
+pub use snapshot::{MetadataSnapshot, SnapshotFolder};
 pub use writer::COMMIT_ROOM;
 
 /// Pages kept in memory while a database is made: it is nearly empty.
@@ -211,6 +215,7 @@ fn prepare(database: &redb::Database, author: &Author, last_event: u64) -> Resul
     if format.is_some_and(|format| format < FORMAT) {
         writing.upgrade(&transaction)?;
     }
+    writing.ensure_remote_index()?;
     // What proves this node's right is there before it writes anything by it.
     let membership = author.membership();
     if !membership.chain.is_empty() {

@@ -365,8 +365,17 @@ impl Writing<'_> {
         Ok(any)
     }
 
+    /// Makes the rows of this module if the store has never had them. The count marks that, and writing it also commits
+    /// the tables that the store lacked.
+    pub(super) fn ensure_remote_index(&mut self) -> Result<(), Failure> {
+        if self.tables.totals.has(REMOTE_COUNT)? { Ok(()) } else { self.index_remote_manifests() }
+    }
+
     /// Makes the rows of this module for metadata of version 0.2, which has none.
     pub(super) fn index_remote_manifests(&mut self) -> Result<(), Failure> {
+        if !self.tables.totals.has(REMOTE_COUNT)? {
+            self.tables.totals.put(REMOTE_COUNT, &0_u64)?;
+        }
         let absent = self.tables.absent.page(&[], None, usize::MAX, |key, _| Ok(tables::read_absent(key)))?;
         for (at, digest) in absent.items {
             self.index_manifests(&at, [digest])?;

@@ -40,7 +40,7 @@ impl Writing<'_> {
     ) -> Result<Option<Vec<u8>>, Failure> {
         let author = self.author;
         let prepared =
-            self.view(|view, set, trust| author.prepare(view, set, trust, topic, value))?.map_err(Failure::Level)?;
+            self.view(|view, set, trust| author.prepare(view, set, trust, topic, value))?.map_err(Failure::Refused)?;
         for (topic, value) in prepared.before {
             self.testify(topic, Some(value), None, due, act)?;
         }
@@ -65,7 +65,9 @@ impl Writing<'_> {
         let id = record.id();
         self.keep(&record, value)?;
         let changed = self.view(|view, set, trust| view.insert_all(set, trust, &[id]))?;
+        self.is_local_act = act.is_local();
         self.follow(&changed, due)?;
+        self.is_local_act = false;
         Ok(id)
     }
 
@@ -147,8 +149,8 @@ impl Writing<'_> {
 
     /// Brings trust, the view and the rows in line with records that are kept now.
     fn see(&mut self, fresh: &[RecordId], bears_on_trust: bool, due: Timestamp) -> Result<(), Failure> {
-        let authors = if bears_on_trust { self.trust_again()? } else { BTreeSet::new() };
-        let changed = self.view(|view, set, trust| {
+        let authors = if bears_on_trust { self.trust_after(fresh)? } else { BTreeSet::new() };
+        let mut changed = self.view(|view, set, trust| {
             // What is new first: judging anew would take it in without a look at what follows it.
             let mut changed = view.insert_all(set, trust, fresh);
             if !authors.is_empty() {
@@ -158,7 +160,20 @@ impl Writing<'_> {
             }
             changed
         })?;
+        self.restate_hidden(fresh, &mut changed)?;
         self.follow(&changed, due)
+    }
+
+    /// Uncovers what this node's own later places hide, before any row follows from that. See [`View::restate_hidden`].
+    fn restate_hidden(&mut self, fresh: &[RecordId], changed: &mut ViewChanges) -> Result<(), Failure> {
+        let author = self.author;
+        for copy in self.view(|view, set, _| view.restate_hidden(set, author.secret(), fresh))? {
+            self.keep(&copy.record, copy.value.as_deref())?;
+            let more = self.view(|view, set, trust| view.insert(set, trust, &copy.record.id()))?;
+            changed.topics.extend(more.topics);
+            changed.projects.extend(more.projects);
+        }
+        Ok(())
     }
 
     /// Looks once more at what counts for nothing here. The version of the program that took it in may have carried it
@@ -205,6 +220,20 @@ impl Writing<'_> {
             self.pen = self.author.take_up(self.pen.last);
         }
         Ok(())
+    }
+
+    /// As [`Writing::trust_again`], without an evaluation if the new records allow it.
+    fn trust_after(&mut self, fresh: &[RecordId]) -> Result<BTreeSet<NodeKey>, Failure> {
+        let mut acts = Vec::new();
+        for id in fresh {
+            if self.tables.acts.has(&id.0)? {
+                acts.push(self.tables.library().promised_id(id)?);
+            }
+        }
+        let Some(trust) = self.trust.extended(&acts) else { return self.trust_again() };
+        let changed = trust.changed_since(&self.trust);
+        self.trust = Arc::new(trust);
+        Ok(changed)
     }
 
     /// Evaluates trust anew; gives back whose records may be worth something else now.

@@ -132,6 +132,34 @@ async fn what_the_first_released_program_wrote_opens_whole() {
 }
 
 #[tokio::test]
+async fn a_store_of_this_format_without_rows_for_remote_manifests_gets_them() {
+    let disk = MemoryDisk::default();
+    let (site, meta, scope) = open(&disk);
+    site.project("shop").await;
+    let (name, image) = (repository("shop/till"), manifest("shop/till", "elsewhere"));
+    let project = meta.scope(&name.project()).await.unwrap().unwrap();
+    let topic = protocol::view::Topic::manifest(project, &name, &image.digest);
+    meta.testify(topic, crate::meta::author::pushed(&image, Vec::new()), at(400), act(20), None).await.unwrap();
+    {
+        let transaction = meta.shared.begin_write().unwrap();
+        let mut writing = Writing::begin(&transaction, &meta.shared.author, meta.shared.trust()).unwrap();
+        let key = tables::absent(&writing.tables.stored(&project, &name).unwrap(), &image.digest);
+        writing.tables.absent.put_raw(&key, &[]).unwrap();
+        writing.tables.totals.remove(b"remote manifests").unwrap();
+        drop(writing);
+        assert!(transaction.delete_table(Definition::new("content_claims_1")).unwrap());
+        transaction.commit().unwrap();
+    }
+    drop((site, meta));
+    assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
+    let (site, meta, scope) = open(&disk);
+    View(meta.shared.begin_read().unwrap()).claims().unwrap();
+    assert!(meta.artifact(&name, &Reference::Digest(image.digest)).await.unwrap().is_some());
+    drop((site, meta));
+    assert_eq!(scope.stop(Duration::from_secs(10)).await, 0);
+}
+
+#[tokio::test]
 async fn projects_that_shared_their_rows_get_what_their_records_keep() {
     let disk = MemoryDisk::default();
     let (site, meta, scope) = open(&disk);
