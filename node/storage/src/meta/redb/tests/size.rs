@@ -10,7 +10,7 @@ use crate::meta::{MeshMembership, MetaStore as _, tests_author};
 const PUSHES: u64 = 520;
 
 /// Bytes of pages per push. The row `growth` of the benchmark has the figure for a whole node.
-const BUDGET: u64 = 4000;
+const BUDGET: u64 = 3600;
 
 fn other_site() -> RedbMeta {
     let membership = MeshMembership::clone(&tests_author().membership());
