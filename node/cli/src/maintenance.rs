@@ -44,7 +44,7 @@ impl Gc {
         }
         session.terminal.progress("collecting garbage");
         let report = self.collect(&connection)?;
-        let why = "they belong to pushes that may still be under way";
+        let why = "they were used recently, and a push may still need them";
         let coming = if self.now { coming_lines(&report.coming, why) } else { coming_text(&report.coming) };
         let text = gc_text(&report, self.dry_run) + &coming + &held_text(&report.held);
         session.terminal.answer(&text, &report)?;
@@ -84,10 +84,11 @@ pub(super) fn gc_text(report: &GcReport, dry_run: bool) -> String {
     let GcReport { examined, freed, unlinked, .. } = report;
     let size = bytes(report.freed_bytes);
     let (freed, unlinked) = (blobs(*freed), count(*unlinked, "link", "links"));
+    let manifests = |number| count(number, "untagged manifest", "untagged manifests");
     let untagged = match (report.untagged, dry_run) {
         (0, _) => String::new(),
-        (some, true) => format!("{some} untagged manifests would go, with what only they name; "),
-        (some, false) => format!("{some} untagged manifests deleted; "),
+        (some, true) => format!("{} would be deleted; ", manifests(some)),
+        (some, false) => format!("{} deleted; ", manifests(some)),
     };
     let holds = match report.released {
         0 => String::new(),

@@ -117,7 +117,7 @@ pub(super) enum Project {
     Delete {
         /// Project name.
         name: String,
-        /// Delete its repositories first.
+        /// Delete its repositories first. `portolan project undelete` then restores an empty project.
         #[arg(long)]
         with_content: bool,
         /// Delete the project and its content in one step, which `portolan project undelete` can undo. Administrators
@@ -278,6 +278,9 @@ fn undelete(
     };
     let manifests = |number: i64| count(number.unsigned_abs(), "manifest", "manifests");
     let mut text = format!("{name} is restored, with {}", manifests(back.manifests));
+    if back.manifests == 0 && back.lost == 0 {
+        text += &format!("; for images that were deleted before it, see portolan deleted list --project {name}");
+    }
     if back.lost > back.not_here {
         text += &format!("; {} must be pushed again", manifests(back.lost - back.not_here));
     }

@@ -204,7 +204,7 @@ fn cells(said: &HistoryEntry) -> Vec<String> {
 }
 
 fn rows(versions: &[HistoryEntry]) -> String {
-    table(&["TIME", "NAMES", "BY"], &versions.iter().map(cells).collect::<Vec<_>>())
+    table(&["TIME", "DIGEST", "BY"], &versions.iter().map(cells).collect::<Vec<_>>())
 }
 
 fn contested(all: &[OpenConflict]) -> String {

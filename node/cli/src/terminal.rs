@@ -170,7 +170,7 @@ impl Terminal {
         self.aside(&format!("{} Type yes to continue:", plain::lines(question)));
         let mut answer = String::new();
         let read = io::stdin().lock().read_line(&mut answer);
-        if read.is_ok() && answer.trim() == "yes" { Ok(()) } else { Err(refused) }
+        if read.is_ok() && answer.trim() == "yes" { Ok(()) } else { Err(refused.next("type the whole word yes")) }
     }
 
     /// A line beside the data. There is nobody to tell when stderr is gone.

@@ -41,7 +41,7 @@ async fn get(call: &mut Call) -> Result<Response, Error> {
         call.registry().note_login(&call.principal.actor(), &call.id);
     }
     let scopes = scopes(call.query()?.all("scope"));
-    issue(call, &call.principal, call.credentials().ok(), &scopes)
+    issue(call, &call.principal, call.credentials().ok(), &scopes).await
 }
 
 async fn post(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
@@ -62,16 +62,24 @@ async fn post(call: &Call, body: &mut Receiving) -> Result<Response, Error> {
     let principal = checked.map_err(|error| call.not_let_in(error, Challenge::administration()))?;
     call.registry().note_login(&principal.actor(), &call.id);
     let shown = ClientCredentials::Basic { name: name.to_owned(), password: ClientSecret::new(password) };
-    issue(call, &principal, Some(shown), &scopes(form.all("scope")))
+    let scopes = scopes(form.all("scope"));
+    issue(call, &principal, Some(shown), &scopes).await
 }
 
-fn issue(
+async fn issue(
     call: &Call,
     principal: &Principal,
     shown: Option<ClientCredentials>,
     asked: &[TokenScope],
 ) -> Result<Response, Error> {
-    let granted = call.gate().grant(principal, asked);
+    let mut granted = Vec::new();
+    for (at, scope) in asked.chunks(1).enumerate() {
+        // Each scope may be compared with thousands of grants.
+        if at > 0 {
+            crate::workers::breathe().await;
+        }
+        granted.extend(call.gate().grant(principal, scope));
+    }
     let deletes = |scope: &TokenScope| matches!(scope, TokenScope::Repository { actions, .. } if actions.contains(&RepositoryAction::Delete));
     let needs_authority = granted.iter().any(deletes) && call.registry().site().deletes_only_its_own();
     let issued = call.authenticator().issue(principal, granted);

@@ -243,6 +243,6 @@ fn the_root_undoes_what_a_stolen_first_site_did() {
     }
     let mut names = (0..).map(|n| format!("evil-{n}"));
     wait::until("the thief's machine to stop inviting", SOON, || {
-        evil.cli(&["mesh", "invite", &names.next()?]).stderr().contains("refuses this site").then_some(())
+        evil.cli(&["mesh", "invite", &names.next()?]).everything().contains("refuses this site").then_some(())
     });
 }

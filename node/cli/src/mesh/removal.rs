@@ -40,7 +40,8 @@ pub(super) fn revoke(
         // A box must be revocable even if its preview takes too long.
         Err(failure) => session.terminal.warn(&format!("no preview: {}", failure.cause)),
     }
-    session.sure(&format!("Permanently remove {site} from the mesh, and discard its unconfirmed records?"))?;
+    let which = if since.is_some() { "had not arrived by that time" } else { "did not arrive in time" };
+    session.sure(&format!("Permanently remove {site} from the mesh, and discard its records that {which}?"))?;
     end(session, &request(false))
 }
 

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -31,6 +31,8 @@ struct Waiter {
 struct Waiting {
     next: u64,
     line: BTreeMap<u64, Waiter>,
+    /// For each address, held by its first log-in with a password that was right before.
+    remembered: HashMap<Option<IpAddr>, Weak<Semaphore>>,
 }
 
 /// See the module.
@@ -69,13 +71,9 @@ impl Line {
     /// [`Full`].
     pub(super) async fn turn(&self, whose: Whose) -> Result<OwnedSemaphorePermit, Full> {
         let (place, first, left) = self.enter(whose)?;
-        let next = async {
-            let _first = first.acquire().await;
-            self.sure_turn().await
-        };
         let turn = tokio::select! {
             biased;
-            turn = next => turn,
+            turn = self.turn_behind(&first) => turn,
             _ = left => Err(Full),
         };
         drop(place);
@@ -83,7 +81,20 @@ impl Line {
     }
 
     /// The same for one who was let in before with the same password: there is always a place.
-    pub(super) async fn sure_turn(&self) -> Result<OwnedSemaphorePermit, Full> {
+    pub(super) async fn sure_turn(&self, address: Option<IpAddr>) -> Result<OwnedSemaphorePermit, Full> {
+        let first = {
+            let mut waiting = self.waiting();
+            waiting.remembered.retain(|_, first| first.strong_count() > 0);
+            let known = waiting.remembered.entry(address).or_default();
+            let first = known.upgrade().unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+            *known = Arc::downgrade(&first);
+            first
+        };
+        self.turn_behind(&first).await
+    }
+
+    async fn turn_behind(&self, first: &Semaphore) -> Result<OwnedSemaphorePermit, Full> {
+        let _first = first.acquire().await;
         Arc::clone(&self.turns).acquire_owned().await.map_err(|_| Full)
     }
 
@@ -158,6 +169,18 @@ mod tests {
         let line = Line::new(1);
         let turn = line.hold();
         let mut many = flood(&line, 100, |n| (1, format!("name {n}")));
+        let mut other = flood(&line, 1, |_| (2, "ann".into()));
+        drop(turn);
+        assert!(!waits(&mut many[0]) && waits(&mut many[1]) && !waits(&mut other[0]));
+    }
+
+    #[test]
+    fn remembered_passwords_take_turns_by_address_too() {
+        let line = Line::new(1);
+        let turn = line.hold();
+        let ask = |_| Box::pin(line.sure_turn(Some([192, 0, 2, 1].into()))) as Asked<'_>;
+        let mut many: Vec<_> = (0..2 * MOST).map(ask).collect();
+        assert!(many.iter_mut().all(waits), "none is refused");
         let mut other = flood(&line, 1, |_| (2, "ann".into()));
         drop(turn);
         assert!(!waits(&mut many[0]) && waits(&mut many[1]) && !waits(&mut other[0]));

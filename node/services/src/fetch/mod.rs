@@ -125,6 +125,7 @@ struct Inner {
     manifests: manifests::ManifestDownloads,
     page_slots: Arc<Semaphore>,
     shunned: peers::Shunned,
+    link_shares: peers::LinkShares,
 }
 
 /// Which download: two of one digest have nothing to do with each other when their grounds differ.
@@ -154,6 +155,7 @@ impl Fetch {
             manifests: manifests::ManifestDownloads::default(),
             page_slots: Arc::new(Semaphore::new(pages::AT_ONCE)),
             shunned: peers::Shunned::default(),
+            link_shares: peers::LinkShares::default(),
         }))
     }
 
@@ -162,6 +164,29 @@ impl Fetch {
     /// # Errors
     /// [`FetchError`], when it is clear before its first byte that none will come, or none did in time.
     pub async fn blob(
+        &self,
+        wanted: WantedContent,
+        sources: Vec<Arc<dyn ContentSource>>,
+    ) -> Result<DownloadReader, FetchError> {
+        let alone = self.fallback(&wanted);
+        match (self.begin_reading(wanted, sources.clone()).await, alone) {
+            (Err(_), Some(alone)) => self.begin_reading(alone, sources).await,
+            (begun, _) => begun,
+        }
+    }
+
+    /// A download of its own, for a caller about to join that of another repository. The upstream may refuse that
+    /// repository, or its manifest may give a wrong length.
+    fn fallback(&self, wanted: &WantedContent) -> Option<WantedContent> {
+        let FetchBasis::Upstream(name) = &wanted.ground else { return None };
+        let downloads = self.0.downloads();
+        let running = downloads.get(&(wanted.ground.clone(), wanted.digest))?;
+        let is_shared = running.repositories.iter().any(|(repository, _)| *repository != wanted.repository);
+        let ground = FetchBasis::Upstream(format!("{name} {}", wanted.repository).into());
+        is_shared.then(|| WantedContent { ground, ..wanted.clone() })
+    }
+
+    async fn begin_reading(
         &self,
         wanted: WantedContent,
         sources: Vec<Arc<dyn ContentSource>>,

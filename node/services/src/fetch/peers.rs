@@ -1,13 +1,14 @@
 //! Other sites as a source: who is likely to have a blob is asked first, the next one soon after, and the first that has
 //! it gives it, in pieces that prove themselves.
 //!
-//! State: [`Shunned`] owns who gave what was not so, for a while.
+//! State: [`Shunned`] owns who gave what was not so, for a while; [`LinkShares`] the places at each site.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
 use mesh::exchange::{self, MAX_RANGE, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream};
 use mesh::link::Link;
 use mesh::member::{MeshMember, SitePresence};
@@ -70,6 +71,27 @@ impl Shunned {
     }
 }
 
+/// A site answers only so many requests of a link at once, in order of arrival. One place stays free for small content.
+const FROM_SITE: WorkLimits = WorkLimits::for_pulls(exchange::AT_ONCE - 1, exchange::AT_ONCE * 3 / 4);
+
+/// Each project's share of the downloads from one site.
+#[derive(Debug, Default)]
+pub(super) struct LinkShares(Mutex<BTreeMap<NodeKey, WorkSlots>>);
+
+impl LinkShares {
+    /// Small content needs no place.
+    async fn take(&self, peer: NodeKey, project: ScopeId, size: Option<u64>) -> Result<Option<WorkSlot>, SourceError> {
+        if size.is_some_and(|size| size <= GROUP as u64) {
+            return Ok(None);
+        }
+        let places = {
+            let mut by_site = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            by_site.entry(peer).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
+        };
+        places.take(Party::Project(project)).await.map(Some).map_err(|full| SourceError::Unreachable(full.to_string()))
+    }
+}
+
 /// The sites of a project.
 #[derive(Debug)]
 pub(super) struct Peers {
@@ -81,6 +103,7 @@ pub(super) struct Peers {
 
 /// A site that has it.
 struct Found {
+    place: Option<WorkSlot>,
     peer: NodeKey,
     link: Link,
     incoming: Box<PeerBlobStream>,
@@ -171,7 +194,7 @@ impl Peers {
             // One more each time round: after an answer that was none, or when that takes long.
             if let Some(peer) = next.next() {
                 waiting += 1;
-                self.ask_one(peer, request.clone(), tell.clone());
+                self.ask_one(peer, scope, request.clone(), tell.clone());
             } else if waiting == 0 {
                 break;
             }
@@ -203,7 +226,13 @@ impl Peers {
     }
 
     /// Asks one site, for as long as anybody waits.
-    fn ask_one(&self, peer: NodeKey, request: PeerBlobRequest, tell: mpsc::Sender<Result<Found, SourceError>>) {
+    fn ask_one(
+        &self,
+        peer: NodeKey,
+        project: ScopeId,
+        request: PeerBlobRequest,
+        tell: mpsc::Sender<Result<Found, SourceError>>,
+    ) {
         let (fetch, member) = (self.fetch.clone(), Arc::clone(&self.member));
         self.fetch.0.parts.scope.spawn("question for a blob", async move {
             let asked = async {
@@ -216,13 +245,14 @@ impl Peers {
                     reached.map_err(|why| SourceError::Unreachable(format!("{} can't be reached: {why}", name())))
                 };
                 let first = link().await?;
+                let place = fetch.0.link_shares.take(peer, project, request.size).await?;
                 // A peer that was killed leaves links which look alive for a while.
                 let outcome = tokio::select! {
                     outcome = fetch.ask(&first, request.clone()) => Some(outcome),
                     () = fetch.0.parts.clock.sleep(DOUBT) => None,
                 };
                 match outcome {
-                    Some(Ok(incoming)) => return Ok(Found { peer, link: first, incoming }),
+                    Some(Ok(incoming)) => return Ok(Found { place, peer, link: first, incoming }),
                     // One that ended just as it was asked says nothing of the site.
                     Some(Err(SourceError::Broken(_))) if first.end().is_some() => {}
                     Some(Err(why)) => return Err(why),
@@ -231,7 +261,7 @@ impl Peers {
                 member.doubt(&first);
                 let link = link().await?;
                 let incoming = fetch.ask(&link, request).await?;
-                Ok(Found { peer, link, incoming })
+                Ok(Found { place, peer, link, incoming })
             };
             let answer = tokio::select! {
                 answer = asked => answer,
@@ -276,7 +306,7 @@ impl ContentSource for Peers {
                 FetchBasis::Repository(project, name) => (*project, repository_scope(project, name)),
                 FetchBasis::Upstream(_) => return Err(SourceError::Absent("the mesh".into())),
             };
-            let Found { peer, link, incoming } = self.look_for(wanted, (project, scope), from).await?;
+            let Found { place, peer, link, incoming } = self.look_for(wanted, (project, scope), from).await?;
             tracing::debug!(?peer, digest = %wanted.digest, from, "a blob comes from another site");
             self.gave.lock().unwrap_or_else(PoisonError::into_inner).push(peer);
             let (size, root, at) = (incoming.size(), incoming.root(), from - from % GROUP as u64);
@@ -288,7 +318,7 @@ impl ContentSource for Peers {
                 offset: at,
                 length: MAX_RANGE,
             };
-            let pieces = FromPeer { fetch: self.fetch.clone(), link, request, incoming };
+            let pieces = FromPeer { fetch: self.fetch.clone(), link, request, incoming, _place: place };
             Ok(ContentStream { size, at, pieces: Box::new(pieces) })
         })
     }
@@ -309,6 +339,7 @@ struct FromPeer {
     link: Link,
     request: PeerBlobRequest,
     incoming: Box<PeerBlobStream>,
+    _place: Option<WorkSlot>,
 }
 
 impl Pieces for FromPeer {
@@ -334,6 +365,22 @@ impl Pieces for FromPeer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn one_project_leaves_places_at_a_site_to_others() {
+        let (shares, site, busy) = (LinkShares::default(), NodeKey([1; 32]), ScopeId([1; 32]));
+        let mut running = Vec::new();
+        for _ in 0..exchange::AT_ONCE {
+            tokio::select! {
+                biased;
+                place = shares.take(site, busy, None) => running.push(place),
+                () = std::future::ready(()) => {}
+            }
+        }
+        assert_eq!(running.len(), FROM_SITE.places_each);
+        assert!(shares.take(site, busy, Some(500)).await.is_ok());
+        assert!(shares.take(site, ScopeId([2; 32]), None).await.is_ok());
+    }
 
     #[test]
     fn the_site_that_pushed_is_among_those_asked_in_a_mesh_of_any_size() {

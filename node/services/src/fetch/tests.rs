@@ -316,6 +316,16 @@ async fn a_digest_that_somebody_only_knows_brings_nobody_the_bytes_of_others() {
 }
 
 #[tokio::test]
+async fn a_refusal_for_one_repository_does_not_fail_another() {
+    let (place, bytes) = (place().await, content(2 * GROUP));
+    let of = |name: &str| WantedContent { ground: FetchBasis::Upstream("1".into()), ..wanted(name, &bytes, 1) };
+    let (none, right) = (Scripted::new(bytes.len(), []), Scripted::new(bytes.len(), [vec![give(&bytes)]]));
+    let _first = place.fetch.join(of("a/x"), sources(&[&none]));
+    let follower = place.fetch.blob(of("a/y"), sources(&[&right])).await.unwrap();
+    assert_eq!(read(follower).await.unwrap(), bytes);
+}
+
+#[tokio::test]
 async fn who_knows_the_length_can_follow_before_there_is_anything() {
     let place = place().await;
     let bytes = content(3 * GROUP);

@@ -93,14 +93,12 @@ impl UpstreamClient {
             if bytes > MAX_LIST {
                 return Err(hostile(&origin, UpstreamViolation::TooLarge(MAX_LIST as u64)));
             }
-            if listed.is_empty() && !is_list(&page, said.as_ref()) {
-                return Ok(None);
-            }
-            let parse = move || Manifest::parse(&page, said.as_ref());
+            let goes_on = !listed.is_empty();
+            let parse =
+                move || (goes_on || is_list(&page, said.as_ref())).then(|| Manifest::parse(&page, said.as_ref()));
             let index = self.0.seams.scope.run_blocking("referrers of an upstream", parse).await;
-            let index = index
-                .map_err(|lost| UpstreamError::Terms(lost.to_string()))?
-                .map_err(|fault| hostile(&origin, UpstreamViolation::Manifest(fault)))?;
+            let Some(index) = index.map_err(|lost| UpstreamError::Terms(lost.to_string()))? else { return Ok(None) };
+            let index = index.map_err(|fault| hostile(&origin, UpstreamViolation::Manifest(fault)))?;
             listed.extend_from_slice(index.children());
             if listed.len() > MAX_DESCRIPTORS {
                 return Err(hostile(&origin, UpstreamViolation::Pages));
@@ -123,7 +121,9 @@ impl UpstreamClient {
         if index.digest == *digest {
             return Ok(Vec::new());
         }
-        let index = Manifest::parse(&index.bytes, Some(&index.media_type));
+        let parse = move || Manifest::parse(&index.bytes, Some(&index.media_type));
+        let index = self.0.seams.scope.run_blocking("referrers of an upstream", parse).await;
+        let index = index.map_err(|lost| UpstreamError::Terms(lost.to_string()))?;
         Ok(index.map_err(|fault| hostile(origin, UpstreamViolation::Manifest(fault)))?.children().to_vec())
     }
 }

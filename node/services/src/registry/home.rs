@@ -1,5 +1,5 @@
 //! Tags of projects that have a home: what is pushed elsewhere is kept whole there, and acknowledged when the home has
-//! committed its tags. State: each site's places at the home.
+//! committed its tags. State: each site's places and rate at the home.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,6 +8,7 @@ use std::time::Duration;
 use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
+use protocol::record::value::TagMode;
 use protocol::{Manifest, ProjectName, Reference};
 
 use super::manifests::ManifestError;
@@ -28,14 +29,45 @@ const HEARD: Duration = Duration::from_secs(5);
 /// For the requests of one site. Each keeps an exchange of the link while layers arrive, so none waits: the site asks again.
 const FROM_SITE: WorkLimits = WorkLimits { places: 12, places_each: 8, waiting: 0, waiting_each: 0 };
 
+/// The home signs these records, so the asking site's record limits do not count them. This is their default rate.
+const EACH_RECORD: Duration = Duration::from_millis(100);
+const RECORDS_AT_ONCE: u32 = 200_000;
+
+/// Most bytes of a request's id and actor together. Both go into the audit log.
+const MAX_NAMES: usize = 1024;
+
+/// The answer to a request that must not be carried out. The store checks that the home is this site.
+fn objection(mode: Option<&TagMode>, tagging: &HomeTagRequest) -> Option<HomeVerdict> {
+    if tagging.tags.is_empty() || tagging.request.len() + tagging.actor.len() > MAX_NAMES {
+        return Some(HomeVerdict::Refused("the request has no tags, or its id or actor is too long".into()));
+    }
+    // Without a home each site signs its own tags, so that a revocation undoes them. The setting may be on its way here.
+    (!matches!(mode, Some(TagMode::Home(_)))).then_some(HomeVerdict::NotYet)
+}
+
 /// Each project's share of the tags that a site hands to this one.
 #[derive(Debug, Default)]
-pub(super) struct HomeShares(Mutex<HashMap<NodeKey, WorkSlots>>);
+pub(super) struct HomeShares {
+    places: Mutex<HashMap<NodeKey, WorkSlots>>,
+    /// The monotonic time up to which each site has used its rate.
+    used_until: Mutex<HashMap<NodeKey, Duration>>,
+}
 
 impl HomeShares {
+    fn is_over_rate(&self, peer: NodeKey, now: Duration) -> bool {
+        let used = self.used_until.lock().unwrap_or_else(PoisonError::into_inner);
+        used.get(&peer).is_some_and(|until| *until > now + EACH_RECORD * RECORDS_AT_ONCE)
+    }
+
+    fn count(&self, peer: NodeKey, records: usize, now: Duration) {
+        let mut used = self.used_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let until = used.entry(peer).or_default();
+        *until = now.max(*until) + EACH_RECORD * u32::try_from(records).unwrap_or(RECORDS_AT_ONCE);
+    }
+
     async fn take(&self, peer: NodeKey, party: Party) -> Option<WorkSlot> {
         let places = {
-            let mut by_site = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut by_site = self.places.lock().unwrap_or_else(PoisonError::into_inner);
             by_site.entry(peer).or_insert_with(|| WorkSlots::new(FROM_SITE)).clone()
         };
         places.take(party).await.ok()
@@ -97,7 +129,12 @@ impl Registry {
         Ok(())
     }
 
-    async fn tag_here(&self, scope: ScopeId, tagging: HomeTagRequest) -> Result<HomeVerdict, ManifestError> {
+    async fn tag_here(
+        &self,
+        peer: NodeKey,
+        scope: ScopeId,
+        tagging: HomeTagRequest,
+    ) -> Result<HomeVerdict, ManifestError> {
         let HomeTagRequest { request, actor, repository, digest, tags, are_new } = tagging;
         if !self.fetch.manifest(&repository, &digest).await? {
             return Ok(HomeVerdict::NotYet);
@@ -113,6 +150,8 @@ impl Registry {
         let publish = PublishManifest::of(&repository, digest, &parsed, found.bytes, self.store.due(), act);
         let (sparse, quota) = (project.sparse, self.quota_of(&project.name));
         let publish = PublishManifest { project: Some(scope), tags, tags_are_new: are_new, sparse, quota, ..publish };
+        // The manifest's record counts by its size: about a KiB for every twelve parts.
+        let records = publish.tags.len() + 1 + (publish.blobs.len() + publish.children.len()) / 12;
         let mut published = self.publish_here(publish.clone()).await;
         if let Err(ManifestError::Missing { blobs, children }) = &published
             && self.bring(&repository, blobs, children).await?
@@ -120,7 +159,10 @@ impl Registry {
             published = self.publish_here(publish).await;
         }
         match published {
-            Ok(()) => Ok(HomeVerdict::Done),
+            Ok(()) => {
+                self.upkeep.home_tags.count(peer, records, self.clock.monotonic());
+                Ok(HomeVerdict::Done)
+            }
             Err(ManifestError::Missing { .. }) => Ok(HomeVerdict::NotYet),
             Err(ManifestError::TagExists(tag)) => Ok(HomeVerdict::Exists(tag)),
             Err(error) => Err(error),
@@ -135,13 +177,17 @@ impl Home for Registry {
 
     fn tag(&self, peer: NodeKey, project: ScopeId, tagging: HomeTagRequest) -> HomeVerdictFuture<'_> {
         Box::pin(async move {
-            if self.is_leaving() {
+            let mode = self.directory.read(|book| book.project_of(&project).map(|it| it.settings.mode.clone()));
+            if let Some(verdict) = objection(mode.as_ref(), &tagging) {
+                return verdict;
+            }
+            if self.is_leaving() || self.upkeep.home_tags.is_over_rate(peer, self.clock.monotonic()) {
                 return HomeVerdict::NotYet;
             }
             let Some(_place) = self.upkeep.home_tags.take(peer, Party::Project(project)).await else {
                 return HomeVerdict::NotYet;
             };
-            self.tag_here(project, tagging).await.unwrap_or_else(|error| match error {
+            self.tag_here(peer, project, tagging).await.unwrap_or_else(|error| match error {
                 // It is on its way, or will be.
                 ManifestError::Fetch(why) => {
                     tracing::info!(%why, "the manifest that another site wants to tag has not arrived yet");
@@ -174,6 +220,32 @@ impl Home for Registry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_site_signs_for_another_in_a_project_without_a_home() {
+        let tagging = HomeTagRequest {
+            request: "r".into(),
+            actor: "ann".into(),
+            repository: "shop/app".parse().unwrap(),
+            digest: protocol::Digest::sha256(b"image"),
+            tags: vec!["1".parse().unwrap()],
+            are_new: false,
+        };
+        let home = TagMode::Home("main".into());
+        assert_eq!(objection(Some(&home), &tagging), None);
+        assert_eq!(objection(Some(&TagMode::Converge), &tagging), Some(HomeVerdict::NotYet));
+        assert!(objection(Some(&home), &HomeTagRequest { tags: Vec::new(), ..tagging.clone() }).is_some());
+        assert!(objection(Some(&home), &HomeTagRequest { actor: "a".repeat(MAX_NAMES), ..tagging }).is_some());
+    }
+
+    #[test]
+    fn a_home_writes_for_each_site_at_the_rate_of_records() {
+        let (shares, site, now) = (HomeShares::default(), NodeKey([1; 32]), Duration::from_secs(7));
+        shares.count(site, 200_010, now);
+        assert!(shares.is_over_rate(site, now));
+        assert!(!shares.is_over_rate(site, now + Duration::from_secs(1)));
+        assert!(!shares.is_over_rate(NodeKey([2; 32]), now));
+    }
 
     #[tokio::test]
     async fn one_party_cannot_fill_the_link_to_a_home() {

@@ -21,7 +21,7 @@ const MOST: usize = 1000;
 #[derive(Debug, thiserror::Error)]
 pub enum RecordsError {
     /// Nothing was ever said of it.
-    #[error("this site has no record of that: check the repository, tag and digest")]
+    #[error("this site has no record of that: check the repository, tag and digest, and `portolan deleted list`")]
     Unknown,
     /// There is nothing to undo or to choose.
     #[error(

@@ -4,11 +4,12 @@
 //! and by what is said of the upstream. What nobody stands for is answered as absent, and the client goes on to that registry
 //! itself.
 
+use http::header::LINK;
 use http::{HeaderName, HeaderValue, Method};
 
 use super::super::call::Call;
 use super::super::error::Error;
-use super::super::{Response, Surface};
+use super::super::{Response, Surface, query};
 use super::route::Route;
 use crate::auth::RepositoryAction;
 use crate::registry::MirrorProject;
@@ -73,6 +74,16 @@ impl Elsewhere {
         if let Ok(ns) = HeaderValue::try_from(&self.ns) {
             answer.headers_mut().insert(OCI_NAMESPACE, ns);
         }
+        // Without `ns`, the next page would come from a local repository of that name.
+        let link = answer.headers().get(LINK).and_then(|link| {
+            let (url, relation) = link.to_str().ok()?.split_once('>')?;
+            let mut ns = String::new();
+            query::encode(&mut ns, &self.ns);
+            HeaderValue::try_from(format!("{url}&ns={ns}>{relation}")).ok()
+        });
+        if let Some(link) = link {
+            answer.headers_mut().insert(LINK, link);
+        }
         answer
     }
 }
@@ -91,4 +102,17 @@ pub(super) fn nothing(route: &Route) -> Result<Response, Error> {
         | Route::Uploads { .. } => "NAME_UNKNOWN",
     };
     Err(Error::absent(code, "this node does not mirror that registry for you: pull from the registry directly"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_page_is_of_the_same_registry() {
+        let mut page = super::super::bare(http::StatusCode::OK);
+        crate::http::page::link(page.headers_mut(), "/v2/a/b/tags/list", None, "1", &[]);
+        let page = Elsewhere { ns: "docker.io".into(), projects: Vec::new() }.named(page);
+        assert_eq!(page.headers()[LINK], r#"</v2/a/b/tags/list?last=1&ns=docker.io>; rel="next""#);
+    }
 }

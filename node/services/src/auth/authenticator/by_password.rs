@@ -155,8 +155,11 @@ impl Authenticator {
         was_right: bool,
     ) -> Result<Checking, AuthError> {
         let Claim { name, marks, account } = claim;
-        let turn =
-            if was_right { self.line.sure_turn().await } else { self.line.turn((party, name.as_str().into())).await };
+        let turn = if was_right {
+            self.line.sure_turn(party).await
+        } else {
+            self.line.turn((party, name.as_str().into())).await
+        };
         let turn = Some(turn.map_err(|Full| AuthError::Busy)?);
         match self.find(marks) {
             Known::Right => return Ok(self.known_right(claim)),

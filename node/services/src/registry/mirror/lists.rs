@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use protocol::manifest::{MAX_BYTES, ManifestKind};
 use protocol::media_type::OCI_INDEX;
-use protocol::{Descriptor, Digest, Manifest, Tag};
+use protocol::{Descriptor, Digest, Tag};
 use serde_json::json;
 
 use super::{Inner, Mirror, MirrorError, ProxiedRepository};
@@ -94,7 +94,13 @@ impl Mirror {
             match listed {
                 Ok(listed) if listed.is_empty() => {}
                 Ok(listed) => {
-                    self.0.remember(place, &tag, &listed).await;
+                    let encode = move || {
+                        let index = json!({ "schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": listed });
+                        let bytes = Bytes::from(index.to_string());
+                        (Digest::sha256(&bytes), bytes, listed)
+                    };
+                    let (digest, bytes, listed) = self.0.parts.scope.run_blocking("encode referrers", encode).await?;
+                    self.0.remember(place, &tag, digest, bytes).await;
                     return Ok(listed.into_iter().map(referrer).collect());
                 }
                 Err(error) => why = Some(error),
@@ -108,10 +114,7 @@ impl Mirror {
 }
 
 impl Inner {
-    async fn remember(&self, place: &ProxiedRepository, tag: &Tag, listed: &[Descriptor]) {
-        let index = json!({ "schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": listed });
-        let bytes = Bytes::from(index.to_string());
-        let digest = Digest::sha256(&bytes);
+    async fn remember(&self, place: &ProxiedRepository, tag: &Tag, digest: Digest, bytes: Bytes) {
         let last = self.last(place, tag).await.ok().flatten();
         if bytes.len() > MAX_BYTES || last.is_some_and(|last| last.digest == digest) {
             return;
@@ -132,8 +135,8 @@ impl Inner {
             Some(last) => self.local(place, &last.digest).await?,
             None => None,
         };
-        let index = here.and_then(|here| Manifest::parse(&here.bytes, Some(&here.media_type)).ok());
-        let index = index.ok_or(MirrorError::Upstream(error))?;
+        let Some(here) = here else { return Err(error.into()) };
+        let index = self.parse(here.bytes, here.media_type).await.ok_or(MirrorError::Upstream(error))?;
         Ok(index.children().iter().cloned().map(referrer).collect())
     }
 }

@@ -112,6 +112,17 @@ impl Inner {
         Ok(None)
     }
 
+    /// Parses a manifest. A large one waits for its turn.
+    pub(super) async fn parse(&self, bytes: Bytes, media_type: MediaType) -> Option<Manifest> {
+        let is_large = bytes.len() as u64 >= LARGE;
+        let parse = move || Manifest::parse(&bytes, Some(&media_type)).ok();
+        if !is_large {
+            return parse();
+        }
+        let turn = Arc::clone(&self.parsing).acquire_owned().await.ok();
+        self.parts.scope.run_blocking("parse a large manifest", move || (parse(), turn)).await.ok()?.0
+    }
+
     fn wanted(&self, whose: Whose<'_>, read: &Read) {
         let manifest = (read.manifest.digest, read.size());
         self.note(|shelf, now| {
@@ -279,8 +290,8 @@ impl Inner {
         media_type: &MediaType,
     ) {
         let kept = self.parts.store.cache((&place.repository, place.scope), digest, bytes.clone(), self.act()).await;
-        match (kept, Manifest::parse(bytes, Some(media_type))) {
-            (Ok(true), Ok(parsed)) => {
+        match (kept, self.parse(bytes.clone(), media_type.clone()).await) {
+            (Ok(true), Some(parsed)) => {
                 let (media_type, bytes) = (media_type.clone(), bytes.clone());
                 let read = Read::of(StoredManifest { digest: *digest, media_type, bytes }, &parsed);
                 self.wanted(place.whose(), &read);
