@@ -77,8 +77,13 @@ pub(super) fn held_text(held: &HoldTotals) -> String {
     text
 }
 
+/// The site that wrote a change, and the site that asked for it.
+pub(super) fn site_text(site: &str, via: Option<&str>) -> String {
+    via.map_or_else(|| site.to_owned(), |via| format!("{site} for {via}"))
+}
+
 fn origin(by: &ChangeOrigin) -> String {
-    format!("{} by {} at {}", moment(by.at), by.actor, by.site)
+    format!("{} by {} at {}", moment(by.at), by.actor, site_text(&by.site, by.via.as_deref()))
 }
 
 fn project_row(project: &DeletedProject) -> Vec<String> {
@@ -95,7 +100,7 @@ fn image_row(image: &ImageOnHold) -> Vec<String> {
         (None, None) => "its push is void".into(),
     };
     let name = format!("{}@{}", image.repository, image.digest);
-    vec![name, image.tags.join(","), bytes(image.size), deleted, moment(image.until)]
+    vec![name, image.tags.join(","), bytes(image.size), bytes(image.stored), deleted, moment(image.until)]
 }
 
 fn list_text(list: &DeletedContent) -> String {
@@ -105,7 +110,10 @@ fn list_text(list: &DeletedContent) -> String {
     let tables: [(&[&str], Vec<Vec<String>>); 3] = [
         (&["PROJECT", "ID", "DELETED", "NOTE"], list.projects.iter().map(project_row).collect()),
         (&["POSSIBLY UNSEEN PUSH", "PROJECT ID", "PUSHED"], pushes.collect()),
-        (&["IMAGE", "TAGS", "SIZE", "DELETED", "HELD UNTIL"], list.images.iter().map(image_row).collect()),
+        (
+            &["IMAGE", "TAGS", "SIZE", "STORED HERE", "DELETED", "HELD UNTIL"],
+            list.images.iter().map(image_row).collect(),
+        ),
     ];
     let mut parts: Vec<_> =
         tables.iter().filter(|(_, rows)| !rows.is_empty()).map(|(head, rows)| table(head, rows)).collect();

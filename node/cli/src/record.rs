@@ -204,7 +204,12 @@ fn cells(said: &HistoryEntry) -> Vec<String> {
 }
 
 fn rows(versions: &[HistoryEntry]) -> String {
-    table(&["TIME", "DIGEST", "BY"], &versions.iter().map(cells).collect::<Vec<_>>())
+    let row = |version: &HistoryEntry| {
+        let site = super::deleted::site_text(&version.site, version.via.as_deref());
+        let note = if version.void { "void" } else { "" };
+        [cells(version), vec![site, note.to_owned()]].concat()
+    };
+    table(&["TIME", "DIGEST", "BY", "SITE", "NOTE"], &versions.iter().map(row).collect::<Vec<_>>())
 }
 
 fn contested(all: &[OpenConflict]) -> String {
@@ -235,7 +240,13 @@ mod tests {
     use super::*;
 
     fn said(digest: Option<Digest>) -> HistoryEntry {
-        HistoryEntry { digest, actor: "admin".into(), at: Timestamp(1_800_000_000_000), record: "ab".into() }
+        HistoryEntry {
+            digest,
+            actor: "admin".into(),
+            at: Timestamp(1_800_000_000_000),
+            record: "ab".into(),
+            ..HistoryEntry::default()
+        }
     }
 
     #[test]

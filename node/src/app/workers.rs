@@ -66,6 +66,8 @@ impl Node {
             self.until_stopped("what was before this node joined", Arc::clone(migration).follow());
         }
         self.until_stopped("projects that were made twice", Arc::clone(&self.twins).follow());
+        let registry = self.registry.clone();
+        self.until_stopped("changes requested by stolen sites", async move { registry.follow_thefts().await });
         let (site, names) = (Arc::clone(&self.site), config.mesh.names());
         self.until_stopped("names of sites", async move { site.follow_names(&RealNetwork, &names).await });
         let site = Arc::clone(&self.site);

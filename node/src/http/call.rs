@@ -88,7 +88,7 @@ impl Call {
             if has_password { self.not_let_in(error, help()) } else { Error::authentication(error, help()) }
         };
         let principal = outcome.map_err(refused)?;
-        let through = self.through().filter(|_| self.method() == "DELETE");
+        let through = self.through();
         self.principal = principal.from(self.client.address).forwarded_by(through.map(|through| &through.caller.node));
         self.shown = !matches!(credentials, ClientCredentials::None | ClientCredentials::Session(_));
         Ok(())

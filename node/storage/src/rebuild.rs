@@ -45,6 +45,8 @@ pub struct RebuildReport {
     pub manifests: u64,
     /// Manifests not published because something they name is not here, damaged, or of another length.
     pub incomplete: u64,
+    /// Manifests not published because this site may not create the project of [`REPOSITORY`].
+    pub without_project: u64,
     /// Rows older than a collection, whose bytes came back from the trash.
     pub revived: u64,
     /// Records held against the rows that follow from them.
@@ -74,7 +76,18 @@ impl std::fmt::Display for RebuildReport {
             self.missing,
             self.records,
             self.differences
-        )
+        )?;
+        if self.without_project > 0 {
+            write!(
+                f,
+                "\n{} newer manifests were not recovered, because only an authority can create the project \
+                 lost-found. Those that other sites know return from there. To recover the rest before a scrub \
+                 removes them: create lost-found at an authority, start this node, run `portolan snapshot` once it \
+                 lists the project, stop it, and rebuild again",
+                self.without_project
+            )?;
+        }
+        Ok(())
     }
 }
 
@@ -106,8 +119,12 @@ impl Rebuild {
         self.store.meta().create_project(project, self.act()).await?;
         self.check_rows().await?;
         let (images, indexes) = self.find().await?;
-        for digest in images.iter().chain(&indexes) {
-            self.recover(digest).await?;
+        if self.store.meta().scope(&self.repository.project()).await?.is_some() {
+            for digest in images.iter().chain(&indexes) {
+                self.recover(digest).await?;
+            }
+        } else {
+            self.report.without_project = (images.len() + indexes.len()) as u64;
         }
         let checked = check::rows_follow_records(self.store.meta()).await?;
         for difference in &checked.differences {

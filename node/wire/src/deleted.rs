@@ -21,6 +21,8 @@ pub struct ChangeOrigin {
     /// The account.
     pub actor: String,
     pub site: String,
+    /// The site that asked `site` to write it, if any.
+    pub via: Option<String>,
     /// In milliseconds since 1970.
     #[schemars(with = "u64")]
     pub at: Timestamp,
@@ -58,10 +60,12 @@ pub struct ImageOnHold {
     pub repository: RepositoryName,
     #[schemars(with = "String")]
     pub digest: Digest,
-    /// Deleted tags that pointed to it last.
+    /// Deleted tags that pointed to it last, and tags of its void pushes.
     pub tags: Vec<String>,
     /// In bytes, with its layers and parts.
     pub size: u64,
+    /// The bytes of it that this site stores. A layer that several parts share counts once.
+    pub stored: u64,
     /// Null if it is void, or went with its project.
     pub deleted: Option<ChangeOrigin>,
     /// The ID of its project, if that is deleted.

@@ -17,6 +17,12 @@ pub struct HistoryEntry {
     pub at: Timestamp,
     /// The ID of the record.
     pub record: String,
+    /// The site that wrote it.
+    pub site: String,
+    /// The site that asked `site` to write it, if any.
+    pub via: Option<String>,
+    /// Whether it has no effect because its site lost its rights.
+    pub void: bool,
 }
 
 /// Concurrent versions that an administrator has to choose between.

@@ -168,6 +168,10 @@ pub struct RemovedSite {
     /// Sites that it had admitted.
     pub issued: Vec<AdmittedSite>,
     pub rotate: SecretsToRotate,
+    /// The time of the compromise that applies, in milliseconds since 1970; null for a retired site.
+    pub since: Option<u64>,
+    /// The time of the compromise by the revocation that this one repeats or corrects; null for a first one.
+    pub earlier_since: Option<u64>,
 }
 
 /// A site that the removed site had admitted.
@@ -196,10 +200,14 @@ pub struct RemovalPreview {
     pub issued: Vec<String>,
     /// The time of the compromise that applies, in milliseconds since 1970.
     pub since: Option<u64>,
+    /// The time of the compromise by the revocation that this one repeats or corrects; null for a first one.
+    pub earlier_since: Option<u64>,
     /// What exists now and not afterwards. A tag that moves back is also in `returns`, with its other digest.
     pub goes: AffectedItems,
     /// What the site admitted, created or pushed, and still exists afterwards.
     pub stays: AffectedItems,
+    /// What the site deleted or had an authority delete before that time, and is still deleted afterwards.
+    pub stays_deleted: AffectedItems,
     /// What exists afterwards and not now.
     pub returns: AffectedItems,
     /// What to check before going on.

@@ -188,6 +188,49 @@ fn a_verdict_reaches_pushes_that_the_authority_had_not_heard_of() {
 }
 
 #[test]
+fn a_home_undoes_the_tags_that_it_signed_for_a_thief() {
+    let first = start(0, None);
+    let mut home = start(0, Some(invite(&first, "plant", &[])));
+    let shop = start(0, Some(invite(&first, "shop-7", &[])));
+    until_upgraded(&first);
+    until_upgraded(&home);
+    knows_three(&shop);
+    let desk = Desk::with_root_key(&first);
+    desk.run(&first, "portolan project set library tag_home=plant");
+    let ci = robot(&first, &shop, "library");
+    for node in [&home, &shop] {
+        let project = || node.web().get("/api/v2.0/projects/library").json();
+        wait::until("the home", SOON, || (project()["metadata"]["tag_home"] == "plant").then_some(()));
+    }
+    let good = push::image(&ci(&first), "library/app", "1", "good");
+    let [.., evil] = ["new", "mended", "1"].map(|tag| push::image(&ci(&shop), "library/app", tag, tag));
+    let mended = push::image(&ci(&first), "library/app", "mended", "a later honest push");
+    serves(&first, "library", &evil);
+    drop(shop);
+    let manifest = |name: &str| first.web().get(&format!("/v2/library/app/manifests/{name}"));
+    let settles = |live: &PushedImage, names: &[&str], evil_status| {
+        serves(&first, "library", live);
+        wait::until("the tags and the thief's image", SOON, || {
+            (tags(&first, "library/app") == names && manifest(&evil.digest).status == evil_status).then_some(())
+        });
+        assert_eq!(manifest("mended").body, mended.manifest);
+    };
+
+    home.stop();
+    let output = desk.run(&first, blocks()[1]);
+    shows(&output, "goes", &tag(&evil));
+    shows(&output, "comes back", &tag(&good));
+    home.restart();
+    settles(&good, &["1", "mended"], 404);
+
+    shows(&desk.run(&first, "portolan mesh revoke shop-7 --since 0s"), "comes back", &tag(&evil));
+    settles(&evil, &["1", "mended", "new"], 200);
+
+    shows(&desk.run(&first, &blocks()[4].replace("FIRST-SITE", "shop-7")), "goes", &tag(&evil));
+    settles(&good, &["1", "mended"], 404);
+}
+
+#[test]
 fn a_stolen_authority_is_suspended_and_its_own_suspension_ends_with_it() {
     let first = start(0, None);
     let hub = start(0, Some(invite(&first, "hub", &["--authority"])));

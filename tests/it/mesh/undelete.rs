@@ -51,6 +51,7 @@ fn what_a_thief_deleted_or_a_wrong_verdict_voided_returns_from_the_own_disk() {
     until("the delete", || held_after_gc(&first) == 1);
     let listed = &deleted(&first, "library")["images"][0];
     assert_eq!((&listed["tags"], &listed["deleted"]["site"]), (&json!(["ours"]), &json!("plant")));
+    assert_eq!(listed["stored"], ours.manifest.len() + ours.config.len() + ours.layers[0].len());
     assert!(first.cli(&["status"]).stdout().contains("1 deleted manifest ("));
     let name = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
     assert!(plant.cli(&["--site", &name, "deleted", "release", "--yes"]).expect_failure().contains("directly"));
@@ -69,12 +70,54 @@ fn what_a_thief_deleted_or_a_wrong_verdict_voided_returns_from_the_own_disk() {
         said(&first, &["mesh", "revoke", "plant", "--since", since, "--yes"]);
         assert_eq!(held_after_gc(&first), 1);
         assert_eq!([serves(&first, "library/app:ours", &ours), serves(&first, "library/app:theirs", &theirs)], served);
+        let is_void = !served[1];
+        let pushed = &said(&first, &["tag", "history", "library/app:theirs"])[0];
+        assert_eq!((&pushed["site"], &pushed["void"]), (&json!("plant"), &json!(is_void)));
+        assert_eq!(first.cli(&["tag", "history", "library/app:theirs"]).stdout().contains("void"), is_void);
+        assert_eq!(deleted(&first, "library")["images"][0]["tags"][0], if is_void { "theirs" } else { "ours" });
+        let again = first.cli(&["mesh", "revoke", "plant", "--dry-run"]).stdout();
+        assert!(again.contains("already revoked; the time of the theft remains"), "{again}");
+        assert_eq!(again.contains("stays gone  tag library/app:ours"), !is_void, "{again}");
     }
     said(&first, &["undelete", "library/app:ours"]);
     assert!(serves(&first, "library/app:ours", &ours));
     assert_eq!(held_after_gc(&first), 0);
     delete(&first, "library/app", &ours);
     assert_eq!(held_after_gc(&first), 0, "what was deleted here gives its space back");
+}
+
+#[test]
+fn an_invited_site_recovers_images_that_are_newer_than_its_snapshot() {
+    let mut hub = TestNode::with(setup(None));
+    enrol(&hub.admin(), "ann");
+    appoint(&hub.admin(), "library", "ann", 1);
+    let mut shop = TestNode::with(setup(Some(invite(&hub, "shop", &[]))));
+    until_let_in(&shop, "ann", PILOT);
+    let ann = shop.web().signed_in("ann", PILOT);
+    shop.cli(&["snapshot"]).expect_success();
+    let known = push::image(&ann, "library/app", "known", "known");
+    until("the push", || serves(&hub, "library/app:known", &known));
+    delete(&hub, "library/app", &known);
+    push::image(&hub.admin(), "library/app", "later", "later");
+    hub.stop();
+    let unsent = push::image(&ann, "library/app", "unsent", "unsent");
+    shop.kill9();
+    let report = shop.cli(&["rebuild-index", "--yes"]).expect_success().everything();
+    assert!(report.contains(" 0 left out") && report.contains("create lost-found at an authority"), "{report}");
+
+    hub.restart();
+    shop.restart();
+    until("the records", || shop.web().get("/v2/library/app/manifests/later").status == 200);
+    said(&shop, &["undelete", "library/app:known"]);
+    until("the restored image", || serves(&hub, "library/app:known", &known));
+
+    said(&hub, &["project", "create", "lost-found"]);
+    until("the project", || shop.cli(&["project", "list"]).stdout().contains("lost-found"));
+    shop.cli(&["snapshot"]).expect_success();
+    shop.stop();
+    shop.cli(&["rebuild-index", "--yes"]).expect_success();
+    shop.restart();
+    until("the recovered image", || serves(&hub, &format!("lost-found/recovered@{}", unsent.digest), &unsent));
 }
 
 #[test]
@@ -132,6 +175,7 @@ fn deletes_that_crossed_other_changes_can_be_taken_back() {
 
     said(&plant, &["project", "discard", "remade", "--id", &id, "--yes"]);
     assert_eq!(said(&plant, &["deleted", "release", "--project", "remade", "--yes"])["released"], 4);
+    until("the audit event", || said(&plant, &["audit", "list"]).to_string().contains("deleted images of remade"));
     said(&plant, &["gc", "--now"]);
     until("the discard", || !first.cli(&["status"]).stdout().contains("unseen"));
     until("the copy", || serves(&first, &format!("remade/app@{}", unseen.digest), &unseen));
@@ -151,11 +195,25 @@ fn a_revocation_undoes_the_deletes_that_the_authority_made_for_the_stolen_site()
     thief.send("DELETE", &path, &[], &[]).expect(202);
     assert_eq!(held_after_gc(&hub), 1, "a forwarded delete is not the hub's own");
 
-    said(&hub, &["mesh", "revoke", "shop", "--yes"]);
+    for command in [&["deleted", "list"][..], &["tag", "history", "library/app:good"]] {
+        let text = hub.cli(command).stdout();
+        assert!(text.contains(" for shop") && !text.contains("via:"), "{text}");
+    }
+    let late = hub.cli(&["mesh", "revoke", "shop", "--dry-run"]).stdout();
+    assert!(late.contains("stays gone  tag library/app:good") && !late.contains("app:dead"), "{late}");
+    enrol(&hub.admin(), "bob");
+    for command in
+        ["group create crew", "group members add crew bob", "project member add library crew --group --role guest"]
+    {
+        hub.cli(&command.split_whitespace().collect::<Vec<_>>()).expect_success();
+    }
+    let rotate = said(&hub, &["mesh", "revoke", "shop", "--yes"])["rotate"].clone();
+    assert_eq!(rotate["people"], json!(["admin", "ann", "bob"]));
     assert!(!serves(&hub, "library/app:good", &good), "it was deleted before the theft");
     let preview = hub.cli(&["mesh", "revoke", "shop", "--since", "1h", "--dry-run"]).stdout();
     assert!(preview.contains("comes back  tag library/app:good"), "{preview}");
-    said(&hub, &["mesh", "revoke", "shop", "--since", "1h", "--yes"]);
+    let corrected = hub.cli(&["mesh", "revoke", "shop", "--since", "1h", "--yes"]).expect_success().stdout();
+    assert!(corrected.contains("theft changes from") && corrected.contains("passwords: admin ann bob"), "{corrected}");
     assert!(serves(&hub, "library/app:good", &good) && !serves(&hub, "library/app:dead", &dead));
 }
 

@@ -33,15 +33,22 @@ pub(super) fn revoke(
 ) -> Result<Exit, Failure> {
     let (how, since) = (RemovalReason::Compromised, super::since::read(session, since)?);
     let request = |preview| RemoveSiteReq { site: site.into(), how, since, preview };
+    let mut action = format!("Permanently remove {site} from the mesh");
     match session.connection()?.call::<RemovalPreview>(&format!("{API}/mesh/endings"), &request(true), LONG) {
         Ok(preview) if dry_run => return print_preview(session, site, &preview, &preview),
-        Ok(preview) => announce(session, site, &preview),
+        Ok(preview) => {
+            announce(session, site, &preview);
+            if preview.earlier_since.is_some() {
+                let verb = if preview.earlier_since == preview.since { "Repeat" } else { "Correct" };
+                action = format!("{verb} the revocation of {site}");
+            }
+        }
         Err(failure) if dry_run => return Err(failure),
         // A box must be revocable even if its preview takes too long.
         Err(failure) => session.terminal.warn(&format!("no preview: {}", failure.cause)),
     }
     let which = if since.is_some() { "had not arrived by that time" } else { "did not arrive in time" };
-    session.sure(&format!("Permanently remove {site} from the mesh, and discard its records that {which}?"))?;
+    session.sure(&format!("{action}, and discard its records that {which}?"))?;
     end(session, &request(false))
 }
 
@@ -86,12 +93,20 @@ fn preview_text(site: &str, preview: &RemovalPreview, now: Timestamp) -> String 
     let since = preview.since.map(Timestamp);
     let by = since.map_or_else(|| "in time".into(), |at| format!("by {} ({})", moment(at), ago(now, at)));
     let mut text = format!("All sites will discard the records of {site} that did not reach the authority {by}.");
+    if let Some(again) = repeat_text(site, preview.earlier_since, preview.since) {
+        text = format!("{again}.\n{text}");
+    }
     for records in &preview.written {
         let project = records.project.as_ref().map_or_else(|| "mesh-wide".into(), |name| format!("in {name}"));
         let kept = count(records.stands, "record", "records");
         text.push_str(&format!("\n{}: {kept} kept, {} discarded", line(&project), records.void));
     }
-    for (heading, list) in [("goes", &preview.goes), ("comes back", &preview.returns), ("stays", &preview.stays)] {
+    for (heading, list) in [
+        ("goes", &preview.goes),
+        ("comes back", &preview.returns),
+        ("stays", &preview.stays),
+        ("stays gone", &preview.stays_deleted),
+    ] {
         for item in list.items.iter().take(SHOWN) {
             let digest: String = item.digest.iter().flat_map(|digest| digest.chars().take(19)).collect();
             let row = format!("{} {} {digest}", item.kind, item.name);
@@ -111,12 +126,21 @@ fn preview_text(site: &str, preview: &RemovalPreview, now: Timestamp) -> String 
     text
 }
 
+/// How a revocation differs from the one before it; `None` for a first one.
+fn repeat_text(site: &str, earlier: Option<u64>, since: Option<u64>) -> Option<String> {
+    let (from, to) = (moment(Timestamp(earlier?)), moment(Timestamp(since?)));
+    let change = if earlier == since { format!("remains {to}") } else { format!("changes from {from} to {to}") };
+    Some(format!("{} was already revoked; the time of the theft {change}", line(site)))
+}
+
 /// The result of a removal, with the work left for the administrator.
 fn removal_text(removed: &RemovedSite) -> String {
     let admitted = |stands: bool| -> Vec<String> {
         removed.issued.iter().filter(|one| one.stands == stands).map(|one| one.site.clone()).collect()
     };
-    let mut text = format!("{} is removed from the mesh\n", line(&removed.site));
+    let mut text = repeat_text(&removed.site, removed.earlier_since, removed.since)
+        .unwrap_or_else(|| format!("{} is removed from the mesh", line(&removed.site)));
+    text.push('\n');
     for (names, heading) in [
         (&admitted(true), "sites it admitted that stay in the mesh"),
         (&admitted(false), "sites it admitted that need a new invitation"),

@@ -205,7 +205,7 @@ impl Principal {
         self
     }
 
-    /// The same one, whose delete this site forwarded.
+    /// The same one, whose request this site forwarded.
     #[must_use]
     pub fn forwarded_by(mut self, site: Option<&protocol::identity::NodeKey>) -> Self {
         self.via.forwarded_by = site.map(protocol::delete_hold::ForwardingSite::of);

@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
+use protocol::delete_hold::ForwardingSite;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::record::value::TagMode;
@@ -145,7 +146,8 @@ impl Registry {
         let parsed = Manifest::parse(&found.bytes, Some(&found.media_type))?;
         let project = self.store.meta().project(&repository.project()).await.map_err(InternalFault::from)?;
         let project = project.ok_or(ManifestError::NoProject)?;
-        let via = ActorOrigin { credential: Credential::Site, ..ActorOrigin::default() };
+        let forwarded_by = Some(ForwardingSite::of(&peer));
+        let via = ActorOrigin { credential: Credential::Site, forwarded_by, ..ActorOrigin::default() };
         let act = Act { actor: actor.into(), at: self.clock.now(), request: request.into(), via };
         let publish = PublishManifest::of(&repository, digest, &parsed, found.bytes, self.store.due(), act);
         let (sparse, quota) = (project.sparse, self.quota_of(&project.name));

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::Timestamp;
-use protocol::record::ScopeId;
 use protocol::record::governed::Entity;
-use protocol::roster::Roster as _;
+use protocol::record::{GrantAction, ScopeId};
 use serde_json::json;
 use wire::membership::{PendingJoins, RemovalPreview, RemovedSite, SecretsToRotate};
 use wire::sites::{MeshOverview, SitePing};
 
 use super::Registry;
+use super::forwarded_changes::UndoProgress;
 use crate::auth::full_name;
 use crate::directory::DirectorySnapshot;
 use crate::mesh::root::{SignedRootStatements, UnsignedRootStatements};
@@ -150,14 +150,14 @@ impl Registry {
         ending: SiteEndReason,
         request: &Arc<str>,
     ) -> Result<RemovedSite, MeshError> {
-        // As long as it is in the roster.
-        let had = self.scopes_of(site);
         let ended = self.mesh.end(site, ending, self.act(permit.actor(), request)).await?;
         self.hear_of_accounts().await;
-        Box::pin(self.undo_forwarded_deletes(&ended.node, &self.act(permit.actor(), request))).await?;
+        Box::pin(self.undo_forwarded(&mut UndoProgress::default())).await?;
+        let had = self.scopes_of(&ended.node);
+        let was_authority = self.store.meta().trust().may_admit(&ended.node);
         let rotate = match ending {
             SiteEndReason::Retired => SecretsToRotate::default(),
-            SiteEndReason::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had)),
+            SiteEndReason::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had, was_authority)),
         };
         Ok(RemovedSite { rotate, ..ended })
     }
@@ -173,21 +173,21 @@ impl Registry {
         since: Option<Timestamp>,
         signer: VerdictSigner,
     ) -> Result<RemovalPreview, MeshError> {
-        let is_by_this_site = matches!(signer, VerdictSigner::ThisSite);
         let mut preview = self.mesh.outlook(site, since, signer).await?;
-        if is_by_this_site {
-            Box::pin(self.preview_forwarded_deletes(site, &mut preview)).await?;
-        }
+        Box::pin(self.preview_forwarded(site, &mut preview)).await?;
         Ok(preview)
     }
 
-    /// The projects a site may hold.
+    /// The projects that any grant of a site let it hold, also after its rights ended.
     fn scopes_of(&self, site: &str) -> BTreeSet<ScopeId> {
         let Some(node) = self.mesh.key_of(site) else { return BTreeSet::new() };
-        let roster = self.mesh.records().present();
+        let trust = self.store.meta().trust();
+        let grants: Vec<_> = trust.grants_of(&node).collect();
         self.directory.read(|book| {
-            let scopes = book.projects().map(|project| project.scope);
-            scopes.filter(|scope| roster.may_hold(&node, scope)).collect()
+            let held = book.projects().filter(|project| {
+                grants.iter().any(|grant| trust.allows(grant, GrantAction::Hold, &project.scope, Some(&project.name)))
+            });
+            held.map(|project| project.scope).collect()
         })
     }
 
@@ -266,17 +266,22 @@ fn audited(invite: &SiteToInvite) -> (String, serde_json::Value) {
 }
 
 /// Whose secrets a site may know that had these projects.
-fn to_rotate(book: &DirectorySnapshot, had: &BTreeSet<ScopeId>) -> SecretsToRotate {
+fn to_rotate(book: &DirectorySnapshot, had: &BTreeSet<ScopeId>, was_authority: bool) -> SecretsToRotate {
     let robots = book.robots().filter(|robot| robot.scope.is_none_or(|scope| had.contains(&scope)));
     let members: BTreeSet<u32> = had
         .iter()
         .flat_map(|scope| book.members(scope))
-        .filter_map(|(key, _)| match key.entity {
-            Entity::User(id) => Some(id),
-            Entity::Group(_) => None,
+        .flat_map(|(key, _)| match key.entity {
+            Entity::User(id) => vec![id],
+            Entity::Group(id) => {
+                book.group_by_id(id).into_iter().flat_map(|group| &group.is.members).copied().collect()
+            }
         })
         .collect();
-    let people = book.users().filter(|user| user.is.administrator || members.contains(&user.is.id));
+    // An authority holds every password verifier. Any site may hold those of people with a list of sites to log in at.
+    let people = book.users().filter(|user| {
+        was_authority || user.is.administrator || members.contains(&user.is.id) || book.login_at(user).is_some()
+    });
     SecretsToRotate {
         robots: robots.take(MAX_NAMED).map(|robot| full_name(book, robot)).collect(),
         people: people.take(MAX_NAMED).map(|user| user.name.to_string()).collect(),

@@ -15,7 +15,7 @@ mod configuration;
 mod copy;
 mod deleted;
 mod describe;
-mod forwarded_deletes;
+mod forwarded_changes;
 pub mod governed;
 mod holders;
 mod home;
@@ -233,7 +233,8 @@ impl Registry {
     }
 
     pub(crate) fn act(&self, actor: &Actor, request: &Arc<str>) -> Act {
-        let (name, request) = (Arc::clone(&actor.name), Arc::clone(request));
+        // No name may pass for the mark of a forwarded change.
+        let (name, request) = (actor.name.replace(storage::meta::VIA_MARK, " via ").into(), Arc::clone(request));
         Act { actor: name, at: self.clock.now(), request, via: actor.via }
     }
 

@@ -1,22 +1,26 @@
 //! The list of deleted projects and of images on hold, and the operator's order to release the holds. No state.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use protocol::record::{ScopeId, StoredRecord};
 use protocol::view::Topic;
-use protocol::{Digest, ProjectName, RepositoryName};
+use protocol::{Digest, Manifest, ProjectName, RepositoryName, manifest};
+use serde_json::json;
 use wire::deleted::{ChangeOrigin, DeletedContent, DeletedProject, DeletedProjectPush, ImageOnHold};
+use wire::history::HistoryEntry;
 
 use super::maintenance::{GcMode, GcReport};
+use super::records::history_entry;
 use super::{InternalFault, Registry};
 use crate::jobs::JobWaitError;
 use crate::policy::AdminPermit;
 use ground::workers::breathe;
+use storage::audit::{AuditEvent, AuditResource};
 use storage::meta::closed::ClosedProject;
 use storage::meta::holds::ManifestHold;
-use storage::meta::{MetaError, Page};
+use storage::meta::{MetaError, Operation, Page};
 
 /// Holds or tags read at once.
 const PAGE: usize = 256;
@@ -25,7 +29,10 @@ const PAGE: usize = 256;
 const NEWEST_TAGS: usize = 10_000;
 
 /// Versions of a tag in which its last digest is looked for.
-const VERSIONS: usize = 8;
+const VERSIONS: usize = 100;
+
+/// Manifests and layers of one image whose sizes are added up.
+const MOST_PARTS: usize = 10_000;
 
 /// The ID under which a deleted project is shown.
 fn project_id(scope: &ScopeId) -> String {
@@ -89,11 +96,19 @@ impl Registry {
         }
         let mut tags = BTreeMap::new();
         for hold in newest {
-            let until = self.store.hold_end(&hold);
+            let (until, stored) = (self.store.hold_end(&hold), Box::pin(self.stored_size(&hold)).await?);
             let ManifestHold { project, repository, digest, size, .. } = hold;
             let deleted_project = closed.iter().any(|closed| closed.scope == project).then(|| project_id(&project));
-            let mut image =
-                ImageOnHold { repository, digest, tags: Vec::new(), size, deleted: None, deleted_project, until };
+            let mut image = ImageOnHold {
+                repository,
+                digest,
+                tags: Vec::new(),
+                size,
+                stored,
+                deleted: None,
+                deleted_project,
+                until,
+            };
             let repository = &image.repository;
             if meta.scope(&repository.project()).await? == Some(project) {
                 if !tags.contains_key(repository) {
@@ -106,6 +121,28 @@ impl Registry {
             list.images.push(image);
         }
         Ok(list)
+    }
+
+    /// The bytes of an image that are on this site's disk.
+    async fn stored_size(&self, hold: &ManifestHold) -> Result<u64, InternalFault> {
+        let (mut open, mut seen, mut bytes) = (vec![(hold.digest, Some(hold.media_type.clone()))], BTreeSet::new(), 0);
+        while let Some((digest, manifest_type)) = open.pop() {
+            let Some(row) = self.store.meta().held(&digest).await? else { continue };
+            bytes += row.size;
+            let Some(media_type) = manifest_type else { continue };
+            let body = self.store.read_whole(&digest, manifest::MAX_BYTES as u64, &self.scope).await?;
+            let Some(body) = body else { continue };
+            let Ok(parsed) = Manifest::parse(&body, Some(&media_type)) else { continue };
+            open.extend(
+                parsed
+                    .children()
+                    .iter()
+                    .map(|child| (child.digest, Some(child.media_type.clone())))
+                    .chain(parsed.blobs().map(|blob| (blob.digest, None)))
+                    .filter(|(part, _)| seen.len() < MOST_PARTS && seen.insert(*part)),
+            );
+        }
+        Ok(bytes)
     }
 
     async fn show_deleted_project(&self, closed: &ClosedProject) -> Result<DeletedProject, MetaError> {
@@ -136,28 +173,27 @@ impl Registry {
     }
 
     fn change_origin(&self, stored: &StoredRecord) -> ChangeOrigin {
-        let (trust, body) = (self.store.meta().trust(), stored.record.body());
-        ChangeOrigin {
-            actor: body.map(|body| body.actor.clone()).unwrap_or_default(),
-            site: body.and_then(|body| trust.grant(&body.grant)).map(|grant| grant.site.clone()).unwrap_or_default(),
-            at: stored.record.time().moment(),
-        }
+        let HistoryEntry { actor, site, via, at, .. } = history_entry(&self.store.meta().trust(), stored);
+        ChangeOrigin { actor, site, via, at }
     }
 
-    /// The deleted tags of a repository, by the digest that each pointed to last.
+    /// The deleted tags of a repository, by the digest that each pointed to last, and the tags of void pushes.
     async fn last_tags(&self, repository: &RepositoryName) -> Result<BTreeMap<Digest, Vec<String>>, MetaError> {
         let (meta, mut found, mut after) = (self.store.meta(), BTreeMap::<Digest, Vec<String>>::new(), None);
         loop {
             let page = meta.tags_ever(repository, Page { after, limit: PAGE }).await?;
             for tag in &page.items {
-                let versions = match meta.tag_history(repository, tag, VERSIONS).await {
+                let versions = match self.tag_versions(repository, tag, VERSIONS).await {
                     // A version that another site wrote may be unreadable.
                     Err(MetaError::Damaged(_)) => continue,
                     versions => versions?,
                 };
-                if versions.first().is_some_and(|newest| newest.digest.is_none())
-                    && let Some(digest) = versions.iter().find_map(|version| version.digest)
-                {
+                let (void, valid): (Vec<_>, Vec<_>) = versions.into_iter().partition(|version| version.void);
+                let mut digests: BTreeSet<Digest> = void.iter().filter_map(|version| version.digest).collect();
+                if valid.first().is_some_and(|newest| newest.digest.is_none()) {
+                    digests.extend(valid.iter().find_map(|version| version.digest));
+                }
+                for digest in digests {
                     found.entry(digest).or_default().push(tag.to_string());
                 }
             }
@@ -180,6 +216,9 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<GcReport, JobWaitError<InternalFault>> {
         let released = self.store.release_holds(project).await.map_err(|error| JobWaitError::Failed(error.into()))?;
+        let name = format!("deleted images of {}", project.map_or("all projects", ProjectName::as_str));
+        let event = AuditEvent::done(Operation::Purge, AuditResource::Artifact, name);
+        self.note(permit.actor(), request, AuditEvent { after: Some(json!({ "released": released })), ..event });
         let actor = self.act(permit.actor(), request).actor;
         tracing::warn!(released, %actor, "deleted images were released before their holds ended");
         let report = self.collect_garbage(permit, GcMode::None, None, request).await?;

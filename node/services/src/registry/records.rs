@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use protocol::delete_hold::ForwardingSite;
 use protocol::record::value::ManifestValue;
 use protocol::record::{MAX_PREV, RecordId, StoredRecord, ValueLayout as _};
+use protocol::trust::{Judge as _, MeshTrust};
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Tag, manifest};
 use wire::history::{HistoryEntry, OpenConflict};
 
@@ -83,28 +85,36 @@ impl From<MetaError> for RecordsError {
     }
 }
 
-fn version_entry(version: &TagVersion) -> HistoryEntry {
-    let TagVersion { digest, actor, at, record } = version;
-    HistoryEntry { digest: *digest, actor: actor.as_ref().to_owned(), at: *at, record: record.to_string() }
+/// A record as it is shown, with the names of its sites.
+pub(super) fn history_entry(trust: &MeshTrust, held: &StoredRecord) -> HistoryEntry {
+    let (record, body) = (&held.record, held.record.body());
+    let signed = body.map_or("", |body| body.actor.as_str());
+    let (actor, via) = forwarded_by(trust, signed).unzip();
+    HistoryEntry {
+        digest: TagVersion::read(held).ok().and_then(|version| version.digest),
+        actor: actor.unwrap_or(signed).to_owned(),
+        at: record.time().moment(),
+        record: record.id().to_string(),
+        site: body.and_then(|body| trust.grant(&body.grant)).map(|grant| grant.site.clone()).unwrap_or_default(),
+        via,
+        void: trust.judge(record, None, None).is_err(),
+    }
 }
 
-fn head_entry(held: &StoredRecord) -> HistoryEntry {
-    TagVersion::read(held).map_or_else(|_| other_entry(held), |version| version_entry(&version))
+/// Splits the actor of a forwarded change into the account and the name of the forwarding site.
+fn forwarded_by<'a>(trust: &MeshTrust, actor: &'a str) -> Option<(&'a str, String)> {
+    let (account, suffix) = actor.split_at(actor.rfind(' ')?);
+    let node = trust.nodes().find(|node| ForwardingSite::of(node).actor_suffix() == suffix)?;
+    let grant = trust.grants_of(&node).filter_map(|id| trust.grant(&id)).max_by_key(|grant| grant.not_after)?;
+    Some((account, grant.site.clone()))
 }
 
-/// A version of something else than a tag.
-fn other_entry(held: &StoredRecord) -> HistoryEntry {
-    let record = &held.record;
-    let actor = record.body().map(|body| body.actor.clone()).unwrap_or_default();
-    HistoryEntry { digest: None, actor, at: record.time().moment(), record: record.id().to_string() }
-}
-
-fn open_conflict(conflict: &Conflict) -> OpenConflict {
+fn open_conflict(trust: &MeshTrust, conflict: &Conflict) -> OpenConflict {
     OpenConflict {
         kind: conflict.topic.kind.to_string(),
         what: called(&conflict.topic),
         sides: conflict.count,
-        heads: conflict.heads.iter().map(head_entry).collect(),
+        heads: conflict.heads.iter().map(|head| history_entry(trust, head)).collect(),
     }
 }
 
@@ -120,11 +130,24 @@ impl Registry {
         tag: &Tag,
         limit: usize,
     ) -> Result<Vec<HistoryEntry>, RecordsError> {
-        let versions = self.store.meta().tag_history(repository, tag, limit.clamp(1, MOST)).await?;
+        let versions = self.tag_versions(repository, tag, limit.clamp(1, MOST)).await?;
         if versions.is_empty() {
             return Err(RecordsError::Unknown);
         }
-        Ok(versions.iter().map(version_entry).collect())
+        Ok(versions)
+    }
+
+    /// The newest versions of a tag, including void ones.
+    pub(super) async fn tag_versions(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        limit: usize,
+    ) -> Result<Vec<HistoryEntry>, MetaError> {
+        let meta = self.store.meta();
+        let ids = meta.tag_history(repository, tag, limit).await?.iter().map(|version| version.record).collect();
+        let (records, trust) = (meta.held_records(ids).await?, meta.trust());
+        Ok(records.iter().map(|held| history_entry(&trust, held)).collect())
     }
 
     /// Conflicts nobody has settled.
@@ -132,7 +155,8 @@ impl Registry {
     /// # Errors
     /// [`InternalFault`].
     pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalFault> {
-        Ok(self.store.meta().conflicts(MOST).await?.iter().map(open_conflict).collect())
+        let (conflicts, trust) = (self.store.meta().conflicts(MOST).await?, self.store.meta().trust());
+        Ok(conflicts.iter().map(|conflict| open_conflict(&trust, conflict)).collect())
     }
 
     /// Settles what a tag names; answers with that.

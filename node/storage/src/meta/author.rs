@@ -13,7 +13,8 @@ use protocol::record::value::{
 };
 use protocol::record::{
     HybridClock, HybridTime, Incarnation, MAX_ACTOR, MAX_PREV, MAX_VALUE, MalformedRecord, MeshId, Position,
-    RaiseBound, Record, RecordDraft, RecordId, RecordKey, RecordLookup, ScopeId, StoredRecord, ValueLayout as _,
+    RaiseBound, Record, RecordDraft, RecordId, RecordKey, RecordKind, RecordLookup, ScopeId, StoredRecord,
+    ValueLayout as _,
 };
 use protocol::seam::Entropy;
 use protocol::trust::{IdBlock, MeshTrust};
@@ -220,7 +221,8 @@ impl Author {
         let seq = pen.seq.saturating_add(1);
         // More are merged in steps: what is not named here stays a head.
         let prev = heads.iter().take(MAX_PREV).copied().collect();
-        let suffix = act.via.forwarded_by.map(|site| site.actor_suffix()).unwrap_or_default();
+        let is_content = matches!(topic.kind, RecordKind::TAG | RecordKind::MANIFEST);
+        let suffix = act.via.forwarded_by.filter(|_| is_content).map(|site| site.actor_suffix()).unwrap_or_default();
         let actor = format!("{}{suffix}", shortened(&act.actor, MAX_ACTOR - suffix.len()));
         let draft = RecordDraft {
             scope: topic.scope,

@@ -107,6 +107,15 @@ pub struct Act {
     pub via: ActorOrigin,
 }
 
+/// In the actor of a record, separates the name from the mark of a forwarded change.
+pub const VIA_MARK: &str = " via:";
+
+/// The actor of a record without that mark.
+#[must_use]
+pub fn actor_name(actor: &str) -> &str {
+    actor.rsplit_once(VIA_MARK).map_or(actor, |(name, _)| name)
+}
+
 /// By what an actor was known, and from where the request came.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActorOrigin {
@@ -114,7 +123,7 @@ pub struct ActorOrigin {
     pub credential: Credential,
     /// The client's address; none for the machine's own operator and for what the node does by itself.
     pub address: Option<IpAddr>,
-    /// The site, no authority, that forwarded a delete. It goes into the records, and is not stored otherwise.
+    /// The site that forwarded the request. It is stored only in the records of tags and manifests.
     #[serde(skip)]
     pub forwarded_by: Option<protocol::delete_hold::ForwardingSite>,
 }
@@ -302,7 +311,7 @@ impl TagVersion {
         let body = held.record.body().ok_or("the record has a newer format")?;
         let value = held.value.as_deref().map(|value| Value::read(body.kind, value));
         let Some(Ok(Value::Tagged(tagged))) = value else { return Err("the record is not about a tag") };
-        let (actor, at) = (body.actor.as_str().into(), held.record.time().moment());
+        let (actor, at) = (actor_name(&body.actor).into(), held.record.time().moment());
         Ok(Self { digest: tagged.digest, actor, at, record: held.record.id() })
     }
 }

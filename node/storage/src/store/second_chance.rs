@@ -65,9 +65,11 @@ impl Store {
         if self.meta().blob(repository, &digest).await?.is_some_and(|row| row.quarantined.is_none()) {
             return Ok(());
         }
+        // After a rebuild from an older snapshot, a file can be in its place without a row.
+        let is_in_place = self.open(&digest)?.is_some();
         let found = match self.meta().held(&digest).await? {
             Some(row) => Some((row.size, row.root)).filter(|_| row.quarantined.is_none()),
-            None if self.engines.blobs.revive(&digest).await? => match self.open(&digest)? {
+            None if is_in_place || self.engines.blobs.revive(&digest).await? => match self.open(&digest)? {
                 Some(blob) => {
                     let read = Reading::new(blob, &digest).verified(scope).await.map_err(BlobStoreError::from)?;
                     read.map(|found| (found.size, found.root))

@@ -62,6 +62,10 @@ impl Site {
             return Err(self.not_below(&trust, &node));
         }
         let under = under(&trust, &node);
+        let stolen_since = |trust: &MeshTrust| {
+            trust.compromised_since(&node).filter(|_| ending != SiteEndReason::Retired).map(|at| at.0)
+        };
+        let earlier_since = stolen_since(&trust);
         match ending {
             SiteEndReason::Retired => {
                 let retired = Revocation::new(Target::Node(node), RevocationVerdict::Retired { farewell: None });
@@ -82,6 +86,8 @@ impl Site {
             site: site.into(),
             node: node.to_string(),
             issued: issued.collect(),
+            since: stolen_since(&trust),
+            earlier_since,
             ..RemovedSite::default()
         })
     }

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::ProjectName;
+use protocol::delete_hold::ForwardingSite;
 use protocol::identity::NodeKey;
 use protocol::record::value::Value;
-use protocol::record::{RecordId, RecordKind, RecordLookup as _, RecordSet, ScopeId};
+use protocol::record::{MAX_PREV, Record, RecordId, RecordKind, RecordLookup as _, RecordSet, ScopeId};
 use protocol::trust::{Judge as _, MeshTrust, VerdictDraft, VerdictTerms, VoidReason};
-use protocol::view::{MemoryViewStore, Topic, View};
+use protocol::view::{MemoryViewStore, Topic, View, ViewStore as _};
 use wire::membership::{AffectedItem, AffectedItems, AffectedRecords, RemovalPreview};
 
 use super::arrivals::Seen;
@@ -32,13 +33,32 @@ const RECORD_BYTES: usize = 1024;
 struct Survey {
     /// The topics with a record that becomes void or valid.
     changed: BTreeSet<Topic>,
-    /// The topics with a record of the node that stays valid.
+    /// The topics with a record that stays valid, which the node wrote or asked for.
     kept: BTreeSet<Topic>,
     written: BTreeMap<Option<String>, AffectedRecords>,
     /// Records that should stay, and that another verdict voids.
     overruled: u64,
     /// Whether a bound was reached.
     is_partial: bool,
+}
+
+/// The records that the compromised site wrote, and those that others wrote for it before the theft.
+struct SiteChanges {
+    node: NodeKey,
+    suffix: String,
+    since: protocol::Timestamp,
+}
+
+impl SiteChanges {
+    fn of(draft: &VerdictDraft<'_>) -> Self {
+        let node = draft.order().node;
+        Self { node, suffix: ForwardingSite::of(&node).actor_suffix(), since: draft.since() }
+    }
+
+    fn includes(&self, record: &Record) -> bool {
+        let is_forwarded = record.body().is_some_and(|body| body.actor.ends_with(&self.suffix));
+        record.author() == self.node || (is_forwarded && record.time().moment() < self.since)
+    }
 }
 
 impl Site {
@@ -66,7 +86,7 @@ impl Site {
         let mut lists = Lists::default();
         let admitted = under(&before, &node);
         lists.add_sites(&before, &after, &admitted);
-        lists.add_content(&before, &after, &records, &topics, node);
+        lists.add_content(&before, &after, &records, &topics, &SiteChanges::of(&draft));
 
         let mut warnings = Vec::new();
         if draft.since() < joined(&before, &node) {
@@ -109,8 +129,10 @@ impl Site {
             written: survey.written.into_values().collect(),
             issued: admitted.into_iter().map(|(_, site)| site).collect(),
             since: Some(draft.since().0),
+            earlier_since: before.compromised_since(&node).map(|since| since.0),
             goes: bounded(lists.goes),
             stays: bounded(lists.stays),
+            stays_deleted: bounded(lists.stays_deleted),
             returns: bounded(lists.returns),
             warnings,
         })
@@ -125,10 +147,11 @@ impl Site {
     ) -> Result<Survey, MeshError> {
         let (node, authors) = (draft.order().node, after.changed_since(before));
         let wanted: BTreeSet<RecordId> = draft.kept().collect();
+        let site = SiteChanges::of(draft);
         let mut survey = Survey::default();
         self.each_seen(Seen::UNKNOWN, |held, _| {
             let (record, is_own) = (&held.record, held.record.author() == node);
-            if !is_own && !authors.contains(&record.author()) {
+            if !site.includes(record) && !authors.contains(&record.author()) {
                 return;
             }
             let judged = after.judge(record, None, None);
@@ -142,7 +165,7 @@ impl Site {
             }
             let topics = match (before.judge(record, None, None).is_ok(), judged.is_ok()) {
                 (true, false) | (false, true) => &mut survey.changed,
-                (true, true) if is_own => &mut survey.kept,
+                (true, true) if site.includes(record) => &mut survey.kept,
                 _ => return,
             };
             let is_shown =
@@ -180,6 +203,7 @@ impl Site {
 struct Lists {
     goes: Vec<AffectedItem>,
     stays: Vec<AffectedItem>,
+    stays_deleted: Vec<AffectedItem>,
     returns: Vec<AffectedItem>,
 }
 
@@ -209,12 +233,15 @@ impl Lists {
         after: &MeshTrust,
         records: &RecordSet,
         topics: &BTreeSet<Topic>,
-        node: NodeKey,
+        site: &SiteChanges,
     ) {
         let views = [before, after].map(|trust| View::from_scratch(*trust.mesh(), records, trust));
         for topic in topics {
             let [before, after] = views.each_ref().map(|view| live(view, records, topic).unzip());
-            self.add(before.0, after.0, after.1 == Some(node));
+            if before.0.is_none() && after.0.is_none() {
+                self.stays_deleted.extend(deleted_by(&views[1], records, topic, site));
+            }
+            self.add(before.0, after.0, after.1 == Some(site.node));
         }
     }
 }
@@ -240,6 +267,32 @@ fn live(view: &View<MemoryViewStore>, records: &RecordSet, topic: &Topic) -> Opt
         _ => item("project", facts.name?.to_string(), None),
     };
     Some((shown, held.record.author()))
+}
+
+/// The project, tag or image of a topic, if a delete of the site is in force on it.
+fn deleted_by(
+    view: &View<MemoryViewStore>,
+    records: &RecordSet,
+    topic: &Topic,
+    site: &SiteChanges,
+) -> Option<AffectedItem> {
+    let facts = view.facts(&topic.scope);
+    let deletes: Vec<RecordId> = if topic.kind == RecordKind::PROJECT {
+        facts.closings().collect()
+    } else {
+        view.kept().heads(topic, true, MAX_PREV).into_iter().map(|rank| rank.id).collect()
+    };
+    if !deletes.iter().filter_map(|id| records.get(id)).any(|held| site.includes(&held.record)) {
+        return None;
+    }
+    match topic.kind {
+        RecordKind::TAG => topic.key.as_tag().map(|(repository, tag)| item("tag", format!("{repository}:{tag}"), None)),
+        RecordKind::MANIFEST => {
+            let (repository, digest) = topic.key.as_manifest()?;
+            Some(item("image", repository.to_string(), Some(digest.to_string())))
+        }
+        _ => Some(item("project", facts.name?.to_string(), None)),
+    }
 }
 
 fn bounded(mut items: Vec<AffectedItem>) -> AffectedItems {
