@@ -154,7 +154,8 @@ impl Registry {
         self.hear_of_accounts().await;
         Box::pin(self.undo_forwarded(&mut UndoProgress::default())).await?;
         let had = self.scopes_of(&ended.node);
-        let was_authority = self.store.meta().trust().may_admit(&ended.node);
+        let trust = self.store.meta().trust();
+        let was_authority = trust.nodes().any(|node| trust.may_admit(&node) && node.to_string() == ended.node);
         let rotate = match ending {
             SiteEndReason::Retired => SecretsToRotate::default(),
             SiteEndReason::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had, was_authority)),
