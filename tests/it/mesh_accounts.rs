@@ -274,6 +274,31 @@ fn what_a_site_may_not_change_an_authority_changes_for_who_may() {
 }
 
 #[test]
+fn a_limited_site_forwards_hidden_and_absent_names_alike() {
+    let hub = TestNode::with(setup(None));
+    let id = made(&hub.admin(), "/projects", &json!({ "project_name": "vault" }));
+    robot(&hub.admin(), "vault");
+    let robots = hub.admin().get(&format!("/api/v2.0/robots?q=Level%3Dproject%2CProjectID%3D{id}")).json();
+    enrol(&hub.admin(), "ann");
+    appoint(&hub.admin(), "library", "ann", 1);
+    let edge = TestNode::with(setup(Some(invite(&hub, "edge", &["--project", "library", "--project", "vault"]))));
+    until_let_in(&edge, "ann", PILOT);
+    let sites = said(&hub, &["mesh", "sites"]);
+    let main = sites.as_array().unwrap().iter().find(|site| site["here"] == true).unwrap()["site"].as_str().unwrap();
+    let ann = edge.web().signed_in("ann", PILOT);
+    for (method, path, hidden, absent, status) in [
+        ("POST", "mesh/projects/X/merge", "vault".to_owned(), "no-such", 404),
+        ("GET", "projects/X/artifacts?page=x", id.to_string(), "999", 404),
+        ("DELETE", "robots/X", robots[0]["id"].to_string(), "999", 403),
+    ] {
+        for name in [hidden.as_str(), absent] {
+            let target = format!("/api/v2.0/{}", path.replace('X', name));
+            assert_eq!(ann.send(method, &target, &[("Portolan-Site", main)], &[]).status, status, "{target}");
+        }
+    }
+}
+
+#[test]
 fn an_upstream_login_stays_at_the_site_where_it_is_entered() {
     const SECRET: &str = "s3cret-of-the-upstream";
     let first = TestNode::with(setup(None));

@@ -121,6 +121,16 @@ fn refusal(error: &Error, request: &str) -> ForwardedResponse {
     ForwardedResponse { status: error.status().as_u16(), headers: vec![kind], body: error.body(request).into() }
 }
 
+/// Whether a header points outside this node's API. Clients follow these with their credentials.
+fn leads_away(name: &str, value: &str) -> bool {
+    let is_own = |url: &str| url.strip_prefix(PREFIX).is_some_and(|rest| rest.starts_with('/'));
+    match name {
+        "location" => !is_own(value),
+        "link" => !value.starts_with('<') || !value.split('<').skip(1).all(is_own),
+        _ => false,
+    }
+}
+
 /// What another site answered, as an answer of this one.
 pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
     let mut response = super::Response::new(super::body::Body::full(answered.body));
@@ -128,7 +138,7 @@ pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
     let status = StatusCode::from_u16(answered.status).ok();
     let status = status.filter(|status| !status.is_redirection() && !status.is_informational());
     *response.status_mut() = status.unwrap_or(StatusCode::BAD_GATEWAY);
-    for (name, value) in answered.headers {
+    for (name, value) in answered.headers.into_iter().filter(|(name, value)| !leads_away(name, value)) {
         // Another site says what it says, not what this one does with connections and cookies.
         let known = REPEATED.contains(&name.as_str()).then(|| HeaderName::try_from(name).ok()).flatten();
         if let (Some(name), Ok(value)) = (known, HeaderValue::try_from(value)) {
@@ -141,6 +151,20 @@ pub(super) fn repeated(answered: ForwardedResponse) -> super::Response {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn another_site_cannot_link_to_another_host() {
+        for (name, value, is_kept) in [
+            ("location", "/api/v2.0/projects/7", true),
+            ("location", "//other.example/api/v2.0/projects/7", false),
+            ("link", "</api/v2.0/users?page=1>; rel=prev , </api/v2.0/users?page=3>; rel=next", true),
+            ("link", "</api/v2.0/users?page=1>; rel=prev , <https://other.example/>; rel=next", false),
+        ] {
+            let headers = vec![(name.into(), value.into())];
+            let answer = repeated(ForwardedResponse { status: 200, headers, body: Bytes::new() });
+            assert_eq!(answer.headers().contains_key(name), is_kept, "{value}");
+        }
+    }
 
     #[test]
     fn another_site_cannot_redirect_a_client() {

@@ -150,7 +150,7 @@ fn manifests_that_went_with_their_site_are_unknown_and_block_no_referrers() {
     let mut sparing = setup(None);
     sparing.config.push_str("manifests = \"used\"\n");
     let hub = TestNode::with(sparing);
-    let mut van = TestNode::with(setup(Some(invite(&hub, "van", &[]))));
+    let mut van = TestNode::with(setup(Some(invite(&hub, "van", &["--authority"]))));
     until_administered(&van);
     wait::until("the project", SOON, || (van.admin().get(REPOSITORIES).status == 200).then_some(()));
     let image = large(&van.admin(), "1");

@@ -509,6 +509,16 @@ impl DirectorySnapshot {
         })
     }
 
+    /// Those of [`Self::memberships`] that cover the whole project. Reads none of the person's grants.
+    pub fn whole_memberships(&self, scope: &ScopeId, user: u32) -> impl Iterator<Item = (&MemberKey, &Arc<Member>)> {
+        let entities = std::iter::once(Entity::User(user)).chain(self.groups_of(user).map(Entity::Group));
+        let members = self.members.get(scope).filter(|_| !self.users.is_contested(user));
+        entities.filter_map(move |entity| {
+            let whole = MemberKey { entity, repositories: None };
+            members?.range(whole.clone()..).next().filter(|(key, _)| **key == whole)
+        })
+    }
+
     /// A robot of a project, or of the system, by the name it was given.
     #[must_use]
     pub fn robot(&self, scope: Option<ScopeId>, name: &str) -> Option<&RobotEntry> {

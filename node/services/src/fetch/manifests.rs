@@ -201,7 +201,10 @@ impl Fetch {
             peers.misled(&wanted);
             return Err(FetchError::Wrong(format!("its digest is {actual}")));
         }
-        let parsed = Manifest::parse(&bytes, said.media_type.as_ref())
+        let kind = said.media_type;
+        let parsed = self
+            .parse_in_turn(repository, bytes.clone(), move |it| Manifest::parse(it, kind.as_ref()))
+            .await?
             .map_err(|why| FetchError::Wrong(format!("the manifest can't be read: {why}")))?;
         let store = &self.0.parts.store;
         let receive = PublishManifest::of(repository, *digest, &parsed, bytes, store.due(), self.0.act());

@@ -33,6 +33,21 @@ pub(super) struct Said {
 }
 
 impl Fetch {
+    /// Runs `parse` on the bytes of a manifest. A large one waits for its project's turn on the blocking pool.
+    pub(crate) async fn parse_in_turn<T: Send + 'static>(
+        &self,
+        repository: &RepositoryName,
+        bytes: bytes::Bytes,
+        parse: impl FnOnce(&bytes::Bytes) -> T + Send + 'static,
+    ) -> Result<T, FetchError> {
+        if bytes.len() < LARGE {
+            return Ok(parse(&bytes));
+        }
+        let turn = self.0.parsing.take(self.scope_of(repository).map_or(Party::Operator, Party::Project)).await;
+        let turn = turn.map_err(|full| FetchError::Unreachable(full.to_string()))?;
+        Ok(self.0.parts.scope.run_blocking("parse a large manifest", move || (parse(&bytes), turn)).await?.0)
+    }
+
     /// The scope of a repository's project.
     pub(super) fn scope_of(&self, repository: &RepositoryName) -> Option<ScopeId> {
         self.0.parts.directory.read(|book| Some(book.project(&repository.project())?.scope))

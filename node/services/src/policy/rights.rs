@@ -165,9 +165,15 @@ fn by_membership(
     permission: Permission,
     on: AccessTarget<'_>,
 ) -> Option<Because> {
-    let mut memberships = book.memberships(&project.scope, user);
-    let (key, _) =
-        memberships.find(|(key, member)| covers(key, permission, on) && permits(book, member, permission))?;
+    const SEE: Permission = Permission::new(Resource::Project, super::Verb::Read);
+    let gives =
+        |(key, member): &(&MemberKey, &Arc<Member>)| covers(key, permission, on) && permits(book, member, permission);
+    // One request may ask for every permission in a project, and a person may have thousands of grants there.
+    let (key, _) = if matches!(on, AccessTarget::Project(_)) && permission != SEE {
+        book.whole_memberships(&project.scope, user).find(gives)?
+    } else {
+        book.memberships(&project.scope, user).find(gives)?
+    };
     Some(Because::Member(key.clone()))
 }
 

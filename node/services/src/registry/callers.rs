@@ -54,6 +54,15 @@ impl Registry {
         }
     }
 
+    /// As [`Self::site_covers_project`], but a project that is hidden from the caller counts only if an absent one would.
+    pub fn site_covers_project_for(&self, caller: &Principal, site: &NodeKey, key: &ProjectKey) -> bool {
+        let is_known = caller.scope_allows_administration()
+            && self.directory.read(|book| key.find(book).is_some_and(|it| rights::knows_of(book, caller.kind(), it)));
+        let covers_name =
+            |name: &str| name.parse().is_ok_and(|name| self.site().records().present().would_hold(site, None, &name));
+        (is_known || matches!(key, ProjectKey::Name(name) if covers_name(name))) && self.site_covers_project(site, key)
+    }
+
     /// Whether a robot belongs to a project that a site holds.
     pub fn site_covers_robot(&self, site: &NodeKey, id: u32) -> bool {
         let scope = self.directory.read(|book| book.robot_by_id(id)?.scope);

@@ -143,7 +143,8 @@ impl Registry {
         let found =
             self.store.meta().manifest(&repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
         let Some(found) = found else { return Ok(HomeVerdict::NotYet) };
-        let parsed = Manifest::parse(&found.bytes, Some(&found.media_type))?;
+        let (bytes, kind) = (found.bytes.clone(), found.media_type);
+        let parsed = self.fetch.parse_in_turn(&repository, bytes, move |it| Manifest::parse(it, Some(&kind))).await??;
         let project = self.store.meta().project(&repository.project()).await.map_err(InternalFault::from)?;
         let project = project.ok_or(ManifestError::NoProject)?;
         let forwarded_by = Some(ForwardingSite::of(&peer));

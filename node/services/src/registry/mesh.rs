@@ -155,7 +155,7 @@ impl Registry {
         Box::pin(self.undo_forwarded(&mut UndoProgress::default())).await?;
         let had = self.scopes_of(&ended.node);
         let trust = self.store.meta().trust();
-        let was_authority = trust.nodes().any(|node| trust.may_admit(&node) && node.to_string() == ended.node);
+        let was_authority = self.mesh.key_of(&ended.node).is_some_and(|node| trust.may_admit(&node));
         let rotate = match ending {
             SiteEndReason::Retired => SecretsToRotate::default(),
             SiteEndReason::Compromised { .. } => self.directory.read(|book| to_rotate(book, &had, was_authority)),

@@ -186,7 +186,9 @@ impl Registry {
             let Some(stored) = meta.manifest(repository, &reference).await.map_err(InternalFault::from)? else {
                 continue;
             };
-            let Ok(manifest) = Manifest::parse(&stored.bytes, Some(&stored.media_type)) else { continue };
+            let kind = stored.media_type;
+            let parsed = self.fetch.parse_in_turn(repository, stored.bytes, move |it| Manifest::parse(it, Some(&kind)));
+            let Ok(manifest) = parsed.await? else { continue };
             fetched.manifests += 1;
             // Its signatures are here when the job ends.
             let mut accessories = self.attached_digests(repository, &stored.digest).await?;

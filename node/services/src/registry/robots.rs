@@ -96,7 +96,9 @@ fn check_giver<'g>(
     giver: PrincipalKind,
     gifts: impl IntoIterator<Item = &'g RequestedPermission>,
 ) -> Result<(), DirectoryError> {
-    for RequestedPermission { namespace, permission } in gifts {
+    // A body can repeat one permission a thousand times, and all other changes wait for this check.
+    let mut seen = std::collections::BTreeSet::new();
+    for RequestedPermission { namespace, permission } in gifts.into_iter().filter(|gift| seen.insert(*gift)) {
         if !may_hand_on(book, giver, *permission, namespace) {
             return Err(DirectoryError::Refused(format!(
                 "this account can't grant {permission} in {namespace}, because it does not hold that permission itself"

@@ -27,6 +27,7 @@ use crate::http::query::Query;
 use crate::http::{refusals, surveys};
 use crate::mesh::forward::{ForwardError, ForwardedIdentity, ForwardedRequest};
 use crate::mesh::roster::SiteRoster;
+use crate::policy::Verb;
 use crate::workers::places::WorkSlot;
 
 /// How long a request waits for its turn to ask other sites.
@@ -219,8 +220,13 @@ pub(super) fn tells(call: &Call) -> impl Fn(Option<&ScopeId>) -> bool {
 /// Refuses what a site that is not for all projects would learn by handing it on: that of others there are any.
 pub(super) async fn check(call: &Call, matched: &Matched, body: &mut Receiving) -> Result<(), Error> {
     let Some((node, _)) = partial(call) else { return Ok(()) };
-    let covers = |key: &ProjectKey| call.registry().site_covers_project(&node, key);
-    let covers_robot = |id: &str| id.parse().is_ok_and(|id| call.registry().site_covers_robot(&node, id));
+    let covers = |key: &ProjectKey| call.registry().site_covers_project_for(&call.principal, &node, key);
+    let knows_robot = |id: u32| {
+        let may = |verb| call.gate().permit_robot(&call.principal, verb, id).is_ok();
+        [Verb::Read, Verb::Update, Verb::Delete].into_iter().any(may)
+    };
+    let covers_robot =
+        |id: &str| id.parse().is_ok_and(|id| knows_robot(id) && call.registry().site_covers_robot(&node, id));
     let prefix = call.gate().visible(&call.principal, |directory| directory.robot_prefix());
     let said = if matched.route.places.is_empty() {
         Value::Null

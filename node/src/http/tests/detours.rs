@@ -210,6 +210,21 @@ async fn nobody_brings_back_an_account_that_may_do_more() {
 }
 
 #[tokio::test]
+async fn rights_in_a_whole_project_do_not_depend_on_grants() {
+    let edge = Edge::start().await;
+    edge.open_project("shop").await;
+    edge.enrol("ann").await;
+    let grant = json!({ "repository": "app", "entity_type": "u", "entity_name": "ann", "role_id": 2 });
+    assert_eq!(edge.order("POST", "/mesh/projects/shop/grants", grant).await.status, 201);
+    let ann = basic_of("ann", PILOT);
+    let repeated = robot("project", "ci", -1, &[within("shop", &["metadata:list"; 500])]);
+    assert_eq!(edge.ask(&ann, "GET", "/projects/shop", Value::Null).await.status, 200);
+    assert_eq!(edge.ask(&ann, "POST", "/robots", repeated.clone()).await.status, 403);
+    edge.appoint("shop", json!({ "username": "ann" }), 1).await;
+    assert_eq!(edge.ask(&ann, "POST", "/robots", repeated).await.status, 201);
+}
+
+#[tokio::test]
 async fn patterns_that_are_costly_to_compare_are_bounded() {
     let edge = Edge::start().await;
     edge.open_project("shop").await;

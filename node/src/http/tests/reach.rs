@@ -59,6 +59,7 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::SUSPENSION, Reach::Unsaid("has keys and places alone")),
     (RecordKind::FAREWELL, Reach::Unsaid("has places alone")),
     (RecordKind::CUT, Reach::Unsaid("no version writes it")),
+    (RecordKind::RECEIPT, Reach::Unsaid("has keys and places alone")),
     (RecordKind::LEVEL, Reach::Unsaid("has numbers alone")),
     (RecordKind::SITE, Reach::Unsaid("no version writes it")),
     (RecordKind::USER, Reach::Words(&[("zz-user-name", "memberships and log-ins name people, also offline")])),

@@ -72,13 +72,14 @@ impl Mirror {
         while let Some(digest) = waiting.pop() {
             let served = self.manifest(place, &Reference::Digest(digest), false).await?;
             let MirroredManifest::Here(StoredManifest { bytes, media_type, .. }) = served.found else { continue };
-            let Ok(manifest) = Manifest::parse(&bytes, Some(&media_type)) else { continue };
+            let Some(manifest) = self.0.parse(bytes.clone(), media_type).await else { continue };
             fetched.manifests += 1;
             job.log(format!("manifest {digest}"));
             self.fetch_blobs(place, &manifest, &mut fetched, job).await?;
             let referrers = self.referrers(place, &digest).await.unwrap_or_default();
-            let more =
-                wanted(&bytes, &place.proxied.platforms).into_iter().chain(referrers.iter().map(|one| one.digest));
+            let platforms = place.proxied.platforms.clone();
+            let children = self.0.parts.scope.run_blocking("choose platforms", move || wanted(&bytes, &platforms));
+            let more = children.await?.into_iter().chain(referrers.iter().map(|one| one.digest));
             for next in more {
                 if seen.len() < MOST && seen.insert(next) {
                     waiting.push(next);

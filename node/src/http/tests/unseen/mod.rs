@@ -78,7 +78,7 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
     let text = |texts: &[&str]| texts.iter().map(ToString::to_string).collect();
     match (param.name, param.holds) {
         ("project_id" | "reference_id", _) => vec![world.id("project").to_string()],
-        ("id", _) => text(&["0123456789abcdef"]),
+        ("id" | "deleted_project", _) => text(&["0123456789abcdef"]),
         ("limit", _) => text(&["1"]),
         (_, Holds::Flag) => text(&["true", "false"]),
         ("from", _) => vec!["vault/plan:v1".into(), format!("vault/plan@{}", world.digest)],
