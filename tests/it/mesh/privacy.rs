@@ -92,6 +92,24 @@ fn no_route_shows_what_another_project_of_the_same_name_holds() {
 }
 
 #[test]
+fn no_tag_goes_to_a_home_that_does_not_hold_the_project() {
+    let first = TestNode::with(setup(None));
+    for project in ["shop", "vault"] {
+        push::project(&first.admin(), project, false);
+    }
+    let mut till = TestNode::with(setup(Some(invite(&first, "till", &["--project", "shop"]))));
+    wait::until("the site", SOON, || {
+        first.cli(&["project", "set", "vault", "tag_home=till"]).succeeded().then_some(())
+    });
+    // From now on, an attempt to ask it would end in 503.
+    till.stop();
+    push::blob(&first.admin(), "vault/plan", b"{}");
+    let manifest = push::image_manifest(b"{}", &[]).to_string();
+    let answer = push::manifest(&first.admin(), "vault/plan", "1", manifest.as_bytes()).expect(403);
+    assert!(answer.text().contains("not invited for this project"), "{}", answer.text());
+}
+
+#[test]
 fn a_wrong_size_in_a_manifest_cuts_off_no_site() {
     let (first, second) = two_authorities();
     first.cli(&["project", "create", "odd", "--sparse"]).expect_success();

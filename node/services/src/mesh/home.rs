@@ -89,13 +89,22 @@ pub trait Home: fmt::Debug + Send + Sync + 'static {
 }
 
 impl Site {
-    /// Has the home of a project commit tags.
+    /// Has the home of a project commit tags. A site that does not hold the project is told nothing.
     ///
     /// # Errors
     /// [`ForwardError`].
-    pub async fn tag_at(&self, home: &str, tagging: &HomeTagRequest) -> Result<HomeVerdict, ForwardError> {
+    pub async fn tag_at(
+        &self,
+        home: &str,
+        project: Option<&ScopeId>,
+        tagging: &HomeTagRequest,
+    ) -> Result<HomeVerdict, ForwardError> {
         let away = || ForwardError::Unreachable(format!("the site {home}"));
         let node = self.node_let_in(home).ok_or_else(away)?;
+        // Checked at each push, because the home's name can pass to a site with other projects.
+        if !self.records().present().would_hold(&node, project, &tagging.repository.project()) {
+            return Ok(HomeVerdict::Refused("it was not invited for this project; change tag_home".into()));
+        }
         let member = self.member().ok_or(ForwardError::Alone)?;
         let asked = async {
             let (mut send, mut recv) = member.open(node, HEAD).await?;

@@ -86,6 +86,7 @@ impl Registry {
             tags: publish.tags.clone(),
             are_new: publish.tags_are_new,
         };
+        let scope = publish.project.or_else(|| Home::scope(self, &publish.repository.project()));
         let tagging = match &publish.project {
             Some(project) => tagging.within(project),
             None => tagging,
@@ -93,7 +94,7 @@ impl Registry {
         self.publish_here(PublishManifest { tags: Vec::new(), tags_are_new: false, ..publish }).await?;
         let until = self.clock.monotonic() + COMING;
         loop {
-            match self.mesh.tag_at(&home, &tagging).await {
+            match self.mesh.tag_at(&home, scope.as_ref(), &tagging).await {
                 Ok(HomeVerdict::Done) => break,
                 Ok(HomeVerdict::Exists(tag)) => return Err(ManifestError::TagExists(tag)),
                 Ok(HomeVerdict::Refused(why)) => return Err(ManifestError::RefusedAtHome(home, why)),
