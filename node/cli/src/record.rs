@@ -149,6 +149,7 @@ impl Undelete {
             let named = Named::parse(&self.name)?;
             let settled = settle(&session.connection()?, &route, &named, None)?;
             answer(session, &named, &settled)?;
+            self.warn_of_missing_parts(session, &settled);
             return Ok(Exit::Ok);
         };
         let repository = parse_repository(repository)?;
@@ -156,7 +157,17 @@ impl Undelete {
         let settled = undelete_manifest(&session.connection()?, &route, &repository, &digest)?;
         let data = json!({ "repository": repository, "digest": settled.digest });
         session.terminal.answer(&format!("{repository}@{} is restored\n", settled.digest), &data)?;
+        self.warn_of_missing_parts(session, &settled);
         Ok(Exit::Ok)
+    }
+
+    fn warn_of_missing_parts(&self, session: &mut Session<'_>, restored: &ChosenManifest) {
+        if let Some(missing) = restored.not_here {
+            session.terminal.warn(&format!(
+                "this site lacks {missing} of the image's parts; see whether another site has them: portolan mesh image {}",
+                self.name
+            ));
+        }
     }
 }
 

@@ -58,6 +58,9 @@ pub struct VersionReq {
 pub struct ChosenManifest {
     #[schemars(with = "String")]
     pub digest: Digest,
+    /// After a restore: how many of its parts this site does not store, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_here: Option<u64>,
 }
 
 /// The record that was chosen.

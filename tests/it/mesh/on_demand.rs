@@ -210,3 +210,20 @@ fn a_site_that_is_cut_off_serves_its_images_with_their_signatures_and_admits_the
     office.restart();
     wait::until("the manifest", SOON, || (here.get("/v2/library/app/manifests/unused").status == 200).then_some(()));
 }
+
+#[test]
+fn an_undelete_says_when_the_site_lacks_layers() {
+    let hub = TestNode::with(setup(None));
+    let plant = TestNode::with(setup(Some(invite(&hub, "plant", &["--authority"]))));
+    let image = large(&hub.admin(), "1");
+    let (name, path) = (format!("{APP}@{}", image.digest), format!("/v2/{APP}/manifests/{}", image.digest));
+    for (node, lacks_layers) in [(&plant, true), (&hub, false)] {
+        wait::until("the manifest", SOON, || (node.web().get(&path).status == 200).then_some(()));
+        node.cli(&["artifact", "delete", &name, "--yes"]).expect_success();
+        let output = node.cli(&["undelete", &name]).expect_success().everything();
+        assert_eq!(output.contains("this site lacks"), lacks_layers, "{output}");
+        wait::until("all records", SOON, || {
+            (counts(&hub)["tags"] == 0 && counts(&hub)["manifests"] == 1).then_some(())
+        });
+    }
+}

@@ -176,6 +176,25 @@ impl Registry {
         Ok(ImageHolders { digest: Some(digest), complete, incomplete, silent, sites })
     }
 
+    /// How many of an image's manifests and blobs this site does not store.
+    ///
+    /// # Errors
+    /// [`ShelfError`].
+    pub async fn parts_not_here(
+        &self,
+        _permit: &AdminPermit,
+        name: &RepositoryName,
+        digest: Digest,
+    ) -> Result<u64, ShelfError> {
+        let mut missing = 0;
+        for part in self.parts_of(name, digest).await? {
+            let row = self.store.meta().held(&part).await.map_err(InternalFault::from)?;
+            missing += u64::from(row.is_none_or(|row| row.quarantined.is_some()));
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(missing)
+    }
+
     /// Everything an image is made of. Fetches nothing.
     async fn parts_of(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<Digest>, ShelfError> {
         let (mut parts, mut next) = (BTreeSet::from([digest]), vec![digest]);

@@ -66,7 +66,7 @@ pub(super) async fn decide_conflict(ask: &mut Ask<'_>) -> Result<Response, Error
     match asked {
         VersionReq { repository: Some(repository), tag: Some(tag), digest: Some(digest), record: None } => {
             let digest = call.registry().decide_tag(permit, repository, tag, Choice::Head(digest), &call.id).await?;
-            Ask::json(&ConflictResolution::Manifest(ChosenManifest { digest }))
+            Ask::json(&ConflictResolution::Manifest(ChosenManifest { digest, not_here: None }))
         }
         VersionReq { repository: None, tag: None, digest: None, record: Some(record) } => {
             let record: RecordId = record.parse().map_err(|error| error::bad_request(format!("record: {error}")))?;
@@ -94,13 +94,17 @@ pub(super) async fn undelete(ask: &mut Ask<'_>) -> Result<Response, Error> {
         (Some(id), reference) => {
             Box::pin(registry.undelete_from(permit, (&repository, reference), &id, &call.id)).await?
         }
-        (None, Reference::Tag(tag)) => registry.decide_tag(permit, repository, tag, Choice::Last, &call.id).await?,
+        (None, Reference::Tag(tag)) => {
+            registry.decide_tag(permit, repository.clone(), tag, Choice::Last, &call.id).await?
+        }
         (None, Reference::Digest(digest)) => {
             Box::pin(registry.undelete_manifest(permit, &repository, &digest, &call.id)).await?;
             digest
         }
     };
-    Ask::json(&ChosenManifest { digest })
+    // The restore has happened, whether or not its parts can be counted.
+    let not_here = Box::pin(registry.parts_not_here(permit, &repository, digest)).await.ok().filter(|count| *count > 0);
+    Ask::json(&ChosenManifest { digest, not_here })
 }
 
 pub(super) async fn list_deleted(ask: &Ask<'_>) -> Result<Response, Error> {
