@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, WWW_AUTHENTICATE};
+use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Method, Request};
 
 use super::body::{Body, Receiving, Source};
@@ -42,6 +42,10 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
             render(&call, &error)
         }
     };
+    if call.path().starts_with(super::api::route::PREFIX) {
+        // Unlike `Authorization`, a cookie does not stop a proxy from giving the answer to the next caller.
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
     if unread && !many_streams {
         // Said, so that the client sends nothing more on a connection that is about to close.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

@@ -17,7 +17,7 @@ use protocol::identity::NodeKey;
 use protocol::roster::Roster as _;
 use serde::{Deserialize, Serialize};
 
-use super::site::{Site, names};
+use super::site::{Site, newest};
 
 /// What such an exchange begins with.
 pub const HEAD: &[u8] = b"administration/1";
@@ -151,16 +151,13 @@ impl Site {
     #[must_use]
     pub fn node_let_in(&self, site: &str) -> Option<NodeKey> {
         let (roster, trust) = (self.records().present(), self.records().trust());
-        names(&trust)
-            .into_iter()
-            .find(|(node, name)| name == site && roster.place(node).is_some())
-            .map(|(node, _)| node)
+        roster.keys().iter().copied().find(|node| newest(&trust, node).is_some_and(|grant| grant.site == site))
     }
 
-    /// What the site of a node is called.
+    /// What the site of a node is called. One request may ask this for every site, so it must read only that one.
     #[must_use]
     pub fn name_of(&self, node: &NodeKey) -> String {
-        names(&self.records().trust()).remove(node).unwrap_or_default()
+        newest(&self.records().trust(), node).map(|grant| grant.site.clone()).unwrap_or_default()
     }
 
     /// Other sites, those first that are connected, then those that were there a moment ago.

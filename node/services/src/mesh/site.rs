@@ -386,7 +386,7 @@ impl Site {
 }
 
 /// What each node's site is called, by its newest grant.
-pub(super) fn names(trust: &MeshTrust) -> BTreeMap<NodeKey, String> {
+fn names(trust: &MeshTrust) -> BTreeMap<NodeKey, String> {
     trust.nodes().filter_map(|node| Some((node, newest(trust, &node)?.site.clone()))).collect()
 }
 
@@ -395,7 +395,7 @@ fn taken(trust: &MeshTrust) -> BTreeSet<String> {
     names(trust).into_iter().filter(|(node, _)| trust.lasting(node).is_some()).map(|(_, name)| name).collect()
 }
 
-fn newest<'a>(trust: &'a MeshTrust, node: &NodeKey) -> Option<&'a Grant> {
+pub(super) fn newest<'a>(trust: &'a MeshTrust, node: &NodeKey) -> Option<&'a Grant> {
     trust.grants_of(node).filter_map(|id| trust.grant(&id)).max_by_key(|grant| (grant.not_after, grant.serial))
 }
 

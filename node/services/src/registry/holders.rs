@@ -1,6 +1,6 @@
 //! Which sites hold an image whole: asked of each. No state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -144,10 +144,11 @@ impl Registry {
             Some(member) => member.picture().await,
             None => None,
         };
-        let seen = |peer: &NodeKey| {
-            let site = picture.iter().flat_map(|picture| &picture.sites).find(|site| site.key == *peer)?;
-            Some(site.seen?.latest()?.0.as_secs())
-        };
+        let seen: BTreeMap<NodeKey, u64> = picture
+            .into_iter()
+            .flat_map(|picture| picture.sites)
+            .filter_map(|site| Some((site.key, site.seen?.latest()?.0.as_secs())))
+            .collect();
         let (answers, mut answered) = mpsc::channel(peers.len().max(1));
         if let Some(member) = self.mesh.member() {
             for peer in peers {
@@ -165,7 +166,7 @@ impl Registry {
         }
         drop(answers);
         while let Some((peer, has)) = answered.recv().await {
-            sites.push(holder(self.mesh.name_of(&peer), has, seen(&peer)));
+            sites.push(holder(self.mesh.name_of(&peer), has, seen.get(&peer).copied()));
         }
         sites.sort_unstable_by(|a, b| a.site.cmp(&b.site));
         let named = |is: &dyn Fn(&str) -> bool| {

@@ -290,6 +290,18 @@ async fn another_authority_renews_when_the_first_is_gone_and_nobody_can_lessen_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_site_is_found_by_its_name_and_by_its_key() {
+    let calendar = Calendar::new();
+    let first = Running::start(&calendar, None).await;
+    let shop = Running::start(&calendar, Some(first.invite("shop", false).await)).await;
+    eventually("the new site", async || first.node.site.node_let_in("shop") == Some(shop.key())).await;
+    assert_eq!(first.node.site.name_of(&shop.key()), "shop");
+    assert_eq!(first.node.site.node_let_in("sho"), None);
+    shop.stop().await;
+    first.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_stolen_box_dates_back_counts_for_nothing() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;

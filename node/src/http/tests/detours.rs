@@ -17,6 +17,17 @@ fn over_system(held: &[&str]) -> Value {
 }
 
 #[tokio::test]
+async fn no_cache_may_keep_what_a_browser_was_told() {
+    let edge = Edge::start().await;
+    edge.open_project("beta").await;
+    let cookie = edge.session("admin", super::PASSWORD).await;
+    for (target, status) in [("/projects", 200), ("/projects/beta", 200), ("/projects/absent", 404)] {
+        let answer = edge.ask(&cookie, "GET", target, Value::Null).await;
+        assert_eq!((answer.status, answer.header("cache-control")), (status, Some("no-store")), "{target}");
+    }
+}
+
+#[tokio::test]
 async fn who_fills_a_group_could_have_given_its_roles() {
     let edge = Edge::start().await;
     edge.open_project("beta").await;
