@@ -259,7 +259,10 @@ impl Worker<'_> {
         let must = may.clone();
         let intent = async move {
             let lease = store.lease_end();
-            let mounted = store.meta().mount_blob(MountBlob { from, to, digest, lease, act }).await?;
+            let mounted = store
+                .meta()
+                .mount_blob(MountBlob { from, from_project: None, to, to_project: None, digest, lease, act })
+                .await?;
             Ok(mounted.map(|_| Did { must, event: None }))
         };
         self.step("mount a blob".into(), may, intent).await;

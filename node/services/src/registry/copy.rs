@@ -63,9 +63,12 @@ impl Registry {
         for digest in self.in_order(from, to, root.digest, &mut tags).await? {
             let found =
                 self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
-            let stored = found.ok_or(ShelfError::UnknownArtifact)?;
+            // During a download, the source's name may have passed to another project.
+            let named = self.store.meta().scope(source.permit.name()).await.map_err(InternalFault::from)?;
+            let is_same = named == Some(source.permit.project().scope);
+            let stored = found.filter(|_| is_same).ok_or(ShelfError::UnknownArtifact)?;
             let mut tags = tags.remove(&digest).unwrap_or_default();
-            self.copy_blobs(permit, from, to, &stored, request).await?;
+            self.copy_blobs(permit, &source, to, &stored, request).await?;
             while tags.len() > TAGS_AT_ONCE {
                 let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
                 self.publish_stored(permit, to, stored.clone(), (batch, false), request).await?;
@@ -138,7 +141,7 @@ impl Registry {
     async fn copy_blobs(
         &self,
         permit: &ProjectPermit,
-        from: &RepositoryName,
+        source: &CopySource<'_>,
         to: &RepositoryName,
         stored: &StoredManifest,
         request: &Arc<str>,
@@ -146,6 +149,8 @@ impl Registry {
         let parsed = parse(&stored.bytes, &stored.media_type)?;
         let blobs: HashSet<Digest> = parsed.blobs().map(|blob| blob.digest).collect();
         let required: HashSet<Digest> = parsed.required_blobs().map(|blob| blob.digest).collect();
+        let from = source.repository;
+        let (from_project, to_project) = (Some(source.permit.project().scope), Some(permit.project().scope));
         for digest in blobs {
             if required.contains(&digest) {
                 match Box::pin(self.fetch.whole_blob(from, &digest)).await {
@@ -156,7 +161,7 @@ impl Registry {
             }
             let (from, to) = (from.clone(), to.clone());
             let act = self.act(permit.actor(), request);
-            let mount = MountBlob { from, to, digest, lease: self.store.lease_end(), act };
+            let mount = MountBlob { from, from_project, to, to_project, digest, lease: self.store.lease_end(), act };
             self.store.meta().mount_blob(mount).await.map_err(InternalFault::from)?;
         }
         Ok(())

@@ -189,7 +189,9 @@ impl Registry {
             Box::pin(self.fetch.try_small_blob(from.repository(), digest, super::remote::SMALL_BLOB)).await;
             let mount = MountBlob {
                 from: from.repository().clone(),
+                from_project: from.project(),
                 to: permit.repository().clone(),
+                to_project: permit.project(),
                 digest: *digest,
                 lease: self.store.lease_end(),
                 act: self.act(permit.actor(), request),

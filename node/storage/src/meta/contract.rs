@@ -185,7 +185,15 @@ impl Site {
 
     pub(super) async fn mount(&self, from: &str, to: &str, name: &str, lease: u64) -> Option<super::BlobRow> {
         let (from, to) = (repository(from), repository(to));
-        let mount = MountBlob { from, to, digest: blob(name), lease: at(lease), act: act(6) };
+        let mount = MountBlob {
+            from,
+            from_project: None,
+            to,
+            to_project: None,
+            digest: blob(name),
+            lease: at(lease),
+            act: act(6),
+        };
         self.meta.mount_blob(mount).await.unwrap()
     }
 

@@ -129,7 +129,7 @@ pub trait MetaStore:
     fn link_blob(&self, link: LinkBlob) -> Answer<'_, bool>;
 
     /// As [`MetaStore::link_blob`] for bytes `from` links; `None`, and nothing written, when `from` does not link them
-    /// (any more), they are quarantined, or the project of `to` is not there.
+    /// (any more), they are quarantined, or either project is gone or has lost its name.
     fn mount_blob(&self, mount: MountBlob) -> Answer<'_, Option<BlobRow>>;
 
     /// Writes the records that say so (one of the manifest, one of each tag), manifest, tags, referrers entry, the

@@ -33,8 +33,12 @@ pub struct LinkBlob {
 pub struct MountBlob {
     /// The repository that links it; the caller has shown the right to read there.
     pub from: RepositoryName,
+    /// The scope of the project that `from` must be in; `None`: whichever has the name.
+    pub from_project: Option<ScopeId>,
     /// Where it is wanted.
     pub to: RepositoryName,
+    /// The scope of the project that `to` must be in; `None`: whichever has the name.
+    pub to_project: Option<ScopeId>,
     /// What.
     pub digest: Digest,
     /// As in [`LinkBlob`].

@@ -16,6 +16,7 @@ use crate::meta::{
 
 checks! {
     a_project_made_anew_starts_empty
+    a_late_mount_does_not_reach_a_project_made_anew
     what_another_site_pushed_to_a_deleted_project_shows_in_none
     of_two_projects_the_one_without_the_name_shows_nothing
     what_is_said_again_in_the_project_with_the_name_is_brought_over_whole
@@ -29,8 +30,15 @@ async fn asked(meta: &Arc<dyn MetaStore>, name: &str, manifest: &Digest, blob: &
     let by_digest = Reference::Digest(*manifest);
     let by_tag = Reference::Tag(tag("t"));
     let find = |by| FindRepositories { by, ..FindRepositories::containing(String::new(), WHOLE) };
-    let mount =
-        MountBlob { from: name.clone(), to: repository("elsewhere/x"), digest: *blob, lease: at(900), act: act(60) };
+    let mount = MountBlob {
+        from: name.clone(),
+        from_project: None,
+        to: repository("elsewhere/x"),
+        to_project: None,
+        digest: *blob,
+        lease: at(900),
+        act: act(60),
+    };
     macro_rules! told {
         ($($what:literal: $ask:expr),+ $(,)?) => { vec![$(($what, format!("{:?}", $ask.await.unwrap()))),+] };
     }
@@ -100,6 +108,32 @@ async fn shows_nothing(site: &Site, name: &str, (manifest, layer): (Digest, Dige
         }
     }
     assert_eq!(site.bytes_of("app").await, 0);
+}
+
+async fn a_late_mount_does_not_reach_a_project_made_anew(site: Site) {
+    site.project("vault").await;
+    site.project("app").await;
+    let old = site.meta.scope(&"app".parse().unwrap()).await.unwrap();
+    close(&site, "app", true).await;
+    assert!(site.project("app").await);
+    let new = site.meta.scope(&"app".parse().unwrap()).await.unwrap();
+    site.link("vault/plan", "in", 500).await;
+    site.link("app/web", "out", 500).await;
+    let mount = |from: &str, to: &str, name: &str| MountBlob {
+        from: repository(from),
+        from_project: None,
+        to: repository(to),
+        to_project: None,
+        digest: blob(name),
+        lease: at(500),
+        act: act(21),
+    };
+    for (app, is_mounted) in [(old, false), (new, true)] {
+        site.meta.mount_blob(MountBlob { to_project: app, ..mount("vault/plan", "app/web", "in") }).await.unwrap();
+        assert_eq!(site.has_blob("app/web", "in").await, is_mounted);
+        site.meta.mount_blob(MountBlob { from_project: app, ..mount("app/web", "vault/plan", "out") }).await.unwrap();
+        assert_eq!(site.has_blob("vault/plan", "out").await, is_mounted);
+    }
 }
 
 async fn a_project_made_anew_starts_empty(site: Site) {

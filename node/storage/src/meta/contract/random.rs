@@ -179,7 +179,16 @@ async fn apply(meta: &dyn MetaStore, step: &Step, now: u64) -> String {
         }
         Step::Mount { from, to, blob: b, lease } => {
             let (from, to, digest) = (repo(*from), repo(*to), blob(BLOBS[*b]));
-            told(meta.mount_blob(MountBlob { from, to, digest, lease: at(*lease), act: act(now) })).await
+            told(meta.mount_blob(MountBlob {
+                from,
+                from_project: None,
+                to,
+                to_project: None,
+                digest,
+                lease: at(*lease),
+                act: act(now),
+            }))
+            .await
         }
         Step::Publish { repo: r, manifest, tags, sparse, lie, quota } => {
             let intent = PublishManifest { quota: *quota, ..publish(*r, *manifest, tags, *sparse, *lie, now) };

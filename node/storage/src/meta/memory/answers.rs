@@ -229,7 +229,9 @@ impl MetaStore for MemoryMeta {
     fn mount_blob(&self, mount: MountBlob) -> Answer<'_, Option<BlobRow>> {
         self.answer(|state| {
             let row = state.blob(&mount.from, &mount.digest).filter(|row| row.quarantined.is_none())?;
-            let to = state.named(&mount.to)?;
+            state.named(&mount.from).filter(|at| mount.from_project.is_none_or(|project| project == at.project))?;
+            let to =
+                state.named(&mount.to).filter(|at| mount.to_project.is_none_or(|project| project == at.project))?;
             state.note_repository(&to, mount.act.at);
             state.hold(&mount.digest, row.clone());
             state.lease(&to, &mount.digest, mount.lease);

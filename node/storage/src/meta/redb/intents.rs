@@ -42,9 +42,11 @@ impl Writing<'_> {
 
     /// See [`crate::meta::MetaStore::mount_blob`].
     pub(super) fn mount_blob(&mut self, mount: &MountBlob) -> Result<Option<BlobRow>, Failure> {
-        let Some((_, from)) = self.tables.named(&mount.from)? else { return Ok(None) };
+        let from = self.tables.named(&mount.from)?.filter(|(scope, _)| is_meant(mount.from_project, scope));
+        let Some((_, from)) = from else { return Ok(None) };
         let Some((_, blob)) = self.tables.linked(&from, &mount.digest)? else { return Ok(None) };
-        let Some((_, to)) = self.tables.named(&mount.to)?.filter(|_| blob.quarantined.is_none()) else {
+        let to = self.tables.named(&mount.to)?.filter(|(scope, _)| is_meant(mount.to_project, scope));
+        let Some((_, to)) = to.filter(|_| blob.quarantined.is_none()) else {
             return Ok(None);
         };
         self.link(&to, &mount.digest, blob, mount.lease, mount.act.at).map(Some)
