@@ -128,6 +128,9 @@ impl Registry {
         self.store.make_room();
         let mut doomed = vec![(root.digest, 0_usize)];
         while let Some((digest, depth)) = doomed.pop() {
+            if !self.keeps_name(permit.project().scope, permit.name()).await? {
+                return Err(ShelfError::UnknownArtifact);
+            }
             let goes_along = if depth < MAX_DEPTH { self.goes_along(name, &digest).await? } else { Vec::new() };
             let act = self.act(permit.actor(), request);
             let gone = self.store.meta().delete_manifest(name, &digest, self.store.due(), act.clone()).await;

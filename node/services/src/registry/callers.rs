@@ -3,11 +3,13 @@
 use std::net::IpAddr;
 
 use ground::workers::places::{Party, client_network};
+use protocol::ProjectName;
 use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 
-use super::Registry;
 use super::mirror::ProxiedRepository;
+use super::{InternalFault, Registry};
 use crate::auth::{Principal, PrincipalKind};
 use crate::directory::DirectorySnapshot;
 use crate::policy::why::{self, ExplanationAudience};
@@ -16,6 +18,14 @@ use crate::policy::{
 };
 
 impl Registry {
+    /// Whether a project still has its name. Rows are found by name, so ask this after a long wait.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn keeps_name(&self, project: ScopeId, name: &ProjectName) -> Result<bool, InternalFault> {
+        Ok(self.store.meta().scope(name).await? == Some(project))
+    }
+
     /// An account has one share of costly work wherever it asks from. Anonymous callers share by address.
     pub fn party_of(&self, caller: PrincipalKind, address: Option<IpAddr>) -> Party {
         match caller {

@@ -60,6 +60,11 @@ impl Registry {
             Some(listing) => listing?,
             None => Box::pin(self.pushed_referrers(repository, subject, artifact_type, page)).await?,
         };
+        if let Some(project) = permit.project()
+            && !self.keeps_name(project, &repository.project()).await?
+        {
+            return Err(ManifestError::Unknown);
+        }
         Ok(Referrers { listing, filtered: artifact_type.is_some() })
     }
 

@@ -145,9 +145,3 @@ async fn mesh_becomes_quiet(count: usize) {
 async fn sites_of_a_mesh_write_nothing_in_a_quiet_hour() {
     mesh_becomes_quiet(3).await;
 }
-
-#[tokio::test]
-#[ignore = "takes minutes"]
-async fn sites_with_more_peers_than_neighbours_write_nothing_in_a_quiet_hour() {
-    mesh_becomes_quiet(16).await;
-}

@@ -9,7 +9,7 @@ use http::header::ORIGIN;
 use http::{HeaderName, HeaderValue, StatusCode};
 
 use super::ask::{Ask, changes};
-use super::route::{Matched, Need};
+use super::route::{Matched, Need, ProjectKey};
 use super::{deletes, elsewhere, paths};
 use crate::auth::ClientCredentials;
 use crate::http::Response;
@@ -108,7 +108,19 @@ async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Res
 /// Answers a long read. The permit is obtained again: rights may have changed during the wait for a turn.
 async fn survey(call: Call, matched: Matched) -> Result<Response, Error> {
     let (handler, mut nothing) = (matched.route.handler, Receiving::nothing());
-    handler(&mut Ask::open(&call, matched, &mut nothing)?).await
+    let key = matched.project(call.headers()).ok().flatten();
+    let project = call.gate().visible(&call.principal, |seen| match key? {
+        ProjectKey::Name(name) => seen.project(&name.parse().ok()?).cloned(),
+        ProjectKey::Id(id) => seen.project_by_id(u32::try_from(id).ok()?).cloned(),
+    });
+    let answer = handler(&mut Ask::open(&call, matched, &mut nothing)?).await;
+    // While the handler waited for other sites, the name may have passed to another project.
+    if let Some(project) = project
+        && !call.registry().keeps_name(project.scope, &project.name).await?
+    {
+        return Err(super::error::not_found("project"));
+    }
+    answer
 }
 
 /// A browser that is logged in must not be made to change something by another site's page: it shows a second token, and

@@ -240,3 +240,16 @@ async fn questions_that_read_a_whole_image_wait_among_the_surveys() {
         until("all places are free", || edge.app.surveys.load() == (0, 0)).await;
     }
 }
+
+#[tokio::test]
+async fn a_late_list_shows_nothing_of_a_project_made_anew() {
+    let edge = Edge::start().await;
+    let (parts, nobody) = (&edge.app.parts, crate::auth::Principal::anonymous());
+    let permit = parts.gate.permit::<crate::policy::PullRight>(&nobody, &"open/a".parse().unwrap()).unwrap();
+    let subject = protocol::Digest::sha256(b"image");
+    assert!(parts.registry.referrers(&permit, &subject, None, None, None).await.is_ok());
+    assert_eq!(edge.order("DELETE", "/projects/open", json!(null)).await.status, 200);
+    edge.open_project("open").await;
+    edge.push_accessories(&subject, 1).await;
+    assert!(parts.registry.referrers(&permit, &subject, None, None, None).await.is_err());
+}

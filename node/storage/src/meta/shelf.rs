@@ -208,10 +208,18 @@ pub async fn delete_in_steps(
     due: Timestamp,
     act: &Act,
 ) -> Result<DeletedRepository, MetaError> {
+    let project = name.project();
+    let scope = meta.scope(&project).await?;
     let mut from = DeletedTo::Nothing;
     loop {
         match meta.delete_repository(name, (&from, most), due, act.clone()).await? {
-            DeletedRepository::More(to) => from = to,
+            DeletedRepository::More(to) => {
+                // The next step would delete in whichever project has the name by then.
+                if meta.scope(&project).await? != scope {
+                    return Ok(DeletedRepository::Absent);
+                }
+                from = to;
+            }
             // Somebody else deleted the rest.
             DeletedRepository::Absent if from != DeletedTo::Nothing => return Ok(DeletedRepository::Done),
             done @ (DeletedRepository::Done | DeletedRepository::Absent | DeletedRepository::NotHome(_)) => {
