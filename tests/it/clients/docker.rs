@@ -77,12 +77,22 @@ fn a_pull_at_a_cut_off_site_ends_with_its_reason_and_without_retries() {
     let config_path = format!("/v2/library/app/blobs/{}", push::blob(&first.admin(), "library/app", &config));
     let manifest = push::image_manifest(&config, &[&layer]).to_string();
     push::manifest(&first.admin(), "library/app", "1", manifest.as_bytes()).expect(201);
+    push::image(&first.admin(), "library/app", "2", "never pulled");
+    wait::until("both tags", mesh::SOON, || {
+        (mesh::said(&second, &["status"])["node"]["counts"]["tags"] == 2).then_some(())
+    });
+    wait::until("the manifest", mesh::SOON, || {
+        (second.web().get("/v2/library/app/manifests/1").status == 200).then_some(())
+    });
     wait::until("the configuration", mesh::SOON, || (second.web().get(&config_path).status == 200).then_some(()));
     first.stop();
     wait::until("the first site is missed", mesh::SOON, || {
         mesh::said(&second, &["mesh", "sites"]).as_array()?.iter().any(|site| site["fresh"] == false).then_some(())
     });
     let engine = Dockerd::start(&second.registry(), None);
-    let said = engine.docker(&second.registry()).pull("library/app:1").expect_failure();
-    assert!(said.contains("sites that can't be reached") && !said.contains("Retrying"), "{said}");
+    // The site lacks a layer of the first image, and the manifest of the second.
+    for image in ["library/app:1", "library/app:2"] {
+        let said = engine.docker(&second.registry()).pull(image).expect_failure();
+        assert!(said.contains("sites that can't be reached") && !said.contains("Retrying"), "{said}");
+    }
 }

@@ -16,7 +16,7 @@ def find_and_restore(world: World) -> None:
     images.push(first, "shop/scale:2")
     nodes.add_user(first, "bob")
     first.run("portolan project member add shop bob --role maintainer")
-    shop = nodes.join(first, world.machine("shop-2"))
+    shop = nodes.join(first, world.machine("shop-2"), "--may-delete")
     shop.eventually("portolan artifact show shop/scale:2")
     shop.run("portolan artifact delete shop/scale:2 --yes")
     delete = "portolan --user bob artifact delete shop/till:1.4 --yes"

@@ -63,6 +63,11 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
+        let found = self.blob_by_name(permit, digest).await?;
+        self.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
+    }
+
+    async fn blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_patterns(permit.repository(), digest).await?;
         match self.blob_here(permit.repository(), digest).await {
             Err(BlobError::Unknown | BlobError::Damaged) => {}
@@ -99,6 +104,11 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
+        let found = self.read_blob_by_name(permit, digest).await?;
+        self.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
+    }
+
+    async fn read_blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
         if let Some(place) = self.proxied_for(permit) {
             return self.mirrored_blob(&place, digest).await;
         }

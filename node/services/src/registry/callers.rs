@@ -18,12 +18,23 @@ use crate::policy::{
 };
 
 impl Registry {
-    /// Whether a project still has its name. Rows are found by name, so ask this after a long wait.
+    /// Whether a project still has its name. Rows are found by name, so ask this after reading them.
     ///
     /// # Errors
     /// [`InternalFault`].
     pub async fn keeps_name(&self, project: ScopeId, name: &ProjectName) -> Result<bool, InternalFault> {
         Ok(self.store.meta().scope(name).await? == Some(project))
+    }
+
+    /// What was just read by the permit's name, unless that name has passed to another project. The store learns of that
+    /// before the directory, which gives the permits.
+    pub(super) async fn if_permitted<T>(
+        &self,
+        permit: &Permit<PullRight>,
+        read: T,
+    ) -> Result<Option<T>, InternalFault> {
+        let Some(project) = permit.project() else { return Ok(Some(read)) };
+        Ok(self.keeps_name(project, &permit.repository().project()).await?.then_some(read))
     }
 
     /// An account has one share of costly work wherever it asks from. Anonymous callers share by address.

@@ -153,7 +153,7 @@ impl Registry {
     ) -> Result<StoredManifest, ManifestError> {
         match self.pushed_manifest(permit.repository(), reference).await {
             Err(ManifestError::Fetch(FetchError::Absent)) => Err(ManifestError::Unknown),
-            found => found?.ok_or(ManifestError::Unknown),
+            found => self.if_permitted(permit, found?).await?.flatten().ok_or(ManifestError::Unknown),
         }
     }
 

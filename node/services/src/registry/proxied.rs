@@ -73,7 +73,7 @@ impl Registry {
         // What was pushed before the project stood for others is its own.
         for name in place.repositories() {
             if let Some(own) = self.pushed_manifest(name, reference).await? {
-                return Ok(own.into());
+                return self.if_permitted(permit, own.into()).await?.ok_or(ManifestError::Unknown);
             }
         }
         Ok(self.mirror.manifest(&place, reference, head).await?)

@@ -60,11 +60,7 @@ impl Registry {
             Some(listing) => listing?,
             None => Box::pin(self.pushed_referrers(repository, subject, artifact_type, page)).await?,
         };
-        if let Some(project) = permit.project()
-            && !self.keeps_name(project, &repository.project()).await?
-        {
-            return Err(ManifestError::Unknown);
-        }
+        let listing = self.if_permitted(permit, listing).await?.ok_or(ManifestError::Unknown)?;
         Ok(Referrers { listing, filtered: artifact_type.is_some() })
     }
 

@@ -50,7 +50,7 @@ impl Registry {
             return tags;
         }
         let tags = self.store.meta().tags(permit.repository(), page).await.map_err(InternalFault::from)?;
-        tags.ok_or(TagError::UnknownRepository)
+        self.if_permitted(permit, tags).await?.flatten().ok_or(TagError::UnknownRepository)
     }
 
     /// Removes a tag; the manifest it named stays.

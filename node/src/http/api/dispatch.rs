@@ -78,7 +78,7 @@ async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Res
     let answered = match Ask::open(call, matched, body) {
         Ok(Ask { matched, .. }) if surveys => surveys::answer(call, |call| survey(call, matched)).await,
         Ok(Ask { matched, .. }) if changes(call.method()) => super::changes::answer(call, matched, body).await,
-        Ok(mut ask) => handler(&mut ask).await,
+        Ok(Ask { matched, .. }) => read(call, matched).await,
         Err(error) => Err(error),
     };
     match (answered, call.through()) {
@@ -107,14 +107,18 @@ async fn here(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Res
 
 /// Answers a long read. The permit is obtained again: rights may have changed during the wait for a turn.
 async fn survey(call: Call, matched: Matched) -> Result<Response, Error> {
+    read(&call, matched).await
+}
+
+/// Answers a read, unless the name of its project passes to another project meanwhile.
+async fn read(call: &Call, matched: Matched) -> Result<Response, Error> {
     let (handler, mut nothing) = (matched.route.handler, Receiving::nothing());
     let key = matched.project(call.headers()).ok().flatten();
     let project = call.gate().visible(&call.principal, |seen| match key? {
         ProjectKey::Name(name) => seen.project(&name.parse().ok()?).cloned(),
         ProjectKey::Id(id) => seen.project_by_id(u32::try_from(id).ok()?).cloned(),
     });
-    let answer = handler(&mut Ask::open(&call, matched, &mut nothing)?).await;
-    // While the handler waited for other sites, the name may have passed to another project.
+    let answer = handler(&mut Ask::open(call, matched, &mut nothing)?).await;
     if let Some(project) = project
         && !call.registry().keeps_name(project.scope, &project.name).await?
     {

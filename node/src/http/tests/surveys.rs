@@ -252,4 +252,21 @@ async fn a_late_list_shows_nothing_of_a_project_made_anew() {
     edge.open_project("open").await;
     edge.push_accessories(&subject, 1).await;
     assert!(parts.registry.referrers(&permit, &subject, None, None, None).await.is_err());
+
+    let blob = edge.push_blob("open/a", b"layer").await;
+    let public = json!({ "metadata": { "public": "true" } });
+    assert_eq!(edge.order("PUT", "/projects/open", public).await.status, 200);
+    let name = permit.repository();
+    let fresh = parts.gate.permit::<crate::policy::PullRight>(&nobody, name).unwrap();
+    let listed = parts.registry.referrers(&fresh, &subject, None, None, None).await.unwrap();
+    let manifest = protocol::Reference::Digest(listed.listing.items[0].digest);
+    for (permit, expected) in [(&fresh, true), (&permit, false)] {
+        let shown = [
+            parts.registry.read_manifest(permit, &manifest, false).await.is_ok(),
+            parts.registry.tags(permit, None, None).await.is_ok(),
+            parts.registry.blob(permit, &blob).await.is_ok(),
+            parts.registry.read_blob(permit, &blob).await.is_ok(),
+        ];
+        assert_eq!(shown, [expected; 4]);
+    }
 }

@@ -46,10 +46,13 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
     Ok(response)
 }
 
+pub(super) fn is_docker(call: &Call) -> bool {
+    call.header(USER_AGENT).is_some_and(|agent| agent.starts_with("docker/"))
+}
+
 /// Docker hides the text of a 503 and asks again for minutes. It prints an error with the code `UNSUPPORTED`, and stops.
 fn refusal(call: &Call, error: BlobError) -> Error {
-    let is_docker = call.header(USER_AGENT).is_some_and(|agent| agent.starts_with("docker/"));
-    if is_docker && matches!(error, BlobError::SiteAway(_)) {
+    if is_docker(call) && matches!(error, BlobError::SiteAway(_)) {
         let message = "a layer of this image is only at sites that can't be reached now: see `portolan why pull IMAGE`";
         return Error::new(StatusCode::FAILED_DEPENDENCY, "UNSUPPORTED", message).cause(error);
     }

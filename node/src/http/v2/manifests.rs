@@ -13,7 +13,8 @@ use super::super::{Response, surveys};
 use super::{bare, is_known, location, not_modified, set, set_digest};
 use crate::policy::{DeleteRight, PullRight, PushRight};
 use crate::registry::mirror::MirroredManifest;
-use crate::registry::{self, PushedManifest};
+use crate::registry::{self, ManifestError, PushedManifest};
+use services::fetch::FetchError;
 
 const OCI_SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
 const OCI_TAG: HeaderName = HeaderName::from_static("oci-tag");
@@ -27,7 +28,8 @@ const LARGE: usize = 256 << 10;
 /// `Accept` is not looked at: a registry has one form of a manifest, and refusing it helps nobody.
 pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
-    let served = call.registry().read_manifest(&permit, reference, call.is_head()).await?;
+    let served = call.registry().read_manifest(&permit, reference, call.is_head()).await;
+    let served = served.map_err(|error| refusal(call, error))?;
     let warning = served.warning.as_deref().and_then(warning);
     let manifest = match served.found {
         MirroredManifest::Here(manifest) => manifest,
@@ -52,6 +54,15 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
     headers.extend(warning.map(|warning| (WARNING, warning)));
     call.app.metrics().manifests_served.inc();
     Ok(response)
+}
+
+/// Docker hides the text of a 503, and prints that of an error with the code `UNSUPPORTED`.
+fn refusal(call: &Call, error: ManifestError) -> Error {
+    if super::blobs::is_docker(call) && matches!(error, ManifestError::Fetch(FetchError::Unreachable(_))) {
+        let message = "this image is only at sites that can't be reached now: see `portolan why pull IMAGE`";
+        return Error::new(StatusCode::FAILED_DEPENDENCY, "UNSUPPORTED", message).cause(error);
+    }
+    error.into()
 }
 
 /// What another registry says of a manifest, to who asks for no more.
