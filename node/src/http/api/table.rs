@@ -38,7 +38,7 @@ use super::robots::why;
 use super::route::Need::{Administrator, Handler, LoggedIn, Nothing};
 use super::route::{NO_PROJECT, Names, Param, Route, Words, delete, get, head, of, patch, post, put, routes};
 use super::route::{on_project as project, on_system as system};
-use super::{audit, governed, mesh, node, people, registries, robots, system};
+use super::{audit, governed, inspect, jobs, live, mesh, node, overview, people, registries, robots, system};
 use crate::policy::Resource as R;
 use crate::policy::Verb::{Create, Delete, List, Pull, Read, Stop, Update};
 
@@ -54,7 +54,9 @@ const WITH: [Param; 7] = [
 
 /// Every route there is.
 pub(crate) fn all() -> &'static [Route] {
-    static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| [LISTED, super::jobs::ROUTES, &governed::routes()].concat());
+    static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
+        [LISTED, jobs::ROUTES, live::ROUTES, overview::ROUTES, inspect::ROUTES, &governed::routes()].concat()
+    });
     &ALL
 }
 

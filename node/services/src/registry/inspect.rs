@@ -1,0 +1,1 @@
+//! What an image consists of, and where its bytes came from.

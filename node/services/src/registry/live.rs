@@ -1,0 +1,1 @@
+//! Changes that a caller may learn of as they happen.

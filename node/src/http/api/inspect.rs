@@ -1,0 +1,5 @@
+//! What an image consists of, where its bytes came from, and what upstreams and projects use.
+
+use super::route::Route;
+
+pub(super) const ROUTES: &[Route] = &[];

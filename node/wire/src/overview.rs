@@ -1,0 +1,1 @@
+//! The state of the mesh: problems, links, and what a site lacks.
