@@ -1,0 +1,107 @@
+// The typed client of the node's API. A refusal is thrown as an ApiError.
+import createClient from 'openapi-fetch';
+import t from '@text/frame';
+import type { components, paths } from './schema';
+
+/** The types of the API, by their names in its OpenAPI document. */
+export type Api = components['schemas'];
+
+export const BASE = '/api/v2.0';
+const CSRF = 'X-Harbor-CSRF-Token';
+
+export class ApiError extends Error {
+  /** `status` is 0 if no answer came. */
+  constructor(
+    readonly status: number,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+/** What the frame wants to know of all requests. */
+export const observers = {
+  changed: () => {},
+  unauthorized: () => {},
+};
+
+let csrfToken = '';
+
+/** Sends a request with the headers that the node expects of the console. */
+export async function send(request: Request): Promise<Response> {
+  const changes = !['GET', 'HEAD'].includes(request.method);
+  request.headers.set('X-Requested-With', 'portolan-console');
+  // A project may be called "2024".
+  request.headers.set('X-Is-Resource-Name', 'true');
+  if (changes) request.headers.set(CSRF, csrfToken);
+  const response = await fetch(request).catch(() => {
+    throw new ApiError(0, changes ? t.noAnswerToChange : t.noAnswer);
+  });
+  csrfToken = response.headers.get(CSRF) ?? csrfToken;
+  if (response.status === 401) observers.unauthorized();
+  if (!response.ok) throw new ApiError(response.status, await reason(response));
+  if (changes) observers.changed();
+  return response;
+}
+
+async function reason(response: Response): Promise<string> {
+  const answer = await response.json().catch(() => undefined);
+  const message: unknown = answer?.errors?.[0]?.message;
+  return typeof message === 'string' ? message : t.status(response.status);
+}
+
+export const api = createClient<paths>({
+  baseUrl: BASE,
+  fetch: send,
+  pathSerializer: (path, values) =>
+    path.replace(/\{(\w+)\}/g, (_, name: string) => {
+      const value = encodeURIComponent(String(values[name]));
+      return name === 'repository_name' ? encodeURIComponent(value) : value;
+    }),
+});
+
+type Answer<T> = Promise<{ data?: T; response: Response }>;
+
+export async function body<T>(answer: Answer<T>): Promise<T> {
+  return (await answer).data as T;
+}
+
+export interface Paged<T> {
+  items: T[];
+  total: number;
+}
+
+/** One page of a list, with the length of the whole list. */
+export async function paged<T>(answer: Answer<T[]>): Promise<Paged<T>> {
+  const { data, response } = await answer;
+  const items = data ?? [];
+  return { items, total: Number(response.headers.get('X-Total-Count') ?? items.length) };
+}
+
+/** A list for a choice in a form: its first thousand items. */
+export async function allPages<T>(load: (query: { page: number; page_size: number }) => Answer<T[]>): Promise<T[]> {
+  const all: T[] = [];
+  for (let page = 1; page <= 10; page++) {
+    const { items, total } = await paged(load({ page, page_size: 100 }));
+    all.push(...items);
+    if (all.length >= total || !items.length) break;
+  }
+  return all;
+}
+
+/** Options that send a request through the mesh to the named site. Without a name this site answers. */
+export function at(site: string | null | undefined): { headers: Record<string, string> } {
+  return { headers: site ? { 'Portolan-Site': site } : {} };
+}
+
+/** The path variables of a repository, from its full name. */
+export function repositoryPath(name: string) {
+  const slash = name.indexOf('/');
+  return { project_name: name.slice(0, slash), repository_name: name.slice(slash + 1) };
+}
+
+/** A term of `q` that looks for `text` in a property. A term can't hold a comma, and the node decodes it twice. */
+export function containing(property: string, text: string): string | undefined {
+  const part = text.split(',')[0].trim();
+  return part ? `${property}=~${encodeURIComponent(part)}` : undefined;
+}

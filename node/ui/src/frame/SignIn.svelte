@@ -1,0 +1,39 @@
+<!-- The sign-in form. It stands in place of the page that needs it, so the address stays. -->
+<script lang="ts">
+  import { Card, Command, Field, Form, Notice } from '@/parts';
+  import t from '@text/frame';
+  import { link } from './router.svelte';
+  import { session } from './session.svelte';
+
+  let name = $state('');
+  let password = $state('');
+</script>
+
+<svelte:head><title>{t.signInTo}</title></svelte:head>
+
+<div class="stack sign-in">
+  <Card>
+    <h1>{t.signInTo}</h1>
+    {#if session.expired}<Notice tone="info">{t.sessionEnded}</Notice>{/if}
+    {#if !isSecureContext}<Notice tone="warning">{t.unencrypted}</Notice>{/if}
+    <Form submit={t.signIn} action={() => session.signIn(name.trim(), password)}>
+      <Field label={t.userName} bind:value={name} required autocomplete="username" />
+      <Field label={t.password} bind:value={password} required type="password" autocomplete="current-password" />
+    </Form>
+    <details>
+      <summary>{t.lostPassword}</summary>
+      <Command label={t.firstPassword} text="portolan user passwd admin" />
+    </details>
+  </Card>
+  <p><a href={link('/projects')} onclick={() => (session.expired = false)}>{t.browsePublic}</a></p>
+</div>
+
+<style>
+  .sign-in {
+    width: min(100%, 25rem);
+    margin: 8vh auto 0;
+  }
+  p {
+    text-align: center;
+  }
+</style>

@@ -1,0 +1,58 @@
+// Numbers, sizes, times and commands as people read them.
+import t from '@text/frame';
+
+const numbers = new Intl.NumberFormat(t.locale, { maximumFractionDigits: 1 });
+const dates = new Intl.DateTimeFormat(t.locale, { dateStyle: 'medium', timeStyle: 'long' });
+const clockTimes = new Intl.DateTimeFormat(t.locale, { timeStyle: 'medium' });
+const relativeTimes = new Intl.RelativeTimeFormat(t.locale);
+const percentages = new Intl.NumberFormat(t.locale, { style: 'percent', maximumFractionDigits: 1 });
+
+export const count = (value: number) => numbers.format(value);
+export const percent = (fraction: number) => percentages.format(fraction);
+export const dateTime = (time: number) => dates.format(time);
+export const clockTime = (time: number) => clockTimes.format(time);
+
+export function bytes(size: number): string {
+  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
+  const power = Math.min(Math.floor(Math.log2(Math.max(size, 1)) / 10), units.length - 1);
+  const value = size / 1024 ** power;
+  return `${count(power === 0 || value >= 100 ? Math.round(value) : value)}\u00a0${units[power]}`;
+}
+
+function largestUnit(seconds: number): [number, 'day' | 'hour' | 'minute' | 'second'] {
+  const size = Math.abs(seconds);
+  if (size >= 2 * 86_400) return [Math.round(seconds / 86_400), 'day'];
+  if (size >= 2 * 3_600) return [Math.round(seconds / 3_600), 'hour'];
+  return size >= 60 ? [Math.trunc(seconds / 60), 'minute'] : [Math.round(seconds), 'second'];
+}
+
+export function duration(seconds: number): string {
+  const [value, unit] = largestUnit(seconds);
+  return value.toLocaleString(t.locale, { style: 'unit', unit, unitDisplay: 'long' });
+}
+
+export function milliseconds(value: number): string {
+  return `${count(value >= 10 ? Math.round(value) : value)}\u00a0ms`;
+}
+
+/** "3 minutes ago" for negative seconds, "in 3 minutes" for positive ones. */
+export function relative(seconds: number): string {
+  return Math.abs(seconds) < 10 ? t.justNow : relativeTimes.format(...largestUnit(seconds));
+}
+
+/** Milliseconds since 1970. Harbor's API writes "never" as a date in the year 1. */
+export function instant(time: number | string | null | undefined): number | undefined {
+  const value = typeof time === 'string' ? Date.parse(time) : time;
+  return value && value > 0 && value < 8.64e15 ? value : undefined;
+}
+
+export const shortDigest = (digest: string) => digest.slice(digest.indexOf(':') + 1).slice(0, 12);
+
+/** The name by which this browser reached the node, for `docker` commands. */
+export const host = location.host;
+
+/** A command line in which each value stays one word, whatever it holds: shell`docker login -u ${name}`. */
+export function shell(parts: TemplateStringsArray, ...values: (string | number)[]): string {
+  const quoted = values.map(String).map((v) => (/^[\w@%+=:,./-]+$/.test(v) ? v : `'${v.replaceAll("'", `'\\''`)}'`));
+  return String.raw({ raw: parts }, ...quoted);
+}

@@ -1,0 +1,13 @@
+// Addresses of the pages that other pages point to.
+import { link, type Query } from './router.svelte';
+
+export const projectLink = (project: string, query?: Query) => link(`/projects/${project}`, query);
+
+/** `repository` is the full name, with its project. */
+export const repositoryLink = (repository: string, query?: Query) => link(`/images/${repository}`, query);
+
+/** `reference` is a digest or a tag. */
+export const artifactLink = (repository: string, reference: string, query?: Query) =>
+  link(`/images/${repository}@${reference}`, query);
+
+export const siteLink = (site: string, query?: Query) => link(`/mesh/sites/${site}`, query);

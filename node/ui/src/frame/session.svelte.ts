@@ -1,0 +1,45 @@
+// Who is signed in, and what the node says of itself.
+import { api, body, send, type Api } from '@/api/client';
+import type { Audience } from './pages';
+
+type SessionInfo = Api['SessionInfo'];
+
+class Session {
+  info = $state.raw<SessionInfo>();
+  /** Set when a session ended without the user's doing. */
+  expired = $state(false);
+  /** The node's clock minus the browser's, in milliseconds. */
+  clockOffset = 0;
+  #asked = 0;
+
+  readonly user = $derived(this.info?.user ?? undefined);
+  readonly isAdmin = $derived(this.user?.admin === true);
+  /** Changes whenever what was loaded may belong to somebody else. */
+  readonly identity = $derived(`${this.user?.id} ${this.isAdmin}`);
+
+  belongsTo(audience: Audience): boolean {
+    return audience === 'anybody' || (audience === 'account' ? !!this.user : this.isAdmin);
+  }
+
+  async refresh({ leaving = false } = {}) {
+    const number = ++this.#asked;
+    const info = await body(api.GET('/mesh/session'));
+    if (number !== this.#asked) return;
+    this.expired = !info.user && !leaving && (this.expired || !!this.user);
+    this.clockOffset = info.now - Date.now();
+    this.info = info;
+  }
+
+  async signIn(principal: string, password: string) {
+    await send(new Request('/c/login', { method: 'POST', body: new URLSearchParams({ principal, password }) }));
+    await this.refresh();
+  }
+
+  async signOut() {
+    await send(new Request('/c/log_out'));
+    await this.refresh({ leaving: true });
+    this.expired = false;
+  }
+}
+
+export const session = new Session();

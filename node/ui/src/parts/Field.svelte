@@ -1,0 +1,36 @@
+<!-- A labelled input. With `rows` it takes several lines, and with `suggestions` it offers values. -->
+<script lang="ts" generics="Value extends string | number | null | undefined">
+  import type { HTMLInputAttributes } from 'svelte/elements';
+  import Labelled from './Labelled.svelte';
+
+  type Props = Omit<HTMLInputAttributes, 'value'> & {
+    label: string;
+    value: Value;
+    hint?: string;
+    rows?: number;
+    suggestions?: string[];
+  };
+  let { label, value = $bindable(), hint, rows, suggestions, ...input }: Props = $props();
+</script>
+
+<Labelled {label} {hint}>
+  {#snippet children(names)}
+    {#if rows}
+      <textarea
+        {...names}
+        {rows}
+        bind:value
+        required={input.required}
+        placeholder={input.placeholder}
+        spellcheck="false"></textarea>
+    {:else}
+      {@const list = suggestions && `${names.id}-list`}
+      <input autocomplete="off" autocapitalize="off" spellcheck="false" {...input} {...names} {list} bind:value />
+      {#if suggestions}
+        <datalist id={list}>
+          {#each suggestions as text, index (index)}<option value={text}></option>{/each}
+        </datalist>
+      {/if}
+    {/if}
+  {/snippet}
+</Labelled>

@@ -1,0 +1,55 @@
+<!-- A form that runs one action at a time, and shows why it failed. -->
+<script lang="ts">
+  import type { Snippet } from 'svelte';
+  import { messageOf } from '@/frame/feedback.svelte';
+  import t from '@text/frame';
+  import Notice from './Notice.svelte';
+
+  interface Props {
+    /** The label of the button. */
+    submit: string;
+    action: () => Promise<unknown>;
+    danger?: boolean;
+    disabled?: boolean;
+    oncancel?: () => void;
+    children: Snippet;
+  }
+  let { submit, action, danger = false, disabled = false, oncancel, children }: Props = $props();
+
+  let isBusy = $state(false);
+  let failure = $state('');
+
+  async function onsubmit(event: SubmitEvent) {
+    event.preventDefault();
+    if (isBusy || disabled) return;
+    [isBusy, failure] = [true, ''];
+    try {
+      await action();
+    } catch (error) {
+      failure = messageOf(error);
+    }
+    isBusy = false;
+  }
+</script>
+
+<form class="stack" {onsubmit} aria-busy={isBusy}>
+  {@render children()}
+  {#if failure}<div role="alert"><Notice tone="error">{failure}</Notice></div>{/if}
+  <div class={['row', { 'in-dialog': oncancel }]}>
+    {#if oncancel}<button type="button" onclick={oncancel}>{t.cancel}</button>{/if}
+    <button class={['primary', { danger }]} {disabled}>{submit}</button>
+  </div>
+</form>
+
+<style>
+  form {
+    gap: 0.85rem;
+  }
+  .in-dialog {
+    justify-content: end;
+  }
+  [aria-busy='true'] .primary {
+    opacity: 0.7;
+    cursor: progress;
+  }
+</style>

@@ -1,0 +1,26 @@
+// The parts that pages are made of. `Chart.svelte` is imported by its path, so that only pages with charts load it.
+export { default as Badge } from './Badge.svelte';
+export { default as Card } from './Card.svelte';
+export { default as Check } from './Check.svelte';
+export { default as Code } from './Code.svelte';
+export { default as Command } from './Command.svelte';
+export { default as Copy } from './Copy.svelte';
+export { default as Dialog } from './Dialog.svelte';
+export { default as Empty } from './Empty.svelte';
+export { default as Field } from './Field.svelte';
+export { default as Figure } from './Figure.svelte';
+export { default as Form } from './Form.svelte';
+export { default as FormDialog } from './FormDialog.svelte';
+export { default as Load } from './Load.svelte';
+export { default as LocalTable } from './LocalTable.svelte';
+export { default as Meter } from './Meter.svelte';
+export { default as Notice } from './Notice.svelte';
+export { default as Page } from './Page.svelte';
+export { default as PagedTable } from './PagedTable.svelte';
+export { default as Select } from './Select.svelte';
+export { default as SitePicker } from './SitePicker.svelte';
+export { default as Status } from './Status.svelte';
+export { default as Table } from './Table.svelte';
+export { default as Tabs } from './Tabs.svelte';
+export { default as Time } from './Time.svelte';
+export type { Column, Tone } from './types';

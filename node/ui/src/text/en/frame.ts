@@ -1,0 +1,99 @@
+// The words of the frame and of the shared parts. Each area of pages has its own file beside this one.
+const locale = 'en-GB';
+const plurals = new Intl.PluralRules(locale);
+
+/** "1 site", "2,000 sites". */
+export function counted(number: number, one: string, many = `${one}s`): string {
+  return `${number.toLocaleString(locale)} ${plurals.select(number) === 'one' ? one : many}`;
+}
+
+export default {
+  locale,
+  product: 'Portolan',
+  groups: { top: '', images: 'Images', mesh: 'Mesh', access: 'Access', operations: 'Operations' },
+  skip: 'Skip to content',
+  menu: 'Menu',
+  breadcrumbs: 'You are here',
+  tabs: 'Views',
+  thisSite: 'this site',
+  site: 'Site',
+
+  signIn: 'Sign in',
+  signInTo: 'Sign in to Portolan',
+  signOut: 'Sign out',
+  userName: 'User name',
+  password: 'Password',
+  sessionEnded: 'Your session has ended. Sign in to go on where you were.',
+  browsePublic: 'Browse public projects',
+  firstPassword:
+    'The node printed the password of admin at its first start. To set a new one, run this on its machine:',
+  lostPassword: 'No password?',
+  unencrypted: 'This connection is not encrypted. Others on the network can read your password.',
+  visitor: 'Visitor',
+  account: 'Your account',
+
+  theme: 'Theme',
+  themes: { system: 'System theme', light: 'Light', dark: 'Dark', contrast: 'High contrast' },
+
+  search: 'Search',
+  palette: 'Search or go to',
+  paletteKeys: 'Ctrl K',
+  paletteHint: 'Pages, projects, repositories, sites…',
+  paletteKinds: {
+    page: 'Page',
+    project: 'Project',
+    repository: 'Repository',
+    site: 'Site',
+    theme: 'Theme',
+    action: 'Action',
+  },
+  results: 'Results',
+
+  live: { connecting: 'Connecting', streaming: 'Live', polling: 'Live (polling)', unreachable: 'No connection' },
+  unreachable: (time: string) => `This node does not answer. What you see is as of ${time}. Trying again…`,
+  cutOff: (since: string) =>
+    `This site is cut off from the mesh. What it shows of other sites is as of ${since}. Pulls of stored images and pushes go on here; changes that need an authority fail until it is back.`,
+  readOnly: 'The registry is read-only. Pulls work, but pushes and changes are refused.',
+  asOf: (time: string, why: string) => `As of ${time}. ${why}`,
+  noAnswer: 'The node did not answer.',
+  noAnswerToChange: 'The node did not answer. Check whether the change was made before you repeat it.',
+  status: (status: number) => `The node answered with status ${status}.`,
+
+  notFound: 'Page not found',
+  notFoundText: 'There is nothing at this address.',
+  goHome: 'Go to the home page',
+  notAllowed: 'For administrators',
+  notAllowedText: 'Your account may not see this page. Ask an administrator of the registry.',
+  pageFailed: 'This page could not be shown',
+  reloadPage: 'Reload',
+  mayNeedSignIn: 'If this is private, sign in to see it.',
+
+  loading: 'Loading',
+  retry: 'Try again',
+  cancel: 'Cancel',
+  close: 'Close',
+  done: 'Done',
+  save: 'Save',
+  create: 'Create',
+  edit: 'Edit',
+  delete: 'Delete',
+  undo: 'Undo',
+  undone: 'Undone.',
+  dismiss: 'Dismiss',
+  actions: 'Actions',
+  copy: 'Copy',
+  copied: 'Copied',
+  yes: 'Yes',
+  no: 'No',
+  never: 'Never',
+  none: '–',
+  justNow: 'just now',
+  typeToConfirm: (name: string) => `Type ${name} to confirm`,
+  noMatch: 'Nothing matches.',
+  range: (first: string, last: string, total: string) => `${first}–${last} of ${total}`,
+  pages: 'Pages',
+  previous: 'Previous page',
+  next: 'Next page',
+  showTable: 'Show as a table',
+  time: 'Time',
+};
