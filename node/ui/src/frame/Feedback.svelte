@@ -27,7 +27,7 @@
 </script>
 
 {#if feedback.question}
-  {@const { title, text, submit, action, typed: name } = feedback.question}
+  {const { title, text, submit, action, typed: name } = $derived(feedback.question)}
   <FormDialog {title} {submit} {action} danger disabled={!!name && typed.trim() !== name} onclose={close}>
     <p>{text}</p>
     {#if name}<Field label={t.typeToConfirm(name)} bind:value={typed} />{/if}

@@ -30,7 +30,7 @@
         {#if label}<div class="group" aria-hidden="true">{label}</div>{/if}
         <ul aria-label={label || undefined}>
           {#each entries as entry (entry.path)}
-            {@const isCurrent = entry.path === (current?.under ?? current?.path)}
+            {const isCurrent = $derived(entry.path === (current?.under ?? current?.path))}
             <li>
               <a href={link(entry.path)} aria-current={isCurrent ? 'page' : undefined} onclick={onchoice}>
                 <entry.icon />{entry.label}

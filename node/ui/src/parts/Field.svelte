@@ -24,7 +24,7 @@
         placeholder={input.placeholder}
         spellcheck="false"></textarea>
     {:else}
-      {@const list = suggestions && `${names.id}-list`}
+      {const list = $derived(suggestions && `${names.id}-list`)}
       <input autocomplete="off" autocapitalize="off" spellcheck="false" {...input} {...names} {list} bind:value />
       {#if suggestions}
         <datalist id={list}>

@@ -35,7 +35,9 @@
     <thead>
       <tr>
         {#each heads as head, index (index)}
-          {@const order = head.sort && (sort === head.sort ? 'ascending' : sort === `-${head.sort}` && 'descending')}
+          {const order = $derived(
+            head.sort && (sort === head.sort ? 'ascending' : sort === `-${head.sort}` && 'descending'),
+          )}
           <th class={{ end: head.end }} scope="col" aria-sort={order || undefined}>
             {#if head.sort && onsort}
               <button onclick={() => onsort(order === 'ascending' ? `-${head.sort}` : head.sort!)}>

@@ -1,0 +1,90 @@
+// What every browser test gets: real nodes, and a page that fails the test on a script error or a policy violation.
+import { test as base, expect, type BrowserContext, type Page } from '@playwright/test';
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { gunzipSync } from 'node:zlib';
+import { Nodes } from './mesh';
+import { makeSample, type Sample } from './sample';
+import { PASSWORD, type Site } from './site';
+
+export { expect };
+
+interface PerTest {
+  /** For a test that stops, cuts or removes sites: nodes of its own. */
+  nodes: Nodes;
+}
+
+interface PerWorker {
+  /** Shared between tests. Add to it under names of your own, and change nothing that it came with. */
+  sample: Sample;
+}
+
+export const test = base.extend<PerTest, PerWorker>({
+  nodes: async ({}, use) => {
+    const nodes = new Nodes();
+    await use(nodes);
+    await nodes.end();
+  },
+  sample: [
+    async ({}, use) => {
+      const nodes = new Nodes();
+      try {
+        await use(await makeSample(nodes));
+      } finally {
+        await nodes.end();
+      }
+    },
+    { scope: 'worker', timeout: 180_000 },
+  ],
+  context: async ({ context }, use) => {
+    const complaints: string[] = [];
+    context.on('weberror', (error) => complaints.push(error.error().stack ?? String(error.error())));
+    context.on('console', (message) => {
+      // The browser also logs each refusal of the API and each failed connection. Those are for the pages to show.
+      const isRefusal = message.text().startsWith('Failed to load') && /\/(api|c)\//.test(message.location().url);
+      if (['error', 'warning'].includes(message.type()) && !isRefusal) complaints.push(message.text());
+    });
+    context.on('request', (request) => {
+      if (!/^(blob:)?http:\/\/127\.0\.0\.1:/.test(request.url())) complaints.push(`a request to ${request.url()}`);
+    });
+    if (process.env.CONSOLE_FILES) await serveFrom(process.env.CONSOLE_FILES, context);
+    await use(context);
+    expect(complaints).toEqual([]);
+  },
+});
+
+/** Takes the console from a folder that `vite build` wrote, so that trying a change needs no new binary. */
+async function serveFrom(folder: string, context: BrowserContext) {
+  await context.route('**/ui/**', async (route) => {
+    const asset = new URL(route.request().url()).pathname.match(/^\/ui\/(assets\/.*)/)?.[1];
+    const file = join(folder, `${asset ?? 'index.html'}.gz`);
+    const type = { js: 'text/javascript', css: 'text/css', svg: 'image/svg+xml' }[asset?.split('.').pop() ?? ''];
+    if (!existsSync(file)) return route.fulfill({ status: 404 });
+    const body = gunzipSync(readFileSync(file));
+    await route.fulfill(asset ? { contentType: type, body } : { response: await route.fetch(), body });
+  });
+}
+
+/** Fills in the sign-in form that the page shows. */
+export async function signIn(page: Page, user = 'admin') {
+  await page.getByLabel('User name').fill(user);
+  await page.getByLabel('Password', { exact: true }).fill(PASSWORD);
+  await page.getByRole('main').getByRole('button', { name: 'Sign in' }).click();
+  await expect(page.getByRole('button', { name: 'Sign out' })).toBeVisible();
+}
+
+/** Opens a page of a site's console, such as `/mesh`, as a user or (with null) as a visitor. */
+export async function open(page: Page, site: Site, path: string, user: string | null = 'admin') {
+  await page.context().clearCookies();
+  if (user) {
+    const answer = await page.request.post(`${site.url}/c/login`, { form: { principal: user, password: PASSWORD } });
+    expect(answer.status()).toBe(200);
+  }
+  await page.goto(`${site.url}/ui${path}`);
+  await settled(page);
+}
+
+/** Waits until the page has loaded all that it shows. */
+export async function settled(page: Page) {
+  await page.waitForFunction(() => document.querySelector('h1') && !document.querySelector('[aria-busy=true]'));
+}

@@ -1,0 +1,129 @@
+// A small company: three sites, an upstream, people and images. Every page has something to show in it.
+import { attach, pull, pushImage, pushIndex, type Image } from './images';
+import type { Nodes } from './mesh';
+import { PASSWORD, type Site } from './site';
+
+export interface Sample {
+  /** The first site, and the only authority. */
+  office: Site;
+  /** `shop-hamburg`, which has pulled `shop/till:1.5`. */
+  shop: Site;
+  /** `plant-porto`, which holds only the projects `library` and `plant`. */
+  plant: Site;
+  /** A registry outside the mesh, cached by the project `hub`. */
+  upstream: Site;
+}
+
+/** `text` goes into every field that takes free text. */
+export async function makeSample(nodes: Nodes, text?: string): Promise<Sample> {
+  const [office, upstream] = await Promise.all([nodes.first(), nodes.first()]);
+  const say = (ordinary: string) => text ?? ordinary;
+
+  await office.api('POST', '/projects', { project_name: 'shop', storage_limit: 64 * 2 ** 20 });
+  await office.api('POST', '/projects', { project_name: 'plant' });
+  for (const [username, realname] of [
+    ['ana', 'Ana Ferreira'],
+    ['ben', 'Ben Okafor'],
+  ]) {
+    const email = `${username}@example.org`;
+    await office.api('POST', '/users', { username, email, realname: say(realname), comment: text, password: PASSWORD });
+  }
+  // Ana administers the project shop. Ben is a member of nothing.
+  await office.api('POST', '/projects/shop/members', { role_id: 1, member_user: { username: 'ana' } });
+  await office.api('POST', '/usergroups', { group_name: say('store-engineers'), group_type: 2 });
+  await office.api('POST', '/labels', {
+    name: say('approved'),
+    description: say('Ready for shops'),
+    color: '#1d7a46',
+    scope: 'g',
+  });
+  const pulls = [{ resource: 'repository', action: 'pull' }];
+  await office.api('POST', '/mesh/roles', {
+    name: 'puller',
+    description: say('Pulls, and nothing else'),
+    permissions: pulls,
+  });
+  await office.api('POST', '/robots', {
+    name: 'deploy',
+    description: say('Pulls at the tills'),
+    level: 'project',
+    duration: 90,
+    permissions: [{ kind: 'project', namespace: 'shop', access: pulls }],
+  });
+  await office.api('POST', '/registries', {
+    name: 'public-hub',
+    description: say('Base images'),
+    type: 'docker-registry',
+    url: upstream.url,
+  });
+  await office.api('POST', '/projects', { project_name: 'hub', registries: ['public-hub'], public: true });
+
+  const [shop, plant] = await Promise.all([
+    nodes.join(office, 'shop-hamburg', { labels: { region: 'north', uplink: 'harbour-1' } }),
+    nodes.join(office, 'plant-porto', { labels: { region: 'west' }, projects: ['library', 'plant'] }),
+    pushImages(office, say),
+    pushImage(upstream, 'library/nginx:1.27', { steps: [['ADD nginx.tar /', 400_000]] }),
+  ]);
+  await pull(office, 'hub/library/nginx', '1.27');
+  await pull(office, 'hub/library/nginx', '1.27');
+  await shop.learns('/v2/shop/till/manifests/1.5');
+  await pull(shop, 'shop/till', '1.5');
+  return { office, shop, plant, upstream };
+}
+
+async function pushImages(site: Site, say: (ordinary: string) => string) {
+  const till = (version: string, architecture?: string): Image => ({
+    architecture,
+    steps: [
+      ['ADD debian-bookworm.tar /', 900_000],
+      [say('RUN apt-get install -y libssl3 ca-certificates'), 300_000],
+      [`COPY till-${version} /usr/bin/till`, 150_000],
+    ],
+    config: {
+      User: say('till'),
+      Entrypoint: [say('/usr/bin/till')],
+      Env: [`TILL_VERSION=${version}`, `GREETING=${say('Welcome')}`],
+      ExposedPorts: { '8080/tcp': {} },
+      Labels: { [say('maintainer')]: say('Store engineering') },
+    },
+    annotations: { 'org.opencontainers.image.description': say('The till of all shops') },
+  });
+  await pushImage(site, 'shop/till:1.4', till('1.4'));
+  await pushImage(site, 'shop/till:latest', till('1.4'));
+  const newest = await pushImage(site, 'shop/till:1.5', till('1.5'));
+  await pushImage(site, 'shop/till:latest', till('1.5'));
+  const platforms = [
+    await pushImage(site, 'shop/tools/scale', till('2.0')),
+    await pushImage(site, 'shop/tools/scale', till('2.0', 'arm64')),
+  ];
+  await pushIndex(site, 'shop/tools/scale:2.0', platforms);
+  await pushImage(site, 'library/alpine:3.21');
+  await pushImage(site, 'plant/press:7');
+  await site.api('PUT', '/projects/shop/repositories/till', { description: say('The till of all shops') });
+
+  await attach(site, 'shop/till', newest, 'application/spdx+json', {
+    spdxVersion: 'SPDX-2.3',
+    name: say('till'),
+    packages: [
+      { name: 'libssl3', versionInfo: '3.0.11', licenseConcluded: 'Apache-2.0' },
+      { name: say('zlib1g'), versionInfo: say('1.2.13'), licenseConcluded: say('Zlib') },
+    ],
+  });
+  await attach(site, 'shop/till', newest, 'application/vnd.cyclonedx+json', {
+    bomFormat: 'CycloneDX',
+    specVersion: '1.5',
+    components: [{ 'bom-ref': 'ssl', name: 'libssl3', version: '3.0.11' }],
+    vulnerabilities: [
+      {
+        id: 'CVE-2023-5678',
+        description: say('Slow generation of DH keys'),
+        ratings: [{ severity: 'medium' }],
+        affects: [{ ref: 'ssl' }],
+      },
+    ],
+  });
+  await attach(site, 'shop/till', newest, 'application/vnd.dev.sigstore.bundle.v0.3+json', {
+    mediaType: 'application/vnd.dev.sigstore.bundle.v0.3+json',
+    verificationMaterial: { publicKey: { hint: say('release-key') } },
+  });
+}
