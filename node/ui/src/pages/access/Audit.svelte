@@ -1,0 +1,48 @@
+<!-- The audit log of a site, and the check of its hash chain. -->
+<script lang="ts">
+  import { api, at, body, type Api } from '@/api/client';
+  import { attempt } from '@/frame/feedback.svelte';
+  import { resource } from '@/frame/resource.svelte';
+  import { address } from '@/frame/router.svelte';
+  import { Card, Command, Notice, Page, SitePicker } from '@/parts';
+  import t from '@text/audit';
+  import menu from '@text/menu';
+  import AuditFilters from './AuditFilters.svelte';
+  import AuditTable from './AuditTable.svelte';
+  import { allProjects } from './lists';
+
+  const site = $derived(address.value('site'));
+  const projects = resource(allProjects, { topics: ['access'] });
+  let isVerifying = $state(false);
+  let verified = $state.raw<Api['AuditVerification'] & { site: string }>();
+
+  async function verify() {
+    if (isVerifying) return;
+    [isVerifying, verified] = [true, undefined];
+    await attempt(async () => (verified = { site, ...(await body(api.POST('/mesh/node/audit/verify', at(site)))) }));
+    isVerifying = false;
+  }
+</script>
+
+<Page title={menu.audit} lead={t.lead}>
+  {#snippet actions()}
+    <SitePicker />
+    <button onclick={verify}>{isVerifying ? t.verifying : t.verify}</button>
+  {/snippet}
+  {#if verified?.site === site}
+    {const { broken, entries, purged, head } = $derived(verified)}
+    <div role="alert">
+      {#if broken}
+        <Notice tone="error">{t.broken(broken.file, broken.line, broken.why)}</Notice>
+      {:else}
+        <Notice tone="good">{t.intact(entries)} {purged ? t.purged(purged) : ''}</Notice>
+      {/if}
+    </div>
+    {#if !broken}<Command label={t.head(head.seq)} text={head.chain} />{/if}
+  {/if}
+  <Card>
+    <AuditFilters projects={projects.data?.map(({ name }) => name) ?? []} />
+    <!-- One site's entries must not stay on the screen under the name of another that does not answer. -->
+    {#key site}<AuditTable project={address.value('project')} {site} />{/key}
+  </Card>
+</Page>

@@ -1,0 +1,104 @@
+<!-- Creates a group, or changes its name and members. -->
+<script lang="ts">
+  import X from '@lucide/svelte/icons/x';
+  import { untrack } from 'svelte';
+  import { api } from '@/api/client';
+  import { notify } from '@/frame/feedback.svelte';
+  import { Field, FormDialog } from '@/parts';
+  import t from '@text/access';
+  import common from '@text/frame';
+  import { aboutGroup, membersOf, type Group } from './groups';
+  import NameField from './NameField.svelte';
+
+  let { group, onclose }: { group?: Group; onclose: () => void } = $props();
+
+  /** Harbor's type for a group that comes from no directory. */
+  const PLAIN_GROUP = 2;
+  /** The group as the node has it. A new one is kept here, so that a second try does not create it again. */
+  let stored = untrack(() => group && { id: group.id, name: group.group_name });
+  const before = untrack(() => group?.usernames ?? []);
+  let name = $state(stored?.name ?? '');
+  let members = $state(before);
+  let typed = $state('');
+
+  function add() {
+    if (typed.trim()) members = [...new Set([...members, typed.trim()])];
+    typed = '';
+  }
+
+  function onkeydown(event: KeyboardEvent) {
+    if (event.key !== 'Enter' || !typed) return;
+    event.preventDefault();
+    add();
+  }
+
+  async function save() {
+    add();
+    const group_name = name.trim();
+    if (!stored) {
+      const { response } = await api.POST('/usergroups', { body: { group_name, group_type: PLAIN_GROUP } });
+      stored = { id: Number(response.headers.get('Location')?.split('/').pop()), name: group_name };
+    } else if (group_name !== stored.name) {
+      await api.PUT('/usergroups/{group_id}', { ...aboutGroup(stored.id), body: { group_name } });
+      stored.name = group_name;
+    }
+    const added = members.filter((member) => !before.includes(member));
+    const removed = before.filter((member) => !members.includes(member));
+    if (added.length || removed.length) {
+      // The node takes the whole list, which somebody else may have changed since the form was opened.
+      const usernames = [...new Set([...(await membersOf(stored.id)), ...added])].filter(
+        (one) => !removed.includes(one),
+      );
+      await api.PUT('/mesh/usergroups/{group_id}/members', { ...aboutGroup(stored.id), body: { usernames } });
+    }
+    notify(group ? t.saved : t.wasCreated(group_name));
+  }
+</script>
+
+<FormDialog
+  title={group ? t.editOne(group.group_name) : t.groups.create}
+  submit={group ? common.save : common.create}
+  action={save}
+  {onclose}
+>
+  <Field label={t.name} bind:value={name} required />
+  <div class="adding">
+    <NameField label={t.groups.addUser} bind:value={typed} {onkeydown} />
+    <button type="button" onclick={add}>{t.groups.add}</button>
+  </div>
+  {#if members.length}
+    <ul class="row" aria-label={t.groups.members}>
+      {#each members as member, index (index)}
+        <li class="row tight">
+          {member}
+          <button
+            type="button"
+            class="icon"
+            aria-label={t.removeOne(member)}
+            onclick={() => (members = members.filter((other) => other !== member))}
+          >
+            <X />
+          </button>
+        </li>
+      {/each}
+    </ul>
+  {/if}
+</FormDialog>
+
+<style>
+  .adding {
+    display: grid;
+    grid-template-columns: 1fr auto;
+    align-items: end;
+    gap: 0.5rem;
+  }
+  ul {
+    padding: 0;
+  }
+  li {
+    padding-left: 0.6rem;
+    border: 1px solid var(--line);
+    border-radius: 6px;
+    overflow-wrap: anywhere;
+  }
+</style>

@@ -1,0 +1,17 @@
+<!-- The audit log of one project at this site. -->
+<script lang="ts">
+  import type { Api } from '@/api/client';
+  import { Card } from '@/parts';
+  import t from '@text/audit';
+  import menu from '@text/menu';
+  import AuditFilters from './AuditFilters.svelte';
+  import AuditTable from './AuditTable.svelte';
+
+  let { project }: { project: Api['Project'] } = $props();
+  const name = $derived(project.name);
+</script>
+
+<Card title={menu.audit} lead={t.projectLead}>
+  <AuditFilters />
+  <AuditTable project={name} />
+</Card>

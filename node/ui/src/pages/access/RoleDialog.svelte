@@ -1,0 +1,67 @@
+<!-- Creates or changes a role. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import { api, body, type Api } from '@/api/client';
+  import { notify } from '@/frame/feedback.svelte';
+  import { resource } from '@/frame/resource.svelte';
+  import { Field, FormDialog, Select } from '@/parts';
+  import t from '@text/access';
+  import common from '@text/frame';
+  import { pairOf, roleName, wordOf } from './permissions';
+  import PermissionTable from './PermissionTable.svelte';
+
+  let { role, roles, onclose }: { role?: Api['Role']; roles: Api['Role'][]; onclose: () => void } = $props();
+
+  // A role may have what a robot can be given, and what any other role has.
+  const vocabulary = resource(() => body(api.GET('/permissions')), { immutable: true });
+  const offered = $derived(
+    [...(vocabulary.data?.project ?? []), ...roles.flatMap((one) => one.permissions)].map(wordOf),
+  );
+
+  const wordsOf = (one?: Api['Role']) => one?.permissions.map(wordOf) ?? [];
+  let draft = $state(
+    untrack(() => ({ name: role?.name ?? '', description: role?.description ?? '', held: wordsOf(role) })),
+  );
+  let model = $state('');
+
+  function startFrom(name: string) {
+    model = name;
+    draft.held = wordsOf(roles.find((one) => one.name === name));
+  }
+
+  async function save() {
+    const [name, description, permissions] = [draft.name.trim(), draft.description, draft.held.map(pairOf)];
+    if (role)
+      await api.PUT('/mesh/roles/{role_id}', {
+        params: { path: { role_id: String(role.id) } },
+        body: { description, permissions },
+      });
+    else await api.POST('/mesh/roles', { body: { name, description, permissions } });
+    notify(role ? t.saved : t.wasCreated(name));
+  }
+</script>
+
+<FormDialog
+  title={role ? t.editOne(role.name) : t.roles.create}
+  submit={role ? common.save : common.create}
+  action={save}
+  wide
+  {onclose}
+>
+  {#if !role}<Field label={t.name} bind:value={draft.name} required />{/if}
+  <Field label={t.description} bind:value={draft.description} />
+  {#if !role}
+    <Select
+      label={t.roles.startFrom}
+      bind:value={() => model, startFrom}
+      options={[
+        { value: '', label: t.roles.nothing },
+        ...roles.map(({ name }) => ({ value: name, label: roleName(name) })),
+      ]}
+    />
+  {/if}
+  <fieldset>
+    <legend>{t.roles.permissions}</legend>
+    <PermissionTable {offered} bind:held={draft.held} />
+  </fieldset>
+</FormDialog>

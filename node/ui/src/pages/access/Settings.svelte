@@ -1,0 +1,24 @@
+<!-- The settings of the whole mesh. -->
+<script lang="ts">
+  import { api, body } from '@/api/client';
+  import { resource } from '@/frame/resource.svelte';
+  import { Load, Page } from '@/parts';
+  import menu from '@text/menu';
+  import t from '@text/settings';
+  import SettingsForm from './SettingsForm.svelte';
+
+  const settings = resource(
+    () => Promise.all([body(api.GET('/configurations')), body(api.GET('/auditlog-exts/events'))]),
+    {
+      topics: ['access'],
+    },
+  );
+</script>
+
+<Page title={menu.settings} lead={t.lead}>
+  <Load from={settings}>
+    {#snippet children([stored, events])}
+      <SettingsForm {stored} events={events.map(({ event_type }) => event_type)} />
+    {/snippet}
+  </Load>
+</Page>

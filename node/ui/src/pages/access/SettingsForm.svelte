@@ -1,0 +1,127 @@
+<!-- The settings that nodes obey. The API has more, which only Harbor's clients read. -->
+<script lang="ts">
+  import { api, type Api } from '@/api/client';
+  import { notify } from '@/frame/feedback.svelte';
+  import { Card, Check, Field, Form, Select } from '@/parts';
+  import a from '@text/access';
+  import common from '@text/frame';
+  import t from '@text/settings';
+  import PermissionTable from './PermissionTable.svelte';
+  import QuotaField from './QuotaField.svelte';
+
+  type Stored = Api['ConfigurationsResponse'];
+  type Values = { [Name in keyof Stored]: Stored[Name]['value'] };
+  let { stored, events }: { stored: Stored; events: string[] } = $props();
+
+  // Only what the user has touched is sent. The rest follows the node.
+  let changes = $state<Partial<Values>>({});
+  const values = $derived(
+    Object.fromEntries(Object.entries(stored).map(([name, { value }]) => [name, value])) as Values,
+  );
+  const get =
+    <Name extends keyof Values>(name: Name) =>
+    () =>
+      (name in changes ? changes[name] : values[name]) as Values[Name];
+  const set =
+    <Name extends keyof Values>(name: Name) =>
+    (value: Values[Name]) =>
+      (changes[name] = value);
+
+  // What was saved is shown until the node's answer has it too.
+  let saved: Partial<Values> = {};
+  $effect(() => {
+    for (const name of Object.keys(values) as (keyof Values)[]) {
+      if (name in saved && saved[name] === values[name]) {
+        if (changes[name] === saved[name]) delete changes[name];
+        delete saved[name];
+      }
+    }
+  });
+
+  /** `create_artifact` as `artifact:create`. */
+  const wordOf = (event: string) => event.replace(/^([a-z]+)_(.*)/, '$2:$1');
+  const off = $derived(
+    get('disabled_audit_log_event_types')()
+      .toLowerCase()
+      .split(',')
+      .map((event) => event.trim()),
+  );
+  const logged = $derived(events.filter((event) => !off.includes(event)).map(wordOf));
+
+  function log(words: string[]) {
+    changes.disabled_audit_log_event_types = events.filter((event) => !words.includes(wordOf(event))).join(',');
+  }
+
+  async function save() {
+    const body = { ...changes };
+    if (!Object.keys(body).length) return notify(t.unchanged);
+    await api.PUT('/configurations', { body });
+    saved = body;
+    notify(a.saved);
+  }
+</script>
+
+<Form submit={common.save} action={save}>
+  <div class="columns">
+    <div class="stack">
+      <Card title={t.accounts}>
+        <Field
+          label={t.sessionMinutes}
+          hint={t.sessionHint}
+          type="number"
+          min="1"
+          required
+          bind:value={get('session_timeout'), set('session_timeout')}
+        />
+        <Field
+          label={t.tokenMinutes}
+          hint={t.tokenHint}
+          type="number"
+          min="1"
+          required
+          bind:value={get('token_expiration'), set('token_expiration')}
+        />
+        <Field
+          label={t.robotPrefix}
+          hint={t.robotPrefixHint}
+          required
+          bind:value={get('robot_name_prefix'), set('robot_name_prefix')}
+        />
+        <Check
+          label={t.selfRegistration}
+          hint={t.selfRegistrationHint}
+          bind:checked={get('self_registration'), set('self_registration')}
+        />
+      </Card>
+      <Card title={t.audit}>
+        <details>
+          <summary>{t.events(events.length - logged.length)}</summary>
+          <PermissionTable offered={events.map(wordOf)} bind:held={() => logged, log} />
+        </details>
+      </Card>
+    </div>
+    <div class="stack">
+      <Card title={t.projects}>
+        <Select
+          label={t.creation}
+          bind:value={get('project_creation_restriction'), set('project_creation_restriction')}
+          options={[
+            { value: 'everyone', label: t.everyone },
+            { value: 'adminonly', label: t.adminOnly },
+          ]}
+        />
+        {#key values.storage_per_project}
+          <QuotaField label={t.defaultQuota} bind:limit={get('storage_per_project'), set('storage_per_project')} />
+        {/key}
+        <Check
+          label={t.quotas}
+          hint={t.quotasHint}
+          bind:checked={get('quota_per_project_enable'), set('quota_per_project_enable')}
+        />
+      </Card>
+      <Card title={t.maintenance}>
+        <Check label={t.readOnly} hint={t.readOnlyHint} bind:checked={get('read_only'), set('read_only')} />
+      </Card>
+    </div>
+  </div>
+</Form>

@@ -1,0 +1,80 @@
+<!-- Whether, where and as what a user signs in. -->
+<script lang="ts">
+  import { api } from '@/api/client';
+  import { attempt, confirm, notify } from '@/frame/feedback.svelte';
+  import { session } from '@/frame/session.svelte';
+  import { Card, Status, Time } from '@/parts';
+  import access from '@text/access';
+  import common from '@text/frame';
+  import LoginAtDialog from './LoginAtDialog.svelte';
+  import PasswordButton from './PasswordButton.svelte';
+  import { about, isBuiltIn, signsInAt, type User } from './users';
+
+  let { user }: { user: User } = $props();
+
+  const t = access.users;
+  /** Nobody shuts themselves out here. */
+  const isFixed = $derived(isBuiltIn(user) || user.user_id === session.user?.id);
+  let isChoosing = $state(false);
+
+  function toggleDisabled() {
+    const [name, options] = [user.username, about(user)];
+    const set = (disabled: boolean) => api.PUT('/mesh/users/{user_id}/disabled', { ...options, body: { disabled } });
+    if (user.disabled) return attempt(() => set(false), t.wasEnabled(name));
+    confirm({
+      title: t.askDisable(name),
+      text: t.disableText,
+      submit: t.disable,
+      action: () => set(true).then(() => notify(t.wasDisabled(name), () => set(false))),
+    });
+  }
+
+  function toggleAdministrator() {
+    const [name, options, promotes] = [user.username, about(user), !user.sysadmin_flag];
+    confirm({
+      title: promotes ? t.askPromote(name) : t.askDemote(name),
+      text: promotes ? t.promoteText : t.demoteText,
+      submit: promotes ? t.promote : t.demote,
+      async action() {
+        await api.PUT('/users/{user_id}/sysadmin', { ...options, body: { sysadmin_flag: promotes } });
+        notify(promotes ? t.promoted(name) : t.demoted(name));
+      },
+    });
+  }
+</script>
+
+<Card title={t.access}>
+  <dl class="facts">
+    <dt>{access.state}</dt>
+    <dd class="row spread">
+      <Status tone={user.disabled ? 'neutral' : 'good'}>{user.disabled ? access.disabled : access.active}</Status>
+      {#if !isFixed}<button class="small" onclick={toggleDisabled}>{user.disabled ? t.enable : t.disable}</button>{/if}
+    </dd>
+    <dt>{t.kind}</dt>
+    <dd class="row spread">
+      {user.sysadmin_flag ? t.everything : t.asMember}
+      {#if !isFixed}
+        <button class="small" onclick={toggleAdministrator}>{user.sysadmin_flag ? t.demote : t.promote}</button>
+      {/if}
+    </dd>
+    <dt>{t.loginAt}</dt>
+    <dd class="row spread">
+      {signsInAt(user)}
+      <button class="small" onclick={() => (isChoosing = true)}>{t.chooseSites}</button>
+    </dd>
+    <dt>{common.password}</dt>
+    <dd class="row spread"><span aria-hidden="true">••••••••</span><PasswordButton {user} /></dd>
+    <dt>{access.created}</dt>
+    <dd class="row"><Time at={user.creation_time} /></dd>
+  </dl>
+</Card>
+{#if isChoosing}<LoginAtDialog {user} onclose={() => (isChoosing = false)} />{/if}
+
+<style>
+  dl {
+    align-items: baseline;
+  }
+  dd {
+    min-height: 1.75rem;
+  }
+</style>

@@ -1,0 +1,15 @@
+// What the pages about users have in common.
+import type { Api } from '@/api/client';
+import t from '@text/access';
+
+export type User = Api['UserResp'];
+
+/** The administrator that every mesh has. It needs no e-mail address, and can't be demoted, disabled or deleted. */
+export const isBuiltIn = (user: User) => user.user_id === 1;
+
+/** The options of a request about a user. */
+export const about = (user: User) => ({ params: { path: { user_id: String(user.user_id) } } });
+
+export function signsInAt(user: User): string {
+  return user.login_at.join(', ') || (user.sysadmin_flag ? t.users.atAuthorities : t.users.atOwnProjects);
+}
