@@ -50,15 +50,15 @@ async function reason(response: Response): Promise<string> {
   return typeof message === 'string' ? message : t.status(response.status);
 }
 
-export const api = createClient<paths>({
-  baseUrl: BASE,
-  fetch: send,
-  pathSerializer: (path, values) =>
-    path.replace(/\{(\w+)\}/g, (_, name: string) => {
-      const value = encodeURIComponent(String(values[name]));
-      return name === 'repository_name' ? encodeURIComponent(value) : value;
-    }),
-});
+/** Puts values into the variables of a path. The slashes of a repository are encoded twice, as in Harbor. */
+export function fillPath(path: string, values: Record<string, unknown>): string {
+  return path.replace(/\{(\w+)\}/g, (_, name: string) => {
+    const value = encodeURIComponent(String(values[name]));
+    return name === 'repository_name' ? encodeURIComponent(value) : value;
+  });
+}
+
+export const api = createClient<paths>({ baseUrl: BASE, fetch: send, pathSerializer: fillPath });
 
 type Answer<T> = Promise<{ data?: T; response: Response }>;
 

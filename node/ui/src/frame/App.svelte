@@ -20,7 +20,7 @@
   let visibility = $state(document.visibilityState);
   let main: HTMLElement;
 
-  const sessionState = resource(() => session.refresh(), { topics: ['access', 'mesh'], every: 10_000 });
+  const sessionState = resource(() => session.refresh(), { topics: ['access', 'session'], every: 30_000 });
   observers.unauthorized = sessionState.reload;
   observers.changed = () => live.reloadAll();
 

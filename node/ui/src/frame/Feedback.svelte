@@ -37,7 +37,7 @@
 <div class="toasts" role="status">
   {#each feedback.toasts as toast (toast.id)}
     <div class="toast">
-      <Status tone={toast.isError ? 'error' : 'good'} wraps>{toast.text}</Status>
+      <Status tone={toast.tone} wraps>{toast.text}</Status>
       {#if toast.undo}<button class="small" onclick={() => undo(toast)}>{t.undo}</button>{/if}
       <button class="icon" aria-label={t.dismiss} onclick={() => dismiss(toast.id)}><X /></button>
     </div>

@@ -22,7 +22,10 @@
     </Form>
     <details>
       <summary>{t.lostPassword}</summary>
-      <Command label={t.firstPassword} text="portolan user passwd admin" />
+      <div class="stack tight">
+        <Command label={t.firstPassword} text="portolan user passwd admin" />
+        <Command label={t.whereToSignIn} text="portolan user login-at NAME SITE" />
+      </div>
     </details>
   </Card>
   <p><a href={link('/projects')} onclick={() => (session.expired = false)}>{t.browsePublic}</a></p>

@@ -3,7 +3,7 @@
 export interface Toast {
   id: number;
   text: string;
-  isError: boolean;
+  tone: 'good' | 'warning' | 'error';
   undo?: () => Promise<unknown>;
 }
 
@@ -27,7 +27,7 @@ function show(toast: Omit<Toast, 'id'>) {
   const id = ++lastId;
   feedback.toasts = [...feedback.toasts, { ...toast, id }].slice(-MOST_TOASTS);
   // What needs reading or a decision stays until it is dismissed.
-  if (!toast.isError && !toast.undo) setTimeout(() => dismiss(id), 6_000);
+  if (toast.tone === 'good' && !toast.undo) setTimeout(() => dismiss(id), 6_000);
 }
 
 export function dismiss(id: number) {
@@ -35,7 +35,12 @@ export function dismiss(id: number) {
 }
 
 export function notify(text: string, undo?: Toast['undo']) {
-  show({ text, undo, isError: false });
+  show({ text, undo, tone: 'good' });
+}
+
+/** For an action that succeeded and left something to do. */
+export function warn(text: string) {
+  show({ text, tone: 'warning' });
 }
 
 export function messageOf(error: unknown): string {
@@ -49,7 +54,7 @@ export async function attempt(action: () => Promise<unknown>, done?: string) {
     await action();
     if (done) notify(done);
   } catch (error) {
-    show({ text: messageOf(error), isError: true });
+    show({ text: messageOf(error), tone: 'error' });
   }
 }
 

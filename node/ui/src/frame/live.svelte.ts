@@ -1,7 +1,7 @@
 // Learns from the node what has changed: by server-sent events, and by polling while those do not get through.
 import { api, BASE, body, type Api } from '@/api/client';
 
-type Changes = Api['Changes'];
+type Changes = Api['ChangeHints'];
 export type Topic = Changes['topics'][number];
 type Listener = (changes: Pick<Changes, 'topics' | 'projects'>) => void;
 

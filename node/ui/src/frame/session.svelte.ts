@@ -2,10 +2,8 @@
 import { api, body, send, type Api } from '@/api/client';
 import type { Audience } from './pages';
 
-type SessionInfo = Api['SessionInfo'];
-
 class Session {
-  info = $state.raw<SessionInfo>();
+  info = $state.raw<Api['CallerSession']>();
   /** Set when a session ended without the user's doing. */
   expired = $state(false);
   /** The node's clock minus the browser's, in milliseconds. */

@@ -50,8 +50,8 @@
   });
 
   function draw(element: HTMLElement) {
-    const colour = colours('accent', 'second', 'error', 'muted', 'line');
-    const strokes = [colour.accent, colour.second, colour.error];
+    const colour = colours('accent', 'second', 'warning', 'muted', 'line');
+    const strokes = [colour.accent, colour.second, colour.warning];
     const axis = { stroke: colour.muted, font: `11px ${getComputedStyle(element).fontFamily}`, ticks: { show: false } };
     const options = (): uPlot.Options => ({
       width,

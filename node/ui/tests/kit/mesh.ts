@@ -9,6 +9,7 @@ import { Site } from './site';
 export class Nodes {
   #folder = mkdtempSync(join(tmpdir(), 'console-'));
   #sites: Site[] = [];
+  #joined = new Map<Site, string[]>();
   #cut = new Set<Site>();
 
   /** A machine whose node has not been started. `settings` are lines of TOML with dotted keys. */
@@ -25,9 +26,12 @@ export class Nodes {
     return site;
   }
 
-  /** A further site. `invitation` has fields of the API's InviteReq. */
+  /** A further site, where admin may sign in. Await one join before the next. `invitation` has fields of the API's InviteReq. */
   async join(authority: Site, name: string, invitation: object = {}): Promise<Site> {
     const { token } = await authority.api('POST', '/mesh/invitations', { site: name, ...invitation });
+    // Administrators sign in only at authorities, unless they are given other sites.
+    this.#joined.set(authority, [...(this.#joined.get(authority) ?? []), name]);
+    await authority.run('user', 'login-at', 'admin', ...this.#joined.get(authority)!);
     const site = this.machine(name);
     await site.run('mesh', 'join', token);
     await site.start();

@@ -58,12 +58,10 @@ export async function makeSample(nodes: Nodes, text?: string): Promise<Sample> {
   });
   await office.api('POST', '/projects', { project_name: 'hub', registries: ['public-hub'], public: true });
 
-  const [shop, plant] = await Promise.all([
-    nodes.join(office, 'shop-hamburg', { labels: { region: 'north', uplink: 'harbour-1' } }),
-    nodes.join(office, 'plant-porto', { labels: { region: 'west' }, projects: ['library', 'plant'] }),
-    pushImages(office, say),
-    pushImage(upstream, 'library/nginx:1.27', { steps: [['ADD nginx.tar /', 400_000]] }),
-  ]);
+  await pushImages(office, say);
+  await pushImage(upstream, 'library/nginx:1.27', { steps: [['ADD nginx.tar /', 400_000]] });
+  const shop = await nodes.join(office, 'shop-hamburg', { labels: { region: 'north', uplink: 'harbour-1' } });
+  const plant = await nodes.join(office, 'plant-porto', { labels: { region: 'west' }, projects: ['library', 'plant'] });
   await pull(office, 'hub/library/nginx', '1.27');
   await pull(office, 'hub/library/nginx', '1.27');
   await shop.learns('/v2/shop/till/manifests/1.5');

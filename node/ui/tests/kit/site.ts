@@ -38,6 +38,10 @@ export class Site {
     writeFileSync(join(this.folder, 'node.toml'), lines.join('\n'));
   }
 
+  get pid() {
+    return this.#process?.pid;
+  }
+
   get #options() {
     return { cwd: this.folder, env: { PATH: process.env.PATH, HOME: this.folder, PORTOLAN_ADMIN_PASSWORD: PASSWORD } };
   }

@@ -1,13 +1,13 @@
 import House from '@lucide/svelte/icons/house';
 import type { PageRoute } from '@/frame/pages';
-import t from '@text/home';
+import t from '@text/menu';
 
 export default [
   {
     path: '/',
     audience: 'anybody',
     load: () => import('./Home.svelte'),
-    menu: { label: t.menu, icon: House, group: 'top', order: 1 },
+    menu: { label: t.home, icon: House, group: 'top', order: 1 },
   },
   { path: '/sign-in', audience: 'account', load: () => import('./SignedIn.svelte') },
 ] satisfies PageRoute[];

@@ -27,7 +27,9 @@ export default {
   browsePublic: 'Browse public projects',
   firstPassword:
     'The node printed the password of admin at its first start. To set a new one, run this on its machine:',
-  lostPassword: 'No password?',
+  lostPassword: 'Trouble signing in?',
+  whereToSignIn:
+    'People sign in at the sites that hold their projects, and administrators only at authorities. To allow another site, run this at an authority:',
   unencrypted: 'This connection is not encrypted. Others on the network can read your password.',
   visitor: 'Visitor',
   account: 'Your account',

@@ -1,0 +1,100 @@
+<!-- One site: what is wrong there, what it lacks, and its removal. -->
+<script lang="ts">
+  import { api } from '@/api/client';
+  import { confirm, notify } from '@/frame/feedback.svelte';
+  import { address, link } from '@/frame/router.svelte';
+  import { Badge, Empty, Field, FormDialog, Load, Page, Tabs } from '@/parts';
+  import common from '@text/frame';
+  import t from '@text/mesh';
+  import Activity from '../home/Activity.svelte';
+  import Problems from '../home/Problems.svelte';
+  import { labelWords, parseLabels } from './labels';
+  import MissingImages from './MissingImages.svelte';
+  import RevokeDialog from './RevokeDialog.svelte';
+  import SiteFacts from './SiteFacts.svelte';
+  import { isAway, isMember, judged, TONES, watchProblems, watchSites } from './sites';
+
+  let { name }: { name: string } = $props();
+
+  const mesh = watchSites();
+  const problems = watchProblems();
+  // A removed site's name may have passed to another. Removed ones come last, and are told apart by `node`.
+  const namesakes = $derived(
+    mesh.data ? judged(mesh.data, problems.data?.problems).filter(({ site }) => site === name) : [],
+  );
+  const site = $derived(namesakes.find(({ node }) => node === address.value('node')) ?? namesakes.at(0));
+  const isReachable = $derived(!!site && isMember(site) && !isAway(site));
+
+  let labels = $state<string>();
+  let revoked = $state<string>();
+
+  async function saveLabels() {
+    // An empty value removes a label.
+    const removed = Object.fromEntries(Object.keys(site!.labels).map((label) => [label, '']));
+    await api.POST('/mesh/labels', { body: { site: name, labels: { ...removed, ...parseLabels(labels!) } } });
+    notify(t.labelsSaved);
+  }
+
+  function retire() {
+    const action = () =>
+      api.POST('/mesh/endings', { body: { site: name, how: 'retired' } }).then(() => notify(t.retired(name)));
+    confirm({ title: t.retireTitle(name), text: t.retireText, submit: t.retire, typed: name, action });
+  }
+
+  function suspend() {
+    const action = () => api.POST('/mesh/suspensions', { body: { site: name } });
+    confirm({ title: t.suspendTitle(name), text: t.suspendText, submit: t.suspend, typed: name, action });
+  }
+</script>
+
+<Page title={name} trail={[{ label: t.title, href: link('/mesh') }]}>
+  {#snippet badges()}
+    {#if site}<Badge tone={TONES[site.state]}>{t.states[site.state]}</Badge>{/if}
+    {#if site?.here}<Badge tone="info">{t.here}</Badge>{/if}
+    {#if site?.authority}<Badge>{t.authority}</Badge>{/if}
+  {/snippet}
+  {#snippet actions()}
+    {#if site && !site.here}
+      {#if site.standing !== 'ended'}
+        <button onclick={() => (labels = labelWords(site.labels).join(' '))}>{t.editLabels}</button>
+        <button onclick={retire}>{t.retire}</button>
+        {#if site.authority && site.standing === 'in'}<button class="danger" onclick={suspend}>{t.suspend}</button>{/if}
+      {/if}
+      <button class="danger" onclick={() => (revoked = site.standing === 'ended' ? site.node : name)}>
+        {site.standing === 'ended' ? t.revokeAgain : t.revoke}
+      </button>
+    {/if}
+  {/snippet}
+  <Load from={mesh}>
+    {#if site}
+      <Tabs
+        keep={['node']}
+        tabs={{
+          ...t.siteTabs,
+          missing: isMember(site) && t.siteTabs.missing,
+          activity: isReachable && t.siteTabs.activity,
+        }}
+      >
+        {#snippet children(tab)}
+          {#if tab === 'overview'}
+            {#if site.problems.length}<Problems problems={site.problems} onPageOf={name} />{/if}
+            <SiteFacts {site} {isReachable} />
+          {:else if tab === 'missing'}
+            <MissingImages site={name} />
+          {:else}
+            <Activity site={name} />
+          {/if}
+        {/snippet}
+      </Tabs>
+    {:else}
+      <Empty text={t.noSuchSite} />
+    {/if}
+  </Load>
+</Page>
+
+{#if labels !== undefined}
+  <FormDialog title={t.editLabels} submit={common.save} action={saveLabels} onclose={() => (labels = undefined)}>
+    <Field label={t.labels} hint={t.labelsHint} bind:value={labels} />
+  </FormDialog>
+{/if}
+{#if revoked}<RevokeDialog {name} target={revoked} onclose={() => (revoked = undefined)} />{/if}

@@ -1,0 +1,93 @@
+<!-- What the mesh knows of a site, what its node says when asked, and its links. -->
+<script lang="ts">
+  import { api, at, body } from '@/api/client';
+  import { now } from '@/frame/clock.svelte';
+  import { bytes, count } from '@/frame/format';
+  import { resource } from '@/frame/resource.svelte';
+  import { link } from '@/frame/router.svelte';
+  import { Badge, Card, Load, Meter, Time } from '@/parts';
+  import common from '@text/frame';
+  import t from '@text/mesh';
+  import { labelWords } from './labels';
+  import LinkTable from './LinkTable.svelte';
+  import { isMember, watchLinks, type JudgedSite } from './sites';
+
+  let { site, isReachable }: { site: JudgedSite; isReachable: boolean } = $props();
+
+  const name = $derived(site.site);
+  const node = resource(async () => (isReachable ? body(api.GET('/mesh/node/status', at(name))) : null), {
+    every: 10_000,
+  });
+  const links = watchLinks();
+  const ago = (seconds?: number | null) => (seconds == null ? undefined : now() - seconds * 1000);
+</script>
+
+<div class="columns">
+  <Card title={t.membership}>
+    <dl class="facts">
+      <dt>{t.labels}</dt>
+      <dd class="row tight">
+        {#each labelWords(site.labels) as word (word)}<Badge>{word}</Badge>{:else}{common.none}{/each}
+      </dd>
+      {#if !site.here}
+        <dt>{t.lastSeen}</dt>
+        <dd><Time at={ago(site.last_seen)} otherwise={t.notSeen} /></dd>
+        <dt>{t.connection}</dt>
+        <dd>{site.path ? `${site.path.toUpperCase()} ${site.remote ?? ''}` : t.notConnected}</dd>
+      {/if}
+      <dt>{t.lag}</dt>
+      <dd><Time at={ago(site.lag)} /></dd>
+      <dt>{t.records}</dt>
+      <dd>{site.status ? count(site.status.records) : common.none}</dd>
+      <dt>{t.grantEnds}</dt>
+      <dd><Time at={site.standing === 'ended' ? undefined : site.grant_ends} /></dd>
+      <dt>{t.nodeKey}</dt>
+      <dd><code>{site.node}</code></dd>
+    </dl>
+  </Card>
+  {#if isMember(site)}
+    <Card title={t.node} lead={site.here || !isReachable ? undefined : t.nodeLead}>
+      <Load from={node}>
+        {#snippet children(status)}
+          {#if status}
+            {const { total, available } = $derived(status.disk)}
+            <dl class="facts">
+              <dt>{t.version}</dt>
+              <dd>{status.version}</dd>
+              <dt>{t.started}</dt>
+              <dd><Time at={status.started} /></dd>
+              <dt>{t.listens}</dt>
+              <dd>{status.listen.join(', ')}</dd>
+              <dt>{t.content}</dt>
+              <dd>{t.contentText(status.counts.tags, bytes(status.counts.bytes))}</dd>
+              <dt>{t.disk}</dt>
+              <dd>
+                <Meter
+                  value={total - available}
+                  max={total}
+                  text={t.diskUsed(bytes(total - available), bytes(total))}
+                />
+              </dd>
+            </dl>
+            <div class="row">
+              {#each Object.entries(t.its) as [page, label] (page)}
+                <a class="button small" href={link(`/${page}`, { site: name })}>{label}</a>
+              {/each}
+            </div>
+          {:else}
+            <p class="muted">{t.notAsked}</p>
+          {/if}
+        {/snippet}
+      </Load>
+    </Card>
+  {/if}
+</div>
+{#if isMember(site)}
+  <Card title={t.links}>
+    <Load from={links}>
+      {#snippet children({ links })}
+        <LinkTable links={links.filter(({ from, to }) => from === name || to === name)} searches={false} />
+      {/snippet}
+    </Load>
+  </Card>
+{/if}

@@ -1,0 +1,13 @@
+import Network from '@lucide/svelte/icons/network';
+import type { PageRoute } from '@/frame/pages';
+import t from '@text/menu';
+
+export default [
+  {
+    path: '/mesh',
+    audience: 'admin',
+    load: () => import('./Mesh.svelte'),
+    menu: { label: t.sites, icon: Network, group: 'mesh', order: 1 },
+  },
+  { path: '/mesh/sites/:name', audience: 'admin', load: () => import('./Site.svelte'), under: '/mesh' },
+] satisfies PageRoute[];

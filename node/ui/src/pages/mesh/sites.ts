@@ -1,0 +1,63 @@
+// What pages read about sites, and the one place that turns it into a state.
+import { api, body, type Api } from '@/api/client';
+import { resource } from '@/frame/resource.svelte';
+import type { Tone } from '@/parts';
+import type t from '@text/mesh';
+
+type Site = Api['SiteOverview'];
+export type SiteState = keyof typeof t.states;
+
+export const watchSites = () => resource(() => body(api.GET('/mesh/sites')), { topics: ['mesh'], every: 5_000 });
+export const watchLinks = () => resource(() => body(api.GET('/mesh/links')), { topics: ['mesh'], every: 5_000 });
+export const watchProblems = () =>
+  resource(() => body(api.GET('/mesh/problems')), { topics: ['mesh', 'jobs'], every: 5_000 });
+
+export const isMember = (site: Site) => site.standing === 'in' || site.standing === 'suspended';
+export const isAway = (site: Site) => isMember(site) && !site.here && !site.fresh && !site.path;
+
+/** Seconds since a site is known to have been in sync with another. */
+export function lagOf(site: Site, mesh: Api['MeshOverview']): number | undefined {
+  if (site.here) return mesh.agreed ?? undefined;
+  if (!site.status || !isMember(site)) return undefined;
+  return site.status.lag + (isAway(site) ? (site.last_seen ?? 0) : 0);
+}
+
+export const TONES: Record<SiteState, Tone> = {
+  cutOff: 'error',
+  away: 'error',
+  lapsed: 'error',
+  lagging: 'warning',
+  troubled: 'warning',
+  suspended: 'warning',
+  healthy: 'good',
+  ended: 'neutral',
+};
+
+export interface JudgedSite extends Site {
+  state: SiteState;
+  lag: number | undefined;
+  problems: Api['MeshProblem'][];
+}
+
+/** The sites with their states, the worst first. */
+export function judged(mesh: Api['MeshOverview'], all: Api['MeshProblem'][] = []): JudgedSite[] {
+  const bySite = Map.groupBy(all, ({ site }) => site);
+  const order = Object.keys(TONES);
+  return mesh.sites
+    .map((site) => {
+      const problems = site.standing === 'ended' ? [] : (bySite.get(site.site) ?? []);
+      return { ...site, problems, lag: lagOf(site, mesh), state: stateOf(site, problems) };
+    })
+    .sort((a, b) => order.indexOf(a.state) - order.indexOf(b.state));
+}
+
+function stateOf(site: Site, problems: Api['MeshProblem'][]): SiteState {
+  if (site.standing === 'ended' || site.standing === 'lapsed' || site.standing === 'suspended') return site.standing;
+  if (isAway(site)) return 'away';
+  if (problems.some(({ kind }) => kind === 'cut_off')) return 'cutOff';
+  if (problems.some(({ kind }) => kind === 'site_lagging')) return 'lagging';
+  return problems.some(({ severity }) => severity !== 'notice') ? 'troubled' : 'healthy';
+}
+
+/** From this share of lost packets on, a link is shown as lossy. */
+export const LOSSY = 0.01;

@@ -1,0 +1,96 @@
+<!-- Garbage collection, scrub and snapshots: how each ended last, and a button to run it. -->
+<script lang="ts">
+  import { api, body, type Api } from '@/api/client';
+  import { attempt } from '@/frame/feedback.svelte';
+  import { bytes } from '@/frame/format';
+  import { resource } from '@/frame/resource.svelte';
+  import { Card, Command, Load, Notice, Status, Table, Time } from '@/parts';
+  import common from '@text/frame';
+  import t from '@text/operations';
+  import { linkThere, startJob, there } from './site';
+
+  interface Task {
+    kind: string;
+    name: string;
+    lead: string;
+    ended?: number | null;
+    outcome?: [isGood: boolean, text: string];
+  }
+
+  const node = resource(() => body(api.GET('/mesh/node/status', there())), { topics: ['jobs'], every: 15_000 });
+  let preview = $state('');
+
+  function outcomeOf<T>(
+    run: { outcome: { Ok: T } | { Err: string } } | null | undefined,
+    judge: (report: T) => Task['outcome'],
+  ): Task['outcome'] {
+    return run ? ('Ok' in run.outcome ? judge(run.outcome.Ok) : [false, run.outcome.Err]) : undefined;
+  }
+
+  const tasksOf = ({ gc, scrub, snapshot }: Api['NodeStatus']): Task[] => [
+    {
+      kind: 'gc',
+      name: t.gc,
+      lead: t.gcLead,
+      ended: gc?.ended,
+      outcome: outcomeOf(gc, (r) => [true, t.gcResult(r.freed, bytes(r.freed_bytes))]),
+    },
+    {
+      kind: 'scrub',
+      name: t.scrub,
+      lead: t.scrubLead,
+      ended: scrub?.ended,
+      outcome: outcomeOf(scrub, ({ blobs, quarantined, missing }) => [
+        !(quarantined + missing),
+        t.scrubResult(blobs, quarantined + missing),
+      ]),
+    },
+    { kind: 'snapshot', name: t.snapshot, lead: t.snapshotLead, ended: snapshot },
+  ];
+
+  async function dryRun() {
+    const { freed, freed_bytes, coming } = await body(
+      api.POST('/mesh/node/gc', { params: { query: { dry_run: true } }, ...there() }),
+    );
+    preview = t.gcWould(freed, bytes(freed_bytes), bytes(coming?.waiting.bytes ?? 0), bytes(coming?.trash.bytes ?? 0));
+  }
+</script>
+
+<Card title={t.upkeep}>
+  <Load from={node}>
+    {#snippet children(status)}
+      <Table
+        label={t.upkeep}
+        columns={[t.task, t.lastRun, t.outcome, { label: common.actions, hidden: true, end: true }]}
+        rows={tasksOf(status)}
+      >
+        {#snippet row({ kind, name, lead, ended, outcome })}
+          <td>
+            <a href={linkThere('/jobs', { kind })}>{name}</a>
+            <div class="muted small">{lead}</div>
+          </td>
+          <td><Time at={ended} otherwise={t.notRun} /></td>
+          <td>
+            {#if outcome}<Status tone={outcome[0] ? 'good' : 'error'} wraps>
+                {outcome[1]}
+              </Status>{:else}{common.none}{/if}
+          </td>
+          <td class="end">
+            <div class="row">
+              {#if kind === 'gc'}<button class="small" onclick={() => attempt(dryRun)}>{t.gcPreview}</button>{/if}
+              <button class="small" aria-label={t.runKind(name)} onclick={() => attempt(() => startJob({ kind }))}>
+                {t.runNow}
+              </button>
+            </div>
+          </td>
+        {/snippet}
+      </Table>
+    {/snippet}
+  </Load>
+  <div class="stack tight">
+    <div role="status">
+      {#if preview}<Notice tone="info">{preview}</Notice>{/if}
+    </div>
+    <Command label={t.backup} text="portolan backup portolan-backup.tar" />
+  </div>
+</Card>

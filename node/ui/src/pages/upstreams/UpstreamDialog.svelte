@@ -1,0 +1,110 @@
+<!-- Adds an upstream, or changes one. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import { api, at, body, type Api } from '@/api/client';
+  import { notify } from '@/frame/feedback.svelte';
+  import { resource } from '@/frame/resource.svelte';
+  import { Check, Field, FormDialog, Select } from '@/parts';
+  import common from '@text/frame';
+  import t from '@text/upstreams';
+  import { wordsOf } from '../mesh/labels';
+
+  let { upstream, site, onclose }: { upstream?: Api['Registry']; site?: string; onclose: () => void } = $props();
+
+  const old = untrack(() => upstream);
+  const initial = {
+    name: old?.name ?? '',
+    url: old?.url ?? '',
+    description: old?.description ?? '',
+    public: old?.public ?? false,
+    insecure: old?.insecure ?? false,
+    private_address: old?.private_address ?? false,
+    ca_certificate: old?.ca_certificate ?? '',
+    max_connections: old?.max_connections ?? 0,
+    requests_per_minute: old?.requests_per_minute ?? 0,
+    bytes_per_second: old?.bytes_per_second ?? 0,
+    realms: old?.realms?.join(' ') ?? '',
+  };
+  const form = $state({ ...initial });
+  const login = $state({ name: old?.credential?.access_key ?? '', secret: '' });
+  let type = $state('docker-registry');
+  let preset = $state('');
+
+  const kinds = resource(() => body(api.GET('/replication/adapters')), { immutable: true });
+  const known = resource(() => body(api.GET('/replication/adapterinfos')), { immutable: true });
+  const presets = $derived(
+    Object.entries(known.data ?? {}).flatMap(([type, info]) =>
+      info.endpoint_pattern.endpoints.map((place) => ({ type, ...place })),
+    ),
+  );
+
+  function choose(url: string) {
+    const chosen = presets.find(({ value }) => value === url);
+    [preset, form.url, form.name, type] = [url, url, chosen?.type ?? '', chosen?.type ?? 'docker-registry'];
+  }
+
+  async function save() {
+    // Only what changed is sent: the node drops a stored login when the address or the trust changes.
+    const isChanged = ([key, value]: [string, unknown]) => value !== initial[key as keyof typeof initial];
+    const { realms, ...changed }: Partial<typeof form> = Object.fromEntries(Object.entries(form).filter(isChanged));
+    const change = { ...changed, realms: realms === undefined ? undefined : wordsOf(realms) };
+    const isNewLogin = !!login.secret || login.name !== (old?.credential?.access_key ?? '');
+    let id = old?.id ?? created;
+    if (id === undefined) {
+      const { response } = await api.POST('/registries', { body: { ...change, type } });
+      id = created = Number(response.headers.get('Location')?.split('/').pop());
+    } else if (Object.keys(changed).length || realms !== undefined) {
+      await api.PUT('/registries/{id}', { params: { path: { id } }, body: change });
+    }
+    // A site that is no authority takes a login only in a request of its own.
+    if (isNewLogin) {
+      const credential = { type: 'basic', access_key: login.name, access_secret: login.secret };
+      await api.PUT('/registries/{id}', { params: { path: { id } }, body: { credential }, ...at(site) });
+    }
+    notify(t.saved(form.name));
+  }
+
+  /** Set once the upstream exists, in case its login is refused and the form is sent again. */
+  let created: number | undefined;
+</script>
+
+<FormDialog title={old ? t.editTitle(old.name) : t.add} submit={common.save} action={save} {onclose}>
+  {#if !old}
+    <Select
+      label={t.registry}
+      options={[{ value: '', label: t.other }, ...presets.map(({ key, value }) => ({ value, label: key }))]}
+      bind:value={() => preset, choose}
+    />
+  {/if}
+  <Field label={t.name} bind:value={form.name} required />
+  <Field label={t.address} hint={t.addressHint} bind:value={form.url} required />
+  <Field label={t.description} bind:value={form.description} />
+  <Field label={t.login} hint={t.loginHint} bind:value={login.name} />
+  {#if login.name}
+    <Field
+      label={t.secret}
+      hint={old?.credential && t.secretKept}
+      type="password"
+      autocomplete="new-password"
+      bind:value={login.secret}
+    />
+  {/if}
+  <Check label={t.mirror} hint={t.mirrorHint} bind:checked={form.public} />
+  <details>
+    <summary>{t.more}</summary>
+    <div class="stack">
+      {#if !old}<Select
+          label={t.kind}
+          options={(kinds.data ?? [type]).map((value) => ({ value, label: value }))}
+          bind:value={type}
+        />{/if}
+      <Field label={t.connections} hint={t.zeroHint} type="number" min="0" bind:value={form.max_connections} />
+      <Field label={t.perMinute} hint={t.zeroHint} type="number" min="0" bind:value={form.requests_per_minute} />
+      <Field label={t.perSecond} hint={t.zeroHint} type="number" min="0" bind:value={form.bytes_per_second} />
+      <Field label={t.realms} bind:value={form.realms} />
+      <Field label={t.certificates} rows={3} bind:value={form.ca_certificate} />
+      <Check label={t.insecure} bind:checked={form.insecure} />
+      <Check label={t.privateAddress} bind:checked={form.private_address} />
+    </div>
+  </details>
+</FormDialog>

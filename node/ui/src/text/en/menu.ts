@@ -1,0 +1,22 @@
+// The entries of the menu. They are loaded with the frame; the other words of an area come with its pages.
+export default {
+  home: 'Home',
+  projects: 'Projects',
+  upstreams: 'Upstreams',
+  conflicts: 'Conflicts',
+  deleted: 'Deleted',
+  labels: 'Labels',
+  sites: 'Sites',
+  downloads: 'Downloads',
+  users: 'Users and groups',
+  robots: 'Robots',
+  roles: 'Roles',
+  quotas: 'Quotas',
+  why: 'Check access',
+  audit: 'Audit log',
+  jobs: 'Jobs',
+  storage: 'Storage',
+  configuration: 'Configuration',
+  settings: 'Settings',
+  api: 'API',
+};

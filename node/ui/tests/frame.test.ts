@@ -1,0 +1,115 @@
+// Signing in, losing the session or the node, live updates, and the keyboard.
+import type { Locator, Page } from '@playwright/test';
+import { expect, open, settled, signIn, test } from './kit';
+import { pushImage } from './kit/images';
+import { PASSWORD } from './kit/site';
+
+test('a newcomer gets from the bare address to a first push, in under 200 KB', async ({ page, nodes }) => {
+  const site = await nodes.first();
+  const sizes: Promise<number>[] = [];
+  page.on('requestfinished', (request) => sizes.push(request.sizes().then((size) => size.responseBodySize)));
+  await page.goto(site.url);
+  await page.getByRole('link', { name: 'Sign in' }).click();
+
+  await page.getByLabel('User name').fill('admin');
+  await page.getByLabel('Password', { exact: true }).fill('not-the-password');
+  await page.keyboard.press('Enter');
+  await expect(page.getByRole('alert')).toHaveText('Wrong name or password');
+  await signIn(page);
+
+  await expect(page.getByText(`docker push ${site.host}/library/alpine`)).toBeVisible();
+  await settled(page);
+  // Files from a folder are not compressed.
+  if (!process.env.CONSOLE_FILES) expect((await Promise.all(sizes)).reduce((a, b) => a + b)).toBeLessThan(200_000);
+
+  await pushImage(site, 'library/alpine:latest');
+  await expect(page.getByRole('link', { name: /^Images/ })).toContainText('1 tag in 1 repository');
+
+  await page.getByRole('button', { name: 'Sign out' }).click();
+  await expect(page.getByRole('heading', { name: 'Welcome' })).toBeVisible();
+  await expect(page.getByRole('link', { name: 'Sites' })).toHaveCount(0);
+});
+
+test('a page outlasts its node and its session', async ({ page, nodes }) => {
+  const site = await nodes.first();
+  await pushImage(site, 'secret/plans:1');
+  await open(page, site, '/images/secret/plans');
+  await expect(page.locator('[data-live=streaming]')).toBeAttached();
+
+  await site.stop();
+  await expect(page.getByText(/This node does not answer. What you see is as of/)).toBeVisible();
+  await expect(page.getByRole('link', { name: '1', exact: true })).toBeVisible();
+
+  // A restart ends all sessions.
+  await site.start();
+  await expect(page.getByText('Your session has ended')).toBeVisible();
+  await expect(page.getByRole('main')).not.toContainText('plans');
+  await signIn(page);
+  await expect(page).toHaveURL(`${site.url}/ui/images/secret/plans`);
+  await pushImage(site, 'secret/plans:2');
+  await expect(page.getByRole('link', { name: '2', exact: true })).toBeVisible();
+  await expect(page.getByText('This node does not answer')).toHaveCount(0);
+});
+
+test('changes arrive by polling where a proxy blocks the stream', async ({ page, sample }) => {
+  await page.route('**/mesh/events*', (route) => route.abort());
+  await open(page, sample.office, '/projects');
+  await expect(page.locator('[data-live=polling]')).toBeAttached();
+  await sample.office.api('POST', '/projects', { project_name: 'a-polled-one' });
+  await expect(page.getByRole('link', { name: 'a-polled-one' })).toBeVisible();
+});
+
+async function tabTo(page: Page, target: Locator) {
+  await expect(target).toBeVisible();
+  for (let presses = 0; presses < 80; presses++) {
+    if (await target.evaluate((element) => element === document.activeElement)) return;
+    await page.keyboard.press('Tab');
+  }
+  throw new Error(`the Tab key does not reach ${target}`);
+}
+
+test('the keyboard alone signs in, navigates, invites and changes the theme', async ({ page, sample }) => {
+  const { keyboard } = page;
+  await open(page, sample.office, '/jobs', null);
+  await tabTo(page, page.getByLabel('User name'));
+  await keyboard.type('admin');
+  await keyboard.press('Tab');
+  await keyboard.type(`${PASSWORD}\n`);
+  await expect(page.getByRole('heading', { name: 'Jobs' })).toBeVisible();
+
+  await tabTo(page, page.getByRole('link', { name: 'Sites', exact: true }));
+  await keyboard.press('Enter');
+  await expect(page.getByRole('main')).toBeFocused();
+  const invite = page.getByRole('button', { name: 'Invite a site' });
+  await tabTo(page, invite);
+  await keyboard.press('Enter');
+  await expect(page.getByLabel('Name of the site')).toBeFocused();
+  await keyboard.press('Escape');
+  await expect(invite).toBeFocused();
+  await keyboard.press('Enter');
+  await keyboard.type('by-keyboard\n');
+  await expect(page.getByText(/^portolan mesh join portolan-join/)).toBeVisible();
+  await keyboard.press('Escape');
+
+  await keyboard.press('Control+k');
+  await keyboard.type('tools/sc');
+  await expect(page.getByRole('option', { name: 'shop/tools/scale', selected: true })).toBeVisible();
+  await keyboard.press('Enter');
+  await expect(page).toHaveURL(/\/images\/shop\/tools\/scale$/);
+  await page.goBack();
+  await expect(invite).toBeVisible();
+
+  await keyboard.press('Control+k');
+  await keyboard.type('high contr\n');
+  await page.reload();
+  await expect(page.locator('html')).toHaveAttribute('data-contrast', 'more');
+});
+
+test('on a phone the menu is behind a button', async ({ page, sample }) => {
+  await page.setViewportSize({ width: 390, height: 800 });
+  await open(page, sample.office, '/nowhere');
+  await expect(page.getByRole('heading', { name: 'Page not found' })).toBeVisible();
+  await page.getByRole('button', { name: 'Menu' }).click();
+  await page.getByRole('link', { name: 'Storage' }).click();
+  await expect(page.getByRole('heading', { name: 'Room by project' })).toBeVisible();
+});

@@ -1,0 +1,128 @@
+// The mesh as administrators see and change it.
+import type { Page } from '@playwright/test';
+import { expect, open, signIn, test } from './kit';
+import { pushImage } from './kit/images';
+
+const siteRow = (page: Page, name: string) =>
+  page.getByRole('row').filter({ has: page.getByRole('link', { name, exact: true }) });
+
+async function tokenShown(page: Page): Promise<string> {
+  const token = (await page.getByText(/^portolan mesh join /).innerText()).split(' ').pop()!;
+  await page.getByRole('button', { name: 'Done' }).click();
+  return token;
+}
+
+test('three sites are cut and healed while the pages of both sides are open', async ({ page, browser, nodes }) => {
+  const office = await nodes.first();
+  const ship = await nodes.join(office, 'ship', { labels: { region: 'sea' } });
+  await nodes.join(office, 'shop', { labels: { region: 'north' } });
+  await open(page, office, '/mesh');
+  await expect(page.getByRole('img', { name: /^Map of 3 sites and [23] links/ })).toBeVisible();
+  await expect(siteRow(page, 'ship')).toContainText('Healthy');
+
+  // Cookies do not keep ports apart, so the other side needs a browser of its own.
+  const aboard = await (await browser.newContext()).newPage();
+  await aboard.goto(`${ship.url}/ui/mesh`);
+  await signIn(aboard);
+
+  nodes.cut(ship);
+  await pushImage(office, 'library/chart:2');
+  const noticed = { timeout: 120_000 };
+  await expect(siteRow(page, 'ship')).toContainText('Away', noticed);
+  await expect(aboard.getByText(/This site is cut off from the mesh/)).toBeVisible(noticed);
+
+  // From the home page to the site, the cause and what it lacks.
+  await page.getByRole('link', { name: 'Home' }).click();
+  const problem = page.getByRole('listitem').filter({ has: page.getByRole('link', { name: 'Open ship' }) });
+  await expect(problem).toContainText(/began.*Next:/s);
+  await problem.getByRole('link', { name: 'Open ship' }).click();
+  await page.getByRole('link', { name: 'Missing images' }).click();
+  await expect(page.getByRole('row', { name: /library\/chart:2/ })).toContainText('Push not received');
+
+  await aboard.getByRole('button', { name: 'Invite a site' }).click();
+  await aboard.getByLabel('Name of the site').fill('tender');
+  await aboard.getByRole('button', { name: 'Create invitation' }).click();
+  await expect(aboard.getByRole('alert')).toContainText(/authority/);
+
+  nodes.heal(ship);
+  await expect(aboard.getByText(/This site is cut off from the mesh/)).toHaveCount(0, noticed);
+  await aboard.getByRole('button', { name: 'Create invitation' }).click();
+  await expect(aboard.getByText(/^portolan mesh join /)).toBeVisible();
+  await aboard.context().close();
+
+  await page.getByRole('button', { name: 'Fetch now: library/chart:2' }).click();
+  await expect(page.getByText('The site stores every tagged image.')).toBeVisible();
+  await page.getByRole('link', { name: 'Sites', exact: true }).first().click();
+  await expect(siteRow(page, 'ship')).toContainText('Healthy');
+});
+
+test('the page of a site asks it through the mesh, and links have figures', async ({ page, sample }) => {
+  await open(page, sample.office, '/mesh?tab=links');
+  await expect(page.getByRole('row', { name: /shop-hamburg/ }).first()).toContainText(/QUIC\s*[\d.]+\sms/);
+  await page.getByRole('link', { name: 'shop-hamburg' }).first().click();
+  await expect(page.getByText(sample.shop.host, { exact: true })).toBeVisible();
+  await page.getByRole('main').getByRole('link', { name: 'Downloads' }).click();
+  await expect(page.getByRole('row', { name: /shop\/till/ }).first()).toContainText(`Site ${sample.office.name}`);
+
+  await open(page, sample.shop, '/mesh/sites/plant-porto');
+  await expect(page.getByText(sample.plant.host, { exact: true })).toBeVisible();
+});
+
+test('sites are invited, enrolled, labelled, retired and revoked', async ({ page, nodes }) => {
+  const office = await nodes.first();
+  await pushImage(office, 'library/till:1');
+  await open(page, office, '/mesh');
+  await page.getByRole('button', { name: 'Invite a site' }).click();
+  await page.getByLabel('Name of the site').fill('kiosk');
+  await page.getByLabel('Labels').fill('region = north, uplink=pier-4');
+  await page.getByRole('button', { name: 'Create invitation' }).click();
+  const kiosk = nodes.machine('kiosk');
+  await kiosk.run('mesh', 'join', await tokenShown(page));
+  await kiosk.start();
+  await expect(siteRow(page, 'kiosk')).toContainText(/north\s*pier-4/);
+
+  await page.getByRole('link', { name: 'Joining' }).click();
+  await page.getByRole('button', { name: 'Create an enrolment key' }).click();
+  await page.getByLabel('Name of the key').fill('vans');
+  await page.getByRole('button', { name: 'Create key' }).click();
+  const joined = nodes.machine('van').run('mesh', 'join', await tokenShown(page));
+  await page.getByRole('button', { name: 'Approve' }).click();
+  await page.getByLabel('Name of the site').fill('van-7');
+  await page.getByRole('dialog').getByRole('button', { name: 'Approve' }).click();
+  await joined;
+  await page.getByRole('button', { name: 'Withdraw' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Withdraw' }).click();
+  await expect(page.getByText('There are none.')).toBeVisible();
+
+  await open(page, office, '/mesh/sites/van-7');
+  await page.getByRole('button', { name: 'Edit labels' }).click();
+  await page.getByRole('textbox', { name: 'Labels' }).fill('metered=true');
+  await page.getByRole('button', { name: 'Save' }).click();
+  await expect(page.getByRole('definition').getByText('metered=true')).toBeVisible();
+  await page.getByRole('button', { name: 'Retire' }).click();
+  await page.getByLabel('Type van-7 to confirm').fill('van-7');
+  await page.getByRole('dialog').getByRole('button', { name: 'Retire' }).click();
+  await expect(page.getByText('Removed', { exact: true })).toBeVisible();
+
+  // A thief at the kiosk moves a tag.
+  await office.run('user', 'login-at', 'admin', 'kiosk');
+  await kiosk.learns('/v2/library/till/manifests/1');
+  const digestOf = async () =>
+    (await office.request('/v2/library/till/manifests/1')).headers.get('docker-content-digest');
+  const honest = await digestOf();
+  const evil = await pushImage(kiosk, 'library/till:1', { steps: [['RUN steal', 100]] });
+  await expect.poll(digestOf).toBe(evil.digest);
+
+  await open(page, office, '/mesh/sites/kiosk');
+  await page.getByRole('button', { name: 'Revoke' }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByLabel('Time of the theft').fill(new Date(Date.now() - 3_600_000).toISOString().slice(0, 16));
+  await expect(dialog).toContainText(
+    new RegExp(`Goes.*${evil.digest.slice(7, 19)}.*Comes back.*${honest!.slice(7, 19)}`, 's'),
+  );
+  expect(await digestOf(), 'the preview changes nothing').toBe(evil.digest);
+  await dialog.getByLabel('Type kiosk to confirm').fill('kiosk');
+  await dialog.getByRole('button', { name: 'Revoke' }).click();
+  await expect(dialog).toContainText('portolan user passwd admin');
+  expect(await digestOf()).toBe(honest);
+});

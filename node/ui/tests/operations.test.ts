@@ -1,0 +1,103 @@
+// Jobs, storage, configuration, upstreams and the API explorer.
+import { expect, open, test } from './kit';
+import { pull } from './kit/images';
+import { PASSWORD } from './kit/site';
+
+test('upkeep is run and scheduled at another site', async ({ page, sample }) => {
+  await open(page, sample.office, '/storage');
+  await page.getByRole('combobox', { name: 'Site' }).selectOption('shop-hamburg');
+  // The shop stores the one image that it pulled.
+  await expect(page.getByRole('row', { name: /^shop/ })).toContainText(/^shop\s*1\.3\sMiB/);
+  await page.getByRole('button', { name: 'Preview' }).click();
+  await expect(page.getByText(/A collection now would free/)).toBeVisible();
+  await page.getByRole('button', { name: 'Run now: Scrub' }).click();
+  await expect(page.getByText('Succeeded', { exact: true })).toBeVisible();
+  await expect(page.getByRole('group', { name: 'Result' })).toContainText('"quarantined": 0');
+  expect(await sample.shop.api('GET', '/mesh/jobs?kind=scrub')).toContainEqual(
+    expect.objectContaining({ started_by: 'admin' }),
+  );
+
+  await page.getByRole('main').getByRole('link', { name: 'Jobs' }).click();
+  await page.getByRole('link', { name: 'Schedules' }).click();
+  await page.getByRole('button', { name: 'Edit the schedule of scrub' }).click();
+  await page.getByRole('textbox', { name: 'Schedule' }).fill('36h');
+  await page.getByRole('button', { name: 'Save' }).click();
+  await expect(page.getByRole('row', { name: /^scrub/ })).toContainText('36h');
+  expect((await sample.shop.api('GET', '/mesh/job-schedules/scrub')).is_default).toBe(false);
+  await page.getByRole('button', { name: 'Reset the schedule of scrub' }).click();
+  await expect(page.getByRole('row', { name: /^scrub/ })).not.toContainText('36h');
+
+  await open(page, sample.office, '/configuration?site=shop-hamburg&only=set');
+  await expect(page.getByRole('row', { name: /^http\.listen/ })).toContainText(
+    new RegExp(`${sample.shop.host}.*node.toml`),
+  );
+});
+
+test('a job shows its log as it grows, and is stopped', async ({ page, sample: { office } }) => {
+  const { id } = await office.api('POST', '/mesh/jobs', {
+    kind: 'import',
+    external: true,
+    parameters: { source: 'http://127.0.0.1:1' },
+  });
+  await open(page, office, `/jobs/${id}`);
+  await office.api('POST', `/mesh/jobs/${id}/report`, {
+    log: ['copied web:1'],
+    progress: { done: 1, total: 4, unit: 'images' },
+  });
+  await expect(page.getByRole('group', { name: 'Log' })).toContainText('copied web:1');
+  await expect(page.getByText('1 of 4 images')).toBeVisible();
+  await page.getByRole('button', { name: 'Stop' }).click();
+  await expect(page.getByText(/^Stopp(ing|ed)$/)).toBeVisible();
+});
+
+test('an upstream is added at a shop with its login, used, changed and deleted', async ({
+  page,
+  sample: { shop, upstream },
+}) => {
+  await open(page, shop, '/upstreams');
+  await page.getByRole('button', { name: 'Add an upstream' }).click();
+  await page.getByLabel('Name', { exact: true }).fill('vendor');
+  await page.getByLabel('Address', { exact: true }).fill(upstream.url);
+  await page.getByLabel('User name at the upstream').fill('admin');
+  await page.getByLabel('Password or token').fill(PASSWORD);
+  await page.getByRole('button', { name: 'Save' }).click();
+  await page.getByRole('link', { name: 'vendor' }).click();
+  await page.getByRole('button', { name: 'Test' }).click();
+  await expect(page.getByText('The upstream answers.')).toBeVisible();
+
+  await page.getByRole('button', { name: 'Edit' }).click();
+  await page.getByLabel('Description').fill('Tills of our vendor');
+  await page.getByRole('button', { name: 'Save' }).click();
+  await expect(page.getByText('Tills of our vendor')).toBeVisible();
+  await expect(page.getByRole('definition').getByText('admin'), 'the login stays').toBeVisible();
+
+  await shop.api('POST', '/projects', { project_name: 'vendor-cache', registries: ['vendor'] });
+  await pull(shop, 'vendor-cache/library/nginx', '1.27');
+  await expect(page.getByRole('link', { name: 'vendor-cache/library/nginx' })).toBeVisible();
+  await expect(page.getByText('Healthy', { exact: true })).toBeVisible();
+
+  await page.getByRole('button', { name: 'Delete' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Delete' }).click();
+  await expect(page.getByRole('alert')).toContainText(/project/);
+  await shop.api('DELETE', '/mesh/projects/vendor-cache');
+  await page.getByRole('dialog').getByRole('button', { name: 'Delete' }).click();
+  await expect(page.getByRole('link', { name: 'public-hub' })).toBeVisible();
+  await expect(page.getByRole('link', { name: 'vendor' })).toHaveCount(0);
+});
+
+test('the API explorer sends requests with the rights of the session', async ({ page, sample }) => {
+  await open(page, sample.office, '/api?q=getRepository', 'ana');
+  await page
+    .getByRole('link', { name: '/projects/{project_name}/repositories/{repository_name}', exact: true })
+    .click();
+  await page.getByLabel('project_name').fill('shop');
+  await page.getByLabel('repository_name').fill('tools/scale');
+  await expect(
+    page.getByText(`curl -u ana ${sample.office.url}/api/v2.0/projects/shop/repositories/tools%252Fscale`),
+  ).toBeVisible();
+  await page.getByRole('button', { name: 'Send GET' }).click();
+  await expect(page.getByRole('group', { name: 'Answer' })).toContainText('"name": "shop/tools/scale"');
+  await page.getByLabel('project_name').fill('plant');
+  await page.getByRole('button', { name: 'Send GET' }).click();
+  await expect(page.getByText('Status 404')).toBeVisible();
+});

@@ -1,0 +1,94 @@
+// What holds for every page. The pages are found by their links, and a route that no link reaches fails the test.
+import { createServer } from 'node:http';
+import { expect, open, settled, test } from './kit';
+import { violations } from './kit/axe';
+import { crawl, ROUTES } from './kit/crawl';
+import { makeSample } from './kit/sample';
+
+const MARKUP = `<img src=x id=planted onerror=alert(1)>"'</td><script id=planted>alert(1)</script>{{7*7}}`;
+
+/** Pages whose content differs with the kind of thing they show. */
+const STARTS = [
+  '/',
+  '/projects/shop',
+  '/images/shop/till',
+  '/images/shop/till@1.5',
+  '/images/shop/tools/scale@2.0',
+  '/projects/hub',
+];
+
+test('every page opens by its address, is accessible, fits a phone, and shows markup as text', async ({
+  page,
+  nodes,
+}) => {
+  test.slow();
+  const { office } = await makeSample(nodes, MARKUP);
+
+  // An upstream and a job that put markup into their errors.
+  const upstream = createServer((_, answer) =>
+    answer.writeHead(500).end(JSON.stringify({ errors: [{ message: MARKUP }] })),
+  );
+  const { port } = nodes.machine('broken');
+  await new Promise<void>((listens) => upstream.listen(port, '127.0.0.1', listens));
+  await office.api('POST', '/registries', { name: 'broken', type: 'docker-registry', url: `http://127.0.0.1:${port}` });
+  await office.api('POST', '/projects', { project_name: 'mirror', registries: ['broken'] });
+  await office.request('/v2/mirror/library/nginx/manifests/1');
+  upstream.close();
+  const job = await office.api('POST', '/mesh/jobs', {
+    kind: 'import',
+    external: true,
+    parameters: { source: 'http://127.0.0.1:1' },
+  });
+  await office.api('POST', `/mesh/jobs/${job.id}/report`, { log: [MARKUP], outcome: { failed: MARKUP } });
+  await office.request('/api/v2.0/users/current', {}, `${MARKUP}:wrong`);
+
+  const withMarkup: string[] = [];
+  await open(page, office, '/');
+  const shown = await crawl(page, STARTS, async (view) => {
+    expect.soft(await page.locator('[data-failed]').allTextContents(), view).toEqual([]);
+    expect.soft(await page.locator('#planted').count(), view).toBe(0);
+    if ((await page.locator('main').innerText()).includes(MARKUP)) withMarkup.push(view);
+    expect.soft(await violations(page), view).toEqual([]);
+    await page.setViewportSize({ width: 360, height: 800 });
+    expect.soft(await page.evaluate(() => document.documentElement.scrollWidth), view).toBeLessThanOrEqual(360);
+    await page.setViewportSize({ width: 1360, height: 860 });
+  });
+  // That page only leads on.
+  expect(ROUTES.filter((route) => !shown.has(route))).toEqual(['/sign-in']);
+  expect(withMarkup.length, withMarkup.join('\n')).toBeGreaterThanOrEqual(12);
+});
+
+test('dialogs and the sign-in form are accessible', async ({ page, sample }) => {
+  for (const [path, button] of [
+    ['/', 'Search or go to'],
+    ['/mesh', 'Invite a site'],
+    ['/mesh/sites/shop-hamburg', 'Revoke'],
+    ['/upstreams', 'Add an upstream'],
+    ['/robots', /^(New|Create).* robot/],
+  ] as const) {
+    await open(page, sample.office, path);
+    await page.getByRole('button', { name: button }).first().click();
+    await expect(page.getByRole('dialog')).toBeVisible();
+    await settled(page);
+    expect.soft(await violations(page), path).toEqual([]);
+  }
+  await open(page, sample.office, '/sign-in', null);
+  expect(await violations(page)).toEqual([]);
+});
+
+for (const [user, sees, hidden] of [
+  [null, 'library/alpine', /\b(shop|plant)\b/],
+  ['ana', 'shop/till', /\bplant\b(?!-porto)/],
+] as const) {
+  test(`${user ?? 'a visitor'} is offered only pages that work, and sees no foreign project`, async ({
+    page,
+    sample,
+  }) => {
+    await open(page, sample.office, '/', user);
+    await crawl(page, ['/', `/images/${sees}`], async (view) => {
+      expect.soft(await page.locator('[data-failed]').allTextContents(), view).toEqual([]);
+      expect.soft(await page.locator('h1').innerText(), view).not.toBe('For administrators');
+      expect.soft(await page.locator('body').innerText(), view).not.toMatch(hidden);
+    });
+  });
+}
