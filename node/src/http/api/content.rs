@@ -15,14 +15,14 @@ use super::{error, q};
 use crate::http::error::Error;
 
 /// The repository of the path. An invalid name is treated as not found.
-fn repository(ask: &Ask<'_>) -> Result<RepositoryName, Error> {
+pub(super) fn repository(ask: &Ask<'_>) -> Result<RepositoryName, Error> {
     let project = ask.project()?.name();
     let path = ask.matched.param("repository_name").unwrap_or_default();
     format!("{project}/{path}").parse().map_err(|_| error::not_found("repository"))
 }
 
 /// The tag or digest of the path.
-fn reference(ask: &Ask<'_>) -> Result<Reference, Error> {
+pub(super) fn reference(ask: &Ask<'_>) -> Result<Reference, Error> {
     let text = ask.matched.param("reference").unwrap_or_default();
     text.parse().map_err(|_| error::not_found("artifact"))
 }

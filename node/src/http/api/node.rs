@@ -171,7 +171,7 @@ fn flag(query: &Query<'_>, name: &'static str) -> Result<bool, Error> {
     truth(name, query.one(name)?)
 }
 
-fn count(query: &Query<'_>, name: &'static str, default: usize, most: usize) -> Result<usize, Error> {
+pub(super) fn count(query: &Query<'_>, name: &'static str, default: usize, most: usize) -> Result<usize, Error> {
     let Some(text) = query.one(name)? else { return Ok(default) };
     match text.parse() {
         Ok(number) if (1..=most).contains(&number) => Ok(number),

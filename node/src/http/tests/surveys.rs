@@ -157,8 +157,8 @@ async fn every_survey_of_the_table_and_no_other_read_is_refused_when_too_many_wa
             variable if variable.starts_with('{') => "1",
             word => word,
         });
-        // It reads the image as a survey, and then waits for other sites.
-        let surveys = route.surveys || route.operation == "getHolders";
+        // These read the image as a survey, and wait for other sites outside it.
+        let surveys = route.surveys || matches!(route.operation, "getHolders" | "getContents");
         asked.push((format!("{PREFIX}{}", segments.collect::<Vec<_>>().join("/")), surveys));
     }
     let nothing = protocol::Digest::sha256(b"");

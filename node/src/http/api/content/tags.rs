@@ -9,7 +9,8 @@ use crate::http::Response;
 use crate::http::api::ask::Ask;
 use crate::http::api::error;
 use crate::http::api::model::content::TagReq;
-use crate::http::api::q::{Field, SortKey};
+use crate::http::api::paged::Paged;
+use crate::http::api::q::{Field, ListQuery, SortKey};
 use crate::http::error::Error;
 use storage::meta::TagView;
 
@@ -29,9 +30,13 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
     flag(ask, "with_immutable_status", false)?;
     let registry = ask.call.registry();
     let (home, artifact, tags) = registry.tags_of(ask.project()?, &repository(ask)?, &reference(ask)?).await?;
+    page_of(&list, tags).map(|tag| show::tag(&home, &artifact, &tag)).respond(&ask.call.head.uri)
+}
+
+/// The page of these tags that a query asks for.
+pub(in crate::http::api) fn page_of(list: &ListQuery, tags: Vec<TagView>) -> Paged<TagView> {
     let wanted = tags.into_iter().filter(|tag| list.filter.matches(|key| field(tag, key)));
-    let page = list.page.sorted(wanted, |a, b| compare(&list.sort, a, b));
-    page.map(|tag| show::tag(&home, &artifact, &tag)).respond(&ask.call.head.uri)
+    list.page.sorted(wanted, |a, b| compare(&list.sort, a, b))
 }
 
 fn field<'a>(tag: &'a TagView, key: &str) -> Option<Field<'a>> {
