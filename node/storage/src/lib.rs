@@ -18,6 +18,7 @@ pub mod backup;
 pub mod blobs;
 #[cfg(test)]
 mod crash_tests;
+pub mod footprint;
 pub mod health;
 pub mod identity;
 pub mod layout;

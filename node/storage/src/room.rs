@@ -171,6 +171,14 @@ impl Room {
         })
     }
 
+    /// What the data directory holds besides blobs. Blocks on the disk.
+    ///
+    /// # Errors
+    /// What the file system says.
+    pub fn footprint(&self) -> io::Result<crate::footprint::Footprint> {
+        crate::footprint::Footprint::measure(&*self.0.fs, &self.0.dir)
+    }
+
     /// Whether uploads are refused, or will be at once: what can be had again elsewhere is gone, or there is none.
     #[must_use]
     pub fn is_tight(&self) -> bool {

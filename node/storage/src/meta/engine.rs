@@ -170,6 +170,10 @@ pub trait MetaStore:
     /// A manifest of a repository that needs a blob, whether the blob is here or not.
     fn pinned_by<'a>(&'a self, repository: &'a RepositoryName, blob: &'a Digest) -> Answer<'a, Option<Digest>>;
 
+    /// The manifests of a repository that need a blob, by digest, at most `limit`.
+    fn pins_of<'a>(&'a self, repository: &'a RepositoryName, blob: &'a Digest, limit: usize)
+    -> Answer<'a, Vec<Digest>>;
+
     /// Removes a tag. What nothing else keeps goes as by [`MetaStore::delete_manifest`].
     fn delete_tag<'a>(
         &'a self,

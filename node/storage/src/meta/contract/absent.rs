@@ -100,6 +100,7 @@ async fn a_blob_that_is_here_is_linked_where_its_root_is_claimed_and_not_by_its_
     assert!(site.meta.blob(&a, &blob("had")).await.unwrap().is_some());
     assert!(site.meta.blob(&a, &blob("heard of")).await.unwrap().is_none(), "who only knows a digest gets nothing");
     assert_eq!(site.meta.pinned_by(&a, &blob("heard of")).await.unwrap(), Some(theirs.digest), "it is wanted");
+    assert_eq!(site.meta.pins_of(&a, &blob("heard of"), 9).await.unwrap(), [theirs.digest]);
     site.sound().await;
 }
 

@@ -48,6 +48,7 @@ async fn asked(meta: &Arc<dyn MetaStore>, name: &str, manifest: &Digest, blob: &
         "what a manifest pins": meta.pinned_blobs(&name, manifest),
         "what names a manifest": meta.named_by(&name, manifest),
         "what pins a blob": meta.pinned_by(&name, blob),
+        "all that pins a blob": meta.pins_of(&name, blob, 9),
         "an absent manifest": meta.absent_manifest(&name, &by_digest),
         "all absent manifests": meta.absent_manifests(None, 99),
         "a blob": meta.blob(&name, blob),

@@ -106,6 +106,18 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| state.repository(repository)?.pinned_by(blob))
     }
 
+    fn pins_of<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        blob: &'a Digest,
+        limit: usize,
+    ) -> Answer<'a, Vec<Digest>> {
+        self.answer(move |state| {
+            let manifests = state.repository(repository).into_iter().flat_map(|repository| &repository.manifests);
+            manifests.filter(|(_, manifest)| manifest.pins.contains(blob)).map(|(by, _)| *by).take(limit).collect()
+        })
+    }
+
     fn named_by<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<Digest>> {
         self.answer(|state| state.named_by(repository, digest))
     }

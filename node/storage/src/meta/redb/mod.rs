@@ -421,6 +421,15 @@ impl MetaStore for RedbMeta {
         self.read(|view| view.pinned_by(repository, blob))
     }
 
+    fn pins_of<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        blob: &'a Digest,
+        limit: usize,
+    ) -> Answer<'a, Vec<Digest>> {
+        self.read(move |view| view.pins_of(repository, blob, limit))
+    }
+
     fn delete_tag<'a>(
         &'a self,
         repository: &'a RepositoryName,

@@ -129,6 +129,21 @@ impl View {
         Digest::from_key(&by).map(Some).ok_or_else(|| pins.damaged(&prefix, "the pinning digest can't be read"))
     }
 
+    pub(super) fn pins_of(
+        &self,
+        repository: &RepositoryName,
+        blob: &Digest,
+        limit: usize,
+    ) -> Result<Vec<Digest>, Failure> {
+        let Some(at) = self.named(repository)?.filter(|_| limit > 0) else { return Ok(Vec::new()) };
+        let (pins, prefix, mut found) = (self.pins()?, tables::item(&at, blob), Vec::new());
+        pins.scan(&prefix, None, |by, _| {
+            found.push(Digest::from_key(by).ok_or_else(|| pins.damaged(&prefix, "the pinning digest can't be read"))?);
+            Ok(found.len() < limit)
+        })?;
+        Ok(found)
+    }
+
     pub(super) fn pinned_blobs(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<Digest>, Failure> {
         let Some(at) = self.named(repository)? else { return Ok(Vec::new()) };
         Ok(self.parts()?.get::<PartsRow>(&tables::item(&at, manifest))?.unwrap_or_default().blobs)
