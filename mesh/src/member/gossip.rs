@@ -12,7 +12,7 @@ use protocol::{Digest, broadcast, holdings, overlay, presence};
 use super::actor::Actor;
 use super::keeper::Job;
 use super::wire::{self, Topic};
-use super::{Event, Stream};
+use super::{CandidateGround, Event, Stream};
 use crate::link::CloseCode;
 
 /// Most sites that are lost and asked for a blob all the same, after all others.
@@ -178,22 +178,29 @@ impl Actor {
     }
 
     /// Who is said to have any of these, best first; then neighbours that may hold the scope.
-    pub(super) fn candidates(&self, scope: ScopeId, digests: &[Digest], now: Duration) -> Vec<NodeKey> {
+    pub(super) fn candidates(
+        &self,
+        scope: ScopeId,
+        digests: &[Digest],
+        now: Duration,
+    ) -> Vec<(NodeKey, CandidateGround)> {
         let roster = &*self.roster;
         let fresh = |site: &NodeKey| self.conns.contains_key(site) || self.presence.is_fresh(site, now);
-        let mut best = self.holdings.candidates(scope, digests, now, roster, &fresh);
-        let mut add = |peer: NodeKey| {
-            if peer != self.me && roster.may_hold(&peer, &scope) && !best.contains(&peer) {
-                best.push(peer);
+        let hinted = self.holdings.candidates(scope, digests, now, roster, &fresh);
+        let mut best: Vec<_> = hinted.into_iter().map(|peer| (peer, CandidateGround::Hint)).collect();
+        let mut add = |peer: NodeKey, ground| {
+            if peer != self.me && roster.may_hold(&peer, &scope) && best.iter().all(|(known, _)| *known != peer) {
+                best.push((peer, ground));
             }
         };
-        self.conns.keys().copied().for_each(&mut add);
+        self.conns.keys().for_each(|peer| add(*peer, CandidateGround::Connected));
         // Of small meshes every site that is there, whether anything is heard of its holdings or not.
         let few = roster.count().min(64);
-        (0..few).filter_map(|number| roster.nth(number)).filter(|peer| fresh(peer)).for_each(&mut add);
+        let present = (0..few).filter_map(|number| roster.nth(number)).filter(|peer| fresh(peer));
+        present.for_each(|peer| add(peer, CandidateGround::Present));
         // Some that were lost may be back, and have not said so yet.
         let lost = (0..few).filter_map(|number| roster.nth(number)).filter(|peer| self.presence.is_lost(peer));
-        lost.take(MAX_LOST).for_each(add);
+        lost.take(MAX_LOST).for_each(|peer| add(peer, CandidateGround::Lost));
         best
     }
 }

@@ -205,7 +205,7 @@ impl From<NearbySite> for Event {
 #[derive(Debug)]
 enum Command {
     Picture(oneshot::Sender<MeshSnapshot>),
-    Candidates(ScopeId, Vec<Digest>, oneshot::Sender<Vec<NodeKey>>),
+    Candidates(ScopeId, Vec<Digest>, oneshot::Sender<Vec<(NodeKey, CandidateGround)>>),
     Way(NodeKey, oneshot::Sender<(Option<Link>, Way)>),
     There(usize, oneshot::Sender<Vec<(NodeKey, Vec<PeerAddress>)>>),
     /// A site is said to be there.
@@ -234,6 +234,19 @@ pub struct SitePresence {
     pub link: Option<(LinkTransport, Option<SocketAddr>)>,
     /// How often it was cut off for doing wrong, and what for last.
     pub blamed: Option<(u32, &'static str)>,
+}
+
+/// Why a site is worth asking for content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CandidateGround {
+    /// Its hints name the content.
+    Hint,
+    /// This site is connected with it.
+    Connected,
+    /// It was seen recently.
+    Present,
+    /// It was lost, and may be back.
+    Lost,
 }
 
 /// The mesh as this site sees it.
@@ -351,7 +364,7 @@ impl MeshMember {
     }
 
     /// Who is said to have any of these, best first; neighbours that may hold the scope come after those that claim.
-    pub async fn candidates(&self, scope: ScopeId, digests: Vec<Digest>) -> Vec<NodeKey> {
+    pub async fn candidates(&self, scope: ScopeId, digests: Vec<Digest>) -> Vec<(NodeKey, CandidateGround)> {
         self.ask(|reply| Command::Candidates(scope, digests, reply)).await.unwrap_or_default()
     }
 
