@@ -1,6 +1,7 @@
 //! Projects that stand for another registry, against real ones: Debian's `docker-registry`, and another Portolan.
 
 mod cold;
+mod origins;
 mod outages;
 mod pulls;
 mod runtimes;

@@ -10,9 +10,10 @@ use protocol::Digest;
 use protocol::seam::File;
 use protocol::tree::GROUP;
 use tokio::sync::{mpsc, watch};
+use wire::inspect::TransferKind;
 
 use super::source::{ContentSource, ContentStream, Pieces, SourceError, WantedContent};
-use super::{FetchBasis, FetchError, Inner};
+use super::{FetchBasis, FetchError, Inner, TransferSubject, TransferTrail};
 use ground::workers::places::Party;
 use storage::blobs::OpenBlob;
 use storage::meta::{Act, ActorOrigin};
@@ -77,8 +78,10 @@ impl Inner {
         sources: &[Arc<dyn ContentSource>],
         tell: &watch::Sender<State>,
     ) {
-        let outcome = self.bring(wanted, sources, tell).await;
-        let state = match outcome {
+        let trail = self.transfers.begin(TransferSubject::of(wanted, TransferKind::Blob));
+        sources.iter().for_each(|source| source.announce(&trail));
+        let outcome = self.bring(wanted, sources, tell, &trail).await;
+        let state = match trail.ended(outcome) {
             Ok(blob) => State::Here(blob),
             Err(why) => {
                 tracing::warn!(digest = %wanted.digest, repository = %wanted.repository, %why,
@@ -100,16 +103,19 @@ impl Inner {
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
         tell: &watch::Sender<State>,
+        trail: &TransferTrail,
     ) -> Result<OpenBlob, FetchError> {
         let party = sources.iter().find_map(|source| source.party()).or(wanted.project.map(Party::Project));
         let place = self.places(&wanted.ground).take(party.unwrap_or(Party::Operator)).await;
         let _place = place.map_err(|full| FetchError::Unreachable(full.to_string()))?;
         if let Some(blob) = self.ended(wanted).await? {
+            trail.forget();
             self.hand_round(wanted).await?;
             return Ok(blob);
         }
         let mut desk = self.desk(wanted).await?;
-        if let Err(why) = self.fill(&mut desk, wanted, sources, tell).await {
+        trail.resumes_at(desk.writer.info().offset);
+        if let Err(why) = self.fill(&mut desk, wanted, sources, tell, trail).await {
             let id = desk.writer.info().id.clone();
             drop(desk);
             if let Err(error) = self.parts.store.uploads().cancel_empty(&id).await {
@@ -174,6 +180,7 @@ impl Inner {
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
         tell: &watch::Sender<State>,
+        trail: &TransferTrail,
     ) -> Result<(), FetchError> {
         let mut why = FetchError::Absent;
         for _ in 0..ROUNDS {
@@ -183,16 +190,19 @@ impl Inner {
                     // An earlier download had all of it.
                     return Ok(());
                 }
-                let opened = match source.open(wanted, desk.writer.info().offset).await {
+                let opened = match source.open(wanted, desk.writer.info().offset, trail).await {
                     Ok(opened) => opened,
                     Err(error) => {
                         why = worse(why, error);
                         continue;
                     }
                 };
-                match self.take(desk, wanted, opened, tell).await? {
+                match self.take(desk, wanted, opened, tell, trail).await? {
                     Ok(()) => return Ok(()),
-                    Err(error) => why = worse(why, error),
+                    Err(error) => {
+                        trail.broke_off(&error);
+                        why = worse(why, error);
+                    }
                 }
             }
             if desk.writer.info().offset < before + GROUP as u64 {
@@ -209,6 +219,7 @@ impl Inner {
         wanted: &WantedContent,
         opened: ContentStream,
         tell: &watch::Sender<State>,
+        trail: &TransferTrail,
     ) -> Result<Result<(), SourceError>, FetchError> {
         let ContentStream { size, at, pieces } = opened;
         let from = desk.writer.info().offset;
@@ -222,6 +233,7 @@ impl Inner {
         }
         let coming = |to| State::Coming { blob: OpenBlob { file: Arc::clone(&desk.file), size }, to };
         tell.send_replace(coming(from));
+        trail.identify(wanted.digest, size);
         let (mut pipe, mut skip, mut at) = (self.pump(pieces), from - at, from);
         let ended = loop {
             let Some(piece) = pipe.recv().await else { break Ok(()) };
@@ -247,6 +259,7 @@ impl Inner {
                     next = pipe.try_recv().ok();
                 }
             }
+            trail.received(gulped as u64);
             tell.send_replace(coming(desk.writer.flush().await?));
             if outcome.is_err() {
                 break outcome;

@@ -11,11 +11,12 @@ use bytes::{Bytes, BytesMut};
 use ground::workers::places::{Party, WorkLimits, WorkSlots};
 use protocol::manifest::MAX_BYTES;
 use protocol::tree::GROUP;
-use protocol::{Digest, Manifest, Reference, RepositoryName};
+use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use wire::inspect::TransferKind;
 
 use super::source::{ContentSource, ContentStream, SourceError, WantedContent};
-use super::{BEGINS, Fetch, FetchBasis, FetchError};
+use super::{BEGINS, Fetch, FetchBasis, FetchError, TransferSubject, TransferTrail};
 use storage::meta::PublishManifest;
 
 /// Downloads for pulls at the same time. Lists and the background have slots of their own.
@@ -191,24 +192,36 @@ impl Fetch {
             image: Some(*digest),
             ground: FetchBasis::Project(scope),
         };
-        let bytes = match whole(&*peers, &wanted).await {
+        let trail = self.begin_transfer(TransferSubject::of(&wanted, TransferKind::Manifest));
+        let outcome = self.receive_manifest(&*peers, &wanted, said.media_type, &trail).await;
+        trail.ended(outcome)
+    }
+
+    async fn receive_manifest(
+        &self,
+        peers: &dyn ContentSource,
+        wanted: &WantedContent,
+        kind: Option<MediaType>,
+        trail: &TransferTrail,
+    ) -> Result<Option<Manifest>, FetchError> {
+        let WantedContent { repository, digest, project, .. } = wanted;
+        let bytes = match whole(peers, wanted, trail).await {
             Ok(bytes) => bytes,
             Err(SourceError::Absent(_)) => return Err(FetchError::Absent),
             Err(SourceError::Unreachable(why) | SourceError::Broken(why)) => return Err(FetchError::Unreachable(why)),
         };
         let actual = Digest::of(digest.algorithm(), &bytes);
         if actual != *digest {
-            peers.misled(&wanted);
+            peers.misled(wanted);
             return Err(FetchError::Wrong(format!("its digest is {actual}")));
         }
-        let kind = said.media_type;
         let parsed = self
             .parse_in_turn(repository, bytes.clone(), move |it| Manifest::parse(it, kind.as_ref()))
             .await?
             .map_err(|why| FetchError::Wrong(format!("the manifest can't be read: {why}")))?;
         let store = &self.0.parts.store;
         let receive = PublishManifest::of(repository, *digest, &parsed, bytes, store.due(), self.0.act());
-        let taken = store.receive(PublishManifest { project: Some(scope), sparse: true, ..receive }).await?;
+        let taken = store.receive(PublishManifest { project: *project, sparse: true, ..receive }).await?;
         Ok(taken.then_some(parsed))
     }
 
@@ -231,17 +244,23 @@ fn first_small_blobs(manifest: &Manifest) -> Vec<Digest> {
 }
 
 /// All of a manifest, in memory.
-async fn whole(source: &dyn ContentSource, wanted: &WantedContent) -> Result<Bytes, SourceError> {
-    let ContentStream { size, mut pieces, .. } = source.open(wanted, 0).await?;
+async fn whole(
+    source: &dyn ContentSource,
+    wanted: &WantedContent,
+    trail: &TransferTrail,
+) -> Result<Bytes, SourceError> {
+    let ContentStream { size, mut pieces, .. } = source.open(wanted, 0, trail).await?;
+    trail.identify(wanted.digest, size);
     let size = usize::try_from(size).unwrap_or(usize::MAX);
     if size > MAX_BYTES {
         return Err(SourceError::Broken(format!("a manifest of {size} bytes is too large")));
     }
     let mut all = BytesMut::with_capacity(size);
-    while let Some(piece) = pieces.next().await? {
+    while let Some(piece) = pieces.next().await.inspect_err(|error| trail.broke_off(error))? {
         if all.len() + piece.len() > size {
             return Err(SourceError::Broken("more bytes than were announced".into()));
         }
+        trail.received(piece.len() as u64);
         all.extend_from_slice(&piece);
     }
     Ok(all.freeze())

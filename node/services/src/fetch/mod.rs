@@ -4,12 +4,14 @@
 //! and to every [`DownloadReader`], each at its own pace. Once the digest is verified, the blob is linked into every
 //! repository that asked for it. A [`ContentSource`] supplies the bytes: other sites (`peers`) or upstream registries
 //! (`proxy`). Manifests are small and are fetched whole (`manifests`): for a pull, for a list (`pages`), or unasked
-//! (`background`). `holdings` tells other sites which images are stored here.
+//! (`background`). `holdings` tells other sites which images are stored here, and `transfers` remembers where recent
+//! downloads came from.
 //!
 //! State: [`Fetch`] owns the table of running downloads. After a crash, the next download of a digest resumes its
 //! upload session.
 
 mod background;
+mod candidates;
 mod download;
 mod follower;
 mod holdings;
@@ -19,9 +21,12 @@ mod peers;
 mod source;
 #[cfg(test)]
 pub(crate) mod tests;
+mod trail;
+mod transfers;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -40,6 +45,8 @@ use storage::uploads::StagingError;
 
 pub use follower::DownloadReader;
 pub use source::{ContentSource, ContentStream, FetchBasis, Pieces, SourceError, SourceFuture, WantedContent};
+pub use trail::{SourceGround, SourceReply, TransferRecord, TransferSubject};
+pub use transfers::{MAX_TRANSFERS, TransferTrail};
 
 /// Downloads at the same time, from other sites and as many from registries outside: who waits for one kind is not in the
 /// way of the other. Each takes about a MiB of memory; those above wait.
@@ -126,6 +133,8 @@ struct Inner {
     page_slots: Arc<Semaphore>,
     shunned: peers::Shunned,
     link_shares: peers::LinkShares,
+    transfers: Arc<transfers::TransferLog>,
+    received_from_sites: AtomicU64,
 }
 
 /// Which download: two of one digest have nothing to do with each other when their grounds differ.
@@ -147,6 +156,8 @@ impl Fetch {
     #[must_use]
     pub fn new(parts: OpenFetch) -> Self {
         Self(Arc::new(Inner {
+            transfers: transfers::TransferLog::new(Arc::clone(&parts.clock)),
+            received_from_sites: AtomicU64::default(),
             parts,
             downloads: Mutex::default(),
             places: WorkSlots::new(DOWNLOADS),
@@ -235,6 +246,12 @@ impl Fetch {
     #[must_use]
     pub fn running(&self) -> usize {
         self.0.downloads().len()
+    }
+
+    /// Bytes of manifests and blobs that came from other sites since the node started.
+    #[must_use]
+    pub fn received_from_sites(&self) -> u64 {
+        self.0.received_from_sites.load(Ordering::Relaxed)
     }
 }
 

@@ -4,6 +4,7 @@
 //! State: [`Shunned`] owns who gave what was not so, for a while; [`LinkShares`] the places at each site.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -12,28 +13,19 @@ use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
 use mesh::exchange::{self, MAX_RANGE, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream};
 use mesh::link::Link;
 use mesh::member::{MeshMember, SitePresence};
+use protocol::RepositoryName;
 use protocol::identity::NodeKey;
 use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 use protocol::seam::Clock;
 use protocol::tree::GROUP;
-use protocol::{Digest, RepositoryName};
 use tokio::sync::mpsc;
 
-use super::background::is_authority;
+use super::candidates::ASKED;
 use super::source::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
-use super::{Fetch, FetchBasis};
+use super::{Fetch, FetchBasis, SourceReply, TransferTrail};
 use crate::mesh::blobs::repository_scope;
 use crate::mesh::some;
-
-/// Most sites asked for one blob.
-const ASKED: usize = 16;
-
-/// Sites that are asked for a blob by their hints, before the site that pushed it.
-const HINTED: usize = 4;
-
-/// Most sites that are asked because they pushed an image or are authorities.
-const KEEPERS: usize = 6;
 
 /// How long one site is waited for before the next is asked as well.
 const HEDGE: Duration = Duration::from_millis(400);
@@ -66,7 +58,7 @@ impl Shunned {
         }
     }
 
-    fn has(&self, peer: &NodeKey, now: Duration) -> bool {
+    pub(super) fn has(&self, peer: &NodeKey, now: Duration) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(peer).is_some_and(|until| *until > now)
     }
 }
@@ -132,36 +124,9 @@ impl Fetch {
     }
 }
 
-/// Moves `keepers` directly behind the first `hinted` candidates. A short list has all sites that are present, so only a
-/// long one is added to.
-fn put_forward(candidates: &mut Vec<NodeKey>, hinted: usize, keepers: Vec<NodeKey>) {
-    for keeper in &keepers {
-        if candidates.len() >= ASKED && !candidates.contains(keeper) {
-            candidates.push(*keeper);
-        }
-    }
-    if let Some(rest) = candidates.get_mut(hinted..) {
-        rest.sort_by_key(|peer| !keepers.contains(peer));
-    }
-}
-
 impl Peers {
     fn clock(&self) -> &Arc<dyn Clock> {
         &self.fetch.0.parts.clock
-    }
-
-    /// The sites that pushed an image, and the authorities.
-    async fn keepers(&self, wanted: &WantedContent, scope: ScopeId) -> Vec<NodeKey> {
-        let mut keepers = match &wanted.image {
-            Some(image) => self.fetch.said(scope, &wanted.repository, image).await.unwrap_or_default().authors,
-            None => Vec::new(),
-        };
-        let (meta, roster) = (self.fetch.0.parts.store.meta(), self.fetch.0.parts.site.records().present());
-        let trust = meta.trust();
-        keepers.extend(trust.nodes().filter(|node| is_authority(&trust, node)));
-        keepers.retain(|node| *node != meta.author() && roster.may_hold(node, &scope));
-        keepers.truncate(KEEPERS);
-        keepers
     }
 
     async fn look_for(
@@ -169,15 +134,10 @@ impl Peers {
         wanted: &WantedContent,
         (scope, asked_as): (ScopeId, ScopeId),
         from: u64,
+        trail: &TransferTrail,
     ) -> Result<Found, SourceError> {
-        let likely: Vec<Digest> = wanted.image.into_iter().chain([wanted.digest]).collect();
-        let now = self.clock().monotonic();
-        let mut candidates = self.member.candidates(scope, likely).await;
-        // Hints name a few thousand images of each site at most, and none of which a site has only the manifest.
-        let hinted = if wanted.image == Some(wanted.digest) { 1 } else { HINTED };
-        put_forward(&mut candidates, hinted, self.keepers(wanted, scope).await);
-        candidates.retain(|peer| !self.fetch.0.shunned.has(peer, now));
-        candidates.truncate(ASKED);
+        let candidates = self.fetch.sites_to_ask(&self.member, wanted, scope, trail).await;
+        let name = |peer: &NodeKey| self.fetch.0.parts.site.name_of(peer);
         let request = PeerBlobRequest {
             scope: asked_as,
             digest: wanted.digest,
@@ -194,13 +154,15 @@ impl Peers {
             // One more each time round: after an answer that was none, or when that takes long.
             if let Some(peer) = next.next() {
                 waiting += 1;
+                trail.replied(&name(&peer), SourceReply::Pending);
                 self.ask_one(peer, scope, request.clone(), tell.clone());
             } else if waiting == 0 {
                 break;
             }
             tokio::select! {
-                Some(answer) = told.recv() => {
+                Some((peer, answer)) = told.recv() => {
                     waiting -= 1;
+                    trail.replied(&name(&peer), SourceReply::of(&answer));
                     match answer {
                         Ok(found) => return Ok(found),
                         Err(SourceError::Absent(_)) => {}
@@ -231,7 +193,7 @@ impl Peers {
         peer: NodeKey,
         project: ScopeId,
         request: PeerBlobRequest,
-        tell: mpsc::Sender<Result<Found, SourceError>>,
+        tell: mpsc::Sender<(NodeKey, Result<Found, SourceError>)>,
     ) {
         let (fetch, member) = (self.fetch.clone(), Arc::clone(&self.member));
         self.fetch.0.parts.scope.spawn("question for a blob", async move {
@@ -267,7 +229,7 @@ impl Peers {
                 answer = asked => answer,
                 () = tell.closed() => return,
             };
-            drop(tell.send(answer).await);
+            drop(tell.send((peer, answer)).await);
         });
     }
 }
@@ -299,14 +261,19 @@ impl Fetch {
 }
 
 impl ContentSource for Peers {
-    fn open<'a>(&'a self, wanted: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream> {
+    fn open<'a>(
+        &'a self,
+        wanted: &'a WantedContent,
+        from: u64,
+        trail: &'a TransferTrail,
+    ) -> SourceFuture<'a, ContentStream> {
         Box::pin(async move {
             let (project, scope) = match &wanted.ground {
                 FetchBasis::Project(project) => (*project, *project),
                 FetchBasis::Repository(project, name) => (*project, repository_scope(project, name)),
                 FetchBasis::Upstream(_) => return Err(SourceError::Absent("the mesh".into())),
             };
-            let Found { place, peer, link, incoming } = self.look_for(wanted, (project, scope), from).await?;
+            let Found { place, peer, link, incoming } = self.look_for(wanted, (project, scope), from, trail).await?;
             tracing::debug!(?peer, digest = %wanted.digest, from, "a blob comes from another site");
             self.gave.lock().unwrap_or_else(PoisonError::into_inner).push(peer);
             let (size, root, at) = (incoming.size(), incoming.root(), from - from % GROUP as u64);
@@ -348,7 +315,10 @@ impl Pieces for FromPeer {
             let size = self.incoming.size();
             loop {
                 match self.incoming.next().await {
-                    Ok(Some(piece)) => return Ok(Some(piece.bytes)),
+                    Ok(Some(piece)) => {
+                        self.fetch.0.received_from_sites.fetch_add(piece.bytes.len() as u64, Ordering::Relaxed);
+                        return Ok(Some(piece.bytes));
+                    }
                     Ok(None) => {}
                     Err(fault) => return Err(self.fetch.failed(self.link.peer(), &fault)),
                 }
@@ -380,14 +350,5 @@ mod tests {
         assert_eq!(running.len(), FROM_SITE.places_each);
         assert!(shares.take(site, busy, Some(500)).await.is_ok());
         assert!(shares.take(site, ScopeId([2; 32]), None).await.is_ok());
-    }
-
-    #[test]
-    fn the_site_that_pushed_is_among_those_asked_in_a_mesh_of_any_size() {
-        for (present, keeper, position) in [(40, 39, Some(4)), (64, 200, Some(4)), (40, 2, Some(2)), (3, 9, None)] {
-            let mut candidates = (0..present).map(|n| NodeKey([n; 32])).collect();
-            put_forward(&mut candidates, HINTED, vec![NodeKey([keeper; 32])]);
-            assert_eq!(candidates.iter().position(|peer| peer.0[0] == keeper), position);
-        }
     }
 }

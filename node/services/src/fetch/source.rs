@@ -10,6 +10,8 @@ use ground::workers::places::Party;
 use protocol::record::ScopeId;
 use protocol::{ContentRoot, Digest, RepositoryName};
 
+use super::TransferTrail;
+
 /// An answer on its way.
 pub type SourceFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, SourceError>> + Send + 'a>>;
 
@@ -84,8 +86,16 @@ pub trait Pieces: Send + 'static {
 
 /// Somewhere content may come from.
 pub trait ContentSource: Debug + Send + Sync + 'static {
-    /// Asks for content from this byte on. Ends in time by itself.
-    fn open<'a>(&'a self, wanted: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream>;
+    /// Enters itself in the trail before any source is asked. One that stands for several does that in `open`.
+    fn announce(&self, _trail: &TransferTrail) {}
+
+    /// Asks for content from this byte on, and notes in `trail` who answered what. Ends in time by itself.
+    fn open<'a>(
+        &'a self,
+        wanted: &'a WantedContent,
+        from: u64,
+        trail: &'a TransferTrail,
+    ) -> SourceFuture<'a, ContentStream>;
 
     /// Whose share the download uses; `None`: that of its project.
     fn party(&self) -> Option<Party> {

@@ -74,7 +74,7 @@ impl Scripted {
 }
 
 impl ContentSource for Scripted {
-    fn open<'a>(&'a self, _: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream> {
+    fn open<'a>(&'a self, _: &'a WantedContent, from: u64, _: &'a TransferTrail) -> SourceFuture<'a, ContentStream> {
         self.asked.lock().unwrap().push(from);
         let script = self.scripts.lock().unwrap().pop_front();
         Box::pin(async move {

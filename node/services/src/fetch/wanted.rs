@@ -77,6 +77,15 @@ impl Fetch {
         Ok(said)
     }
 
+    /// Whether a client pushed a manifest to this site.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn was_pushed_here(&self, repository: &RepositoryName, manifest: &Digest) -> Result<bool, MetaError> {
+        let Some(scope) = self.scope_of(repository) else { return Ok(false) };
+        Ok(self.said(scope, repository, manifest).await?.authors.contains(&self.0.parts.store.meta().author()))
+    }
+
     /// The blobs and the children of a manifest, by its records.
     ///
     /// # Errors

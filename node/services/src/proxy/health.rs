@@ -108,7 +108,12 @@ impl Health {
 
     /// Whether it is left alone at this time.
     pub(super) fn is_resting(&self, now: Duration) -> bool {
-        [self.resting, self.limited].iter().flatten().any(|until| now < *until)
+        self.pause_left(now).is_some()
+    }
+
+    /// For how much longer it is left alone.
+    pub(super) fn pause_left(&self, now: Duration) -> Option<Duration> {
+        self.resting.max(self.limited)?.checked_sub(now).filter(|left| !left.is_zero())
     }
 }
 

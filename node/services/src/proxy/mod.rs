@@ -169,6 +169,12 @@ impl UpstreamClient {
         self.0.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// For how much longer it is left alone, after failures or at its own request.
+    #[must_use]
+    pub fn pause_left(&self) -> Option<Duration> {
+        self.0.health.lock().unwrap_or_else(PoisonError::into_inner).pause_left(self.0.seams.clock.monotonic())
+    }
+
     /// The terms it was made with.
     #[must_use]
     pub fn terms(&self) -> &UpstreamTerms {

@@ -23,7 +23,7 @@ use storage::store::SmallBlobRead;
 pub const LIST_ARTIFACTS: Permission = Permission::new(Resource::Artifact, Verb::List);
 /// To see one.
 pub const READ_ARTIFACT: Permission = Permission::new(Resource::Artifact, Verb::Read);
-const LIST_TAGS: Permission = Permission::new(Resource::Tag, Verb::List);
+pub(super) const LIST_TAGS: Permission = Permission::new(Resource::Tag, Verb::List);
 const LIST_ACCESSORIES: Permission = Permission::new(Resource::Accessory, Verb::List);
 const READ_ADDITION: Permission = Permission::new(Resource::ArtifactAddition, Verb::Read);
 
@@ -204,23 +204,32 @@ impl Registry {
     }
 
     pub(super) async fn tags_by_digest(&self, name: &RepositoryName) -> Result<HashMap<Digest, Vec<Tag>>, ShelfError> {
-        let all = ListingRange { offset: 0, limit: MAX_LOOKED };
-        let shown = self.store.meta().shown_tags(name, all).await.map_err(InternalFault::from)?;
         let mut tags: HashMap<_, Vec<_>> = HashMap::new();
         for image in self.images(name) {
             tags.insert(image.digest, image.tags);
         }
-        let Some(shown) = shown else { return Ok(tags) };
-        if shown.total > shown.items.len() as u64 {
-            return Err(ShelfError::TooMany { what: "tags", most: MAX_LOOKED });
-        }
-        for TagView { digest, name, .. } in shown.items {
+        for TagView { digest, name, .. } in self.pushed_tags(name).await? {
             tags.entry(digest).or_default().push(name);
         }
         Ok(tags)
     }
 
-    async fn types(&self, name: &RepositoryName, view: &ArtifactView) -> Result<(String, String), ShelfError> {
+    /// All tags that were pushed to a repository, by name.
+    pub(super) async fn pushed_tags(&self, name: &RepositoryName) -> Result<Vec<TagView>, ShelfError> {
+        let all = ListingRange { offset: 0, limit: MAX_LOOKED };
+        let shown = self.store.meta().shown_tags(name, all).await.map_err(InternalFault::from)?;
+        let Some(shown) = shown else { return Ok(Vec::new()) };
+        if shown.total > shown.items.len() as u64 {
+            return Err(ShelfError::TooMany { what: "tags", most: MAX_LOOKED });
+        }
+        Ok(shown.items)
+    }
+
+    pub(super) async fn types(
+        &self,
+        name: &RepositoryName,
+        view: &ArtifactView,
+    ) -> Result<(String, String), ShelfError> {
         let stored = self.stored(name, &Reference::Digest(view.digest)).await?;
         Ok(stored.map(|stored| describe::types(&stored)).unwrap_or_default())
     }

@@ -2,7 +2,7 @@
 
 use protocol::{Digest, RepositoryName};
 
-use super::mirror::MirrorError;
+use super::mirror::{MirrorError, ProxiedRepository};
 use super::remote::SMALL_BLOB;
 use super::{InternalFault, Registry};
 use crate::fetch::{DownloadReader, FetchError};
@@ -104,12 +104,27 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
-        let found = self.read_blob_by_name(permit, digest).await?;
+        self.read_blob_in(permit, self.proxied_for(permit), digest).await
+    }
+
+    /// `place`: what the permit's repository stands for.
+    pub(super) async fn read_blob_in(
+        &self,
+        permit: &Permit<PullRight>,
+        place: Option<ProxiedRepository>,
+        digest: &Digest,
+    ) -> Result<ReadableBlob, BlobError> {
+        let found = self.read_blob_by_name(permit, place, digest).await?;
         self.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
     }
 
-    async fn read_blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
-        if let Some(place) = self.proxied_for(permit) {
+    async fn read_blob_by_name(
+        &self,
+        permit: &Permit<PullRight>,
+        place: Option<ProxiedRepository>,
+        digest: &Digest,
+    ) -> Result<ReadableBlob, BlobError> {
+        if let Some(place) = place {
             return self.mirrored_blob(&place, digest).await;
         }
         let why = match self.open_blob(permit, digest).await {

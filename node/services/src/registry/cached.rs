@@ -146,7 +146,11 @@ impl Registry {
     }
 
     /// An image in a cache as an artifact; `None` when it has just gone.
-    async fn cached_view(&self, name: &RepositoryName, image: &Image) -> Result<Option<ArtifactView>, ShelfError> {
+    pub(super) async fn cached_view(
+        &self,
+        name: &RepositoryName,
+        image: &Image,
+    ) -> Result<Option<ArtifactView>, ShelfError> {
         let shown = self.mirror.shown(name, &image.digest).await.map_err(ManifestError::from)?;
         Ok(shown.map(|shown| ArtifactView {
             id: number(&image.digest.to_string()),

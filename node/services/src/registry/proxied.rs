@@ -67,7 +67,18 @@ impl Registry {
         reference: &Reference,
         head: bool,
     ) -> Result<Served, ManifestError> {
-        let Some(place) = self.proxied_for(permit) else {
+        self.read_manifest_in(permit, self.proxied_for(permit), reference, head).await
+    }
+
+    /// `place`: what the permit's repository stands for.
+    pub(super) async fn read_manifest_in(
+        &self,
+        permit: &Permit<PullRight>,
+        place: Option<ProxiedRepository>,
+        reference: &Reference,
+        head: bool,
+    ) -> Result<Served, ManifestError> {
+        let Some(place) = place else {
             return Ok(self.manifest(permit, reference).await?.into());
         };
         // What was pushed before the project stood for others is its own.

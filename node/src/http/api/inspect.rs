@@ -1,5 +1,130 @@
 //! What an image consists of, where its bytes came from, and what upstreams and projects use.
 
-use super::route::Route;
+use http::HeaderValue;
+use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use protocol::Digest;
+use wire::history::HistoryEntry;
+use wire::inspect::{DiskUsage, ImageContents, RepositoryTag, TransferList, UpstreamUsage};
 
-pub(super) const ROUTES: &[Route] = &[];
+use super::ask::Ask;
+use super::content::{reference, repository, tags};
+use super::error;
+use super::node::count;
+use super::paged::Paged;
+use super::route::Need::Administrator;
+use super::route::{Names, Param, Route, get, of, on_project, on_system, routes};
+use crate::fetch::MAX_TRANSFERS;
+use crate::http::body::Body;
+use crate::http::budget::MemoryShare;
+use crate::http::error::Error;
+use crate::http::{Response, surveys};
+use crate::policy::Verb::{List, Pull};
+use crate::policy::{Permit, PullRight, Resource};
+use crate::registry::ShelfError;
+use crate::registry::inspect::{InspectedImage, MAX_DOCUMENT, TransferFilter};
+
+const LIMIT: Param = Param::number("limit", Names::Nothing);
+
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "getContents" => Box::pin(contents(ask)).await,
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/contents", "mesh", on_project(Resource::Repository, Pull), "The manifest, configuration and layers of an artifact. Does not count as a pull.")
+            .gives(of::<ImageContents>);
+    "getDocument" => Box::pin(document(ask)).await,
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/documents/{layer_digest}", "mesh", on_project(Resource::Repository, Pull), "A layer that is a JSON document of at most 16 MiB, such as an SBOM. Sent as application/json.")
+            .file();
+    "listRepositoryTags" => list_tags(ask).await,
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/tags", "mesh", on_project(Resource::Tag, List), "The tags of a repository, with their artifacts.")
+            .lists(of::<RepositoryTag>);
+    "getRepositoryTagHistory" => tag_history(ask).await,
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/history", "mesh", on_project(Resource::Tag, List), "The versions of a tag, newest first. Actors and deleted tags are for callers who may list the members; sites are for accounts.")
+            .with(&[LIMIT]).gives(of::<Vec<HistoryEntry>>).surveys();
+    "listTransfers" => transfers(ask).await,
+        get("/mesh/node/transfers", "mesh", Administrator, "This node's recent downloads, and why each came from where it did.")
+            .with(&[Param::text("repository", Names::Image), Param::text("digest", Names::Nothing), LIMIT]).gives(of::<TransferList>).surveys();
+    "listUpstreamUsage" => Ask::json(&ask.call.registry().upstream_usage(ask.system()?, &ask.sight())),
+        get("/mesh/upstreams", "mesh", on_system(Resource::Registry, List), "The health and use of each upstream at this node.")
+            .gives(of::<Vec<UpstreamUsage>>).surveys();
+    "getDiskUsage" => Ask::json(&ask.call.registry().disk_usage(ask.administrator()?).await?),
+        get("/mesh/node/usage", "mesh", Administrator, "What takes room on this node's disk, by project and by kind.")
+            .gives(of::<DiskUsage>).surveys();
+};
+
+/// The manifest of the path.
+async fn inspect(ask: &Ask<'_>) -> Result<(Permit<PullRight>, InspectedImage), Error> {
+    let permit = ask.call.permit::<PullRight>(&repository(ask)?)?;
+    let image = ask.call.registry().inspect(&permit, &reference(ask)?).await.map_err(ShelfError::from)?;
+    Ok((permit, image))
+}
+
+/// Memory for an answer that is being made. The finished answer takes a share of its own.
+fn reserve(ask: &Ask<'_>, bytes: u64) -> Result<MemoryShare, Error> {
+    let share = ask.call.app.unread.take(surveys::party(ask.call), bytes);
+    share.ok_or_else(|| Error::too_many(1, "too many large answers are under way: read them, then ask again"))
+}
+
+async fn contents(ask: &Ask<'_>) -> Result<Response, Error> {
+    let ((permit, image), sight) = (inspect(ask).await?, ask.sight());
+    // As bytes, and parsed.
+    let share = reserve(ask, 2 * image.size())?;
+    ask.call.registry().fetch_config(&permit, &image).await;
+    surveys::answer(ask.call, move |call| async move {
+        let _share = share;
+        Ask::json(&call.registry().contents(&permit, &sight, &image).await?)
+    })
+    .await
+}
+
+async fn document(ask: &Ask<'_>) -> Result<Response, Error> {
+    let digest: Option<Digest> = ask.matched.param("layer_digest").and_then(|text| text.parse().ok());
+    let (permit, image) = inspect(ask).await?;
+    let layer = image.layers().find(|layer| Some(layer.digest) == digest).cloned();
+    drop(image);
+    let layer = layer.ok_or_else(|| error::not_found("layer"))?;
+    let no_document = || {
+        let most = MAX_DOCUMENT >> 20;
+        error::bad_request(format!("this layer is not a JSON document of at most {most} MiB: pull it with a client"))
+    };
+    if !ask.call.registry().fetch_document(&permit, &layer).await? {
+        return Err(no_document());
+    }
+    let share = reserve(ask, layer.size)?;
+    let text = surveys::answer(ask.call, move |call| async move {
+        let _share = share;
+        Ok(call.registry().document(&permit, &layer).await?)
+    });
+    let mut response = Response::new(Body::full(text.await?.ok_or_else(no_document)?));
+    // Whoever may push wrote these bytes, so a browser must neither show nor run them.
+    let headers = [
+        (CONTENT_TYPE, "application/json; charset=utf-8"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
+        (CONTENT_DISPOSITION, "attachment"),
+    ];
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    Ok(response)
+}
+
+async fn list_tags(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (list, permit, name, registry) = (ask.list()?, ask.project()?, repository(ask)?, ask.call.registry());
+    let Paged { items, total, page } = tags::page_of(&list, registry.repository_tags(permit, &name).await?);
+    Paged { items: registry.tag_details(permit, &name, items).await?, total, page }.respond(&ask.call.head.uri)
+}
+
+async fn tag_history(ask: &Ask<'_>) -> Result<Response, Error> {
+    let tag = ask.matched.param("tag_name").unwrap_or_default().parse().map_err(|_| error::not_found("tag"))?;
+    let (name, limit) = (repository(ask)?, count(&ask.call.query()?, "limit", 100, 1000)?);
+    Ask::json(&ask.call.registry().visible_tag_history((ask.project()?, &ask.sight()), &name, &tag, limit).await?)
+}
+
+async fn transfers(ask: &Ask<'_>) -> Result<Response, Error> {
+    let query = ask.call.query()?;
+    let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
+    let repository = given("repository")?.map(str::parse).transpose();
+    let digest = given("digest")?.map(str::parse).transpose();
+    let filter = TransferFilter {
+        repository: repository.map_err(|error| error::bad_request(format!("repository: {error}")))?,
+        digest: digest.map_err(|error| error::bad_request(format!("digest: {error}")))?,
+        limit: count(&query, "limit", 200, MAX_TRANSFERS)?,
+    };
+    Ask::json(&ask.call.registry().transfers(ask.administrator()?, &filter).await?)
+}

@@ -60,9 +60,10 @@ impl Mirror {
 
     /// Somebody is given a blob of the cache.
     pub(in crate::registry) fn hit(&self, place: &ProxiedRepository, digest: &Digest, size: u64) {
-        self.0.numbers.hits.fetch_add(1, Ordering::Relaxed);
-        self.0.numbers.served.fetch_add(size, Ordering::Relaxed);
-        self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
+        self.0.numbers.uses.hit(place, size);
+        if !place.is_look {
+            self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
+        }
     }
 
     /// A blob that is not part of the repository yet.
@@ -90,7 +91,7 @@ impl Mirror {
             self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, named.size, now));
             return Ok(Piece::Linked);
         }
-        self.0.numbers.misses.fetch_add(1, Ordering::Relaxed);
+        self.0.numbers.uses.miss(place);
         // What a crash leaves of a download is found again by who knows the image: a client may ask for the layer alone.
         if named.is_some_and(|named| named.size >= LARGE) && self.0.unwritten.swap(false, Ordering::Relaxed) {
             self.0.write().await;
@@ -110,15 +111,16 @@ impl Mirror {
             ground: FetchBasis::Upstream(ground.into()),
         };
         let share = self.0.shares.of(place.repository.project(), &place.proxied);
-        let source = |upstream: &_| {
+        let source = |(rank, upstream): (usize, &_)| {
             let (mirror, upstream) = (Arc::clone(&self.0), Arc::clone(upstream));
             let (repository, share) = (place.remote.clone(), Arc::clone(&share));
-            Arc::new(FromUpstream { mirror, upstream, repository, share, party: place.party }) as Arc<dyn ContentSource>
+            Arc::new(FromUpstream { mirror, upstream, rank, repository, share, party: place.party })
+                as Arc<dyn ContentSource>
         };
-        let begun = self.0.parts.fetch.blob(wanted, place.upstreams.iter().map(source).collect()).await;
+        let begun = self.0.parts.fetch.blob(wanted, place.upstreams.iter().enumerate().map(source).collect()).await;
         let follower = begun.map_err(|error| failed(error, place))?;
         let size = follower.size();
-        self.0.numbers.served.fetch_add(size, Ordering::Relaxed);
+        self.0.numbers.uses.served(place, size);
         self.0.note(|shelf, now| shelf.blob(place.whose(), *digest, size, now));
         Ok(Piece::Coming(follower))
     }

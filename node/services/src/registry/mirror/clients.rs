@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use protocol::record::governed;
@@ -29,8 +28,8 @@ pub struct LocalUpstreamSettings {
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     open: Mutex<BTreeMap<u32, (UpstreamEntry, UpstreamClient)>>,
-    /// Bytes and requests of clients that are gone.
-    past: (AtomicU64, AtomicU64),
+    /// Bytes and requests of clients that are gone, by upstream.
+    past: Mutex<BTreeMap<u32, (u64, u64)>>,
 }
 
 impl Clients {
@@ -65,17 +64,21 @@ impl Clients {
     }
 
     fn gone(&self, client: Option<(UpstreamEntry, UpstreamClient)>) {
-        if let Some((_, client)) = client {
+        if let Some((is, client)) = client {
             let UpstreamStatistics { bytes, requests, .. } = client.standing();
-            self.past.0.fetch_add(bytes, Ordering::Relaxed);
-            self.past.1.fetch_add(requests, Ordering::Relaxed);
+            let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+            let sums = past.entry(is.id).or_default();
+            *sums = (sums.0 + bytes, sums.1 + requests);
         }
     }
 
-    /// Bytes and requests of all clients there ever were.
-    pub(super) fn totals(&self) -> (u64, u64) {
-        let past = (self.past.0.load(Ordering::Relaxed), self.past.1.load(Ordering::Relaxed));
-        self.standings().iter().fold(past, |(bytes, requests), (_, how)| (bytes + how.bytes, requests + how.requests))
+    /// Bytes and requests of all clients there ever were for the chosen upstreams.
+    pub(super) fn totals(&self, is_chosen: impl Fn(u32) -> bool) -> (u64, u64) {
+        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = open.iter().filter(|(id, _)| is_chosen(**id)).map(|(_, (_, client))| client.standing());
+        let before = past.iter().filter(|(id, _)| is_chosen(**id)).map(|(_, sums)| *sums);
+        now.map(|how| (how.bytes, how.requests)).chain(before).fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1))
     }
 
     /// How each that was asked does, by id.

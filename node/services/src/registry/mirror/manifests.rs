@@ -6,10 +6,12 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use protocol::manifest::{MAX_BYTES, ManifestKind};
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
+use wire::inspect::{OriginKind, TransferKind};
 
 use super::shelf::Whose;
 use super::verified::Read;
 use super::{Inner, Mirror, MirrorError, ProxiedRepository};
+use crate::fetch::{SourceGround, SourceReply, TransferSubject, TransferTrail};
 use crate::proxy::{ManifestAnswer, UpstreamClient, UpstreamError, VerifiedManifest};
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
@@ -84,7 +86,7 @@ impl Mirror {
             Reference::Digest(digest) => digest,
         };
         if let Some(here) = self.0.local(place, digest).await? {
-            self.0.numbers.hits.fetch_add(1, Ordering::Relaxed);
+            self.0.numbers.uses.hit(place, 0);
             return Ok(here.into());
         }
         self.0.check_prefetched(place, digest)?;
@@ -105,7 +107,9 @@ impl Inner {
     ) -> Result<Option<StoredManifest>, MirrorError> {
         for repository in place.repositories() {
             if let Some(read) = self.read(repository, digest).await? {
-                self.wanted((place.scope, repository), &read);
+                if !place.is_look {
+                    self.wanted((place.scope, repository), &read);
+                }
                 return Ok(Some(read.manifest.clone()));
             }
         }
@@ -214,25 +218,53 @@ impl Inner {
         reference: &Reference,
         known: Option<Digest>,
     ) -> Result<Brought, MirrorError> {
-        self.numbers.misses.fetch_add(1, Ordering::Relaxed);
-        let mut why = MirrorError::Absent(place.names());
+        self.numbers.uses.miss(place);
+        let (trail, mut why) = (self.begin_transfer(place, reference), MirrorError::Absent(place.names()));
         for upstream in &place.upstreams {
+            trail.replied(&upstream.name, SourceReply::Pending);
             let said = match self.client(upstream, place.party).await {
                 Ok(client) => ask(&client, place, reference, known).await,
                 Err(error) => Err(error),
             };
             match said {
-                Ok(Some(Said::Same(digest))) => return Ok(Brought { digest, manifest: None }),
-                Ok(Some(Said::Here(here))) => return Ok(self.keep(place, reference, here).await),
-                Ok(None) => {}
+                Ok(Some(Said::Same(digest, size))) => {
+                    trail.replied(&upstream.name, SourceReply::Unchanged);
+                    trail.identify(digest, size);
+                    return trail.ended(Ok(Brought { digest, manifest: None }));
+                }
+                Ok(Some(Said::Here(here))) => {
+                    trail.replied(&upstream.name, SourceReply::Sends);
+                    trail.identify(here.digest, here.bytes.len() as u64);
+                    trail.received(here.bytes.len() as u64);
+                    return trail.ended(Ok(self.keep(place, reference, here).await));
+                }
+                Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),
                 Err(error) => {
+                    trail.replied(&upstream.name, SourceReply::failed(&error));
                     tracing::info!(upstream = upstream.name, repository = %place.repository, %reference, %error,
                         "a manifest could not be fetched from an upstream");
                     why = worse(why, error);
                 }
             }
         }
-        Err(why)
+        trail.ended(Err(why))
+    }
+
+    /// The entry of a question about a manifest among the recent downloads.
+    fn begin_transfer(&self, place: &ProxiedRepository, reference: &Reference) -> TransferTrail {
+        let trail = self.parts.fetch.begin_transfer(TransferSubject {
+            project: Some(place.scope),
+            repository: place.repository.clone(),
+            kind: TransferKind::Manifest,
+            from: OriginKind::Upstream,
+            digest: if let Reference::Digest(digest) = reference { Some(*digest) } else { None },
+            size: None,
+            image: Some(reference.clone()),
+        });
+        for (rank, upstream) in place.upstreams.iter().enumerate() {
+            trail.consider(&upstream.name, SourceGround::Upstream(rank), SourceReply::NotAsked);
+        }
+        trail
     }
 
     /// What the first upstream that has it says of a manifest.
@@ -245,14 +277,17 @@ impl Inner {
         if let Some(why) = self.known_absent(&key) {
             return Err(why);
         }
-        let mut why = MirrorError::Absent(place.names());
+        let (trail, mut why) = (self.begin_transfer(place, reference), MirrorError::Absent(place.names()));
         for upstream in &place.upstreams {
+            trail.replied(&upstream.name, SourceReply::Pending);
             let said = match self.client(upstream, place.party).await {
                 Ok(client) => client.head(&place.remote, reference).await,
                 Err(error) => Err(error),
             };
             match said {
                 Ok(Some(said)) => {
+                    // Only a failure ends the pull here. The download that follows has an entry of its own.
+                    trail.forget();
                     // Docker and containerd go on by digest: who asks for the tag next is to find what they pulled.
                     if let Reference::Tag(tag) = reference {
                         self.named(place, tag, said.digest).await;
@@ -264,12 +299,15 @@ impl Inner {
                     };
                     return Ok(Served { found, warning: None });
                 }
-                Ok(None) => {}
-                Err(error) => why = worse(why, error),
+                Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),
+                Err(error) => {
+                    trail.replied(&upstream.name, SourceReply::failed(&error));
+                    why = worse(why, error);
+                }
             }
         }
         self.note_absent(key, &why);
-        Err(why)
+        trail.ended(Err(why))
     }
 
     /// Puts a manifest into the cache. Without room it is served all the same.
@@ -314,8 +352,8 @@ impl Inner {
 
 /// What an upstream says of a reference.
 enum Said {
-    /// It names what is known.
-    Same(Digest),
+    /// It names what is known, which has this length.
+    Same(Digest, u64),
     /// It names this.
     Here(VerifiedManifest),
 }
@@ -330,7 +368,7 @@ async fn ask(
     let mut exact = reference.clone();
     if let Some(known) = known {
         match client.head(&place.remote, reference).await? {
-            Some(said) if said.digest == known => return Ok(Some(Said::Same(known))),
+            Some(said) if said.digest == known => return Ok(Some(Said::Same(known, said.size))),
             // By digest: between two questions a tag may move.
             Some(said) => exact = Reference::Digest(said.digest),
             None => return Ok(None),

@@ -27,6 +27,7 @@ mod source;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod usage;
 mod verified;
 
 use std::collections::{BTreeMap, HashMap};
@@ -207,10 +208,8 @@ struct Inner {
 /// What was done so far.
 #[derive(Debug, Default)]
 struct Numbers {
-    hits: AtomicU64,
-    misses: AtomicU64,
+    uses: usage::Uses,
     stale: AtomicU64,
-    served: AtomicU64,
     evicted: AtomicU64,
 }
 
@@ -251,6 +250,8 @@ pub(super) struct ProxiedRepository {
     pub(super) party: Party,
     /// Whether only prefetched images are served. A prefetch clears it.
     only_prefetched: bool,
+    /// Whether somebody only looks at the content. That is no pull, and keeps nothing in the cache for longer.
+    pub(super) is_look: bool,
 }
 
 impl ProxiedRepository {
@@ -342,7 +343,17 @@ impl Mirror {
             let remote = repository.path().parse().ok()?;
             let (scope, party) = (project.scope, Party::Project(project.scope));
             let only_prefetched = proxied.freshness == Freshness::Pinned;
-            Some(ProxiedRepository { repository, short, remote, scope, proxied, upstreams, party, only_prefetched })
+            Some(ProxiedRepository {
+                repository,
+                short,
+                remote,
+                scope,
+                proxied,
+                upstreams,
+                party,
+                only_prefetched,
+                is_look: false,
+            })
         })
     }
 
@@ -405,13 +416,14 @@ impl Mirror {
     #[must_use]
     pub fn totals(&self) -> Totals {
         let (numbers, standings) = (&self.0.numbers, self.standings());
-        let (fetched, requests) = self.0.clients.totals();
+        let (fetched, requests) = self.0.clients.totals(|_| true);
         let read = |number: &AtomicU64| number.load(Ordering::Relaxed);
+        let usage::CacheUse { hits, misses, served } = numbers.uses.total();
         Totals {
-            hits: read(&numbers.hits),
-            misses: read(&numbers.misses),
+            hits,
+            misses,
             stale: read(&numbers.stale),
-            served: read(&numbers.served),
+            served,
             fetched,
             requests,
             evicted: read(&numbers.evicted),

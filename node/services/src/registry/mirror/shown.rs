@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::record::ScopeId;
-use protocol::{Digest, MediaType, ProjectName, RepositoryName};
+use protocol::{Digest, MediaType, ProjectName, RepositoryName, Tag};
 
-use super::{Image, Mirror, MirrorError};
+use super::{Image, Mirror, MirrorError, ProxiedRepository};
 use storage::meta::StoredManifest;
 
 /// A manifest in a cache.
@@ -50,6 +50,23 @@ impl Mirror {
     pub(in crate::registry) fn repositories(&self, project: &ProjectName) -> BTreeSet<RepositoryName> {
         let all = self.scope_of(project).map(|scope| self.0.shelf().repositories(&scope)).unwrap_or_default();
         all.into_iter().filter_map(|name| self.names(&name).into_iter().next()).collect()
+    }
+
+    /// Cached manifests of a repository that name a blob or a manifest: at most `limit` under each of its names.
+    pub(in crate::registry) fn naming(&self, place: &ProxiedRepository, part: &Digest, limit: usize) -> Vec<Digest> {
+        let shelf = self.0.shelf();
+        place.repositories().flat_map(|name| shelf.naming((place.scope, name), part, limit)).collect()
+    }
+
+    /// A tag of a cached manifest.
+    pub(in crate::registry) fn tag_of(&self, place: &ProxiedRepository, digest: &Digest) -> Option<Tag> {
+        let shelf = self.0.shelf();
+        place.repositories().find_map(|name| shelf.tag_of((place.scope, name), digest))
+    }
+
+    /// Bytes of a project's cache.
+    pub(in crate::registry) fn bytes(&self, project: &ScopeId) -> u64 {
+        self.0.shelf().bytes(project)
     }
 
     /// A manifest that a repository has in its cache.

@@ -9,7 +9,10 @@ use protocol::seam::Clock;
 use super::Inner;
 use super::shares::{Share, Turn};
 use crate::directory::UpstreamEntry;
-use crate::fetch::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
+use crate::fetch::{
+    ContentSource, ContentStream, Pieces, SourceError, SourceFuture, SourceGround, SourceReply, TransferTrail,
+    WantedContent,
+};
 use crate::proxy::{RemoteName, UpstreamBlobStream, UpstreamError};
 use ground::workers::places::Party;
 
@@ -18,6 +21,8 @@ use ground::workers::places::Party;
 pub(super) struct FromUpstream {
     pub(super) mirror: Arc<Inner>,
     pub(super) upstream: UpstreamEntry,
+    /// Its place among the project's upstreams.
+    pub(super) rank: usize,
     pub(super) repository: RemoteName,
     /// What its project takes at most.
     pub(super) share: Arc<Share>,
@@ -41,22 +46,40 @@ fn failed(error: &UpstreamError) -> SourceError {
     }
 }
 
+impl FromUpstream {
+    async fn ask(&self, wanted: &WantedContent, from: u64) -> Result<ContentStream, SourceError> {
+        let clock = Arc::clone(&self.mirror.parts.clock);
+        let turn = self.share.turn(&*clock, self.party).await?;
+        let client = self.mirror.client(&self.upstream, self.party).await.map_err(|error| failed(&error))?;
+        let incoming = client.blob(&self.repository, &wanted.digest, wanted.size, from).await;
+        let incoming = incoming.map_err(|error| failed(&error))?;
+        let incoming = incoming.ok_or_else(|| SourceError::Absent(self.upstream.name.clone()))?;
+        let (size, at) = (incoming.size(), incoming.offset());
+        let share = Arc::clone(&self.share);
+        Ok(ContentStream {
+            size,
+            at,
+            pieces: Box::new(Coming { incoming, clock, share, due: Duration::ZERO, _turn: turn }),
+        })
+    }
+}
+
 impl ContentSource for FromUpstream {
-    fn open<'a>(&'a self, wanted: &'a WantedContent, from: u64) -> SourceFuture<'a, ContentStream> {
+    fn announce(&self, trail: &TransferTrail) {
+        trail.consider(&self.upstream.name, SourceGround::Upstream(self.rank), SourceReply::NotAsked);
+    }
+
+    fn open<'a>(
+        &'a self,
+        wanted: &'a WantedContent,
+        from: u64,
+        trail: &'a TransferTrail,
+    ) -> SourceFuture<'a, ContentStream> {
         Box::pin(async move {
-            let clock = Arc::clone(&self.mirror.parts.clock);
-            let turn = self.share.turn(&*clock, self.party).await?;
-            let client = self.mirror.client(&self.upstream, self.party).await.map_err(|error| failed(&error))?;
-            let incoming = client.blob(&self.repository, &wanted.digest, wanted.size, from).await;
-            let incoming = incoming.map_err(|error| failed(&error))?;
-            let incoming = incoming.ok_or_else(|| SourceError::Absent(self.upstream.name.clone()))?;
-            let (size, at) = (incoming.size(), incoming.offset());
-            let share = Arc::clone(&self.share);
-            Ok(ContentStream {
-                size,
-                at,
-                pieces: Box::new(Coming { incoming, clock, share, due: Duration::ZERO, _turn: turn }),
-            })
+            trail.replied(&self.upstream.name, SourceReply::Pending);
+            let answer = self.ask(wanted, from).await;
+            trail.replied(&self.upstream.name, SourceReply::of(&answer));
+            answer
         })
     }
 

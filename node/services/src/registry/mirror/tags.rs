@@ -67,7 +67,7 @@ impl Mirror {
             }
             freshness::Plan::Ask => return self.confirmed(place, tag, copy).await,
         }
-        inner.numbers.hits.fetch_add(1, Ordering::Relaxed);
+        inner.numbers.uses.hit(place, 0);
         Ok(copy.into())
     }
 
@@ -90,7 +90,9 @@ impl Mirror {
         };
         match given {
             Ok(manifest) => {
-                inner.numbers.hits.fetch_add(u64::from(manifest.digest == copy.digest), Ordering::Relaxed);
+                if manifest.digest == copy.digest {
+                    inner.numbers.uses.hit(place, 0);
+                }
                 Ok(manifest.into())
             }
             Err(MirrorError::Absent(_)) if place.proxied.local_on_not_found => {

@@ -121,6 +121,23 @@ impl Shelf {
         images
     }
 
+    /// The manifests of a repository that name something, at most `limit`.
+    pub(in super::super) fn naming(
+        &self,
+        (project, repository): Whose<'_>,
+        part: &Digest,
+        limit: usize,
+    ) -> Vec<Digest> {
+        let Some(rack) = self.0.get(&project) else { return Vec::new() };
+        let all = rack.named_by.get(part).into_iter().flatten();
+        all.filter(|by| rack.is_in(repository, by).is_some()).take(limit).copied().collect()
+    }
+
+    /// A tag that named a manifest last.
+    pub(in super::super) fn tag_of(&self, (project, repository): Whose<'_>, digest: &Digest) -> Option<Tag> {
+        self.0.get(&project)?.tags_of(repository).find(|(_, named)| *named == digest).map(|(tag, _)| tag.clone())
+    }
+
     /// The repositories a project's cache has something of.
     pub(in super::super) fn repositories(&self, project: &ScopeId) -> BTreeSet<RepositoryName> {
         let rack = self.0.get(project);

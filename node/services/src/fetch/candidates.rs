@@ -1,0 +1,99 @@
+//! Which sites are asked for content, in which order, and why. No state.
+
+use mesh::member::{CandidateGround, MeshMember};
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+
+use super::background::is_authority;
+use super::{Fetch, SourceGround, SourceReply, TransferTrail, WantedContent};
+
+/// Most sites asked for one blob.
+pub(super) const ASKED: usize = 16;
+
+/// Sites that are asked for a blob by their hints, before the site that pushed it.
+const HINTED: usize = 4;
+
+/// Most sites that are asked because they pushed an image or are authorities.
+const KEEPERS: usize = 6;
+
+/// Moves `keepers` directly behind the first `hinted` candidates. A short list has all sites that are present, so only a
+/// long one is added to.
+fn put_forward(candidates: &mut Vec<NodeKey>, hinted: usize, keepers: Vec<NodeKey>) {
+    for keeper in &keepers {
+        if candidates.len() >= ASKED && !candidates.contains(keeper) {
+            candidates.push(*keeper);
+        }
+    }
+    if let Some(rest) = candidates.get_mut(hinted..) {
+        rest.sort_by_key(|peer| !keepers.contains(peer));
+    }
+}
+
+impl Fetch {
+    /// The sites to ask, best first. `trail` gets the reason for each, and the sites that are passed over.
+    pub(super) async fn sites_to_ask(
+        &self,
+        member: &MeshMember,
+        wanted: &WantedContent,
+        scope: ScopeId,
+        trail: &TransferTrail,
+    ) -> Vec<NodeKey> {
+        let known = member.candidates(scope, wanted.image.into_iter().chain([wanted.digest]).collect()).await;
+        let pushers = match &wanted.image {
+            Some(image) => self.said(scope, &wanted.repository, image).await.unwrap_or_default().authors,
+            None => Vec::new(),
+        };
+        let keepers = self.keepers(pushers.clone(), scope);
+        let ground = |peer: &NodeKey| match known.iter().find(|(key, _)| key == peer).map(|(_, ground)| *ground) {
+            Some(CandidateGround::Hint) => SourceGround::Hint,
+            _ if pushers.contains(peer) => SourceGround::Pushed,
+            _ if keepers.contains(peer) => SourceGround::Authority,
+            Some(CandidateGround::Connected) => SourceGround::Connected,
+            Some(CandidateGround::Present) => SourceGround::Present,
+            Some(CandidateGround::Lost) | None => SourceGround::Lost,
+        };
+        let consider = |peer: &NodeKey, reply| trail.consider(&self.0.parts.site.name_of(peer), ground(peer), reply);
+        let mut candidates: Vec<NodeKey> = known.iter().map(|(peer, _)| *peer).collect();
+        // Hints name a few thousand images of each site at most, and none of which a site has only the manifest.
+        let hinted = if wanted.image == Some(wanted.digest) { 1 } else { HINTED };
+        put_forward(&mut candidates, hinted, keepers.clone());
+        for peer in keepers.iter().filter(|peer| pushers.contains(peer) && !candidates.contains(peer)) {
+            consider(peer, SourceReply::Away);
+        }
+        let (now, mut asked) = (self.0.parts.clock.monotonic(), Vec::new());
+        for peer in candidates {
+            if self.0.shunned.has(&peer, now) {
+                consider(&peer, SourceReply::Shunned);
+            } else if asked.len() < ASKED {
+                consider(&peer, SourceReply::NotAsked);
+                asked.push(peer);
+            }
+        }
+        asked
+    }
+
+    /// The sites that pushed an image, and the authorities.
+    fn keepers(&self, mut keepers: Vec<NodeKey>, scope: ScopeId) -> Vec<NodeKey> {
+        let (meta, roster) = (self.0.parts.store.meta(), self.0.parts.site.records().present());
+        let trust = meta.trust();
+        keepers.extend(trust.nodes().filter(|node| is_authority(&trust, node)));
+        keepers.retain(|node| *node != meta.author() && roster.may_hold(node, &scope));
+        keepers.truncate(KEEPERS);
+        keepers
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_site_that_pushed_is_among_those_asked_in_a_mesh_of_any_size() {
+        for (present, keeper, position) in [(40, 39, Some(4)), (64, 200, Some(4)), (40, 2, Some(2)), (3, 9, None)] {
+            let mut candidates = (0..present).map(|n| NodeKey([n; 32])).collect();
+            put_forward(&mut candidates, HINTED, vec![NodeKey([keeper; 32])]);
+            assert_eq!(candidates.iter().position(|peer| peer.0[0] == keeper), position);
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! What is remembered of one download: which sources were considered and why, and what each replied. Pure.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use protocol::{Digest, Reference, RepositoryName, Timestamp};
+use wire::inspect::{ContentOrigin, OriginKind, Transfer, TransferKind, TransferOutcome, TriedSource};
+
+use super::{FetchBasis, SourceError, WantedContent};
+
+/// Most sources that are remembered of a download.
+const MAX_STEPS: usize = 32;
+
+/// Most bytes that are remembered of an error.
+const MAX_TEXT: usize = 240;
+
+/// What a download is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransferSubject {
+    /// The project. Its name may pass to another one later.
+    pub project: Option<ScopeId>,
+    /// The repository that asked first.
+    pub repository: RepositoryName,
+    /// A manifest or a blob.
+    pub kind: TransferKind,
+    /// Sites or upstreams.
+    pub from: OriginKind,
+    /// Its digest, once that is known.
+    pub digest: Option<Digest>,
+    /// Its length, once that is known.
+    pub size: Option<u64>,
+    /// The image that it is part of.
+    pub image: Option<Reference>,
+}
+
+impl TransferSubject {
+    pub(super) fn of(wanted: &WantedContent, kind: TransferKind) -> Self {
+        let from = match wanted.ground {
+            FetchBasis::Project(_) | FetchBasis::Repository(..) => OriginKind::Site,
+            FetchBasis::Upstream(_) => OriginKind::Upstream,
+        };
+        let (project, repository, image) = (wanted.project, wanted.repository.clone(), wanted.image);
+        let (digest, size) = (Some(wanted.digest), wanted.size);
+        Self { project, repository, kind, from, digest, size, image: image.map(Reference::Digest) }
+    }
+}
+
+/// Why a source has its place in the order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourceGround {
+    /// Its hints name the image.
+    Hint,
+    /// The image was pushed there.
+    Pushed,
+    /// It is an authority.
+    Authority,
+    /// This site is connected with it.
+    Connected,
+    /// It was seen recently.
+    Present,
+    /// It was lost, and may be back.
+    Lost,
+    /// It has this place, from 0, among the project's upstreams.
+    Upstream(usize),
+}
+
+impl SourceGround {
+    fn sentence(self) -> String {
+        match self {
+            Self::Hint => "It announced that it holds the image".into(),
+            Self::Pushed => "The image was pushed there".into(),
+            Self::Authority => "It is an authority of the mesh".into(),
+            Self::Connected => "It is a neighbour that receives the project".into(),
+            Self::Present => "It is online and receives the project".into(),
+            Self::Lost => "It receives the project and was away until recently".into(),
+            Self::Upstream(0) => "It is the project's first upstream".into(),
+            Self::Upstream(place) => format!("It is upstream number {} of the project", place + 1),
+        }
+    }
+}
+
+/// What a source replied, or why it was not asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SourceReply {
+    /// Its turn has not come.
+    NotAsked,
+    /// It is known to be away.
+    Away,
+    /// It sent invalid data recently.
+    Shunned,
+    /// It was asked, and has not answered.
+    Pending,
+    /// It does not have the content.
+    Lacks,
+    /// It has the content and sends it.
+    Sends,
+    /// The tag still names the cached manifest.
+    Unchanged,
+    /// It can't be asked, or broke off.
+    Failed(Box<str>),
+}
+
+impl SourceReply {
+    /// The reply of a source that was asked to send.
+    pub fn of<T>(answer: &Result<T, SourceError>) -> Self {
+        match answer {
+            Ok(_) => Self::Sends,
+            Err(SourceError::Absent(_)) => Self::Lacks,
+            Err(error @ (SourceError::Unreachable(_) | SourceError::Broken(_))) => Self::failed(error),
+        }
+    }
+
+    /// A failure with its cause.
+    pub fn failed(cause: &dyn Display) -> Self {
+        Self::Failed(cut(cause))
+    }
+}
+
+pub(super) fn cut(text: &dyn Display) -> Box<str> {
+    let text = text.to_string();
+    text[..text.floor_char_boundary(MAX_TEXT)].into()
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Step {
+    source: Box<str>,
+    ground: SourceGround,
+    pub(super) reply: SourceReply,
+    pub(super) sent: u64,
+}
+
+/// One download, running or ended.
+#[derive(Clone, Debug)]
+pub struct TransferRecord {
+    /// What it is for.
+    pub subject: TransferSubject,
+    /// When it began.
+    pub at: Timestamp,
+    pub(super) took: Duration,
+    pub(super) resumed_at: u64,
+    /// `None` while it runs.
+    pub(super) end: Option<Result<(), Box<str>>>,
+    steps: Vec<Step>,
+    /// The step of the source that delivered last.
+    sender: Option<usize>,
+}
+
+impl TransferRecord {
+    pub(super) const fn new(subject: TransferSubject, at: Timestamp) -> Self {
+        Self { subject, at, took: Duration::ZERO, resumed_at: 0, end: None, steps: Vec::new(), sender: None }
+    }
+
+    pub(super) fn consider(&mut self, source: &str, ground: SourceGround, reply: SourceReply) {
+        if self.steps.len() < MAX_STEPS && self.steps.iter().all(|step| *step.source != *source) {
+            self.steps.push(Step { source: source.into(), ground, reply, sent: 0 });
+        }
+    }
+
+    pub(super) fn replied(&mut self, source: &str, reply: SourceReply) {
+        let at = self.steps.iter().position(|step| *step.source == *source);
+        if matches!(reply, SourceReply::Sends | SourceReply::Unchanged) {
+            self.sender = at;
+        }
+        if let Some(at) = at {
+            self.steps[at].reply = reply;
+        }
+    }
+
+    pub(super) fn sender(&mut self) -> Option<&mut Step> {
+        self.steps.get_mut(self.sender?)
+    }
+
+    /// Whether it only confirmed a cached tag.
+    pub(super) fn is_check(&self) -> bool {
+        self.sender.is_some_and(|at| self.steps[at].reply == SourceReply::Unchanged)
+    }
+
+    /// How it ended.
+    #[must_use]
+    pub const fn outcome(&self) -> TransferOutcome {
+        match self.end {
+            None => TransferOutcome::Running,
+            Some(Ok(())) => TransferOutcome::Done,
+            Some(Err(_)) => TransferOutcome::Failed,
+        }
+    }
+
+    /// The source that delivered. The reason names no site and no host, so anybody who may pull can be told.
+    #[must_use]
+    pub fn origin(&self) -> ContentOrigin {
+        let (kind, outcome) = (self.subject.from, self.outcome());
+        let Some(at) = self.sender.filter(|_| outcome != TransferOutcome::Failed) else {
+            let reason = match outcome {
+                TransferOutcome::Running => "No source has answered yet.",
+                TransferOutcome::Failed if self.sender.is_some() => "The download began but did not complete.",
+                TransferOutcome::Failed => "No source delivered it.",
+                TransferOutcome::Done => "An earlier download had left it on the disk.",
+            };
+            return ContentOrigin { kind, name: None, reason: reason.into() };
+        };
+        let before = match at {
+            0 => String::new(),
+            1 => ", and the source before it did not deliver".into(),
+            _ => format!(", and the {at} sources before it did not deliver"),
+        };
+        let check = if self.is_check() { "; it confirmed the cached copy" } else { "" };
+        let reason = format!("{}{before}{check}.", self.steps[at].ground.sentence());
+        ContentOrigin { kind, name: Some(self.steps[at].source.to_string()), reason }
+    }
+
+    /// All of it, for administrators: errors name sites and hosts.
+    #[must_use]
+    pub fn shown(&self, image: Option<String>) -> Transfer {
+        let tried = |step: &Step| TriedSource {
+            source: step.source.to_string(),
+            why: format!("{}.", step.ground.sentence()),
+            outcome: self.words(step),
+        };
+        Transfer {
+            at: self.at,
+            repository: self.subject.repository.to_string(),
+            digest: self.subject.digest,
+            kind: self.subject.kind,
+            image,
+            size: self.subject.size.unwrap_or_default(),
+            resumed_at: self.resumed_at,
+            millis: u64::try_from(self.took.as_millis()).unwrap_or(u64::MAX),
+            outcome: self.outcome(),
+            error: self.end.as_ref().and_then(|end| end.as_ref().err()).map(ToString::to_string),
+            origin: self.origin(),
+            tried: self.steps.iter().map(tried).collect(),
+        }
+    }
+
+    fn words(&self, step: &Step) -> String {
+        let reply = match &step.reply {
+            SourceReply::Sends if self.end.is_none() => return format!("has sent {} bytes so far", step.sent),
+            SourceReply::Sends => return format!("sent {} bytes", step.sent),
+            SourceReply::NotAsked if self.sender.is_some() => "not asked: an earlier source answered",
+            SourceReply::NotAsked => "not asked",
+            SourceReply::Away => "not asked: it is away",
+            SourceReply::Shunned => "not asked: it sent invalid data recently",
+            SourceReply::Pending if self.sender.is_some() => "asked, but another source answered first",
+            SourceReply::Pending if self.end.is_some() => "did not answer in time",
+            SourceReply::Pending => "asked, no answer yet",
+            SourceReply::Lacks => "does not have it",
+            SourceReply::Unchanged => "confirmed that the tag has not changed",
+            SourceReply::Failed(cause) => cause,
+        };
+        if step.sent > 0 { format!("sent {} bytes, then: {reply}", step.sent) } else { reply.into() }
+    }
+}

@@ -1,1 +1,0 @@
-//! What an image consists of, and where its bytes came from.

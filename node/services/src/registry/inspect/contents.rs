@@ -1,0 +1,263 @@
+//! The manifest, configuration, layers and documents of an image. They are read as a pull reads them, but count as none.
+//!
+//! Waiting for other machines and working on the result are separate methods: only the second needs a turn among lists.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
+use serde::de::IgnoredAny;
+use wire::inspect::{ContentOrigin, ImageConfig, ImageContents, ImageLayer, OriginKind, TransferKind, TransferOutcome};
+
+use crate::auth::PrincipalKind;
+use crate::policy::{Permit, PullRight, Sight, VisibleRepositories};
+use crate::registry::mirror::{MirroredManifest, ProxiedRepository};
+use crate::registry::{BlobError, InternalFault, MAX_LOOKED, ManifestError, PULL, ReadableBlob, Registry};
+use ground::workers::breathe;
+use storage::meta::StoredManifest;
+
+/// The largest layer that is served as a document.
+pub const MAX_DOCUMENT: u64 = 16 << 20;
+
+/// The largest configuration that is shown.
+const MAX_CONFIG: u64 = 1 << 20;
+
+/// Longest wait for a configuration that is not stored here. The download goes on afterwards.
+const CONFIG_WAIT: Duration = Duration::from_secs(8);
+
+/// A manifest that somebody looks at.
+#[derive(Debug)]
+pub struct InspectedImage {
+    stored: StoredManifest,
+    parsed: Manifest,
+}
+
+impl InspectedImage {
+    /// The length of the manifest.
+    #[must_use]
+    pub const fn size(&self) -> u64 {
+        self.stored.bytes.len() as u64
+    }
+
+    /// Its configuration.
+    #[must_use]
+    pub fn config(&self) -> Option<&Descriptor> {
+        self.parsed.blobs().next().filter(|_| !self.parsed.kind().is_index())
+    }
+
+    /// Its layers.
+    pub fn layers(&self) -> impl Iterator<Item = &Descriptor> {
+        self.parsed.blobs().skip(usize::from(self.config().is_some()))
+    }
+}
+
+/// Tools attach JSON under any media type, even that of a tar archive, so only compression rules a blob out unread.
+fn may_be_json(blob: &Descriptor, most: u64) -> bool {
+    blob.size <= most && !["gzip", "zstd"].iter().any(|packed| blob.media_type.as_str().ends_with(packed))
+}
+
+impl Registry {
+    fn place_for_look(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
+        let mut place = self.proxied_for(permit)?;
+        place.is_look = true;
+        Some(place)
+    }
+
+    /// The manifest that a pull would get.
+    ///
+    /// # Errors
+    /// [`ManifestError`].
+    pub async fn inspect(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+    ) -> Result<InspectedImage, ManifestError> {
+        let served = self.read_manifest_in(permit, self.place_for_look(permit), reference, false).await?;
+        let MirroredManifest::Here(stored) = served.found else { return Err(ManifestError::Unknown) };
+        let kind = stored.media_type.clone();
+        let parse = move |bytes: &Bytes| Manifest::parse(bytes, Some(&kind));
+        let parsed = self.fetch.parse_in_turn(permit.repository(), stored.bytes.clone(), parse).await??;
+        Ok(InspectedImage { stored, parsed })
+    }
+
+    /// Brings a layer to this site; `false`, and nothing is fetched, if it can't be a document.
+    ///
+    /// # Errors
+    /// [`BlobError`].
+    pub async fn fetch_document(&self, permit: &Permit<PullRight>, layer: &Descriptor) -> Result<bool, BlobError> {
+        self.fetch_json(permit, layer, MAX_DOCUMENT).await
+    }
+
+    /// Tries for a while to bring the configuration of an image to this site.
+    pub async fn fetch_config(&self, permit: &Permit<PullRight>, image: &InspectedImage) {
+        let Some(config) = image.config() else { return };
+        tokio::select! {
+            fetched = self.fetch_json(permit, config, MAX_CONFIG) => if let Err(why) = fetched {
+                tracing::debug!(digest = %config.digest, %why, "the configuration of an image can't be shown");
+            },
+            () = self.clock.sleep(CONFIG_WAIT) => {}
+        }
+    }
+
+    async fn fetch_json(&self, permit: &Permit<PullRight>, blob: &Descriptor, most: u64) -> Result<bool, BlobError> {
+        if !may_be_json(blob, most) {
+            return Ok(false);
+        }
+        if let ReadableBlob::Coming(download) =
+            self.read_blob_in(permit, self.place_for_look(permit), &blob.digest).await?
+        {
+            download.whole().await?;
+        }
+        Ok(true)
+    }
+
+    /// A layer that [`Registry::fetch_document`] brought; `None` if it is not JSON.
+    ///
+    /// # Errors
+    /// [`BlobError`].
+    pub async fn document(&self, permit: &Permit<PullRight>, layer: &Descriptor) -> Result<Option<String>, BlobError> {
+        self.stored_json(permit.repository(), layer, MAX_DOCUMENT).await
+    }
+
+    async fn stored_json(
+        &self,
+        name: &RepositoryName,
+        blob: &Descriptor,
+        most: u64,
+    ) -> Result<Option<String>, BlobError> {
+        if !may_be_json(blob, most) {
+            return Ok(None);
+        }
+        self.check_patterns(name, &blob.digest).await?;
+        if !self.is_stored(&self.names_of(name), &blob.digest).await? {
+            return Err(BlobError::Unknown);
+        }
+        let bytes = self.store.read_whole(&blob.digest, blob.size, &self.scope).await.map_err(InternalFault::from)?;
+        let text = bytes.and_then(|bytes| String::from_utf8(bytes.into()).ok());
+        Ok(text.filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok()))
+    }
+
+    /// The names under which the content of a repository may be stored.
+    pub(super) fn names_of(&self, name: &RepositoryName) -> Vec<RepositoryName> {
+        self.mirror.place(name).map_or_else(|| vec![name.clone()], |place| place.repositories().cloned().collect())
+    }
+
+    async fn is_stored(&self, names: &[RepositoryName], blob: &Digest) -> Result<bool, InternalFault> {
+        for name in names {
+            if self.store.meta().blob(name, blob).await?.is_some_and(|row| row.quarantined.is_none()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// All that this site knows of an image. Asks nobody else.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn contents(
+        &self,
+        permit: &Permit<PullRight>,
+        sight: &Sight,
+        image: &InspectedImage,
+    ) -> Result<ImageContents, InternalFault> {
+        let (name, digest) = (permit.repository(), image.stored.digest);
+        let (names, seen) = (self.names_of(name), self.directory.read(|book| sight.repositories(book, PULL, None)));
+        let mut downloads = self.downloaded_blobs(permit, &names);
+        if sight.holder() == PrincipalKind::Anonymous {
+            let of_sites = downloads.values_mut().filter(|(origin, _)| origin.kind == OriginKind::Site);
+            of_sites.for_each(|(origin, _)| origin.name = None);
+        }
+        let pushed = self.fetch.was_pushed_here(name, &digest).await?.then(|| ContentOrigin {
+            kind: OriginKind::Push,
+            name: None,
+            reason: "The image was pushed to this site.".into(),
+        });
+        let mut layers = Vec::new();
+        for layer in image.layers() {
+            let here = self.is_stored(&names, &layer.digest).await?;
+            let download = downloads.get(&layer.digest).filter(|(_, is_running)| here || *is_running);
+            layers.push(ImageLayer {
+                digest: layer.digest,
+                media_type: layer.media_type.to_string(),
+                size: layer.size,
+                annotations: layer.annotations.clone(),
+                here,
+                shared: self.is_shared((&names, &digest), &layer.digest, &seen).await?,
+                origin: download.map(|(origin, _)| origin).or(pushed.as_ref().filter(|_| here)).cloned(),
+            });
+            breathe().await;
+        }
+        let mut config = None;
+        if let Some(blob) = image.config() {
+            let text = match self.stored_json(name, blob, MAX_CONFIG).await {
+                Err(BlobError::Fault(fault)) => return Err(fault),
+                text => text.ok().flatten(),
+            };
+            config = Some(ImageConfig {
+                digest: blob.digest,
+                media_type: blob.media_type.to_string(),
+                size: blob.size,
+                text,
+            });
+        }
+        Ok(ImageContents {
+            digest,
+            media_type: image.stored.media_type.to_string(),
+            manifest: String::from_utf8_lossy(&image.stored.bytes).into_owned(),
+            config,
+            layers,
+            subject: image.parsed.subject().map(|subject| subject.digest),
+        })
+    }
+
+    /// The origin of each blob that was downloaded recently, and whether it is still arriving. Downloads for other
+    /// repositories are left out: the caller may not know of those.
+    fn downloaded_blobs(
+        &self,
+        permit: &Permit<PullRight>,
+        names: &[RepositoryName],
+    ) -> BTreeMap<Digest, (ContentOrigin, bool)> {
+        let (downloads, _) = self.fetch.transfers(|it| {
+            it.kind == TransferKind::Blob && it.project == permit.project() && names.contains(&it.repository)
+        });
+        let oldest_first = downloads.iter().rev().filter(|it| it.outcome() != TransferOutcome::Failed);
+        oldest_first
+            .filter_map(|it| Some((it.subject.digest?, (it.origin(), it.outcome() == TransferOutcome::Running))))
+            .collect()
+    }
+
+    /// Whether another manifest of the repository names a blob, or any manifest of another visible one.
+    async fn is_shared(
+        &self,
+        (names, image): (&[RepositoryName], &Digest),
+        blob: &Digest,
+        seen: &VisibleRepositories,
+    ) -> Result<bool, InternalFault> {
+        for name in names {
+            if self.manifests_naming(name, blob).await?.iter().any(|other| other != image) {
+                return Ok(true);
+            }
+        }
+        let others = self.store.meta().blob_repositories(blob, MAX_LOOKED).await?;
+        for other in others.iter().filter(|other| !names.contains(other) && seen.has(other)) {
+            if !self.manifests_naming(other, blob).await?.is_empty() {
+                return Ok(true);
+            }
+            breathe().await;
+        }
+        Ok(false)
+    }
+
+    /// Some manifests of a repository that name a blob and can be pulled: stored, remote or cached.
+    async fn manifests_naming(&self, name: &RepositoryName, blob: &Digest) -> Result<Vec<Digest>, InternalFault> {
+        let meta = self.store.meta();
+        let mut found = meta.pins_of(name, blob, 2).await?;
+        found.extend(meta.recorded_blob(name, blob).await?.and_then(|recorded| recorded.manifest));
+        if let Some(place) = self.mirror.place(name).filter(|place| place.taken().is_ok()) {
+            found.extend(self.mirror.naming(&place, blob, 2));
+        }
+        Ok(found)
+    }
+}

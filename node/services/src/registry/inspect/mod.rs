@@ -1,0 +1,9 @@
+//! What an image is made of, where its bytes came from, and what upstreams and projects use. No state.
+
+mod contents;
+mod tags;
+mod transfers;
+mod usage;
+
+pub use contents::{InspectedImage, MAX_DOCUMENT};
+pub use transfers::TransferFilter;

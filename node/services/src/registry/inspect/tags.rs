@@ -1,0 +1,110 @@
+//! The tags of a repository as one list, and the history of a tag.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::{Digest, Reference, RepositoryName, Tag};
+use wire::history::HistoryEntry;
+use wire::inspect::RepositoryTag;
+
+use crate::auth::PrincipalKind;
+use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
+use crate::registry::artifacts::LIST_TAGS;
+use crate::registry::shelf::proven;
+use crate::registry::{InternalFault, Registry, ShelfError, cached};
+use ground::workers::breathe;
+use storage::meta::TagView;
+
+/// To learn who pushed: the history names members.
+const LIST_MEMBERS: Permission = Permission::new(Resource::Member, Verb::List);
+
+impl Registry {
+    /// All tags of a repository, pushed and cached, to be chosen from.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownRepository`], [`ShelfError::TooMany`].
+    pub async fn repository_tags(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+    ) -> Result<Vec<TagView>, ShelfError> {
+        proven(permit, LIST_TAGS, name)?;
+        self.repository_view(name).await?;
+        let mut tags = self.pushed_tags(name).await?;
+        // A pull prefers what was pushed before the project became a cache.
+        let is_pushed = |tag: &Tag| tags.binary_search_by(|pushed| pushed.name.as_str().cmp(tag.as_str())).is_ok();
+        let cached: Vec<_> =
+            self.images(name).iter().flat_map(cached::tags).filter(|it| !is_pushed(&it.name)).collect();
+        tags.extend(cached);
+        Ok(tags)
+    }
+
+    /// A page of these tags with their artifacts. Those that have just gone are left out.
+    ///
+    /// # Errors
+    /// [`ShelfError`].
+    pub async fn tag_details(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        page: Vec<TagView>,
+    ) -> Result<Vec<RepositoryTag>, ShelfError> {
+        proven(permit, LIST_TAGS, name)?;
+        let digests: BTreeSet<Digest> = page.iter().map(|tag| tag.digest).collect();
+        self.fetch_for_page(name, &Vec::from_iter(digests)).await?;
+        let (images, mut artifacts, mut shown) = (self.images(name), BTreeMap::new(), Vec::new());
+        for TagView { name: tag, digest, pushed, pulled, .. } in page {
+            if let Entry::Vacant(entry) = artifacts.entry(digest) {
+                let own =
+                    self.store.meta().artifact(name, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
+                let view = match (own, images.iter().find(|image| image.digest == digest)) {
+                    (None, Some(image)) => self.cached_view(name, image).await?,
+                    (own, _) => own,
+                };
+                let Some(view) = view else { continue };
+                let (_, kind) = self.types(name, &view).await?;
+                entry.insert((view, kind));
+                breathe().await;
+            }
+            shown.extend(artifacts.get(&digest).map(|(view, kind)| RepositoryTag {
+                name: tag.to_string(),
+                digest,
+                size: view.total,
+                push_time: pushed,
+                pull_time: pulled,
+                kind: kind.clone(),
+                media_type: view.media_type.to_string(),
+            }));
+        }
+        Ok(shown)
+    }
+
+    /// The newest versions of a tag; none for a cached tag. Only who may list the project's members learns who wrote
+    /// them, and of deleted tags. Only accounts learn at which site.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`].
+    pub async fn visible_tag_history(
+        &self,
+        (permit, sight): (&ProjectPermit, &Sight),
+        name: &RepositoryName,
+        tag: &Tag,
+        limit: usize,
+    ) -> Result<Vec<HistoryEntry>, ShelfError> {
+        proven(permit, LIST_TAGS, name)?;
+        let knows_members = self.directory.read(|book| sight.has(book, LIST_MEMBERS, permit.name()));
+        let mut versions = self.tag_versions(name, tag, limit).await.map_err(InternalFault::from)?;
+        if versions.is_empty() || !knows_members {
+            self.look_up(name, &Reference::Tag(tag.clone())).await?;
+        }
+        for version in &mut versions {
+            if !knows_members {
+                version.actor.clear();
+            }
+            if sight.holder() == PrincipalKind::Anonymous {
+                (version.site, version.record, version.via) = Default::default();
+            }
+        }
+        Ok(versions)
+    }
+}

@@ -1,0 +1,70 @@
+//! How upstreams are used, and what takes room on the disk.
+
+use std::cmp::Reverse;
+
+use wire::inspect::{DiskUsage, ProjectDiskUsage, UpstreamUsage};
+
+use crate::policy::{AdminPermit, Sight, SystemPermit};
+use crate::registry::{InternalFault, Registry};
+use ground::workers::breathe;
+use storage::blobs::BlobStoreError;
+use storage::footprint::Footprint;
+use storage::store::StoreError;
+
+impl Registry {
+    /// Every upstream, by name.
+    #[must_use]
+    pub fn upstream_usage(&self, _permit: &SystemPermit, sight: &Sight) -> Vec<UpstreamUsage> {
+        let upstreams: Vec<_> = self.directory.read(|book| book.upstreams().all().cloned().collect());
+        let mut all: Vec<_> = upstreams.iter().map(|upstream| self.mirror.usage(upstream)).collect();
+        self.directory.read(|book| {
+            for project in book.projects() {
+                let Some(proxied) = project.proxied.as_ref().filter(|_| sight.sees(book, &project.name)) else {
+                    continue;
+                };
+                let used = all.iter_mut().filter(|usage| proxied.upstreams.contains(&usage.id));
+                used.for_each(|usage| usage.projects.push(project.name.to_string()));
+            }
+        });
+        all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        all
+    }
+
+    /// The room on this node's disk. Blobs are not looked at: their sums are kept up to date.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn disk_usage(&self, _permit: &AdminPermit) -> Result<DiskUsage, InternalFault> {
+        let (meta, mut projects) = (self.store.meta(), Vec::new());
+        for project in self.directory.read(|book| book.projects().cloned().collect::<Vec<_>>()) {
+            projects.push(ProjectDiskUsage {
+                name: project.name.to_string(),
+                proxy: project.proxied.is_some(),
+                stored: meta.project_bytes(&project.name).await? + self.mirror.bytes(&project.scope),
+                quota: self.quota_of(&project.name),
+                quota_used: meta.project_totals(&project.name).await?.bytes,
+            });
+            breathe().await;
+        }
+        projects.sort_by_key(|project| Reverse(project.stored));
+        let room = self.upkeep.parts.room.clone();
+        let measure = move || Ok((room.footprint()?, room.status()?));
+        let measured = self.scope.run_blocking("measure the data directory", measure).await?;
+        let (Footprint { metadata, snapshots, uploads, audit, trash }, disk) =
+            measured.map_err(|error| StoreError::from(BlobStoreError::Io(error)))?;
+        let held = self.store.on_hold().await?;
+        Ok(DiskUsage {
+            projects,
+            blobs: meta.counts().await?.bytes,
+            held: held.bytes,
+            held_more: held.more,
+            trash,
+            uploads,
+            metadata,
+            snapshots,
+            audit,
+            total: disk.total,
+            available: disk.available,
+        })
+    }
+}

@@ -1,0 +1,91 @@
+//! How much each upstream is used, and how it does. State: [`Uses`], counted since the node started.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use wire::inspect::{UpstreamRateLimit, UpstreamUsage};
+
+use super::{Mirror, ProxiedRepository};
+use crate::directory::UpstreamEntry;
+use crate::proxy::{Allowance, UpstreamClient, UpstreamError};
+
+/// See [`super::Totals`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CacheUse {
+    pub(super) hits: u64,
+    pub(super) misses: u64,
+    pub(super) served: u64,
+}
+
+/// By the id of an upstream. A cache does not know which upstream sent a piece, so a project counts for its first one.
+#[derive(Debug, Default)]
+pub(super) struct Uses(Mutex<BTreeMap<Option<u32>, CacheUse>>);
+
+impl Uses {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Option<u32>, CacheUse>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn count(&self, place: &ProxiedRepository, count: impl FnOnce(&mut CacheUse)) {
+        if !place.is_look {
+            count(self.all().entry(place.upstreams.first().map(|upstream| upstream.id)).or_default());
+        }
+    }
+
+    /// A request was answered from the cache, with a blob of so many bytes or with a manifest.
+    pub(super) fn hit(&self, place: &ProxiedRepository, bytes: u64) {
+        self.count(place, |used| (used.hits, used.served) = (used.hits + 1, used.served.saturating_add(bytes)));
+    }
+
+    /// A request needs an upstream.
+    pub(super) fn miss(&self, place: &ProxiedRepository) {
+        self.count(place, |used| used.misses += 1);
+    }
+
+    /// A client gets a blob that is being downloaded.
+    pub(super) fn served(&self, place: &ProxiedRepository, bytes: u64) {
+        self.count(place, |used| used.served = used.served.saturating_add(bytes));
+    }
+
+    pub(super) fn total(&self) -> CacheUse {
+        self.all().values().fold(CacheUse::default(), |all, one| CacheUse {
+            hits: all.hits + one.hits,
+            misses: all.misses + one.misses,
+            served: all.served.saturating_add(one.served),
+        })
+    }
+}
+
+impl Mirror {
+    /// The state and use of an upstream, without its projects.
+    pub(in crate::registry) fn usage(&self, upstream: &UpstreamEntry) -> UpstreamUsage {
+        let used = self.0.numbers.uses.all().get(&Some(upstream.id)).copied().unwrap_or_default();
+        let (fetched_bytes, requests) = self.0.clients.totals(|id| id == upstream.id);
+        let client = self.0.clients.open(upstream);
+        let (standing, error) = (client.as_ref().map(UpstreamClient::standing), self.last_error(upstream));
+        let pause = client.as_ref().and_then(UpstreamClient::pause_left);
+        let healthy = match &error {
+            _ if pause.is_some() => Some(false),
+            // Many registries refuse a mistyped name, and work well otherwise.
+            Some(error) => Some(matches!(error, UpstreamError::Denied { .. })),
+            None => standing.filter(|standing| standing.requests > 0).map(|_| true),
+        };
+        let limit =
+            |Allowance { limit, remaining, window }| UpstreamRateLimit { limit, remaining, window_seconds: window };
+        UpstreamUsage {
+            id: upstream.id,
+            name: upstream.name.clone(),
+            healthy,
+            problem: error.map(|error| error.to_string()),
+            paused_seconds: pause.map(|left| left.as_secs().max(1)),
+            rate_limit: standing.and_then(|standing| standing.allowance).map(limit),
+            connections: standing.map_or(0, |standing| standing.connections),
+            requests,
+            hits: used.hits,
+            misses: used.misses,
+            served_bytes: used.served,
+            fetched_bytes,
+            projects: Vec::new(),
+        }
+    }
+}
