@@ -267,6 +267,14 @@ impl Endpoint {
         self.inner.peers().values().flatten().filter(|link| link.is_open()).count()
     }
 
+    /// The open links for blobs, dialled or not.
+    #[must_use]
+    pub fn blob_links(&self) -> Vec<Link> {
+        let peers = self.inner.peers();
+        let links = peers.iter().filter(|((_, lane), _)| *lane == Lane::Blob).flat_map(|(_, links)| links);
+        links.filter_map(WeakLink::open_link).collect()
+    }
+
     /// Ends all links with this peer: its rights ended.
     pub fn drop_peer(&self, peer: &NodeKey) {
         for lane in Lane::ALL {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use protocol::seam::Clock;
 use tokio::sync::{mpsc, watch};
 
+use super::meter::Meter;
 use super::{Exchange, HEAD_TIME, Lane, LinkEnd, LinkLimits, MAX_HEAD, Recv, Send, memory, quic, stream, tcp};
 use crate::guard::{Guard, Guards};
 use crate::pace::Bucket;
@@ -21,6 +22,7 @@ pub(super) struct Terms {
     pub(super) guards: Guards,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) tasks: Tasks,
+    pub(super) meter: Arc<Meter>,
     end: watch::Sender<Option<LinkEnd>>,
     admitted: watch::Sender<bool>,
     frames: Arc<Mutex<Bucket>>,
@@ -40,7 +42,8 @@ impl Terms {
         let LinkContext { limits, guards, clock, tasks } = setting.clone();
         let frames = Arc::new(Mutex::new(Bucket::new(limits.frame_pace, clock.monotonic())));
         let (end, admitted) = (watch::Sender::new(None), watch::Sender::new(false));
-        Self { lane, limits, guards, clock, tasks, end, admitted, frames }
+        let meter = Arc::new(Meter::new(clock.monotonic()));
+        Self { lane, limits, guards, clock, tasks, meter, end, admitted, frames }
     }
 
     /// Notes how the link ended; the first word counts. Whether this was it.

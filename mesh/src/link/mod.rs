@@ -10,6 +10,7 @@ mod end;
 pub mod frame;
 mod lane;
 pub mod memory;
+mod meter;
 pub mod quic;
 mod stream;
 pub mod tcp;
@@ -31,6 +32,7 @@ use driver::{Source, Terms};
 pub use end::{CloseCode, LinkEnd, StreamError};
 pub use frame::BadFrame;
 pub use lane::{Lane, LinkLimits, LinkTransport};
+pub use meter::LinkFigures;
 pub use stream::{Recv, STALL_TIME, Send};
 
 use crate::guard::Guards;
@@ -118,6 +120,16 @@ impl Link {
     #[must_use]
     pub fn is_dialled(&self) -> bool {
         self.0.facts.dialled
+    }
+
+    /// Takes a reading of its meter.
+    pub(crate) fn measure(&self, now: Duration) -> LinkFigures {
+        let meter = &self.0.terms.meter;
+        let carried = match &self.0.carrier {
+            Carrier::Quic(carrier) => carrier.carried(),
+            Carrier::Tcp(_) | Carrier::Memory(_) => meter.counted(),
+        };
+        meter.read((self.peer(), self.path()), carried, now)
     }
 
     /// Begins an exchange. Waits while the peer allows no more of them; give up by dropping the future.
@@ -241,6 +253,11 @@ pub(crate) fn plain(address: SocketAddr) -> SocketAddr {
 }
 
 impl WeakLink {
+    /// The link, while it is open.
+    pub(crate) fn open_link(&self) -> Option<Link> {
+        self.0.upgrade().filter(|shared| shared.terms.end().is_none()).map(Link)
+    }
+
     /// From where the peer speaks, while the link is open.
     pub(crate) fn remote(&self) -> Option<SocketAddr> {
         self.0.upgrade().filter(|shared| shared.terms.end().is_none())?.facts.remote

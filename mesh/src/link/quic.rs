@@ -10,6 +10,7 @@ use quinn::{
 };
 use rustls_pki_types::CertificateDer;
 
+use super::meter::Totals;
 use super::stream::{FromPeer, ToPeer};
 use super::{
     CloseCode, Facts, Lane, Link, LinkContext, LinkEnd, LinkLimits, LinkTransport, Source, StreamError, Terms, plain,
@@ -35,6 +36,13 @@ impl Carrier {
     pub(super) async fn open(&self) -> Result<(ToPeer, FromPeer), StreamError> {
         let (send, recv) = self.0.open_bi().await.map_err(|error| StreamError::Ended(end_of(&error)))?;
         Ok((ToPeer::Quic(send), FromPeer::Quic(recv)))
+    }
+
+    /// The round trip and the totals, as quinn counts them.
+    pub(super) fn carried(&self) -> (Option<Duration>, Totals) {
+        let stats = self.0.stats();
+        let (packets, lost) = (stats.path.sent_packets, stats.path.lost_packets);
+        (Some(stats.path.rtt), Totals { sent: stats.udp_tx.bytes, received: stats.udp_rx.bytes, packets, lost })
     }
 
     pub(super) fn admit(&self, limits: &LinkLimits) {

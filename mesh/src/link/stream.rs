@@ -74,6 +74,7 @@ impl Send {
     async fn put(&mut self, piece: Bytes) -> Result<(), StreamError> {
         let Self { to, terms, .. } = self;
         let stalled = terms.clock.sleep(STALL_TIME);
+        terms.meter.count_sent(piece.len());
         tokio::select! {
             biased;
             end = terms.ended() => Err(StreamError::Ended(end)),
@@ -204,6 +205,7 @@ impl Recv {
             {
                 *left = left.checked_sub(piece.len() as u64).ok_or(BadFrame::Endless)?;
             }
+            self.terms.meter.count_received(piece.len());
             self.frames.push(&piece);
         }
     }

@@ -289,10 +289,12 @@ async fn silence(ping: Option<PingPong>, terms: Terms) {
     let Some(mut ping) = ping else { return std::future::pending().await };
     loop {
         terms.clock.sleep(terms.limits.keep_alive).await;
+        let sent = terms.clock.monotonic();
         tokio::select! {
             pong = ping.ping(Ping::opaque()) => if pong.is_err() { return std::future::pending().await },
             () = terms.clock.sleep(terms.limits.idle) => return,
         }
+        terms.meter.note_round_trip(terms.clock.monotonic().saturating_sub(sent));
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::broadcast::{self, Broadcast, RecordArrival};
 use protocol::draw::SeededRandom;
-use protocol::holdings::Holdings;
+use protocol::holdings::{HoldingState, Holdings};
 use protocol::identity::NodeKey;
 use protocol::overlay::{Overlay, RememberedPeer, Slots};
 use protocol::presence::{self, Presence, ProcessLife};
@@ -20,6 +20,7 @@ use protocol::record::{MeshId, RecordId, ScopeId};
 use protocol::roster::Roster;
 use tokio::sync::{mpsc, watch};
 
+use super::absence::Absences;
 use super::book::Book;
 use super::conn::{Carrier, Conn, ConnId};
 use super::keeper::{self, Keeper};
@@ -36,7 +37,7 @@ use crate::beacon::NearbySite;
 use crate::endpoint::{Arrival, PeerAddress};
 use crate::guard::Guards;
 use crate::hello::{AdmittedPeer, HelloError, PeerReception};
-use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkTransport};
+use crate::link::{CloseCode, Lane, Link, LinkEnd, LinkFigures, LinkTransport};
 use crate::ports::{PeerTerms, RecordInfo, SavedPeers};
 use crate::tasks::Tasks;
 
@@ -116,6 +117,9 @@ pub(super) struct Actor {
     pub(super) mirror: Mirror,
     /// Peers that may be two machines.
     swaps: Swaps,
+    absences: Absences,
+    /// As of the last tick.
+    figures: Arc<[LinkFigures]>,
     /// When there was a link last.
     linked: Duration,
     /// Peers that let this site in no more.
@@ -225,6 +229,8 @@ impl Actor {
             passive: memory.passive,
             mirror: Mirror::new(guards),
             swaps: Swaps::default(),
+            absences: Absences::default(),
+            figures: Arc::default(),
             linked: now,
             refused_by: BTreeSet::new(),
             is_doubled: false,
@@ -283,8 +289,19 @@ impl Actor {
             self.tick_meetings(now);
             self.try_quic(now);
             self.keep_memory(now);
+            self.observe(now);
         } else {
             self.tick_cast(now);
+        }
+    }
+
+    /// Measures the links and notes who is lost, for the operator.
+    fn observe(&mut self, now: Duration) {
+        let control = self.conns.values().map(|conn| conn.link.measure(now));
+        let blob = self.network.blob_links().into_iter().map(|link| link.measure(now));
+        self.figures = super::traffic::by_peer(control, blob);
+        for site in self.presence.sites() {
+            self.absences.look(*site, self.presence.is_lost(site), !self.conns.is_empty(), now);
         }
     }
 
@@ -416,6 +433,11 @@ impl Actor {
         // Whoever asked may have gone away.
         match command {
             Command::Picture(reply) => drop(reply.send(self.picture(now))),
+            Command::Figures(reply) => drop(reply.send(Arc::clone(&self.figures))),
+            Command::Claimed(site, images, reply) => {
+                let state = |(scope, image)| self.holdings.images(scope, site)?.get(&image).copied();
+                drop(reply.send(images.into_iter().map(|one| state(one) == Some(HoldingState::Complete)).collect()));
+            }
             Command::Candidates(scope, digests, reply) => {
                 drop(reply.send(self.candidates(scope, &digests, now)));
             }
@@ -464,6 +486,8 @@ impl Actor {
             neighbour: neighbours.contains(&key),
             link: self.conns.get(&key).map(|conn| (conn.link.path(), conn.link.remote())),
             blamed: self.blamed.get(&key).copied(),
+            is_lost: self.presence.is_lost(&key),
+            absence: self.absences.of(&key, now),
             key,
         };
         MeshSnapshot {
@@ -560,6 +584,7 @@ impl Actor {
             Ok(met) => met.link.close(CloseCode::DONE),
             Err(why) => {
                 tracing::debug!(?peer, %why, "a peer was not reached");
+                self.absences.dial_failed(peer, why, self.book.of(&peer), now);
                 self.hear_refusal(peer, &why);
                 if is_wanted && !self.conns.contains_key(&peer) {
                     let effects = self.overlay.dial_failed(peer, now, &*Arc::clone(&self.roster));
@@ -612,6 +637,7 @@ impl Actor {
         }
         self.dialling.remove(&peer);
         self.refused_by.remove(&peer);
+        self.absences.connected(&peer);
         if self.roster.place(&peer).is_none() {
             // The grants it showed are newer than what this machine last heard.
             self.renew_roster(now);
@@ -641,6 +667,9 @@ impl Actor {
             return;
         }
         let end = self.conns.get(&peer).and_then(|conn| conn.link.end());
+        if let Some(end) = end {
+            self.absences.link_ended(peer, end, now);
+        }
         self.leave(peer, id);
         let effects = self.overlay.closed(peer, now, &*Arc::clone(&self.roster));
         self.on_overlay(effects, now);
@@ -671,6 +700,7 @@ impl Actor {
             Err(_) if self.conns.contains_key(&peer) => {}
             Err(why) => {
                 tracing::info!(?peer, %why, "a site is lost: its link broke, and it can't be reached");
+                self.absences.dial_failed(peer, why, self.book.of(&peer), now);
                 self.hear_refusal(peer, &why);
                 self.presence.lost(&peer, now);
             }
@@ -749,6 +779,7 @@ impl Actor {
         self.roster = Arc::clone(&roster);
         self.shelf.roster_changed();
         self.swaps.keep(|peer| roster.place(peer).is_some());
+        self.absences.keep(|peer| roster.place(peer).is_some());
         self.refused_by.retain(|peer| roster.place(peer).is_some());
         let ended: Vec<NodeKey> = self.conns.keys().filter(|peer| roster.place(peer).is_none()).copied().collect();
         // Before the overlay hears of it: that would close the same links without telling the peers why.

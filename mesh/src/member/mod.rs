@@ -5,6 +5,7 @@
 //! which checks and keeps records before anybody hears of them. What is durable is the node's
 //! ([`crate::ports::RecordStore`]); all else here is made anew at each start.
 
+mod absence;
 mod actor;
 mod book;
 mod conn;
@@ -23,6 +24,7 @@ mod shelf;
 #[cfg(test)]
 mod stories;
 mod swaps;
+mod traffic;
 mod unkept;
 mod usage;
 mod wire;
@@ -46,9 +48,10 @@ use crate::endpoint::{Arrival, Endpoint, PeerAddress};
 use crate::exchange::BlobServer;
 use crate::guard::Guards;
 use crate::hello::{AdmittedPeer, HelloError};
-use crate::link::{Lane, Link, LinkTransport};
+use crate::link::{Lane, Link, LinkFigures, LinkTransport};
 use crate::ports::{RecordInfo, RecordStore, Services};
 use crate::tasks::Tasks;
+pub use absence::{FailedDial, PeerAbsence};
 use actor::Actor;
 use conn::{ConnId, Out};
 use reach::{Guide, Way};
@@ -77,6 +80,9 @@ pub trait Network: Debug + Send + Sync + 'static {
 
     /// See [`Endpoint::drop_peer`].
     fn drop_peer(&self, peer: &NodeKey);
+
+    /// See [`Endpoint::blob_links`].
+    fn blob_links(&self) -> Vec<Link>;
 }
 
 /// A dial on its way.
@@ -93,6 +99,10 @@ impl Network for Endpoint {
 
     fn drop_peer(&self, peer: &NodeKey) {
         Self::drop_peer(self, peer);
+    }
+
+    fn blob_links(&self) -> Vec<Link> {
+        Self::blob_links(self)
     }
 }
 
@@ -205,6 +215,8 @@ impl From<NearbySite> for Event {
 #[derive(Debug)]
 enum Command {
     Picture(oneshot::Sender<MeshSnapshot>),
+    Figures(oneshot::Sender<Arc<[LinkFigures]>>),
+    Claimed(NodeKey, Vec<(ScopeId, Digest)>, oneshot::Sender<Vec<bool>>),
     Candidates(ScopeId, Vec<Digest>, oneshot::Sender<Vec<NodeKey>>),
     Way(NodeKey, oneshot::Sender<(Option<Link>, Way)>),
     There(usize, oneshot::Sender<Vec<(NodeKey, Vec<PeerAddress>)>>),
@@ -234,6 +246,10 @@ pub struct SitePresence {
     pub link: Option<(LinkTransport, Option<SocketAddr>)>,
     /// How often it was cut off for doing wrong, and what for last.
     pub blamed: Option<(u32, &'static str)>,
+    /// Whether this site or another found that it can't be reached.
+    pub is_lost: bool,
+    /// What is known about why there is no link to it.
+    pub absence: PeerAbsence,
 }
 
 /// The mesh as this site sees it.
@@ -340,6 +356,17 @@ impl MeshMember {
         self.ask(Command::Picture).await
     }
 
+    /// The measurements of this site's links, at most a second old: first the neighbours, then other sites with which
+    /// blobs are moving.
+    pub async fn link_figures(&self) -> Arc<[LinkFigures]> {
+        self.ask(Command::Figures).await.unwrap_or_default()
+    }
+
+    /// For each image, whether a site last announced that it holds all of it. Only sites of this region announce that.
+    pub async fn claimed_by(&self, site: NodeKey, images: Vec<(ScopeId, Digest)>) -> Vec<bool> {
+        self.ask(|reply| Command::Claimed(site, images, reply)).await.unwrap_or_default()
+    }
+
     /// Some sites that are there now, drawn by lot, and where: at most so many.
     pub async fn some_there(&self, most: usize) -> Vec<(NodeKey, Vec<PeerAddress>)> {
         self.ask(|reply| Command::There(most, reply)).await.unwrap_or_default()
@@ -431,6 +458,26 @@ impl MeshMember {
             Ok(_) => Err(HelloError::NotAdmitted("the peer may only renew its grant")),
             // Who can't be dialled, behind a NAT, has dialled us: its control link carries exchanges as well.
             Err(why) => control.ok_or(why),
+        }
+    }
+
+    /// A link for one question that is not worth any disturbance: an open one, or a new one that closes when it is dropped.
+    /// It uses up no introduction, and does not push another link out of its place at either end.
+    ///
+    /// # Errors
+    /// [`HelloError`].
+    pub async fn link_for_question(&self, peer: NodeKey) -> Result<Link, HelloError> {
+        let (control, way) = self.ask(|reply| Command::Way(peer, reply)).await.ok_or(HelloError::Busy)?;
+        let kept = || self.links().get(&peer).map(|(link, _)| link.clone()).filter(|link| link.end().is_none());
+        if let Some(link) = control.or_else(kept) {
+            return Ok(link);
+        }
+        if self.network.blob_links().iter().any(|link| link.peer() == peer) {
+            return Err(HelloError::Busy);
+        }
+        match self.network.dial(peer, way.addresses, Lane::Blob).await? {
+            AdmittedPeer { grant: Some(_), link, .. } => Ok(link),
+            AdmittedPeer { .. } => Err(HelloError::NotAdmitted("the peer may only renew its grant")),
         }
     }
 

@@ -365,6 +365,10 @@ impl Network for Gate {
     }
 
     fn drop_peer(&self, _: &NodeKey) {}
+
+    fn blob_links(&self) -> Vec<crate::link::Link> {
+        Vec::new()
+    }
 }
 
 /// Some members, and the scene they are on.
