@@ -7,6 +7,7 @@ mod limits;
 mod migration;
 mod on_demand;
 mod outcomes;
+mod overview;
 mod privacy;
 mod rollback;
 mod sites;

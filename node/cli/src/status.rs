@@ -43,36 +43,7 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<Exit, Failure> {
 /// Everything that is not as it should be; nothing when all is well.
 #[must_use]
 pub(super) fn degraded(status: &NodeStatus) -> Vec<String> {
-    let mut wrong = Vec::new();
-    if let Some(cause) = &status.read_only {
-        wrong.push(format!("refuses writes: {cause}"));
-    }
-    if let Some(cause) = &status.disk.refusing_uploads {
-        wrong.push(format!("refuses uploads: {cause}"));
-    }
-    if let Some(cause) = &status.out_of_mesh {
-        wrong.push(format!("is not taking part in its mesh: {cause}"));
-    }
-    for ids in &status.contested_ids {
-        wrong.push(format!("duplicate ID, to be resolved by the site that owns its ID range: {ids}"));
-    }
-    wrong.extend(status.made_twice.iter().cloned());
-    if let Some(Ok(scrub)) = status.scrub.as_ref().map(|run| &run.outcome)
-        && scrub.quarantined + scrub.missing > 0
-    {
-        wrong.push(format!(
-            "the last scrub found {} damaged, {} missing",
-            count(scrub.quarantined, "blob", "blobs"),
-            scrub.missing
-        ));
-    }
-    if let Some(Err(error)) = status.scrub.as_ref().map(|run| &run.outcome) {
-        wrong.push(format!("the last scrub failed: {error}"));
-    }
-    if let Some(Err(error)) = status.gc.as_ref().map(|run| &run.outcome) {
-        wrong.push(format!("the last garbage collection failed: {error}"));
-    }
-    wrong
+    status.faults().iter().map(ToString::to_string).collect()
 }
 
 fn screen(status: &NodeStatus, https: Option<&Check>, wrong: &[String], now: Timestamp, terminal: &Terminal) -> String {

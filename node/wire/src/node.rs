@@ -1,5 +1,6 @@
 //! One node: its status, and the reports of garbage collection, scrub, snapshots and audit verification.
 
+use std::fmt;
 use std::net::IpAddr;
 
 use protocol::Timestamp;
@@ -7,6 +8,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::deleted::HoldTotals;
+
+// How the ailments begin that a site tells others. Other versions read them, so they stay as they are.
+pub(crate) const READ_ONLY: &str = "read-only: ";
+pub(crate) const REFUSES_UPLOADS: &str = "refuses uploads: ";
+pub(crate) const LAST_RUN: &str = "the last ";
 
 /// The status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -52,26 +58,72 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Everything that makes the node degraded, the most serious first.
+    pub fn faults(&self) -> Vec<NodeFault<'_>> {
+        let mut faults = Vec::new();
+        faults.extend(self.read_only.as_deref().map(NodeFault::ReadOnly));
+        faults.extend(self.disk.refusing_uploads.as_deref().map(NodeFault::RefusesUploads));
+        faults.extend(self.out_of_mesh.as_deref().map(NodeFault::OutOfMesh));
+        faults.extend(self.contested_ids.iter().map(|ids| NodeFault::DuplicateId(ids)));
+        faults.extend(self.made_twice.iter().map(|advice| NodeFault::MadeTwice(advice)));
+        faults.extend(self.scrub.as_ref().and_then(|run| match &run.outcome {
+            Ok(scrub) => (scrub.quarantined + scrub.missing > 0).then_some(NodeFault::Damage(run.ended, scrub)),
+            Err(error) => Some(NodeFault::ScrubFailed(run.ended, error)),
+        }));
+        faults
+            .extend(self.gc.as_ref().and_then(|run| Some(NodeFault::GcFailed(run.ended, run.outcome.as_ref().err()?))));
+        faults
+    }
+
     /// The node's most serious problem. It names no content, so every site may see it.
     pub fn ailment(&self) -> Option<String> {
-        if let Some(cause) = &self.read_only {
-            return Some(format!("read-only: {cause}"));
-        }
-        if let Some(cause) = &self.disk.refusing_uploads {
-            return Some(format!("refuses uploads: {cause}"));
-        }
-        match self.scrub.as_ref().map(|run| &run.outcome) {
-            Some(Ok(scrub)) if scrub.quarantined + scrub.missing > 0 => {
-                let lost = scrub.quarantined + scrub.missing;
-                let blobs = if lost == 1 { "blob" } else { "blobs" };
-                return Some(format!("the last scrub found {lost} {blobs} damaged or missing"));
+        self.faults().into_iter().find_map(|fault| match fault {
+            NodeFault::ReadOnly(cause) => Some(format!("{READ_ONLY}{cause}")),
+            NodeFault::RefusesUploads(cause) => Some(format!("{REFUSES_UPLOADS}{cause}")),
+            NodeFault::Damage(_, scrub) => {
+                Some(format!("{LAST_RUN}scrub found {} damaged or missing", blobs(scrub.quarantined + scrub.missing)))
             }
-            Some(Err(_)) => return Some("the last scrub failed".into()),
-            Some(Ok(_)) | None => {}
-        }
-        let failed = self.gc.as_ref().is_some_and(|run| run.outcome.is_err());
-        failed.then(|| "the last garbage collection failed".into())
+            NodeFault::ScrubFailed(..) => Some(format!("{LAST_RUN}scrub failed")),
+            NodeFault::GcFailed(..) => Some(format!("{LAST_RUN}garbage collection failed")),
+            NodeFault::OutOfMesh(_) | NodeFault::DuplicateId(_) | NodeFault::MadeTwice(_) => None,
+        })
     }
+}
+
+/// One reason why a node is degraded, with its cause. The times are when a run ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeFault<'a> {
+    ReadOnly(&'a str),
+    RefusesUploads(&'a str),
+    OutOfMesh(&'a str),
+    DuplicateId(&'a str),
+    MadeTwice(&'a str),
+    Damage(Timestamp, &'a ScrubReport),
+    ScrubFailed(Timestamp, &'a str),
+    GcFailed(Timestamp, &'a str),
+}
+
+impl fmt::Display for NodeFault<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ReadOnly(cause) => write!(f, "refuses writes: {cause}"),
+            Self::RefusesUploads(cause) => write!(f, "refuses uploads: {cause}"),
+            Self::OutOfMesh(cause) => write!(f, "is not taking part in its mesh: {cause}"),
+            Self::DuplicateId(ids) => {
+                write!(f, "duplicate ID, to be resolved by the site that owns its ID range: {ids}")
+            }
+            Self::MadeTwice(advice) => f.write_str(advice),
+            Self::Damage(_, scrub) => {
+                write!(f, "the last scrub found {} damaged, {} missing", blobs(scrub.quarantined), scrub.missing)
+            }
+            Self::ScrubFailed(_, error) => write!(f, "the last scrub failed: {error}"),
+            Self::GcFailed(_, error) => write!(f, "the last garbage collection failed: {error}"),
+        }
+    }
+}
+
+fn blobs(count: u64) -> String {
+    format!("{count} {}", if count == 1 { "blob" } else { "blobs" })
 }
 
 /// The amount of content on a node.

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use protocol::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::https::CertificateStatus;
+use super::node::{LAST_RUN, READ_ONLY, REFUSES_UPLOADS};
 
 /// The mesh as this site sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -47,6 +49,25 @@ pub struct MeshOverview {
     pub sites: Vec<SiteOverview>,
 }
 
+impl MeshOverview {
+    /// Whether the mesh has more than one site that was not removed.
+    pub fn has_other_sites(&self) -> bool {
+        self.sites.iter().filter(|site| site.standing != "ended").count() > 1
+    }
+
+    /// The number of authorities that have a valid grant and are not suspended.
+    pub fn active_authorities(&self) -> usize {
+        self.sites.iter().filter(|site| site.authority && site.standing == "in").count()
+    }
+
+    /// For how many seconds this site has been cut off: it has had no connection for a while, and sites are away.
+    pub fn cut_off(&self) -> Option<u64> {
+        /// A site that has just started or lost its last link needs a moment to connect.
+        const AFTER: u64 = 15;
+        self.alone.filter(|seconds| *seconds >= AFTER && self.sites.iter().any(SiteOverview::is_away))
+    }
+}
+
 /// One site of the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteOverview {
@@ -76,6 +97,36 @@ pub struct SiteOverview {
     pub blamed: Option<(u32, String)>,
     /// Set while the site is at or near a limit on the records it writes.
     pub record_limit: Option<RecordLimitWarning>,
+    /// Whether its traffic is paid by the byte.
+    #[serde(default)]
+    pub metered: bool,
+    /// Set if other sites report that it is running. That is all a site hears of one in another region, and a metered site
+    /// of any other, unless the two are connected.
+    pub hearsay: Option<SiteHearsay>,
+    /// Set while the site is away.
+    pub absence: Option<SiteAbsence>,
+}
+
+/// What other sites report about a site whose own status does not reach this one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteHearsay {
+    /// It has an error that needs an operator.
+    pub ailing: bool,
+    pub disk_nearly_full: bool,
+    /// It has not been in sync with another site for ten minutes.
+    pub lagging: bool,
+}
+
+/// Since when a site is away, and why.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteAbsence {
+    /// When it was lost, in milliseconds since 1970; null if this node did not witness that.
+    #[schemars(with = "Option<u64>")]
+    pub since: Option<Timestamp>,
+    /// Whether it announced that it was shutting down.
+    pub shut_down: bool,
+    /// How its connection ended and why the last attempt to connect failed, as far as that is known.
+    pub cause: Option<String>,
 }
 
 /// A site is at or near a limit on the records it writes.
@@ -95,9 +146,9 @@ impl SiteOverview {
         matches!(self.standing.as_str(), "in" | "suspended")
     }
 
-    /// Whether the site is a member that is neither connected nor was seen recently.
+    /// Whether the site is a member that is neither connected, nor was seen recently, nor is reported to be running.
     pub fn is_away(&self) -> bool {
-        self.is_member() && !self.here && !self.fresh && self.path.is_none()
+        self.is_member() && !self.here && !self.fresh && self.path.is_none() && self.hearsay.is_none()
     }
 }
 
@@ -116,6 +167,29 @@ pub struct SiteReport {
     pub lag: u64,
     /// The last error that needs an operator; empty if there is none.
     pub last_error: String,
+    /// Seconds since this status arrived.
+    #[serde(default)]
+    pub age: u64,
+    /// Seconds by which the site's clock was at least ahead of this site's.
+    #[serde(default)]
+    pub clock_ahead: u64,
+}
+
+impl SiteReport {
+    /// Why the site's store refuses writes, if it does.
+    pub fn read_only(&self) -> Option<&str> {
+        self.last_error.strip_prefix(READ_ONLY)
+    }
+
+    /// Why the site refuses uploads, if it does.
+    pub fn refusing_uploads(&self) -> Option<&str> {
+        self.last_error.strip_prefix(REFUSES_UPLOADS)
+    }
+
+    /// Whether the last error comes from [`NodeStatus::ailment`](super::node::NodeStatus::ailment).
+    pub fn repeats_node_status(&self) -> bool {
+        [READ_ONLY, REFUSES_UPLOADS, LAST_RUN].iter().any(|start| self.last_error.starts_with(start))
+    }
 }
 
 /// Round-trip times to a site.

@@ -12,16 +12,14 @@ use super::facts::{Directory, Facts};
 use super::mounts::Suits;
 use super::port::Port;
 use ground::config::{Sync, is_loopback};
+use wire::overview::ProblemSeverity;
+use wire::overview::rules::{self, Finding};
 use wire::sites::MeshOverview;
 
-/// A grant with fewer days left was not renewed when it was time: with 60.
-const LATE_DAYS: u64 = 50;
 /// Nobody ran this version before: 2026-01-01.
 const EARLIEST: Timestamp = Timestamp(1_767_225_600_000);
 /// Files a node has open beside one for each connection.
 const OTHER_FILES: u64 = 1024;
-/// Warn this many points before uploads are refused.
-const NEARLY_FULL: u64 = 5;
 
 /// How a check ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -68,6 +66,16 @@ impl Check {
     #[must_use]
     pub fn fail(name: &'static str, cause: impl Into<String>, effect: &str, fix: impl Into<String>) -> Self {
         Self { state: State::Fail, ..Self::warn(name, cause, effect, fix) }
+    }
+
+    /// The outcome of a rule that the node applies too.
+    #[must_use]
+    pub fn judged(name: &'static str, cause: impl Into<String>, finding: Option<Finding>) -> Self {
+        let Some(Finding { severity, effect, fix }) = finding else { return Self::ok(name, cause) };
+        match severity {
+            ProblemSeverity::Error => Self::fail(name, cause, effect, fix),
+            ProblemSeverity::Warning | ProblemSeverity::Notice => Self::warn(name, cause, effect, fix),
+        }
     }
 }
 
@@ -233,17 +241,10 @@ fn space(facts: &Facts) -> Check {
     let name = "free space";
     let Some(space) = facts.space.filter(|space| space.total > 0) else { return Check::ok(name, "not known") };
     let storage = &facts.config.storage;
-    let used = 100 - u64::try_from(u128::from(space.available) * 100 / u128::from(space.total)).unwrap_or(100).min(100);
+    let used = rules::percent_used(space.available, space.total);
     let cause = format!("{} of {} ({used}% used)", bytes(space.available), bytes(space.total));
-    let refuse = u64::from(storage.refuse_uploads_at);
-    let fix = "portolan gc, or a larger disk";
-    if used > refuse || space.available < storage.keep_free.0 {
-        Check::fail(name, cause, "uploads are refused; pulls and deletes work", fix)
-    } else if used + NEARLY_FULL > refuse {
-        Check::warn(name, cause, "uploads will be refused soon", fix)
-    } else {
-        Check::ok(name, cause)
-    }
+    let is_refusing = used > storage.refuse_uploads_at.into() || space.available < storage.keep_free.0;
+    Check::judged(name, cause, rules::disk(used, storage.refuse_uploads_at, is_refusing))
 }
 
 fn ballast(facts: &Facts) -> Check {
@@ -285,8 +286,7 @@ fn health(facts: &Facts) -> Check {
     let name = "store";
     let Ok(status) = &facts.node else { return Check::ok(name, "unknown, because no node answers") };
     if let Some(cause) = &status.read_only {
-        let effect = "pushes and deletes are refused; pulls work";
-        return Check::fail(name, format!("read-only: {cause}"), effect, "repair the disk, then restart the node");
+        return Check::judged(name, format!("read-only: {cause}"), Some(rules::read_only()));
     }
     match degraded(status).as_slice() {
         [] => Check::ok(name, "accepts writes"),
@@ -316,26 +316,12 @@ fn clock(facts: &Facts) -> Check {
     }
     let behind = facts.mesh.as_ref().map_or(0, |mesh| mesh.clock_behind);
     let off = period(Duration::from_secs(behind.unsigned_abs()));
-    match behind {
-        0 => Check::ok("clock", moment(facts.now)),
-        1.. => {
-            let effect = "the node uses the time of the mesh; other programs here do not";
-            Check::warn("clock", format!("{off} behind the mesh"), effect, "timedatectl set-ntp true")
-        }
-        _ if behind.unsigned_abs() <= protocol::record::TOLERATED_AHEAD.as_secs() => {
-            let effect = "pushes to this site can win conflicts against later pushes elsewhere";
-            Check::warn("clock", format!("{off} ahead of the mesh"), effect, "timedatectl set-ntp true")
-        }
-        _ => {
-            let effect = "pushes to this site reach other sites late, or once the clock is corrected";
-            Check::fail(
-                "clock",
-                format!("{off} ahead of the mesh"),
-                effect,
-                "timedatectl set-ntp true, then restart the node",
-            )
-        }
-    }
+    let cause = match behind {
+        0 => moment(facts.now),
+        1.. => format!("{off} behind the mesh"),
+        _ => format!("{off} ahead of the mesh"),
+    };
+    Check::judged("clock", cause, rules::clock(behind))
 }
 
 fn open_files(facts: &Facts) -> Check {
@@ -412,7 +398,7 @@ fn proxy(facts: &Facts) -> Check {
 
 /// The mesh, when the node is in one with others.
 fn shared(facts: &Facts) -> Option<&MeshOverview> {
-    facts.mesh.as_ref().filter(|mesh| mesh.sites.iter().filter(|site| site.standing != "ended").count() > 1)
+    facts.mesh.as_ref().filter(|mesh| mesh.has_other_sites())
 }
 
 fn other_sites(facts: &Facts) -> Check {
@@ -428,60 +414,36 @@ fn other_sites(facts: &Facts) -> Check {
 fn authorities(facts: &Facts) -> Check {
     let name = "authorities";
     let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
-    match mesh.sites.iter().filter(|site| site.authority && site.standing == "in").count() {
-        0 => {
-            let effect = "no site can join, and no grant is renewed";
-            Check::fail(
-                name,
-                "no active authority",
-                effect,
-                "portolan mesh root request reinstate SITE, or authority SITE",
-            )
-        }
-        1 => {
-            let effect = "if that authority is lost, no site can join, and no grant is renewed";
-            Check::warn(
-                name,
-                "only one authority",
-                effect,
-                "portolan mesh invite NAME --authority, or mesh root request authority SITE",
-            )
-        }
-        count => Check::ok(name, format!("{count} authorities")),
-    }
+    let active = mesh.active_authorities();
+    let cause = match active {
+        0 => "no active authority".into(),
+        1 => "only one authority".into(),
+        count => format!("{count} authorities"),
+    };
+    Check::judged(name, cause, rules::authorities(active))
 }
 
 fn root_key(facts: &Facts) -> Check {
     let name = "root key";
-    match shared(facts) {
-        Some(mesh) if mesh.root_is_here => {
-            let effect = "anyone who reads the key controls the mesh, and it is lost if this disk fails";
-            Check::warn(name, "on this machine", effect, "portolan mesh root export FILE")
-        }
-        Some(_) => Check::ok(name, "not on this machine"),
-        None => Check::ok(name, "this is the only site"),
-    }
+    let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
+    Check::judged(
+        name,
+        if mesh.root_is_here { "on this machine" } else { "not on this machine" },
+        rules::root_key(mesh),
+    )
 }
 
 fn grant(facts: &Facts) -> Check {
     let name = "grant";
     let Some(mesh) = shared(facts) else { return Check::ok(name, "this is the only site") };
     let ends = Timestamp(mesh.grant_ends);
-    let days = ends.since(facts.now).as_secs() / 86_400;
-    let fix = "portolan mesh ping AUTHORITY, and repair the connection; if no authority is left: portolan mesh root request authority SITE, for \
-         a site whose grant the root key issued: renew SITE";
-    if ends < facts.now {
-        Check::fail(name, "expired", "other sites accept connections from this site only to renew the grant", fix)
-    } else if days < LATE_DAYS {
-        Check::warn(
-            name,
-            format!("{} left", count(days, "day", "days")),
-            "the grant should have been renewed: no authority answers",
-            fix,
-        )
-    } else {
-        Check::ok(name, format!("until {}", moment(ends)))
-    }
+    let finding = rules::grant(ends, facts.now);
+    let cause = match finding {
+        None => format!("until {}", moment(ends)),
+        Some(_) if ends < facts.now => "expired".into(),
+        Some(_) => format!("{} left", count(rules::days_left(ends, facts.now), "day", "days")),
+    };
+    Check::judged(name, cause, finding)
 }
 
 fn passwords(facts: &Facts) -> Check {

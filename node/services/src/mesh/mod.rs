@@ -29,10 +29,11 @@ pub mod services;
 pub mod site;
 mod tries;
 
+pub use site::conflicts::ConflictSummary;
 pub use site::ending::{LIKELY_SECONDS, SiteEndReason, VerdictSigner};
 pub use site::enrolment::NewEnrolmentKey;
 pub use site::renewal::Labels;
 pub use site::rooted::RootAct;
-pub use site::shown::some;
 pub use site::shown::taken_out;
+pub use site::shown::{before, period, some};
 pub use site::{MeshError, OpenSite, Site, SiteToInvite};

@@ -13,7 +13,7 @@ use protocol::{Digest, presence};
 use super::accounts::{self, Accounts};
 use super::forward::{self, Administration};
 use super::home::{self, Home};
-use super::site::{Site, certify, leaving, ping, time};
+use super::site::{Site, certify, leaving, links, ping, time};
 
 /// How this node is doing, asked each second.
 pub type Condition = Arc<dyn Fn() -> presence::PresenceFields + Send + Sync>;
@@ -62,6 +62,7 @@ impl Services for SiteServices {
             match (&*exchange.head, terms) {
                 (mesh::renew::HEAD, _) => self.site.renew_peer(peer, exchange).await.map_err(Error::other),
                 (ping::HEAD, PeerTerms::Full) => ping::answer(exchange).await.map_err(Error::other),
+                (links::HEAD, PeerTerms::Full) => self.site.tell_links(exchange).await.map_err(Error::other),
                 (certify::HEAD, PeerTerms::Full) => self.site.certify_peer(peer, exchange).await.map_err(Error::other),
                 (time::HEAD, PeerTerms::Full) => self.site.tell_the_time(exchange).await.map_err(Error::other),
                 (leaving::HEAD, PeerTerms::Full) => self.site.take_leave(peer, exchange).await.map_err(Error::other),

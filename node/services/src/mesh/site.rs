@@ -3,11 +3,13 @@
 //! Owns the handle of the running member, once there is one. Grants and revocations are records, written through the store
 //! like everything else. What it does is in the files below: inviting sites (`inviting`) and taking them in (`welcome`)
 //! with ids of their own (`ids`), machines that ask ([`enrolment`]), new grants ([`renewal`]), rights that end
-//! ([`ending`], [`leaving`]), the root's word ([`rooted`]), what is seen of all sites ([`shown`], [`ping`]), what time it is
+//! ([`ending`], [`leaving`]), the root's word ([`rooted`]), what is seen of all sites ([`shown`], [`ping`], [`links`]), what time it is
 //! ([`time`]), and for which names a site vouches ([`certify`]).
 
+mod absence;
 mod arrivals;
 pub mod certify;
+pub mod conflicts;
 mod delete_right;
 pub mod ending;
 pub mod enrolment;
@@ -16,6 +18,7 @@ mod inviting;
 pub mod leaving;
 mod level;
 mod limits;
+pub mod links;
 pub mod names;
 mod outlook;
 pub mod ping;
@@ -168,6 +171,10 @@ pub struct Site {
     tries: Mutex<Tries>,
     /// Whether it is about to leave.
     leaves: AtomicBool,
+    /// What other sites reported about their links.
+    link_reports: links::LinkReports,
+    /// The last count of open conflicts.
+    conflict_count: tokio::sync::Mutex<Option<conflicts::CountedConflicts>>,
 }
 
 impl Site {
@@ -202,6 +209,8 @@ impl Site {
             look: Notify::new(),
             tries: Mutex::default(),
             leaves: AtomicBool::default(),
+            link_reports: links::LinkReports::default(),
+            conflict_count: tokio::sync::Mutex::default(),
         })
     }
 
@@ -303,7 +312,7 @@ impl Site {
     }
 
     /// The node of a site, by its name or the beginning of its key. One that is in goes before those that were.
-    fn node_of(&self, trust: &MeshTrust, site: &str) -> Result<NodeKey, MeshError> {
+    pub(crate) fn node_of(&self, trust: &MeshTrust, site: &str) -> Result<NodeKey, MeshError> {
         let is_key = |node: &NodeKey| site.len() >= MIN_KEY && node.to_string().starts_with(site);
         let named = names(trust).into_iter().filter(|(node, name)| name == site || is_key(node)).map(|(node, _)| node);
         let (mut there, gone): (Vec<NodeKey>, Vec<NodeKey>) = named.partition(|node| trust.lasting(node).is_some());

@@ -21,7 +21,7 @@ use ground::workers::breathe;
 use ground::workers::places::WorkSlot;
 
 /// How long a site may take, with the way there.
-const ANSWER: Duration = Duration::from_secs(8);
+pub(super) const ANSWER: Duration = Duration::from_secs(8);
 
 /// Most manifests looked into for one image.
 const MAX_MANIFESTS: usize = 1024;
@@ -41,28 +41,45 @@ pub struct ImageParts {
 
 /// What a site says of the parts of an image: how many there are, how many it has, and whether the manifest is among them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Parts {
+pub(super) struct Parts {
     all: usize,
     had: usize,
     manifest: bool,
 }
 
+/// What a site lacks of an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lack {
+    Manifest,
+    Layers,
+    SomeParts,
+}
+
 impl Parts {
-    fn of(parts: &[Digest], had: &[bool], image: &Digest) -> Self {
+    pub(super) fn of(parts: &[Digest], had: &[bool], image: &Digest) -> Self {
         let manifest = parts.iter().zip(had).any(|(part, had)| part == image && *had);
         Self { all: parts.len(), had: had.iter().filter(|had| **had).count(), manifest }
     }
 
-    fn told(self) -> (&'static str, Option<String>) {
+    /// How much of the image is lacking, and when it will be fetched; `None` if it is whole.
+    pub(super) fn lack(self) -> Option<(Lack, String)> {
         let Self { all, had, manifest } = self;
         if had == all {
-            ("whole", None)
+            None
         } else if !manifest {
-            ("lacks", Some("the manifest and the layers are fetched at the first pull".into()))
+            Some((Lack::Manifest, "the manifest and the layers are fetched at the first pull".into()))
         } else if had == 1 {
-            ("lacks", Some("the layers are fetched at the first pull".into()))
+            Some((Lack::Layers, "the layers are fetched at the first pull".into()))
         } else {
-            ("partly", Some(format!("{had} of {all} parts present; the rest is fetched at the next pull")))
+            Some((Lack::SomeParts, format!("{had} of {all} parts present; the rest is fetched at the next pull")))
+        }
+    }
+
+    fn told(self) -> (&'static str, Option<String>) {
+        match self.lack() {
+            None => ("whole", None),
+            Some((Lack::Manifest | Lack::Layers, reason)) => ("lacks", Some(reason)),
+            Some((Lack::SomeParts, reason)) => ("partly", Some(reason)),
         }
     }
 }
@@ -197,7 +214,7 @@ impl Registry {
     }
 
     /// Everything an image is made of. Fetches nothing.
-    async fn parts_of(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<Digest>, ShelfError> {
+    pub(super) async fn parts_of(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<Digest>, ShelfError> {
         let (mut parts, mut next) = (BTreeSet::from([digest]), vec![digest]);
         let mut looked = 0;
         while let Some(manifest) = next.pop() {
@@ -232,12 +249,22 @@ async fn what_of(
     parts: &[Digest],
     image: &Digest,
 ) -> Option<Parts> {
+    Some(Parts::of(parts, &has_parts(member, peer, scope, parts).await?, image))
+}
+
+/// For each part, whether a site has it; `None` when it does not say.
+pub(super) async fn has_parts(
+    member: &MeshMember,
+    peer: NodeKey,
+    scope: ScopeId,
+    parts: &[Digest],
+) -> Option<Vec<bool>> {
     let link = member.link(peer).await.ok()?;
     let mut had = Vec::with_capacity(parts.len());
     for few in parts.chunks(MAX_ASKED) {
         had.extend(have(&link, &scope, few).await.ok()?);
     }
-    Some(Parts::of(parts, &had, image))
+    Some(had)
 }
 
 #[cfg(test)]

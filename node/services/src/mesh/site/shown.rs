@@ -1,6 +1,7 @@
 //! The mesh as this site sees it, for people, programs and metrics. Owns no state.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use mesh::member::{RecordLimitState, SitePresence};
 use protocol::Timestamp;
@@ -10,13 +11,10 @@ use protocol::trust::{Handshake, MeshTrust};
 use wire::sites::{MeshOverview, SiteOverview, SiteReport};
 
 use super::leaving::has_left;
-use super::limits;
 use super::ping::word;
-use super::{Site, newest};
+use super::time::SLACK;
+use super::{Site, absence, limits, newest};
 use ground::telemetry::MeshLevels;
-
-/// Seconds without any link after which a site counts as cut off.
-const CUT_OFF: u64 = 15;
 
 /// Most sites that are noted by name.
 const NOTED: usize = 10;
@@ -33,8 +31,7 @@ pub fn taken_out(mesh: &MeshOverview) -> Option<String> {
 
 fn note(mesh: &mut MeshOverview) {
     let away: Vec<&SiteOverview> = mesh.sites.iter().filter(|site| site.is_away()).collect();
-    let alone = mesh.alone.filter(|seconds| *seconds >= CUT_OFF && !away.is_empty());
-    mesh.notes = match (taken_out(mesh), alone) {
+    mesh.notes = match (taken_out(mesh), mesh.cut_off()) {
         (Some(out), _) => vec![out],
         (None, Some(seconds)) => vec![format!("this site has reached no other site for {}", period(seconds))],
         (None, None) if mesh.takes_part => {
@@ -75,13 +72,20 @@ pub fn some<'n>(names: impl Iterator<Item = &'n str>) -> String {
 }
 
 /// A length of time in words.
-fn period(seconds: u64) -> String {
+#[must_use]
+pub fn period(seconds: u64) -> String {
     match seconds {
         0..=119 => format!("{seconds} s"),
         120..=7199 => format!("{} min", seconds / 60),
         7200..=172_799 => format!("{} h", seconds / 3600),
         _ => format!("{} days", seconds / 86_400),
     }
+}
+
+/// The time that lies `ago` before `now`.
+#[must_use]
+pub fn before(now: Timestamp, ago: Duration) -> Timestamp {
+    Timestamp(now.0.saturating_sub(ago.as_millis().try_into().unwrap_or(u64::MAX)))
 }
 
 impl Site {
@@ -96,9 +100,10 @@ impl Site {
         let seen: BTreeMap<NodeKey, SitePresence> =
             picture.iter().flat_map(|picture| &picture.sites).map(|site| (site.key, site.clone())).collect();
         let limited = |node: &NodeKey| picture.as_ref()?.limited.get(node).copied();
+        let has_links = picture.as_ref().is_some_and(|picture| picture.alone.is_none());
         let mut sites: Vec<SiteOverview> = trust
             .nodes()
-            .filter_map(|node| self.site_shown(&trust, node, now, seen.get(&node), limited(&node)))
+            .filter_map(|node| self.site_shown(&trust, node, now, seen.get(&node), limited(&node), has_links))
             .collect();
         sites.sort_by(|a, b| a.site.cmp(&b.site).then_with(|| a.node.cmp(&b.node)));
         let records = picture.as_ref().map_or(0, |picture| picture.records);
@@ -143,6 +148,7 @@ impl Site {
         now: Timestamp,
         seen: Option<&SitePresence>,
         limited: Option<RecordLimitState>,
+        has_links: bool,
     ) -> Option<SiteOverview> {
         let grant = newest(trust, &node)?;
         let standing = match trust.handshake(&node, now, false) {
@@ -152,6 +158,7 @@ impl Site {
             Handshake::Refused => "ended",
         };
         let here = node == self.store.meta().author();
+        let age = seen.and_then(|seen| seen.seen?.signed).unwrap_or_default();
         let status = seen.and_then(|seen| seen.status.as_ref()).map(|status| SiteReport {
             version: status.fields.version.clone(),
             disk_used: status.fields.disk_used,
@@ -160,15 +167,19 @@ impl Site {
             tags: status.fields.counts.tags,
             lag: status.fields.lag,
             last_error: status.fields.last_error.clone(),
+            age: age.as_secs(),
+            clock_ahead: Some(status.wall.plus(age).since(now)).filter(|by| *by > SLACK).map_or(0, |by| by.as_secs()),
         });
         let link = seen.and_then(|seen| seen.link);
-        let place = self.records.present().place(&node);
-        Some(SiteOverview {
+        let roster = self.records.present();
+        let (place, own_place) = (roster.place(&node), roster.place(&roster.me()));
+        let hearsay = || absence::hearsay(seen.filter(|_| has_links)?, place.as_ref()?, own_place.as_ref()?);
+        let mut shown = SiteOverview {
             site: grant.site.clone(),
             node: node.to_string(),
             here,
             standing: standing.into(),
-            authority: place.is_some_and(|place| place.is_authority),
+            authority: place.as_ref().is_some_and(|place| place.is_authority),
             labels: grant.labels.clone(),
             grant_ends: grant.not_after.0,
             last_seen: seen.and_then(|seen| Some(seen.seen?.latest()?.0.as_secs())),
@@ -178,7 +189,14 @@ impl Site {
             status,
             blamed: seen.and_then(|seen| seen.blamed).map(|(times, why)| (times, why.into())),
             record_limit: limited.and_then(|state| limits::warning(trust, &node, &grant.site, state)),
-        })
+            metered: place.as_ref().is_some_and(|place| place.is_metered),
+            hearsay: hearsay(),
+            absence: None,
+        };
+        if shown.is_away() {
+            shown.absence = Some(seen.map(|seen| absence::explained(seen, now)).unwrap_or_default());
+        }
+        Some(shown)
     }
 
     /// The same as numbers.
@@ -227,6 +245,9 @@ mod tests {
             status: None,
             blamed: None,
             record_limit: None,
+            metered: false,
+            hearsay: None,
+            absence: None,
         }
     }
 

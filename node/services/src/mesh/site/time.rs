@@ -30,7 +30,7 @@ const ASKED: usize = 7;
 const WITHIN: Duration = Duration::from_secs(3);
 
 /// A clock that is off by less is right.
-const SLACK: Duration = Duration::from_secs(5);
+pub(super) const SLACK: Duration = Duration::from_secs(5);
 
 /// How soon it is looked whether there is anybody to ask.
 const SOON: Duration = Duration::from_secs(2);

@@ -1,0 +1,107 @@
+//! Whether a site without a connection is away, and why, in words. Owns no state.
+
+use std::time::Duration;
+
+use mesh::hello::HelloError;
+use mesh::link::{CloseCode, LinkEnd};
+use mesh::member::{FailedDial, SitePresence};
+use protocol::Timestamp;
+use protocol::presence::Ills;
+use protocol::roster::SitePlacement;
+use wire::sites::{SiteAbsence, SiteHearsay};
+
+use super::shown::{before, period};
+
+/// How old a report by others may be. Summaries are slow in a large mesh, but news of a loss overtakes them.
+const HEARSAY_COUNTS: Duration = Duration::from_secs(3 * 3600);
+
+/// What others report about a running site whose signed statuses do not travel as far as this one.
+pub(super) fn hearsay(seen: &SitePresence, there: &SitePlacement, here: &SitePlacement) -> Option<SiteHearsay> {
+    let is_out_of_range = there.region != here.region || there.is_metered || here.is_metered;
+    let told = seen.seen?.hearsay.filter(|told| told.ago <= HEARSAY_COUNTS)?;
+    (is_out_of_range && !seen.is_lost && !seen.fresh && seen.link.is_none()).then(|| SiteHearsay {
+        ailing: told.ills.has(Ills::ERROR),
+        disk_nearly_full: told.ills.has(Ills::DISK),
+        lagging: told.ills.has(Ills::LAG),
+    })
+}
+
+/// Since when a site is away, and why.
+pub(super) fn explained(seen: &SitePresence, now: Timestamp) -> SiteAbsence {
+    let absence = &seen.absence;
+    let end = match absence.end {
+        Some(LinkEnd::Theirs(CloseCode::STOPS)) => Some("Its node was shut down.".to_owned()),
+        Some(LinkEnd::Theirs(code)) => Some(format!("It closed the connection: {code:?}.")),
+        Some(LinkEnd::Lost) => {
+            Some("The connection broke without notice: its node crashed, or it lost power or its network.".to_owned())
+        }
+        Some(LinkEnd::Ours(_)) | None => seen.is_lost.then(|| "Other sites lost their connection to it.".to_owned()),
+    };
+    let sentences: Vec<String> = end.into_iter().chain(absence.dial.as_ref().map(failed_dial)).collect();
+    SiteAbsence {
+        since: absence.lost.map(|ago| before(now, ago)),
+        shut_down: absence.end == Some(LinkEnd::Theirs(CloseCode::STOPS)),
+        cause: (!sentences.is_empty()).then(|| sentences.join(" ")),
+    }
+}
+
+fn failed_dial(dial: &FailedDial) -> String {
+    let addresses: Vec<String> = dial.addresses.iter().map(ToString::to_string).collect();
+    let at = if addresses.is_empty() { String::new() } else { format!(" ({})", addresses.join(", ")) };
+    let hint = if dial.error == HelloError::NotProven { "; another machine may have its address now" } else { "" };
+    format!("The last attempt to connect, {} ago, failed: {}{at}{hint}.", period(dial.ago.as_secs()), dial.error)
+}
+
+#[cfg(test)]
+mod tests {
+    use mesh::member::PeerAbsence;
+    use protocol::identity::NodeKey;
+    use protocol::presence::{Hearsay, SiteSightings};
+
+    use super::*;
+
+    fn heard_of(ago: Duration, is_lost: bool) -> SitePresence {
+        let hearsay = Some(Hearsay { ago, by: NodeKey([2; 32]), ills: Ills::DISK });
+        SitePresence {
+            key: NodeKey([1; 32]),
+            seen: Some(SiteSightings { hearsay, ..SiteSightings::default() }),
+            status: None,
+            fresh: false,
+            neighbour: false,
+            link: None,
+            blamed: None,
+            is_lost,
+            absence: PeerAbsence::default(),
+        }
+    }
+
+    #[test]
+    fn hearsay_counts_only_where_no_status_can_arrive() {
+        let at = |region: &str| SitePlacement {
+            region: region.into(),
+            uplink: None,
+            is_authority: false,
+            is_metered: false,
+        };
+        let (north, south, recent) = (at("north"), at("south"), Duration::from_secs(1200));
+        let full = Some(SiteHearsay { disk_nearly_full: true, ..SiteHearsay::default() });
+        assert_eq!(hearsay(&heard_of(recent, false), &south, &north), full);
+        assert_eq!(hearsay(&heard_of(recent, false), &north, &SitePlacement { is_metered: true, ..at("north") }), full);
+        assert_eq!(hearsay(&heard_of(recent, false), &north, &north), None);
+        assert_eq!(hearsay(&heard_of(recent, true), &south, &north), None);
+        assert_eq!(hearsay(&heard_of(2 * HEARSAY_COUNTS, false), &south, &north), None);
+    }
+
+    #[test]
+    fn a_broken_link_and_the_last_dial_are_the_cause() {
+        let addresses = vec!["quic:127.0.0.1:7420".parse().unwrap()];
+        let dial = Some(FailedDial { ago: Duration::from_secs(8), error: HelloError::NotReached, addresses });
+        let absence = PeerAbsence { lost: Some(Duration::from_secs(60)), end: Some(LinkEnd::Lost), dial };
+        let told = explained(&SitePresence { absence, ..heard_of(Duration::ZERO, true) }, Timestamp(100_000));
+        assert_eq!((told.since, told.shut_down), (Some(Timestamp(40_000)), false));
+        let cause = told.cause.unwrap();
+        assert!(cause.starts_with("The connection broke"), "{cause}");
+        assert!(cause.ends_with("8 s ago, failed: nobody answers (quic:127.0.0.1:7420)."), "{cause}");
+        assert_eq!(explained(&heard_of(Duration::ZERO, false), Timestamp(0)), SiteAbsence::default());
+    }
+}

@@ -1,0 +1,242 @@
+//! The links of the whole mesh. Each site is asked for its own, and only while somebody looks: an idle mesh sends nothing
+//! for this. Owns the last report of each site.
+
+mod report;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use ground::workers::TaskScope;
+use mesh::link::{Exchange, StreamError};
+use protocol::identity::NodeKey;
+use tokio::sync::watch;
+use wire::overview::{MeshLink, MeshLinks};
+use wire::sites::{MeshOverview, SiteOverview};
+
+use super::Site;
+use report::{LinkReport, MAX_REPORT, merged};
+
+/// The head of the exchange.
+pub const HEAD: &[u8] = b"links/1";
+
+/// How often a connected site is asked at most.
+const CONNECTED: Duration = Duration::from_secs(5);
+
+/// How often a site is asked that must be dialled, or that gave no answer.
+const DIALLED: Duration = Duration::from_secs(60);
+
+/// How often a metered site asks its neighbours. It dials nobody for this.
+const METERED: Duration = Duration::from_secs(600);
+
+/// A report is dropped when a new one has been due for this long.
+const OVERDUE: Duration = Duration::from_secs(120);
+
+/// Sites that are asked at once.
+const AT_ONCE: usize = 16;
+
+/// How long one site may take, including the dial.
+const ANSWER: Duration = Duration::from_secs(4);
+
+/// After this time a round asks no further site. The next look starts another.
+const ROUND: Duration = Duration::from_secs(5);
+
+/// How long a caller waits for the round.
+const WAIT: Duration = Duration::from_millis(1500);
+
+/// The outcome of the last question to a site.
+#[derive(Debug)]
+struct Asked {
+    at: Duration,
+    report: Option<LinkReport>,
+}
+
+/// One pass over the sites that are due. It ends when its last task drops it.
+#[derive(Debug)]
+struct Round {
+    due: Mutex<VecDeque<NodeKey>>,
+    until: Duration,
+    running: watch::Sender<()>,
+}
+
+impl Round {
+    fn next(&self, now: Duration) -> Option<NodeKey> {
+        self.due.lock().unwrap_or_else(PoisonError::into_inner).pop_front().filter(|_| now < self.until)
+    }
+}
+
+#[derive(Debug, Default)]
+struct State {
+    asked: BTreeMap<NodeKey, Asked>,
+    round: Weak<Round>,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct LinkReports(Mutex<State>);
+
+impl LinkReports {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// How often a site is asked; `None`: never.
+fn interval(site: &SiteOverview, is_metered_here: bool) -> Option<Duration> {
+    if site.here || site.metered {
+        return None;
+    }
+    match (site.path.is_some(), is_metered_here) {
+        (true, false) => Some(CONNECTED),
+        (false, false) => Some(DIALLED),
+        (true, true) => Some(METERED),
+        (false, true) => None,
+    }
+}
+
+impl State {
+    /// Drops what is too old, and returns the sites to ask: the connected ones first, then those that waited longest.
+    fn due(&mut self, intervals: &BTreeMap<NodeKey, Duration>, now: Duration) -> VecDeque<NodeKey> {
+        self.asked.retain(|site, asked| intervals.get(site).is_some_and(|every| now < asked.at + *every + OVERDUE));
+        let mut due = Vec::new();
+        for (site, every) in intervals {
+            let last = self.asked.get(site);
+            let next = |last: &Asked| last.at + if last.report.is_some() { *every } else { DIALLED.max(*every) };
+            if last.is_none_or(|last| next(last) <= now) {
+                due.push((*every, last.map(|last| last.at), *site));
+            }
+        }
+        due.sort_unstable();
+        due.into_iter().map(|(_, _, site)| site).collect()
+    }
+}
+
+/// The members that are not away.
+fn present(mesh: &MeshOverview) -> BTreeMap<NodeKey, &SiteOverview> {
+    let sites = mesh.sites.iter().filter(|site| site.is_member() && !site.is_away());
+    sites.filter_map(|site| Some((site.node.parse().ok()?, site))).collect()
+}
+
+fn names<'a>(sites: &BTreeMap<NodeKey, &'a SiteOverview>) -> BTreeMap<NodeKey, &'a str> {
+    sites.iter().map(|(key, site)| (*key, site.site.as_str())).collect()
+}
+
+impl Site {
+    /// The links of the mesh, as far as they are known within a short wait. The questions run in `scope` and may outlast it.
+    pub async fn links(self: &Arc<Self>, scope: &TaskScope) -> MeshLinks {
+        let (mesh, me) = (self.shown().await, self.store.meta().author());
+        let present = present(&mesh);
+        let is_metered = present.get(&me).is_some_and(|site| site.metered);
+        let intervals = present.iter().filter_map(|(key, site)| Some((*key, interval(site, is_metered)?))).collect();
+        let mut round = self.join_round(&intervals, scope);
+        tokio::select! {
+            _ = round.changed() => {}
+            () = self.clock.sleep(WAIT) => {}
+        }
+        let own = self.own_report().await;
+        let state = self.link_reports.state();
+        let reports = state.asked.iter().filter_map(|(site, asked)| Some((*site, asked.report.as_ref()?)));
+        let reports: BTreeMap<_, _> = reports.chain([(me, &own)]).collect();
+        let has_reported = |site: &SiteOverview| site.node.parse().is_ok_and(|key| reports.contains_key(&key));
+        let silent = mesh.sites.iter().filter(|site| site.is_member() && !has_reported(site));
+        MeshLinks {
+            links: merged(me, &reports, &names(&present)),
+            silent: silent.map(|site| site.site.clone()).collect(),
+        }
+    }
+
+    /// The links of this site alone. Asks nobody.
+    pub async fn own_links(&self, mesh: &MeshOverview) -> Vec<MeshLink> {
+        let (me, own) = (self.store.meta().author(), self.own_report().await);
+        merged(me, &BTreeMap::from([(me, &own)]), &names(&present(mesh)))
+    }
+
+    async fn own_report(&self) -> LinkReport {
+        let figures = match self.member() {
+            Some(member) => member.link_figures().await,
+            None => Arc::default(),
+        };
+        LinkReport::of(&figures, self.clock.now())
+    }
+
+    /// Starts a round unless one is running. The receiver is closed when it ends.
+    fn join_round(self: &Arc<Self>, intervals: &BTreeMap<NodeKey, Duration>, scope: &TaskScope) -> watch::Receiver<()> {
+        let (now, mut state) = (self.clock.monotonic(), self.link_reports.state());
+        let due = state.due(intervals, now);
+        if let Some(round) = state.round.upgrade() {
+            return round.running.subscribe();
+        }
+        let tasks = due.len().min(AT_ONCE);
+        let round = Arc::new(Round { due: Mutex::new(due), until: now + ROUND, running: watch::Sender::new(()) });
+        state.round = Arc::downgrade(&round);
+        drop(state);
+        for _ in 0..tasks {
+            scope.spawn("links of other sites", Arc::clone(self).work_on(Arc::clone(&round)));
+        }
+        round.running.subscribe()
+    }
+
+    async fn work_on(self: Arc<Self>, round: Arc<Round>) {
+        while let Some(site) = round.next(self.clock.monotonic()) {
+            let report = tokio::select! {
+                report = self.ask_for_links(site) => report,
+                () = self.clock.sleep(ANSWER) => None,
+            };
+            self.link_reports.state().asked.insert(site, Asked { at: self.clock.monotonic(), report });
+        }
+    }
+
+    /// `None` from a site that can't be reached or does not know the question.
+    async fn ask_for_links(&self, site: NodeKey) -> Option<LinkReport> {
+        let link = self.member()?.link_for_question(site).await.ok()?;
+        let (send, mut recv) = link.open(HEAD).await.ok()?;
+        send.finish().await.ok()?;
+        recv.allow(2 * MAX_REPORT as u64);
+        LinkReport::parse(&recv.next_within(MAX_REPORT).await.ok()??, self.clock.now())
+    }
+
+    /// Tells a peer about this site's links.
+    ///
+    /// # Errors
+    /// What went wrong with the link.
+    pub(crate) async fn tell_links(&self, exchange: Exchange) -> Result<(), StreamError> {
+        let mut send = exchange.send;
+        send.send(self.own_report().await.encode().into()).await?;
+        send.finish().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn metered_sites_are_not_asked_and_dial_nobody() {
+        let site =
+            |metered, path: Option<&str>| SiteOverview { metered, path: path.map(Into::into), ..Default::default() };
+        assert_eq!(interval(&site(true, Some("quic")), false), None);
+        assert_eq!(interval(&site(false, None), true), None);
+        assert_eq!(interval(&site(false, Some("quic")), true), Some(METERED));
+        assert_eq!(interval(&site(false, None), false), Some(DIALLED));
+    }
+
+    #[test]
+    fn a_site_is_asked_again_only_after_its_interval() {
+        let [far, near, mute, gone] = [1, 2, 3, 4].map(|number| NodeKey([number; 32]));
+        let intervals = BTreeMap::from([(far, DIALLED), (near, CONNECTED), (mute, CONNECTED)]);
+        let mut state = State::default();
+        assert_eq!(state.due(&intervals, Duration::ZERO), [near, mute, far]);
+        for site in [far, near, mute, gone] {
+            let report = (site != mute).then(|| LinkReport::of(&[], Timestamp(0)));
+            state.asked.insert(site, Asked { at: Duration::ZERO, report });
+        }
+        assert!(state.due(&intervals, CONNECTED / 2).is_empty());
+        assert!(!state.asked.contains_key(&gone));
+        assert_eq!(state.due(&intervals, CONNECTED), [near]);
+        assert_eq!(state.due(&intervals, DIALLED), [near, mute, far]);
+        state.due(&intervals, DIALLED + OVERDUE);
+        assert!(state.asked.is_empty());
+    }
+}

@@ -1,0 +1,105 @@
+//! The problems of this node, and the wording of those that other sites can have too. Pure.
+
+use protocol::Timestamp;
+use wire::https::CertificateStatus;
+use wire::node::{NodeFault, NodeStatus};
+use wire::overview::ProblemSeverity::{Error, Warning};
+use wire::overview::{ProblemKind as Kind, rules};
+use wire::sites::MeshOverview;
+
+use super::problem::Problem;
+use crate::mesh::period;
+
+pub(super) fn problems(status: &NodeStatus, mesh: &MeshOverview, now: Timestamp) -> Vec<Problem> {
+    let site = &mesh.site;
+    let used = rules::percent_used(status.disk.available, status.disk.total);
+    let mut found: Vec<Problem> = status.faults().into_iter().filter_map(|one| fault(one, site)).collect();
+    found.extend(disk(site, used, status.disk.refusing_uploads.as_deref()));
+    found.extend(clock(site, mesh.clock_behind));
+    found.extend(mesh.https.as_ref().and_then(|https| certificate(https, now)));
+    found.extend(rules::root_key(mesh).map(|finding| {
+        let summary = format!("The root key of the mesh is still on the machine of {site}.");
+        Problem::found(Kind::RootKey, &finding, summary, "Export it, and keep it offline").command(&finding.fix)
+    }));
+    found.into_iter().map(|problem| problem.at(site)).collect()
+}
+
+fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
+    let failed = |job: &str, ended: Timestamp, error: &str| {
+        let (summary, advice) = (format!("The last {job} at {site} failed."), "Read its log, then run it again.");
+        Problem::new(Kind::JobFailed, Warning, summary, advice).since(ended).because([error])
+    };
+    Some(match fault {
+        NodeFault::ReadOnly(cause) => read_only(site, cause),
+        // Reported by `disk`.
+        NodeFault::RefusesUploads(_) => return None,
+        NodeFault::OutOfMesh(cause) => {
+            let advice = "It serves what it holds, but exchanges nothing with other sites. Check it on its machine.";
+            Problem::new(Kind::OutOfMesh, Error, format!("{site} is not taking part in its mesh."), advice)
+                .because([cause])
+                .command("portolan doctor")
+        }
+        NodeFault::DuplicateId(ids) => {
+            let advice = "The site that owns the range of this ID resolves it. Check that this site is running.";
+            Problem::new(Kind::DuplicateId, Warning, format!("Several items share an ID: {ids}."), advice)
+        }
+        NodeFault::MadeTwice(why) => {
+            let summary = "A project was created at two sites while they were disconnected.";
+            let advice = "Decide whether the images of both belong together, and if so merge the projects.";
+            Problem::new(Kind::Twins, Warning, summary, advice).because([why])
+        }
+        NodeFault::Damage(ended, _) => {
+            let advice = "Check the disk. Push the affected images again, unless another site holds them.";
+            Problem::new(Kind::Damage, Error, format!("{site} has damaged or missing blobs."), advice)
+                .since(ended)
+                .because([fault.to_string()])
+                .command("portolan job list scrub")
+        }
+        NodeFault::ScrubFailed(ended, error) => failed("scrub", ended, error).command("portolan job list scrub"),
+        NodeFault::GcFailed(ended, error) => failed("garbage collection", ended, error).command("portolan job list gc"),
+    })
+}
+
+pub(super) fn read_only(site: &str, cause: &str) -> Problem {
+    let finding = rules::read_only();
+    Problem::found(Kind::ReadOnly, &finding, format!("{site} is read-only."), &finding.fix).because([cause])
+}
+
+/// A disk counts as nearly full by the default limit: sites do not report the limit that they have configured.
+pub(super) fn disk(site: &str, used: u64, refusing_uploads: Option<&str>) -> Option<Problem> {
+    let refuse_at = ground::config::Storage::default().refuse_uploads_at;
+    let finding = rules::disk(used, refuse_at, refusing_uploads.is_some())?;
+    let summary = match refusing_uploads {
+        Some(_) => format!("{site} has too little disk space and refuses uploads."),
+        None => format!("The disk of {site} is {used} % full."),
+    };
+    let advice = "Delete images and collect garbage, or enlarge the disk";
+    Some(
+        Problem::found(Kind::Disk, &finding, summary, advice)
+            .because(refusing_uploads)
+            .command_for("portolan gc --site", site),
+    )
+}
+
+pub(super) fn clock(site: &str, behind: i64) -> Option<Problem> {
+    let finding = rules::clock(behind)?;
+    let direction = if behind > 0 { "behind" } else { "ahead" };
+    let summary = format!("The clock of {site} is {} {direction}.", period(behind.unsigned_abs()));
+    let restart = if finding.severity == Error { ", then restart the node" } else { "" };
+    let advice = format!("Switch on time synchronisation on that machine{restart}");
+    Some(Problem::found(Kind::Clock, &finding, summary, &advice).command("timedatectl set-ntp true"))
+}
+
+fn certificate(status: &CertificateStatus, now: Timestamp) -> Option<Problem> {
+    let finding = rules::certificate(status, now)?;
+    let ends = status.validity.map(|dates| dates.not_after);
+    let summary = match ends {
+        None => "There is no HTTPS certificate yet.".into(),
+        Some(ends) if ends < now => "The HTTPS certificate has expired.".into(),
+        Some(ends) => {
+            format!("The HTTPS certificate expires in {} and was not renewed.", period(ends.since(now).as_secs()))
+        }
+    };
+    let problem = Problem::found(Kind::Certificate, &finding, summary, &finding.fix);
+    Some(problem.since(ends.filter(|ends| *ends < now)).because(status.problem.iter().map(|problem| &problem.cause)))
+}

@@ -1,0 +1,151 @@
+//! Which of the newest images a site lacks, and why. No state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+use protocol::{Digest, Timestamp};
+use storage::meta::MetaError;
+use wire::overview::{MissingImage, MissingImages, MissingState};
+use wire::sites::SiteOverview;
+
+use super::newest::{NewestImages, TaggedImage};
+use super::problem::sentence;
+use super::sites::out_of_sync_since;
+use crate::mesh::{MeshError, before, period};
+use crate::policy::AdminPermit;
+use crate::registry::holders::{ANSWER, Lack, Parts, has_parts};
+use crate::registry::{InternalFault, Registry};
+
+/// How long a site may have gone on running after it was last seen: statuses are rare, and reports by others are rounded.
+const UNSEEN: Duration = Duration::from_secs(3600);
+
+/// The parts that a site has, each with the project in which it has it.
+type Held = BTreeSet<(ScopeId, Digest)>;
+
+/// A state with its reason.
+type Why = (MissingState, String);
+
+impl Registry {
+    /// The node of a site; without a name, this one.
+    ///
+    /// # Errors
+    /// [`MeshError`]: no site, or more than one, has that name.
+    pub fn site_named(&self, _permit: &AdminPermit, site: Option<&str>) -> Result<NodeKey, MeshError> {
+        site.map_or(Ok(self.store.meta().author()), |site| self.mesh.node_of(&self.mesh.records().trust(), site))
+    }
+
+    /// Which of these images a site lacks. It is asked, unless it is away.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn missing_at(&self, node: NodeKey, newest: &NewestImages) -> Result<MissingImages, InternalFault> {
+        let (mesh, now, roster) = (self.mesh.shown().await, self.clock.now(), self.mesh.records().present());
+        let key = node.to_string();
+        let site = mesh.sites.iter().find(|site| site.node == key).cloned();
+        let site = SiteOverview { here: node == self.store.meta().author(), ..site.unwrap_or_default() };
+        let is_for_site = |image: &&TaggedImage| site.here || roster.may_hold(&node, &image.scope);
+        let held = self.held_at(node, &site, newest.images.iter().filter(is_for_site)).await?;
+        let claimed = match self.mesh.member().filter(|_| held.is_none()) {
+            Some(member) => {
+                let images = newest.images.iter().map(|image| (image.scope, image.artifact.digest));
+                member.claimed_by(node, images.collect()).await
+            }
+            None => Vec::new(),
+        };
+        let out_of_sync = out_of_sync_since(&site, &mesh, now).filter(|_| !site.here);
+        let mut images = Vec::new();
+        for (index, image) in newest.images.iter().enumerate() {
+            let why = if !site.here && !site.is_member() {
+                Some((MissingState::NotForSite, "The site was removed from the mesh, or its grant has expired.".into()))
+            } else if !is_for_site(&image) {
+                let project = image.repository.project();
+                Some((MissingState::NotForSite, format!("The site was not invited for the project {project}.")))
+            } else if let Some(held) = &held {
+                by_its_answer(image, held, out_of_sync)
+            } else if claimed.get(index) == Some(&true) || self.was_pushed_at(image, &site).await? {
+                None
+            } else {
+                Some(without_answer(image.tag.pushed, &site, now))
+            };
+            images.extend(why.map(|(state, reason)| MissingImage {
+                repository: image.repository.clone(),
+                tag: image.tag.name.to_string(),
+                digest: image.artifact.digest,
+                size: image.artifact.total,
+                pushed: image.tag.pushed,
+                state,
+                reason,
+            }));
+        }
+        let checked = newest.images.len() as u64;
+        Ok(MissingImages { site: site.site, reachable: held.is_some(), images, checked, more: newest.more })
+    }
+
+    /// Which parts of these images a site has; `None` if it does not answer in time.
+    async fn held_at<'a>(
+        &self,
+        node: NodeKey,
+        site: &SiteOverview,
+        images: impl Iterator<Item = &'a TaggedImage>,
+    ) -> Result<Option<Held>, MetaError> {
+        if !site.here && (!site.is_member() || site.is_away()) {
+            return Ok(None);
+        }
+        let mut by_scope = BTreeMap::<ScopeId, BTreeSet<Digest>>::new();
+        for image in images {
+            by_scope.entry(image.scope).or_default().extend(&image.parts);
+        }
+        let (mut held, mut late) = (Held::new(), self.clock.sleep(ANSWER));
+        for (scope, parts) in by_scope {
+            let parts = Vec::from_iter(parts);
+            let had = match self.mesh.member() {
+                _ if site.here => Some(self.mesh.has(&scope, &parts).await?),
+                Some(member) => tokio::select! {
+                    had = has_parts(member, node, scope, &parts) => had,
+                    () = &mut late => None,
+                },
+                None => None,
+            };
+            let Some(had) = had else { return Ok(None) };
+            held.extend(parts.into_iter().zip(had).filter_map(|(part, had)| had.then_some((scope, part))));
+        }
+        Ok(Some(held))
+    }
+
+    async fn was_pushed_at(&self, image: &TaggedImage, site: &SiteOverview) -> Result<bool, MetaError> {
+        let versions = self.tag_versions(&image.repository, &image.tag.name, 1).await?;
+        Ok(versions.first().is_some_and(|version| version.via.as_ref().unwrap_or(&version.site) == &site.site))
+    }
+}
+
+/// Why a site that answered lacks an image; `None` if it has all of it.
+fn by_its_answer(image: &TaggedImage, held: &Held, out_of_sync: Option<Timestamp>) -> Option<Why> {
+    let had: Vec<bool> = image.parts.iter().map(|part| held.contains(&(image.scope, *part))).collect();
+    Some(match Parts::of(&image.parts, &had, &image.artifact.digest).lack()? {
+        (Lack::Manifest, _) if out_of_sync.is_some_and(|since| since < image.tag.pushed) => {
+            let reason = "The site was last in sync before this push, so it has probably not received it.";
+            (MissingState::NotReceived, reason.into())
+        }
+        (Lack::Manifest | Lack::Layers, when) => (MissingState::NotPulled, format!("It was not pulled there: {when}.")),
+        (Lack::SomeParts, when) => (MissingState::Partly, sentence(&when)),
+    })
+}
+
+/// What can be said about an image at a site that gave no answer.
+pub(super) fn without_answer(pushed: Timestamp, site: &SiteOverview, now: Timestamp) -> Why {
+    let Some(absence) = &site.absence else { return (MissingState::Unknown, "The site did not answer.".into()) };
+    let last_seen = site.last_seen.map(|seconds| before(now, Duration::from_secs(seconds)));
+    let gone_by = absence.since.or(last_seen.map(|seen| seen.plus(UNSEEN)));
+    match absence.since.or(last_seen).map(|since| period(now.since(since).as_secs())) {
+        Some(away) if gone_by.is_some_and(|gone| gone < pushed) => {
+            (MissingState::NotReceived, format!("The site has been away for {away}, since before this push."))
+        }
+        Some(away) => {
+            (MissingState::Unknown, format!("The site has been away for {away}, and may have fetched it before."))
+        }
+        None => (MissingState::Unknown, "The site has not been seen since this node started.".into()),
+    }
+}

@@ -1,0 +1,64 @@
+//! The state of the mesh for administrators: its problems, its links, and what a site lacks.
+//!
+//! Problems are found by pure functions over facts that are gathered first: `here` for this node, `sites` for the
+//! mesh, and `work` for jobs, upstreams and open decisions. Rules that the command line applies too are in
+//! [`wire::overview::rules`].
+
+mod here;
+mod missing;
+mod newest;
+mod problem;
+mod sites;
+#[cfg(test)]
+mod tests;
+mod work;
+
+use wire::overview::{MeshLinks, MeshProblems};
+
+use super::maintenance::Status;
+use super::{InternalFault, Registry};
+use crate::directory::DirectorySnapshot;
+use crate::mesh::{MeshError, taken_out};
+use crate::policy::AdminPermit;
+pub use newest::NewestImages;
+
+impl Registry {
+    /// What is wrong, the most serious first. Asks no other site.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn problems(&self, _permit: &AdminPermit) -> Result<MeshProblems, InternalFault> {
+        let (mesh, now) = (self.mesh.shown().await, self.clock.now());
+        let status = Status {
+            out_of_mesh: self.mesh.kept_out().or_else(|| taken_out(&mesh)),
+            contested_ids: self.directory.read(DirectorySnapshot::contested).iter().map(ToString::to_string).collect(),
+            made_twice: self.twins.waiting(),
+            deleted_unseen: self.deleted_unseen().await?,
+            ..self.upkeep.status().await?
+        };
+        let machines = match self.mesh.pending().await {
+            Ok(pending) => pending.machines,
+            Err(MeshError::Meta(error)) => return Err(error.into()),
+            Err(_) => Vec::new(),
+        };
+        let links = self.mesh.own_links(&mesh).await;
+        let mut found = here::problems(&status, &mesh, now);
+        found.extend(sites::problems(&sites::SiteFacts { mesh: &mesh, status: &status, links: &links, now }));
+        let mut local = work::failed_jobs(&self.upkeep.jobs().list(None).unwrap_or_default(), &status, now);
+        for (upstream, statistics) in self.mirror.standings() {
+            if self.directory.read(|book| book.upstreams().get(upstream.id) == Some(&upstream)) {
+                local.extend(work::upstream(&upstream.name, &statistics, self.mirror.last_error(&upstream).as_ref()));
+            }
+        }
+        local.extend(work::pending_joins(&machines));
+        found.extend(local.into_iter().map(|problem| problem.at(&mesh.site)));
+        found.extend(self.mesh.conflict_summary().await?.as_ref().map(work::conflicts));
+        found.extend(status.deleted_unseen.iter().map(|project| work::unseen_pushes(project)));
+        Ok(problem::ranked(found))
+    }
+
+    /// The links between all sites.
+    pub async fn links(&self, _permit: &AdminPermit) -> MeshLinks {
+        self.mesh.links(&self.scope).await
+    }
+}

@@ -1,0 +1,274 @@
+//! The problems of the mesh and its sites: who is away or behind, and why. Pure.
+
+use std::time::Duration;
+
+use protocol::Timestamp;
+use wire::node::NodeStatus;
+use wire::overview::ProblemSeverity::{Error, Notice, Warning};
+use wire::overview::{LinkPath, MeshLink, ProblemKind as Kind, rules};
+use wire::sites::{MeshOverview, SiteOverview};
+
+use super::here;
+use super::problem::{MAX_OF_KIND, Problem, counted};
+use crate::mesh::{before, period, some};
+
+/// Seconds without a reconciliation after which a site is behind. Sites reconcile about once a minute.
+const MAX_LAG: u64 = 600;
+
+/// The same where reconciliation depends on metered sites, which start one about every ten minutes.
+const MAX_METERED_LAG: u64 = 1800;
+
+/// Seconds after its start in which a node does not miss sites that it has not heard of yet.
+const STARTING: u64 = 15;
+
+/// A link that is younger than this explains a lag: the site is catching up.
+const NEW_LINK: Duration = Duration::from_secs(120);
+
+/// A link is slow from this round trip on, and lossy from this share of lost packets on.
+const SLOW_MICROS: u64 = 1_000_000;
+const LOSSY: f64 = 0.05;
+
+/// What this site knows.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SiteFacts<'a> {
+    pub(super) mesh: &'a MeshOverview,
+    pub(super) status: &'a NodeStatus,
+    /// The links of this site.
+    pub(super) links: &'a [MeshLink],
+    pub(super) now: Timestamp,
+}
+
+fn ago(now: Timestamp, seconds: u64) -> Timestamp {
+    before(now, Duration::from_secs(seconds))
+}
+
+pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
+    let mesh = facts.mesh;
+    // A site that is out knows nothing recent about the others.
+    if facts.status.out_of_mesh.is_some() {
+        return Vec::new();
+    }
+    if mesh.sites.iter().any(|site| site.here && site.standing == "ended") {
+        let summary = format!("{} has left its mesh, or was removed from it.", mesh.site);
+        let advice = "It serves what it holds. An authority can invite it again.";
+        return vec![Problem::new(Kind::OutOfMesh, Warning, summary, advice).at(&mesh.site)];
+    }
+    if !mesh.has_other_sites() {
+        return Vec::new();
+    }
+    if !mesh.takes_part {
+        let (summary, advice) =
+            (format!("{} connects to no other site.", mesh.site), "Set mesh.listen, and restart the node.");
+        return vec![Problem::new(Kind::OutOfMesh, Error, summary, advice).at(&mesh.site)];
+    }
+    let mut found = absent(facts);
+    // Without a connection, what is known about the others may be out of date.
+    for site in mesh.sites.iter().filter(|site| site.standing != "ended" && (site.here || mesh.alone.is_none())) {
+        let mut of_site = by_records(site, facts);
+        if site.is_member() && !site.is_away() {
+            of_site.extend(reported(site));
+            of_site.extend(lagging(site, facts));
+        }
+        found.extend(of_site.into_iter().map(|problem| problem.at(&site.site)));
+    }
+    found.extend(rules::authorities(mesh.active_authorities()).map(|finding| {
+        let summary = if finding.severity == Error { "no active authority" } else { "only one authority" };
+        Problem::found(
+            Kind::Authorities,
+            &finding,
+            format!("The mesh has {summary}."),
+            &format!("Add one: {}", finding.fix),
+        )
+    }));
+    if !mesh.level_held_back_by.is_empty() {
+        let sites = &mesh.level_held_back_by;
+        let summary = format!("{} an older version.", counted(sites.len(), "site runs", "sites run"));
+        let advice = format!("Newer features stay off until you upgrade {}.", some(sites.iter().map(String::as_str)));
+        found.push(Problem::new(Kind::OldVersion, Notice, summary, advice).command("portolan mesh sites"));
+    }
+    found
+}
+
+/// The sites that are away; or, if this site has lost them all without notice, that it is cut off.
+fn absent(facts: &SiteFacts<'_>) -> Vec<Problem> {
+    let SiteFacts { mesh, status, now, .. } = *facts;
+    let is_missed =
+        |site: &&SiteOverview| site.is_away() && (site.last_seen.is_some() || status.uptime_seconds >= STARTING);
+    let has_shut_down = |site: &&SiteOverview| site.absence.as_ref().is_some_and(|absence| absence.shut_down);
+    let (mut listed, unexplained): (Vec<_>, Vec<_>) = mesh.sites.iter().filter(is_missed).partition(has_shut_down);
+    let mut found = Vec::new();
+    if mesh.alone.is_some() && unexplained.len() > 1 {
+        found.extend(mesh.cut_off().map(|seconds| {
+            let summary = format!("{} is cut off: it reaches none of the other sites.", mesh.site);
+            let advice = "Check this site's network, firewall and uplink. It keeps serving what it holds, and catches up \
+                          by itself when a connection is back.";
+            let example = unexplained.iter().find_map(|site| Some((&site.site, site.absence.as_ref()?.cause.as_ref()?)));
+            let example = example.map(|(site, cause)| format!("For example {site}: {cause}"));
+            let problem = Problem::new(Kind::CutOff, Error, summary, advice).at(&mesh.site).since(ago(now, seconds));
+            problem.because([format!("{} sites can't be reached", unexplained.len())]).because(example).command("portolan doctor")
+        }));
+    } else {
+        listed.extend(unexplained);
+    }
+    if listed.len() > MAX_OF_KIND {
+        let shared = ["uplink", "region"].into_iter().find_map(|label| {
+            let value = listed.first()?.labels.get(label)?;
+            let is_shared = listed.iter().all(|site| site.labels.get(label) == Some(value));
+            is_shared.then(|| format!("All of them have the label {label}={value}"))
+        });
+        let advice = "Look for a network or a power supply that they share.";
+        let problem = Problem::new(Kind::SiteAway, Warning, format!("{} sites are away.", listed.len()), advice);
+        found.push(problem.because(shared).command("portolan mesh sites"));
+    }
+    found.extend(listed.into_iter().map(|site| away(site, facts)));
+    found
+}
+
+fn away(site: &SiteOverview, facts: &SiteFacts<'_>) -> Problem {
+    let (name, absence) = (&site.site, site.absence.clone().unwrap_or_default());
+    let advice = if absence.shut_down {
+        "Start its node again; it catches up by itself. If the site is gone for good, retire it."
+    } else {
+        "Check its power, its network and its node; it catches up by itself. If the site is gone for good, retire it."
+    };
+    let unseen = site.last_seen.is_none().then_some("It has not been seen since this node started");
+    let last_error = site.status.as_ref().map(|status| &status.last_error).filter(|error| !error.is_empty());
+    let doubt = facts.mesh.alone.is_some() && !absence.shut_down;
+    Problem::new(Kind::SiteAway, Warning, format!("{name} is away and receives no changes."), advice)
+        .at(name)
+        .since(absence.since.or(site.last_seen.map(|seconds| ago(facts.now, seconds))))
+        .because(unseen)
+        .because(absence.cause)
+        .because(last_error.map(|error| format!("Its last status said: {error}")))
+        .because(doubt.then_some("This site has no other connection either, so the fault may be here"))
+        .command_for("portolan mesh ping", name)
+}
+
+/// What this site finds out about a site from its records and its behaviour.
+fn by_records(site: &SiteOverview, facts: &SiteFacts<'_>) -> Vec<Problem> {
+    let (name, now, mut found) = (&site.site, facts.now, Vec::new());
+    let ends = Timestamp(if site.here { facts.mesh.grant_ends } else { site.grant_ends });
+    found.extend(rules::grant(ends, now).map(|finding| {
+        let summary = if ends < now {
+            format!("The grant of {name} has expired.")
+        } else {
+            format!("The grant of {name} ends in {}.", period(ends.since(now).as_secs()))
+        };
+        let advice = "Restore its connection to an authority, which renews the grant by itself. If no authority is left, \
+                      or the root key issued the grant, renew it with the root key";
+        Problem::found(Kind::Grant, &finding, summary, advice).since(Some(ends).filter(|ends| *ends < now))
+    }));
+    found.extend(rules::record_limit(site).zip(site.record_limit.as_ref()).map(|(finding, limit)| {
+        Problem::found(Kind::RecordLimit, &finding, format!("{name} {}.", limit.problem), &finding.fix)
+    }));
+    found.extend(site.blamed.as_ref().map(|(times, why)| {
+        let summary =
+            format!("{name} was disconnected {} for breaking the protocol.", counted(*times as usize, "time", "times"));
+        let advice = "Check its version and its log. If the machine may be in other hands, revoke the site.";
+        Problem::new(Kind::Blamed, Warning, summary, advice).because([format!("The last reason: {why}")])
+    }));
+    if site.standing == "suspended" {
+        let advice = "With the root key, reinstate it or revoke it.";
+        let problem = Problem::new(Kind::Authorities, Warning, format!("The authority {name} is suspended."), advice);
+        found.push(problem.command_for("portolan mesh root request reinstate", name));
+    }
+    found
+}
+
+/// What a running site reports about itself, or others about it.
+fn reported(site: &SiteOverview) -> Vec<Problem> {
+    let name = &site.site;
+    let ailment = |cause: &str| {
+        Problem::new(Kind::Ailment, Warning, format!("{name} reports a problem."), "Open that site for the details.")
+            .because([cause])
+            .command_for("portolan status --site", name)
+    };
+    if let Some(hearsay) = site.hearsay {
+        let causes = [(hearsay.ailing, "it has an error"), (hearsay.disk_nearly_full, "its disk is nearly full")];
+        let causes: Vec<_> = causes.into_iter().filter_map(|(is, cause)| is.then_some(cause)).collect();
+        return Vec::from_iter(
+            (!causes.is_empty()).then(|| ailment(&format!("Other sites report that {}", causes.join(" and ")))),
+        );
+    }
+    let Some(status) = &site.status else { return Vec::new() };
+    let error = Some(status.last_error.as_str()).filter(|error| !error.is_empty());
+    if site.here {
+        // The node's own status is newer, and has all else.
+        return Vec::from_iter(error.filter(|_| !status.repeats_node_status()).map(ailment));
+    }
+    let used = rules::percent_used(status.disk_total.saturating_sub(status.disk_used), status.disk_total);
+    let found = [
+        status.read_only().map(|cause| here::read_only(name, cause)),
+        here::disk(name, used, status.refusing_uploads()),
+        here::clock(name, -i64::try_from(status.clock_ahead).unwrap_or(i64::MAX)),
+        error.filter(|_| status.read_only().or(status.refusing_uploads()).is_none()).map(ailment),
+    ];
+    found.into_iter().flatten().collect()
+}
+
+/// When another site was last in sync, if that is too long ago by its own status.
+pub(super) fn out_of_sync_since(site: &SiteOverview, mesh: &MeshOverview, now: Timestamp) -> Option<Timestamp> {
+    let status = site.status.as_ref().filter(|status| site.hearsay.is_none() && status.lag > max_lag(site, mesh))?;
+    Some(ago(now, status.lag.saturating_add(status.age)))
+}
+
+fn max_lag(site: &SiteOverview, mesh: &MeshOverview) -> u64 {
+    let mut others = mesh.sites.iter().filter(|other| other.is_member() && !other.is_away() && other.node != site.node);
+    if site.metered || others.all(|other| other.metered) { MAX_METERED_LAG } else { MAX_LAG }
+}
+
+fn lagging(site: &SiteOverview, facts: &SiteFacts<'_>) -> Option<Problem> {
+    let SiteFacts { mesh, status, now, .. } = *facts;
+    let since = if site.here {
+        // Without a connection, the lag follows from what is reported already.
+        let lag = mesh.agreed.unwrap_or(status.uptime_seconds);
+        Some((mesh.alone.is_none() && lag > max_lag(site, mesh)).then(|| ago(now, lag))?)
+    } else if site.hearsay.is_some_and(|hearsay| hearsay.lagging && !site.metered) {
+        None
+    } else {
+        Some(out_of_sync_since(site, mesh, now)?)
+    };
+    let (name, causes) = (&site.site, lag_causes(site, facts));
+    let advice = if causes.is_empty() {
+        "No cause is known here. Open that site, and check its problems, its links and its log."
+    } else {
+        "Remove the cause; the site then catches up by itself."
+    };
+    let summary = format!("{name} is running, but is not in sync with the other sites.");
+    let problem = Problem::new(Kind::SiteLagging, Warning, summary, advice).since(since).because(causes);
+    Some(problem.command_for("portolan status --site", name))
+}
+
+/// Everything known here that can keep a site from catching up, the likeliest first.
+fn lag_causes(site: &SiteOverview, facts: &SiteFacts<'_>) -> Vec<String> {
+    let (own, report) = (facts.status, site.status.as_ref());
+    let (read_only, refusing, ahead) = if site.here {
+        (own.read_only.as_deref(), own.disk.refusing_uploads.as_deref(), facts.mesh.clock_behind.min(0).unsigned_abs())
+    } else {
+        report.map_or((None, None, 0), |report| (report.read_only(), report.refusing_uploads(), report.clock_ahead))
+    };
+    let is_far_ahead = ahead > protocol::record::TOLERATED_AHEAD.as_secs();
+    let causes = [
+        read_only.map(|cause| format!("Its store is read-only and can't keep changes: {cause}")),
+        refusing.map(|cause| format!("Its disk is full: {cause}")),
+        is_far_ahead.then(|| format!("Its clock is {} ahead, so other sites decline its changes", period(ahead))),
+        site.record_limit.as_ref().filter(|limit| limit.state != "near").map(|limit| format!("It {}", limit.problem)),
+        site.blamed.as_ref().map(|(_, why)| format!("It was disconnected for breaking the protocol: {why}")),
+    ];
+    let links = facts.links.iter().filter(|link| site.here || link.to == site.site);
+    let metered = site.metered.then(|| "It is metered, and so compares records only every ten minutes".to_owned());
+    causes.into_iter().flatten().chain(links.filter_map(|link| link_cause(link, facts.now))).chain(metered).collect()
+}
+
+fn link_cause(link: &MeshLink, now: Timestamp) -> Option<String> {
+    let trouble = if let Some(loss) = link.loss.filter(|loss| *loss >= LOSSY) {
+        format!("loses {:.0} % of its packets", loss * 100.0)
+    } else if let Some(micros) = link.round_trip_micros.filter(|micros| *micros >= SLOW_MICROS) {
+        let by = if link.path == LinkPath::Tcp { " over TCP" } else { "" };
+        format!("is slow: a round trip takes {} ms{by}", micros / 1000)
+    } else {
+        let age = link.since.map(|since| now.since(since)).filter(|age| *age < NEW_LINK)?;
+        format!("is only {} old, so the site may still be catching up", period(age.as_secs()))
+    };
+    Some(format!("The link between {} and {} {trouble}", link.from, link.to))
+}

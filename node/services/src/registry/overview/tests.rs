@@ -1,0 +1,224 @@
+//! The rules of the overview, on facts that real nodes would take long to produce.
+
+use protocol::Timestamp;
+use wire::jobs::{JobInfo, JobState, JobTrigger};
+use wire::node::NodeStatus;
+use wire::overview::ProblemSeverity::{Error, Notice, Warning};
+use wire::overview::{LinkPath, MeshLink, MeshProblem, MeshProblems, MissingState, ProblemKind as Kind};
+use wire::sites::{MeshOverview, RecordLimitWarning, SiteAbsence, SiteHearsay, SiteOverview, SiteReport};
+
+use super::problem::{MAX_OF_KIND, ranked};
+use super::sites::SiteFacts;
+use super::{missing, sites, work};
+use crate::proxy::{Allowance, UpstreamError, UpstreamStatistics};
+use crate::registry::testing::healthy;
+
+const NOW: Timestamp = Timestamp(1_800_000_000_000);
+
+fn ago(seconds: u64) -> Timestamp {
+    Timestamp(NOW.0 - seconds * 1000)
+}
+
+fn running(name: &str) -> SiteOverview {
+    SiteOverview {
+        site: name.into(),
+        node: name.into(),
+        here: name == "hub",
+        standing: "in".into(),
+        authority: true,
+        grant_ends: u64::MAX,
+        fresh: true,
+        last_seen: Some(0),
+        status: Some(SiteReport { disk_used: 1, disk_total: 100, ..SiteReport::default() }),
+        ..SiteOverview::default()
+    }
+}
+
+fn lost(name: &str, shut_down: bool) -> SiteOverview {
+    let absence = Some(SiteAbsence { since: Some(ago(90)), shut_down, cause: Some("The link broke.".into()) });
+    SiteOverview { fresh: false, last_seen: Some(200), absence, ..running(name) }
+}
+
+fn reporting(change: impl FnOnce(&mut SiteReport)) -> SiteOverview {
+    let mut site = running("shop");
+    change(site.status.as_mut().unwrap());
+    site
+}
+
+fn found(alone: Option<u64>, others: impl IntoIterator<Item = SiteOverview>, links: &[MeshLink]) -> MeshProblems {
+    let sites = [running("hub")].into_iter().chain(others).collect();
+    let (site, grant_ends) = ("hub".into(), u64::MAX);
+    let mesh =
+        MeshOverview { site, grant_ends, takes_part: true, agreed: Some(1), alone, sites, ..MeshOverview::default() };
+    ranked(sites::problems(&SiteFacts { mesh: &mesh, status: &healthy(), links, now: NOW }))
+}
+
+fn of(site: SiteOverview) -> Vec<MeshProblem> {
+    found(None, [site], &[]).problems
+}
+
+fn kinds(problems: &[MeshProblem]) -> Vec<Kind> {
+    problems.iter().map(|problem| problem.kind).collect()
+}
+
+#[test]
+fn a_site_that_is_cut_off_says_so_once() {
+    let shops = || (0..400).map(|number| lost(&format!("shop-{number}"), false));
+    let cut_off = found(Some(80), shops(), &[]).problems;
+    assert_eq!(kinds(&cut_off), [Kind::CutOff]);
+    assert_eq!((cut_off[0].severity, cut_off[0].since), (Error, Some(ago(80))));
+    assert_eq!(found(Some(3), shops(), &[]).problems, []);
+    // Sites that said goodbye are no sign of a fault here, and neither is a single one.
+    let three = found(Some(80), [lost("a", true), lost("b", true), lost("c", false)], &[]).problems;
+    assert_eq!(kinds(&three), [Kind::SiteAway; 3]);
+    assert!(three[2].cause.as_ref().unwrap().contains("the fault may be here"), "{three:?}");
+}
+
+#[test]
+fn many_absent_sites_are_summed_up_and_hide_no_other_problem() {
+    let labels = || [("region".to_owned(), "north".to_owned())].into();
+    let shops = (0..400).map(|number| SiteOverview { labels: labels(), ..lost(&format!("shop-{number}"), false) });
+    let MeshProblems { problems, more } = found(None, shops.chain([reporting(|it| it.clock_ahead = 60)]), &[]);
+    assert_eq!((problems.len(), more), (MAX_OF_KIND + 1, 401 - MAX_OF_KIND as u64));
+    assert_eq!(problems[0].summary, "400 sites are away.");
+    assert!(problems[0].cause.as_ref().unwrap().contains("region=north"));
+    assert_eq!((problems[1].since, problems[MAX_OF_KIND].kind), (Some(ago(90)), Kind::Clock));
+}
+
+#[test]
+fn a_lagging_site_has_its_causes() {
+    let lagging = |site: SiteOverview, links: &[MeshLink]| {
+        let problems = found(None, [site], links).problems;
+        problems.into_iter().find(|problem| problem.kind == Kind::SiteLagging)
+    };
+    let behind = |error: &str, ahead| {
+        reporting(|it| (it.lag, it.age, it.last_error, it.clock_ahead) = (700, 20, error.into(), ahead))
+    };
+    let plain = lagging(behind("", 0), &[]).unwrap();
+    assert_eq!((plain.since, plain.cause, plain.site.as_deref()), (Some(ago(720)), None, Some("shop")));
+    let link = |loss, round_trip, age| MeshLink {
+        from: "hub".into(),
+        to: "shop".into(),
+        path: LinkPath::Quic,
+        round_trip_micros: Some(round_trip),
+        loss: Some(loss),
+        sent_per_second: 0,
+        received_per_second: 0,
+        since: Some(ago(age)),
+        measured: NOW,
+    };
+    let limit =
+        RecordLimitWarning { state: "full".into(), problem: "has reached its limit".into(), fix: "raise it".into() };
+    let sound = || link(0.0, 900, 900);
+    for (site, link, cause) in [
+        (behind("read-only: sync failed", 0), sound(), "Its store is read-only and can't keep changes: sync failed."),
+        (behind("refuses uploads: 99% used", 0), sound(), "Its disk is full: 99% used."),
+        (behind("", 7200), sound(), "Its clock is 2 h ahead, so other sites decline its changes."),
+        (SiteOverview { record_limit: Some(limit), ..behind("", 0) }, sound(), "It has reached its limit."),
+        (behind("", 0), link(0.3, 900, 900), "The link between hub and shop loses 30 % of its packets."),
+        (
+            behind("", 0),
+            link(0.0, 2_500_000, 900),
+            "The link between hub and shop is slow: a round trip takes 2500 ms.",
+        ),
+    ] {
+        assert_eq!(lagging(site, &[link]).unwrap().cause.unwrap(), cause);
+    }
+    assert_eq!(lagging(reporting(|it| it.lag = 100), &[]), None);
+    assert_eq!(lagging(SiteOverview { metered: true, ..behind("", 0) }, &[]), None, "usual for a metered site");
+}
+
+#[test]
+fn what_a_site_reports_becomes_one_problem_of_the_right_kind() {
+    assert_eq!(of(running("shop")), []);
+    for (site, kind, severity) in [
+        (reporting(|it| it.last_error = "read-only: sync failed".into()), Kind::ReadOnly, Error),
+        (reporting(|it| it.last_error = "refuses uploads: no room".into()), Kind::Disk, Error),
+        (reporting(|it| it.disk_used = 92), Kind::Disk, Warning),
+        (reporting(|it| it.last_error = "the last scrub failed".into()), Kind::Ailment, Warning),
+        (reporting(|it| it.clock_ahead = u64::MAX), Kind::Clock, Error),
+        (SiteOverview { grant_ends: NOW.0 + 86_400_000, ..running("shop") }, Kind::Grant, Warning),
+        (SiteOverview { blamed: Some((2, "a forged record".into())), ..running("shop") }, Kind::Blamed, Warning),
+    ] {
+        let found: Vec<_> =
+            of(site).into_iter().map(|problem| (problem.kind, problem.severity, problem.site)).collect();
+        assert_eq!(found, [(kind, severity, Some("shop".into()))]);
+    }
+    let lapsed = of(SiteOverview { standing: "lapsed".into(), grant_ends: ago(5).0, fresh: false, ..running("shop") });
+    assert_eq!((kinds(&lapsed), lapsed[0].since), (vec![Kind::Grant, Kind::Authorities], Some(ago(5))));
+}
+
+#[test]
+fn a_site_of_another_region_is_not_away_while_others_see_it() {
+    let far = |hearsay| SiteOverview { fresh: false, status: None, hearsay: Some(hearsay), ..running("far") };
+    assert_eq!(of(far(SiteHearsay::default())), []);
+    let ill = of(far(SiteHearsay { ailing: true, disk_nearly_full: false, lagging: true }));
+    assert_eq!((kinds(&ill), ill[0].since), (vec![Kind::SiteLagging, Kind::Ailment], None));
+}
+
+#[test]
+fn a_name_that_a_shell_would_interpret_gets_no_command() {
+    assert_eq!(of(lost("shop-2", true))[0].command.as_deref(), Some("portolan mesh ping shop-2"));
+    for name in ["a; b", "$(a)", "--help"] {
+        assert_eq!(of(lost(name, true))[0].command, None);
+    }
+}
+
+#[test]
+fn only_the_last_job_of_a_kind_counts() {
+    let job = |kind: &str, state, trigger, age| JobInfo {
+        id: format!("{kind}-1"),
+        kind: kind.into(),
+        state,
+        trigger,
+        ended: Some(ago(age).0),
+        ..JobInfo::default()
+    };
+    let jobs = [
+        job("snapshot", JobState::Running, JobTrigger::Schedule, 0),
+        job("snapshot", JobState::Failed, JobTrigger::Schedule, 200_000),
+        job("gc", JobState::Succeeded, JobTrigger::Schedule, 1),
+        job("gc", JobState::Failed, JobTrigger::Schedule, 2),
+        job("prefetch", JobState::Failed, JobTrigger::Manual, 5),
+        job("import", JobState::Failed, JobTrigger::Manual, 200_000),
+    ];
+    let status = NodeStatus { gc: None, ..healthy() };
+    let found = ranked(work::failed_jobs(&jobs, &status, NOW)).problems;
+    let found: Vec<_> = found.iter().map(|problem| (problem.subject.as_deref().unwrap(), problem.severity)).collect();
+    assert_eq!(found, [("snapshot-1", Warning), ("prefetch-1", Notice)]);
+}
+
+#[test]
+fn an_upstream_is_unhealthy_or_limited() {
+    let host = || "registry.test".into();
+    for (resting, remaining, error, kind) in [
+        (false, 50, None, None),
+        (false, 50, Some(UpstreamError::Denied { host: host(), status: 401 }), None),
+        (false, 3, None, Some(Kind::UpstreamLimited)),
+        (true, 50, Some(UpstreamError::Limited { host: host(), after: None }), Some(Kind::UpstreamLimited)),
+        (false, 50, Some(UpstreamError::Failing { host: host(), status: 503 }), Some(Kind::UpstreamUnhealthy)),
+    ] {
+        let statistics = UpstreamStatistics {
+            requests: 1,
+            bytes: 0,
+            failures: 0,
+            resting,
+            allowance: Some(Allowance { limit: 100, remaining, window: None }),
+            connections: 0,
+            waits: 0,
+            waited: std::time::Duration::ZERO,
+        };
+        let found = ranked(Vec::from_iter(work::upstream("hub", &statistics, error.as_ref())));
+        assert_eq!(found.problems.first().map(|problem| problem.kind), kind, "{error:?}");
+    }
+}
+
+#[test]
+fn a_push_counts_as_not_received_only_if_the_site_was_gone_by_then() {
+    let state = |pushed, site: &SiteOverview| missing::without_answer(ago(pushed), site, NOW).0;
+    let witnessed = lost("shop", true);
+    assert_eq!([80, 100].map(|pushed| state(pushed, &witnessed)), [MissingState::NotReceived, MissingState::Unknown]);
+    let seen = SiteOverview { last_seen: Some(9000), absence: Some(SiteAbsence::default()), ..witnessed };
+    assert_eq!([80, 8900].map(|pushed| state(pushed, &seen)), [MissingState::NotReceived, MissingState::Unknown]);
+    assert_eq!(state(1, &running("shop")), MissingState::Unknown);
+}

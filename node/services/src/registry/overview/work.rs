@@ -1,0 +1,92 @@
+//! The problems of jobs and upstreams, and decisions that wait for an administrator. Pure.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use protocol::Timestamp;
+use wire::jobs::{JobInfo, JobState, JobTrigger};
+use wire::membership::PendingMachine;
+use wire::node::NodeStatus;
+use wire::overview::ProblemKind as Kind;
+use wire::overview::ProblemSeverity::{Notice, Warning};
+
+use super::problem::{Problem, counted};
+use crate::jobs::JobKind as _;
+use crate::mesh::ConflictSummary;
+use crate::proxy::{UpstreamError, UpstreamStatistics};
+use crate::registry::jobs::{GcJob, ScrubJob};
+
+/// How long the failure of a job is shown that somebody started by hand. No later run may come to replace it.
+const MANUAL_FAILURE: Duration = Duration::from_secs(24 * 3600);
+
+/// The kinds of job whose last run failed. `jobs` has the newest first.
+pub(super) fn failed_jobs(jobs: &[JobInfo], status: &NodeStatus, now: Timestamp) -> Vec<Problem> {
+    // The node's status knows these better: it also counts runs that left no job.
+    let by_status = [(GcJob::RULES.name, status.gc.is_some()), (ScrubJob::RULES.name, status.scrub.is_some())];
+    let mut seen: BTreeSet<&str> =
+        by_status.into_iter().filter_map(|(kind, has_run)| has_run.then_some(kind)).collect();
+    let last = jobs.iter().filter(|job| job.state.has_ended() && seen.insert(&job.kind));
+    let failed = last.filter(|job| job.state == JobState::Failed).filter_map(|job| {
+        let (ended, is_manual) = (job.ended.map(Timestamp), job.trigger == JobTrigger::Manual);
+        if is_manual && ended.is_some_and(|ended| now.since(ended) > MANUAL_FAILURE) {
+            return None;
+        }
+        let (summary, advice) = (format!("The job {} failed.", job.id), "Read its log, then run it again.");
+        let problem = Problem::new(Kind::JobFailed, if is_manual { Notice } else { Warning }, summary, advice);
+        Some(problem.about(&job.id).since(ended).because(&job.error).command_for("portolan job log", &job.id))
+    });
+    failed.collect()
+}
+
+/// `error` is that of the last request.
+pub(super) fn upstream(name: &str, statistics: &UpstreamStatistics, error: Option<&UpstreamError>) -> Option<Problem> {
+    let limited = |summary: String| {
+        let advice = "Cached images are still served. Give the upstream credentials with a higher limit, or wait.";
+        Problem::new(Kind::UpstreamLimited, Warning, summary, advice).command_for("portolan upstream show", name)
+    };
+    let low = statistics.allowance.filter(|allowance| allowance.remaining <= allowance.limit / 10);
+    let left = low.map(|low| format!("Its last answer said that {} of {} pulls are left", low.remaining, low.limit));
+    let is_limited = matches!(error, Some(UpstreamError::Limited { .. }));
+    // A refusal is an answer, and is most often due to a mistyped name.
+    let failure = error.filter(|error| !is_limited && !matches!(error, UpstreamError::Denied { .. }));
+    let problem = if is_limited && statistics.resting {
+        limited(format!("The upstream {name} is rate-limiting this site.")).because(left)
+    } else if failure.is_some() || statistics.resting {
+        let advice = "Cached images are still served. Check the upstream's address and this site's way to it.";
+        Problem::new(
+            Kind::UpstreamUnhealthy,
+            Warning,
+            format!("The last request to the upstream {name} failed."),
+            advice,
+        )
+        .because(failure.map(|error| format!("The error: {error}")))
+        .command_for("portolan upstream ping", name)
+    } else {
+        limited(format!("The rate limit of the upstream {name} is nearly used up.")).because([left?])
+    };
+    Some(problem.about(name))
+}
+
+pub(super) fn pending_joins(machines: &[PendingMachine]) -> Option<Problem> {
+    let since = machines.iter().map(|machine| Timestamp(machine.since)).min()?;
+    let summary = format!("{} for approval.", counted(machines.len(), "machine waits", "machines wait"));
+    let advice = "Compare each fingerprint with the one that the machine prints, then approve or deny it.";
+    Some(Problem::new(Kind::PendingJoins, Notice, summary, advice).since(since).command("portolan mesh pending"))
+}
+
+pub(super) fn conflicts(conflicts: &ConflictSummary) -> Problem {
+    let at_least = if conflicts.more { "At least " } else { "" };
+    let summary = format!("{at_least}{} for a decision.", counted(conflicts.count, "conflict waits", "conflicts wait"));
+    let which = if conflicts.count == 1 { "" } else { ", among others," };
+    Problem::new(Kind::Conflicts, Warning, summary, "Choose the version to keep. All sites then follow it.")
+        .since(conflicts.since)
+        .because([format!("Several sites changed {}{which} without knowing of each other", conflicts.oldest)])
+        .command("portolan conflicts list")
+}
+
+pub(super) fn unseen_pushes(project: &str) -> Problem {
+    let summary = format!("The project {project} was deleted with pushes that the deleting site had not seen.");
+    Problem::new(Kind::UnseenPushes, Warning, summary, "Look at those pushes, then restore the project or discard it.")
+        .about(project)
+        .command("portolan deleted list")
+}

@@ -1,0 +1,178 @@
+//! What the console shows of a mesh: its problems, its links, and what each site lacks.
+
+use serde_json::json;
+
+use super::*;
+
+fn get(node: &TestNode, route: &str) -> Value {
+    node.admin().get(&format!("/api/v2.0/mesh/{route}")).expect(200).json()
+}
+
+fn problems(node: &TestNode, kind: &str) -> Vec<Value> {
+    let all = get(node, "problems")["problems"].as_array().unwrap().clone();
+    all.into_iter().filter(|problem| problem["kind"] == kind).collect()
+}
+
+fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+    value[field].as_str().unwrap_or_default()
+}
+
+fn until_problem(node: &TestNode, kind: &str, cause: &str) -> Value {
+    wait::until(&format!("{kind}: {cause}"), SOON, || {
+        problems(node, kind).into_iter().find(|problem| text(problem, "cause").contains(cause))
+    })
+}
+
+fn until_links(node: &TestNode, count: usize, silent: &[&str]) -> Vec<Value> {
+    wait::until(&format!("{count} links"), SOON, || {
+        let answer = get(node, "links");
+        answer["links"].as_array().filter(|links| links.len() == count && answer["silent"] == json!(silent)).cloned()
+    })
+}
+
+/// What a site lacks, as `repository:tag state`, sorted.
+fn lacks(node: &TestNode, site: &str) -> Vec<String> {
+    let line = |image: &Value| format!("{}:{} {}", text(image, "repository"), text(image, "tag"), text(image, "state"));
+    let answer = get(node, &format!("missing?site={site}"));
+    let mut lines: Vec<String> = answer["images"].as_array().unwrap().iter().map(line).collect();
+    lines.sort();
+    lines
+}
+
+fn until_lacks(node: &TestNode, site: &str, lines: &[&str]) {
+    let found = wait::within(SOON, || (lacks(node, site) == lines).then_some(()));
+    assert!(found.is_some(), "{site} lacks {:?}, not {lines:?}", lacks(node, site));
+}
+
+fn pull_blob(node: &TestNode, bytes: &[u8]) {
+    let digest = push::descriptor("", bytes)["digest"].as_str().unwrap().to_owned();
+    node.web().get(&format!("/v2/library/app/blobs/{digest}")).expect(200);
+}
+
+#[test]
+fn a_site_that_stops_is_found_with_its_cause_and_with_what_it_misses() {
+    let first = TestNode::with(setup(None));
+    let mut second = TestNode::with(setup(Some(invite(&first, "shop-2", &["--authority"]))));
+    let mut third = TestNode::with(setup(Some(invite(&first, "shop-3", &["--project", "library"]))));
+    for node in [&first, &second, &third] {
+        knows_three(node);
+    }
+    until_administered(&second);
+    assert_eq!(problems(&first, "site_away"), [Value::Null; 0]);
+    assert_eq!(problems(&first, "root_key")[0]["severity"], "notice");
+
+    // Each link once, also that between the two shops, and also at a site that is no authority.
+    for link in until_links(&first, 3, &[]) {
+        assert_eq!(link["path"], "quic");
+        assert!(link["round_trip_micros"].as_u64() > Some(0) && link["loss"].is_number(), "{link}");
+        assert!(link["since"].as_u64().unwrap() <= link["measured"].as_u64().unwrap(), "{link}");
+    }
+    wait::until("the links at the third site", SOON, || {
+        let answer = first.admin().send("GET", "/api/v2.0/mesh/links", &[("Portolan-Site", "shop-3")], &[]);
+        let answer = answer.expect(200).json();
+        (answer["links"].as_array()?.len() == 3 && answer["silent"] == json!([])).then_some(())
+    });
+
+    // An image arrives part by part.
+    push::project(&first.admin(), "plant", false);
+    push::image(&first.admin(), "plant/press", "1", "press");
+    let image = push::image(&first.admin(), "library/app", "1", "one");
+    assert_eq!(lacks(&first, "shop-3"), ["library/app:1 not_pulled", "plant/press:1 not_for_site"]);
+    wait::until("the manifest", SOON, || (third.web().get("/v2/library/app/manifests/1").status == 200).then_some(()));
+    pull_blob(&third, &image.config);
+    until_lacks(&first, "shop-3", &["library/app:1 partly", "plant/press:1 not_for_site"]);
+    pull_blob(&third, &image.layers[0]);
+    until_lacks(&first, "shop-3", &["plant/press:1 not_for_site"]);
+    until_lacks(&second, "shop-2", &["library/app:1 not_pulled", "plant/press:1 not_pulled"]);
+    push::image(&second.admin(), "library/app", "own", "own");
+    wait::until("the shop's push", SOON, || (tags(&first, "library/app").len() == 2).then_some(()));
+
+    // A site is shut down.
+    second.stop();
+    let away = until_problem(&first, "site_away", "shut down");
+    assert_eq!((text(&away, "site"), text(&away, "command")), ("shop-2", "portolan mesh ping shop-2"));
+    until_links(&first, 1, &["shop-2"]);
+    push::image(&first.admin(), "library/app", "2", "two");
+    assert_eq!(
+        lacks(&first, "shop-2"),
+        ["library/app:1 unknown", "library/app:2 not_received", "plant/press:1 unknown"]
+    );
+    let missing = get(&first, "missing?site=shop-2");
+    let pushed = |index: usize| missing["images"][index]["pushed"].as_u64();
+    assert_eq!(missing["reachable"], false);
+    assert!(pushed(1) < away["since"].as_u64() && away["since"].as_u64() < pushed(0), "{away} {missing}");
+
+    // It comes back, and another crashes.
+    second.setup_mut().environment.clear();
+    second.restart();
+    until_links(&first, 3, &[]);
+    assert_eq!(problems(&first, "site_away"), [Value::Null; 0]);
+    until_lacks(
+        &first,
+        "shop-2",
+        &["library/app:1 not_pulled", "library/app:2 not_pulled", "plant/press:1 not_pulled"],
+    );
+    third.kill9();
+    let away = until_problem(&first, "site_away", "nobody answers (quic:127.0.0.1:");
+    assert!(away["site"] == "shop-3" && text(&away, "cause").contains("broke without notice"), "{away}");
+
+    // With both gone without notice, the fault is more likely here.
+    second.kill9();
+    until_problem(&first, "cut_off", "2 sites can't be reached");
+    assert_eq!(problems(&first, "site_away"), [Value::Null; 0]);
+}
+
+#[test]
+fn a_conflict_is_a_problem_until_it_is_resolved() {
+    let mut first = TestNode::with(setup(None));
+    let mut shop = TestNode::with(setup(Some(invite(&first, "shop", &["--authority"]))));
+    until_administered(&shop);
+    wait::until("the project", SOON, || has_project(&shop, "library").then_some(()));
+    shop.stop();
+    let kept = push::image(&first.admin(), "library/app", "1", "here");
+    assert_eq!(problems(&first, "conflicts"), [Value::Null; 0]);
+    first.stop();
+    shop.setup_mut().environment.clear();
+    shop.restart();
+    push::image(&shop.admin(), "library/app", "1", "there");
+    first.restart();
+    assert!(until_problem(&first, "conflicts", "library/app:1")["since"].is_u64());
+    let choice = json!({ "repository": "library/app", "tag": "1", "digest": kept.digest });
+    first.admin().post_json("/api/v2.0/mesh/node/conflicts", &choice).expect(200);
+    wait::until("no conflict", SOON, || problems(&first, "conflicts").is_empty().then_some(()));
+}
+
+#[test]
+fn a_clock_that_is_ahead_is_seen_from_another_site() {
+    if !tests::tools::can_skew() {
+        return;
+    }
+    let first = TestNode::with(setup(None));
+    let _shop = TestNode::with(Setup { skew: 330, ..setup(Some(invite(&first, "shop", &[]))) });
+    let clock = wait::until("the clock", SOON, || problems(&first, "clock").pop());
+    assert_eq!((text(&clock, "site"), text(&clock, "severity")), ("shop", "warning"));
+    assert!(text(&clock, "summary").ends_with("min ahead."), "{clock}");
+}
+
+#[test]
+fn a_link_over_tcp_has_a_round_trip_and_a_rate_but_no_loss() {
+    let mut first = TestNode::with(walled_in(true, None));
+    let https = first.registry().host;
+    first.stop();
+    first.setup_mut().environment.push(("PORTOLAN__MESH__HTTPS".to_owned(), https));
+    first.restart();
+    let shop = TestNode::with(walled_in(false, Some(invite(&first, "shop", &["--label", "metered=true"]))));
+    // A metered site is not asked, and its link is known all the same.
+    wait::until("a round trip", SOON, || until_links(&first, 1, &["shop"])[0]["round_trip_micros"].as_u64());
+    let (layer, digest) = large_image(&first, "library/app", "1");
+    wait::until("the manifest", SOON, || (shop.web().get("/v2/library/app/manifests/1").status == 200).then_some(()));
+    let link = std::thread::scope(|scope| {
+        let web = shop.web();
+        scope.spawn(move || assert!(web.get(&format!("/v2/library/app/blobs/{digest}")).expect(200).body == layer));
+        wait::until("the rate of the transfer", SOON, || {
+            until_links(&first, 1, &["shop"]).pop().filter(|link| link["sent_per_second"].as_u64() > Some(20_000))
+        })
+    });
+    assert_eq!((text(&link, "to"), text(&link, "path"), &link["loss"]), ("shop", "tcp", &Value::Null));
+    assert!(link["received_per_second"].as_u64() < link["sent_per_second"].as_u64(), "{link}");
+}
