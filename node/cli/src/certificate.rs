@@ -22,21 +22,10 @@ pub(super) fn check(status: &CertificateStatus, now: Timestamp) -> Check {
         let what = if status.problem.is_some() { "next attempt" } else { "renewal" };
         cause = format!("{cause}, {what} in {}", period(next.since(now)));
     }
-    let fix = match &status.problem {
-        Some(problem) => {
-            cause = format!("{cause}: {}", problem.cause);
-            problem.fix.as_str()
-        }
-        None if source == "files" => "renew the files of http.tls; the node needs no restart",
-        None => "if this lasts, check the node's log and this machine's clock",
-    };
-    match valid {
-        None => Check::fail(NAME, cause, "clients can't connect", fix),
-        Some(dates) if status.problem.is_some() || dates.not_after.since(now) < dates.lifetime() / 10 => {
-            Check::warn(NAME, cause, "clients can connect by this certificate's names until it expires", fix)
-        }
-        Some(_) => Check::ok(NAME, cause),
+    if let Some(problem) = &status.problem {
+        cause = format!("{cause}: {}", problem.cause);
     }
+    Check::judged(NAME, cause, wire::overview::rules::certificate(status, now))
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "getConfigurations",
     "listConflicts",
     "getMesh",
+    "listLinks",
     "listPending",
     "showMigration",
     "pingSite",
