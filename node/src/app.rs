@@ -425,7 +425,7 @@ impl Node {
             metrics,
             clock: Arc::clone(&world.clock),
             entropy: Arc::clone(&world.entropy),
-            settings: http::HttpSettings::new(&config.http, &config.limits),
+            settings: http::HttpSettings::new(config),
         });
         registry.open_jobs(config, Arc::clone(app.metrics())).await?;
         let password = password.map_or(AdminPassword::Given, |made| AdminPassword::Made(made.reveal().into()));

@@ -95,6 +95,10 @@ fn root() -> PathBuf {
 fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).expect("a source folder") {
         let path = entry.expect("an entry").path();
+        // The console is no Rust, and the build script is in no room.
+        if path.ends_with("node/ui") || path.ends_with("node/build.rs") {
+            continue;
+        }
         if path.is_dir() {
             sources(&path, into);
         } else if path.extension().is_some_and(|e| e == "rs") {

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use http::header::{AUTHORIZATION, COOKIE, HOST};
-use http::{HeaderMap, Method, request};
+use http::header::{AUTHORIZATION, COOKIE, HOST, IF_NONE_MATCH};
+use http::{HeaderMap, HeaderName, Method, request};
 use protocol::RepositoryName;
 
 use super::challenge::{self, Challenge};
@@ -24,6 +24,8 @@ const NOT_HERE: &str = "wrong name or password, or this account may not log in a
 
 /// The cookie that names a browser's session.
 pub(super) const SESSION_COOKIE: &str = "sid";
+
+const X_REQUESTED_WITH: &str = "x-requested-with";
 
 /// One request, its body apart.
 #[derive(Clone, Debug)]
@@ -196,6 +198,28 @@ impl Call {
     /// The text of a header; `None` when it is absent or no text.
     pub(super) fn header(&self, name: impl http::header::AsHeaderName) -> Option<&str> {
         self.head.headers.get(name).and_then(|value| value.to_str().ok())
+    }
+
+    /// Whether a header such as `Accept` lists this word, with a weight above zero. A wildcard does not count.
+    pub(super) fn accepts(&self, header: HeaderName, word: &str) -> bool {
+        let lines = self.head.headers.get_all(header).iter().filter_map(|value| value.to_str().ok());
+        lines.flat_map(|line| line.split(',')).any(|item| {
+            let mut parts = item.split(';').map(str::trim);
+            let refuses = |part: &str| part.strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0_f32));
+            parts.next().is_some_and(|name| name.eq_ignore_ascii_case(word)) && !parts.any(refuses)
+        })
+    }
+
+    /// Whether `If-None-Match` says that the client has the content with this `ETag`.
+    pub(super) fn has_cached(&self, etag: &str) -> bool {
+        let tags = self.header(IF_NONE_MATCH).into_iter().flat_map(|header| header.split(','));
+        tags.map(str::trim).any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
+    }
+
+    /// Whether a page in a browser asks: one with a session, even an expired one, or the console.
+    pub(super) fn is_from_page(&self) -> bool {
+        self.header(X_REQUESTED_WITH) == Some("portolan-console")
+            || matches!(self.credentials(), Ok(ClientCredentials::Session(_)))
     }
 
     pub(super) fn path(&self) -> &str {

@@ -60,6 +60,12 @@ impl Challenge {
         Self { basic: true, ..Self::default() }
     }
 
+    /// Whether it asks for a name and password.
+    #[must_use]
+    pub const fn is_basic(&self) -> bool {
+        self.basic
+    }
+
     /// Adds the right to pull elsewhere (the source of a mount).
     #[must_use]
     pub fn and_pull(mut self, name: &RepositoryName) -> Self {

@@ -13,6 +13,7 @@ mod budget;
 mod call;
 pub mod challenge;
 pub mod client;
+mod console;
 mod counted;
 pub mod credentials;
 pub mod error;
@@ -46,6 +47,7 @@ use std::time::Duration;
 use protocol::seam::{Clock, Entropy};
 
 use crate::auth::Authenticator;
+use crate::config::Config;
 use crate::https;
 use crate::policy::Gate;
 use crate::registry::Registry;
@@ -75,16 +77,19 @@ pub struct HttpSettings {
     pub idle: Duration,
     /// Most items a page of a listing has.
     pub page: usize,
+    /// The whole configuration that the node was started with.
+    pub config: Arc<Config>,
 }
 
 impl HttpSettings {
     /// The settings of a configuration.
     #[must_use]
-    pub fn new(http: &crate::config::HttpConfig, limits: &crate::config::LimitsConfig) -> Self {
+    pub fn new(config: &Config) -> Self {
+        let Config { http, limits, .. } = config;
         let public_url = http.public_url.as_ref().map(|url| url.trim_end_matches('/').to_owned());
         // What is no network was refused when the configuration was read.
         let proxies = client::Proxies::new(http.proxies().unwrap_or_default());
-        Self { public_url, proxies, idle: limits.idle_timeout.0, page: limits.page as usize }
+        Self { public_url, proxies, idle: limits.idle_timeout.0, page: limits.page as usize, config: Arc::new(config.clone()) }
     }
 }
 

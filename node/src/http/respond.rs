@@ -127,7 +127,9 @@ fn render(call: &Call, error: &Error) -> Response {
     for (name, value) in error.headers() {
         headers.insert(name, value.clone());
     }
-    if let Some(challenge) = error.challenge().and_then(|challenge| challenge.header(&call.base())) {
+    // A browser answers a Basic challenge with a dialog of its own, and then remembers the password.
+    let challenge = error.challenge().filter(|challenge| !(challenge.is_basic() && call.is_from_page()));
+    if let Some(challenge) = challenge.and_then(|challenge| challenge.header(&call.base())) {
         headers.insert(WWW_AUTHENTICATE, challenge);
     }
     response

@@ -19,19 +19,18 @@ use tower::ServiceExt as _;
 use super::body::{Body, Receiving};
 use super::call::Call;
 use super::error::Error;
-use super::{Response, api, session, token};
+use super::{Response, api, console, session, token};
 
 /// An answer inside the router.
 pub(super) type RoutedResponse = axum::response::Response;
 
 static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     let signposts = Router::new()
-        .route("/", get("a Portolan registry\n"))
         .route("/v2", get(Redirect::permanent("/v2/")))
         // Harbor asks for this before it replicates, and takes a registry without it for an old one.
         .route("/api/version", get(([(CONTENT_TYPE, "application/json")], "{\"version\":\"v2.0\"}\n")))
         .method_not_allowed_fallback(async || Error::method("GET, HEAD"));
-    let all = api::dispatch::router().merge(session::router()).merge(signposts);
+    let all = api::dispatch::router().merge(session::router()).merge(console::router()).merge(signposts);
     all.route("/service/token", any(token::answer)).fallback(async || Error::no_route()).with_state(())
 });
 
@@ -42,6 +41,7 @@ fn label(path: &str) -> &'static str {
         "/service/token" => "token",
         _ if path.starts_with("/api/v2.0/") => "api",
         _ if path.starts_with("/c/") => "session",
+        _ if path == "/ui" || path.starts_with("/ui/") => "console",
         _ => "unknown",
     }
 }

@@ -3,6 +3,8 @@
 //!
 //! A session has a new name at each log-in, whatever cookie came along, and the one of before ends: a name that someone
 //! else planted in the browser never becomes anyone's session.
+//!
+//! At a site that hands changes on to an authority, the cookie also carries the password, sealed.
 
 use axum::Router;
 use axum::routing::{get, post};
@@ -17,7 +19,7 @@ use super::challenge::Challenge;
 use super::error::Error;
 use super::query::Query;
 use super::router::CurrentRequest;
-use crate::auth::{AuthError, ClientCredentials};
+use crate::auth::{AuthError, ClientCredentials, ClientSecret};
 
 /// Longest form, in bytes.
 const MAX_FORM: usize = 16 * 1024;
@@ -51,7 +53,11 @@ async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
         }
     })?;
     // A robot has no session.
-    let session = call.authenticator().begin_session(&principal).ok_or_else(refused)?;
+    let mut session = call.authenticator().begin_session(&principal).ok_or_else(refused)?;
+    let site = call.registry().site();
+    if !site.administers() || site.deletes_only_its_own() {
+        call.authenticator().carry_in_session(&mut session, name, &ClientSecret::new(password));
+    }
     end_old(call);
     call.registry().note_login(&principal.actor(), &call.id);
     let mut response = cookie(call, session.reveal(), None)?;

@@ -249,6 +249,8 @@ pub struct HttpConfig {
     pub tls: Option<TlsConfig>,
     /// A certificate from Let's Encrypt or another ACME CA, renewed by the node. Setting this accepts the CA's terms of service.
     pub acme: Option<AcmeConfig>,
+    /// Serve the web console at `/ui/` on the main listener.
+    pub console: bool,
     /// How long running requests may take to finish when the node stops.
     pub drain: Period,
 }
@@ -264,6 +266,7 @@ impl Default for HttpConfig {
             names: None,
             tls: None,
             acme: None,
+            console: true,
             drain: Period(Duration::from_secs(30)),
         }
     }

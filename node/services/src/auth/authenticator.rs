@@ -107,7 +107,7 @@ pub struct OpenAuth {
 pub struct Authenticator {
     parts: OpenAuth,
     tokens: Reader,
-    /// Encrypts the passwords that tokens carry.
+    /// Encrypts the passwords that tokens and cookies carry.
     carrier: Sealer,
     sessions: Sessions,
     checked_key: Key,
@@ -265,7 +265,7 @@ impl Authenticator {
         let (directory, now) = (&self.parts.directory, self.parts.clock.monotonic());
         let minutes = directory.read(|book| book.configured_number("session_timeout")).unwrap_or(SESSION_MINUTES);
         let idle = Duration::from_secs(u64::try_from(minutes).unwrap_or_default().saturating_mul(60));
-        let (user, stamp) = self.sessions.find(id, idle, now).ok_or(AuthError::Invalid)?;
+        let (user, stamp) = self.sessions.find(&carried::session_name(id), idle, now).ok_or(AuthError::Invalid)?;
         let found = directory.read(|book| {
             let user = live_user(book, user).filter(|user| user.stamp() == stamp)?;
             Some(self.person(user, Credential::Session))
@@ -345,19 +345,19 @@ impl Authenticator {
 
     /// Ends a session.
     pub fn end_session(&self, id: &ClientSecret) {
-        self.sessions.end(id);
+        self.sessions.end(&carried::session_name(id));
     }
 
     /// What a browser has to show beside its cookie when it changes something.
     #[must_use]
     pub fn second_token(&self, session: &ClientSecret) -> String {
-        self.sessions.second_token(session)
+        self.sessions.second_token(&carried::session_name(session))
     }
 
     /// Whether it shows that.
     #[must_use]
     pub fn is_second_token(&self, session: &ClientSecret, shown: &str) -> bool {
-        self.sessions.is_second_token(session, shown)
+        self.sessions.is_second_token(&carried::session_name(session), shown)
     }
 
     /// What is to be kept of a new password, in the form [`crate::directory::DirectoryDraft::set_verifier`] takes.

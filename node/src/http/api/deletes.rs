@@ -65,7 +65,7 @@ pub(super) async fn by_authority(
     let shown = if let Ok(ClientCredentials::Bearer(token)) = call.credentials() {
         call.authenticator().carried(&token)
     } else {
-        elsewhere::password(call).map(str::to_owned)
+        elsewhere::password(call)?
     };
     let Some(shown) = shown else {
         return Err(super::error::denied(format!(

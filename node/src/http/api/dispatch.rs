@@ -135,6 +135,10 @@ pub(in crate::http) fn guard(call: &Call) -> Result<Option<HeaderValue>, Error> 
         same_origin(call)?;
     }
     let Ok(ClientCredentials::Session(id)) = call.credentials() else { return Ok(None) };
+    if call.principal.is_anonymous() {
+        // The session is over, so the request is a visitor's, and is told to log in.
+        return Ok(None);
+    }
     let shown = call.header(CSRF).unwrap_or_default();
     if changes && !call.authenticator().is_second_token(&id, shown) {
         let why = "X-Harbor-CSRF-Token is missing or wrong: copy it from the answer to any GET";

@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use super::error;
 use super::route::{Holds, Matched, Names, Param, ProjectKey, Reach};
+use crate::auth::ClientCredentials;
 use crate::http::Response;
 use crate::http::body::Receiving;
 use crate::http::call::Call;
@@ -171,7 +172,7 @@ fn asked(call: &Call, body: Bytes, further: bool) -> Result<ForwardedRequest, Er
     let asker = if call.registry().site().administers() {
         call.authenticator().named(&call.principal).map(ForwardedIdentity::Said)
     } else {
-        password(call).map(|text| ForwardedIdentity::Shown(text.to_owned()))
+        password(call)?.map(ForwardedIdentity::Shown)
     };
     let asker = asker.ok_or_else(|| {
         let why = "this site does not administer the mesh, so other sites do not accept its log-ins: give a user name \
@@ -181,9 +182,18 @@ fn asked(call: &Call, body: Bytes, further: bool) -> Result<ForwardedRequest, Er
     Ok(request(call, asker, &body, further))
 }
 
-/// The `Authorization` header, if it holds a name and password.
-pub(super) fn password(call: &Call) -> Option<&str> {
-    call.header(AUTHORIZATION).filter(|text| text.get(..6).is_some_and(|w| w.eq_ignore_ascii_case("basic ")))
+/// The caller's name and password as an `Authorization` header: the request's own, or what its session carries.
+///
+/// # Errors
+/// 401 for a session that carries none, because it began while this site needed no authority.
+pub(super) fn password(call: &Call) -> Result<Option<String>, Error> {
+    if let Ok(ClientCredentials::Session(cookie)) = call.credentials() {
+        let carried = call.authenticator().carried(&cookie).filter(|_| !call.principal.is_anonymous());
+        let why = "an authority has to check your password for this: log in again";
+        return carried.map(Some).ok_or_else(|| Error::unauthorized(Challenge::administration(), why));
+    }
+    let is_basic = |text: &&str| text.get(..6).is_some_and(|word| word.eq_ignore_ascii_case("basic "));
+    Ok(call.header(AUTHORIZATION).filter(is_basic).map(str::to_owned))
 }
 
 /// As [`asked`], for a given caller.

@@ -6,6 +6,7 @@ mod behind;
 mod bodies;
 mod cached;
 mod connections;
+mod console;
 mod content;
 mod detours;
 mod garbage;
@@ -222,7 +223,7 @@ impl Edge {
             metrics: Arc::new(Metrics::new()),
             clock: Arc::clone(&clock),
             entropy,
-            settings: HttpSettings::new(&config.http, &config.limits),
+            settings: HttpSettings::new(&config),
         });
         let server =
             Server::bind(&config.http, &config.limits, Some(&dir.path("s")), clock, certificates).await.unwrap();

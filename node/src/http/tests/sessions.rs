@@ -88,6 +88,22 @@ async fn a_wrong_password_begins_nothing_and_a_new_one_ends_all() {
 }
 
 #[tokio::test]
+async fn a_page_is_never_challenged_and_an_ended_session_is_a_visitor() {
+    let edge = Edge::start().await;
+    let session = cookie(&log_in(&edge, "", PASSWORD).await);
+    edge.send("GET", "/c/log_out", &session, b"").await;
+    let console = "X-Requested-With: portolan-console\r\n";
+    for (headers, is_challenged) in [(&*session, false), ("Cookie: sid=a~b\r\n", false), (console, false), ("", true)] {
+        for (method, path) in [("GET", "/api/v2.0/users/current"), ("DELETE", "/api/v2.0/projects/open")] {
+            let answer = edge.send(method, path, headers, b"").await;
+            assert_eq!((answer.status, answer.header("www-authenticate").is_some()), (401, is_challenged), "{headers}");
+        }
+        assert_eq!(edge.send("GET", "/api/v2.0/projects", headers, b"").await.json()[0]["name"], "open");
+    }
+    assert!(edge.send("GET", "/v2/", console, b"").await.header("www-authenticate").unwrap().starts_with("Bearer"));
+}
+
+#[tokio::test]
 async fn the_audit_log_tells_who_came_by_the_form_who_failed_and_who_left() {
     let edge = Edge::start().await;
     let session = cookie(&log_in(&edge, "", PASSWORD).await);

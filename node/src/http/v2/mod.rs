@@ -134,9 +134,7 @@ fn etag(digest: &Digest) -> String {
 
 /// Whether the client has it already (`If-None-Match`, RFC 9110 13.1.2; weak comparison).
 fn is_known(call: &Call, digest: &Digest) -> bool {
-    let Some(header) = call.header(http::header::IF_NONE_MATCH) else { return false };
-    let ours = etag(digest);
-    header.split(',').map(str::trim).any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == ours)
+    call.headers().contains_key(http::header::IF_NONE_MATCH) && call.has_cached(&etag(digest))
 }
 
 /// 304 for content the client has, with the `Cache-Control` that the 200 would have (RFC 9110 15.4.5).

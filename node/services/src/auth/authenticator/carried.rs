@@ -1,7 +1,8 @@
-//! Tokens that carry the name and password they were issued for. No state.
+//! Tokens and session cookies that carry the name and password they were issued for. No state.
 //!
-//! Registry clients delete with a token, and an authority accepts a forwarded delete only with the password. So the token
-//! carries it, encrypted under a key that exists only in this process. The site keeps no copy.
+//! Registry clients delete with a token and browsers have a session, but an authority accepts a forwarded change only with
+//! the password. So the token or cookie carries it, encrypted under a key that exists only in this process. The site keeps
+//! no copy.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -17,16 +18,32 @@ pub(super) fn bare(token: &str) -> &str {
     token.split_once(SEPARATOR).map_or(token, |(token, _)| token)
 }
 
+/// The name of a session, without what its cookie carries.
+pub(super) fn session_name(cookie: &ClientSecret) -> ClientSecret {
+    ClientSecret::new(bare(cookie.reveal()))
+}
+
 impl Authenticator {
     /// Adds a name and password to a token.
     pub fn carry(&self, issued: &mut IssuedToken, name: &str, password: &ClientSecret) {
+        issued.token = self.carrying(&issued.token, name, password);
+    }
+
+    /// Adds a name and password to the cookie of a new session.
+    pub fn carry_in_session(&self, cookie: &mut ClientSecret, name: &str, password: &ClientSecret) {
+        *cookie = ClientSecret::new(self.carrying(cookie.reveal(), name, password));
+    }
+
+    /// The sealed part opens only behind this very token or session name.
+    fn carrying(&self, bare: &str, name: &str, password: &ClientSecret) -> String {
         let login = format!("{name}:{}", password.reveal());
-        if let Some(sealed) = self.carrier.seal(&*self.parts.entropy, &issued.token, login.as_bytes()) {
-            issued.token = format!("{}{SEPARATOR}{}", issued.token, URL_SAFE_NO_PAD.encode(sealed));
+        match self.carrier.seal(&*self.parts.entropy, bare, login.as_bytes()) {
+            Some(sealed) => format!("{bare}{SEPARATOR}{}", URL_SAFE_NO_PAD.encode(sealed)),
+            None => bare.to_owned(),
         }
     }
 
-    /// What a token carries, as the value of an `Authorization` header. The caller has checked the token itself.
+    /// What a token or cookie carries, as the value of an `Authorization` header. The caller has checked its bare part.
     #[must_use]
     pub fn carried(&self, token: &ClientSecret) -> Option<String> {
         let (token, sealed) = token.reveal().split_once(SEPARATOR)?;
