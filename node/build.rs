@@ -21,7 +21,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         let served = name.strip_suffix(".gz").ok_or_else(refused)?;
         let media_type = media_type(served).ok_or_else(refused)?;
         let file = format!("/{DIST}/{name}");
-        writeln!(list, "({served:?}, {media_type:?}, include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {file:?}))),")?;
+        writeln!(
+            list,
+            "({served:?}, {media_type:?}, include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {file:?}))),"
+        )?;
     }
     Ok(fs::write(PathBuf::from(env::var("OUT_DIR")?).join("console_files.rs"), format!("&[\n{list}]\n"))?)
 }

@@ -54,7 +54,7 @@ use storage::Health;
 use storage::audit::{Audit, AuditError, AuditLog, AuditParts};
 use storage::blobs::files::FileBlobs;
 use storage::identity::{self, IdentityError, IdentityFiles};
-use storage::layout::{LOCK, METADATA};
+use storage::layout::{LOCK, METADATA, SERIES};
 use storage::meta::redb::{OpenRedb, RedbMeta};
 use storage::meta::{MetaError, MetaStore};
 use storage::note::Note;
@@ -413,6 +413,7 @@ impl Node {
             twins: Arc::clone(&twins),
         });
         registry.obey_configuration();
+        registry.open_series(Note::at(Arc::clone(&world.fs), data, SERIES)).await;
         let workers = TaskScope::new();
         let scopes = [requests.clone(), workers.clone(), engines.clone()];
         let metrics = numbers::watched(&upkeep, &fetch, registry.mirror(), scopes);
@@ -509,6 +510,9 @@ impl Node {
         left += self.workers.stop(WORKERS_END).await;
         note_pulls(self.registry.clone()).await;
         self.registry.mirror().look_after(true).await;
+        self.registry.sample_series(self.app.metrics()).await;
+        let registry = self.registry.clone();
+        let _ = TaskScope::new().run_blocking("write the series", move || registry.save_series()).await;
         self.audit.end_counting();
         drain_audit(TaskScope::new(), Arc::clone(&self.audit), Drain::IfAnyWaits).await;
         left += self.engines.stop(WORKERS_END).await;

@@ -87,11 +87,14 @@ impl Node {
             app.metrics().mesh(&site.levels().await);
         });
         let parts = (workers.clone(), Arc::clone(audit), registry.clone());
-        self.every("audit", AUDIT_PERIOD, parts, |(scope, audit, registry)| {
+        self.every("audit", AUDIT_PERIOD, parts, |(scope, audit, registry)| async move {
             // Other sites change settings, too.
             registry.obey_configuration();
-            drain_audit(scope, audit, Drain::IfAnyWaits)
+            let entries = drain_audit(scope, audit, Drain::IfAnyWaits).await;
+            registry.announce_audit(entries).await;
         });
+        let (sampled, metrics) = (registry.clone(), Arc::clone(app.metrics()));
+        self.until_stopped("series", async move { sampled.keep_series(&metrics).await });
         self.every("pulls", PULLS_PERIOD, registry.clone(), note_pulls);
         self.every("caches of other registries", CACHES_PERIOD, registry.mirror().clone(), |mirror| async move {
             mirror.look_after(false).await;
@@ -139,9 +142,10 @@ pub(super) enum Drain {
 }
 
 /// Moves what waits into the audit log, on a thread that may wait for the disk. Mostly nothing waits.
-pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain) {
+/// Returns the number of new entries.
+pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain) -> u64 {
     if when == Drain::IfAnyWaits && audit.is_idle().await {
-        return;
+        return 0;
     }
     let runtime = tokio::runtime::Handle::current();
     let work = move || {
@@ -149,12 +153,13 @@ pub(super) async fn drain_audit(scope: TaskScope, audit: Arc<Audit>, when: Drain
         runtime.block_on(async { tokio::time::timeout(AUDIT_LIMIT, drained).await })
     };
     match scope.run_blocking("audit", work).await {
-        Ok(Ok(Ok(_))) => {}
+        Ok(Ok(Ok(entries))) => return entries,
         Ok(Ok(Err(error))) => tracing::error!(%error, "events stay queued: they could not be written to the audit log"),
         Ok(Err(_)) => tracing::warn!("events stay queued: writing the audit log took too long"),
         // Said where it happened.
         Err(LostTask(_)) => {}
     }
+    0
 }
 
 /// Notes the pulls that were counted. What can't be noted now is tried again with the next.

@@ -93,7 +93,8 @@ fn file(call: &Call) -> Result<Response, Error> {
     if call.has_cached(&etag) {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     } else {
-        *response.body_mut() = Body::full(if is_compressed { Bytes::from_static(file.compressed) } else { file.plain()? });
+        *response.body_mut() =
+            Body::full(if is_compressed { Bytes::from_static(file.compressed) } else { file.plain()? });
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(file.media_type));
         response.headers_mut().extend(is_compressed.then(|| (CONTENT_ENCODING, HeaderValue::from_static("gzip"))));
     }

@@ -89,7 +89,13 @@ impl HttpSettings {
         let public_url = http.public_url.as_ref().map(|url| url.trim_end_matches('/').to_owned());
         // What is no network was refused when the configuration was read.
         let proxies = client::Proxies::new(http.proxies().unwrap_or_default());
-        Self { public_url, proxies, idle: limits.idle_timeout.0, page: limits.page as usize, config: Arc::new(config.clone()) }
+        Self {
+            public_url,
+            proxies,
+            idle: limits.idle_timeout.0,
+            page: limits.page as usize,
+            config: Arc::new(config.clone()),
+        }
     }
 }
 
@@ -154,6 +160,7 @@ pub struct AppState {
     collected: budget::MemoryBudget,
     large_pushes: WorkSlots,
     changes: api::changes::ChangeShares,
+    streams: api::live::events::StreamPlaces,
     readiness: Readiness,
     surveys: WorkSlots,
     /// For those of them that wait for manifests of other sites.
@@ -181,6 +188,7 @@ impl AppState {
             collected: budget::MemoryBudget::default(),
             large_pushes: WorkSlots::new(LARGE_PUSHES),
             changes: api::changes::ChangeShares::new(),
+            streams: api::live::events::StreamPlaces::new(),
             readiness,
             surveys: surveys::places(cores),
             waiting_surveys: WorkSlots::new(surveys::ASIDE),

@@ -23,6 +23,7 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
     let brought = head.headers.get(&X_REQUEST_ID).and_then(|value| value.to_str().ok());
     let id = app.ids.take(brought);
     let mut exchange = origin.traffic.begin(app.metrics(), &id);
+    exchange.is_content = head.uri.path().starts_with("/v2/");
     let mut body = Receiving::new(source, app.parts.settings.idle);
     let many_streams = head.version == http::Version::HTTP_2;
     let mut call = Call::new(Arc::clone(&app), origin, head, id);
@@ -30,6 +31,9 @@ pub async fn respond(app: Arc<AppState>, origin: Arc<Origin>, request: Request<S
     let (label, outcome) = route(&mut call, &mut body).await;
     if body.taken() > 0 {
         app.metrics().bytes_in.inc_by(body.taken());
+        if exchange.is_content {
+            app.metrics().content_in.inc_by(body.taken());
+        }
     }
     let unread = body.is_unread();
     if unread {

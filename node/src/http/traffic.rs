@@ -97,7 +97,13 @@ impl Traffic {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.active.fetch_add(1, Ordering::Relaxed);
         metrics.in_flight.inc();
-        Exchange { traffic: Arc::clone(self), metrics: Arc::clone(metrics), request: Arc::clone(request), last: None }
+        Exchange {
+            traffic: Arc::clone(self),
+            metrics: Arc::clone(metrics),
+            request: Arc::clone(request),
+            last: None,
+            is_content: false,
+        }
     }
 }
 
@@ -109,6 +115,8 @@ pub struct Exchange {
     request: Arc<str>,
     /// When its body was last asked for bytes.
     last: Option<Arc<AtomicU64>>,
+    /// Whether it is a registry client's request, below `/v2/`.
+    pub(super) is_content: bool,
 }
 
 impl Exchange {
@@ -128,7 +136,8 @@ impl Exchange {
 
     /// The body gave this many bytes.
     pub fn sent(&self, bytes: usize) {
-        self.metrics.bytes_out.inc_by(bytes as u64);
+        let counter = if self.is_content { &self.metrics.content_out } else { &self.metrics.other_out };
+        counter.inc_by(bytes as u64);
         if let Some(last) = &self.last {
             last.store(self.traffic.now(), Ordering::Relaxed);
         }

@@ -4,6 +4,8 @@
 pub const METADATA: &str = "meta.redb";
 /// The file that whoever works in the directory holds a lock on.
 pub const LOCK: &str = "lock";
+/// The history of the node's figures.
+pub const SERIES: &str = "series";
 /// The metadata's name until a restore is complete. No node starts in a directory that has it.
 pub const UNFINISHED_RESTORE: &str = "unfinished-restore";
 /// What file systems put into an empty directory.
@@ -21,7 +23,7 @@ pub enum InBackup {
 }
 
 /// What a node has in its data directory, up to the first dot of the name.
-pub const ENTRIES: [(&str, InBackup); 16] = [
+pub const ENTRIES: [(&str, InBackup); 17] = [
     ("identity", InBackup::AsFound),
     ("caches", InBackup::AsFound),
     ("logins", InBackup::AsFound),
@@ -39,6 +41,7 @@ pub const ENTRIES: [(&str, InBackup); 16] = [
     // No back-up is taken while it holds metadata.
     ("earlier", InBackup::LeftOut),
     ("ballast", InBackup::LeftOut),
+    (SERIES, InBackup::LeftOut),
 ];
 
 /// What a back-up does with this name; `None`: no node makes such a file.

@@ -11,7 +11,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::keys::{self, Key, Kind};
 use super::origin::{ConfigError, ConfigOrigin, Place};
-use super::{Config, check};
+use super::{Config, KeyOrigins, check};
 
 /// What an environment variable that sets a key begins with.
 pub const ENV_PREFIX: &str = "PORTOLAN__";
@@ -191,7 +191,7 @@ impl Gather {
 
     fn finish(mut self) -> Result<LoadedConfig, Vec<ConfigError>> {
         self.check_required();
-        let config = self.build();
+        let mut config = self.build();
         let mut origins: Origins = keys::all()
             .keys
             .iter()
@@ -199,6 +199,7 @@ impl Gather {
             .map(|key| (key.path.clone(), ConfigOrigin::Default))
             .collect();
         origins.extend(self.origins);
+        config.origins = KeyOrigins(origins.clone());
         // Rules between keys are checked beside everything else that is wrong; they see defaults for refused values.
         let refused: Vec<_> = self.errors.iter().filter_map(|error| error.key.clone()).collect();
         let broken = check::check(&config, &origins);

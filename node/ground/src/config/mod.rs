@@ -7,6 +7,7 @@
 mod acme;
 mod check;
 mod host;
+mod in_force;
 pub mod keys;
 pub mod load;
 pub mod origin;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 pub use acme::AcmeConfig;
 pub use check::is_loopback;
 pub use host::{HostPattern, NoHost};
+pub use in_force::KeyOrigins;
 pub use units::{ByteSize, Period};
 
 /// The whole configuration of a node.
@@ -54,6 +56,9 @@ pub struct Config {
     pub mirror: MirrorConfig,
     /// Logs.
     pub log: LogConfig,
+    /// Where the values came from. It is no key.
+    #[serde(skip)]
+    pub origins: KeyOrigins,
 }
 
 /// Where a node listens for other sites that has joined a mesh and is not told where.

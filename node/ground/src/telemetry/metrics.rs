@@ -15,6 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
+use super::ClientTotals;
 use super::mesh_levels::{MeshGauges, MeshLevels};
 
 /// A word from the program itself, as a label value.
@@ -153,8 +154,17 @@ pub struct Metrics {
     pub connections: Gauge,
     /// Bytes of request bodies.
     pub bytes_in: Counter,
-    /// Bytes of response bodies.
-    pub bytes_out: Counter,
+    /// Those of them below `/v2/`.
+    pub content_in: Counter,
+    /// Bytes of response bodies below `/v2/`.
+    pub content_out: Counter,
+    /// Bytes of other response bodies.
+    pub other_out: Counter,
+    /// The sum of both, as of the last scrape.
+    bytes_out: Counter,
+    /// Bytes of blobs that proxy projects served from the disk.
+    pub cache_saved: Counter,
+    server_errors: Counter,
     /// Upload sessions begun.
     pub uploads_begun: Counter,
     /// Blobs received whole.
@@ -225,7 +235,12 @@ impl Metrics {
             in_flight: Gauge::default(),
             connections: Gauge::default(),
             bytes_in: Counter::default(),
+            content_in: Counter::default(),
+            content_out: Counter::default(),
+            other_out: Counter::default(),
             bytes_out: Counter::default(),
+            cache_saved: Counter::default(),
+            server_errors: Counter::default(),
             uploads_begun: Counter::default(),
             uploads_finished: Counter::default(),
             mounts: Counter::default(),
@@ -335,6 +350,26 @@ impl Metrics {
         let labels = RequestLabels { route: Word(route), method: Word(method), status: Word(class(status)) };
         self.requests.get_or_create(&labels).inc();
         self.durations.get_or_create(&RouteLabel { route: Word(route) }).observe(took.as_secs_f64());
+        if status >= 500 && route != "telemetry" {
+            self.server_errors.inc();
+        }
+    }
+
+    /// What registry clients did so far.
+    #[must_use]
+    pub fn client_totals(&self) -> ClientTotals {
+        let manifests = |method| {
+            let labels = RequestLabels { route: Word("manifest"), method: Word(method), status: Word(class(200)) };
+            self.requests.get(&labels).map_or(0, |counter| counter.get())
+        };
+        ClientTotals {
+            pulls: manifests("GET"),
+            pushes: manifests("PUT"),
+            errors: self.server_errors.get(),
+            served_bytes: self.content_out.get(),
+            received_bytes: self.content_in.get(),
+            cache_saved_bytes: self.cache_saved.get(),
+        }
     }
 
     /// Counts an authentication: `anonymous`, `accepted`, `refused`, `busy`, `failed`.
@@ -382,6 +417,7 @@ impl Metrics {
         if let Some(callback) = self.proxy_callback.get() {
             self.proxy.set(&callback());
         }
+        self.bytes_out.inner().fetch_max(self.content_out.get() + self.other_out.get(), Ordering::Relaxed);
         let mut out = String::with_capacity(16 * 1024);
         // Writing to a string fails only if an encoder does, and ours don't.
         let _ = prometheus_client::encoding::text::encode(&mut out, &self.registry);

@@ -3,11 +3,13 @@
 //! Nothing here knows HTTP or the registry; those call in. Metrics carry labels with few values only, never a string a
 //! client chose (CVE-2026-49835).
 
+mod client_totals;
 pub mod logs;
 mod mesh_levels;
 pub mod metrics;
 pub mod request_id;
 
+pub use client_totals::ClientTotals;
 pub use mesh_levels::MeshLevels;
 pub use metrics::{Gauges, Metrics, ProxyNumbers, UpstreamNumbers};
 pub use request_id::RequestIds;

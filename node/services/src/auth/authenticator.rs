@@ -6,6 +6,7 @@
 
 mod by_password;
 mod carried;
+mod lasting;
 mod vouched;
 
 use std::net::IpAddr;
@@ -30,6 +31,8 @@ use ground::workers::TaskScope;
 use storage::Store;
 use storage::meta::{Act, ActorOrigin, Credential, MetaError};
 use storage::sealed::Sealer;
+
+pub use lasting::CheckedCaller;
 
 /// The audience of our tokens, and the `service` of the challenge.
 pub const SERVICE: &str = "portolan";
@@ -261,10 +264,14 @@ impl Authenticator {
         Ok(Principal { scopes: Some(Arc::clone(&claims.scopes)), interactive: false, ..principal })
     }
 
+    /// The time after which an unused session is over.
+    fn session_timeout(&self) -> Duration {
+        let minutes = self.parts.directory.read(|book| book.configured_number("session_timeout"));
+        Duration::from_secs(u64::try_from(minutes.unwrap_or(SESSION_MINUTES)).unwrap_or_default().saturating_mul(60))
+    }
+
     fn by_session(&self, id: &ClientSecret) -> Result<Principal, AuthError> {
-        let (directory, now) = (&self.parts.directory, self.parts.clock.monotonic());
-        let minutes = directory.read(|book| book.configured_number("session_timeout")).unwrap_or(SESSION_MINUTES);
-        let idle = Duration::from_secs(u64::try_from(minutes).unwrap_or_default().saturating_mul(60));
+        let (directory, now, idle) = (&self.parts.directory, self.parts.clock.monotonic(), self.session_timeout());
         let (user, stamp) = self.sessions.find(&carried::session_name(id), idle, now).ok_or(AuthError::Invalid)?;
         let found = directory.read(|book| {
             let user = live_user(book, user).filter(|user| user.stamp() == stamp)?;

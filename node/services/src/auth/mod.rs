@@ -21,7 +21,7 @@ use std::sync::Arc;
 use protocol::RepositoryName;
 
 pub use authenticator::{
-    AuthError, AuthRules, Authenticator, IssuedToken, OpenAuth, ROBOT_PREFIX, full_name, robot_prefix,
+    AuthError, AuthRules, Authenticator, CheckedCaller, IssuedToken, OpenAuth, ROBOT_PREFIX, full_name, robot_prefix,
     robot_secret_kept,
 };
 #[cfg(any(test, feature = "testing"))]

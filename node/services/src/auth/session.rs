@@ -29,6 +29,12 @@ struct Session {
     used: Duration,
 }
 
+impl Session {
+    fn is_over(&self, idle: Duration, now: Duration) -> bool {
+        now.saturating_sub(self.used) >= idle || now.saturating_sub(self.made) >= LONGEST
+    }
+}
+
 /// All sessions.
 #[derive(Debug)]
 pub(super) struct Sessions {
@@ -86,13 +92,17 @@ impl Sessions {
     pub(super) fn find(&self, id: &ClientSecret, idle: Duration, now: Duration) -> Option<(u32, u64)> {
         let (name, mut table) = (name_of(id), self.table());
         let session = table.get_mut(&name)?;
-        let is_over = now.saturating_sub(session.used) >= idle || now.saturating_sub(session.made) >= LONGEST;
-        if is_over {
+        if session.is_over(idle, now) {
             table.remove(&name);
             return None;
         }
         session.used = now;
         Some((session.user, session.generation))
+    }
+
+    /// Whether a session is not over. This does not count as a use.
+    pub(super) fn is_open(&self, id: &ClientSecret, idle: Duration, now: Duration) -> bool {
+        self.table().get(&name_of(id)).is_some_and(|session| !session.is_over(idle, now))
     }
 
     /// Ends a session.
@@ -128,6 +138,7 @@ mod tests {
         let id = sessions.begin(7, 3, &RealEntropy, at(0));
         assert_eq!(sessions.find(&id, IDLE, at(59)), Some((7, 3)));
         assert_eq!(sessions.find(&id, IDLE, at(118)), Some((7, 3)));
+        assert!(sessions.is_open(&id, IDLE, at(177)) && !sessions.is_open(&id, IDLE, at(178)));
         assert_eq!(sessions.find(&id, IDLE, at(178)), None, "unused for a minute");
         assert_eq!(sessions.find(&ClientSecret::new("guess"), IDLE, at(0)), None);
         let id = sessions.begin(7, 3, &RealEntropy, at(0));

@@ -1,7 +1,7 @@
 //! One job in memory, and what its work may do with it: report progress, write the log, notice a stop.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ground::workers::TaskScope;
 use protocol::Timestamp;
@@ -35,6 +35,8 @@ pub(super) struct Shared {
     pub(super) reports: watch::Sender<Option<JobOutcome>>,
     pub(super) clock: Arc<dyn Clock>,
     job: watch::Sender<StoredJob>,
+    /// See [`super::Jobs::version`].
+    version: Arc<AtomicU64>,
     scope: TaskScope,
 }
 
@@ -44,6 +46,7 @@ impl JobHandle {
         rules: JobRules,
         is_durable: bool,
         clock: Arc<dyn Clock>,
+        version: Arc<AtomicU64>,
         scope: TaskScope,
     ) -> Self {
         let (job, reports) = (watch::Sender::new(job), watch::Sender::new(None));
@@ -55,6 +58,7 @@ impl JobHandle {
             reports,
             clock,
             job,
+            version,
             scope,
         }))
     }
@@ -65,6 +69,11 @@ impl JobHandle {
 
     pub(super) fn change(&self, change: impl FnOnce(&mut StoredJob)) {
         self.0.job.send_modify(change);
+        self.raise_version();
+    }
+
+    pub(super) fn raise_version(&self) {
+        self.0.version.fetch_add(1, Ordering::Release);
     }
 
     pub(super) fn has_ended(&self) -> bool {

@@ -18,6 +18,7 @@ mod tests;
 mod timing;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -81,6 +82,8 @@ pub struct Jobs<H> {
     state: Mutex<State>,
     /// Keeps writes to the store in order.
     writing: tokio::sync::Mutex<()>,
+    /// Shared with every job.
+    version: Arc<AtomicU64>,
     store: Arc<Store>,
     clock: Arc<dyn Clock>,
     scope: TaskScope,
@@ -114,7 +117,21 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     #[must_use]
     pub fn new(kinds: Vec<JobKindEntry<H>>, store: Arc<Store>, clock: Arc<dyn Clock>, scope: TaskScope) -> Arc<Self> {
         let state = Mutex::new(State { checked: clock.monotonic(), ..State::default() });
-        Arc::new(Self { kinds, state, writing: tokio::sync::Mutex::default(), store, clock, scope })
+        Arc::new(Self {
+            kinds,
+            state,
+            writing: tokio::sync::Mutex::default(),
+            version: Arc::default(),
+            store,
+            clock,
+            scope,
+        })
+    }
+
+    /// A number that grows when a job comes, goes, makes progress or writes to its log.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

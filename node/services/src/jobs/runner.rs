@@ -56,6 +56,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
                 && !kind.rules.runs_unstored
             {
                 this.state().remove(kind.rules.name, info.number);
+                job.raise_version();
                 return Err(error.into());
             }
             this.spawn(kind, &host, job);
@@ -127,7 +128,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     }
 
     pub(super) fn handle(&self, job: StoredJob, rules: JobRules, is_durable: bool) -> JobHandle {
-        JobHandle::new(job, rules, is_durable, Arc::clone(&self.clock), self.scope.clone())
+        JobHandle::new(job, rules, is_durable, Arc::clone(&self.clock), Arc::clone(&self.version), self.scope.clone())
     }
 
     /// Gives a new job its number and its place in the list.
@@ -155,6 +156,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         let job =
             self.handle(StoredJob { info, act, log: JobLog::default(), failures: 0, crashes: 0 }, rules, is_durable);
         of_kind.jobs.insert(number, job.clone());
+        job.raise_version();
         state.stage(&job);
         Ok(job)
     }
@@ -241,6 +243,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
                 self.state().of(kind).latest = Some((now, Ok(result.clone())));
                 if was_idle && !was_cut_short && !job.0.is_durable && info.trigger != JobTrigger::Manual {
                     self.state().of(kind).jobs.remove(&info.number);
+                    job.raise_version();
                     return false;
                 }
                 job.change(|job| (job.info.result, job.info.error) = (Some(result), None));

@@ -170,6 +170,7 @@ pub struct Registry {
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
     pulls: Arc<PullLog>,
+    live: Arc<live::LiveState>,
     unpacking: Arc<tokio::sync::Semaphore>,
 }
 
@@ -192,6 +193,7 @@ impl Registry {
             twins,
         } = parts;
         Self {
+            live: Arc::new(live::LiveState::new(&*entropy)),
             store,
             directory,
             scope,

@@ -92,7 +92,10 @@ pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) 
 /// The permit is obtained again, since rights may have changed during the wait.
 async fn run(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let handler = matched.route.handler;
-    handler(&mut Ask::open(call, matched, body)?).await
+    let mut ask = Ask::open(call, matched, body)?;
+    let response = handler(&mut ask).await?;
+    super::live::announce(&ask);
+    Ok(response)
 }
 
 fn busy(full: WorkQueueFull) -> Error {

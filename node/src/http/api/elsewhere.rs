@@ -16,7 +16,7 @@ use protocol::roster::Roster as _;
 use serde_json::Value;
 
 use super::error;
-use super::route::{Holds, Matched, Names, Param, ProjectKey, Reach};
+use super::route::{Answer, Holds, Matched, Names, Param, ProjectKey, Reach};
 use crate::auth::ClientCredentials;
 use crate::http::Response;
 use crate::http::body::Receiving;
@@ -77,6 +77,9 @@ pub(super) async fn by_name(call: &Call, matched: &Matched, body: &mut Receiving
     }
     if call.principal.is_anonymous() || !call.principal.scope_allows_administration() {
         return Err(Error::unauthorized(Challenge::administration(), "log in first: this request needs an account"));
+    }
+    if matches!(matched.route.answer, Answer::Events(_)) {
+        return Err(super::live::events::not_forwarded());
     }
     let node = here.node_let_in(name).ok_or_else(|| Error::from(ForwardError::NoSite(name.to_owned())))?;
     let collected = body.collect_short(error::MAX_BODY, "a request").await?;

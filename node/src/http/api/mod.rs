@@ -15,7 +15,7 @@ pub(crate) mod error;
 mod governed;
 mod inspect;
 mod jobs;
-mod live;
+pub(in crate::http) mod live;
 mod mesh;
 mod overview;
 use wire as model;

@@ -189,6 +189,7 @@ fn success(route: &Route, generator: &mut SchemaGenerator) -> Value {
         Answer::List(item) => {
             Some(("application/json", json!({ "type": "array", "items": item(generator).to_value() })))
         }
+        Answer::Events(event) => Some(("text/event-stream", event(generator).to_value())),
         Answer::Text => Some(("text/plain", json!({ "type": "string" }))),
         Answer::File => Some(("application/octet-stream", json!({}))),
     };
@@ -288,7 +289,7 @@ mod tests {
         }
         let untyped = table::all().iter().filter(|route| {
             let answer = match route.answer {
-                Answer::Json(schema) | Answer::List(schema) => Some(schema),
+                Answer::Json(schema) | Answer::List(schema) | Answer::Events(schema) => Some(schema),
                 Answer::Empty | Answer::Text | Answer::File => None,
             };
             route.body.into_iter().chain(answer).any(|schema| is_untyped(schema(&mut generator).as_value()))

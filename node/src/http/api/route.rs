@@ -155,6 +155,8 @@ pub(crate) enum Answer {
     Json(SchemaOf),
     /// An array of objects.
     List(SchemaOf),
+    /// Server-sent events without an end, each with such an object.
+    Events(SchemaOf),
     /// Text.
     Text,
     /// Bytes.
@@ -317,6 +319,12 @@ impl RouteSpec {
     /// Looks through much, as every list does.
     pub(crate) const fn surveys(mut self) -> Self {
         self.surveys = true;
+        self
+    }
+
+    /// Answers with server-sent events.
+    pub(crate) const fn streams(mut self, event: SchemaOf) -> Self {
+        self.answer = Answer::Events(event);
         self
     }
 

@@ -8,7 +8,7 @@ use crate::telemetry::{ProxyNumbers, UpstreamNumbers};
 const AT: &str = "/projects/hub/repositories/open%252Fapp";
 
 /// A node whose public project `hub` stands for another one, where `open/app:v1` was pushed.
-async fn hub() -> (Edge, Edge, String) {
+pub(super) async fn hub() -> (Edge, Edge, String) {
     let (far, edge) = (Edge::start().await, Edge::start().await);
     let digest = far.push_image("open/app", Some("v1"), "one").await;
     let url = format!("http://{}", far.address);
@@ -22,7 +22,7 @@ async fn hub() -> (Edge, Edge, String) {
 }
 
 impl Edge {
-    async fn pull_all(&self, name: &str, tag: &str) {
+    pub(super) async fn pull_all(&self, name: &str, tag: &str) {
         let manifest = self.send("GET", &format!("/v2/{name}/manifests/{tag}"), "", b"").await;
         assert_eq!(manifest.status, 200, "{manifest:?}");
         let config = manifest.json()["config"]["digest"].as_str().unwrap().to_owned();

@@ -29,6 +29,9 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
         ReadableBlob::Coming(follower) => follower.size(),
     };
     let plan = ranges::plan(digest, size, call.header(RANGE), call.header(IF_RANGE), || boundary(call))?;
+    if matches!(found, ReadableBlob::Here(_)) && call.registry().is_cached(&permit) {
+        call.app.metrics().cache_saved.inc_by(plan.pieces.iter().map(Piece::len).sum());
+    }
     let body = match (found, plan.pieces.as_slice()) {
         (ReadableBlob::Here(open), _) => body(call, open, plan.pieces).await?,
         (ReadableBlob::Coming(follower), []) => {

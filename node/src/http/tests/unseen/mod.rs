@@ -40,6 +40,12 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "showMigration",
     "pingSite",
     "getOpenapi",
+    "getSession",
+    "getSeries",
+    "getNodeConfiguration",
+    // These tell of changes, not of what is there: see the tests in `live`.
+    "streamEvents",
+    "listChanges",
 ];
 
 /// Where everybody with an account finds accounts and groups by their names, to make them members.
@@ -96,6 +102,8 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("sort", _) => text(&["-used.storage"]),
         ("site" | "ldap_group_dn", _) => text(&["vault"]),
         ("kind", _) => text(&["import"]),
+        ("after", _) => text(&["vault"]),
+        ("range", _) => text(&["hour"]),
         ("older_than", _) => text(&["1h"]),
         (other, _) => panic!("nothing private is planted for the parameter {other}"),
     }
@@ -207,11 +215,30 @@ fn askings_of_clients(world: &World) -> Vec<Asking> {
     askings
 }
 
+/// An answer without the time at which it was given.
+fn timeless(asking: &Asking, mut told: Told) -> Told {
+    let field = match asking.target.split('?').next().and_then(|path| path.strip_prefix(PREFIX)) {
+        Some("/mesh/session") if told.0 == 200 => "now",
+        Some("/mesh/node/series") if told.0 == 200 => "start",
+        Some("/mesh/changes") if told.0 == 200 => "id",
+        Some(_) | None => return told,
+    };
+    let mut body: Value = serde_json::from_str(&told.2).unwrap();
+    // The second half of an id stands for the caller's rights.
+    body[field] = body[field].as_str().and_then(|id| id.split_once('-')).map(|(_, rights)| rights).into();
+    told.2 = body.to_string();
+    told
+}
+
 /// What someone is told, of each request; nothing of those that are not put to them.
 async fn ask_all(world: &World, outsider: &Outsider, askings: &[Asking]) -> Vec<Option<Told>> {
     let mut told = Vec::with_capacity(askings.len());
     for asking in askings {
-        told.push(if is_for(outsider, asking) { Some(world.ask(outsider, asking).await) } else { None });
+        told.push(if is_for(outsider, asking) {
+            Some(timeless(asking, world.ask(outsider, asking).await))
+        } else {
+            None
+        });
     }
     told
 }
@@ -252,7 +279,7 @@ async fn private_things_show_nowhere() {
     };
     let mut known = Vec::new();
     for (_, asking) in reads() {
-        known.push(world.order(&asking).await);
+        known.push(timeless(&asking, world.order(&asking).await));
     }
     let mut there = Vec::new();
     for outsider in &world.outsiders {
@@ -274,7 +301,7 @@ async fn private_things_show_nowhere() {
     );
     let mut asked_in_vain: BTreeSet<&str> = reads().map(|(operation, _)| operation).collect();
     for ((operation, asking), known) in reads().zip(&known) {
-        if world.order(&asking).await != *known {
+        if timeless(&asking, world.order(&asking).await) != *known {
             asked_in_vain.remove(&operation);
         }
     }

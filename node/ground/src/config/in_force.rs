@@ -1,0 +1,48 @@
+//! The configuration of a running node, as its administrators are shown it. No state.
+
+use super::Config;
+use super::keys::{self, Key};
+use super::load::Origins;
+use super::origin::ConfigOrigin;
+
+/// The keys whose whole value is a secret.
+const SECRETS: [&str; 1] = ["mesh.join"];
+const MASK: &str = "*****";
+
+/// Where the values of a [`Config`] came from. Equal values make equal configurations, so all of these are equal.
+#[derive(Clone, Debug, Default)]
+pub struct KeyOrigins(pub(super) Origins);
+
+impl PartialEq for KeyOrigins {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Config {
+    /// Every key, with its value and that value's origin. An unset value is empty, and secrets are masked.
+    #[must_use]
+    pub fn in_force(&self) -> Vec<(&'static Key, String, ConfigOrigin)> {
+        let values = toml::Value::try_from(self).ok();
+        let show = |key: &'static Key| {
+            let value =
+                values.as_ref().and_then(|all| key.path.split('.').try_fold(all, |value, name| value.get(name)));
+            let text = value.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+            let origin = self.origins.0.get(&key.path).cloned().unwrap_or(ConfigOrigin::Default);
+            (key, masked(&key.path, text.unwrap_or_default()), origin)
+        };
+        keys::all().keys.iter().map(show).collect()
+    }
+}
+
+/// Any URL may hold a name and password before its host.
+fn masked(path: &str, value: String) -> String {
+    if SECRETS.contains(&path) && !value.is_empty() {
+        return MASK.into();
+    }
+    let url = value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
+    match url {
+        Some((scheme, host)) => format!("{scheme}://{MASK}@{host}"),
+        None => value,
+    }
+}

@@ -1,0 +1,235 @@
+//! A node's figures over a day in steps of ten seconds, and over 30 days in steps of five minutes. State: two rings of
+//! fixed size, 2 MiB together.
+//!
+//! Each row names its step, counted from 1970, and counts only for that step. So a clock that jumps ahead leaves a gap and
+//! costs only the rows that it overwrites, and one that jumps back adds to the steps that it repeats.
+
+use std::time::Duration;
+
+use protocol::Timestamp;
+use wire::live::{NodeSeries, SeriesPoints, SeriesTotals};
+
+/// The finest step.
+pub(super) const STEP: Duration = Duration::from_secs(10);
+/// Fine steps in a coarse one.
+const COARSE: u64 = 30;
+/// Steps in each ring.
+const ROWS: u64 = 8640;
+
+/// The figures of one step, in the order of [`SeriesPoints`]: amounts, levels whose last value counts, and levels whose
+/// highest counts. The order is that of the file: add new figures at the end.
+pub(super) type Figures = [u64; 14];
+pub(super) const AMOUNTS: usize = 10;
+const PEAKS: usize = 12;
+
+/// The first byte of the file.
+const FORMAT: u8 = 1;
+
+/// How far back a series goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SeriesRange {
+    /// 360 steps of ten seconds.
+    Hour,
+    /// 1,440 steps of a minute.
+    Day,
+    /// 1,440 steps of half an hour.
+    Month,
+}
+
+fn merge(into: &mut Figures, later: &Figures) {
+    for (at, (value, later)) in into.iter_mut().zip(later).enumerate() {
+        *value = match at {
+            ..AMOUNTS => value.saturating_add(*later),
+            AMOUNTS..PEAKS => *later,
+            _ => (*value).max(*later),
+        };
+    }
+}
+
+/// Both lists are allocated as zeros, so they take memory only as they fill.
+struct Ring {
+    /// The step of each row; 0 for none.
+    steps: Vec<u64>,
+    rows: Vec<Figures>,
+}
+
+impl Default for Ring {
+    fn default() -> Self {
+        Self { steps: vec![0; ROWS as usize], rows: vec![Figures::default(); ROWS as usize] }
+    }
+}
+
+impl Ring {
+    fn get(&self, step: u64) -> Option<&Figures> {
+        let at = (step % ROWS) as usize;
+        (step > 0 && self.steps[at] == step).then(|| &self.rows[at])
+    }
+
+    fn add(&mut self, step: u64, figures: &Figures) {
+        let at = (step % ROWS) as usize;
+        if self.steps[at] != step {
+            (self.steps[at], self.rows[at]) = (step, Figures::default());
+        }
+        merge(&mut self.rows[at], figures);
+    }
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct History([Ring; 2]);
+
+impl std::fmt::Debug for History {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("History")
+    }
+}
+
+impl History {
+    /// Adds figures to a step of ten seconds.
+    pub(super) fn add(&mut self, step: u64, figures: &Figures) {
+        self.0[0].add(step, figures);
+        self.0[1].add(step / COARSE, figures);
+    }
+
+    pub(super) fn series(&self, range: SeriesRange, now: Timestamp) -> NodeSeries {
+        let (ring, seconds, merged, points) = match range {
+            SeriesRange::Hour => (&self.0[0], STEP.as_secs(), 1, 360),
+            SeriesRange::Day => (&self.0[0], STEP.as_secs(), 6, 1440),
+            SeriesRange::Month => (&self.0[1], STEP.as_secs() * COARSE, 6, 1440),
+        };
+        // A step is sampled when it ends, so the last one or two are not missing yet.
+        let current = now.as_secs() / seconds;
+        let last = (current.saturating_sub(2)..=current).rfind(|step| ring.get(*step).is_some()).unwrap_or(current);
+        let first = (last / merged + 1).saturating_sub(points);
+        let point = |point: u64| {
+            let rows = (point * merged..(point + 1) * merged).filter_map(|step| ring.get(step)).copied();
+            rows.reduce(|mut sum, later| {
+                merge(&mut sum, &later);
+                sum
+            })
+        };
+        let rows: Vec<_> = (first..=last / merged).map(point).collect();
+        let column = |at: usize| rows.iter().map(|row| row.map(|row| row[at])).collect();
+        let total = |at: usize| rows.iter().flatten().fold(0, |sum: u64, row| sum.saturating_add(row[at]));
+        NodeSeries {
+            start: first * merged * seconds * 1000,
+            step_seconds: merged * seconds,
+            series: SeriesPoints {
+                pulls: column(0),
+                pushes: column(1),
+                errors: column(2),
+                served_bytes: column(3),
+                received_bytes: column(4),
+                upstream_bytes: column(5),
+                peer_bytes: column(6),
+                cache_hits: column(7),
+                cache_misses: column(8),
+                cache_saved_bytes: column(9),
+                stored_bytes: column(10),
+                disk_available: column(11),
+                lag_seconds: column(12),
+                sites_away: column(13),
+            },
+            totals: SeriesTotals {
+                pulls: total(0),
+                pushes: total(1),
+                errors: total(2),
+                served_bytes: total(3),
+                received_bytes: total(4),
+                upstream_bytes: total(5),
+                peer_bytes: total(6),
+                cache_hits: total(7),
+                cache_misses: total(8),
+                cache_saved_bytes: total(9),
+            },
+        }
+    }
+
+    /// The content of the file: the format, and then the ring, the step and the figures of each row.
+    pub(super) fn encode(&self) -> Result<Vec<u8>, postcard::Error> {
+        let mut bytes = vec![FORMAT];
+        for (number, ring) in self.0.iter().enumerate() {
+            for (step, figures) in ring.steps.iter().zip(&ring.rows).filter(|(step, _)| **step > 0) {
+                bytes = postcard::to_extend(&(number, step, figures.as_slice()), bytes)?;
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// The reverse of [`History::encode`]. Figures that a later version added are skipped.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut history, mut rest) = (Self::default(), bytes.strip_prefix(&[FORMAT])?);
+        while !rest.is_empty() {
+            let ((number, step, figures), after): ((usize, u64, Vec<u64>), _) = postcard::take_from_bytes(rest).ok()?;
+            history.0.get_mut(number)?.add(step, figures.first_chunk()?);
+            rest = after;
+        }
+        Some(history)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A step at midnight, in 2027.
+    const BASE: u64 = 20_900 * ROWS;
+
+    fn figures(pulls: u64, level: u64) -> Figures {
+        [pulls, 0, 0, 0, 0, 0, 0, 0, 0, 0, level, level, level, level]
+    }
+
+    fn after(history: &History, range: SeriesRange, step: u64) -> NodeSeries {
+        history.series(range, Timestamp((step + 1) * 10_000))
+    }
+
+    #[test]
+    fn amounts_add_up_levels_do_not_and_downtime_is_a_gap() {
+        let mut history = History::default();
+        for (step, pulls, level) in [(0, 1, 9), (1, 2, 5), (13, 4, 3)] {
+            history.add(BASE + step, &figures(pulls, level));
+        }
+        let hour = after(&history, SeriesRange::Hour, BASE + 13);
+        assert_eq!((hour.start, hour.step_seconds, hour.totals.pulls), ((BASE + 14 - 360) * 10_000, 10, 7));
+        assert_eq!(hour.series.pulls[345..349], [None, Some(1), Some(2), None]);
+        let day = after(&history, SeriesRange::Day, BASE + 13);
+        assert_eq!(day.start + 1437 * day.step_seconds * 1000, BASE * 10_000);
+        assert_eq!(day.series.pulls[1437..], [Some(3), None, Some(4)]);
+        assert_eq!((day.series.stored_bytes[1437], day.series.lag_seconds[1437]), (Some(5), Some(9)));
+        assert_eq!(after(&history, SeriesRange::Month, BASE + 13).series.pulls[1438..], [None, Some(7)]);
+    }
+
+    #[test]
+    fn a_full_history_keeps_its_ranges_and_its_bounds_through_the_file() {
+        let (mut history, last) = (History::default(), BASE + 31 * ROWS - 1);
+        for step in BASE..=last {
+            history
+                .add(step, &[1, 1, 0, 1 << 30, 1 << 27, 1 << 27, 1 << 27, 200, 20, 1 << 30, 1 << 40, 1 << 40, 30, 1]);
+        }
+        let file = history.encode().unwrap();
+        let memory = history.0.iter().map(|ring| size_of_val(&*ring.rows) + size_of_val(&*ring.steps)).sum::<usize>();
+        assert!(memory <= 2 << 20 && file.len() < 1 << 20, "{memory}, {}", file.len());
+        let read = History::decode(&file).unwrap();
+        for (range, steps) in [(SeriesRange::Hour, 360), (SeriesRange::Day, ROWS), (SeriesRange::Month, 30 * ROWS)] {
+            let series = after(&read, range, last);
+            assert!(series == after(&history, range, last) && !series.series.pulls.contains(&None), "{range:?}");
+            assert_eq!(series.totals.pulls, steps);
+        }
+        for damaged in [&[][..], &[2], &file[..file.len() - 1], &[FORMAT, 2, 1, 0], &[FORMAT, 0, 1, 1, 7]] {
+            assert!(History::decode(damaged).is_none());
+        }
+    }
+
+    #[test]
+    fn a_clock_that_jumps_away_and_back_leaves_the_history() {
+        let mut history = History::default();
+        history.add(BASE, &figures(1, 0));
+        for wrong in [0, 77, BASE * 2 + 77] {
+            history.add(wrong, &figures(100, 0));
+            assert!(after(&history, SeriesRange::Month, wrong).totals.pulls <= 200);
+        }
+        history.add(BASE + 1, &figures(2, 0));
+        history.add(BASE + 1, &figures(4, 0));
+        assert_eq!(after(&history, SeriesRange::Hour, BASE + 1).series.pulls[358..], [Some(1), Some(6)]);
+    }
+}

@@ -1,0 +1,243 @@
+//! When each kind of thing last changed, and which of that a caller is told. State: the times of the last five minutes.
+//!
+//! Nothing in an answer depends on what the caller may not see. So an id is a moment and not a count, ids expire by age
+//! and not by the number of changes, and each project has its own bound.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::RepositoryName;
+use protocol::record::ScopeId;
+use protocol::seam::{Clock, Entropy};
+use wire::live::{ChangeHints, ChangeTopic};
+
+use crate::auth::PrincipalKind;
+use crate::directory::DirectorySnapshot;
+use crate::policy::{Permission, Sight, rights};
+use crate::registry::LIST_ARTIFACTS;
+
+/// How long an id stays good.
+const KEPT: Duration = Duration::from_secs(300);
+
+/// Repositories remembered in one project. Beyond that, members of only a part of it may miss the oldest hints.
+const REPOSITORIES: usize = 128;
+
+/// A change, by who may learn of it. Administrators learn of all.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Hint {
+    Administrators(ChangeTopic),
+    Accounts(ChangeTopic),
+    /// For those with this permission in the project; `None`: for administrators.
+    Project(ScopeId, Option<Permission>, ChangeTopic),
+    /// For those who may list the artifacts of this repository.
+    Repository(ScopeId, RepositoryName),
+}
+
+/// The answer to a caller who asks what has changed.
+#[derive(Debug)]
+pub struct HintsSince {
+    /// What the caller is told.
+    pub hints: ChangeHints,
+    /// Whether the caller's rights are no longer those for which its last id was given.
+    pub rights_changed: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Journal {
+    /// Added to the monotonic time in ids: it hides the uptime, and makes the ids of another process invalid.
+    offset: u128,
+    times: Mutex<Times>,
+    /// A version of the directory, and the hash of each listener's rights in it.
+    rights: Mutex<(u64, HashMap<(u8, u32), u64>)>,
+}
+
+#[derive(Debug, Default)]
+struct Times {
+    /// When the last id was given out.
+    asked: Option<Duration>,
+    latest: Duration,
+    for_administrators: BTreeMap<ChangeTopic, Duration>,
+    for_accounts: BTreeMap<ChangeTopic, Duration>,
+    projects: BTreeMap<ScopeId, ProjectTimes>,
+    pruned: Duration,
+}
+
+#[derive(Debug, Default)]
+struct ProjectTimes {
+    latest: Duration,
+    parts: BTreeMap<(Option<Permission>, ChangeTopic), Duration>,
+    repositories: BTreeMap<RepositoryName, Duration>,
+}
+
+impl Times {
+    fn has_listeners(&self, now: Duration) -> bool {
+        self.asked.is_some_and(|asked| now.saturating_sub(asked) <= KEPT)
+    }
+
+    fn project(&mut self, scope: ScopeId, now: Duration) -> &mut ProjectTimes {
+        let project = self.projects.entry(scope).or_default();
+        project.latest = now;
+        project
+    }
+
+    fn note(&mut self, hint: Hint, now: Duration) {
+        self.latest = now;
+        match hint {
+            Hint::Administrators(topic) => drop(self.for_administrators.insert(topic, now)),
+            Hint::Accounts(topic) => drop(self.for_accounts.insert(topic, now)),
+            Hint::Project(scope, permission, topic) => {
+                self.project(scope, now).parts.insert((permission, topic), now);
+            }
+            Hint::Repository(scope, name) => {
+                let ProjectTimes { parts, repositories, .. } = self.project(scope, now);
+                parts.insert((Some(LIST_ARTIFACTS), ChangeTopic::Images), now);
+                repositories.insert(name, now);
+                if repositories.len() > REPOSITORIES {
+                    let oldest = repositories.iter().min_by_key(|(_, at)| **at).map(|(name, _)| name.clone());
+                    oldest.and_then(|oldest| repositories.remove(&oldest));
+                }
+            }
+        }
+    }
+
+    fn since(&self, after: Duration, book: &DirectorySnapshot, sight: &Sight) -> (Vec<ChangeTopic>, Vec<String>) {
+        if self.latest < after {
+            return Default::default();
+        }
+        let sees_all = sight.sees_all(book);
+        let for_accounts = self.for_accounts.iter().filter(|_| sight.holder() != PrincipalKind::Anonymous);
+        let general = self.for_administrators.iter().filter(|_| sees_all).chain(for_accounts);
+        let mut topics: BTreeSet<_> = general.filter(|(_, at)| **at >= after).map(|(topic, _)| *topic).collect();
+        let mut projects = BTreeSet::new();
+        for (scope, times) in self.projects.iter().filter(|(_, times)| times.latest >= after) {
+            let Some(project) = book.project_of(scope) else {
+                // It was deleted, or lost its name. Others who saw it notice that their rights changed.
+                topics.extend(sees_all.then_some(ChangeTopic::All));
+                continue;
+            };
+            let may = |permission| sight.has(book, permission, &project.name);
+            let parts = times.parts.iter().filter(|(_, at)| **at >= after).map(|(part, _)| *part);
+            let mut seen: Vec<_> =
+                parts.filter(|(needs, _)| sees_all || needs.is_some_and(may)).map(|(_, topic)| topic).collect();
+            if !seen.contains(&ChangeTopic::Images) {
+                let visible = sight.repositories(book, LIST_ARTIFACTS, Some(&project.name));
+                let has_any = times.repositories.iter().any(|(name, at)| *at >= after && visible.has(name));
+                seen.extend(has_any.then_some(ChangeTopic::Images));
+            }
+            if !seen.is_empty() {
+                projects.insert(project.name.to_string());
+            }
+            topics.extend(seen);
+        }
+        (topics.into_iter().collect(), projects.into_iter().collect())
+    }
+}
+
+impl Journal {
+    pub(super) fn new(entropy: &dyn Entropy) -> Self {
+        let mut offset = [0; 16];
+        entropy.fill(&mut offset);
+        Self { offset: u128::from_le_bytes(offset), times: Mutex::default(), rights: Mutex::default() }
+    }
+
+    /// The time is read under the lock, so a change is never dated before an id that was given without it.
+    fn times(&self, clock: &dyn Clock) -> (MutexGuard<'_, Times>, Duration) {
+        let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = clock.monotonic();
+        if now.saturating_sub(times.pruned) > KEPT {
+            times.pruned = now;
+            times.projects.retain(|_, project| now.saturating_sub(project.latest) <= KEPT);
+        }
+        (times, now)
+    }
+
+    /// Whether anybody holds an id that is still good.
+    pub(super) fn has_listeners(&self, clock: &dyn Clock) -> bool {
+        let (times, now) = self.times(clock);
+        times.has_listeners(now)
+    }
+
+    /// Notes changes, if anybody can still ask for them.
+    pub(super) fn note(&self, hints: impl IntoIterator<Item = Hint>, clock: &dyn Clock) {
+        let (mut times, now) = self.times(clock);
+        if times.has_listeners(now) {
+            hints.into_iter().for_each(|hint| times.note(hint, now));
+        }
+    }
+
+    /// What the caller may learn of the changes since the id `after`; nothing without one.
+    pub(super) fn since(
+        &self,
+        after: Option<&str>,
+        book: &DirectorySnapshot,
+        sight: &Sight,
+        clock: &dyn Clock,
+    ) -> HintsSince {
+        let rights = self.rights_of(book, sight);
+        let (mut times, now) = self.times(clock);
+        times.asked = Some(now);
+        let known = after.and_then(|id| self.read_id(id, now));
+        let (topics, projects) = match (after, known) {
+            (None, _) => Default::default(),
+            (_, Some((after, then))) if then == rights => times.since(after, book, sight),
+            (Some(_), _) => (vec![ChangeTopic::All], Vec::new()),
+        };
+        let id = format!("{:032x}-{rights:016x}", self.offset.wrapping_add(now.as_nanos()));
+        let rights_changed = known.is_some_and(|(_, then)| then != rights);
+        HintsSince { hints: ChangeHints { id, topics, projects }, rights_changed }
+    }
+
+    /// The moment and the hash of rights in an id that is still good.
+    fn read_id(&self, id: &str, now: Duration) -> Option<(Duration, u64)> {
+        let (moment, rights) = id.split_once('-')?;
+        let nanos = u128::from_str_radix(moment, 16).ok()?.wrapping_sub(self.offset);
+        let moment = Duration::from_nanos(u64::try_from(nanos).ok()?);
+        (now.checked_sub(moment)? <= KEPT).then_some((moment, u64::from_str_radix(rights, 16).ok()?))
+    }
+
+    fn rights_of(&self, book: &DirectorySnapshot, sight: &Sight) -> u64 {
+        let holder = match sight.holder() {
+            PrincipalKind::Anonymous => (0, 0),
+            PrincipalKind::Operator => (1, 0),
+            PrincipalKind::User(id) => (2, id),
+            PrincipalKind::Robot(id) => (3, id),
+        };
+        let cache = || {
+            let mut cache = self.rights.lock().unwrap_or_else(PoisonError::into_inner);
+            if cache.0 != book.last() {
+                *cache = (book.last(), HashMap::new());
+            }
+            cache
+        };
+        let known = cache().1.get(&holder).copied();
+        known.unwrap_or_else(|| {
+            let hash = hash_of_rights(book, sight);
+            cache().1.insert(holder, hash);
+            hash
+        })
+    }
+}
+
+/// A hash of the projects that the caller knows of, and of its own rights in them.
+fn hash_of_rights(book: &DirectorySnapshot, sight: &Sight) -> u64 {
+    if sight.sees_all(book) {
+        return 0;
+    }
+    let (mut hasher, holder) = (DefaultHasher::new(), sight.holder());
+    if let PrincipalKind::Robot(id) = holder {
+        book.robot_by_id(id).map(|robot| &robot.is.is.permissions).hash(&mut hasher);
+    }
+    for project in book.projects().filter(|project| rights::knows_of(book, holder, project)) {
+        (project.scope.0, project.settings.public).hash(&mut hasher);
+        let PrincipalKind::User(id) = holder else { continue };
+        for (key, member) in book.memberships(&project.scope, id) {
+            key.repositories.hash(&mut hasher);
+            for role in &member.roles {
+                (role, book.role_by_id(*role).map(|custom| &custom.is.permissions)).hash(&mut hasher);
+            }
+        }
+    }
+    hasher.finish()
+}

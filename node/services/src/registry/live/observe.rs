@@ -1,0 +1,232 @@
+//! Finds out what has changed, and notes it in the journal. State: how far records, jobs and the mesh were seen.
+//!
+//! There is no task for this. Listeners look, a few times a second between them, so nothing runs while nobody listens.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::Duration;
+
+use mesh::member::MeshSnapshot;
+use protocol::RepositoryName;
+use protocol::record::governed::LabelAssignmentKey;
+use protocol::record::{Record, RecordKind, ScopeId};
+use protocol::view::Topic;
+use storage::audit::{AuditFilter, AuditOrder};
+use storage::meta::MetaError;
+use tokio::sync::Mutex;
+use wire::live::ChangeTopic;
+use wire::membership::PendingJoins;
+
+use super::HintsSince;
+use super::journal::Hint;
+use crate::auth::PrincipalKind;
+use crate::directory::DirectorySnapshot;
+use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
+use crate::registry::{InternalFault, Registry};
+
+/// The least time between two looks.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Records read at once, and such pages in one look. The next look goes on from there.
+const PAGE: usize = 256;
+const PAGES: usize = 16;
+
+/// The newest entries of the audit log whose projects get a hint.
+const AUDITED: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct Observer {
+    records: Mutex<Option<RecordsSeen>>,
+    site: Mutex<Option<SiteSeen>>,
+}
+
+#[derive(Debug)]
+struct RecordsSeen {
+    at: Duration,
+    /// The last one, in the order of arrival.
+    place: u64,
+}
+
+#[derive(Debug)]
+struct SiteSeen {
+    at: Duration,
+    jobs: u64,
+    mesh: u64,
+    /// The store's count of commits, and the pending joins as of that.
+    pending: (u64, PendingJoins),
+    /// Whether the site has no link, and whether it refuses changes.
+    condition: (bool, bool),
+}
+
+impl Registry {
+    /// What the caller may learn of the changes that were found since it got the id `after`.
+    pub fn changes_since(&self, sight: &Sight, after: Option<&str>) -> HintsSince {
+        self.directory.read(|book| self.live.journal.since(after, book, sight, &*self.clock))
+    }
+
+    /// Looks for changes, unless another listener just did. It may be cancelled at any point.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn look_for_changes(&self, sight: &Sight) -> Result<(), InternalFault> {
+        self.look_at_records().await?;
+        if sight.holder() != PrincipalKind::Anonymous {
+            self.look_at_site().await;
+        }
+        Ok(())
+    }
+
+    /// Announces a change that writes no record, to administrators.
+    pub fn announce(&self, topic: ChangeTopic) {
+        self.hint([Hint::Administrators(topic)]);
+    }
+
+    /// Announces a change of a repository that writes no record.
+    pub fn announce_repository(&self, permit: &ProjectPermit, repository: RepositoryName) {
+        self.hint([Hint::Repository(permit.project().scope, repository)]);
+    }
+
+    /// Announces that the audit log has so many new entries.
+    pub async fn announce_audit(&self, entries: u64) {
+        const READ: Option<Permission> = Some(Permission::new(Resource::Log, Verb::List));
+        if entries == 0 || !self.live.journal.has_listeners(&*self.clock) {
+            return;
+        }
+        let limit = usize::try_from(entries).map_or(AUDITED, |entries| entries.min(AUDITED));
+        let page = self.upkeep.audit().page(AuditFilter::default(), AuditOrder::NewestFirst, 0, limit).await;
+        let scopes = page.unwrap_or_default().entries.into_iter().filter_map(|entry| entry.told.scope);
+        let of_projects = scopes.map(|scope| Hint::Project(scope, READ, ChangeTopic::Audit));
+        self.hint(of_projects.chain([Hint::Administrators(ChangeTopic::Audit)]));
+    }
+
+    pub(super) fn hint(&self, hints: impl IntoIterator<Item = Hint>) {
+        self.live.journal.note(hints, &*self.clock);
+    }
+
+    async fn look_at_records(&self) -> Result<(), MetaError> {
+        let mut guard = self.live.observer.records.lock().await;
+        let (meta, now) = (self.store.meta(), self.clock.monotonic());
+        let Some(seen) = guard.as_mut().filter(|_| self.live.journal.has_listeners(&*self.clock)) else {
+            *guard = Some(RecordsSeen { at: now, place: self.last_place().await? });
+            return Ok(());
+        };
+        if now.saturating_sub(seen.at) < PAUSE {
+            return Ok(());
+        }
+        seen.at = now;
+        for _ in 0..PAGES {
+            let (held, place) = meta.kept(seen.place, PAGE).await?;
+            if held.is_empty() {
+                break;
+            }
+            // A listener reloads at once, and must find the change in the directory.
+            self.directory.refresh().await?;
+            let trust = ScopeId::trust(meta.trust().mesh());
+            let mut hints: BTreeSet<_> =
+                self.directory.read(|book| held.iter().filter_map(|held| hint_of(&held.record, book, trust)).collect());
+            for held in &held {
+                if self.touches_conflict(&held.record).await? {
+                    hints.insert(Hint::Administrators(ChangeTopic::Mesh));
+                    break;
+                }
+            }
+            self.hint(hints);
+            seen.place = place;
+            ground::workers::breathe().await;
+        }
+        Ok(())
+    }
+
+    /// The place of the newest record, found by bisection: reading all of them takes seconds.
+    async fn last_place(&self) -> Result<u64, MetaError> {
+        let (mut low, mut high) = (0, u64::MAX);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.store.meta().kept(middle, 1).await? {
+                (held, _) if held.is_empty() => high = middle,
+                (_, place) => low = place,
+            }
+        }
+        Ok(low)
+    }
+
+    /// Whether a record may have opened or settled a conflict. This site's own records follow all heads.
+    async fn touches_conflict(&self, record: &Record) -> Result<bool, MetaError> {
+        let (Some(body), Some(topic), meta) = (record.body(), Topic::of(record), self.store.meta()) else {
+            return Ok(false);
+        };
+        if matches!(body.kind, RecordKind::MANIFEST | RecordKind::UPSTREAM_TAG) {
+            return Ok(false);
+        }
+        Ok(body.prev.len() > 1 || (record.author() != meta.author() && meta.heads(&topic).await?.len() > 1))
+    }
+
+    async fn look_at_site(&self) {
+        let mut seen = self.live.observer.site.lock().await;
+        let at = self.clock.monotonic();
+        if seen.as_ref().is_some_and(|seen| at.saturating_sub(seen.at) < PAUSE) {
+            return;
+        }
+        let picture = match self.mesh.member() {
+            Some(member) => member.picture().await,
+            None => None,
+        };
+        let commits = *self.store.meta().commits().borrow();
+        let pending = match seen.as_ref().filter(|seen| seen.pending.0 == commits) {
+            Some(seen) => seen.pending.1.clone(),
+            None => self.mesh.pending().await.unwrap_or_default(),
+        };
+        let now = SiteSeen {
+            at,
+            jobs: self.upkeep.jobs().version(),
+            mesh: picture.as_ref().map_or(0, hash_of_links),
+            pending: (commits, pending),
+            condition: (picture.is_some_and(|picture| picture.alone.is_some()), self.refuses_changes()),
+        };
+        if let Some(before) = seen.as_ref() {
+            let changes = [
+                (before.jobs != now.jobs, Hint::Administrators(ChangeTopic::Jobs)),
+                (before.mesh != now.mesh || before.pending.1 != now.pending.1, Hint::Administrators(ChangeTopic::Mesh)),
+                (before.condition != now.condition, Hint::Administrators(ChangeTopic::Node)),
+                (before.condition != now.condition, Hint::Accounts(ChangeTopic::Session)),
+            ];
+            self.hint(changes.into_iter().filter_map(|(has_changed, hint)| has_changed.then_some(hint)));
+        }
+        *seen = Some(now);
+    }
+}
+
+/// Who may learn of a record. A kind that is not named here is for administrators alone.
+fn hint_of(record: &Record, book: &DirectorySnapshot, trust: ScopeId) -> Option<Hint> {
+    let (body, scope) = (record.body()?, record.scope());
+    if scope == trust || body.kind == RecordKind::SITE {
+        return Some(Hint::Administrators(ChangeTopic::Mesh));
+    }
+    if scope == book.mesh_wide() || scope == book.personal() {
+        return Some(Hint::Administrators(ChangeTopic::Access));
+    }
+    let access = |resource, verb| Hint::Project(scope, Some(Permission::new(resource, verb)), ChangeTopic::Access);
+    Some(match body.kind {
+        RecordKind::TAG | RecordKind::UPSTREAM_TAG => Hint::Repository(scope, body.key.as_tag()?.0),
+        RecordKind::MANIFEST => Hint::Repository(scope, body.key.as_manifest()?.0),
+        RecordKind::LABELLED => Hint::Repository(scope, LabelAssignmentKey::read(&body.key)?.repository),
+        RecordKind::PROJECT => access(Resource::Project, Verb::Read),
+        RecordKind::MEMBER => access(Resource::Member, Verb::List),
+        RecordKind::ROBOT => access(Resource::Robot, Verb::List),
+        RecordKind::QUOTA => access(Resource::Quota, Verb::Read),
+        RecordKind::LABEL => access(Resource::Label, Verb::List),
+        _ => Hint::Project(scope, None, ChangeTopic::Access),
+    })
+}
+
+/// A hash of who is there and how. The figures that sites report change all the time: the series announces those.
+fn hash_of_links(picture: &MeshSnapshot) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for site in &picture.sites {
+        let status = site.status.as_ref().map(|status| (&status.fields.version, &status.fields.last_error));
+        let link = site.link.map(|(transport, remote)| (std::mem::discriminant(&transport), remote));
+        (site.key.0, site.fresh, link, site.blamed, status).hash(&mut hasher);
+    }
+    (picture.refused_by.len(), picture.limited.len()).hash(&mut hasher);
+    hasher.finish()
+}

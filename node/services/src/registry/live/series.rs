@@ -1,0 +1,174 @@
+//! Samples the node's figures into its history, and keeps that in a file. State: the history and the last sample.
+//!
+//! The file is written a quarter of an hour after clients or transfers were counted, and when the node stops. So a quiet
+//! node writes nothing, and a crash loses the steps since the last write.
+
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use ground::telemetry::Metrics;
+use storage::note::Note;
+use wire::live::{ChangeTopic, NodeSeries};
+
+use super::history::{AMOUNTS, Figures, History, STEP, SeriesRange};
+use crate::policy::AdminPermit;
+use crate::registry::Registry;
+
+const SAVED_AFTER: Duration = Duration::from_secs(15 * 60);
+
+/// A sample that is at most this late still belongs to the step that has just ended.
+const LATE: u64 = 2;
+
+/// Most steps that are filled in when a busy machine has skipped samples.
+const SKIPPED: u64 = 60;
+
+#[derive(Debug, Default)]
+pub(super) struct Recorder {
+    samples: Mutex<Samples>,
+    file: OnceLock<Note>,
+}
+
+#[derive(Debug, Default)]
+struct Samples {
+    history: History,
+    /// The counters as of the last sample.
+    counted: Figures,
+    /// Its step and its monotonic time.
+    last: Option<(u64, Duration)>,
+    /// Since when there are amounts that the file lacks.
+    unsaved: Option<Duration>,
+}
+
+impl Recorder {
+    fn samples(&self) -> MutexGuard<'_, Samples> {
+        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Samples {
+    /// Takes the counters and levels at the end of a step.
+    fn take(&mut self, now: Figures, step: u64, monotonic: Duration) {
+        let mut figures = now;
+        figures[..AMOUNTS].fill(0);
+        if let Some((last, at)) = self.last {
+            // The wall clock may have jumped instead: then the monotonic one has not moved as far.
+            let passed = monotonic.saturating_sub(at).as_secs() / STEP.as_secs() + 1;
+            if step.saturating_sub(last) <= passed.min(SKIPPED) {
+                (last + 1..step).for_each(|skipped| self.history.add(skipped, &figures));
+            }
+        }
+        for at in 0..AMOUNTS {
+            figures[at] = now[at].saturating_sub(self.counted[at]);
+        }
+        if figures[..AMOUNTS].iter().any(|amount| *amount > 0) {
+            self.unsaved.get_or_insert(monotonic);
+        }
+        self.history.add(step, &figures);
+        (self.counted, self.last) = (now, Some((step, monotonic)));
+    }
+}
+
+impl Registry {
+    /// The history of this node's figures.
+    pub fn series(&self, _permit: &AdminPermit, range: SeriesRange) -> NodeSeries {
+        self.live.series.samples().history.series(range, self.now())
+    }
+
+    /// Reads the history from its file, before the first sample. A node starts without one that can't be read.
+    pub async fn open_series(&self, file: Note) {
+        let file = self.live.series.file.get_or_init(|| file).clone();
+        let read = move || file.read().map(|bytes| bytes.and_then(|bytes| History::decode(&bytes)));
+        match self.scope.run_blocking("read the series", read).await {
+            Ok(Ok(Some(history))) => self.live.series.samples().history = history,
+            Ok(Err(error)) => tracing::warn!(%error, "the history of this node's figures can't be read"),
+            Ok(Ok(None)) | Err(_) => {}
+        }
+    }
+
+    /// Takes a sample at the end of each step, for as long as it is polled.
+    pub async fn keep_series(&self, metrics: &Metrics) {
+        const MILLIS: u64 = STEP.as_secs() * 1000;
+        loop {
+            self.clock.sleep(Duration::from_millis(MILLIS - self.now().0 % MILLIS)).await;
+            self.sample_series(metrics).await;
+            let unsaved = self.live.series.samples().unsaved;
+            if unsaved.is_some_and(|since| self.clock.monotonic().saturating_sub(since) >= SAVED_AFTER) {
+                let registry = self.clone();
+                let _ = self.scope.run_blocking("write the series", move || registry.save_series()).await;
+            }
+        }
+    }
+
+    /// Adds what was counted since the last sample to the history.
+    pub async fn sample_series(&self, metrics: &Metrics) {
+        let step = self.now().as_secs().saturating_sub(LATE) / STEP.as_secs();
+        let Ok(status) = self.upkeep.status().await else { return };
+        let sites = self.mesh.shown().await.sites;
+        let lags = sites.iter().filter(|site| site.fresh).filter_map(|site| Some(site.status.as_ref()?.lag));
+        let (clients, caches) = (metrics.client_totals(), self.mirror.totals());
+        let figures = [
+            clients.pulls,
+            clients.pushes,
+            clients.errors,
+            clients.served_bytes,
+            clients.received_bytes,
+            caches.fetched,
+            0,
+            caches.hits,
+            caches.misses,
+            clients.cache_saved_bytes,
+            status.counts.bytes,
+            status.disk.available,
+            lags.max().unwrap_or(0),
+            sites.iter().filter(|site| site.is_away()).count() as u64,
+        ];
+        self.live.series.samples().take(figures, step, self.clock.monotonic());
+        self.announce(ChangeTopic::Node);
+        if sites.len() > 1 {
+            self.announce(ChangeTopic::Mesh);
+        }
+    }
+
+    /// Writes the history to its file, unless the disk is full or has failed. Blocks on the disk.
+    pub fn save_series(&self) {
+        self.live.series.samples().unsaved = None;
+        let Some(file) = self.live.series.file.get() else { return };
+        if self.store.health().read_only().is_some() || self.upkeep.is_refusing_uploads() {
+            return;
+        }
+        let bytes = self.live.series.samples().history.encode();
+        if let Err(error) = bytes.map_err(std::io::Error::other).and_then(|bytes| file.write(&bytes)) {
+            tracing::warn!(%error, "the history of this node's figures can't be written");
+        }
+    }
+
+    /// Whether a repository is the cache of another registry's. The caller holds a permit to pull from it.
+    pub fn is_cached(&self, permit: &crate::policy::Permit<crate::policy::PullRight>) -> bool {
+        self.directory.read(|book| {
+            let project = permit.project().and_then(|scope| book.project_of(&scope));
+            project.is_some_and(|project| book.stands_for_others(&project.name))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn skipped_samples_are_no_downtime_but_a_jump_of_the_clock_is_a_gap() {
+        let mut samples = Samples::default();
+        let mut take = |pulls, step: u64, seconds| {
+            let mut figures = [0; 14];
+            (figures[0], figures[AMOUNTS]) = (pulls, seconds);
+            samples.take(figures, 1000 + step, Duration::from_secs(seconds));
+            samples.unsaved.map(|since| since.as_secs())
+        };
+        assert_eq!(take(0, 0, 10), None, "a level alone is no reason to write");
+        assert_eq!([take(5, 2, 30), take(6, 5, 40)], [Some(30); 2]);
+        let pulls = samples.history.series(SeriesRange::Hour, Timestamp(10_060_000)).series.pulls;
+        assert_eq!(pulls[354..], [Some(0), Some(0), Some(5), None, None, Some(1)]);
+    }
+}

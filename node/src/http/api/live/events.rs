@@ -1,0 +1,155 @@
+//! Hints of changes as server-sent events. State: the places of open streams. Each stream has one task, which keeps no
+//! password.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http::{HeaderValue, StatusCode};
+use http_body::Frame;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, Interval, MissedTickBehavior};
+use wire::live::{ChangeHints, ChangeTopic};
+
+use crate::auth::{CheckedCaller, PrincipalKind};
+use crate::http::api::ask::Ask;
+use crate::http::api::error;
+use crate::http::body::Body;
+use crate::http::error::Error;
+use crate::http::{AppState, Response, surveys};
+use crate::policy::Sight;
+use crate::workers::places::{WorkLimits, WorkSlots};
+
+const MEDIA_TYPE: &str = "text/event-stream";
+
+/// Changes within this time become one event.
+const TICK: Duration = Duration::from_millis(250);
+
+/// Heartbeats keep this pace whatever changes, so that their timing tells nothing.
+const HEARTBEAT: Duration = Duration::from_secs(8);
+
+/// How soon a browser connects again, in milliseconds.
+const RETRY: u32 = 1000;
+
+const STREAMS: WorkLimits = WorkLimits { places: 128, places_each: 16, waiting: 0, waiting_each: 0 };
+
+/// Visitors have places of their own, so they can't use up those of accounts.
+#[derive(Debug)]
+pub(in crate::http) struct StreamPlaces {
+    pub(in crate::http) visitors: WorkSlots,
+    pub(in crate::http) accounts: WorkSlots,
+}
+
+impl StreamPlaces {
+    pub(in crate::http) fn new() -> Self {
+        Self { visitors: WorkSlots::new(STREAMS), accounts: WorkSlots::new(STREAMS) }
+    }
+}
+
+/// Sites exchange whole answers, and this one has no end.
+pub(in crate::http) fn not_forwarded() -> Error {
+    error::bad_request("events can't be streamed through another site: connect to that site, or poll /mesh/changes")
+}
+
+pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, sight) = (ask.call, ask.sight());
+    if call.through().is_some() {
+        return Err(not_forwarded());
+    }
+    if !call.accepts(ACCEPT, MEDIA_TYPE) {
+        let why = "this answer has no end: send Accept: text/event-stream, or poll /mesh/changes";
+        return Err(Error::new(StatusCode::NOT_ACCEPTABLE, "UNSUPPORTED", why));
+    }
+    let query = call.query()?;
+    // A browser that connects again repeats the URL, and adds the header.
+    let after = call.header("last-event-id").or(query.one("after")?).filter(|id| !id.is_empty());
+    let places = &call.app.streams;
+    let places = if sight.holder() == PrincipalKind::Anonymous { &places.visitors } else { &places.accounts };
+    let full = |_| Error::too_many(30, "too many event streams are open: close one, or poll /mesh/changes");
+    let place = places.take(surveys::party(call)).await.map_err(full)?;
+    call.registry().look_for_changes(&sight).await?;
+    let first = call.registry().changes_since(&sight, after).hints;
+    let caller = CheckedCaller::new(&call.principal, call.credentials().ok().as_ref());
+    let (sender, receiver) = mpsc::channel(1);
+    let stream = EventStream { app: Arc::clone(&call.app), caller, sight, sender };
+    call.app.parts.scope.spawn("events", async move {
+        let _place = place;
+        tokio::select! {
+            _ = stream.run(first) => {}
+            () = stream.sender.closed() => {}
+            () = stream.app.parts.scope.stopping() => {}
+        }
+    });
+    let mut response = Response::new(Body::routed(axum::body::Body::new(EventBody(receiver))));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    // Otherwise nginx holds events back until its buffer is full.
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    Ok(response)
+}
+
+struct EventStream {
+    app: Arc<AppState>,
+    caller: CheckedCaller,
+    sight: Sight,
+    sender: mpsc::Sender<Bytes>,
+}
+
+impl EventStream {
+    /// Sends events until the caller's session ends, its rights change, or it stops reading.
+    async fn run(&self, first: ChangeHints) -> Option<()> {
+        let parts = &self.app.parts;
+        self.send(&format!("retry: {RETRY}\n"), &first).await?;
+        let (mut after, mut ticks, mut heartbeats) = (first.id, every(TICK), every(HEARTBEAT));
+        loop {
+            let look = async {
+                ticks.tick().await;
+                parts.registry.look_for_changes(&self.sight).await
+            };
+            let is_heartbeat = tokio::select! {
+                biased;
+                _ = heartbeats.tick() => true,
+                looked = look => looked.map(|()| false).ok()?,
+            };
+            let since = parts.registry.changes_since(&self.sight, Some(&after));
+            if !parts.authenticator.still_holds(&self.caller) {
+                // The old id: a new one would show the rights that the account has now.
+                return self
+                    .send("", &ChangeHints { id: after, topics: vec![ChangeTopic::All], projects: vec![] })
+                    .await;
+            }
+            if is_heartbeat || !since.hints.topics.is_empty() {
+                self.send("", &since.hints).await?;
+            }
+            if since.rights_changed {
+                return Some(());
+            }
+            after = since.hints.id;
+        }
+    }
+
+    async fn send(&self, fields: &str, hints: &ChangeHints) -> Option<()> {
+        let event = format!("{fields}id: {}\ndata: {}\n\n", hints.id, serde_json::to_string(hints).ok()?);
+        self.sender.send_timeout(event.into(), self.app.parts.settings.idle).await.ok()
+    }
+}
+
+fn every(period: Duration) -> Interval {
+    let mut interval = tokio::time::interval_at(Instant::now() + period, period);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    interval
+}
+
+struct EventBody(mpsc::Receiver<Bytes>);
+
+impl http_body::Body for EventBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        self.0.poll_recv(cx).map(|event| event.map(|bytes| Ok(Frame::data(bytes))))
+    }
+}
