@@ -7,6 +7,7 @@
 mod acme;
 mod check;
 mod host;
+mod in_force;
 pub mod keys;
 pub mod load;
 pub mod origin;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 pub use acme::AcmeConfig;
 pub use check::is_loopback;
 pub use host::{HostPattern, NoHost};
+pub use in_force::KeyOrigins;
 pub use units::{ByteSize, Period};
 
 /// The whole configuration of a node.
@@ -54,6 +56,9 @@ pub struct Config {
     pub mirror: MirrorConfig,
     /// Logs.
     pub log: LogConfig,
+    /// Where the values came from. It is no key.
+    #[serde(skip)]
+    pub origins: KeyOrigins,
 }
 
 /// Where a node listens for other sites that has joined a mesh and is not told where.
@@ -249,6 +254,8 @@ pub struct HttpConfig {
     pub tls: Option<TlsConfig>,
     /// A certificate from Let's Encrypt or another ACME CA, renewed by the node. Setting this accepts the CA's terms of service.
     pub acme: Option<AcmeConfig>,
+    /// Serve the web console at `/ui/` on the main listener.
+    pub console: bool,
     /// How long running requests may take to finish when the node stops.
     pub drain: Period,
 }
@@ -264,6 +271,7 @@ impl Default for HttpConfig {
             names: None,
             tls: None,
             acme: None,
+            console: true,
             drain: Period(Duration::from_secs(30)),
         }
     }
