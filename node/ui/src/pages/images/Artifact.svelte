@@ -1,0 +1,62 @@
+<!-- An artifact, by tag or digest. -->
+<script lang="ts">
+  import { shortDigest } from '@/frame/format';
+  import { projectLink, repositoryLink } from '@/frame/links';
+  import { resource } from '@/frame/resource.svelte';
+  import { go, link } from '@/frame/router.svelte';
+  import { Badge, Load, Notice, Page } from '@/parts';
+  import t from '@text/images';
+  import LabelBadge from '../projects/LabelBadge.svelte';
+  import ArtifactTabs from './ArtifactTabs.svelte';
+  import History from './History.svelte';
+  import { isDigest, loadArtifact, typeName } from './image';
+  import { loadPlace } from './place.svelte';
+  import { removeArtifact } from './remove';
+
+  let { project, repository: path, reference }: { project: string; repository: string; reference: string } = $props();
+
+  const repository = $derived(`${project}/${path}`);
+  const tag = $derived(isDigest(reference) ? undefined : reference);
+  const here = loadPlace(() => ({ project, repository }));
+  const found = resource(() => loadArtifact(repository, reference, { with_tag: true, with_label: true }), {
+    topics: ['images', 'access'],
+  });
+</script>
+
+<Page
+  title={tag ? `${path}:${tag}` : `${path}@${shortDigest(reference)}`}
+  trail={[
+    { label: t.projects, href: link('/projects') },
+    { label: project, href: projectLink(project) },
+    { label: path, href: repositoryLink(repository) },
+  ]}
+>
+  {#snippet badges()}
+    {#if found.data}
+      <Badge>{typeName(found.data.type, found.data.manifest_media_type)}</Badge>
+      {#each found.data.labels as label, index (index)}<LabelBadge {label} />{/each}
+    {/if}
+  {/snippet}
+  {#snippet actions()}
+    {#if found.data && here.data?.may('artifact', 'delete')}
+      <button
+        class="danger"
+        onclick={() => removeArtifact(here.data!, found.data!, () => go(repositoryLink(repository)))}
+      >
+        {t.remove.open}
+      </button>
+    {/if}
+  {/snippet}
+  <Load from={here}>
+    {#snippet children(place)}
+      {#if tag && found.error?.status === 404 && !place.isCache}
+        <Notice tone="warning">{t.artifact.noTag(tag)}</Notice>
+        <History {place} {tag} />
+      {:else}
+        <Load from={found}>
+          {#snippet children(artifact)}<ArtifactTabs {place} {artifact} {tag} />{/snippet}
+        </Load>
+      {/if}
+    {/snippet}
+  </Load>
+</Page>

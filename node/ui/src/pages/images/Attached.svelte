@@ -1,0 +1,54 @@
+<!-- Signatures, SBOMs, reports and whatever else refers to an image. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import { bytes, host, shell } from '@/frame/format';
+  import { resource } from '@/frame/resource.svelte';
+  import { Card, Command, Empty, Load, LocalTable, Notice, Time } from '@/parts';
+  import common from '@text/frame';
+  import words from '@text/images';
+  import { AttachmentReader, MOST_ATTACHMENTS, type Subject } from './attachments';
+  import DigestLink from './DigestLink.svelte';
+
+  let { subject }: { subject: Subject } = $props();
+
+  const t = words.attached;
+  const reader = new AttachmentReader();
+  const found = resource(() => untrack(() => reader.attachments(subject)), { topics: ['images'] });
+  const image = $derived(`${host}/${subject.repository}@${subject.artifact.digest}`);
+</script>
+
+<Card title={t.title}>
+  <Load from={found}>
+    {#snippet children({ items, isCut })}
+      {#if items.some(({ kind }) => kind === 'signature')}
+        <Notice tone="info">{t.notVerified}</Notice>
+        <Command label={t.verify} text={shell`cosign verify --key cosign.pub ${image}`} />
+      {/if}
+      {#if isCut}<Notice tone="warning">{t.cut(MOST_ATTACHMENTS)}</Notice>{/if}
+      <LocalTable
+        label={t.title}
+        columns={[
+          words.type,
+          words.digest,
+          words.artifact.artifactType,
+          { label: words.size, end: true },
+          words.pushed,
+        ]}
+        rows={items}
+      >
+        {#snippet row({ kind, digest, types, size, created, problem })}
+          <td class="nowrap">{t.kinds[kind]}</td>
+          <td><DigestLink repository={subject.repository} {digest} /></td>
+          <td>
+            {#each types as type (type)}<div><code>{type}</code></div>{:else}{problem}{/each}
+          </td>
+          <td class="end">{size === undefined ? common.none : bytes(size)}</td>
+          <td><Time at={created} /></td>
+        {/snippet}
+        {#snippet empty()}
+          <Empty text={t.none}><Command label={t.sign} text={shell`cosign sign --key cosign.key ${image}`} /></Empty>
+        {/snippet}
+      </LocalTable>
+    {/snippet}
+  </Load>
+</Card>

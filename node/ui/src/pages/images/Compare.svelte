@@ -1,0 +1,40 @@
+<!-- Chooses two tags or digests, as `a` and `b` in the address. Without them, the two newest images. -->
+<script lang="ts">
+  import type { Api } from '@/api/client';
+  import { address, changedLink, go } from '@/frame/router.svelte';
+  import { Card, Empty, Field } from '@/parts';
+  import words from '@text/images';
+  import Comparison from './Comparison.svelte';
+
+  let { repository, newest }: { repository: string; newest: Api['RepositoryTag'][] } = $props();
+
+  const t = words.compare;
+  const names = $derived(newest.map(({ name }) => name));
+  const a = $derived(address.value('a') || (newest.find(({ digest }) => digest !== newest[0].digest)?.name ?? ''));
+  const b = $derived(address.value('b') || (names[0] ?? ''));
+  let from = $derived(a);
+  let to = $derived(b);
+
+  function onsubmit(event: SubmitEvent) {
+    event.preventDefault();
+    go(changedLink({ a: from.trim(), b: to.trim() }));
+  }
+</script>
+
+<Card>
+  <form class="row" {onsubmit}>
+    <Field label={t.from} suggestions={names} required bind:value={from} />
+    <Field label={t.to} suggestions={names} required bind:value={to} />
+    <button class="primary">{t.submit}</button>
+  </form>
+  {#if !a || !b}<Empty text={t.choose} />{/if}
+</Card>
+{#if a && b}
+  {#key `${a} ${b}`}<Comparison {repository} {a} {b} />{/key}
+{/if}
+
+<style>
+  form {
+    align-items: end;
+  }
+</style>

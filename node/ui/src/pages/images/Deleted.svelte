@@ -1,0 +1,53 @@
+<!-- Deleted projects, and the deleted images that a site still holds. -->
+<script lang="ts">
+  import { api, at, body } from '@/api/client';
+  import { notify } from '@/frame/feedback.svelte';
+  import { resource } from '@/frame/resource.svelte';
+  import { address } from '@/frame/router.svelte';
+  import { Field, FormDialog, Load, Notice, Page, SitePicker } from '@/parts';
+  import words from '@text/images';
+  import DeletedProjects from './DeletedProjects.svelte';
+  import HeldImages from './HeldImages.svelte';
+  import { splitImageName } from './image';
+  import { restoreImage } from './restore';
+
+  const t = words.deleted;
+  const site = $derived(address.value('site'));
+  const found = resource(
+    async () => {
+      const asked = site;
+      const options = { params: { query: { limit: 1_000 } }, ...at(asked) };
+      return { ...(await body(api.GET('/mesh/node/deleted', options))), asked };
+    },
+    { topics: ['images', 'access'], every: 15_000 },
+  );
+
+  let name = $state<string>();
+
+  async function restoreByName() {
+    const image = splitImageName(name!.trim());
+    if (!image) throw new Error(t.badName);
+    notify(await restoreImage(image.repository, [image.reference], { site }));
+  }
+</script>
+
+<Page title={t.title} lead={t.lead}>
+  {#snippet actions()}
+    <SitePicker />
+    <button onclick={() => (name = '')}>{t.byName}</button>
+  {/snippet}
+  <!-- What another site answered earlier must not pass for this site's. -->
+  <Load from={found.data?.asked === site ? found : { ...found, data: undefined }}>
+    {#snippet children({ projects, images, more })}
+      {#if more}<Notice tone="info">{t.cut}</Notice>{/if}
+      <HeldImages {images} {projects} {site} />
+      <DeletedProjects {projects} />
+    {/snippet}
+  </Load>
+</Page>
+
+{#if name !== undefined}
+  <FormDialog title={t.byName} submit={words.restore} action={restoreByName} onclose={() => (name = undefined)}>
+    <Field label={t.image} hint={t.byNameHint} required bind:value={name} />
+  </FormDialog>
+{/if}

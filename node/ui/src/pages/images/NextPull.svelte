@@ -1,0 +1,46 @@
+<!-- How a cache would answer a pull of a tag now. -->
+<script lang="ts">
+  import { api, body, repositoryPath } from '@/api/client';
+  import { duration } from '@/frame/format';
+  import { resource } from '@/frame/resource.svelte';
+  import { Badge, Card, Load } from '@/parts';
+  import common from '@text/frame';
+  import words from '@text/images';
+  import { projectPath } from '../projects/project';
+
+  let { repository, tag }: { repository: string; tag: string } = $props();
+
+  const t = words.sites;
+  const found = resource(
+    () => {
+      const params = {
+        ...projectPath(repositoryPath(repository).project_name),
+        query: { image: `${repository}:${tag}` },
+      };
+      return body(api.GET('/mesh/projects/{project_name_or_id}/why-pull', { params }));
+    },
+    { every: 10_000 },
+  );
+</script>
+
+<Card title={t.next(tag)}>
+  <Load from={found}>
+    {#snippet children({ then, upstreams, asked_seconds_ago: age })}
+      <dl class="facts">
+        <dt>{t.then}</dt>
+        <dd>{then}</dd>
+        <dt>{t.upstreams}</dt>
+        <dd>
+          {#each upstreams as { name, left_alone }, index (index)}
+            <div class="row">
+              {name}
+              {#if left_alone}<Badge tone="warning">{t.paused}</Badge>{/if}
+            </div>
+          {/each}
+        </dd>
+        <dt>{t.checked}</dt>
+        <dd>{age == null ? common.never : t.ago(duration(age))}</dd>
+      </dl>
+    {/snippet}
+  </Load>
+</Card>

@@ -1,0 +1,31 @@
+import GitMerge from '@lucide/svelte/icons/git-merge';
+import Trash from '@lucide/svelte/icons/trash';
+import type { PageRoute } from '@/frame/pages';
+import t from '@text/menu';
+
+export default [
+  {
+    path: '/images/:project/*repository',
+    audience: 'anybody',
+    load: () => import('./Repository.svelte'),
+    under: '/projects',
+  },
+  {
+    path: '/images/:project/*repository@:reference',
+    audience: 'anybody',
+    load: () => import('./Artifact.svelte'),
+    under: '/projects',
+  },
+  {
+    path: '/conflicts',
+    audience: 'admin',
+    load: () => import('./Conflicts.svelte'),
+    menu: { label: t.conflicts, icon: GitMerge, group: 'images', order: 3 },
+  },
+  {
+    path: '/deleted',
+    audience: 'admin',
+    load: () => import('./Deleted.svelte'),
+    menu: { label: t.deleted, icon: Trash, group: 'images', order: 4 },
+  },
+] satisfies PageRoute[];

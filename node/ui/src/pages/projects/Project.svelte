@@ -1,0 +1,79 @@
+<!-- A project, with the tabs that the user may see. -->
+<script lang="ts">
+  import { api, body } from '@/api/client';
+  import { bytes } from '@/frame/format';
+  import { resource } from '@/frame/resource.svelte';
+  import { projectRights } from '@/frame/rights.svelte';
+  import { link } from '@/frame/router.svelte';
+  import { Badge, Load, Meter, Page, Tabs } from '@/parts';
+  import t from '@text/projects';
+  import ProjectAudit from '../access/ProjectAudit.svelte';
+  import ProjectMembers from '../access/ProjectMembers.svelte';
+  import ProjectRobots from '../access/ProjectRobots.svelte';
+  import LabelList from './LabelList.svelte';
+  import { isCache, isPublic, loadProject, projectPath } from './project';
+  import Repositories from './Repositories.svelte';
+  import Settings from './Settings.svelte';
+
+  let { project: name }: { project: string } = $props();
+
+  const found = resource(
+    async () => {
+      const [project, { quota }] = await Promise.all([
+        loadProject(name),
+        body(api.GET('/projects/{project_name_or_id}/summary', { params: projectPath(name) })),
+      ]);
+      return { project, quota: quota && { used: quota.used.storage, limit: quota.hard.storage } };
+    },
+    { topics: ['access', 'images'] },
+  );
+  const may = projectRights(() => found.data?.project.project_id);
+</script>
+
+<Page title={name} trail={[{ label: t.title, href: link('/projects') }]}>
+  {#snippet badges()}
+    {const project = $derived(found.data?.project)}
+    {#if project}
+      <Badge tone={isPublic(project) ? 'info' : 'neutral'}>{isPublic(project) ? t.public : t.private}</Badge>
+      {#if isCache(project)}<Badge>{t.cacheOf(project.registries ?? [])}</Badge>{/if}
+    {/if}
+  {/snippet}
+  {#snippet actions()}
+    {const quota = $derived(found.data?.quota)}
+    {#if quota && quota.limit > 0}
+      <Meter value={quota.used} max={quota.limit} text={t.usedOf(bytes(quota.used), bytes(quota.limit))} />
+    {:else if quota?.used}
+      <span class="muted">{t.used(bytes(quota.used))}</span>
+    {/if}
+  {/snippet}
+  <Load from={found}>
+    {#snippet children({ project, quota })}
+      <Tabs
+        tabs={{
+          repositories: t.tabs.repositories,
+          members: may('member', 'list') && t.tabs.members,
+          robots: may('robot', 'list') && t.tabs.robots,
+          labels: may('label', 'list') && t.tabs.labels,
+          audit: may('log', 'list') && t.tabs.audit,
+          settings: may('project', 'update') && t.tabs.settings,
+        }}
+      >
+        {#snippet children(tab)}
+          {#if tab === 'members'}
+            <ProjectMembers {project} />
+          {:else if tab === 'robots'}
+            <ProjectRobots {project} />
+          {:else if tab === 'labels'}
+            <LabelList {project} {may} />
+          {:else if tab === 'audit'}
+            <ProjectAudit {project} />
+          {:else if tab === 'settings'}
+            <Settings {project} limit={quota?.limit ?? -1} {may} />
+          {:else}
+            <Repositories {project} {may} />
+          {/if}
+        {/snippet}
+      </Tabs>
+    {/snippet}
+  </Load>
+</Page>

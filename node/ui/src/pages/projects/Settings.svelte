@@ -1,0 +1,94 @@
+<!-- The settings of a project, and its deletion. -->
+<script lang="ts">
+  import { api, body, type Api } from '@/api/client';
+  import { confirm, notify } from '@/frame/feedback.svelte';
+  import { resource } from '@/frame/resource.svelte';
+  import type { May } from '@/frame/rights.svelte';
+  import { go, link } from '@/frame/router.svelte';
+  import { session } from '@/frame/session.svelte';
+  import { Card, Check, Field, Form } from '@/parts';
+  import common from '@text/frame';
+  import t from '@text/projects';
+  import QuotaField from '../access/QuotaField.svelte';
+  import { restoreProject } from '../images/restore';
+  import CacheSettings from './CacheSettings.svelte';
+  import { edits } from './edits.svelte';
+  import { isCache, isPublic, projectPath } from './project';
+
+  let { project, limit, may }: { project: Api['Project']; limit: number; may: May } = $props();
+
+  const form = edits(() => ({
+    isPublic: isPublic(project),
+    home: project.metadata?.tag_home ?? '',
+    quota: limit,
+  }));
+  const mesh = resource(async () => (session.isAdmin ? body(api.GET('/mesh/sites')) : null));
+  const sites = $derived(mesh.data?.sites.filter(({ standing }) => standing !== 'ended').map(({ site }) => site));
+
+  async function save() {
+    const { isPublic, home, quota } = form.changed;
+    if (isPublic !== undefined || home !== undefined) {
+      const change = { public: isPublic, metadata: { tag_home: home?.trim() } };
+      await api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: change });
+    }
+    if (quota !== undefined) {
+      const query = { reference: 'project', reference_id: String(project.project_id) };
+      const [{ id }] = await body(api.GET('/quotas', { params: { query } }));
+      await api.PUT('/quotas/{id}', { params: { path: { id: String(id) } }, body: { hard: { storage: quota } } });
+    }
+    form.reset();
+    notify(t.settings.saved);
+  }
+
+  const mustBeEmptied = $derived(!session.isAdmin && project.repo_count > 0);
+  const consequence = $derived(project.repo_count ? t.remove.withContent(project.repo_count) : t.remove.empty);
+
+  function remove() {
+    const { name, repo_count } = project;
+    confirm({
+      title: t.remove.question(name),
+      text: consequence,
+      submit: t.remove.open,
+      typed: repo_count ? name : undefined,
+      async action() {
+        // The node refuses the second form if an image has arrived since the question.
+        if (repo_count) await api.DELETE('/mesh/projects/{project_name}', { params: { path: { project_name: name } } });
+        else await api.DELETE('/projects/{project_name_or_id}', { params: projectPath(name) });
+        go(link('/projects'));
+        notify(t.remove.done(name), session.isAdmin ? () => restoreProject(name) : undefined);
+      },
+    });
+  }
+</script>
+
+<div class="columns">
+  <div class="stack">
+    <Card title={t.settings.general}>
+      <Form submit={common.save} action={save}>
+        <Check
+          label={t.isPublic}
+          hint={isCache(project) ? t.publicCacheHint : t.isPublicHint}
+          bind:checked={form.fields.isPublic}
+        />
+        {#if session.isAdmin}
+          {#key limit}<QuotaField label={t.quota} bind:limit={form.fields.quota} />{/key}
+        {/if}
+        {#if !isCache(project)}
+          <Field
+            label={t.settings.tagHome}
+            hint={t.settings.tagHomeHint}
+            suggestions={sites}
+            bind:value={form.fields.home}
+          />
+        {/if}
+      </Form>
+    </Card>
+    {#if may('project', 'delete')}
+      <Card title={t.remove.title}>
+        <p class="muted">{mustBeEmptied ? t.remove.notEmpty : consequence}</p>
+        <div><button class="danger" disabled={mustBeEmptied} onclick={remove}>{t.remove.open}</button></div>
+      </Card>
+    {/if}
+  </div>
+  {#if isCache(project)}<CacheSettings {project} />{/if}
+</div>
