@@ -54,7 +54,12 @@ async function makeProject(site: Site, name: string) {
 }
 
 async function makeUser(site: Site, username: string) {
-  await site.api('POST', '/users', { username, email: `${username}@example.org`, password: PASSWORD });
+  await site.api('POST', '/users', {
+    username,
+    realname: username,
+    email: `${username}@example.org`,
+    password: PASSWORD,
+  });
   return `${username}:${PASSWORD}`;
 }
 
@@ -148,6 +153,7 @@ for (const where of ['office', 'shop'] as const) {
     await press(page, 'New user');
     await field(dialog, 'User name').fill(name);
     await field(dialog, 'E-mail address').fill(`${name}@example.org`);
+    await field(dialog, 'Full name').fill('Cleo');
     await field(dialog, 'Password').fill('weak');
     await press(dialog, 'Create');
     await expect(dialog.getByRole('alert')).toContainText('upper-case');

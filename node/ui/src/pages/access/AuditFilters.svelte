@@ -47,15 +47,17 @@
     { value: 'done', label: t.done },
     { value: 'refused', label: t.refused },
   ])}
-  {#each ['from', 'to'] as const as name (name)}
-    <Field
-      label={t[name]}
-      type="datetime-local"
-      max="9999-12-31T23:59"
-      value={local(name)}
-      onchange={(event) => setTime(name, event.currentTarget.value)}
-    />
-  {/each}
+  <div class="range">
+    {#each ['from', 'to'] as const as name (name)}
+      <Field
+        label={t[name]}
+        type="datetime-local"
+        max="9999-12-31T23:59"
+        value={local(name)}
+        onchange={(event) => setTime(name, event.currentTarget.value)}
+      />
+    {/each}
+  </div>
 </div>
 
 <style>
@@ -67,7 +69,10 @@
   div > :global(*) {
     flex: 1 1 8rem;
   }
-  div > :global(:has([type='datetime-local'])) {
+  div > .range {
+    flex-basis: 25rem;
+  }
+  .range > :global(*) {
     flex-basis: 12rem;
   }
 </style>

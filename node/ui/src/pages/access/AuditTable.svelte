@@ -3,11 +3,10 @@
   import { api, at, containing, paged, type Api } from '@/api/client';
   import { instant } from '@/frame/format';
   import { address, setQuery } from '@/frame/router.svelte';
-  import { Empty, PagedTable, Status, Time } from '@/parts';
+  import { Copy, Empty, PagedTable, Status, Time, type PageQuery } from '@/parts';
   import t from '@text/audit';
   import common from '@text/frame';
   import menu from '@text/menu';
-  import type { PageQuery } from './lists';
 
   let { project, site }: { project?: string; site?: string } = $props();
 
@@ -41,6 +40,7 @@
     );
   }
 
+  const shortened = (resource: string) => resource.replace(/(sha\d+:[0-9a-f]{12})[0-9a-f]{52,}/g, '$1…');
   const codeOf = (entry: Api['AuditLogExt']) => /, refused: (\w+)$/.exec(entry.operation_description)?.[1];
 
   function operationOf({ operation, resource_type }: Api['AuditLogExt']): string {
@@ -72,7 +72,13 @@
     <td>{entry.username}</td>
     <td>{operationOf(entry)}</td>
     <td class="muted">{entry.resource_type.replaceAll('_', ' ')}</td>
-    <td><code>{entry.resource}</code></td>
+    {const short = $derived(shortened(entry.resource))}
+    <td>
+      <div class="row tight">
+        <code title={entry.resource}>{short}</code>
+        {#if short !== entry.resource}<Copy text={entry.resource} />{/if}
+      </div>
+    </td>
     <td>
       {#if entry.operation_result}
         <Status tone="good">{t.done}</Status>

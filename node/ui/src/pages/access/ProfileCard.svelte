@@ -21,7 +21,7 @@
 
 <Card title={t.users.profile}>
   <Form submit={common.save} action={save}>
-    <Field label={t.users.fullName} bind:value={() => realname, (text) => (typed.realname = text)} />
+    <Field label={t.users.fullName} required bind:value={() => realname, (text) => (typed.realname = text)} />
     <Field
       label={t.users.email}
       type="email"

@@ -3,10 +3,9 @@
   import { api, paged, type Api } from '@/api/client';
   import { confirm, notify } from '@/frame/feedback.svelte';
   import type { May } from '@/frame/rights.svelte';
-  import { Card, Empty, PagedTable } from '@/parts';
+  import { Card, Empty, PagedTable, type PageQuery } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
-  import type { PageQuery } from './lists';
   import MemberDialog from './MemberDialog.svelte';
   import { addGrant } from './members';
   import { roleName } from './permissions';

@@ -6,11 +6,10 @@
   import { projectLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { link } from '@/frame/router.svelte';
-  import { Card, Command, Empty, FormDialog, Meter, Notice, Page, PagedTable, Status } from '@/parts';
+  import { Card, Command, Empty, FormDialog, Meter, Notice, Page, PagedTable, Status, type PageQuery } from '@/parts';
   import access from '@text/access';
   import common from '@text/frame';
   import menu from '@text/menu';
-  import type { PageQuery } from './lists';
   import QuotaField from './QuotaField.svelte';
 
   const t = access.quotas;

@@ -93,12 +93,6 @@
           bind:checked={get('self_registration'), set('self_registration')}
         />
       </Card>
-      <Card title={t.audit}>
-        <details>
-          <summary>{t.events(events.length - logged.length)}</summary>
-          <PermissionTable offered={events.map(wordOf)} bind:held={() => logged, log} />
-        </details>
-      </Card>
     </div>
     <div class="stack">
       <Card title={t.projects}>
@@ -118,6 +112,12 @@
           hint={t.quotasHint}
           bind:checked={get('quota_per_project_enable'), set('quota_per_project_enable')}
         />
+      </Card>
+      <Card title={t.audit}>
+        <details>
+          <summary>{t.events(events.length - logged.length)}</summary>
+          <PermissionTable offered={events.map(wordOf)} bind:held={() => logged, log} />
+        </details>
       </Card>
       <Card title={t.maintenance}>
         <Check label={t.readOnly} hint={t.readOnlyHint} bind:checked={get('read_only'), set('read_only')} />

@@ -3,10 +3,9 @@
   import { api, containing, paged } from '@/api/client';
   import { notify } from '@/frame/feedback.svelte';
   import { link } from '@/frame/router.svelte';
-  import { Badge, Empty, Field, FormDialog, PagedTable, Status, Time } from '@/parts';
+  import { Badge, Empty, Field, FormDialog, PagedTable, Status, Time, type PageQuery } from '@/parts';
   import t from '@text/access';
   import common from '@text/frame';
-  import type { PageQuery } from './lists';
   import { signsInAt } from './users';
 
   let draft = $state<Record<'username' | 'realname' | 'email' | 'password', string>>();
@@ -57,7 +56,7 @@
 {#if draft}
   <FormDialog title={t.users.create} submit={common.create} action={create} onclose={() => (draft = undefined)}>
     <Field label={common.userName} bind:value={draft.username} required />
-    <Field label={t.users.fullName} bind:value={draft.realname} />
+    <Field label={t.users.fullName} bind:value={draft.realname} required />
     <Field label={t.users.email} bind:value={draft.email} type="email" required />
     <Field
       label={common.password}

@@ -3,9 +3,6 @@ import { allPages, api, type Api } from '@/api/client';
 import { warn } from '@/frame/feedback.svelte';
 import t from '@text/access';
 
-/** What PagedTable asks for. */
-export type PageQuery = { page: number; page_size: number; sort?: string };
-
 export const allRoles = () => allPages((query) => api.GET('/mesh/roles', { params: { query } }));
 
 export const allProjects = () =>

@@ -11,5 +11,6 @@ export const isBuiltIn = (user: User) => user.user_id === 1;
 export const about = (user: User) => ({ params: { path: { user_id: String(user.user_id) } } });
 
 export function signsInAt(user: User): string {
-  return user.login_at.join(', ') || (user.sysadmin_flag ? t.users.atAuthorities : t.users.atOwnProjects);
+  if (user.login_at.length) return t.users.atNamed(user.login_at);
+  return user.sysadmin_flag ? t.users.atAuthorities : t.users.atOwnProjects;
 }

@@ -35,7 +35,8 @@ export default {
     administrator: 'Administrator',
     loginAt: 'Signs in at',
     atAuthorities: 'Authorities',
-    atOwnProjects: 'Sites with their projects',
+    atOwnProjects: 'Authorities and the projects’ sites',
+    atNamed: (sites: string[]) => lists.format(['Authorities', ...sites]),
     access: 'Access',
     kind: 'Rights',
     everything: 'May do everything',
@@ -61,7 +62,7 @@ export default {
     whereSignsIn: (name: string) => `Where ${name} signs in`,
     sites: 'Sites and labels',
     sitesHint:
-      'Tick none for the default: sites that hold one of the user’s projects, or authorities for an administrator.',
+      'Authorities always let the user sign in. With nothing ticked, so do the sites that hold one of the user’s projects, unless the user is an administrator.',
     sitesWarning:
       'These sites store the hash of the password, and a stolen site exposes it, so name few. Removing one signs the user out everywhere.',
     labelled: (label: string) => `All sites with ${label}`,
@@ -185,7 +186,7 @@ export default {
   },
 
   quotas: {
-    lead: 'How much each project may store. A push that would pass the limit is refused.',
+    lead: 'How much each project may store. A push that would pass the limit is refused. Cached images do not count.',
     off: 'Quotas are switched off, so these limits have no effect.',
     none: 'There are no projects yet.',
     used: 'Used',
