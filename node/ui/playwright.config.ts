@@ -5,17 +5,19 @@ import { execSync } from 'node:child_process';
 const chromium =
   process.env.CHROMIUM ?? execSync('command -v chromium || command -v chromium-browser').toString().trim();
 
+const patience = process.env.CI ? 60_000 : 20_000;
+
 export default defineConfig({
   testDir: 'tests',
   outputDir: process.env.CONSOLE_RESULTS ?? 'test-results',
   workers: Number(process.env.CONSOLE_WORKERS ?? 1),
   // Limits for a hung test, many times what a busy machine needs.
   timeout: 300_000,
-  expect: { timeout: 40_000 },
+  expect: { timeout: patience },
   forbidOnly: !!process.env.CI,
   reporter: 'list',
   use: {
-    actionTimeout: 40_000,
+    actionTimeout: patience,
     viewport: { width: 1360, height: 860 },
     locale: 'en-GB',
     timezoneId: 'UTC',

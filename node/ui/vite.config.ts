@@ -37,6 +37,7 @@ export default defineConfig({
     modulePreload: { polyfill: false },
     reportCompressedSize: false,
     rolldownOptions: {
+      checks: { pluginTimings: false },
       output: {
         codeSplitting: { groups: [{ name: 'shared', test: /svelte\/src|lucide|src\/(api|frame|parts)\/(?!Chart)/ }] },
       },

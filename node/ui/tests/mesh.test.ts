@@ -1,6 +1,6 @@
 // The mesh as administrators see and change it.
 import type { Page } from '@playwright/test';
-import { expect, open, signIn, test } from './kit';
+import { expect, open, test } from './kit';
 import { pushImage } from './kit/images';
 
 const siteRow = (page: Page, name: string) =>
@@ -12,7 +12,11 @@ async function tokenShown(page: Page): Promise<string> {
   return token;
 }
 
-test('three sites are cut and healed while the pages of both sides are open', async ({ page, browser, nodes }) => {
+test('three sites are cut and healed while the pages of both sides are open', async ({
+  page,
+  secondPage: aboard,
+  nodes,
+}) => {
   const office = await nodes.first();
   const ship = await nodes.join(office, 'ship', { labels: { region: 'sea' } });
   await nodes.join(office, 'shop', { labels: { region: 'north' } });
@@ -20,16 +24,13 @@ test('three sites are cut and healed while the pages of both sides are open', as
   await expect(page.getByRole('img', { name: /^Map of 3 sites and [23] links/ })).toBeVisible();
   await expect(siteRow(page, 'ship')).toContainText('Healthy');
 
-  // Cookies do not keep ports apart, so the other side needs a browser of its own.
-  const aboard = await (await browser.newContext()).newPage();
-  await aboard.goto(`${ship.url}/ui/mesh`);
-  await signIn(aboard);
+  await open(aboard, ship, '/mesh');
 
   nodes.cut(ship);
-  await pushImage(office, 'library/chart:2');
   const noticed = { timeout: 120_000 };
   await expect(siteRow(page, 'ship')).toContainText('Away', noticed);
   await expect(aboard.getByText(/This site is cut off from the mesh/)).toBeVisible(noticed);
+  await pushImage(office, 'library/chart:2');
 
   // From the home page to the site, the cause and what it lacks.
   await page.getByRole('link', { name: 'Home' }).click();
@@ -48,7 +49,6 @@ test('three sites are cut and healed while the pages of both sides are open', as
   await expect(aboard.getByText(/This site is cut off from the mesh/)).toHaveCount(0, noticed);
   await aboard.getByRole('button', { name: 'Create invitation' }).click();
   await expect(aboard.getByText(/^portolan mesh join /)).toBeVisible();
-  await aboard.context().close();
 
   await page.getByRole('button', { name: 'Fetch now: library/chart:2' }).click();
   await expect(page.getByText('The site stores every tagged image.')).toBeVisible();
@@ -60,12 +60,12 @@ test('the page of a site asks it through the mesh, and links have figures', asyn
   await open(page, sample.office, '/mesh?tab=links');
   await expect(page.getByRole('row', { name: /shop-hamburg/ }).first()).toContainText(/QUIC\s*[\d.]+\sms/);
   await page.getByRole('link', { name: 'shop-hamburg' }).first().click();
-  await expect(page.getByText(sample.shop.host, { exact: true })).toBeVisible();
+  await expect(page.getByText(sample.shop.url, { exact: true })).toBeVisible();
   await page.getByRole('main').getByRole('link', { name: 'Downloads' }).click();
   await expect(page.getByRole('row', { name: /shop\/till/ }).first()).toContainText(`Site ${sample.office.name}`);
 
   await open(page, sample.shop, '/mesh/sites/plant-porto');
-  await expect(page.getByText(sample.plant.host, { exact: true })).toBeVisible();
+  await expect(page.getByText(sample.plant.url, { exact: true })).toBeVisible();
 });
 
 test('sites are invited, enrolled, labelled, retired and revoked', async ({ page, nodes }) => {
@@ -74,7 +74,7 @@ test('sites are invited, enrolled, labelled, retired and revoked', async ({ page
   await open(page, office, '/mesh');
   await page.getByRole('button', { name: 'Invite a site' }).click();
   await page.getByLabel('Name of the site').fill('kiosk');
-  await page.getByLabel('Labels').fill('region = north, uplink=pier-4');
+  await page.getByRole('textbox', { name: 'Labels' }).fill('region = north, uplink=pier-4');
   await page.getByRole('button', { name: 'Create invitation' }).click();
   const kiosk = nodes.machine('kiosk');
   await kiosk.run('mesh', 'join', await tokenShown(page));

@@ -20,7 +20,9 @@
   <button class="icon menu" aria-label={t.menu} aria-expanded={isMenuOpen} onclick={() => (isMenuOpen = !isMenuOpen)}>
     <Menu />
   </button>
-  <a class="brand" href={link('/')}><img src={logo} alt="" width="24" height="24" />{t.product}</a>
+  <a class="brand" href={link('/')}>
+    <img src={logo} alt="" width="24" height="24" /><span class="wide">{t.product}</span>
+  </a>
   {#if session.info?.site}<span class="site" title={t.thisSite}>{session.info.site}</span>{/if}
   <button class="search" onclick={onsearch} aria-keyshortcuts="Control+K Meta+K">
     <Search /><span class="wide">{t.palette}</span><kbd class="wide" aria-hidden="true">{t.paletteKeys}</kbd>
@@ -100,7 +102,8 @@
       padding: 0 0.6rem;
     }
     .site {
-      padding-left: 0.5rem;
+      padding-left: 0;
+      border: 0;
     }
     .search {
       padding: 0 0.5rem;

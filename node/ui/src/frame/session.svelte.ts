@@ -9,6 +9,7 @@ class Session {
   /** The node's clock minus the browser's, in milliseconds. */
   clockOffset = 0;
   #asked = 0;
+  #hasSignedOut = false;
 
   readonly user = $derived(this.info?.user ?? undefined);
   readonly isAdmin = $derived(this.user?.admin === true);
@@ -19,24 +20,25 @@ class Session {
     return audience === 'anybody' || (audience === 'account' ? !!this.user : this.isAdmin);
   }
 
-  async refresh({ leaving = false } = {}) {
+  async refresh() {
     const number = ++this.#asked;
     const info = await body(api.GET('/mesh/session'));
     if (number !== this.#asked) return;
-    this.expired = !info.user && !leaving && (this.expired || !!this.user);
+    this.expired = !info.user && !this.#hasSignedOut && (this.expired || !!this.user);
     this.clockOffset = info.now - Date.now();
     this.info = info;
   }
 
   async signIn(principal: string, password: string) {
+    this.#hasSignedOut = false;
     await send(new Request('/c/login', { method: 'POST', body: new URLSearchParams({ principal, password }) }));
     await this.refresh();
   }
 
   async signOut() {
+    this.#hasSignedOut = true;
     await send(new Request('/c/log_out'));
-    await this.refresh({ leaving: true });
-    this.expired = false;
+    await this.refresh();
   }
 }
 

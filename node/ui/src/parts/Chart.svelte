@@ -19,14 +19,30 @@
     /** Puts the marks of the axis at powers of two. */
     isBytes?: boolean;
   }
-  let { label, start, stepSeconds, lines, format, isBytes = false }: Props = $props();
+  let { label, start, stepSeconds, lines: given, format, isBytes = false }: Props = $props();
 
   const HEIGHT = 150;
   const TABLE_ROWS = 12;
+  const FEWEST_STEPS = 30;
+  const TIME_MARKS = [1, 2, 5, 10, 15, 30, 60, 180, 360, 720, 1440, 2880, 10_080, 20_160].map(
+    (minutes) => minutes * 60,
+  );
   let width = $state(0);
   let isTableOpen = $state(false);
 
-  const times = $derived(lines[0].values.map((_, index) => start / 1000 + index * stepSeconds));
+  // The history of a young node fills the chart, and is not squeezed against its right edge.
+  const skipped = $derived.by(() => {
+    const { values } = given[0];
+    return Math.max(
+      0,
+      Math.min(
+        values.findIndex((value) => value !== null),
+        values.length - FEWEST_STEPS,
+      ),
+    );
+  });
+  const lines = $derived(given.map((line) => ({ ...line, values: line.values.slice(skipped) })));
+  const times = $derived(lines[0].values.map((_, index) => start / 1000 + (skipped + index) * stepSeconds));
   const data = $derived<uPlot.AlignedData>([times, ...lines.map((line) => line.values)]);
   const shown = (value: number | null | undefined) => (value == null ? t.none : format(value));
   const tick = $derived(
@@ -63,6 +79,7 @@
           ...axis,
           size: 24,
           space: 70,
+          incrs: TIME_MARKS,
           grid: { show: false },
           values: (_, marks) => marks.map((mark) => tick.format(mark * 1000)),
         },
@@ -82,7 +99,7 @@
           fill: index ? undefined : strokes[index].replace('rgb(', 'rgba(').replace(')', ', 0.12)'),
           dash: [[], [5, 3], [2, 2]][index],
           width: 1.5,
-          points: { show: false },
+          points: { size: 4, fill: strokes[index], space: 12 },
           value: (_: uPlot, value: number | null) => shown(value),
         })),
       ],
@@ -120,6 +137,12 @@
     color: var(--muted);
     font-size: 0.75rem;
     text-align: start;
+  }
+  .plot :global(.u-legend .u-series:first-child .u-marker),
+  .plot:not(:hover) :global(.u-legend .u-series:first-child),
+  .plot:not(:hover) :global(.u-legend .u-value),
+  .plot:not(:hover) :global(.u-legend th::after) {
+    display: none;
   }
   .plot :global(.u-legend th) {
     font-weight: 500;

@@ -6,9 +6,10 @@
   import ListPage from './ListPage.svelte';
   import ListTools from './ListTools.svelte';
   import Load from './Load.svelte';
+  import type { PageQuery } from './types';
 
   interface Props extends ListProps<Row> {
-    load: (query: { page: number; page_size: number; sort?: string }, search: string) => Promise<Paged<Row>>;
+    load: (query: PageQuery, search: string) => Promise<Paged<Row>>;
     fresh: Freshness;
   }
   let { load, fresh, ...list }: Props = $props();

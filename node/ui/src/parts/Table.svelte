@@ -122,6 +122,9 @@
     text-align: end;
     white-space: nowrap;
   }
+  tr > :global(.end + :not(.end)) {
+    padding-left: 1.75rem;
+  }
   tr > :global(.end .row) {
     flex-wrap: nowrap;
     justify-content: end;

@@ -23,4 +23,4 @@ export { default as Status } from './Status.svelte';
 export { default as Table } from './Table.svelte';
 export { default as Tabs } from './Tabs.svelte';
 export { default as Time } from './Time.svelte';
-export type { Column, Tone } from './types';
+export type { Column, PageQuery, Tone } from './types';

@@ -2,6 +2,13 @@
 
 export type Tone = 'good' | 'warning' | 'error' | 'info' | 'neutral';
 
+/** What a PagedTable asks for. Name this type in `load`, or the type of the rows is not inferred. */
+export interface PageQuery {
+  page: number;
+  page_size: number;
+  sort?: string;
+}
+
 export type Column =
   | string
   | {

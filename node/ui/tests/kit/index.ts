@@ -12,6 +12,8 @@ export { expect };
 interface PerTest {
   /** For a test that stops, cuts or removes sites: nodes of its own. */
   nodes: Nodes;
+  /** A page with cookies of its own, for a second site: cookies do not keep ports apart. */
+  secondPage: Page;
 }
 
 interface PerWorker {
@@ -36,22 +38,34 @@ export const test = base.extend<PerTest, PerWorker>({
     },
     { scope: 'worker', timeout: 180_000 },
   ],
-  context: async ({ context }, use) => {
-    const complaints: string[] = [];
-    context.on('weberror', (error) => complaints.push(error.error().stack ?? String(error.error())));
-    context.on('console', (message) => {
-      // The browser also logs each refusal of the API and each failed connection. Those are for the pages to show.
-      const isRefusal = message.text().startsWith('Failed to load') && /\/(api|c)\//.test(message.location().url);
-      if (['error', 'warning'].includes(message.type()) && !isRefusal) complaints.push(message.text());
-    });
-    context.on('request', (request) => {
-      if (!/^(blob:)?http:\/\/127\.0\.0\.1:/.test(request.url())) complaints.push(`a request to ${request.url()}`);
-    });
-    if (process.env.CONSOLE_FILES) await serveFrom(process.env.CONSOLE_FILES, context);
-    await use(context);
-    expect(complaints).toEqual([]);
+  context: ({ context }, use) => watched(context, () => use(context)),
+  secondPage: async ({ browser }, use) => {
+    const context = await browser.newContext();
+    await watched(context, async () => use(await context.newPage()));
+    await context.close();
   },
 });
+
+async function watched(context: BrowserContext, use: () => Promise<void>) {
+  const complaints: string[] = [];
+  context.on('weberror', (error) => complaints.push(error.error().stack ?? String(error.error())));
+  context.on('console', (message) => {
+    // The browser also logs each refusal of the API and each failed connection. Those are for the pages to show.
+    const isRefusal = message.text().startsWith('Failed to load') && /\/(api|c)\//.test(message.location().url);
+    if (['error', 'warning'].includes(message.type()) && !isRefusal) complaints.push(message.text());
+  });
+  context.on('request', (request) => {
+    if (!/^(blob:)?http:\/\/127\.0\.0\.1:/.test(request.url())) complaints.push(`a request to ${request.url()}`);
+  });
+  // Svelte's warnings do not say where they come from.
+  await context.addInitScript(() => {
+    const { warn } = console;
+    console.warn = (...words) => warn(...words, new Error().stack);
+  });
+  if (process.env.CONSOLE_FILES) await serveFrom(process.env.CONSOLE_FILES, context);
+  await use();
+  expect(complaints).toEqual([]);
+}
 
 /** Takes the console from a folder that `vite build` wrote, so that trying a change needs no new binary. */
 async function serveFrom(folder: string, context: BrowserContext) {

@@ -10,7 +10,8 @@ export const PASSWORD = 'Compass-rose-1375';
 const BINARY = resolve(process.env.PORTOLAN_BIN ?? '../../target/debug/portolan');
 
 // The tests have a network of their own, so only their workers have to keep apart.
-let nextPort = 5000 + 200 * Number(process.env.TEST_WORKER_INDEX ?? 0);
+// Browsers refuse some ports below 10,100.
+let nextPort = 11_000 + 200 * Number(process.env.TEST_WORKER_INDEX ?? 0);
 
 export class Site {
   readonly port = nextPort++;

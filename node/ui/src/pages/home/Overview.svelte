@@ -59,7 +59,7 @@
         <Figure
           label={t.images}
           value={count(counts.manifests)}
-          note={t.imagesNote(counts.tags, counts.repositories)}
+          note={t.imagesNote(counts.tags)}
           href={link('/projects')}
         />
         <Figure

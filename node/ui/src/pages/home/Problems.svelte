@@ -30,6 +30,7 @@
 
   function placeOf({ kind, site }: Api['MeshProblem']) {
     if (kind === 'disk' || kind === 'damage') return [t.places.storage, link('/storage', { site })];
+    if (kind === 'root_key') return undefined;
     return places[kind] ?? (site && site !== onPageOf ? [site, siteLink(site)] : undefined);
   }
 </script>
@@ -40,19 +41,19 @@
       {#each showsAll ? problems : problems.slice(0, FIRST) as problem, index (index)}
         {const place = $derived(placeOf(problem))}
         <li>
-          <div class="row spread">
-            <div class="row what">
-              <Status tone={tones[problem.severity]} wraps><strong>{problem.summary}</strong></Status>
+          <div class="what">
+            <Status tone={tones[problem.severity]} wraps>
+              <strong>{problem.summary}</strong>
               <Badge tone={tones[problem.severity]}>{t.severities[problem.severity]}</Badge>
               {#if problem.since}<span class="muted small">{t.since} <Time at={problem.since} /></span>{/if}
+            </Status>
+            <div class="stack detail">
+              {#if problem.cause}<p><span class="muted">{t.why}</span> {problem.cause}</p>{/if}
+              <p><span class="muted">{t.next}</span> {problem.advice}</p>
+              {#if problem.command}<Command text={problem.command} />{/if}
             </div>
-            {#if place}<a class="button small" href={place[1]}>{t.open(place[0])}</a>{/if}
           </div>
-          <div class="stack tight detail">
-            {#if problem.cause}<p><span class="muted">{t.why}</span> {problem.cause}</p>{/if}
-            <p><span class="muted">{t.next}</span> {problem.advice}</p>
-            {#if problem.command}<Command text={problem.command} />{/if}
-          </div>
+          {#if place}<a class="button small" href={place[1]}>{t.open(place[0])}</a>{/if}
         </li>
       {/each}
     </ul>
@@ -72,6 +73,10 @@
     list-style: none;
   }
   li {
+    display: flex;
+    flex-wrap: wrap;
+    align-items: start;
+    gap: 0.5rem 0;
     padding: 0.75rem 0;
     border-top: 1px solid var(--line);
   }
@@ -79,7 +84,14 @@
     padding-bottom: 0;
   }
   .what {
-    flex: 1 1 16rem;
+    flex: 1 1 24rem;
+    min-width: 0;
+  }
+  .what strong {
+    margin-right: 0.25rem;
+  }
+  li > a {
+    margin-left: 1.55rem;
   }
   .detail {
     max-width: 52rem;

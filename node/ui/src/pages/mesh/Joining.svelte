@@ -9,8 +9,9 @@
   import t from '@text/mesh';
   import InviteDialog from './InviteDialog.svelte';
   import { parseLabels } from './labels';
+  import type { JudgedSite } from './sites';
 
-  let { authorities }: { authorities: Api['SiteOverview'][] } = $props();
+  let { authorities }: { authorities: JudgedSite[] } = $props();
 
   const site = $derived(address.value('site') || (authorities.find(({ here }) => here) ?? authorities[0])?.site);
   const pending = resource(async () => (site ? body(api.GET('/mesh/pending', at(site))) : undefined), {

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { api, at, body } from '@/api/client';
   import { now } from '@/frame/clock.svelte';
-  import { bytes, count } from '@/frame/format';
+  import { bytes } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
   import { link } from '@/frame/router.svelte';
   import { Badge, Card, Load, Meter, Time } from '@/parts';
@@ -37,8 +37,6 @@
       {/if}
       <dt>{t.lag}</dt>
       <dd><Time at={ago(site.lag)} /></dd>
-      <dt>{t.records}</dt>
-      <dd>{site.status ? count(site.status.records) : common.none}</dd>
       <dt>{t.grantEnds}</dt>
       <dd><Time at={site.standing === 'ended' ? undefined : site.grant_ends} /></dd>
       <dt>{t.nodeKey}</dt>

@@ -4,7 +4,9 @@ import { resource } from '@/frame/resource.svelte';
 import type { Tone } from '@/parts';
 import type t from '@text/mesh';
 
-type Site = Api['SiteOverview'];
+// The client widens the tuple `blamed`, which no page reads.
+type Site = Omit<Api['SiteOverview'], 'blamed'>;
+type Mesh = Pick<Api['MeshOverview'], 'agreed'> & { sites: Site[] };
 export type SiteState = keyof typeof t.states;
 
 export const watchSites = () => resource(() => body(api.GET('/mesh/sites')), { topics: ['mesh'], every: 5_000 });
@@ -16,7 +18,7 @@ export const isMember = (site: Site) => site.standing === 'in' || site.standing 
 export const isAway = (site: Site) => isMember(site) && !site.here && !site.fresh && !site.path;
 
 /** Seconds since a site is known to have been in sync with another. */
-export function lagOf(site: Site, mesh: Api['MeshOverview']): number | undefined {
+export function lagOf(site: Site, mesh: Mesh): number | undefined {
   if (site.here) return mesh.agreed ?? undefined;
   if (!site.status || !isMember(site)) return undefined;
   return site.status.lag + (isAway(site) ? (site.last_seen ?? 0) : 0);
@@ -40,7 +42,7 @@ export interface JudgedSite extends Site {
 }
 
 /** The sites with their states, the worst first. */
-export function judged(mesh: Api['MeshOverview'], all: Api['MeshProblem'][] = []): JudgedSite[] {
+export function judged(mesh: Mesh, all: Api['MeshProblem'][] = []): JudgedSite[] {
   const bySite = Map.groupBy(all, ({ site }) => site);
   const order = Object.keys(TONES);
   return mesh.sites

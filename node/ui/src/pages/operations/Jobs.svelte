@@ -4,7 +4,7 @@
   import { duration } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
   import { address, setQuery } from '@/frame/router.svelte';
-  import { Card, Command, Empty, Load, Page, PagedTable, SitePicker, Tabs, Time } from '@/parts';
+  import { Card, Command, Empty, Load, Page, PagedTable, SitePicker, Tabs, Time, type PageQuery } from '@/parts';
   import common from '@text/frame';
   import t from '@text/operations';
   import JobState from './JobState.svelte';
@@ -25,7 +25,7 @@
             label={t.jobs}
             columns={[t.job, t.state, t.startedBy, t.created, { label: t.took, end: true }]}
             fresh={JOBS}
-            load={({ page, page_size }) =>
+            load={({ page, page_size }: PageQuery) =>
               paged(
                 api.GET('/mesh/jobs', { params: { query: { page, page_size, kind: kind || undefined } }, ...there() }),
               )}

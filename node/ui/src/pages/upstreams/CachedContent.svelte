@@ -3,7 +3,7 @@
   import { api, at, paged } from '@/api/client';
   import { count, host, shell } from '@/frame/format';
   import { projectLink, repositoryLink } from '@/frame/links';
-  import { Card, Command, Empty, PagedTable, Time } from '@/parts';
+  import { Card, Command, Empty, PagedTable, Time, type PageQuery } from '@/parts';
   import t from '@text/upstreams';
   import PrefetchDialog from '../projects/PrefetchDialog.svelte';
 
@@ -21,7 +21,7 @@
     name={project}
     columns={[t.repository, { label: t.images, end: true }, t.changed]}
     fresh={{ topics: ['images'] }}
-    load={(query) =>
+    load={(query: PageQuery) =>
       paged(
         api.GET('/projects/{project_name}/repositories', {
           params: { path: { project_name: project }, query },

@@ -16,13 +16,13 @@
   let { id }: { id: string } = $props();
 
   const site = $derived(address.value('site'));
-  const params = $derived({ path: { id: Number(id) } });
+  const params = $derived({ path: { id } });
   const settings = resource(() => body(api.GET('/registries/{id}', { params, ...at(site) })), { topics: ['access'] });
   const all = watchUsage();
   const usage = $derived(all.data?.find((upstream) => upstream.id === Number(id)));
   let isEditing = $state(false);
 
-  const test = () => attempt(() => api.POST('/registries/ping', { body: params.path, ...at(site) }), t.answered);
+  const test = () => attempt(() => api.POST('/registries/ping', { body: { id: Number(id) }, ...at(site) }), t.answered);
   const limit = (value: number | null | undefined, format = count) => (value ? format(value) : t.unlimited);
 
   function remove(name: string) {

@@ -49,10 +49,10 @@
     const { realms, ...changed }: Partial<typeof form> = Object.fromEntries(Object.entries(form).filter(isChanged));
     const change = { ...changed, realms: realms === undefined ? undefined : wordsOf(realms) };
     const isNewLogin = !!login.secret || login.name !== (old?.credential?.access_key ?? '');
-    let id = old?.id ?? created;
+    let id = old ? String(old.id) : created;
     if (id === undefined) {
       const { response } = await api.POST('/registries', { body: { ...change, type } });
-      id = created = Number(response.headers.get('Location')?.split('/').pop());
+      id = created = response.headers.get('Location')!.split('/').pop()!;
     } else if (Object.keys(changed).length || realms !== undefined) {
       await api.PUT('/registries/{id}', { params: { path: { id } }, body: change });
     }
@@ -65,7 +65,7 @@
   }
 
   /** Set once the upstream exists, in case its login is refused and the form is sent again. */
-  let created: number | undefined;
+  let created: string | undefined;
 </script>
 
 <FormDialog title={old ? t.editTitle(old.name) : t.add} submit={common.save} action={save} {onclose}>
@@ -83,7 +83,7 @@
   {#if login.name}
     <Field
       label={t.secret}
-      hint={old?.credential && t.secretKept}
+      hint={old?.credential ? t.secretKept : undefined}
       type="password"
       autocomplete="new-password"
       bind:value={login.secret}

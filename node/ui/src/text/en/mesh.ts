@@ -22,7 +22,6 @@ export default {
   map: 'Map of the sites',
   mapLabel: (sites: number, links: number) =>
     `Map of ${counted(sites, 'site')} and ${counted(links, 'link')}. The tables have the same facts.`,
-  noRegion: 'No region',
   uplinkGroup: (name: string) => `Uplink ${name}`,
   zoomIn: 'Zoom in',
   zoomOut: 'Zoom out',
@@ -116,7 +115,6 @@ export default {
   connection: 'Connection',
   notConnected: 'None to this site',
   grantEnds: 'Grant ends',
-  records: 'Records',
   nodeKey: 'Node key',
   node: 'Its node',
   nodeLead: 'Asked now, through the mesh.',

@@ -40,7 +40,7 @@
   function currentView(): View {
     if (ownView) return ownView;
     const { left, top, right, bottom } = bounds(layout.places);
-    const scale = Math.min(1.1, width / (right - left + 2 * MARGIN), (height - 30) / (bottom - top + 2 * MARGIN - 40));
+    const scale = Math.min(1, width / (right - left + 2 * MARGIN), (height - 30) / (bottom - top + 2 * MARGIN - 40));
     return { scale, x: (width - (left + right) * scale) / 2, y: (height + 10 - (top + bottom) * scale) / 2 };
   }
 

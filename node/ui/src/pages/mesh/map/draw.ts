@@ -46,12 +46,17 @@ export function draw(pen: Pen, scene: Scene) {
   const isNear = view.scale >= NAMES_FROM;
   pen.lineJoin = 'round';
   pen.textBaseline = 'middle';
-  if (layout.places.some(({ region }) => region)) {
-    for (const region of layout.regions) frame(pen, scene, region, region[0].region || t.noRegion, 74, false);
-  }
-  for (const group of layout.uplinks) frame(pen, scene, group, isNear ? t.uplinkGroup(group[0].uplink) : '', 58, true);
-
+  const outlines = [
+    ...layout.regions.filter(([{ region }]) => region).map((places) => outline(pen, scene, places, false)),
+    ...layout.uplinks.map((places) => outline(pen, scene, places, true)),
+  ];
   const measured = drawLinks(pen, scene);
+  pen.textAlign = 'left';
+  for (const { label, corner, isUplink } of outlines) {
+    pen.font = isUplink ? `10px ${scene.font}` : `600 12px ${scene.font}`;
+    const at = isUplink ? { x: corner.x + 7, y: corner.y + 11 } : { x: corner.x + 2, y: corner.y - 11 };
+    if (isNear || !isUplink) write(pen, scene, label, at, colours.muted);
+  }
   const size = Math.max(3, Math.min(9, view.scale * 20));
   for (const place of layout.places) symbol(pen, scene, scene.sites.get(place.name)!, onScreen(view, place), size);
 
@@ -88,33 +93,34 @@ function measures(link: Api['MeshLink']): string {
   return [...trip, t.rate(bytes(link.sent_per_second + link.received_per_second)), ...loss].join(' · ');
 }
 
+/** Writes on a patch of the background, so that no line runs through the text. */
 function write(pen: Pen, { colours }: Scene, text: string, { x, y }: Point, colour: string) {
-  const shown = text.length > 32 ? `${text.slice(0, 31)}…` : text;
-  pen.lineWidth = 4;
-  pen.strokeStyle = colours.surface;
-  pen.strokeText(shown, x, y);
+  const shown = text.length > 36 ? `${text.slice(0, 35)}…` : text;
+  const { width } = pen.measureText(shown);
+  pen.beginPath();
+  pen.roundRect(x - (pen.textAlign === 'center' ? width / 2 : 0) - 3, y - 8, width + 6, 15, 4);
+  pen.fillStyle = colours.surface;
+  pen.fill();
   pen.fillStyle = colour;
   pen.fillText(shown, x, y);
 }
 
-/** The outline of a region, or the dotted one of an uplink group. */
-function frame(pen: Pen, scene: Scene, places: Place[], label: string, margin: number, isUplink: boolean) {
+/** Draws the outline of a region, or the dotted one of an uplink group. Its label comes after the links. */
+function outline(pen: Pen, { view, colours }: Scene, places: Place[], isUplink: boolean) {
   const { left, top, right, bottom } = bounds(places);
-  const from = onScreen(scene.view, { x: left - margin, y: top - margin + 14 });
-  const to = onScreen(scene.view, { x: right + margin, y: bottom + margin - (isUplink ? 10 : 14) });
+  const margin = isUplink ? 44 : 60;
+  const corner = onScreen(view, { x: left - margin - 20, y: top - margin });
+  const far = onScreen(view, { x: right + margin + 20, y: bottom + margin + 6 });
   pen.beginPath();
-  pen.roundRect(from.x, from.y, to.x - from.x, to.y - from.y, 10);
+  pen.roundRect(corner.x, corner.y, far.x - corner.x, far.y - corner.y, 10);
   pen.lineWidth = 1;
   pen.setLineDash(isUplink ? [2, 3] : []);
-  pen.strokeStyle = isUplink ? scene.colours.edge : scene.colours.line;
-  pen.fillStyle = scene.colours.sunken;
+  pen.strokeStyle = isUplink ? colours.edge : colours.line;
+  pen.fillStyle = colours.sunken;
   if (!isUplink) pen.fill();
   pen.stroke();
   pen.setLineDash([]);
-  pen.textAlign = 'left';
-  pen.font = isUplink ? `10px ${scene.font}` : `600 12px ${scene.font}`;
-  pen.fillStyle = scene.colours.muted;
-  pen.fillText(label, from.x + (isUplink ? 7 : 2), from.y + (isUplink ? 11 : -10));
+  return { label: isUplink ? t.uplinkGroup(places[0].uplink) : places[0].region, corner, isUplink };
 }
 
 /** Returns the links whose figures are to be written, each with its middle. */

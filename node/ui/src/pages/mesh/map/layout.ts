@@ -33,7 +33,10 @@ function pack(sizes: number[], gap: number, aspect = 1): Point[] {
     )
     .stop()
     .tick(sizes.length > 50 ? 30 : 120);
-  return circles;
+  const { left, top, right, bottom } = bounds(circles);
+  const room = 2 * Math.max(...circles.map(({ radius }) => radius));
+  const stretch = Math.min(2, Math.max(1, (aspect * (bottom - top + room)) / (right - left + room)));
+  return circles.map(({ x, y }) => ({ x: x * stretch, y }));
 }
 
 export class Layout {
