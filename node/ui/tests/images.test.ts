@@ -301,9 +301,10 @@ test('an administrator finds who holds an image, and why the shop got it from th
   await expect(table('Downloads').getByRole('row', { name: short(layers[0]) })).toContainText(office.name);
 });
 
-test('a cut-off site is honest, and the conflict it causes is resolved with one click', async ({ page, nodes }) => {
+test('a cut-off site is honest, and what it did meanwhile is settled afterwards', async ({ page, nodes }) => {
   const main = page.getByRole('main');
   const office = await nodes.first();
+  await office.api('POST', '/projects', { project_name: 'old' });
   const shop = await nodes.join(office, 'shop');
   const far = await pushImage(office, 'library/far:1');
   await expect.poll(async () => (await shop.request('/v2/library/far/tags/list')).text()).toContain('"1"');
@@ -313,6 +314,8 @@ test('a cut-off site is honest, and the conflict it causes is resolved with one 
   nodes.cut(shop);
   const atShop = await pushImage(shop, 'library/app:live', { steps: [['at the shop', 100]] });
   const atOffice = await pushImage(office, 'library/app:live', { steps: [['at the office', 100]] });
+  await pushImage(shop, 'old/late:1');
+  await office.api('DELETE', '/projects/old');
   const visitor = await page.context().newPage();
   await visitor.goto(`${shop.url}/ui/images/library/far@1`);
   await expect(visitor.getByText('does not have its manifest')).toBeVisible();
@@ -327,4 +330,42 @@ test('a cut-off site is honest, and the conflict it causes is resolved with one 
   await press(page, 'Keep this version from shop');
   await expect(main.getByText('There are no conflicts.')).toBeVisible();
   for (const site of [office, shop]) await expect.poll(() => digestAt(site, 'library/app:live')).toBe(atShop.digest);
+
+  await page.getByRole('link', { name: 'Deleted' }).click();
+  await expect(row(page, 'pushes that the delete had not seen')).toContainText('old/late:1');
+  await press(page, 'Discard old');
+  await agree(page, 'Discard');
+  await expect(row(page, 'pushes that the delete had not seen')).toHaveCount(0);
+
+  // The shop is no authority, so it hands the change on.
+  await open(page, shop, '/images/library/app@live?tab=history');
+  await press(page, `Restore ${short(atOffice)}`);
+  await agree(page, 'Restore');
+  await expect.poll(() => digestAt(office, 'library/app:live')).toBe(atOffice.digest);
+
+  // Only the shop has stored this image, so only the shop holds it.
+  await office.api('DELETE', `/projects/library/repositories/app/artifacts/${atShop.digest}`);
+  await expect.poll(() => digestAt(shop, `library/app:${atShop.digest}`)).toBeNull();
+  await open(page, office, '/deleted?site=shop');
+  await press(page, `Restore library/app@${short(atShop)}`);
+  await expect(page.getByText(/is back\.$/)).toBeVisible();
+  await pull(shop, 'library/app', atShop.digest);
+});
+
+test('a conflict between two authorities about a setting is resolved', async ({ page, nodes }) => {
+  const office = await nodes.first();
+  await office.api('POST', '/labels', { name: 'first', scope: 'g' });
+  const [{ id }] = await office.api('GET', '/labels?scope=g');
+  const annex = await nodes.join(office, 'annex', { authority: true });
+  await annex.learns(`/api/v2.0/labels/${id}`);
+  nodes.cut(annex);
+  for (const site of [annex, office]) await site.api('PUT', `/labels/${id}`, { name: site.name });
+  nodes.heal(annex);
+
+  await open(page, office, '/conflicts');
+  await expect(page.getByRole('heading', { name: 'Conflicting label' })).toBeVisible();
+  expect((await office.api('GET', `/labels/${id}`)).name).toBe(office.name);
+  await press(page, 'Keep this version from annex');
+  await expect(page.getByText('There are no conflicts.')).toBeVisible();
+  expect((await office.api('GET', `/labels/${id}`)).name).toBe('annex');
 });

@@ -9,7 +9,7 @@
   import LabelBadge from '../projects/LabelBadge.svelte';
   import ArtifactTabs from './ArtifactTabs.svelte';
   import History from './History.svelte';
-  import { isDigest, loadArtifact, typeName } from './image';
+  import { isDigest, isUnread, loadArtifact, typeName } from './image';
   import { loadPlace } from './place.svelte';
   import { removeArtifact } from './remove';
 
@@ -20,6 +20,13 @@
   const here = loadPlace(() => ({ project, repository }));
   const found = resource(() => loadArtifact(repository, reference, { with_tag: true, with_label: true }), {
     topics: ['images', 'access'],
+  });
+
+  // No event tells that a manifest has come within reach.
+  $effect(() => {
+    if (!found.data || !isUnread(found.data)) return;
+    const timer = setTimeout(found.reload, 5_000);
+    return () => clearTimeout(timer);
   });
 </script>
 
@@ -33,7 +40,7 @@
 >
   {#snippet badges()}
     {#if found.data}
-      <Badge>{typeName(found.data.type, found.data.manifest_media_type)}</Badge>
+      <Badge>{typeName(isUnread(found.data) ? '' : found.data.type, found.data.manifest_media_type)}</Badge>
       {#each found.data.labels as label, index (index)}<LabelBadge {label} />{/each}
     {/if}
   {/snippet}

@@ -42,7 +42,9 @@
       <span class="row tight">
         <LabelBadge {label} />
         {#if place.may('artifact-label', 'delete')}
-          <button class="icon" aria-label={t.removeLabel(label.name)} onclick={() => remove(String(label.id))}><X /></button>
+          <button class="icon" aria-label={t.removeLabel(label.name)} onclick={() => remove(String(label.id))}>
+            <X />
+          </button>
         {/if}
       </span>
     {:else}

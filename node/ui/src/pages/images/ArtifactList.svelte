@@ -9,7 +9,7 @@
   import t from '@text/images';
   import LabelBadge from '../projects/LabelBadge.svelte';
   import DigestLink from './DigestLink.svelte';
-  import { ARTIFACTS, platformsOf, typeName, type Place } from './image';
+  import { ARTIFACTS, isUnread, platformsOf, typeName, type Place } from './image';
   import { text } from './json';
   import { removeArtifact } from './remove';
 
@@ -74,7 +74,7 @@
       </td>
       <td>
         <div class="row">
-          {typeName(artifact.type, artifact.manifest_media_type)}
+          {typeName(isUnread(artifact) ? '' : artifact.type, artifact.manifest_media_type)}
           {#if artifact.accessories.some(({ type }) => type.startsWith('signature.'))}<Badge>{t.signed}</Badge>{/if}
         </div>
       </td>

@@ -10,7 +10,7 @@
   import Contents from './Contents.svelte';
   import Findings from './Findings.svelte';
   import History from './History.svelte';
-  import { platformsOf, type Place } from './image';
+  import { isUnread, platformsOf, type Place } from './image';
   import { indented } from './json';
   import Layers from './Layers.svelte';
   import Overview from './Overview.svelte';
@@ -63,6 +63,9 @@
       {:else if tab === 'chart'}
         <ChartFile {repository} digest={image} file="readme.md" />
         <ChartFile {repository} digest={image} file="values.yaml" />
+      {:else if isUnread(artifact) && ['attached', 'packages', 'findings'].includes(tab)}
+        <!-- An index that has not been read may hold attestations, so "none" could be untrue. -->
+        <Contents {repository} digest={image}>{#snippet children()}{/snippet}</Contents>
       {:else if tab === 'attached'}
         <Attached {subject} />
       {:else if tab === 'packages'}

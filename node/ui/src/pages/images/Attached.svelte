@@ -13,7 +13,7 @@
 
   const t = words.attached;
   const reader = new AttachmentReader();
-  const found = resource(() => untrack(() => reader.attachments(subject)), { topics: ['images'] });
+  const found = resource(() => untrack(() => reader.attachments(subject)), { topics: ['images', 'mesh'] });
   const image = $derived(`${host}/${subject.repository}@${subject.artifact.digest}`);
 </script>
 

@@ -24,7 +24,7 @@
   // The properties are read from objects that are replaced at each reload.
   const { repository, digest, site } = $derived(asked);
   // svelte-ignore state_referenced_locally (a view keeps its interval)
-  const contents = resource(() => loadContents(repository, digest, site), { topics: ['images'], every });
+  const contents = resource(() => loadContents(repository, digest, site), { topics: ['images', 'mesh'], every });
 </script>
 
 {#if !contents.data && !site && contents.error?.status === 503}

@@ -33,7 +33,7 @@
     const isLong = rows.size > MOST_ROWS || sources.some((source) => rowsOf(source)!.length > MOST_ROWS);
     return { sources, unread, rows: [...rows.values()].slice(0, MOST_ROWS), isCut: isCut || isLong };
   }
-  const found = resource(() => untrack(load), { topics: ['images'] });
+  const found = resource(() => untrack(load), { topics: ['images', 'mesh'] });
 </script>
 
 <Load from={found}>

@@ -1,6 +1,7 @@
 <!-- The sites that hold an image, and why the others do not. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
+  import { messageOf } from '@/frame/feedback.svelte';
   import { duration } from '@/frame/format';
   import { siteLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
@@ -44,7 +45,7 @@
           </td>
           <td><Status tone={entry(TONES, state) ?? 'neutral'}>{entry(t.states, state) ?? state}</Status></td>
           <td>
-            {reason}
+            {messageOf(reason ?? '')}
             {#if seen != null}<div class="muted small">{t.lastSeen(duration(seen))}</div>{/if}
           </td>
         {/snippet}

@@ -1,6 +1,7 @@
 <!-- How a cache would answer a pull of a tag now. -->
 <script lang="ts">
   import { api, body, repositoryPath } from '@/api/client';
+  import { messageOf } from '@/frame/feedback.svelte';
   import { duration } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
   import { Badge, Card, Load } from '@/parts';
@@ -28,7 +29,7 @@
     {#snippet children({ then, upstreams, asked_seconds_ago: age })}
       <dl class="facts">
         <dt>{t.then}</dt>
-        <dd>{then}</dd>
+        <dd>{messageOf(then)}</dd>
         <dt>{t.upstreams}</dt>
         <dd>
           {#each upstreams as { name, left_alone }, index (index)}

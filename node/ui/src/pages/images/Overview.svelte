@@ -11,7 +11,7 @@
   import { settingsOf } from './configuration';
   import Contents from './Contents.svelte';
   import DigestLink from './DigestLink.svelte';
-  import { platformsOf, pullCommand, type Place } from './image';
+  import { isUnread, platformsOf, pullCommand, type Place } from './image';
   import { text } from './json';
 
   let { place, artifact, tag }: { place: Place; artifact: Api['Artifact']; tag?: string } = $props();
@@ -20,14 +20,13 @@
   const MOST_ANNOTATIONS = 200;
   const repository = $derived(place.repository);
   const pulledTag = $derived(tag ?? artifact.tags.at(0)?.name);
-  // While its manifest is out of reach, the node gives the manifest's own media type and no type.
-  const type = $derived(artifact.media_type === artifact.manifest_media_type ? 'IMAGE' : artifact.type);
+  const type = $derived(isUnread(artifact) ? 'IMAGE' : artifact.type);
   const platforms = $derived(platformsOf(artifact));
   const annotations = $derived(Object.entries(artifact.annotations ?? {}));
 </script>
 
-{#snippet pairs(entries: [string, string][])}
-  <dl class="facts">
+{#snippet pairs(entries: [string, string][], layout = 'facts')}
+  <dl class={layout}>
     {#each entries as [name, value], index (index)}
       <dt>{text(name, 200)}</dt>
       <dd><code>{text(value)}</code></dd>
@@ -81,7 +80,7 @@
         <dd><Time at={artifact.pull_time} otherwise={common.never} /></dd>
         <dt>{t.mediaType}</dt>
         <dd><code>{artifact.manifest_media_type}</code></dd>
-        {#if artifact.artifact_type}
+        {#if artifact.artifact_type && artifact.type !== 'IMAGE'}
           <dt>{t.artifactType}</dt>
           <dd><code>{text(artifact.artifact_type)}</code></dd>
         {/if}
@@ -93,7 +92,7 @@
     {#if !place.isCache}<ArtifactLabels {place} {artifact} />{/if}
     {#if annotations.length}
       <Card title={t.annotations}>
-        {@render pairs(annotations.slice(0, MOST_ANNOTATIONS))}
+        {@render pairs(annotations.slice(0, MOST_ANNOTATIONS), 'long-names')}
         {#if annotations.length > MOST_ANNOTATIONS}
           <p class="muted">{words.more(annotations.length - MOST_ANNOTATIONS)}</p>
         {/if}
@@ -104,6 +103,10 @@
 
 <style>
   dt {
+    color: var(--muted);
     overflow-wrap: anywhere;
+  }
+  .long-names dd + dt {
+    margin-top: 0.5rem;
   }
 </style>

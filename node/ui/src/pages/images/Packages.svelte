@@ -14,11 +14,7 @@
 </script>
 
 <Card title={t.title} lead={t.lead}>
-  <DocumentRows
-    {subject}
-    rowsOf={({ packages }) => packages?.filter(({ name }) => name)}
-    identity={({ name, version }) => `${name}\n${version}`}
-  >
+  <DocumentRows {subject} rowsOf={({ packages }) => packages} identity={({ name, version }) => `${name}\n${version}`}>
     {#snippet children(rows)}
       <LocalTable
         label={t.title}
@@ -30,7 +26,7 @@
         sortBy={{ name: (item) => item.name, licence: (item) => item.licence }}
       >
         {#snippet row(item)}
-          <td>{item.name}</td>
+          <td>{item.name || common.none}</td>
           <td><code>{item.version || common.none}</code></td>
           <td>{item.licence || common.none}</td>
           <td>{item.ecosystem || common.none}</td>

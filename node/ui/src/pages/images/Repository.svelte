@@ -91,6 +91,6 @@
 
 {#if description !== undefined}
   <FormDialog title={t.describe} submit={common.save} action={describe} onclose={() => (description = undefined)}>
-    <Field label={t.description} rows={4} bind:value={description} />
+    <Field label={t.description} hint={t.descriptionHint} rows={4} bind:value={description} />
   </FormDialog>
 {/if}

@@ -66,6 +66,10 @@ export function pullCommand(type: string, repository: string, reference: string)
 
 export const isIndex = (mediaType: string) => /image\.index|manifest\.list/.test(mediaType);
 
+/** Of a manifest that is out of reach, the node gives only what its records say. */
+export const isUnread = (artifact: Api['Artifact']) =>
+  artifact.type === 'UNKNOWN' && artifact.media_type === artifact.manifest_media_type;
+
 export function typeName(type: string, mediaType: string): string {
   return isIndex(mediaType) ? t.multiPlatform : (entry(t.types, type) ?? text(type, 40));
 }

@@ -62,7 +62,7 @@
 </script>
 
 <div class="columns">
-  <div class="stack">
+  <div class="stack general">
     <Card title={t.settings.general}>
       <Form submit={common.save} action={save}>
         <Check
@@ -92,3 +92,9 @@
   </div>
   {#if isCache(project)}<CacheSettings {project} />{/if}
 </div>
+
+<style>
+  .general {
+    max-width: 44rem;
+  }
+</style>

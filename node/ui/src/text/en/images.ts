@@ -32,6 +32,7 @@ export default {
     absent: 'There is no such repository at this site, or you may not see it.',
     describe: 'Edit description',
     description: 'Description',
+    descriptionHint: 'It is kept at this site only.',
     searchTags: 'Search tags',
     noTags: 'This repository has no tags.',
     copyPull: (tag: string) => `Copy the pull command for ${tag}`,
@@ -48,13 +49,13 @@ export default {
     open: 'Delete artifact',
     artifact: (digest: string) => `Delete the artifact ${digest}`,
     artifactText: (tags: number) =>
-      `It goes at all sites, with ${counted(tags, 'tag')}, its labels and all that is attached to it. For a limited time an administrator can restore it and its tags.`,
+      `It is deleted at all sites, with ${counted(tags, 'tag')}, its labels and all that is attached to it. For a limited time an administrator can restore it and its tags.`,
     artifactDone: (digest: string) => `Artifact ${digest} deleted.`,
     cachedText: 'It is removed from the cache at this site. The next pull downloads it again.',
     openRepository: 'Delete repository',
     repository: (name: string) => `Delete the repository ${name}`,
     repositoryText: (artifacts: number) =>
-      `It goes at all sites, with ${counted(artifacts, 'artifact')}. For a limited time an administrator can restore its images one by one.`,
+      `It is deleted at all sites, with ${counted(artifacts, 'artifact')}. For a limited time an administrator can restore its images one by one.`,
     repositoryDone: (name: string) => `Repository ${name} deleted.`,
   },
 
@@ -135,8 +136,8 @@ export default {
     title: 'Layers',
     layer: 'Layer',
     total: 'All layers',
-    shared: 'Shared with other images',
-    sharedNote: 'Stored and downloaded only once',
+    shared: 'Shared',
+    sharedNote: 'with other images',
     own: 'Only in this image',
     here: 'Stored at this site',
     isShared: 'Shared',
@@ -159,7 +160,7 @@ export default {
   attached: {
     title: 'Signatures and other attachments',
     notVerified: 'Signatures are listed, not verified: anybody who may push here can attach one.',
-    verify: 'Verify a signature of cosign with your own key',
+    verify: 'Verify a cosign signature with your own key',
     kinds: {
       signature: 'Signature',
       sbom: 'SBOM',
@@ -256,7 +257,8 @@ export default {
     lead: 'A conflict arises when two sites change the same thing while they can’t reach each other. Nothing is lost: choose which version all sites keep.',
     none: 'There are no conflicts.',
     tagLead: 'Pulls get the version in force until you choose, or until the tag is pushed again.',
-    otherLead: 'Until you choose, the stricter version holds if it is about access, and otherwise the later one.',
+    otherLead:
+      'Until you choose, the stricter version holds if it is about access, and otherwise the later one. The audit log of each site tells what was changed there.',
     other: (kind: string, what: string) => `Conflicting ${kind.replaceAll(/[_-]/g, ' ')} ${what}`.trim(),
     version: 'Version',
     inForce: 'In force',

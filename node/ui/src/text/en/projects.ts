@@ -24,7 +24,8 @@ export default {
   contentHint: 'A cache downloads each image from its upstream once, and then serves it from here.',
   isPublic: 'Public',
   isPublicHint: 'Anybody who reaches the registry may pull, without signing in.',
-  publicCacheHint: 'Anybody who reaches the registry may pull all that its login at the upstream can reach.',
+  publicCacheHint:
+    'Anybody who reaches the registry may pull, also private images that the upstream’s login gives access to.',
   quota: 'Quota',
   wasCreated: (name: string) => `Project ${name} created.`,
 
@@ -107,8 +108,8 @@ export default {
     open: 'Delete project',
     question: (name: string) => `Delete the project ${name}?`,
     withContent: (repositories: number) =>
-      `The project goes at all sites, with ${counted(repositories, 'repository', 'repositories')}, and pulls from it fail. You can restore it under Deleted for a limited time.`,
-    empty: 'The project goes at all sites, with its members and robots. An administrator can restore it.',
+      `The project is deleted at all sites, with ${counted(repositories, 'repository', 'repositories')}, and pulls from it fail. You can restore it under Deleted for a limited time.`,
+    empty: 'The project is deleted at all sites, with its members and robots. An administrator can restore it.',
     notEmpty: 'Delete its repositories first, or ask an administrator of the registry.',
     done: (name: string) => `Project ${name} deleted.`,
   },
