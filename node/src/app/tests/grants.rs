@@ -380,6 +380,28 @@ async fn a_suspension_that_claims_to_have_seen_nothing_shuts_no_site_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_site_acts_on_a_grant_that_it_takes_up_without_a_further_record() {
+    let calendar = Calendar::new();
+    let first = Running::start(&calendar, None).await;
+    let hub = Running::start(&calendar, Some(first.invite("hub", true).await)).await;
+    let (there, here) = (hub.node.store.meta(), first.node.store.meta());
+    let invited = there.membership();
+    let request = first.node.site.request(RootAct::Authority, "hub", act(&first.world)).await.unwrap();
+    let root = papers(&first.config, &first.world).root().unwrap().unwrap();
+    first.node.site.hear_root(request.sign(&root, &*first.world.entropy).unwrap()).await.unwrap();
+    let scope = protocol::record::ScopeId::trust(here.trust().mesh());
+    let receipts = Topic { scope, kind: RecordKind::RECEIPT, key: RecordKey::hash(&hub.key().0) };
+    eventually("the hub's receipt", async || !here.heads(&receipts).await.unwrap().is_empty()).await;
+    first.stop().await;
+    // No record comes any more, so only the change of the grant can wake the workers.
+    let (promoted, commits) = (hub.grant(), there.commits());
+    there.adopt((*invited).clone());
+    assert!(commits.has_changed().unwrap());
+    eventually("the better grant", async || hub.grant() == promoted).await;
+    hub.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_may_say_what_of_whom() {
     let calendar = Calendar::new();
     let first = Running::start(&calendar, None).await;

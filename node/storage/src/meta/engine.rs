@@ -353,7 +353,7 @@ pub trait MetaStore:
     /// Who may say what, by the acts of trust that are committed.
     fn trust(&self) -> Arc<MeshTrust>;
 
-    /// Goes on with each commit that changed something.
+    /// Goes on with each commit that changed something, and after [`MetaStore::adopt`], which changes what this node may do.
     fn commits(&self) -> watch::Receiver<u64>;
 
     /// Records in the order in which they came to be kept here, after a place in it (0: from the first), at most `limit`,

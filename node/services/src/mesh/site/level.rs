@@ -17,9 +17,9 @@ impl Site {
     pub(super) async fn keep_level(&self) {
         let mut has_stated = false;
         loop {
-            let trust = self.records.trust();
+            let (trust, grant) = (self.records.trust(), self.store.meta().membership().grant);
             match self.state_level(&mut has_stated).await {
-                Ok(()) => self.trust_changed(&trust).await,
+                Ok(()) => self.rights_changed(&trust, grant).await,
                 Err(error) => {
                     tracing::warn!(%error, "this site can't record the level it reads; it will try again");
                     self.clock.sleep(RETRY).await;

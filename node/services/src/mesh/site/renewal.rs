@@ -62,7 +62,7 @@ impl Site {
 
     async fn keep_renewing(&self) {
         loop {
-            let trust = self.records.trust();
+            let (trust, grant) = (self.records.trust(), self.store.meta().membership().grant);
             let wait = match self.see_to_grant().await {
                 Ok(OwnGrant::Lapsed) => AGAIN,
                 Ok(OwnGrant::Lasts | OwnGrant::Renewed | OwnGrant::Due | OwnGrant::Ended) => LOOK,
@@ -75,15 +75,26 @@ impl Site {
                 () = self.clock.sleep(wait) => {}
                 () = self.look.notified() => {}
                 // The root may have given it another one, by way of any site.
-                () = self.trust_changed(&trust) => {}
+                () = self.rights_changed(&trust, grant) => {}
             }
         }
     }
 
     /// Ready once acts of trust came after these.
     pub(super) async fn trust_changed(&self, known: &Arc<MeshTrust>) {
+        self.until(|| !Arc::ptr_eq(known, &self.records.trust())).await;
+    }
+
+    /// Ready once acts of trust came after these, or this site writes by another grant. It takes a grant up only after
+    /// the act that gave it.
+    pub(super) async fn rights_changed(&self, known: &Arc<MeshTrust>, grant: RecordId) {
+        let meta = self.store.meta();
+        self.until(|| !Arc::ptr_eq(known, &meta.trust()) || meta.membership().grant != grant).await;
+    }
+
+    async fn until(&self, is_so: impl Fn() -> bool) {
         let mut commits = self.store.meta().commits();
-        while Arc::ptr_eq(known, &self.records.trust()) {
+        while !is_so() {
             if commits.changed().await.is_err() {
                 // The store is closed: nothing comes any more.
                 std::future::pending::<()>().await;

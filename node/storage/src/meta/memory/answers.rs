@@ -438,6 +438,7 @@ impl MetaStore for MemoryMeta {
 
     fn adopt(&self, membership: MeshMembership) {
         self.state().author.adopt(membership);
+        self.state().commits.send_modify(|commits| *commits += 1);
     }
 
     fn author(&self) -> NodeKey {

@@ -595,6 +595,7 @@ impl MetaStore for RedbMeta {
 
     fn adopt(&self, membership: MeshMembership) {
         self.shared.author.adopt(membership);
+        self.shared.commits.send_modify(|commits| *commits += 1);
     }
 
     fn author(&self) -> NodeKey {
