@@ -1,12 +1,13 @@
 //! Copies of artifacts between repositories of this node: content by reference, then manifest by manifest through the one
 //! way in which manifests are published. No state: a copy that failed half-way is begun again and finds what is there.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use protocol::{Digest, Reference, RepositoryName, Tag};
+use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
 
 use super::artifacts::parse;
+use super::copy_plan::{CopyError, CopyPlan};
 use super::shelf::proven;
 use super::{InternalFault, ManifestError, Registry, ShelfError};
 use crate::fetch::FetchError;
@@ -43,39 +44,64 @@ impl Registry {
     ///
     /// # Errors
     /// [`ShelfError::OfAnother`]; [`ShelfError::UnknownArtifact`]; [`ShelfError::Accessory`]; [`ShelfError::TooMany`]; what
-    /// publishing refuses.
+    /// publishing refuses. See [`CopyError`] for what is copied then.
     pub async fn copy_artifact(
         &self,
         permit: &ProjectPermit,
         to: &RepositoryName,
         source: CopySource<'_>,
         request: &Arc<str>,
-    ) -> Result<(), ShelfError> {
+    ) -> Result<(), CopyError<ShelfError>> {
+        let (plan, order) = Box::pin(self.plan_copy(permit, to, &source)).await.map_err(CopyError::Refused)?;
+        let sets_tags = order.iter().any(|(_, tags)| !tags.is_empty());
+        let copy = async {
+            for (digest, mut tags) in order {
+                let stored = self.in_source(&source, digest).await?;
+                self.mount_blobs(permit, &source, to, &stored, request).await?;
+                while tags.len() > TAGS_AT_ONCE {
+                    let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
+                    self.publish_stored(permit, to, stored.clone(), (batch, false), request).await?;
+                }
+                self.publish_stored(permit, to, stored, (tags, false), request).await?;
+            }
+            Ok(())
+        };
+        self.carry_out(plan, sets_tags, Box::pin(copy)).await
+    }
+
+    /// Fetches what the source has at other sites, and checks the copy. Returns its manifests in order, with their tags.
+    async fn plan_copy(
+        &self,
+        permit: &ProjectPermit,
+        to: &RepositoryName,
+        source: &CopySource<'_>,
+    ) -> Result<(CopyPlan, Vec<(Digest, Vec<Tag>)>), ShelfError> {
         proven(permit, CREATE, to)?;
         self.is_own(to)?;
         proven(source.permit, PULL, source.repository)?;
-        let from = source.repository;
+        let (from, sparse) = (source.repository, permit.project().settings.sparse);
         let root = self.resolve(from, source.reference).await?;
         if root.subject.is_some() {
             return Err(ShelfError::Accessory);
         }
-        let mut tags = HashMap::from([(root.digest, self.tags_for(to, &source, &root.digest).await?)]);
+        let mut tags = HashMap::from([(root.digest, self.tags_for(to, source, &root.digest).await?)]);
+        let (mut plan, mut order) = (CopyPlan::new(to, sparse), Vec::new());
         for digest in self.in_order(from, to, root.digest, &mut tags).await? {
-            let found =
-                self.store.meta().manifest(from, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
-            // During a download, the source's name may have passed to another project.
-            let named = self.store.meta().scope(source.permit.name()).await.map_err(InternalFault::from)?;
-            let is_same = named == Some(source.permit.project().scope);
-            let stored = found.filter(|_| is_same).ok_or(ShelfError::UnknownArtifact)?;
-            let mut tags = tags.remove(&digest).unwrap_or_default();
-            self.copy_blobs(permit, &source, to, &stored, request).await?;
-            while tags.len() > TAGS_AT_ONCE {
-                let batch = tags.split_off(tags.len() - TAGS_AT_ONCE);
-                self.publish_stored(permit, to, stored.clone(), (batch, false), request).await?;
-            }
-            self.publish_stored(permit, to, stored, (tags, false), request).await?;
+            let stored = self.in_source(source, digest).await?;
+            let parsed = parse(&stored.bytes, &stored.media_type)?;
+            let offered = self.fetch_blobs(from, &parsed, sparse).await?;
+            self.plan_manifest(&mut plan, (digest, stored.bytes.len() as u64), &parsed, &offered).await?;
+            order.push((digest, tags.remove(&digest).unwrap_or_default()));
         }
-        Ok(())
+        Ok((plan, order))
+    }
+
+    async fn in_source(&self, source: &CopySource<'_>, digest: Digest) -> Result<StoredManifest, ShelfError> {
+        let meta = self.store.meta();
+        let found = meta.manifest(source.repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
+        // During a download, the source's name may have passed to another project.
+        let named = meta.scope(source.permit.name()).await.map_err(InternalFault::from)?;
+        found.filter(|_| named == Some(source.permit.project().scope)).ok_or(ShelfError::UnknownArtifact)
     }
 
     /// The tags of an artifact that go along with it.
@@ -137,8 +163,30 @@ impl Registry {
         Ok(order)
     }
 
-    /// Makes the blobs a manifest names part of `to`. Those that no site has in `from` are left to publishing to judge.
-    async fn copy_blobs(
+    /// Brings the blobs of a manifest to this site, and returns the sizes of those that `from` has here then.
+    async fn fetch_blobs(
+        &self,
+        from: &RepositoryName,
+        manifest: &Manifest,
+        sparse: bool,
+    ) -> Result<BTreeMap<Digest, u64>, ShelfError> {
+        for digest in manifest.required_blobs().map(|blob| blob.digest).collect::<HashSet<_>>() {
+            match Box::pin(self.fetch.whole_blob(from, &digest)).await {
+                Ok(()) | Err(FetchError::Absent) => {}
+                Err(_) if sparse => {}
+                Err(error) => return Err(ManifestError::from(error).into()),
+            }
+        }
+        let mut sizes = BTreeMap::new();
+        for blob in manifest.blobs() {
+            let size = self.blob_size(from, &blob.digest).await.map_err(InternalFault::from)?;
+            sizes.extend(size.map(|size| (blob.digest, size)));
+        }
+        Ok(sizes)
+    }
+
+    /// Makes the blobs of a manifest that the source has here part of `to`.
+    async fn mount_blobs(
         &self,
         permit: &ProjectPermit,
         source: &CopySource<'_>,
@@ -147,19 +195,9 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<(), ShelfError> {
         let parsed = parse(&stored.bytes, &stored.media_type)?;
-        let blobs: HashSet<Digest> = parsed.blobs().map(|blob| blob.digest).collect();
-        let required: HashSet<Digest> = parsed.required_blobs().map(|blob| blob.digest).collect();
-        let from = source.repository;
         let (from_project, to_project) = (Some(source.permit.project().scope), Some(permit.project().scope));
-        for digest in blobs {
-            if required.contains(&digest) {
-                match Box::pin(self.fetch.whole_blob(from, &digest)).await {
-                    Ok(()) | Err(FetchError::Absent) => {}
-                    Err(_) if permit.project().settings.sparse => {}
-                    Err(error) => return Err(ManifestError::from(error).into()),
-                }
-            }
-            let (from, to) = (from.clone(), to.clone());
+        for digest in parsed.blobs().map(|blob| blob.digest).collect::<HashSet<_>>() {
+            let (from, to) = (source.repository.clone(), to.clone());
             let act = self.act(permit.actor(), request);
             let mount = MountBlob { from, from_project, to, to_project, digest, lease: self.store.lease_end(), act };
             self.store.meta().mount_blob(mount).await.map_err(InternalFault::from)?;

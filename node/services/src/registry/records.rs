@@ -258,7 +258,7 @@ impl Registry {
             return Err(if is_here { RecordsError::Settled } else { RecordsError::Unknown });
         };
         self.store
-            .take_from_trash((repository, scope), digest, &act, &self.scope)
+            .take_from_trash((repository, scope, scope), digest, &act, &self.scope)
             .await
             .map_err(InternalFault::from)?;
         let body = self.store.read_whole(digest, manifest::MAX_BYTES as u64, &self.scope).await;
@@ -275,7 +275,7 @@ impl Registry {
         if !is_held && !self.was_pushed(&Topic::manifest(scope, repository, digest), &publish).await? {
             return Err(RecordsError::BytesGone);
         }
-        Ok(self.publish(PublishManifest { sparse: project.sparse || is_held, ..publish }).await?)
+        Ok(self.publish(PublishManifest { project: Some(scope), sparse: project.sparse || is_held, ..publish }).await?)
     }
 
     /// Whether a recent version names the root of these bytes. A forged one could name the digest of a private manifest.

@@ -1,4 +1,4 @@
-//! A deleted project: restoring it, copying an image out of it, and discarding its unseen pushes. No state.
+//! A deleted project: restoring it, and discarding its unseen pushes. No state.
 //!
 //! The store puts back what was on hold when the project opens. The rest is looked for on the disk and in the trash.
 
@@ -8,23 +8,18 @@ use std::sync::Arc;
 use protocol::delete_hold::holds_deletes;
 use protocol::record::value::{ManifestValue, Value};
 use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
-use protocol::view::Topic;
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, manifest};
 pub use wire::mesh::Undeleted;
 
 use super::projects::still_administers;
-use super::records::RecordsError;
 use super::{InternalFault, Registry};
 use crate::directory::DirectoryError;
 use crate::policy::AdminPermit;
 use ground::workers::breathe;
-use storage::meta::{Act, MetaError, PublishManifest, RecordAt, TagVersion};
+use storage::meta::{Act, MetaError, PublishManifest, RecordAt};
 
 /// Records read at once.
 const PAGE: usize = 256;
-
-/// Levels of indexes within indexes that are copied.
-const LEVELS: u8 = 4;
 
 impl Registry {
     /// Restores a deleted project: the one with this ID, or else the last of this name. Of a project that is open, restores
@@ -98,7 +93,7 @@ impl Registry {
     }
 
     /// The pushes of manifests in one page of a project's records, and where the next page starts.
-    async fn pushes_after(
+    pub(super) async fn pushes_after(
         &self,
         after: RecordAt,
     ) -> Result<(Vec<(RepositoryName, Digest, ManifestValue)>, Option<RecordAt>), MetaError> {
@@ -111,8 +106,8 @@ impl Registry {
         ))
     }
 
-    /// Finds a manifest of the project `from` on the disk or in the trash, and links its blobs into the repository that
-    /// has the name now. `None` if the manifest is gone, or a blob that it was pushed with.
+    /// Finds a manifest of a restored project on the disk or in the trash, and links its blobs again. `None` if the manifest
+    /// is gone, or a blob that it was pushed with.
     async fn find_on_disk(
         &self,
         (repository, from): (&RepositoryName, ScopeId),
@@ -120,87 +115,30 @@ impl Registry {
         pushed: &ManifestValue,
         act: &Act,
     ) -> Result<Option<PublishManifest>, InternalFault> {
-        self.store.take_from_trash((repository, from), &digest, act, &self.scope).await?;
+        self.store.take_from_trash((repository, from, from), &digest, act, &self.scope).await?;
         for blob in pushed.blobs.iter().filter(|blob| blob.root.is_some()) {
             if self.store.meta().blob(repository, &blob.digest).await?.is_none_or(|row| row.quarantined.is_some()) {
                 return Ok(None);
             }
         }
+        Ok(self.read_pushed(repository, digest, pushed, act).await?.map(|(_, publish)| publish))
+    }
+
+    /// Reads the file of a manifest, and makes the intent that publishes it.
+    pub(super) async fn read_pushed(
+        &self,
+        repository: &RepositoryName,
+        digest: Digest,
+        pushed: &ManifestValue,
+        act: &Act,
+    ) -> Result<Option<(Manifest, PublishManifest)>, InternalFault> {
         let Some(body) = self.store.read_whole(&digest, manifest::MAX_BYTES as u64, &self.scope).await? else {
             return Ok(None);
         };
         let Ok(parsed) = Manifest::parse(&body, Some(&pushed.media_type)) else { return Ok(None) };
         let publish = PublishManifest::of(repository, digest, &parsed, body, self.store.due(), act.clone());
         // The root shows that the author of the record had the bytes, and not only their digest.
-        Ok(Some(publish).filter(|publish| publish.root == pushed.root))
-    }
-
-    /// Copies an image of the deleted project with this ID into the project that has its name now, with its platforms
-    /// and the referrers that this site stores. An existing tag is not overwritten.
-    ///
-    /// # Errors
-    /// [`RecordsError`]; what was copied by then stays.
-    pub async fn undelete_from(
-        &self,
-        permit: &AdminPermit,
-        (repository, reference): (&RepositoryName, Reference),
-        id: &str,
-        request: &Arc<str>,
-    ) -> Result<Digest, RecordsError> {
-        let (meta, act) = (self.store.meta(), self.act(permit.actor(), request));
-        let from = self.deleted_project(&repository.project(), id).await?.ok_or(RecordsError::Unknown)?.scope;
-        if meta.scope(&repository.project()).await?.is_none() {
-            return Err(RecordsError::ProjectDeleted(repository.project()));
-        }
-        let (digest, tags) = match reference {
-            Reference::Digest(digest) => (digest, Vec::new()),
-            Reference::Tag(tag) => {
-                let heads = meta.heads(&Topic::tag(from, repository, &tag)).await?;
-                let digest = heads.first().and_then(|live| TagVersion::read(live).ok()?.digest);
-                (digest.ok_or(RecordsError::Unknown)?, vec![tag])
-            }
-        };
-        let mut copied = BTreeSet::new();
-        let image = self.copy_parts((repository, from), digest, &act, (LEVELS, &mut copied)).await?;
-        self.publish(PublishManifest { tags, tags_are_new: true, ..image }).await?;
-        let mut next = Some(start_of(from));
-        while let Some(after) = next {
-            let pushes;
-            (pushes, next) = self.pushes_after(after).await?;
-            for (place, referrer, pushed) in pushes {
-                if place == *repository && pushed.subject.is_some_and(|subject| copied.contains(&subject)) {
-                    match self.copy_parts((repository, from), referrer, &act, (LEVELS, &mut copied)).await {
-                        Ok(referrer) => self.publish(referrer).await?,
-                        Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
-                        Err(error) => return Err(error),
-                    }
-                }
-            }
-        }
-        Ok(digest)
-    }
-
-    /// Copies the blobs and children of a manifest, and returns the intent that publishes it.
-    async fn copy_parts(
-        &self,
-        (repository, from): (&RepositoryName, ScopeId),
-        digest: Digest,
-        act: &Act,
-        (levels, copied): (u8, &mut BTreeSet<Digest>),
-    ) -> Result<PublishManifest, RecordsError> {
-        let heads = self.store.meta().heads(&Topic::manifest(from, repository, &digest)).await?;
-        let (_, _, pushed) = heads.first().and_then(push_of).ok_or(RecordsError::Unknown)?;
-        let publish =
-            self.find_on_disk((repository, from), digest, &pushed, act).await?.ok_or(RecordsError::BytesGone)?;
-        copied.insert(digest);
-        for child in &publish.children {
-            if levels > 0 && !copied.contains(child) {
-                let child =
-                    Box::pin(self.copy_parts((repository, from), *child, act, (levels - 1, &mut *copied))).await?;
-                self.publish(child).await?;
-            }
-        }
-        Ok(PublishManifest { quota: self.quota_of(&repository.project()), ..publish })
+        Ok((publish.root == pushed.root).then_some((parsed, publish)))
     }
 
     /// Confirms the delete of a project with the pushes that it had not seen. Their holds start now.
@@ -225,12 +163,12 @@ impl Registry {
     }
 }
 
-fn start_of(scope: ScopeId) -> RecordAt {
+pub(super) fn start_of(scope: ScopeId) -> RecordAt {
     RecordAt { scope, time: HybridTime::default(), id: RecordId([0; 32]) }
 }
 
 /// What a record says, if it is the push of a manifest.
-fn push_of(stored: &StoredRecord) -> Option<(RepositoryName, Digest, ManifestValue)> {
+pub(super) fn push_of(stored: &StoredRecord) -> Option<(RepositoryName, Digest, ManifestValue)> {
     let body = stored.record.body().filter(|body| body.kind == RecordKind::MANIFEST)?;
     let Ok(Value::Pushed(pushed)) = Value::read(body.kind, stored.value.as_deref()?) else { return None };
     let (repository, digest) = body.key.as_manifest()?;

@@ -23,7 +23,7 @@ use crate::mesh::MeshError;
 use crate::proxy::UpstreamError;
 use crate::registry::mirror::MirrorError;
 use crate::registry::{
-    BlobError, InternalFault, ManifestError, PeopleError, RecordsError, ShelfError, TagError, UploadError,
+    BlobError, CopyError, InternalFault, ManifestError, PeopleError, RecordsError, ShelfError, TagError, UploadError,
 };
 use storage::blobs::BlobStoreError;
 use storage::meta::MetaError;
@@ -342,6 +342,22 @@ impl From<RecordsError> for Error {
             | RecordsError::ProjectDeleted(_)
             | RecordsError::Refused(_) => Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string()),
             RecordsError::Fault(fault) => fault.into(),
+        }
+    }
+}
+
+impl<E: Into<Self> + std::fmt::Display> From<CopyError<E>> for Error {
+    fn from(error: CopyError<E>) -> Self {
+        match error {
+            CopyError::Refused(cause) => cause.into(),
+            CopyError::HomeAway(_) => Self::unavailable(10, error.to_string()),
+            CopyError::Partly(cause, left) => {
+                let mut error: Self = cause.into();
+                if let Some(first) = error.0.entries.first_mut() {
+                    first.message = format!("{}; {left}", first.message).into();
+                }
+                error
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! What an engine of the metadata does: one trait, of which each method is one transaction or one look. Owns no state.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::identity::NodeKey;
@@ -44,6 +45,9 @@ pub trait MetaStore:
     /// Bytes a project stores here: of the manifests in its repositories and the blobs that are linked in one and pinned by a
     /// manifest of it, each digest once. What was uploaded and never published does not count.
     fn project_bytes<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, u64>;
+
+    /// What manifests and blobs of these sizes would add to [`ProjectTotals::bytes`] if the project published them.
+    fn added_bytes<'a>(&'a self, name: &'a ProjectName, sizes: &'a BTreeMap<Digest, u64>) -> Answer<'a, u64>;
 
     /// The manifest a reference names in a repository.
     fn manifest<'a>(

@@ -1,5 +1,7 @@
 //! What was deleted and collected is in the trash for a while: whoever brings an image back finds its bytes there. No state.
 
+use std::collections::BTreeMap;
+
 use protocol::record::ScopeId;
 use protocol::record::value::{BlobClaim, Value};
 use protocol::view::Topic;
@@ -13,25 +15,65 @@ use ground::workers::TaskScope;
 
 impl Store {
     /// Gives a deleted manifest, and the blobs it needs, what the trash has of them. That the repository had them is what the
-    /// record of the manifest in `project` says. What is not there any more is left out.
+    /// record of the manifest in the project `from` says. The blobs are linked only while the project `into` has the name.
+    /// What is not there any more is left out.
     ///
     /// # Errors
     /// [`StoreError`].
     pub async fn take_from_trash(
         &self,
-        (repository, project): (&RepositoryName, ScopeId),
+        (repository, from, into): (&RepositoryName, ScopeId, ScopeId),
         manifest: &Digest,
         act: &Act,
         scope: &TaskScope,
     ) -> Result<(), StoreError> {
-        {
-            let _lock = self.locks.lock(manifest).await;
-            if self.engines.blobs.open(manifest)?.is_none() {
-                self.engines.blobs.revive(manifest).await?;
+        self.revive_manifest(manifest).await?;
+        for claim in self.claims_of(&Topic::manifest(from, repository, manifest)).await? {
+            let BlobClaim { digest, size, root: Some(root) } = claim else { continue };
+            let _lock = self.locks.lock(&digest).await;
+            if self.meta().blob(repository, &digest).await?.is_some_and(|row| row.quarantined.is_none()) {
+                continue;
+            }
+            if self.find_claimed(&claim, scope).await? {
+                let (repository, project, lease) = (repository.clone(), Some(into), self.due());
+                self.link(LinkBlob { repository, project, digest, size, root, lease, act: act.clone() }).await?;
+            } else {
+                self.leave_none(&digest).await;
             }
         }
-        for claim in self.claims_of(&Topic::manifest(project, repository, manifest)).await? {
-            self.take_blob(repository, &claim, act, scope).await?;
+        Ok(())
+    }
+
+    /// The sizes of the blobs that [`Store::take_from_trash`] would find for a manifest. The manifest's file becomes
+    /// readable; no repository gets anything.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn look_into_trash(
+        &self,
+        (repository, from): (&RepositoryName, ScopeId),
+        manifest: &Digest,
+        scope: &TaskScope,
+    ) -> Result<BTreeMap<Digest, u64>, StoreError> {
+        self.revive_manifest(manifest).await?;
+        let mut found = BTreeMap::new();
+        for claim in self.claims_of(&Topic::manifest(from, repository, manifest)).await? {
+            if claim.root.is_none() || found.contains_key(&claim.digest) {
+                continue;
+            }
+            let _lock = self.locks.lock(&claim.digest).await;
+            if self.find_claimed(&claim, scope).await? {
+                found.insert(claim.digest, claim.size);
+            }
+            self.leave_none(&claim.digest).await;
+        }
+        Ok(found)
+    }
+
+    async fn revive_manifest(&self, manifest: &Digest) -> Result<(), StoreError> {
+        let _lock = self.locks.lock(manifest).await;
+        if self.engines.blobs.open(manifest)?.is_none() {
+            self.engines.blobs.revive(manifest).await?;
         }
         Ok(())
     }
@@ -52,19 +94,10 @@ impl Store {
         Ok(claims)
     }
 
+    /// Whether the claimed bytes are in their place, if need be from the trash. The caller holds the digest's lock.
     /// Bytes that nobody vouches for are read first: who knows a digest and nothing else gets nothing by it.
-    async fn take_blob(
-        &self,
-        repository: &RepositoryName,
-        claim: &BlobClaim,
-        act: &Act,
-        scope: &TaskScope,
-    ) -> Result<(), StoreError> {
-        let BlobClaim { digest, size, root: Some(root) } = *claim else { return Ok(()) };
-        let _lock = self.locks.lock(&digest).await;
-        if self.meta().blob(repository, &digest).await?.is_some_and(|row| row.quarantined.is_none()) {
-            return Ok(());
-        }
+    async fn find_claimed(&self, claim: &BlobClaim, scope: &TaskScope) -> Result<bool, StoreError> {
+        let BlobClaim { digest, size, root: Some(root) } = *claim else { return Ok(false) };
         // After a rebuild from an older snapshot, a file can be in its place without a row.
         let is_in_place = self.open(&digest)?.is_some();
         let found = match self.meta().held(&digest).await? {
@@ -78,12 +111,6 @@ impl Store {
             },
             None => None,
         };
-        if found != Some((size, root)) {
-            self.leave_none(&digest).await;
-            return Ok(());
-        }
-        let (repository, lease) = (repository.clone(), self.due());
-        self.link(LinkBlob { repository, project: None, digest, size, root, lease, act: act.clone() }).await?;
-        Ok(())
+        Ok(found == Some((size, root)))
     }
 }

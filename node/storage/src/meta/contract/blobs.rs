@@ -217,6 +217,8 @@ async fn a_quota_counts_what_a_push_adds(site: Site) {
         PublishOutcome::OverQuota { used: 5, adds: 2, limit: 6 },
         "four is there"
     );
+    let (name, sizes) = ("p".parse().unwrap(), [(blob("four"), 4), (other.digest, 2)].into());
+    assert_eq!(site.meta.added_bytes(&name, &sizes).await.unwrap(), 2, "the same, asked beforehand");
     other.quota = Some(7);
     site.published(other).await;
     push.quota = Some(1);

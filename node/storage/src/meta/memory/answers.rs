@@ -50,6 +50,14 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| state.published(name).values().sum())
     }
 
+    fn added_bytes<'a>(&'a self, name: &'a ProjectName, sizes: &'a BTreeMap<Digest, u64>) -> Answer<'a, u64> {
+        self.answer(|state| {
+            let charged = state.charged(name);
+            let added = sizes.iter().map(|(digest, size)| size.saturating_sub(*charged.get(digest).unwrap_or(&0)));
+            added.fold(0, u64::saturating_add)
+        })
+    }
+
     fn manifest<'a>(
         &'a self,
         repository: &'a RepositoryName,

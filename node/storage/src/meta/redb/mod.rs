@@ -42,6 +42,7 @@ pub(super) mod memory_disk;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -293,6 +294,10 @@ impl MetaStore for RedbMeta {
 
     fn project_bytes<'a>(&'a self, name: &'a ProjectName) -> Answer<'a, u64> {
         self.read(|view| view.project_bytes(name))
+    }
+
+    fn added_bytes<'a>(&'a self, name: &'a ProjectName, sizes: &'a BTreeMap<Digest, u64>) -> Answer<'a, u64> {
+        self.read(|view| view.added_bytes(name, sizes))
     }
 
     fn manifest<'a>(

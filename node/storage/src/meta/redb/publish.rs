@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::record::value::BlobClaim;
 use protocol::record::{RecordId, RecordKind, ScopeId, StoredRecord};
 use protocol::view::Topic;
-use protocol::{Digest, Manifest, RepositoryName, Tag, Timestamp};
+use protocol::{Digest, Manifest, ProjectName, RepositoryName, Tag, Timestamp};
+use redb::ReadableTable;
 
 use super::failure::Failure;
 use super::intents::is_meant;
-use super::tables::{self, Kind, StoredRepository};
+use super::tables::{self, Kind, ProjectNumber, StoredRepository, Tables, View};
 use super::writing::Writing;
 use crate::meta::author::{self, Era};
 use crate::meta::rows::{HeldRow, ManifestRow, PartsRow, TagRow, UsageRow};
@@ -217,12 +218,7 @@ impl Writing<'_> {
                 fresh.insert(*blob, row.size);
             }
         }
-        let mut adds = 0_u64;
-        for (digest, size) in fresh {
-            if !self.tables.counted.has(&tables::counted(at.project, &digest))? {
-                adds = adds.saturating_add(size.saturating_sub(self.tables.claims.claimed_size(at.project, &digest)?));
-            }
-        }
+        let adds = self.tables.added_bytes(at.project, &fresh)?;
         let usage: UsageRow = self.tables.usage.get(&at.project.key())?.unwrap_or_default();
         let used = usage.bytes.saturating_add(self.tables.claims.remote_bytes(at.project)?);
         let over = adds > 0 && used.saturating_add(adds) > limit;
@@ -437,6 +433,29 @@ impl Writing<'_> {
             tag.map(Some).ok_or_else(|| "the tag can't be read".into())
         })?;
         Ok(listing.items)
+    }
+}
+
+impl<T: ReadableTable<&'static [u8], &'static [u8]>> Tables<T> {
+    /// What content of these sizes adds to the usage of a project.
+    fn added_bytes(&self, project: ProjectNumber, sizes: &BTreeMap<Digest, u64>) -> Result<u64, Failure> {
+        let mut adds = 0_u64;
+        for (digest, size) in sizes {
+            if !self.counted.has(&tables::counted(project, digest))? {
+                adds = adds.saturating_add(size.saturating_sub(self.claims.claimed_size(project, digest)?));
+            }
+        }
+        Ok(adds)
+    }
+}
+
+impl View {
+    /// See [`crate::meta::MetaStore::added_bytes`].
+    pub(super) fn added_bytes(&self, name: &ProjectName, sizes: &BTreeMap<Digest, u64>) -> Result<u64, Failure> {
+        match self.project_named(name)? {
+            Some(project) => self.all()?.added_bytes(project, sizes),
+            None => Ok(sizes.values().copied().fold(0, u64::saturating_add)),
+        }
     }
 }
 

@@ -1,0 +1,191 @@
+//! What a copy into a repository will add, checked as a whole before its first part is written. No state.
+//!
+//! A copy takes many transactions, and each part can be pulled as soon as it is there, often by more people than before. So
+//! whatever can refuse a copy is asked first. If it fails later all the same, the error names the parts that are there.
+//! They are not taken back: a push that ran meanwhile may have been promised the same ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use protocol::record::value::TagMode;
+use protocol::{Digest, Manifest, Reference, RepositoryName};
+use storage::meta::MetaError;
+
+use super::{InternalFault, ManifestError, Registry};
+
+/// How long the home of the tags may take to accept a connection.
+const REACH: Duration = Duration::from_secs(30);
+
+/// Most digests that an error names.
+const NAMED: usize = 16;
+
+/// Why a copy did not complete.
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError<E> {
+    /// It was refused or failed, and nothing new is in the repository.
+    #[error(transparent)]
+    Refused(E),
+    /// The home of the project's tags can't be reached.
+    #[error("tags of this project are committed at {0}, which can't be reached at the moment: nothing was copied")]
+    HomeAway(String),
+    /// It failed after some parts were written.
+    #[error("{0}; {1}")]
+    Partly(E, CopiedParts),
+}
+
+/// The parts that a failed copy has added to a repository.
+#[derive(Debug)]
+pub struct CopiedParts {
+    repository: RepositoryName,
+    manifests: Vec<Digest>,
+    blobs: Vec<Digest>,
+}
+
+impl fmt::Display for CopiedParts {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "some parts were already copied to {}, where they can be pulled by digest:", self.repository)?;
+        let manifests = self.manifests.iter().map(|digest| ("manifest", digest));
+        for (kind, digest) in manifests.chain(self.blobs.iter().map(|digest| ("blob", digest))).take(NAMED) {
+            write!(out, " {kind} {digest},")?;
+        }
+        let count = self.manifests.len() + self.blobs.len();
+        write!(out, " {count} in all. Repeat the copy, or delete the manifests; garbage collection removes the blobs")
+    }
+}
+
+/// The manifests of one copy, and the parts that its destination does not have yet.
+#[derive(Debug)]
+pub(super) struct CopyPlan {
+    to: RepositoryName,
+    sparse: bool,
+    manifests: BTreeSet<Digest>,
+    sizes: BTreeMap<Digest, u64>,
+    new_manifests: BTreeSet<Digest>,
+    new_blobs: BTreeSet<Digest>,
+}
+
+impl CopyPlan {
+    /// An empty plan. `sparse`: whether manifests may lack parts.
+    pub(super) fn new(to: &RepositoryName, sparse: bool) -> Self {
+        let (manifests, new_manifests, new_blobs) = Default::default();
+        Self { to: to.clone(), sparse, manifests, sizes: BTreeMap::new(), new_manifests, new_blobs }
+    }
+
+    pub(super) fn has(&self, manifest: &Digest) -> bool {
+        self.manifests.contains(manifest)
+    }
+}
+
+impl Registry {
+    /// Adds a manifest of `size` bytes to a plan, after its children. `offered` has the sizes of those of its blobs that the
+    /// source can give. A refusal leaves the plan as it was.
+    pub(super) async fn plan_manifest(
+        &self,
+        plan: &mut CopyPlan,
+        (digest, size): (Digest, u64),
+        manifest: &Manifest,
+        offered: &BTreeMap<Digest, u64>,
+    ) -> Result<(), ManifestError> {
+        let (mut blobs, mut children, mut new_blobs) = (Vec::new(), Vec::new(), Vec::new());
+        for needed in manifest.required_blobs() {
+            let (digest, claimed) = (needed.digest, needed.size);
+            match offered.get(&digest) {
+                Some(&actual) if actual != claimed => return Err(ManifestError::WrongSize { digest, claimed, actual }),
+                Some(_) => {}
+                None if plan.sparse || plan.sizes.contains_key(&digest) => {}
+                None if self.blob_size(&plan.to, &digest).await.map_err(InternalFault::from)?.is_some() => {}
+                None if self.fetch.wanted(&plan.to, &digest).await?.is_some() => {}
+                None => blobs.push(digest),
+            }
+        }
+        for child in manifest.children().iter().filter(|child| !plan.sparse && !plan.has(&child.digest)) {
+            if !self.lists(&plan.to, &Reference::Digest(child.digest)).await.map_err(InternalFault::from)? {
+                children.push(child.digest);
+            }
+        }
+        if !blobs.is_empty() || !children.is_empty() {
+            return Err(ManifestError::Missing { blobs, children });
+        }
+        for blob in offered.keys() {
+            if self.blob_size(&plan.to, blob).await.map_err(InternalFault::from)?.is_none() {
+                new_blobs.push(*blob);
+            }
+        }
+        if !self.lists(&plan.to, &Reference::Digest(digest)).await.map_err(InternalFault::from)? {
+            plan.new_manifests.insert(digest);
+        }
+        plan.new_blobs.extend(new_blobs);
+        plan.manifests.insert(digest);
+        plan.sizes.extend(offered);
+        plan.sizes.insert(digest, size);
+        Ok(())
+    }
+
+    /// Runs `copy` if the project's quota has room for the whole plan, and if its tags can be written.
+    pub(super) async fn carry_out<E: From<ManifestError>>(
+        &self,
+        plan: CopyPlan,
+        sets_tags: bool,
+        copy: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), CopyError<E>> {
+        if sets_tags && let Some(home) = self.home_out_of_reach(&plan.to).await {
+            return Err(CopyError::HomeAway(home));
+        }
+        self.check_quota(&plan).await.map_err(|refusal| CopyError::Refused(refusal.into()))?;
+        let Err(cause) = copy.await else { return Ok(()) };
+        let mut left = CopiedParts { repository: plan.to, manifests: Vec::new(), blobs: Vec::new() };
+        // A part that can't be looked up may be there.
+        for digest in plan.new_manifests {
+            if self.lists(&left.repository, &Reference::Digest(digest)).await.unwrap_or(true) {
+                left.manifests.push(digest);
+            }
+        }
+        for digest in plan.new_blobs {
+            if !matches!(self.blob_size(&left.repository, &digest).await, Ok(None)) {
+                left.blobs.push(digest);
+            }
+        }
+        if left.manifests.is_empty() && left.blobs.is_empty() {
+            return Err(CopyError::Refused(cause));
+        }
+        tracing::warn!(%left, "a copy failed half-way");
+        Err(CopyError::Partly(cause, left))
+    }
+
+    async fn check_quota(&self, plan: &CopyPlan) -> Result<(), ManifestError> {
+        let (meta, project) = (self.store.meta(), plan.to.project());
+        let Some(limit) = self.quota_of(&project) else { return Ok(()) };
+        let adds = meta.added_bytes(&project, &plan.sizes).await.map_err(InternalFault::from)?;
+        let used = meta.project_totals(&project).await.map_err(InternalFault::from)?.bytes;
+        if adds > 0 && used.saturating_add(adds) > limit {
+            return Err(ManifestError::OverQuota { used, adds, limit });
+        }
+        Ok(())
+    }
+
+    /// The home of a repository's tags, if that is another site and no connection to it comes about.
+    async fn home_out_of_reach(&self, repository: &RepositoryName) -> Option<String> {
+        let mode = self.directory.read(|book| Some(book.project(&repository.project())?.settings.mode.clone()));
+        let Some(TagMode::Home(home)) = mode else { return None };
+        let reach = async { self.mesh.member()?.link(self.mesh.node_let_in(&home)?).await.ok() };
+        let is_reached = home == self.mesh.name()
+            || tokio::select! {
+                link = Box::pin(reach) => link.is_some(),
+                () = self.clock.sleep(REACH) => false,
+            };
+        (!is_reached).then(|| home.clone())
+    }
+
+    /// Whether a repository has a manifest under this name, at this site or another.
+    pub(super) async fn lists(&self, repository: &RepositoryName, name: &Reference) -> Result<bool, MetaError> {
+        let meta = self.store.meta();
+        Ok(meta.artifact(repository, name).await?.is_some() || meta.absent_manifest(repository, name).await?.is_some())
+    }
+
+    /// The size of a blob that a repository serves from this site's disk.
+    pub(super) async fn blob_size(&self, repository: &RepositoryName, blob: &Digest) -> Result<Option<u64>, MetaError> {
+        let row = self.store.meta().blob(repository, blob).await?;
+        Ok(row.filter(|row| row.quarantined.is_none()).map(|row| row.size))
+    }
+}

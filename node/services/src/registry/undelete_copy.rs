@@ -1,0 +1,151 @@
+//! Copies an image out of a deleted project, into the project that has its name now. No state.
+
+use std::sync::Arc;
+
+use protocol::record::ScopeId;
+use protocol::record::value::ManifestValue;
+use protocol::view::Topic;
+use protocol::{Digest, Reference, RepositoryName, Tag};
+use storage::meta::{Act, PublishManifest, TagVersion};
+
+use super::copy_plan::{CopyError, CopyPlan};
+use super::undelete::{push_of, start_of};
+use super::{InternalFault, ManifestError, RecordsError, Registry};
+use crate::policy::AdminPermit;
+
+/// Levels of indexes within indexes that are copied.
+const LEVELS: u8 = 4;
+
+/// A repository, with the deleted project and the open project of its name.
+struct Namesakes<'a> {
+    repository: &'a RepositoryName,
+    from: ScopeId,
+    into: ScopeId,
+    act: Act,
+}
+
+/// What is copied.
+struct Rescue {
+    image: Digest,
+    tag: Option<Tag>,
+    plan: CopyPlan,
+    /// The manifests of the plan, children first.
+    order: Vec<Digest>,
+}
+
+impl Registry {
+    /// Copies an image of the deleted project with this ID into the project that has its name now, with its platforms
+    /// and the referrers that this site stores. An existing tag is not overwritten.
+    ///
+    /// # Errors
+    /// [`RecordsError`]. See [`CopyError`] for what is copied then.
+    pub async fn undelete_from(
+        &self,
+        permit: &AdminPermit,
+        (repository, reference): (&RepositoryName, Reference),
+        id: &str,
+        request: &Arc<str>,
+    ) -> Result<Digest, CopyError<RecordsError>> {
+        let act = self.act(permit.actor(), request);
+        let place = self.namesakes(repository, id, act).await.map_err(CopyError::Refused)?;
+        let rescue = Box::pin(self.plan_rescue(&place, reference)).await;
+        let Rescue { image, tag, plan, order } = rescue.map_err(CopyError::Refused)?;
+        let copy = async {
+            for digest in order {
+                let projects = (repository, place.from, place.into);
+                let taken = self.store.take_from_trash(projects, &digest, &place.act, &self.scope).await;
+                taken.map_err(InternalFault::from)?;
+                let pushed = self.last_push(&place, digest).await?;
+                let found = self.read_pushed(repository, digest, &pushed, &place.act).await?;
+                let (_, publish) = found.ok_or(RecordsError::BytesGone)?;
+                let tags = tag.iter().filter(|_| digest == image).cloned().collect();
+                let (project, quota) = (Some(place.into), self.quota_of(&repository.project()));
+                self.publish_with_parts(PublishManifest { project, tags, tags_are_new: true, quota, ..publish })
+                    .await?;
+            }
+            Ok(())
+        };
+        self.carry_out(plan, tag.is_some(), Box::pin(copy)).await?;
+        Ok(image)
+    }
+
+    async fn namesakes<'a>(
+        &self,
+        repository: &'a RepositoryName,
+        id: &str,
+        act: Act,
+    ) -> Result<Namesakes<'a>, RecordsError> {
+        let name = repository.project();
+        let from = self.deleted_project(&name, id).await?.ok_or(RecordsError::Unknown)?.scope;
+        let into = self.store.meta().scope(&name).await?.ok_or(RecordsError::ProjectDeleted(name))?;
+        Ok(Namesakes { repository, from, into, act })
+    }
+
+    async fn plan_rescue(&self, place: &Namesakes<'_>, reference: Reference) -> Result<Rescue, RecordsError> {
+        let (image, tag) = match &reference {
+            Reference::Digest(digest) => (*digest, None),
+            Reference::Tag(tag) => {
+                let heads = self.store.meta().heads(&Topic::tag(place.from, place.repository, tag)).await?;
+                let digest = heads.first().and_then(|live| TagVersion::read(live).ok()?.digest);
+                let digest = digest.ok_or(RecordsError::Unknown)?;
+                if self.lists(place.repository, &reference).await? {
+                    return Err(ManifestError::TagExists(tag.clone()).into());
+                }
+                (digest, Some(tag.clone()))
+            }
+        };
+        let mut rescue = Rescue { image, tag, plan: CopyPlan::new(place.repository, false), order: Vec::new() };
+        self.plan_tree(place, &mut rescue, image, LEVELS).await?;
+        let mut next = Some(start_of(place.from));
+        while let Some(after) = next {
+            let pushes;
+            (pushes, next) = self.pushes_after(after).await?;
+            for (repository, referrer, pushed) in pushes {
+                if repository == *place.repository && pushed.subject.is_some_and(|subject| rescue.plan.has(&subject)) {
+                    match self.plan_tree(place, &mut rescue, referrer, LEVELS).await {
+                        Ok(()) | Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
+                        Err(error) => return Err(error),
+                    }
+                }
+            }
+        }
+        Ok(rescue)
+    }
+
+    /// Adds a manifest to the plan, after its children.
+    async fn plan_tree(
+        &self,
+        place: &Namesakes<'_>,
+        rescue: &mut Rescue,
+        digest: Digest,
+        levels: u8,
+    ) -> Result<(), RecordsError> {
+        if rescue.plan.has(&digest) {
+            return Ok(());
+        }
+        let pushed = self.last_push(place, digest).await?;
+        let offered = self.store.look_into_trash((place.repository, place.from), &digest, &self.scope).await;
+        let offered = offered.map_err(InternalFault::from)?;
+        let found = self.read_pushed(place.repository, digest, &pushed, &place.act).await?;
+        let (manifest, publish) = found.ok_or(RecordsError::BytesGone)?;
+        for child in publish.children.iter().filter(|_| levels > 0) {
+            match Box::pin(self.plan_tree(place, rescue, *child, levels - 1)).await {
+                // The new project may have this child itself.
+                Ok(()) | Err(RecordsError::Unknown | RecordsError::BytesGone) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        match self.plan_manifest(&mut rescue.plan, (digest, publish.bytes.len() as u64), &manifest, &offered).await {
+            Err(ManifestError::Missing { .. }) => return Err(RecordsError::BytesGone),
+            planned => planned?,
+        }
+        rescue.order.push(digest);
+        Ok(())
+    }
+
+    /// The record of a manifest that was alive when its project was deleted.
+    async fn last_push(&self, place: &Namesakes<'_>, digest: Digest) -> Result<ManifestValue, RecordsError> {
+        let heads = self.store.meta().heads(&Topic::manifest(place.from, place.repository, &digest)).await?;
+        heads.first().and_then(push_of).map(|(_, _, pushed)| pushed).ok_or(RecordsError::Unknown)
+    }
+}
