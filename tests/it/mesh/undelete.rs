@@ -228,3 +228,44 @@ fn a_revocation_undoes_the_deletes_that_a_stolen_authority_ordered_at_another_si
     said(&first, &["mesh", "revoke", "plant", "--since", "1h", "--yes"]);
     assert!(serves(&first, "library/app:1", &image));
 }
+
+#[test]
+fn another_authority_can_not_end_the_holds_of_a_site() {
+    let (first, plant) = two_sites();
+    let image = push::image(&first.admin(), "library/app", "1", "app");
+    delete(&first, "library/app", &image);
+    // Its parameters are those of the site's own operator.
+    said(&first, &["job", "schedule", "gc", "30d", "--set", "now=true", "--yes"]);
+    let name = said(&first, &["mesh", "status"])["site"].as_str().unwrap().to_owned();
+    let remote = |command: &str| plant.cli(&[vec!["--site", &name], command.split(' ').collect()].concat());
+    for command in [
+        "deleted release --yes",
+        "gc --now --yes",
+        "job run gc --set now=true --yes",
+        "job schedule gc 1m --yes",
+        "job schedule gc off --set now=true --yes",
+        "job schedule gc 1m --set untagged_after=1s --yes",
+        "job schedule delete-untagged 1m --set older_than=1s --yes",
+    ] {
+        let refusal = remote(command).expect_failure();
+        assert!(refusal.contains("connect to this site directly"), "{command}: {refusal}");
+    }
+    for command in ["gc", "gc --dry-run", "gc --untagged --yes", "job schedule gc off", "job schedule gc default"] {
+        remote(command).expect_success();
+    }
+    said(&first, &["undelete", "library/app:1"]);
+    assert!(serves(&first, "library/app:1", &image));
+}
+
+#[test]
+fn nothing_is_copied_while_the_home_of_the_tags_is_away() {
+    let (first, mut plant) = two_sites();
+    let image = push::image(&first.admin(), "vault/app", "1", "private");
+    said(&first, &["project", "set", "library", "tag_home=plant"]);
+    let path = "/api/v2.0/projects/library/repositories/app/artifacts?from=vault/app:1";
+    plant.stop();
+    assert!(first.admin().send("POST", path, &[], &[]).expect(503).text().contains("nothing was copied"));
+    first.web().get(&format!("/v2/library/app/blobs/{}", digest_of(&image.layers[0]))).expect(404);
+    plant.restart();
+    until("the copy", || first.admin().send("POST", path, &[], &[]).status == 201);
+}

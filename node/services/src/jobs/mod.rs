@@ -46,6 +46,9 @@ pub enum JobError {
     /// Wrong parameters, or a wrong schedule.
     #[error("{0}")]
     Invalid(String),
+    /// It may not be ordered in this way.
+    #[error("{0}")]
+    Denied(String),
     /// The job's state does not allow it.
     #[error("{0}")]
     Conflict(String),

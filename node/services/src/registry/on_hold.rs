@@ -11,6 +11,7 @@ use serde_json::json;
 use wire::deleted::{ChangeOrigin, DeletedContent, DeletedProject, DeletedProjectPush, ImageOnHold};
 use wire::history::HistoryEntry;
 
+use super::jobs::UpkeepOrder;
 use super::maintenance::{GcMode, GcReport};
 use super::records::history_entry;
 use super::{InternalFault, Registry};
@@ -215,6 +216,7 @@ impl Registry {
         project: Option<&ProjectName>,
         request: &Arc<str>,
     ) -> Result<GcReport, JobWaitError<InternalFault>> {
+        UpkeepOrder::Release.check(permit)?;
         let released = self.store.release_holds(project).await.map_err(|error| JobWaitError::Failed(error.into()))?;
         let name = format!("deleted images of {}", project.map_or("all projects", ProjectName::as_str));
         let event = AuditEvent::done(Operation::Purge, AuditResource::Artifact, name);

@@ -83,6 +83,7 @@ impl From<JobError> for Error {
         match refusal {
             JobError::Unknown(text) => Self::absent("NOT_FOUND", text),
             JobError::Invalid(text) => error::bad_request(text),
+            JobError::Denied(text) => error::denied(text),
             JobError::Conflict(text) => error::conflict(text),
             JobError::Busy(_) => Self::too_many(60, refusal.to_string()),
             JobError::ShuttingDown => Self::unavailable(10, refusal.to_string()),

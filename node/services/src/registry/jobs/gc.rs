@@ -8,6 +8,7 @@ use protocol::ProjectName;
 use serde::{Deserialize, Serialize};
 use storage::meta::Act;
 
+use super::UpkeepOrder;
 use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
 use crate::policy::AdminPermit;
 use crate::registry::maintenance::{GcMode, GcReport};
@@ -19,9 +20,9 @@ use crate::registry::{InternalFault, Registry};
 pub(in crate::registry) struct GcJob {
     /// Free deleted content without its grace period.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    now: bool,
+    pub(super) now: bool,
     /// First delete manifests that have been untagged for this long.
-    untagged_after: Option<Period>,
+    pub(super) untagged_after: Option<Period>,
     /// Delete them in this project only.
     project: Option<ProjectName>,
 }
@@ -114,7 +115,9 @@ impl Registry {
         }
         let untagged_after = untagged.as_ref().map(|untagged| Period(untagged.older_than));
         let project = untagged.and_then(|untagged| untagged.project);
-        self.jobs(permit).run(self, GcJob { now: haste == GcMode::Now, untagged_after, project }, act).await
+        let job = GcJob { now: haste == GcMode::Now, untagged_after, project };
+        UpkeepOrder::Run(GcJob::RULES.name, &parameters_of(&job)).check(permit)?;
+        self.jobs(permit).run(self, job, act).await
     }
 
     async fn count_garbage(&self, untagged: Option<UntaggedFilter>, act: &Act) -> Result<GcReport, InternalFault> {

@@ -2,6 +2,7 @@
 
 mod audit_purge;
 mod delete_untagged;
+mod direct;
 mod gc;
 mod import;
 mod inherited;
@@ -22,7 +23,7 @@ use super::Registry;
 use crate::jobs::{JobError, JobKindEntry, JobTiming, Jobs};
 use crate::policy::AdminPermit;
 
-pub(super) use {gc::GcJob, prefetch::PREFETCH_LIMITS, scrub::ScrubJob};
+pub(super) use {direct::UpkeepOrder, gc::GcJob, prefetch::PREFETCH_LIMITS, scrub::ScrubJob};
 
 pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
     vec![
@@ -70,6 +71,7 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<JobInfo, JobError> {
         let (jobs, act) = (self.jobs(permit), self.act(permit.actor(), request));
+        UpkeepOrder::Run(&job.kind, &job.parameters).check(permit)?;
         if job.external {
             // The client does the work with requests of its own, which the audit log gets.
             return jobs.start(self, job, act).await;
@@ -97,6 +99,8 @@ impl Registry {
     /// # Errors
     /// [`JobError`].
     pub async fn retry_job(&self, permit: &AdminPermit, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
+        let earlier = self.jobs(permit).get(id)?;
+        UpkeepOrder::Run(&earlier.kind, &earlier.parameters).check(permit)?;
         let job = self.jobs(permit).retry(self, id, self.act(permit.actor(), request)).await?;
         self.note_job(permit, request, &job, json!({ "action": "retry", "parameters": job.parameters }));
         Ok(job)
@@ -127,7 +131,9 @@ impl Registry {
                     return Err(JobError::Invalid("no date matches these cron fields".into()));
                 }
                 if when != JobTiming::Off || wanted.parameters.is_some() {
-                    jobs.check_names(self, kind, wanted.parameters.as_ref().unwrap_or(&before.parameters))?;
+                    let parameters = wanted.parameters.as_ref().unwrap_or(&before.parameters);
+                    UpkeepOrder::Schedule(kind, parameters).check(permit)?;
+                    jobs.check_names(self, kind, parameters)?;
                 }
                 jobs.set_schedule(kind, when, wanted.parameters, None).await?;
             }

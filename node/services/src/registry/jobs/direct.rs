@@ -1,0 +1,48 @@
+//! The orders that a site takes only directly, and not through another site. No state.
+//!
+//! An authority acts as the operator of every site. A stolen one could otherwise end the holds on what it has deleted, or
+//! leave a schedule that goes on deleting, in the name of each site, after its revocation.
+
+use serde_json::Value;
+use wire::jobs::JobParameters;
+
+use super::GcJob;
+use super::delete_untagged::DeleteUntaggedJob;
+use crate::jobs::{JobError, JobKind as _};
+use crate::policy::AdminPermit;
+
+/// An administrator's order that may cut the life of deleted content short.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::registry) enum UpkeepOrder<'a> {
+    /// End holds.
+    Release,
+    /// Run a job of this kind once.
+    Run(&'a str, &'a JobParameters),
+    /// Run jobs of this kind from now on.
+    Schedule(&'a str, &'a JobParameters),
+}
+
+impl UpkeepOrder<'_> {
+    /// Refuses the order if another site forwarded it and must not.
+    pub(in crate::registry) fn check(self, permit: &AdminPermit) -> Result<(), JobError> {
+        match self.direct_only().filter(|_| permit.actor().via.forwarded_by.is_some()) {
+            Some(what) => Err(JobError::Denied(format!("{what} through another site: connect to this site directly"))),
+            None => Ok(()),
+        }
+    }
+
+    fn direct_only(self) -> Option<&'static str> {
+        let (Self::Run(kind, parameters) | Self::Schedule(kind, parameters)) = self else {
+            return Some("holds can't be released");
+        };
+        // Parameters that can't be read start no job.
+        let gc = (kind == GcJob::RULES.name).then(|| serde_json::from_value(Value::Object(parameters.clone())));
+        let gc: GcJob = gc.and_then(Result::ok).unwrap_or_default();
+        if gc.now {
+            return Some("gc with `now` ends holds and empties the trash, so it can't be ordered");
+        }
+        // A single run does no more than the authority can do at its own site.
+        let deletes = gc.untagged_after.is_some() || kind == DeleteUntaggedJob::RULES.name;
+        (deletes && matches!(self, Self::Schedule(..))).then_some("the deletion of untagged images can't be scheduled")
+    }
+}
