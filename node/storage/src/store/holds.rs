@@ -42,6 +42,12 @@ impl HoldWatch {
 }
 
 impl Store {
+    /// How long a hold lasts.
+    #[must_use]
+    pub const fn hold_period(&self) -> Duration {
+        self.leases.hold
+    }
+
     /// When a hold ends.
     #[must_use]
     pub fn hold_end(&self, hold: &ManifestHold) -> Timestamp {
