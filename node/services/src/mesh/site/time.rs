@@ -100,7 +100,11 @@ impl Site {
         let said = self.ask_the_time().await;
         let Some(told) = said.as_deref().and_then(agreed) else {
             self.ahead.note(0);
-            return if said.is_none() { OwnClock::Alone } else { OwnClock::Unknown };
+            return match said {
+                None => OwnClock::Alone,
+                Some(said) if confirm(&said, self.time.system(), self.time.behind()) => OwnClock::Right,
+                Some(_) => OwnClock::Unknown,
+            };
         };
         let system = self.time.system();
         let (behind, ahead) = (told.since(system), system.since(told));
@@ -185,6 +189,12 @@ impl Site {
     }
 }
 
+/// Whether answers that are too few to move a clock confirm it: all match, and nothing else says that it is `behind`.
+fn confirm(said: &[TimeClaim], system: Timestamp, behind: Duration) -> bool {
+    let matches = |claim: &TimeClaim| claim.moment.since(system).max(system.since(claim.moment)) <= SLACK;
+    !said.is_empty() && said.iter().all(matches) && behind <= SLACK
+}
+
 /// What the clock of a peer says; nothing from one that has none or does not know the question.
 async fn ask(link: &Link) -> Option<Timestamp> {
     let (send, mut recv) = link.open(HEAD).await.ok()?;
@@ -192,4 +202,24 @@ async fn ask(link: &Link) -> Option<Timestamp> {
     recv.allow(4 * MAX_SAID as u64);
     let said = recv.next_within(MAX_SAID).await.ok()??;
     canonical::decode::<Option<Timestamp>>(&said).ok()?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_few_sites_confirm_a_clock_only_together_and_never_against_its_grant() {
+        for (moments, behind, confirms) in [
+            (&[96_000, 104_000][..], 0, true),
+            (&[], 0, false),
+            (&[100_000, 106_000], 0, false),
+            (&[94_000], 0, false),
+            (&[100_000], 60, false),
+        ] {
+            let said: Vec<_> =
+                moments.iter().map(|at| TimeClaim { moment: Timestamp(*at), authority: false }).collect();
+            assert_eq!(confirm(&said, Timestamp(100_000), Duration::from_secs(behind)), confirms, "{moments:?}");
+        }
+    }
 }
