@@ -106,6 +106,18 @@ impl Registry {
         Ok(found)
     }
 
+    /// The manifests to which one page of a repository's tags attaches something, and where the next page starts.
+    pub(super) async fn attached_subjects(
+        &self,
+        name: &RepositoryName,
+        after: Option<String>,
+    ) -> Result<(Vec<Digest>, Option<String>), InternalFault> {
+        let page = Page { after: after.or_else(|| Some(PREFIX.to_owned())), limit: PAGE };
+        let Some(page) = self.store.meta().tags(name, page).await? else { return Ok((Vec::new(), None)) };
+        let next = page.items.last().map(ToString::to_string).filter(|last| page.more && last.starts_with(PREFIX));
+        Ok((page.items.iter().filter_map(subject_of).collect(), next))
+    }
+
     /// A part of a repository's artifacts without the attached accessories, newest first; `None`: no such repository.
     pub(super) async fn listed_artifacts(
         &self,

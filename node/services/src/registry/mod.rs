@@ -23,6 +23,7 @@ mod home;
 pub mod inspect;
 mod jobs;
 mod labels;
+mod late_records;
 pub mod live;
 pub mod maintenance;
 mod manifests;

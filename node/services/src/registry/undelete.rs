@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::delete_hold::holds_deletes;
 use protocol::record::value::{ManifestValue, Value};
 use protocol::record::{HybridTime, RecordId, RecordKind, ScopeId, StoredRecord};
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, manifest};
@@ -63,7 +62,7 @@ impl Registry {
     /// Counts the live manifests of a project, and restores the missing ones from the disk; whether it found any there.
     async fn restore_content(&self, scope: ScopeId, act: &Act) -> Result<(Undeleted, bool), InternalFault> {
         let (meta, mut back, mut found_any) = (self.store.meta(), Undeleted::default(), false);
-        let in_mesh = holds_deletes(&meta.trust(), meta.author());
+        let in_mesh = self.holds_deletes();
         let (mut seen, mut next) = (BTreeSet::new(), Some(start_of(scope)));
         while let Some(after) = next {
             let pushes;

@@ -3,15 +3,20 @@
 //! They are deleted by records, so it is enough that one site does it. Whether nothing names one is decided again in the
 //! transaction that deletes it. A manifest that never had a tag may be a part of an index that is still being pushed: it
 //! waits for that as long as a blob does.
+//!
+//! In a mesh such a delete loses to a tag that another site set meanwhile. So signatures and other attachments of the
+//! deleted image stay for the period of a hold.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
+use protocol::view::Topic;
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 
+use super::late_records::LateRecords;
 use super::{InternalFault, Registry};
 use ground::workers::breathe;
-use storage::meta::{Act, Page};
+use storage::meta::{Act, LinkOf, Page};
 
 /// Names and manifests read at once.
 const PAGE: usize = 256;
@@ -31,6 +36,17 @@ pub struct UntaggedFilter {
 /// What goes along with what was deleted: pushed no later than this.
 type Along = BTreeMap<Digest, Timestamp>;
 
+/// What became of an image that has signatures or other attachments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SubjectFate {
+    /// The repository never had it: signatures may be kept apart from their images.
+    Unknown,
+    /// It is there, or may come back.
+    MayBeUsed,
+    /// It was deleted long enough ago.
+    Gone,
+}
+
 impl Registry {
     /// Deletes what `untagged` means; gives back how many manifests. A dry run counts those that go first, not what only
     /// they name.
@@ -46,6 +62,7 @@ impl Registry {
     ) -> Result<u64, InternalFault> {
         let below = untagged.project.as_ref().map(|project| format!("{project}/"));
         let (mut after, mut deleted) = (below.clone(), 0);
+        let mut late = self.late_records(untagged.older_than).await?;
         loop {
             let page = self.store.meta().repositories(Page { after: after.take(), limit: PAGE }).await?;
             for repository in &page.items {
@@ -53,7 +70,8 @@ impl Registry {
                 if !is_meant || stop() {
                     return Ok(deleted);
                 }
-                deleted += self.delete_untagged_of(repository, untagged.older_than, dry_run, act, stop).await?;
+                deleted +=
+                    self.delete_untagged_of(repository, (untagged.older_than, &mut late), dry_run, act, stop).await?;
             }
             after = page.items.last().map(ToString::to_string).filter(|_| page.more);
             if after.is_none() {
@@ -65,16 +83,21 @@ impl Registry {
     async fn delete_untagged_of(
         &self,
         repository: &RepositoryName,
-        older_than: Duration,
+        (older_than, late): (Duration, &mut LateRecords),
         dry_run: bool,
         act: &Act,
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<u64, InternalFault> {
         let (mut along, mut left, mut deleted) = (Along::new(), None, 0);
+        if !dry_run {
+            let orphans = self.detach_orphans(repository, (older_than, late), act, stop).await?;
+            along.extend(orphans.into_iter().map(|orphan| (orphan, Timestamp(u64::MAX))));
+        }
         loop {
             let (mut after, before) = (None, deleted);
             loop {
                 let page = self.store.meta().untagged(repository, after, PAGE).await?;
+                self.read_late_records(late).await?;
                 for (digest, pushed) in &page.items {
                     let mut goes = along.get(digest).is_some_and(|by| pushed <= by);
                     if !goes {
@@ -82,8 +105,11 @@ impl Registry {
                             Some(left) => left,
                             None => left.insert(self.left_by_tags(repository).await?),
                         };
-                        goes = self.is_old_enough(*pushed, left.get(digest), older_than);
+                        let since = left.get(digest).map_or(*pushed, |left| *left.max(pushed));
+                        goes = self.is_old_enough(*pushed, left.get(digest), older_than)
+                            && !late.any_between(repository, *pushed, since);
                     }
+                    goes = goes && !self.waits_for_subject(repository, digest, late).await?;
                     if goes && (dry_run || self.delete_one(repository, (digest, *pushed), &mut along, act).await?) {
                         deleted += 1;
                     }
@@ -105,6 +131,72 @@ impl Registry {
         let since = left.map_or(pushed, |left| pushed.max(*left));
         let now = self.clock.now();
         (was_tagged || self.store.is_past_lease(pushed, now)) && since.plus(older_than) <= now
+    }
+
+    /// Whether a manifest is a referrer of a deleted image that may yet come back.
+    async fn waits_for_subject(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        late: &LateRecords,
+    ) -> Result<bool, InternalFault> {
+        if !self.holds_deletes() {
+            return Ok(false);
+        }
+        let view = self.store.meta().artifact(repository, &Reference::Digest(*digest)).await?;
+        let Some(subject) = view.and_then(|view| view.subject) else { return Ok(false) };
+        Ok(self.fate_of(repository, &subject, Duration::ZERO, late).await? == SubjectFate::MayBeUsed)
+    }
+
+    /// Removes the tags that attach something to images that are gone; gives back the manifests that have no tag left.
+    async fn detach_orphans(
+        &self,
+        repository: &RepositoryName,
+        (older_than, late): (Duration, &mut LateRecords),
+        act: &Act,
+        stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Vec<Digest>, InternalFault> {
+        let (mut orphans, mut after) = (Vec::new(), None);
+        loop {
+            let subjects;
+            (subjects, after) = self.attached_subjects(repository, after).await?;
+            for subject in subjects {
+                self.read_late_records(late).await?;
+                if self.fate_of(repository, &subject, older_than, late).await? == SubjectFate::Gone {
+                    self.store.make_room();
+                    let act = Act { at: self.clock.now(), ..act.clone() };
+                    orphans.extend(self.detach(repository, &subject, &act).await?);
+                }
+            }
+            if after.is_none() || stop() {
+                return Ok(orphans);
+            }
+            breathe().await;
+        }
+    }
+
+    /// What became of an image that something is attached to. It is gone no sooner than `wait` after its delete.
+    async fn fate_of(
+        &self,
+        repository: &RepositoryName,
+        subject: &Digest,
+        wait: Duration,
+        late: &LateRecords,
+    ) -> Result<SubjectFate, InternalFault> {
+        let meta = self.store.meta();
+        let Some(project) = meta.scope(&repository.project()).await? else { return Ok(SubjectFate::Unknown) };
+        if self.lists(repository, &Reference::Digest(*subject)).await?
+            || meta.hold_of(&LinkOf { repository: repository.clone(), project }, subject).await?.is_some()
+        {
+            return Ok(SubjectFate::MayBeUsed);
+        }
+        let heads = meta.heads(&Topic::manifest(project, repository, subject)).await?;
+        let Some(deleted) = heads.iter().map(|head| head.record.time().moment()).max() else {
+            return Ok(SubjectFate::Unknown);
+        };
+        let wait = if self.holds_deletes() { wait.max(self.store.hold_period()) } else { wait };
+        let is_gone = deleted.plus(wait) <= self.clock.now() && !late.any_between(repository, deleted, deleted);
+        Ok(if is_gone { SubjectFate::Gone } else { SubjectFate::MayBeUsed })
     }
 
     /// When tags last moved on from what they named, or were deleted.
@@ -131,7 +223,7 @@ impl Registry {
         }
     }
 
-    /// Deletes a manifest, if nothing names it still; then its parts and what speaks about it go along.
+    /// Deletes a manifest, if nothing names it still; then its parts go along, and on a single node its attachments.
     async fn delete_one(
         &self,
         repository: &RepositoryName,
@@ -150,8 +242,10 @@ impl Registry {
         }
         // A part that was pushed again since may be meant for another index.
         along.extend(children.into_iter().map(|child| (child, pushed)));
-        let detached = self.detach(repository, digest, &act).await?;
-        along.extend(about.items.into_iter().chain(detached).map(|referrer| (referrer, Timestamp(u64::MAX))));
+        if !self.holds_deletes() {
+            let detached = self.detach(repository, digest, &act).await?;
+            along.extend(about.items.into_iter().chain(detached).map(|referrer| (referrer, Timestamp(u64::MAX))));
+        }
         self.forget_labels(repository, digest, &act).await;
         Ok(true)
     }

@@ -1,5 +1,6 @@
 //! Grants that end: whole nodes in one process, over loopback, with a calendar moved by hand.
 
+mod ageing;
 mod levels;
 mod limits;
 

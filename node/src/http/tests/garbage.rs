@@ -105,3 +105,19 @@ async fn what_was_collected_comes_back_while_it_is_in_the_trash() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_signature_tag_goes_once_its_image_is_deleted_and_stays_if_the_image_was_never_here() {
+    let edge = Edge::start().await;
+    let image = edge.push_about(Some("1"), "an image", None).await;
+    let tags = [image, Digest::sha256(b"elsewhere")].map(|of| format!("{}.sig", of.to_string().replace(':', "-")));
+    for tag in &tags {
+        edge.push_about(Some(tag), tag, None).await;
+    }
+    assert_eq!(edge.gc("untagged=true").await.json()["untagged"], 0);
+    assert_eq!(edge.admin("DELETE", &format!("/v2/shop/app/manifests/{image}"), "", b"").await.status, 202);
+    for (query, deleted) in [("older_than=1h", 0), ("dry_run=true", 0), ("older_than=0s", 1)] {
+        assert_eq!(edge.gc(&format!("untagged=true&{query}")).await.json()["untagged"], deleted, "{query}");
+    }
+    assert_eq!(edge.admin("GET", "/v2/shop/app/tags/list", "", b"").await.json()["tags"], json!([tags[1]]));
+}

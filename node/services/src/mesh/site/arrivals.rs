@@ -126,6 +126,11 @@ impl Site {
         Ok(bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
     }
 
+    /// The place of the store up to which all records are known to have arrived by that moment.
+    pub(crate) async fn arrived_by(&self, moment: Timestamp) -> Result<u64, MetaError> {
+        Ok(Seen::from(&self.arrivals().await?, moment).before)
+    }
+
     /// What had arrived at that moment.
     pub(super) async fn seen_at(&self, moment: Timestamp) -> Result<Seen, MeshError> {
         Ok(Seen::from(&self.arrivals().await?, moment))
