@@ -50,6 +50,14 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| state.published(name).values().sum())
     }
 
+    fn added_bytes<'a>(&'a self, name: &'a ProjectName, sizes: &'a BTreeMap<Digest, u64>) -> Answer<'a, u64> {
+        self.answer(|state| {
+            let charged = state.charged(name);
+            let added = sizes.iter().map(|(digest, size)| size.saturating_sub(*charged.get(digest).unwrap_or(&0)));
+            added.fold(0, u64::saturating_add)
+        })
+    }
+
     fn manifest<'a>(
         &'a self,
         repository: &'a RepositoryName,
@@ -438,6 +446,7 @@ impl MetaStore for MemoryMeta {
 
     fn adopt(&self, membership: MeshMembership) {
         self.state().author.adopt(membership);
+        self.state().commits.send_modify(|commits| *commits += 1);
     }
 
     fn author(&self) -> NodeKey {
