@@ -186,7 +186,7 @@ export default {
   },
 
   quotas: {
-    lead: 'How much each project may store. A push that would pass the limit is refused. Cached images do not count.',
+    lead: 'How much each project may store. A push that would pass the limit is refused.',
     off: 'Quotas are switched off, so these limits have no effect.',
     none: 'There are no projects yet.',
     used: 'Used',
