@@ -22,8 +22,6 @@
     await api.PUT('/users/{user_id}/password', { ...about(user), body });
     // A new password ends all sessions. If no new one can be had, the frame asks the user to sign in.
     if (endsSession) await session.signIn(name, password).catch(() => session.refresh());
-    // A later refresh may have overtaken that of the sign-in, and the frame drops messages when the user changes.
-    if (!session.user) await session.refresh();
     await tick();
     notify(t.changed);
   }
