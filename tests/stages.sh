@@ -3,11 +3,11 @@
 # A stage is a function `stage_NAME`, named in `stages`, `limits` and `everything`. It fails by its status, and counts as
 # skipped when it adds a line to the file $PORTOLAN_SKIPPED. All stages of a run share the folder $scratch.
 
-stages=(setup fmt docs deny build test conformance clients harbor manual install fuzz clippy doc)
+stages=(setup fmt docs deny build test conformance clients harbor console manual install fuzz clippy doc)
 
 # Seconds after which a stage counts as hung. Those of clippy and doc allow for their low priority.
 declare -A limits=([setup]=2400 [fmt]=300 [docs]=300 [deny]=600 [build]=2400 [test]=3000 [conformance]=1200 [clients]=1500
-    [harbor]=1500 [manual]=1200 [install]=1200 [fuzz]=1200 [clippy]=4500 [doc]=4500)
+    [harbor]=1500 [console]=1800 [manual]=1200 [install]=1200 [fuzz]=1200 [clippy]=4500 [doc]=4500)
 
 everything() {
     in_background 0 setup fmt docs deny
@@ -17,7 +17,7 @@ everything() {
     wait
     # The lints get the processor time that the tests leave while they wait.
     in_background 19 clippy doc
-    in_order test conformance clients harbor manual install fuzz
+    in_order test conformance clients harbor console manual install fuzz
     wait
 }
 
@@ -56,6 +56,20 @@ stage_conformance() { built && run_named it oci_conformance_; }
 stage_clients() { built && run_named it real_client_over_; }
 
 stage_harbor() { built && run_named it harbor_client_; }
+
+# Lints the web console, checks that its committed build is up to date, and runs its tests in Chromium.
+stage_console() {
+    if ! command -v chromium >/dev/null || [[ ! -d node/ui/node_modules ]]; then
+        skip "chromium or the console's packages are missing"
+        return
+    fi
+    built && cd node/ui || return 1
+    local failed=0
+    npm run --silent check || failed=1
+    npm run --silent compare || failed=1
+    CONSOLE_WORKERS=${CONSOLE_WORKERS:-3} npm test --silent || failed=1
+    return "$failed"
+}
 
 stage_manual() { built && tests/manual/run; }
 

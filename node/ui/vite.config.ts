@@ -34,6 +34,8 @@ export default defineConfig({
     // The content security policy allows no data: addresses.
     assetsInlineLimit: 0,
     cssCodeSplit: false,
+    // For the SBOM and the licence texts of `deploy/build`.
+    license: { fileName: 'libraries.json' },
     modulePreload: { polyfill: false },
     reportCompressedSize: false,
     rolldownOptions: {

@@ -12,7 +12,7 @@ bin/portolan config validate --config "${PORTOLAN%/*}/node.toml"
 
 sbom=$DIST/portolan-$VERSION-linux-amd64.cdx.json
 same "$(jq -r '.metadata.component.hashes[0].content' "$sbom")  -" "$(sha256sum <bin/portolan)"
-jq -e '[.components[].name] | index("rustls") and index("redb") and (index("proptest") | not)' "$sbom"
+jq -e '[.components[].name] | index("rustls") and index("redb") and index("svelte") and (index("proptest") | not)' "$sbom"
 grep -q '^=== .*rustls ' "${PORTOLAN%/*}/THIRD-PARTY-LICENSES"
 
 # A small program does for this; `twice` compiles.

@@ -5,7 +5,7 @@ import { violations } from './kit/axe';
 import { crawl, ROUTES } from './kit/crawl';
 import { makeSample } from './kit/sample';
 
-const MARKUP = `<img src=x id=planted onerror=alert(1)>"'</td><script id=planted>alert(1)</script>{{7*7}}`;
+const MARKUP = `<img src=x id=planted><b onclick=alert(1)>"'</td><script id=planted>alert(1)</script>{{7*7}}`;
 
 /** Pages whose content differs with the kind of thing they show. */
 const STARTS = [

@@ -8,7 +8,7 @@ class Session {
   expired = $state(false);
   /** The node's clock minus the browser's, in milliseconds. */
   clockOffset = 0;
-  #asked = 0;
+  #newest: Promise<void> | undefined;
   #hasSignedOut = false;
 
   readonly user = $derived(this.info?.user ?? undefined);
@@ -20,13 +20,15 @@ class Session {
     return audience === 'anybody' || (audience === 'account' ? !!this.user : this.isAdmin);
   }
 
-  async refresh() {
-    const number = ++this.#asked;
-    const info = await body(api.GET('/mesh/session'));
-    if (number !== this.#asked) return;
-    this.expired = !info.user && !this.#hasSignedOut && (this.expired || !!this.user);
-    this.clockOffset = info.now - Date.now();
-    this.info = info;
+  /** Resolves once the newest answer is in, also if a later request overtakes this one. */
+  refresh(): Promise<void> {
+    const request: Promise<void> = body(api.GET('/mesh/session')).then((info) => {
+      if (request !== this.#newest) return this.#newest;
+      this.expired = !info.user && !this.#hasSignedOut && (this.expired || !!this.user);
+      this.clockOffset = info.now - Date.now();
+      this.info = info;
+    });
+    return (this.#newest = request);
   }
 
   async signIn(principal: string, password: string) {

@@ -24,8 +24,8 @@
     min-height: 1.5rem;
     align-content: center;
   }
-  input {
-    margin-top: 0.15rem;
+  div > input {
+    align-self: center;
   }
   span {
     grid-column: 2;

@@ -122,8 +122,10 @@
     text-align: end;
     white-space: nowrap;
   }
-  tr > :global(.end + :not(.end)) {
-    padding-left: 1.75rem;
+  @media (min-width: 40.01rem) {
+    tr > :global(.end + :not(.end)) {
+      padding-left: 1.75rem;
+    }
   }
   tr > :global(.end .row) {
     flex-wrap: nowrap;

@@ -26,7 +26,13 @@ export async function makeSample(nodes: Nodes, text?: string): Promise<Sample> {
     ['ben', 'Ben Okafor'],
   ]) {
     const email = `${username}@example.org`;
-    await office.api('POST', '/users', { username, email, realname: say(realname), comment: text, password: PASSWORD });
+    await office.api('POST', '/users', {
+      username,
+      email,
+      realname: say(realname),
+      comment: text?.slice(0, 30),
+      password: PASSWORD,
+    });
   }
   // Ana administers the project shop. Ben is a member of nothing.
   await office.api('POST', '/projects/shop/members', { role_id: 1, member_user: { username: 'ana' } });
