@@ -104,3 +104,23 @@ fn pushes_of_a_box_days_ahead_arrive_once_its_clock_is_right() {
     restart_with_skew(&mut shop, 0);
     until_latest(&first, &last);
 }
+
+#[test]
+fn a_revocation_without_a_time_keeps_what_a_fast_box_had_sent() {
+    use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
+    if !tools::can_skew() {
+        return;
+    }
+    let first = TestNode::with(setup(None));
+    enrol(&first.admin(), "ann");
+    appoint(&first.admin(), "library", "ann", 1);
+    push::image(&first.admin(), "library/app", "deleted", "build 1");
+    let shop = TestNode::with(Setup { skew: 300, ..setup(Some(invite(&first, "shop", &[]))) });
+    until_let_in(&shop, "ann", PILOT);
+    let ann = shop.web().signed_in("ann", PILOT);
+    wait::until("the image", SOON, || (ann.get("/v2/library/app/manifests/deleted").status == 200).then_some(()));
+    until_latest(&first, &push::image(&ann, "library/app", "latest", "build 2"));
+    ann.send("DELETE", "/v2/library/app/manifests/deleted", &[], &[]).expect(202);
+    said(&first, &["mesh", "revoke", "shop", "--yes"]);
+    assert_eq!(tags(&first, "library/app"), ["latest"]);
+}

@@ -6,8 +6,8 @@ use std::ops::Range;
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
 use protocol::record::{
-    FormatLevel, GrantAction, Incarnation, Position, Record, RecordKey, RecordKind, ScopeId, StoredRecord,
-    TOLERATED_AHEAD, ValueLayout as _,
+    FormatLevel, GrantAction, HybridTime, Incarnation, Position, Record, RecordId, RecordKey, RecordKind, ScopeId,
+    StoredRecord, TOLERATED_AHEAD, ValueLayout as _,
 };
 use protocol::trust::{
     Handshake, MeshTrust, Revocation, RevocationVerdict, Suspension, Target, VerdictDraft, VerdictOrder, VerdictTerms,
@@ -18,10 +18,13 @@ use wire::membership::{AdmittedSite, RemovedSite};
 
 use super::arrivals::Seen;
 use super::{MeshError, Operation, Site, names, newest, told};
-use storage::meta::{Act, EventDetail};
+use storage::meta::{Act, EventDetail, RecordAt};
 
 /// Records looked at in one go when a node's are endorsed.
 const PAGE: usize = 4096;
+
+/// Records looked at in one go when those dated ahead are sought. Most scopes have none.
+const AHEAD_AT_ONCE: usize = 16;
 
 /// Times that were probably given in seconds: as milliseconds they lie before 1974, as seconds after 2000.
 pub const LIKELY_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
@@ -237,10 +240,32 @@ impl Site {
         trust: &'a MeshTrust,
         order: VerdictOrder,
     ) -> Result<VerdictDraft<'a>, MeshError> {
-        let mut draft = VerdictDraft::new(trust, order);
+        // Without a time, the theft counts from after all that is here, whatever its dates.
+        let is_from_now = order.since.is_none() && trust.compromised_since(&order.node).is_none();
+        let now = if is_from_now { self.after_all_records(trust, order.now).await? } else { order.now };
+        let mut draft = VerdictDraft::new(trust, VerdictOrder { now, ..order });
         let seen = self.seen_at(draft.since()).await?;
-        self.each_seen(seen, |held, had_arrived| draft.see(held, had_arrived)).await?;
+        self.each_seen(seen, |held, had_arrived| draft.see(held, if is_from_now { Some(true) } else { had_arrived }))
+            .await?;
         Ok(draft)
+    }
+
+    /// The first moment from `now` on that follows the records here. Those of a fast clock are taken before their time, and
+    /// this site dates its own after them.
+    async fn after_all_records(&self, trust: &MeshTrust, now: Timestamp) -> Result<Timestamp, MeshError> {
+        let (meta, latest, mut moment) = (self.store.meta(), now.plus(TOLERATED_AHEAD), now);
+        let projects = meta.scopes().await?.into_iter().map(|(_, scope)| scope);
+        for scope in projects.chain([ScopeId::trust(trust.mesh())]) {
+            loop {
+                let from = RecordAt { scope, time: HybridTime::at(moment), id: RecordId([0; 32]) };
+                let page = meta.records(Some(from), AHEAD_AT_ONCE).await?;
+                let of_scope = page.items.iter().filter(|held| held.record.scope() == scope);
+                let dates = of_scope.map(|held| held.record.time().moment());
+                let Some(last) = dates.filter(|date| (moment..latest).contains(date)).max() else { break };
+                moment = Timestamp(last.0 + 1);
+            }
+        }
+        Ok(moment)
     }
 
     /// Writes the endorsement lists of a verdict, and returns the revocations that name them.
