@@ -14,7 +14,7 @@ const ARRIVALS: &str = "mesh.arrivals";
 /// How often a mark is made, if anything arrived.
 const EVERY: Duration = Duration::from_secs(10 * 60);
 
-/// Most marks. When there are more, every other one of the older half goes: of what is long past less need be known.
+/// Most marks. Beyond that they are thinned out, so that the gaps between them grow in proportion to their age.
 const MOST: usize = 1024;
 
 /// At each of these moments all up to that place of the store had arrived. Ascending.
@@ -68,11 +68,15 @@ fn mark(marks: &mut Marks, quiet: Option<Timestamp>, now: Timestamp, place: u64)
     }
     marks.push((now, place));
     if marks.len() > MOST {
-        let mut number = 0;
-        marks.retain(|_| {
-            number += 1;
-            number > MOST / 2 || number % 2 == 0
-        });
+        let gap_for_age = |three: &[(Timestamp, u64)]| match three {
+            [(before, _), _, (after, _)] => {
+                (after.since(*before).as_millis() << 20) / (now.since(*after).as_millis() + 1)
+            }
+            _ => u128::MAX,
+        };
+        if let Some((before, _)) = marks.windows(3).enumerate().min_by_key(|(_, three)| gap_for_age(three)) {
+            marks.remove(before + 1);
+        }
     }
     true
 }
@@ -164,6 +168,11 @@ mod tests {
         (1..10_000).for_each(|n| assert!(mark(&mut marks, None, Timestamp(n), n)));
         assert!(marks.len() <= MOST && marks.is_sorted());
         assert!(marks[marks.len() - 100..].windows(2).all(|two| two[1].0.0 - two[0].0.0 == 1));
+        // 30 days of marks, and all of them.
+        for age in [4320, 9999] {
+            let known = Seen::from(&marks, Timestamp(10_000 - age)).before;
+            assert!(known > 0 && 10_000 - age - known <= age / 50, "{age}: {known}");
+        }
         let before = marks.clone();
         assert!(!mark(&mut marks, None, Timestamp(50), 200_000), "the clock is behind");
         assert_eq!(marks, before);
