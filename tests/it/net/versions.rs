@@ -7,11 +7,14 @@ use std::path::PathBuf;
 use protocol::record::FormatLevel;
 use serde_json::{Value, json};
 use tests::net::{Network, Shape, present};
+use tests::node::{Setup, TestNode};
+use tests::push::PushedImage;
 use tests::web::Web;
 use tests::{push, wait};
 
 use super::{Site, agree};
-use crate::mesh::{SOON, said};
+use crate::mesh::{SOON, invite, said, setup};
+use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
 
 /// Each site makes a public project and a label; the other site pushes to the project and makes it private.
 fn both_govern(sites: [(&Site, &Web); 2]) {
@@ -59,19 +62,22 @@ fn has_level(site: &Site, level: u64, held_back_by: &[&str]) {
 }
 
 /// Nothing is built here: the binary of the version before is given.
+fn previous() -> PathBuf {
+    env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary").into()
+}
+
 #[test]
 #[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
 fn a_node_and_the_version_before_it_are_one_mesh() {
-    let previous = PathBuf::from(env::var_os("PORTOLAN_PREVIOUS").expect("PORTOLAN_PREVIOUS names a binary"));
     if !present() {
         return;
     }
     for (seed, older_first) in [(31, true), (32, false)] {
         let network = Network::new(seed);
-        let program = |is_older: bool| is_older.then(|| previous.clone());
+        let program = |is_older: bool| is_older.then(previous);
         let host = || network.host(Shape::delayed(5));
         let first = Site::start(host(), None, program(older_first));
-        let token = crate::mesh::invite(&first.node, "second", &["--authority"]);
+        let token = invite(&first.node, "second", &["--authority"]);
         let second = Site::start(host(), Some(token), program(!older_first));
         let (one, other) = (first.node.admin(), second.captain());
         push::image(&one, "library/app", "1", "of the first");
@@ -102,5 +108,100 @@ fn a_node_and_the_version_before_it_are_one_mesh() {
         [&older, &newer].iter().for_each(|site| has_level(site, current, &[]));
         let (one, other) = if older_first { (&one, &other) } else { (&other, &one) };
         show_the_same([(&older, one), (&newer, other)]);
+    }
+}
+
+/// The first site of a mesh, with `ann` as an administrator of `library`.
+fn found(is_older: bool) -> TestNode {
+    let first = TestNode::with(Setup { program: is_older.then(previous), ..setup(None) });
+    enrol(&first.admin(), "ann");
+    appoint(&first.admin(), "library", "ann", 1);
+    first
+}
+
+/// An invited site, and `ann` there.
+fn join(first: &TestNode, name: &str, options: &[&str], is_older: bool) -> (TestNode, Web) {
+    let node = TestNode::with(Setup { program: is_older.then(previous), ..setup(Some(invite(first, name, options))) });
+    until_let_in(&node, "ann", PILOT);
+    let ann = node.web().signed_in("ann", PILOT);
+    wait::until("the right to push", SOON, || {
+        (ann.send("POST", "/v2/library/app/blobs/uploads/", &[], &[]).status == 202).then_some(())
+    });
+    (node, ann)
+}
+
+/// Waits until a site has exactly these tags of `library/app`. That fetches no manifest.
+fn until_tags(node: &TestNode, tags: &[&str]) {
+    wait::until(&format!("the tags {tags:?}"), SOON, || {
+        let answer = node.web().get("/v2/library/app/tags/list");
+        (answer.status == 200 && answer.json()["tags"] == json!(tags)).then_some(())
+    });
+}
+
+fn pull(node: &TestNode, tag: &str, image: &PushedImage) {
+    let get = |path: String| node.web().get(&format!("/v2/library/app/{path}")).body;
+    wait::until(&format!("the image {tag}"), SOON, || {
+        (get(format!("manifests/{tag}")) == image.manifest).then_some(())
+    });
+    for blob in [&image.config, &image.layers[0]] {
+        assert_eq!(get(format!("blobs/{}", tests::image::digest_of(blob))), *blob, "{tag}");
+    }
+}
+
+#[test]
+#[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
+fn both_versions_pull_from_each_other_and_agree_on_deletes_and_revocations() {
+    for older_first in [false, true] {
+        let first = found(older_first);
+        let (older, at_older) = join(&first, "older", &[], true);
+        let (newer, at_newer) = join(&first, "newer", &[], false);
+        let (thief, at_thief) = join(&first, "thief", &[], !older_first);
+        let [old, _] = ["old", "old-deleted"].map(|tag| push::image(&at_older, "library/app", tag, tag));
+        let [new, _] = ["new", "new-deleted"].map(|tag| push::image(&at_newer, "library/app", tag, tag));
+        for node in [&first, &older, &newer, &thief] {
+            until_tags(node, &["new", "new-deleted", "old", "old-deleted"]);
+        }
+        let hex = old.digest.trim_start_matches("sha256:");
+        let file = newer.data().join("blobs/sha256").join(&hex[..2]).join(hex);
+        assert!(!file.exists(), "the site stores only the manifests that it uses");
+        pull(&newer, "old", &old);
+        assert!(file.exists());
+        pull(&older, "new", &new);
+
+        // Invited by the newer version, the site is limited and hands these to the authority.
+        for tag in ["old-deleted", "new-deleted"] {
+            at_newer.send("DELETE", &format!("/v2/library/app/manifests/{tag}"), &[], &[]).expect(202);
+        }
+        until_tags(&thief, &["new", "old"]);
+        let [moved, _] = ["old", "stolen"].map(|tag| push::image(&at_thief, "library/app", tag, "by the thief"));
+        for node in [&first, &older, &newer] {
+            until_tags(node, &["new", "old", "stolen"]);
+            pull(node, "old", &moved);
+        }
+        first.cli(&["mesh", "revoke", "thief", "--since", "1", "--yes"]).expect_success();
+        for node in [&first, &older, &newer] {
+            until_tags(node, &["new", "old"]);
+            pull(node, "old", &old);
+        }
+    }
+}
+
+#[test]
+#[ignore = "wants the binary of the version before in PORTOLAN_PREVIOUS: tests/long builds it"]
+fn a_limited_site_reports_no_delete_that_an_older_authority_did_not_make() {
+    let mut first = found(false);
+    let (hub, at_hub) = join(&first, "hub", &["--authority"], true);
+    let (shop, ann) = join(&first, "shop", &[], false);
+    let image = push::image(&at_hub, "library/app", "1", "of the hub");
+    pull(&shop, "1", &image);
+    first.stop();
+    let answer = wait::until("an answer of the hub", SOON, || {
+        Some(ann.send("DELETE", "/v2/library/app/manifests/1", &[], &[])).filter(|answer| answer.status != 503)
+    });
+    if answer.status == 202 {
+        wait::until("the delete", SOON, || (hub.web().get("/v2/library/app/manifests/1").status == 404).then_some(()));
+    } else {
+        assert!(answer.status == 403 && answer.text().contains("too old"), "{answer:?}");
+        [&hub, &shop].into_iter().for_each(|node| pull(node, "1", &image));
     }
 }
