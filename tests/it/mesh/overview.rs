@@ -44,8 +44,16 @@ fn until_lacks(node: &TestNode, site: &str, lines: &[&str]) {
     assert!(found.is_some(), "{site} lacks {:?}, not {lines:?}", lacks(node, site));
 }
 
-fn pull_blob(node: &TestNode, bytes: &[u8]) {
-    let digest = push::descriptor("", bytes)["digest"].as_str().unwrap().to_owned();
+/// Pushes an image whose layer is too large to come with its manifest. Returns the digests of config and layer.
+fn push_image(node: &TestNode, repository: &str, tag: &str) -> [String; 2] {
+    let config = json!({ "of": repository, "tag": tag }).to_string().into_bytes();
+    let (web, layer) = (node.admin(), config.repeat(5000));
+    let digests = [&config, &layer].map(|bytes| push::blob(&web, repository, bytes));
+    push::manifest(&web, repository, tag, push::image_manifest(&config, &[&layer]).to_string().as_bytes()).expect(201);
+    digests
+}
+
+fn pull_blob(node: &TestNode, digest: &str) {
     node.web().get(&format!("/v2/library/app/blobs/{digest}")).expect(200);
 }
 
@@ -75,16 +83,17 @@ fn a_site_that_stops_is_found_with_its_cause_and_with_what_it_misses() {
 
     // An image arrives part by part.
     push::project(&first.admin(), "plant", false);
-    push::image(&first.admin(), "plant/press", "1", "press");
-    let image = push::image(&first.admin(), "library/app", "1", "one");
+    push_image(&first, "plant/press", "1");
+    let [config, layer] = push_image(&first, "library/app", "1");
     assert_eq!(lacks(&first, "shop-3"), ["library/app:1 not_pulled", "plant/press:1 not_for_site"]);
     wait::until("the manifest", SOON, || (third.web().get("/v2/library/app/manifests/1").status == 200).then_some(()));
-    pull_blob(&third, &image.config);
+    pull_blob(&third, &config);
     until_lacks(&first, "shop-3", &["library/app:1 partly", "plant/press:1 not_for_site"]);
-    pull_blob(&third, &image.layers[0]);
+    pull_blob(&third, &layer);
     until_lacks(&first, "shop-3", &["plant/press:1 not_for_site"]);
-    until_lacks(&second, "shop-2", &["library/app:1 not_pulled", "plant/press:1 not_pulled"]);
-    push::image(&second.admin(), "library/app", "own", "own");
+    // An authority fetches every manifest with its small blobs.
+    until_lacks(&second, "shop-2", &["library/app:1 partly", "plant/press:1 partly"]);
+    push_image(&second, "library/app", "own");
     wait::until("the shop's push", SOON, || (tags(&first, "library/app").len() == 2).then_some(()));
 
     // A site is shut down.
@@ -92,7 +101,7 @@ fn a_site_that_stops_is_found_with_its_cause_and_with_what_it_misses() {
     let away = until_problem(&first, "site_away", "shut down");
     assert_eq!((text(&away, "site"), text(&away, "command")), ("shop-2", "portolan mesh ping shop-2"));
     until_links(&first, 1, &["shop-2"]);
-    push::image(&first.admin(), "library/app", "2", "two");
+    push_image(&first, "library/app", "2");
     assert_eq!(
         lacks(&first, "shop-2"),
         ["library/app:1 unknown", "library/app:2 not_received", "plant/press:1 unknown"]
@@ -107,11 +116,7 @@ fn a_site_that_stops_is_found_with_its_cause_and_with_what_it_misses() {
     second.restart();
     until_links(&first, 3, &[]);
     assert_eq!(problems(&first, "site_away"), [Value::Null; 0]);
-    until_lacks(
-        &first,
-        "shop-2",
-        &["library/app:1 not_pulled", "library/app:2 not_pulled", "plant/press:1 not_pulled"],
-    );
+    until_lacks(&first, "shop-2", &["library/app:1 partly", "library/app:2 partly", "plant/press:1 partly"]);
     third.kill9();
     let away = until_problem(&first, "site_away", "nobody answers (quic:127.0.0.1:");
     assert!(away["site"] == "shop-3" && text(&away, "cause").contains("broke without notice"), "{away}");
