@@ -14,6 +14,9 @@ const PERIOD: Duration = Duration::from_secs(5);
 /// The weight that packets keep in the loss after each period. An idle link sends few, so loss needs a longer memory.
 const FADE: f64 = 0.95;
 
+/// Bytes in the answer to a keep-alive over TCP.
+const PONG: usize = 8;
+
 /// The measurements of the links to one peer.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LinkFigures {
@@ -49,6 +52,8 @@ struct Readings {
     newer: (Duration, Totals),
     packets: f64,
     lost: f64,
+    /// The last reading at which more had been received than before.
+    heard: (Duration, u64),
 }
 
 /// See the module.
@@ -69,7 +74,7 @@ impl Meter {
             sent: AtomicU64::default(),
             received: AtomicU64::default(),
             round_trip: Mutex::default(),
-            readings: Mutex::new(Readings { older: start, newer: start, packets: 0.0, lost: 0.0 }),
+            readings: Mutex::new(Readings { older: start, newer: start, packets: 0.0, lost: 0.0, heard: (opened, 0) }),
         }
     }
 
@@ -81,7 +86,14 @@ impl Meter {
         self.received.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
+    /// The time of the last reading that found something new from the peer.
+    pub(super) fn last_heard(&self) -> Duration {
+        self.readings.lock().unwrap_or_else(PoisonError::into_inner).heard.0
+    }
+
+    /// A keep-alive was answered after this time.
     pub(super) fn note_round_trip(&self, time: Duration) {
+        self.count_received(PONG);
         *self.round_trip.lock().unwrap_or_else(PoisonError::into_inner) = Some(time);
     }
 
@@ -103,9 +115,12 @@ impl Meter {
         let (last_at, last) = readings.newer;
         let packets = readings.packets + totals.packets.saturating_sub(last.packets) as f64;
         let lost = readings.lost + totals.lost.saturating_sub(last.lost) as f64;
+        if totals.received > readings.heard.1 {
+            readings.heard = (now, totals.received);
+        }
         if now >= last_at + PERIOD {
             let (packets, lost) = (packets * FADE, lost * FADE);
-            *readings = Readings { older: (last_at, last), newer: (now, totals), packets, lost };
+            *readings = Readings { older: (last_at, last), newer: (now, totals), packets, lost, heard: readings.heard };
         }
         let (from, before) = readings.older;
         let seconds = now.saturating_sub(from).max(PERIOD).as_secs_f64();

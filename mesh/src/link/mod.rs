@@ -132,6 +132,11 @@ impl Link {
         meter.read((self.peer(), self.path()), carried, now)
     }
 
+    /// When the peer last gave a sign of life, to the second.
+    pub(crate) fn last_heard(&self) -> Duration {
+        self.0.terms.meter.last_heard()
+    }
+
     /// Begins an exchange. Waits while the peer allows no more of them; give up by dropping the future.
     ///
     /// # Errors
@@ -278,6 +283,12 @@ impl WeakLink {
 
 impl Shared {
     fn close(&self, code: CloseCode) {
+        // A reader may see the connection end, and close the link, before the task that notes why it ended has run.
+        if let Carrier::Quic(carrier) = &self.carrier
+            && let Some(end) = carrier.end()
+        {
+            self.terms.note(end);
+        }
         if self.terms.note(LinkEnd::Ours(code)) {
             match &self.carrier {
                 Carrier::Quic(carrier) => carrier.close(code),

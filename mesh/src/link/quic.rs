@@ -45,6 +45,11 @@ impl Carrier {
         (Some(stats.path.rtt), Totals { sent: stats.udp_tx.bytes, received: stats.udp_rx.bytes, packets, lost })
     }
 
+    /// How the connection ended, if it has.
+    pub(super) fn end(&self) -> Option<LinkEnd> {
+        self.0.close_reason().as_ref().map(end_of)
+    }
+
     pub(super) fn admit(&self, limits: &LinkLimits) {
         self.0.set_receive_window(limits.window.into());
         self.0.set_max_concurrent_bi_streams(limits.streams.into());

@@ -10,7 +10,7 @@ use crate::hello::HelloError;
 use crate::link::{CloseCode, LinkEnd};
 
 /// If a peer does not count as lost this long after its link ended, that end explains nothing.
-const SETTLED: Duration = Duration::from_secs(30);
+const SETTLED: Duration = Duration::from_secs(60);
 
 /// Most addresses kept of a failed dial.
 const MAX_NAMED: usize = 3;
@@ -55,9 +55,9 @@ impl Absences {
         self.0.remove(peer);
     }
 
-    pub(super) fn link_ended(&mut self, peer: NodeKey, end: LinkEnd, now: Duration) {
+    pub(super) fn link_ended(&mut self, peer: NodeKey, end: LinkEnd, at: Duration) {
         if !matches!(end, LinkEnd::Ours(_) | LinkEnd::Theirs(CloseCode::DONE)) {
-            self.0.insert(peer, Entry { since: Some(now), end: Some(end), ..Entry::default() });
+            self.0.insert(peer, Entry { since: Some(at), end: Some(end), ..Entry::default() });
         }
     }
 

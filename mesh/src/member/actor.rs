@@ -668,7 +668,8 @@ impl Actor {
         }
         let end = self.conns.get(&peer).and_then(|conn| conn.link.end());
         if let Some(end) = end {
-            self.absences.link_ended(peer, end, now);
+            let heard = self.conns.get(&peer).filter(|_| end == LinkEnd::Lost).map(|conn| conn.link.last_heard());
+            self.absences.link_ended(peer, end, heard.unwrap_or(now));
         }
         self.leave(peer, id);
         let effects = self.overlay.closed(peer, now, &*Arc::clone(&self.roster));

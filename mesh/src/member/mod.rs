@@ -475,7 +475,7 @@ impl MeshMember {
     }
 
     /// A link for one question that is not worth any disturbance: an open one, or a new one that closes when it is dropped.
-    /// It uses up no introduction, and does not push another link out of its place at either end.
+    /// It uses up no introduction, and is not dialled while it would push another link out of its place.
     ///
     /// # Errors
     /// [`HelloError`].
@@ -485,7 +485,9 @@ impl MeshMember {
         if let Some(link) = control.or_else(kept) {
             return Ok(link);
         }
-        if self.network.blob_links().iter().any(|link| link.peer() == peer) {
+        // Two sites keep two blob links at most, and close the oldest for a third.
+        let open = self.network.blob_links().iter().filter(|link| link.peer() == peer).count();
+        if open + usize::from(self.dials().contains_key(&peer)) > 1 {
             return Err(HelloError::Busy);
         }
         match self.network.dial(peer, way.addresses, Lane::Blob).await? {
