@@ -125,6 +125,8 @@ pub struct SiteAbsence {
     pub since: Option<Timestamp>,
     /// Whether it announced that it was shutting down.
     pub shut_down: bool,
+    /// Whether it may well be running: only others could report on it, and no report has arrived yet.
+    pub unreported: bool,
     /// How its connection ended and why the last attempt to connect failed, as far as that is known.
     pub cause: Option<String>,
 }
@@ -144,6 +146,11 @@ impl SiteOverview {
     /// Whether the site has a valid grant.
     pub fn is_member(&self) -> bool {
         matches!(self.standing.as_str(), "in" | "suspended")
+    }
+
+    /// Whether the site is a member, and nothing says that it can't be reached.
+    pub fn may_answer(&self) -> bool {
+        self.is_member() && (!self.is_away() || self.absence.as_ref().is_some_and(|absence| absence.unreported))
     }
 
     /// Whether the site is a member that is neither connected, nor was seen recently, nor is reported to be running.

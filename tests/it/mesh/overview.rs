@@ -18,9 +18,8 @@ fn text<'a>(value: &'a Value, field: &str) -> &'a str {
 }
 
 fn until_problem(node: &TestNode, kind: &str, cause: &str) -> Value {
-    wait::until(&format!("{kind}: {cause}"), SOON, || {
-        problems(node, kind).into_iter().find(|problem| text(problem, "cause").contains(cause))
-    })
+    let look = || problems(node, kind).into_iter().find(|problem| text(problem, "cause").contains(cause));
+    wait::within(SOON, look).unwrap_or_else(|| panic!("no {kind} with {cause:?} in {}", get(node, "problems")))
 }
 
 fn until_links(node: &TestNode, count: usize, silent: &[&str]) -> Vec<Value> {

@@ -15,9 +15,13 @@ use super::shown::{before, period};
 /// How old a report by others may be. Summaries are slow in a large mesh, but news of a loss overtakes them.
 const HEARSAY_COUNTS: Duration = Duration::from_secs(3 * 3600);
 
-/// What others report about a running site whose signed statuses do not travel as far as this one.
-pub(super) fn hearsay(seen: &SitePresence, there: &SitePlacement, here: &SitePlacement) -> Option<SiteHearsay> {
-    let is_out_of_range = there.region != here.region || there.is_metered || here.is_metered;
+/// Whether the signed statuses of a site reach this one only while the two are connected.
+pub(super) fn is_out_of_range(there: &SitePlacement, here: &SitePlacement) -> bool {
+    there.region != here.region || there.is_metered || here.is_metered
+}
+
+/// What others report about a site that is running, if this site depends on such reports.
+pub(super) fn hearsay(seen: &SitePresence, is_out_of_range: bool) -> Option<SiteHearsay> {
     let told = seen.seen?.hearsay.filter(|told| told.ago <= HEARSAY_COUNTS)?;
     (is_out_of_range && !seen.is_lost && !seen.fresh && seen.link.is_none()).then(|| SiteHearsay {
         ailing: told.ills.has(Ills::ERROR),
@@ -27,7 +31,7 @@ pub(super) fn hearsay(seen: &SitePresence, there: &SitePlacement, here: &SitePla
 }
 
 /// Since when a site is away, and why.
-pub(super) fn explained(seen: &SitePresence, now: Timestamp) -> SiteAbsence {
+pub(super) fn explained(seen: &SitePresence, is_out_of_range: bool, now: Timestamp) -> SiteAbsence {
     let absence = &seen.absence;
     let end = match absence.end {
         Some(LinkEnd::Theirs(CloseCode::STOPS)) => Some("Its node was shut down.".to_owned()),
@@ -41,6 +45,7 @@ pub(super) fn explained(seen: &SitePresence, now: Timestamp) -> SiteAbsence {
     SiteAbsence {
         since: absence.lost.map(|ago| before(now, ago)),
         shut_down: absence.end == Some(LinkEnd::Theirs(CloseCode::STOPS)),
+        unreported: is_out_of_range && seen.seen.is_none() && !seen.is_lost,
         cause: (!sentences.is_empty()).then(|| sentences.join(" ")),
     }
 }
@@ -85,11 +90,14 @@ mod tests {
         };
         let (north, south, recent) = (at("north"), at("south"), Duration::from_secs(1200));
         let full = Some(SiteHearsay { disk_nearly_full: true, ..SiteHearsay::default() });
-        assert_eq!(hearsay(&heard_of(recent, false), &south, &north), full);
-        assert_eq!(hearsay(&heard_of(recent, false), &north, &SitePlacement { is_metered: true, ..at("north") }), full);
-        assert_eq!(hearsay(&heard_of(recent, false), &north, &north), None);
-        assert_eq!(hearsay(&heard_of(recent, true), &south, &north), None);
-        assert_eq!(hearsay(&heard_of(2 * HEARSAY_COUNTS, false), &south, &north), None);
+        assert!(is_out_of_range(&south, &north) && !is_out_of_range(&north, &north));
+        assert!(is_out_of_range(&north, &SitePlacement { is_metered: true, ..at("north") }));
+        assert_eq!(hearsay(&heard_of(recent, false), true), full);
+        assert_eq!(hearsay(&heard_of(recent, false), false), None);
+        assert_eq!(hearsay(&heard_of(recent, true), true), None);
+        assert_eq!(hearsay(&heard_of(2 * HEARSAY_COUNTS, false), true), None);
+        let unheard = SitePresence { seen: None, ..heard_of(recent, false) };
+        assert_eq!([true, false].map(|far| explained(&unheard, far, Timestamp(0)).unreported), [true, false]);
     }
 
     #[test]
@@ -97,11 +105,11 @@ mod tests {
         let addresses = vec!["quic:127.0.0.1:7420".parse().unwrap()];
         let dial = Some(FailedDial { ago: Duration::from_secs(8), error: HelloError::NotReached, addresses });
         let absence = PeerAbsence { lost: Some(Duration::from_secs(60)), end: Some(LinkEnd::Lost), dial };
-        let told = explained(&SitePresence { absence, ..heard_of(Duration::ZERO, true) }, Timestamp(100_000));
+        let told = explained(&SitePresence { absence, ..heard_of(Duration::ZERO, true) }, false, Timestamp(100_000));
         assert_eq!((told.since, told.shut_down), (Some(Timestamp(40_000)), false));
         let cause = told.cause.unwrap();
         assert!(cause.starts_with("The connection broke"), "{cause}");
         assert!(cause.ends_with("8 s ago, failed: nobody answers (quic:127.0.0.1:7420)."), "{cause}");
-        assert_eq!(explained(&heard_of(Duration::ZERO, false), Timestamp(0)), SiteAbsence::default());
+        assert_eq!(explained(&heard_of(Duration::ZERO, false), true, Timestamp(0)), SiteAbsence::default());
     }
 }

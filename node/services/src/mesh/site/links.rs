@@ -111,9 +111,9 @@ impl State {
     }
 }
 
-/// The members that are not away.
+/// The members that may be running.
 fn present(mesh: &MeshOverview) -> BTreeMap<NodeKey, &SiteOverview> {
-    let sites = mesh.sites.iter().filter(|site| site.is_member() && !site.is_away());
+    let sites = mesh.sites.iter().filter(|site| site.may_answer());
     sites.filter_map(|site| Some((site.node.parse().ok()?, site))).collect()
 }
 

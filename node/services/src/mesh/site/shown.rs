@@ -173,7 +173,8 @@ impl Site {
         let link = seen.and_then(|seen| seen.link);
         let roster = self.records.present();
         let (place, own_place) = (roster.place(&node), roster.place(&roster.me()));
-        let hearsay = || absence::hearsay(seen.filter(|_| has_links)?, place.as_ref()?, own_place.as_ref()?);
+        let places = place.as_ref().zip(own_place.as_ref());
+        let by_hearsay = has_links && places.is_some_and(|(there, here)| absence::is_out_of_range(there, here));
         let mut shown = SiteOverview {
             site: grant.site.clone(),
             node: node.to_string(),
@@ -190,11 +191,11 @@ impl Site {
             blamed: seen.and_then(|seen| seen.blamed).map(|(times, why)| (times, why.into())),
             record_limit: limited.and_then(|state| limits::warning(trust, &node, &grant.site, state)),
             metered: place.as_ref().is_some_and(|place| place.is_metered),
-            hearsay: hearsay(),
+            hearsay: seen.and_then(|seen| absence::hearsay(seen, by_hearsay)),
             absence: None,
         };
         if shown.is_away() {
-            shown.absence = Some(seen.map(|seen| absence::explained(seen, now)).unwrap_or_default());
+            shown.absence = Some(seen.map(|seen| absence::explained(seen, by_hearsay, now)).unwrap_or_default());
         }
         Some(shown)
     }

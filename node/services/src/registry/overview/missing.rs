@@ -91,7 +91,7 @@ impl Registry {
         site: &SiteOverview,
         images: impl Iterator<Item = &'a TaggedImage>,
     ) -> Result<Option<Held>, MetaError> {
-        if !site.here && (!site.is_member() || site.is_away()) {
+        if !site.here && !site.may_answer() {
             return Ok(None);
         }
         let mut by_scope = BTreeMap::<ScopeId, BTreeSet<Digest>>::new();

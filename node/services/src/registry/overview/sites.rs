@@ -21,6 +21,9 @@ const MAX_METERED_LAG: u64 = 1800;
 /// Seconds after its start in which a node does not miss sites that it has not heard of yet.
 const STARTING: u64 = 15;
 
+/// Seconds after its start by which a node has had reports on all running sites.
+const REPORTS_ARRIVE: u64 = 3 * 3600;
+
 /// A link that is younger than this explains a lag: the site is catching up.
 const NEW_LINK: Duration = Duration::from_secs(120);
 
@@ -62,6 +65,7 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
         return vec![Problem::new(Kind::OutOfMesh, Error, summary, advice).at(&mesh.site)];
     }
     let mut found = absent(facts);
+    found.extend(unreported(facts));
     // Without a connection, what is known about the others may be out of date.
     for site in mesh.sites.iter().filter(|site| site.standing != "ended" && (site.here || mesh.alone.is_none())) {
         let mut of_site = by_records(site, facts);
@@ -92,8 +96,9 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
 /// The sites that are away; or, if this site has lost them all without notice, that it is cut off.
 fn absent(facts: &SiteFacts<'_>) -> Vec<Problem> {
     let SiteFacts { mesh, status, now, .. } = *facts;
-    let is_missed =
-        |site: &&SiteOverview| site.is_away() && (site.last_seen.is_some() || status.uptime_seconds >= STARTING);
+    let is_missed = |site: &&SiteOverview| {
+        site.is_away() && !site.may_answer() && (site.last_seen.is_some() || status.uptime_seconds >= STARTING)
+    };
     let has_shut_down = |site: &&SiteOverview| site.absence.as_ref().is_some_and(|absence| absence.shut_down);
     let (mut listed, unexplained): (Vec<_>, Vec<_>) = mesh.sites.iter().filter(is_missed).partition(has_shut_down);
     let mut found = Vec::new();
@@ -122,6 +127,18 @@ fn absent(facts: &SiteFacts<'_>) -> Vec<Problem> {
     }
     found.extend(listed.into_iter().map(|site| away(site, facts)));
     found
+}
+
+/// The sites on which only others can report, and have not yet.
+fn unreported(facts: &SiteFacts<'_>) -> Option<Problem> {
+    let sites = facts.mesh.sites.iter().filter(|site| site.is_away() && site.may_answer());
+    let names: Vec<&str> = sites.map(|site| site.site.as_str()).collect();
+    let severity = if facts.status.uptime_seconds < REPORTS_ARRIVE { Notice } else { Warning };
+    let summary = format!("There is no news yet of {}.", counted(names.len(), "site", "sites"));
+    let cause = "Reports on sites in other regions, and to and from metered sites, travel slowly";
+    let problem = Problem::new(Kind::SiteAway, severity, summary, "Wait, or ask such a site directly.");
+    let problem = problem.because([cause, &format!("Not heard of: {}", some(names.iter().copied()))]);
+    Some(problem.command_for("portolan mesh ping", names.first()?))
 }
 
 fn away(site: &SiteOverview, facts: &SiteFacts<'_>) -> Problem {

@@ -35,7 +35,8 @@ fn running(name: &str) -> SiteOverview {
 }
 
 fn lost(name: &str, shut_down: bool) -> SiteOverview {
-    let absence = Some(SiteAbsence { since: Some(ago(90)), shut_down, cause: Some("The link broke.".into()) });
+    let absence =
+        Some(SiteAbsence { since: Some(ago(90)), shut_down, unreported: false, cause: Some("The link broke.".into()) });
     SiteOverview { fresh: false, last_seen: Some(200), absence, ..running(name) }
 }
 
@@ -152,6 +153,13 @@ fn what_a_site_reports_becomes_one_problem_of_the_right_kind() {
 fn a_site_of_another_region_is_not_away_while_others_see_it() {
     let far = |hearsay| SiteOverview { fresh: false, status: None, hearsay: Some(hearsay), ..running("far") };
     assert_eq!(of(far(SiteHearsay::default())), []);
+    let absence = Some(SiteAbsence { unreported: true, ..SiteAbsence::default() });
+    let unheard = |name| SiteOverview { last_seen: None, absence: absence.clone(), ..lost(name, false) };
+    let unheard = found(None, ["a", "b"].map(unheard), &[]).problems;
+    assert_eq!(
+        (unheard.len(), unheard[0].severity, &*unheard[0].summary),
+        (1, Notice, "There is no news yet of 2 sites.")
+    );
     let ill = of(far(SiteHearsay { ailing: true, disk_nearly_full: false, lagging: true }));
     assert_eq!((kinds(&ill), ill[0].since), (vec![Kind::SiteLagging, Kind::Ailment], None));
 }
