@@ -1,6 +1,7 @@
 //! Sites that know and trust each other: real nodes over loopback, joined by invitation.
 
 mod clocks;
+mod console;
 mod deletes;
 mod https;
 mod limits;

@@ -125,6 +125,13 @@ async fn a_lone_node_writes_nothing_in_a_quiet_hour() {
     let clock = SimClock::new();
     let site = Box::pin(SimulatedSite::start(&clock, 0, None)).await;
     site.push().await;
+    // Traffic reaches the file of the series without a stop, and only once.
+    site.running.node.app.metrics().content_out.inc();
+    let file = Path::new(&site.running.node.upkeep.status().await.unwrap().data).join(SERIES);
+    while site.running.world.fs.file_len(&file).unwrap().is_none() {
+        assert!(clock.monotonic() < QUIET, "the series is not written");
+        step(&clock, STEP).await;
+    }
     become_quiet(&clock, vec![site]).await;
 }
 

@@ -199,6 +199,10 @@ impl Registry {
 /// Who may learn of a record. A kind that is not named here is for administrators alone.
 fn hint_of(record: &Record, book: &DirectorySnapshot, trust: ScopeId) -> Option<Hint> {
     let (body, scope) = (record.body()?, record.scope());
+    if matches!(body.kind, RecordKind::REVOCATION | RecordKind::ENDORSEMENT) {
+        // Records of any project may have become void or valid.
+        return Some(Hint::Administrators(ChangeTopic::All));
+    }
     if scope == trust || body.kind == RecordKind::SITE {
         return Some(Hint::Administrators(ChangeTopic::Mesh));
     }

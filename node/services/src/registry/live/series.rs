@@ -113,7 +113,7 @@ impl Registry {
             clients.served_bytes,
             clients.received_bytes,
             caches.fetched,
-            0,
+            self.fetch.received_from_sites(),
             caches.hits,
             caches.misses,
             clients.cache_saved_bytes,

@@ -1,6 +1,7 @@
 //! Hints of changes: who gets which, how a listener catches up, and how streams are bounded and end.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -10,7 +11,9 @@ use wire::live::{ChangeHints, ChangeTopic};
 
 use super::super::asking::{PILOT, basic_of};
 use super::super::{Answer, Edge, basic};
+use crate::config::Config;
 use crate::workers::places::Party;
+use crate::world::stepped::Stepped;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -163,6 +166,25 @@ async fn a_listener_catches_up_by_its_id_or_is_told_to_reload_everything() {
     for id in ["x", "-", &"f".repeat(99), &of_another_process, &of_another_caller] {
         assert_eq!(edge.poll("", id).await.topics, [ChangeTopic::All], "{id}");
     }
+}
+
+#[tokio::test]
+async fn an_id_expires_by_age_and_an_open_stream_keeps_no_session_alive() {
+    let clock = Stepped::default();
+    let edge = Edge::at(Config::default(), Arc::new(clock.clone())).await;
+    edge.enrol("ann").await;
+    edge.changed("PUT", "/configurations", json!({ "session_timeout": 6 })).await;
+    let (id, cookie) = (edge.poll("", "").await.id, edge.session("ann", PILOT).await);
+    let mut listener = edge.listen(&cookie).await;
+    clock.step(Duration::from_secs(299));
+    assert_eq!(edge.poll("", &id).await.topics, []);
+    edge.push_image("open/app", Some("1"), "app").await;
+    clock.step(Duration::from_secs(1));
+    listener.until("open").await;
+    clock.step(Duration::from_secs(60));
+    assert_eq!(edge.poll("", &id).await.topics, [ChangeTopic::All]);
+    listener.until("all").await;
+    assert_eq!(listener.next().await, None);
 }
 
 #[tokio::test]
