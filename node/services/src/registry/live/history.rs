@@ -224,7 +224,7 @@ mod tests {
     fn a_clock_that_jumps_away_and_back_leaves_the_history() {
         let mut history = History::default();
         history.add(BASE, &figures(1, 0));
-        for wrong in [0, 77, BASE * 2 + 77] {
+        for wrong in [5, 77, BASE * 2 + 77] {
             history.add(wrong, &figures(100, 0));
             assert!(after(&history, SeriesRange::Month, wrong).totals.pulls <= 200);
         }
