@@ -149,7 +149,12 @@ async fn an_image_comes_back_from_the_trash_until_that_is_emptied() {
             store.collect_garbage(GcMode::Now, || false).await.unwrap();
         }
         let project = store.meta().scope(&repository().project()).await.unwrap().unwrap();
-        store.take_from_trash((&repository(), project), &pushed, &act(), &yard.scope).await.unwrap();
+        let seen = store.look_into_trash((&repository(), project), &pushed, &yard.scope).await.unwrap();
+        assert_eq!(seen.len(), if emptied { 0 } else { 2 });
+        for blob in seen.keys() {
+            assert!(store.meta().blob(&repository(), blob).await.unwrap().is_none(), "a look links nothing");
+        }
+        store.take_from_trash((&repository(), project, project), &pushed, &act(), &yard.scope).await.unwrap();
         let mut back = usize::from(store.open(&pushed).unwrap().is_some());
         for blob in [Digest::sha256(b"{}"), Digest::sha256(b"a layer")] {
             back += usize::from(store.meta().blob(&repository(), &blob).await.unwrap().is_some());
