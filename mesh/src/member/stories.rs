@@ -366,7 +366,7 @@ impl Network for Gate {
 
     fn drop_peer(&self, _: &NodeKey) {}
 
-    fn blob_links(&self) -> Vec<crate::link::Link> {
+    fn blob_links(&self) -> Vec<Link> {
         Vec::new()
     }
 }
