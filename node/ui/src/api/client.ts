@@ -78,10 +78,10 @@ export async function paged<T>(answer: Answer<T[]>): Promise<Paged<T>> {
   return { items, total: Number(response.headers.get('X-Total-Count') ?? items.length) };
 }
 
-/** A list for a choice in a form: its first thousand items. */
+/** A whole list, up to its first 10,000 items. */
 export async function allPages<T>(load: (query: { page: number; page_size: number }) => Answer<T[]>): Promise<T[]> {
   const all: T[] = [];
-  for (let page = 1; page <= 10; page++) {
+  for (let page = 1; page <= 100; page++) {
     const { items, total } = await paged(load({ page, page_size: 100 }));
     all.push(...items);
     if (all.length >= total || !items.length) break;

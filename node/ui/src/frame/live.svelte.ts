@@ -35,13 +35,16 @@ class Live {
   start() {
     this.stop();
     const after = this.#lastId ? `?${new URLSearchParams({ after: this.#lastId })}` : '';
+    let hasWorked = false;
     const fallBack = () => {
       this.stop();
-      void this.#poll(POLLS_BEFORE_STREAM);
+      // The node ends a working stream when the caller's rights change.
+      void this.#poll(hasWorked ? 1 : POLLS_BEFORE_STREAM);
     };
     this.#stream = new EventSource(`${BASE}/mesh/events${after}`);
     this.#stream.onerror = fallBack;
     this.#stream.onmessage = (event) => {
+      hasWorked = true;
       clearTimeout(this.#timer);
       this.#timer = setTimeout(fallBack, SILENCE_MS);
       this.#receive({ ...JSON.parse(event.data), id: event.lastEventId }, 'streaming');

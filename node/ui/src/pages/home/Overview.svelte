@@ -43,7 +43,7 @@
         {#if mesh.data}
           <Figure
             label={t.sites}
-            value={t.ofAll(count(members.length - away), count(members.length))}
+            value={t.ofAll(count(members.filter((site) => !site.absence).length), count(members.length))}
             note={members.length < 2 ? t.alone : away ? t.away(away) : t.noneAway}
             href={link('/mesh')}
           />

@@ -13,8 +13,7 @@
   let { site }: { site: string } = $props();
 
   const missing = resource(() => body(api.GET('/mesh/missing', { params: { query: { site } } })), {
-    topics: ['images'],
-    every: 30_000,
+    topics: ['images', 'mesh'],
   });
   const tones = {
     not_pulled: 'neutral',

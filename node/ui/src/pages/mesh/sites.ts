@@ -15,13 +15,13 @@ export const watchProblems = () =>
   resource(() => body(api.GET('/mesh/problems')), { topics: ['mesh', 'jobs'], every: 5_000 });
 
 export const isMember = (site: Site) => site.standing === 'in' || site.standing === 'suspended';
-export const isAway = (site: Site) => isMember(site) && !site.here && !site.fresh && !site.path;
+export const isAway = (site: Site) => isMember(site) && !!site.absence && !site.absence.unreported;
 
 /** Seconds since a site is known to have been in sync with another. */
 export function lagOf(site: Site, mesh: Mesh): number | undefined {
   if (site.here) return mesh.agreed ?? undefined;
   if (!site.status || !isMember(site)) return undefined;
-  return site.status.lag + (isAway(site) ? (site.last_seen ?? 0) : 0);
+  return site.status.lag + (isAway(site) ? (site.status.age ?? 0) : 0);
 }
 
 export const TONES: Record<SiteState, Tone> = {
@@ -31,6 +31,7 @@ export const TONES: Record<SiteState, Tone> = {
   lagging: 'warning',
   troubled: 'warning',
   suspended: 'warning',
+  unheard: 'neutral',
   healthy: 'good',
   ended: 'neutral',
 };
@@ -55,7 +56,7 @@ export function judged(mesh: Mesh, all: Api['MeshProblem'][] = []): JudgedSite[]
 
 function stateOf(site: Site, problems: Api['MeshProblem'][]): SiteState {
   if (site.standing === 'ended' || site.standing === 'lapsed' || site.standing === 'suspended') return site.standing;
-  if (isAway(site)) return 'away';
+  if (site.absence) return isAway(site) ? 'away' : 'unheard';
   if (problems.some(({ kind }) => kind === 'cut_off')) return 'cutOff';
   if (problems.some(({ kind }) => kind === 'site_lagging')) return 'lagging';
   return problems.some(({ severity }) => severity !== 'notice') ? 'troubled' : 'healthy';

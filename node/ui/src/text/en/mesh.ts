@@ -12,6 +12,7 @@ export default {
     troubled: 'Needs attention',
     cutOff: 'Cut off',
     away: 'Away',
+    unheard: 'No news yet',
     suspended: 'Suspended',
     lapsed: 'Grant expired',
     ended: 'Removed',

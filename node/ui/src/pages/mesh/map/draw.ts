@@ -159,7 +159,7 @@ function drawLinks(pen: Pen, { layout, links, view, chosen, colours }: Scene): [
   return measured;
 }
 
-/** A circle for a healthy site, a triangle for a warning and a square for an error. An authority has a ring. */
+/** A circle for a healthy site, a triangle for a warning, a square for an error, and a dot without news. An authority has a ring. */
 function symbol(pen: Pen, scene: Scene, site: JudgedSite, { x, y }: Point, size: number) {
   const tone = TONES[site.state];
   if (site.authority) {
@@ -177,7 +177,7 @@ function symbol(pen: Pen, scene: Scene, site: JudgedSite, { x, y }: Point, size:
     pen.lineTo(x + size * 1.2, y + size * 0.85);
     pen.lineTo(x - size * 1.2, y + size * 0.85);
   } else if (tone === 'error') pen.rect(x - size, y - size, 2 * size, 2 * size);
-  else pen.arc(x, y, size, 0, 2 * Math.PI);
+  else pen.arc(x, y, tone === 'good' ? size : size / 2, 0, 2 * Math.PI);
   pen.fillStyle = toneOf(scene, site.state);
   pen.fill();
 }
