@@ -7,6 +7,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use super::AppState;
 use super::call::Call;
 use super::error::Error;
 use crate::workers::aside::SlotPools;
@@ -39,16 +40,26 @@ pub(super) async fn answer<T: Send + 'static, F: Future<Output = Result<T, Error
     call: &Call,
     answer: impl FnOnce(Call) -> F + Send + 'static,
 ) -> Result<T, Error> {
-    let busy = || Error::too_many(AGAIN, "too many lists and searches are running at once: try again in a moment");
-    let place = tokio::time::timeout(LONGEST.0, call.app.surveys.take(party(call))).await;
-    let place = place.map_err(|_| busy())?.map_err(|_| busy())?;
     let own = call.clone();
-    let work = move || async move {
-        // Held until the work has ended, also when nobody waits for it any more.
-        let pools = SlotPools { working: own.app.surveys.clone(), waiting: own.app.waiting_surveys.clone() };
-        pools.run(party(&own), place, tokio::time::timeout(LONGEST.1, answer(own))).await
-    };
-    let answered = call.app.parts.scope.drive("survey", work).await.map_err(Error::internal)?;
+    answer_for(&call.app, party(call), move || answer(own)).await
+}
+
+/// As [`answer`], for work that outlives its request.
+///
+/// # Errors
+/// As [`answer`].
+pub(super) async fn answer_for<T: Send + 'static, F: Future<Output = Result<T, Error>>>(
+    app: &AppState,
+    party: Party,
+    answer: impl FnOnce() -> F + Send + 'static,
+) -> Result<T, Error> {
+    let busy = || Error::too_many(AGAIN, "too many lists and searches are running at once: try again in a moment");
+    let place = tokio::time::timeout(LONGEST.0, app.surveys.take(party)).await;
+    let place = place.map_err(|_| busy())?.map_err(|_| busy())?;
+    let pools = SlotPools { working: app.surveys.clone(), waiting: app.waiting_surveys.clone() };
+    // The place is held until the work has ended, also when nobody waits for it any more.
+    let work = move || async move { pools.run(party, place, tokio::time::timeout(LONGEST.1, answer())).await };
+    let answered = app.parts.scope.drive("survey", work).await.map_err(Error::internal)?;
     answered.map_err(|_| Error::unavailable(AGAIN, "the search takes too long: narrow it down"))?
 }
 

@@ -191,3 +191,12 @@ pub enum MissingState {
     /// The site can't be asked, and may or may not have it.
     Unknown,
 }
+
+/// The projects that a site receives.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteProjects {
+    /// Whether it receives every project, also future ones.
+    pub all: bool,
+    /// Otherwise: the existing projects that it receives, by name.
+    pub projects: Vec<String>,
+}

@@ -101,6 +101,25 @@ fn a_session_at_a_shop_changes_things_through_an_authority() {
 }
 
 #[test]
+fn a_limited_site_does_not_learn_that_another_project_shares_a_layer() {
+    let hub = TestNode::with(setup(None));
+    for repository in ["library/app", "secret/app"] {
+        push::image(&hub.admin(), repository, "1", "the same");
+    }
+    let shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--project", "library"]))));
+    said(&hub, &["user", "login-at", "admin", "shop"]);
+    until_let_in(&shop, "admin", PASSWORD);
+    let (at_hub, at_shop) = (Browser::at(&hub, "admin", PASSWORD), Browser::at(&shop, "admin", PASSWORD));
+    assert_eq!(at_hub.get("/mesh/site-projects?site=shop"), json!({ "all": false, "projects": ["library"] }));
+    assert_eq!(at_hub.get("/mesh/site-projects")["all"], true);
+
+    let (path, name) = ("/mesh/projects/library/repositories/app/artifacts/1/contents", at_hub.get("/mesh/session"));
+    let forwarded = at_shop.send("GET", path, &[("Portolan-Site", name["site"].as_str().unwrap())], &Value::Null);
+    assert_eq!(at_hub.get(path)["layers"][0]["shared"], true);
+    assert_eq!(forwarded.expect(200).json()["layers"][0]["shared"], false);
+}
+
+#[test]
 fn a_page_at_a_shop_hears_of_other_sites_and_keeps_its_figures() {
     let (mut hub, mut shop) = hub_and_shop();
     let (ann, admin) = (Browser::at(&shop, "ann", PILOT), Browser::at(&shop, "admin", PASSWORD));

@@ -201,8 +201,8 @@ impl TransferRecord {
         };
         let before = match at {
             0 => String::new(),
-            1 => ", and the source before it did not deliver".into(),
-            _ => format!(", and the {at} sources before it did not deliver"),
+            1 => ", and one other source was asked first".into(),
+            _ => format!(", and {at} other sources were asked first"),
         };
         let check = if self.is_check() { "; it confirmed the cached copy" } else { "" };
         let reason = format!("{}{before}{check}.", self.steps[at].ground.sentence());

@@ -12,7 +12,7 @@ use super::Registry;
 use crate::policy::VisibleDirectory;
 
 pub use history::SeriesRange;
-pub use journal::HintsSince;
+pub use journal::{ChangeMark, HintsSince};
 
 /// The state of this module in one registry.
 #[derive(Debug)]

@@ -67,9 +67,11 @@ async fn contents(ask: &Ask<'_>) -> Result<Response, Error> {
     // As bytes, and parsed.
     let share = reserve(ask, 2 * image.size())?;
     ask.call.registry().fetch_config(&permit, &image).await;
+    // A forwarding site that holds only some projects reads the answer.
+    let alone = !super::elsewhere::tells(ask.call)(None);
     surveys::answer(ask.call, move |call| async move {
         let _share = share;
-        Ask::json(&call.registry().contents(&permit, &sight, &image).await?)
+        Ask::json(&call.registry().contents(&permit, (&sight, alone), &image).await?)
     })
     .await
 }

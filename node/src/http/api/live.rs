@@ -2,15 +2,19 @@
 
 pub(in crate::http) mod events;
 
+use std::sync::Arc;
+
 use wire::live::{CallerSession, ChangeHints, ChangeTopic, ConfigurationKey, NodeConfiguration, NodeSeries};
 
 use super::ask::Ask;
 use super::error;
 use super::route::Need::{Administrator, Handler, Nothing};
 use super::route::{Names, Param, Route, get, of, routes};
-use crate::http::Response;
 use crate::http::error::Error;
-use crate::registry::live::SeriesRange;
+use crate::http::{AppState, Response, surveys};
+use crate::policy::Sight;
+use crate::registry::live::{HintsSince, SeriesRange};
+use crate::workers::places::Party;
 
 const AFTER: &[Param] = &[Param::text("after", Names::Nothing)];
 
@@ -42,7 +46,23 @@ async fn changes(ask: &Ask<'_>) -> Result<Response, Error> {
     let (registry, sight, query) = (ask.call.registry(), ask.sight(), ask.call.query()?);
     let after = query.one("after")?.filter(|id| !id.is_empty());
     registry.look_for_changes(&sight).await?;
-    Ask::json(&registry.changes_since(&sight, after).hints)
+    Ask::json(&hints_since(&ask.call.app, surveys::party(ask.call), sight, after).await?.hints)
+}
+
+/// Finds the caller's hints as a survey: a project's administrator can make its rights costly to apply.
+async fn hints_since(
+    app: &Arc<AppState>,
+    party: Party,
+    sight: Sight,
+    after: Option<&str>,
+) -> Result<HintsSince, Error> {
+    let (own, after) = (Arc::clone(app), after.map(str::to_owned));
+    surveys::answer_for(
+        app,
+        party,
+        move || async move { Ok(own.parts.registry.changes_since(&sight, after.as_deref())) },
+    )
+    .await
 }
 
 fn series(ask: &Ask<'_>) -> Result<Response, Error> {

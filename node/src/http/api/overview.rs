@@ -1,6 +1,6 @@
 //! The state of the mesh: problems, links, and what a site lacks.
 
-use wire::overview::{MeshLinks, MeshProblems, MissingImages};
+use wire::overview::{MeshLinks, MeshProblems, MissingImages, SiteProjects};
 
 use super::ask::Ask;
 use super::elsewhere;
@@ -20,7 +20,16 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "listMissing" => list_missing(ask).await,
         get("/mesh/missing", "mesh", Administrator, "The newest tagged images that a site lacks, and why. The default is this site.")
             .with(&[Param::text("site", Names::Nothing)]).gives(of::<MissingImages>);
+    "listSiteProjects" => list_site_projects(ask),
+        get("/mesh/site-projects", "mesh", Administrator, "The projects that a site receives. The default is this site.")
+            .with(&[Param::text("site", Names::Nothing)]).gives(of::<SiteProjects>);
 };
+
+fn list_site_projects(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (registry, permit) = (ask.call.registry(), ask.administrator()?);
+    let site = registry.site_named(permit, ask.call.query()?.one("site")?)?;
+    Ask::json(&registry.projects_at(permit, &site))
+}
 
 async fn list_problems(ask: &Ask<'_>) -> Result<Response, Error> {
     Ask::json(&Box::pin(ask.call.registry().problems(ask.administrator()?)).await?)

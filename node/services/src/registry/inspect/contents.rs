@@ -152,18 +152,19 @@ impl Registry {
         Ok(false)
     }
 
-    /// All that this site knows of an image. Asks nobody else.
+    /// All that this site knows of an image. Asks nobody else. With `alone`, no other project counts for shared layers.
     ///
     /// # Errors
     /// [`InternalFault`].
     pub async fn contents(
         &self,
         permit: &Permit<PullRight>,
-        sight: &Sight,
+        (sight, alone): (&Sight, bool),
         image: &InspectedImage,
     ) -> Result<ImageContents, InternalFault> {
         let (name, digest) = (permit.repository(), image.stored.digest);
-        let (names, seen) = (self.names_of(name), self.directory.read(|book| sight.repositories(book, PULL, None)));
+        let (names, project) = (self.names_of(name), alone.then(|| name.project()));
+        let seen = self.directory.read(|book| sight.repositories(book, PULL, project.as_ref()));
         let mut downloads = self.downloaded_blobs(permit, &names);
         if sight.holder() == PrincipalKind::Anonymous {
             let of_sites = downloads.values_mut().filter(|(origin, _)| origin.kind == OriginKind::Site);

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use protocol::RepositoryName;
@@ -49,22 +49,32 @@ pub(super) struct Journal {
     /// Added to the monotonic time in ids: it hides the uptime, and makes the ids of another process invalid.
     offset: u128,
     times: Mutex<Times>,
-    /// A version of the directory, and the hash of each listener's rights in it.
-    rights: Mutex<(u64, HashMap<(u8, u32), u64>)>,
+    rights: Mutex<RightsCache>,
+}
+
+/// A version of the directory, and the hash of each listener's rights in it.
+type RightsCache = (u64, HashMap<(u8, u32), u64>);
+
+/// Differs from an earlier one if anything may have changed since, also what the listener may not see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChangeMark {
+    notes: u64,
+    directory: u64,
 }
 
 #[derive(Debug, Default)]
 struct Times {
     /// When the last id was given out.
     asked: Option<Duration>,
-    latest: Duration,
+    /// The number of changes noted.
+    notes: u64,
     for_administrators: BTreeMap<ChangeTopic, Duration>,
     for_accounts: BTreeMap<ChangeTopic, Duration>,
-    projects: BTreeMap<ScopeId, ProjectTimes>,
+    projects: BTreeMap<ScopeId, Arc<ProjectTimes>>,
     pruned: Duration,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct ProjectTimes {
     latest: Duration,
     parts: BTreeMap<(Option<Permission>, ChangeTopic), Duration>,
@@ -77,13 +87,13 @@ impl Times {
     }
 
     fn project(&mut self, scope: ScopeId, now: Duration) -> &mut ProjectTimes {
-        let project = self.projects.entry(scope).or_default();
+        let project = Arc::make_mut(self.projects.entry(scope).or_default());
         project.latest = now;
         project
     }
 
     fn note(&mut self, hint: Hint, now: Duration) {
-        self.latest = now;
+        self.notes += 1;
         match hint {
             Hint::Administrators(topic) => drop(self.for_administrators.insert(topic, now)),
             Hint::Accounts(topic) => drop(self.for_accounts.insert(topic, now)),
@@ -102,16 +112,25 @@ impl Times {
         }
     }
 
-    fn since(&self, after: Duration, book: &DirectorySnapshot, sight: &Sight) -> (Vec<ChangeTopic>, Vec<String>) {
-        if self.latest < after {
-            return Default::default();
+    /// A copy without the projects that last changed before `after`.
+    fn recent(&self, after: Duration) -> Self {
+        let projects = self.projects.iter().filter(|(_, times)| times.latest >= after);
+        Self {
+            for_administrators: self.for_administrators.clone(),
+            for_accounts: self.for_accounts.clone(),
+            projects: projects.map(|(scope, times)| (*scope, Arc::clone(times))).collect(),
+            ..*self
         }
+    }
+
+    /// Matches names against the caller's patterns, which can take long. So it is called on a copy, without the lock.
+    fn since(&self, after: Duration, book: &DirectorySnapshot, sight: &Sight) -> (Vec<ChangeTopic>, Vec<String>) {
         let sees_all = sight.sees_all(book);
         let for_accounts = self.for_accounts.iter().filter(|_| sight.holder() != PrincipalKind::Anonymous);
         let general = self.for_administrators.iter().filter(|_| sees_all).chain(for_accounts);
         let mut topics: BTreeSet<_> = general.filter(|(_, at)| **at >= after).map(|(topic, _)| *topic).collect();
         let mut projects = BTreeSet::new();
-        for (scope, times) in self.projects.iter().filter(|(_, times)| times.latest >= after) {
+        for (scope, times) in &self.projects {
             let Some(project) = book.project_of(scope) else {
                 // It was deleted, or lost its name. Others who saw it notice that their rights changed.
                 topics.extend(sees_all.then_some(ChangeTopic::All));
@@ -159,6 +178,10 @@ impl Journal {
         times.has_listeners(now)
     }
 
+    pub(super) fn mark(&self, book: &DirectorySnapshot, clock: &dyn Clock) -> ChangeMark {
+        ChangeMark { notes: self.times(clock).0.notes, directory: book.last() }
+    }
+
     /// Notes changes, if anybody can still ask for them.
     pub(super) fn note(&self, hints: impl IntoIterator<Item = Hint>, clock: &dyn Clock) {
         let (mut times, now) = self.times(clock);
@@ -179,10 +202,12 @@ impl Journal {
         let (mut times, now) = self.times(clock);
         times.asked = Some(now);
         let known = after.and_then(|id| self.read_id(id, now));
-        let (topics, projects) = match (after, known) {
+        let recent = known.filter(|(_, then)| *then == rights).map(|(after, _)| (after, times.recent(after)));
+        drop(times);
+        let (topics, projects) = match (after, recent) {
             (None, _) => Default::default(),
-            (_, Some((after, then))) if then == rights => times.since(after, book, sight),
-            (Some(_), _) => (vec![ChangeTopic::All], Vec::new()),
+            (_, Some((after, recent))) => recent.since(after, book, sight),
+            (Some(_), None) => (vec![ChangeTopic::All], Vec::new()),
         };
         let id = format!("{:032x}-{rights:016x}", self.offset.wrapping_add(now.as_nanos()));
         let rights_changed = known.is_some_and(|(_, then)| then != rights);

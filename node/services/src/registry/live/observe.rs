@@ -17,8 +17,8 @@ use tokio::sync::Mutex;
 use wire::live::ChangeTopic;
 use wire::membership::PendingJoins;
 
-use super::HintsSince;
 use super::journal::Hint;
+use super::{ChangeMark, HintsSince};
 use crate::auth::PrincipalKind;
 use crate::directory::DirectorySnapshot;
 use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
@@ -59,7 +59,12 @@ struct SiteSeen {
 }
 
 impl Registry {
-    /// What the caller may learn of the changes that were found since it got the id `after`.
+    /// While this stays the same, [`Self::changes_since`] finds nothing new.
+    pub fn change_mark(&self) -> ChangeMark {
+        self.directory.read(|book| self.live.journal.mark(book, &*self.clock))
+    }
+
+    /// What the caller may learn of the changes that were found since it got the id `after`. It can cost as much as a list.
     pub fn changes_since(&self, sight: &Sight, after: Option<&str>) -> HintsSince {
         self.directory.read(|book| self.live.journal.since(after, book, sight, &*self.clock))
     }

@@ -84,7 +84,9 @@ pub(super) fn disk(site: &str, used: u64, refusing_uploads: Option<&str>) -> Opt
 pub(super) fn clock(site: &str, behind: i64) -> Option<Problem> {
     let finding = rules::clock(behind)?;
     let direction = if behind > 0 { "behind" } else { "ahead" };
-    let summary = format!("The clock of {site} is {} {direction}.", period(behind.unsigned_abs()));
+    // The figure is a lower bound, so three days would be shown as two.
+    let seconds = behind.unsigned_abs();
+    let summary = format!("The clock of {site} is {} {direction}.", period(seconds + seconds / 100));
     let restart = if finding.severity == Error { ", then restart the node" } else { "" };
     let advice = format!("Switch on time synchronisation on that machine{restart}");
     Some(Problem::found(Kind::Clock, &finding, summary, &advice).command("timedatectl set-ntp true"))

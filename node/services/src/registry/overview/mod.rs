@@ -13,7 +13,9 @@ mod sites;
 mod tests;
 mod work;
 
-use wire::overview::{MeshLinks, MeshProblems};
+use protocol::identity::NodeKey;
+use protocol::roster::Roster as _;
+use wire::overview::{MeshLinks, MeshProblems, SiteProjects};
 
 use super::maintenance::Status;
 use super::{InternalFault, Registry};
@@ -55,6 +57,19 @@ impl Registry {
         found.extend(self.mesh.conflict_summary().await?.as_ref().map(work::conflicts));
         found.extend(status.deleted_unseen.iter().map(|project| work::unseen_pushes(project)));
         Ok(problem::ranked(found))
+    }
+
+    /// The projects that a site receives.
+    pub fn projects_at(&self, _permit: &AdminPermit, node: &NodeKey) -> SiteProjects {
+        let roster = self.mesh.records().present();
+        if roster.holds_all(node) {
+            return SiteProjects { all: true, projects: Vec::new() };
+        }
+        let projects = self.directory.read(|book| {
+            let held = book.projects().filter(|project| roster.may_hold(node, &project.scope));
+            held.map(|project| project.name.to_string()).collect()
+        });
+        SiteProjects { all: false, projects }
     }
 
     /// The links between all sites.

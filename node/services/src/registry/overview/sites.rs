@@ -76,13 +76,13 @@ pub(super) fn problems(facts: &SiteFacts<'_>) -> Vec<Problem> {
         found.extend(of_site.into_iter().map(|problem| problem.at(&site.site)));
     }
     found.extend(rules::authorities(mesh.active_authorities()).map(|finding| {
-        let summary = if finding.severity == Error { "no active authority" } else { "only one authority" };
-        Problem::found(
-            Kind::Authorities,
-            &finding,
-            format!("The mesh has {summary}."),
-            &format!("Add one: {}", finding.fix),
-        )
+        let (summary, advice, command) = if finding.severity == Error {
+            ("no active authority", "Reinstate or appoint one with the root key", "root request authority SITE")
+        } else {
+            ("only one authority", "Invite a second site as an authority", "invite NAME --authority")
+        };
+        Problem::found(Kind::Authorities, &finding, format!("The mesh has {summary}."), advice)
+            .command(&format!("portolan mesh {command}"))
     }));
     if !mesh.level_held_back_by.is_empty() {
         let sites = &mesh.level_held_back_by;

@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use wire::live::{ChangeHints, ChangeTopic};
 
+use super::hints_since;
 use crate::auth::{CheckedCaller, PrincipalKind};
 use crate::http::api::ask::Ask;
 use crate::http::api::error;
@@ -22,7 +23,7 @@ use crate::http::body::Body;
 use crate::http::error::Error;
 use crate::http::{AppState, Response, surveys};
 use crate::policy::Sight;
-use crate::workers::places::{WorkLimits, WorkSlots};
+use crate::workers::places::{Party, WorkLimits, WorkSlots};
 
 const MEDIA_TYPE: &str = "text/event-stream";
 
@@ -70,12 +71,13 @@ pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
     let places = &call.app.streams;
     let places = if sight.holder() == PrincipalKind::Anonymous { &places.visitors } else { &places.accounts };
     let full = |_| Error::too_many(30, "too many event streams are open: close one, or poll /mesh/changes");
-    let place = places.take(surveys::party(call)).await.map_err(full)?;
+    let party = surveys::party(call);
+    let place = places.take(party).await.map_err(full)?;
     call.registry().look_for_changes(&sight).await?;
-    let first = call.registry().changes_since(&sight, after).hints;
+    let first = hints_since(&call.app, party, sight, after).await?.hints;
     let caller = CheckedCaller::new(&call.principal, call.credentials().ok().as_ref());
     let (sender, receiver) = mpsc::channel(1);
-    let stream = EventStream { app: Arc::clone(&call.app), caller, sight, sender };
+    let stream = EventStream { app: Arc::clone(&call.app), caller, party, sight, sender };
     call.app.parts.scope.spawn("events", async move {
         let _place = place;
         tokio::select! {
@@ -94,6 +96,7 @@ pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
 struct EventStream {
     app: Arc<AppState>,
     caller: CheckedCaller,
+    party: Party,
     sight: Sight,
     sender: mpsc::Sender<Bytes>,
 }
@@ -104,6 +107,7 @@ impl EventStream {
         let parts = &self.app.parts;
         self.send(&format!("retry: {RETRY}\n"), &first).await?;
         let (mut after, mut ticks, mut heartbeats) = (first.id, every(TICK), every(HEARTBEAT));
+        let mut answered = None;
         loop {
             let look = async {
                 ticks.tick().await;
@@ -114,13 +118,21 @@ impl EventStream {
                 _ = heartbeats.tick() => true,
                 looked = look => looked.map(|()| false).ok()?,
             };
-            let since = parts.registry.changes_since(&self.sight, Some(&after));
+            let mark = Some(parts.registry.change_mark());
+            let since = if is_heartbeat || mark != answered {
+                // On a busy node the next tick tries again.
+                hints_since(&self.app, self.party, self.sight, Some(&after)).await.ok()
+            } else {
+                None
+            };
             if !parts.authenticator.still_holds(&self.caller) {
                 // The old id: a new one would show the rights that the account has now.
                 return self
                     .send("", &ChangeHints { id: after, topics: vec![ChangeTopic::All], projects: vec![] })
                     .await;
             }
+            let Some(since) = since else { continue };
+            answered = mark;
             if is_heartbeat || !since.hints.topics.is_empty() {
                 self.send("", &since.hints).await?;
             }

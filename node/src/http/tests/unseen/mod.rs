@@ -41,6 +41,8 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "showMigration",
     "pingSite",
     "getOpenapi",
+    // It names projects only for a site that is limited to some: see `tests/it/mesh/console.rs`.
+    "listSiteProjects",
     "getSession",
     "getSeries",
     "getNodeConfiguration",
