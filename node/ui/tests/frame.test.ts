@@ -49,6 +49,15 @@ test('a page outlasts its node and its session', async ({ page, nodes }) => {
   await pushImage(site, 'secret/plans:2');
   await expect(page.getByRole('link', { name: '2', exact: true })).toBeVisible();
   await expect(page.getByText('This node does not answer')).toHaveCount(0);
+
+  // A page that was never loaded comes by itself when the node is back.
+  if (process.env.CONSOLE_FILES) return;
+  await site.stop();
+  await expect(page.getByText(/This node does not answer/)).toBeVisible();
+  await page.getByRole('link', { name: 'Projects' }).first().click();
+  await expect(page.getByRole('heading', { name: 'This page could not be shown' })).toBeVisible();
+  await site.start();
+  await expect(page.getByRole('link', { name: 'library' })).toBeVisible();
 });
 
 test('changes arrive by polling where a proxy blocks the stream', async ({ page, sample }) => {
@@ -57,6 +66,19 @@ test('changes arrive by polling where a proxy blocks the stream', async ({ page,
   await expect(page.locator('[data-live=polling]')).toBeAttached();
   await sample.office.api('POST', '/projects', { project_name: 'a-polled-one' });
   await expect(page.getByRole('link', { name: 'a-polled-one' })).toBeVisible();
+});
+
+test('an address can neither lead away nor plant keys in a command', async ({ page, sample: { office } }) => {
+  await open(page, office, `/sign-in?${new URLSearchParams({ next: '/ui/..////images/shop/till' })}`);
+  await expect(page).toHaveURL(`${office.url}/ui/`);
+  await open(
+    page,
+    office,
+    `/why?${new URLSearchParams({ image: 'shop/till', account: "ben\x1b[201~\x15'; touch x\r" })}`,
+  );
+  expect(await page.getByText(/^portolan why denied/).textContent()).toContain(
+    `--as 'ben\ufffd[201~\ufffd'\\''; touch x`,
+  );
 });
 
 async function tabTo(page: Page, target: Locator) {

@@ -131,6 +131,38 @@ test('SBOMs and reports are found in every wrapping, for their platform only', a
   await expect(page.getByText('2 has no image for linux/arm64.')).toBeVisible();
 });
 
+test('reports are read as their makers mean them, and a failed scan is not a clean one', async ({
+  page,
+  sample: { office },
+}) => {
+  const [repository, rows] = ['plant/reports', page.getByRole('main').getByRole('row')];
+  const image = await pushImage(office, `${repository}:1`);
+  await attach(office, repository, image, 'application/sarif+json', {
+    runs: [{ invocations: [{ executionSuccessful: false }] }],
+  });
+  await open(page, office, `/images/${repository}@1?tab=findings`);
+  await expect(page.getByText('its scan failed')).toBeVisible();
+  await expect(page.getByText(/list no findings/)).toHaveCount(0);
+
+  const rules = [{ id: 'rated-low', properties: { 'security-severity': '9.8' } }, { id: 'by-default' }];
+  const results = [
+    { ruleIndex: 0, message: { text: 'Severity: LOW' } },
+    { ruleId: 'by-default' },
+    { ruleId: 'passed', kind: 'pass' },
+  ];
+  await attach(office, repository, image, 'application/sarif+json', {
+    runs: [{ tool: { driver: { rules } }, results }],
+  });
+  await attach(office, repository, image, 'application/vnd.cyclonedx+json', {
+    bomFormat: 'CycloneDX',
+    components: ['@angular', '@babel'].map((group) => ({ group, name: 'core', version: '7' })),
+    vulnerabilities: [{ id: 'dismissed', analysis: { state: 'not_affected' } }],
+  });
+  await expect(rows).toHaveText([/Finding/, /by-default.*Medium/s, /rated-low.*Low/s]);
+  await view(page, 'Packages');
+  await expect(rows).toHaveText([/Package/, /@angular\/core/, /@babel\/core/]);
+});
+
 test('hostile and malformed content stays text, and breaks no view', async ({ page, sample: { office } }) => {
   const [main, repository] = [page.getByRole('main'), 'plant/hostile'];
   const odd = [null, 7, [], { toString: 1 }, 'constructor'];

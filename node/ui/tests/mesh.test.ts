@@ -35,7 +35,7 @@ test('three sites are cut and healed while the pages of both sides are open', as
   // From the home page to the site, the cause and what it lacks.
   await page.getByRole('link', { name: 'Home' }).click();
   const problem = page.getByRole('listitem').filter({ has: page.getByRole('link', { name: 'Open ship' }) });
-  await expect(problem).toContainText(/began.*Next:/s);
+  await expect(problem).toContainText(/began.*Advice:/s);
   await problem.getByRole('link', { name: 'Open ship' }).click();
   await page.getByRole('link', { name: 'Missing images' }).click();
   await expect(page.getByRole('row', { name: /library\/chart:2/ })).toContainText('Push not received');
@@ -66,6 +66,7 @@ test('the page of a site asks it through the mesh, and links have figures', asyn
 
   await open(page, sample.shop, '/mesh/sites/plant-porto');
   await expect(page.getByText(sample.plant.url, { exact: true })).toBeVisible();
+  await expect(page.getByRole('definition').getByRole('link')).toHaveText(['library', 'plant']);
 });
 
 test('sites are invited, enrolled, labelled, retired and revoked', async ({ page, nodes }) => {
@@ -74,7 +75,9 @@ test('sites are invited, enrolled, labelled, retired and revoked', async ({ page
   await open(page, office, '/mesh');
   await page.getByRole('button', { name: 'Invite a site' }).click();
   await page.getByLabel('Name of the site').fill('kiosk');
-  await page.getByRole('textbox', { name: 'Labels' }).fill('region = north, uplink=pier-4');
+  await page.getByRole('textbox', { name: 'Region' }).fill('north');
+  await page.getByText('More options').click();
+  await page.getByRole('textbox', { name: 'Labels' }).fill('tier = small, uplink=pier-4');
   await page.getByRole('button', { name: 'Create invitation' }).click();
   const kiosk = nodes.machine('kiosk');
   await kiosk.run('mesh', 'join', await tokenShown(page));

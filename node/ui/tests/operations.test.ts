@@ -33,6 +33,15 @@ test('upkeep is run and scheduled at another site', async ({ page, sample }) => 
   );
 });
 
+test('what one site said is never shown as another site’s', async ({ page, sample }) => {
+  await open(page, sample.office, '/storage');
+  await expect(page.getByRole('link', { name: 'plant', exact: true })).toBeVisible();
+  await page.route('**/mesh/node/usage', (route) => route.fulfill({ status: 503 }));
+  await page.getByRole('combobox', { name: 'Site' }).selectOption('shop-hamburg');
+  await expect(page.getByRole('alert')).toContainText('503');
+  await expect(page.getByRole('link', { name: 'plant', exact: true })).toHaveCount(0);
+});
+
 test('a job shows its log as it grows, and is stopped', async ({ page, sample: { office } }) => {
   const { id } = await office.api('POST', '/mesh/jobs', {
     kind: 'import',

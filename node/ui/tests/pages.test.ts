@@ -74,6 +74,13 @@ test('dialogs and the sign-in form are accessible', async ({ page, sample }) => 
   }
   await open(page, sample.office, '/sign-in', null);
   expect(await violations(page)).toEqual([]);
+
+  await page.emulateMedia({ contrast: 'more' });
+  await open(page, sample.office, '/');
+  await expect(page.locator('html')).toHaveAttribute('data-contrast', 'more');
+  expect(await violations(page)).toEqual([]);
+  await page.getByRole('heading', { level: 1 }).evaluate((heading) => (heading.style.color = '#eee'));
+  expect(await violations(page), 'the check can fail').toEqual([expect.stringContaining('light: color-contrast')]);
 });
 
 for (const [user, sees, hidden] of [

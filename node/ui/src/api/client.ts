@@ -100,8 +100,8 @@ export function repositoryPath(name: string) {
   return { project_name: name.slice(0, slash), repository_name: name.slice(slash + 1) };
 }
 
-/** A term of `q` that looks for `text` in a property. A term can't hold a comma, and the node decodes it twice. */
+/** A term of `q` that looks for `text` in a property. The node decodes it twice. A term can't hold a comma, so text with one matches nothing. */
 export function containing(property: string, text: string): string | undefined {
-  const part = text.split(',')[0].trim();
+  const part = text.trim().replaceAll(',', '\ufffd');
   return part ? `${property}=~${encodeURIComponent(part)}` : undefined;
 }

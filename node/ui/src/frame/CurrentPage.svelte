@@ -1,8 +1,10 @@
 <!-- The page that the address names, or the reason why it is not shown. -->
 <script lang="ts">
+  import { on } from 'svelte/events';
   import { Empty, Page } from '@/parts';
   import t from '@text/frame';
   import { messageOf } from './feedback.svelte';
+  import { live } from './live.svelte';
   import { findPage } from './pages';
   import { address, link } from './router.svelte';
   import { session } from './session.svelte';
@@ -10,6 +12,15 @@
 
   const path = $derived(address.path);
   const found = $derived(findPage(path));
+
+  // A browser does not try again to load a script that it failed to get, so the node's return takes a reload.
+  let lacksScript = false;
+  let wasUnreachable = false;
+  $effect(() => on(window, 'vite:preloadError', () => (lacksScript = true)));
+  $effect(() => {
+    if (live.state !== 'unreachable' && wasUnreachable && lacksScript) location.reload();
+    wasUnreachable = live.state === 'unreachable';
+  });
 </script>
 
 {#snippet failed(error: unknown)}

@@ -25,7 +25,10 @@ export const feedback = $state<{ toasts: Toast[]; question?: Question }>({ toast
 
 function show(toast: Omit<Toast, 'id'>) {
   const id = ++lastId;
-  feedback.toasts = [...feedback.toasts, { ...toast, id }].slice(-MOST_TOASTS);
+  // Only the last action can be undone.
+  feedback.toasts = [...feedback.toasts.filter(({ undo }) => !undo || toast.tone !== 'good'), { ...toast, id }].slice(
+    -MOST_TOASTS,
+  );
   // What needs reading or a decision stays until it is dismissed.
   if (toast.tone === 'good' && !toast.undo) setTimeout(() => dismiss(id), 6_000);
 }

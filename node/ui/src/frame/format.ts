@@ -51,8 +51,16 @@ export const shortDigest = (digest: string) => digest.slice(digest.indexOf(':') 
 /** The name by which this browser reached the node, for `docker` commands. */
 export const host = location.host;
 
+/** The flag that helm and oras need for this node, with a space before it. */
+export const plainHttp = location.protocol === 'http:' ? ' --plain-http' : '';
+
+function shellWord(value: string | number): string {
+  // Pasted into a terminal, a control character would act as a key, whatever quotes stand around it.
+  const text = String(value).replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, '\ufffd');
+  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+}
+
 /** A command line in which each value stays one word, whatever it holds: shell`docker login -u ${name}`. */
 export function shell(parts: TemplateStringsArray, ...values: (string | number)[]): string {
-  const quoted = values.map(String).map((v) => (/^[\w@%+=:,./-]+$/.test(v) ? v : `'${v.replaceAll("'", `'\\''`)}'`));
-  return String.raw({ raw: parts }, ...quoted);
+  return String.raw({ raw: parts }, ...values.map(shellWord));
 }

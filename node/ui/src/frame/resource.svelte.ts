@@ -2,6 +2,7 @@
 import { untrack } from 'svelte';
 import { ApiError } from '@/api/client';
 import { live, type Topic } from './live.svelte';
+import { address } from './router.svelte';
 
 export interface Resource<T> {
   /** The last answer. It stays while a newer one loads, and while the node is unreachable. */
@@ -28,8 +29,13 @@ export function resource<T>(load: () => Promise<T>, freshness: Freshness = {}): 
   let error = $state.raw<ApiError>();
   let loaded = $state(0);
   let reload = () => {};
+  let site: string | undefined;
 
   $effect(() => {
+    // Another page of a list may stay until the next one has come. What another site said must not.
+    const named = untrack(() => address.value('site'));
+    if (named !== site) [site, data, error] = [named, undefined, undefined];
+    let hasAnswered = false;
     let isCurrent = true;
     let isLoading = false;
     let isOutdated = false;
@@ -42,10 +48,11 @@ export function resource<T>(load: () => Promise<T>, freshness: Freshness = {}): 
       const began = performance.now();
       const [outcome] = await Promise.allSettled([load()]);
       if (!isCurrent) return;
-      if (outcome.status === 'fulfilled') [data, error, loaded] = [outcome.value, undefined, Date.now()];
+      if (outcome.status === 'fulfilled')
+        [data, error, loaded, hasAnswered] = [outcome.value, undefined, Date.now(), true];
       else {
         error = outcome.reason instanceof ApiError ? outcome.reason : new ApiError(0, String(outcome.reason));
-        if (!isPassing(error)) data = undefined;
+        if (!isPassing(error) || !hasAnswered) data = undefined;
       }
       // A busy mesh must not keep a costly list running all the time.
       await new Promise((rested) => setTimeout(rested, Math.min(performance.now() - began, 5_000)));

@@ -36,7 +36,13 @@ export function changedLink(query: Query): string {
   return withQuery(url.pathname, new URLSearchParams(url.search), query);
 }
 
-export function go(href: string, { replace = false } = {}) {
+/** Opens an address of the console. Any other address leads to the home page. */
+export function go(wanted: string, { replace = false } = {}) {
+  const next = URL.canParse(wanted, url) ? new URL(wanted, url) : undefined;
+  const href =
+    next?.origin === url.origin && `${next.pathname}/`.startsWith(`${ROOT}/`)
+      ? next.pathname + next.search
+      : `${ROOT}/`;
   history[replace || href === url.pathname + url.search ? 'replaceState' : 'pushState'](null, '', href);
   url = new URL(location.href);
 }

@@ -1,7 +1,7 @@
 <!-- The account of whoever is signed in. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
-  import { host, shell } from '@/frame/format';
+  import { host, plainHttp, shell } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
   import { Card, Command, Load, Page } from '@/parts';
   import t from '@text/access';
@@ -11,7 +11,6 @@
   import { signsInAt } from './users';
 
   const own = resource(() => body(api.GET('/users/current')), { topics: ['access'] });
-  const isPlain = location.protocol === 'http:';
 </script>
 
 <Page title={common.account}>
@@ -34,10 +33,7 @@
       </div>
       <Card title={t.account.tools} lead={t.account.toolsLead}>
         <Command label={t.account.docker} text={shell`docker login ${host} --username ${name}`} />
-        <Command
-          label={t.account.helm}
-          text={shell`helm registry login ${host} --username ${name}` + (isPlain ? ' --plain-http' : '')}
-        />
+        <Command label={t.account.helm} text={shell`helm registry login ${host} --username ${name}` + plainHttp} />
         <Command
           label={t.account.portolan}
           text={shell`portolan login ${host} --user ${name}` + (isPlain ? ' --allow-plain' : '')}

@@ -24,7 +24,8 @@
     {label}
     hint={t.quotas.limitHint}
     type="number"
-    min="0"
+    min={1 / unit}
+    max={2 ** 50 / unit}
     step="any"
     bind:value={() => amount, (typed) => set(typed, unit)}
   />

@@ -58,7 +58,10 @@
           {/if}
         </Card>
       {/if}
-      <Command label={t.command} text={shell`portolan why denied ${image} --as ${account} --action ${action}`} />
+      {#if ['pull', 'push', 'delete'].includes(action)}<Command
+          label={t.command}
+          text={shell`portolan why denied ${image} --as ${account} --action ${action}`}
+        />{/if}
     {/snippet}
   </Load>
 {/if}

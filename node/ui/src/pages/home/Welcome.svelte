@@ -1,12 +1,12 @@
 <!-- The first page of visitors and of accounts that administer nothing. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
-  import { count, host, shell } from '@/frame/format';
+  import { count } from '@/frame/format';
   import { repositoryLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { link } from '@/frame/router.svelte';
   import { session } from '@/frame/session.svelte';
-  import { Card, Copy, Empty, Load, Page, Table, Time } from '@/parts';
+  import { Card, Empty, Load, Page, Table, Time } from '@/parts';
   import t from '@text/home';
   import PushLines from './PushLines.svelte';
 
@@ -14,7 +14,7 @@
   const recent = resource(() => body(api.GET('/repositories', { params: { query } })), {
     topics: ['images', 'access'],
   });
-  const columns = [t.repository, { label: t.images, end: true }, t.changed, { label: t.pullLine, end: true }];
+  const columns = [t.repository, { label: t.images, end: true }, t.changed];
 </script>
 
 <Page title={t.welcome} lead={session.user ? t.accountLead : t.visitorLead}>
@@ -28,7 +28,6 @@
               <td><a href={repositoryLink(name)}>{name}</a></td>
               <td class="end">{count(artifact_count)}</td>
               <td><Time at={update_time} /></td>
-              <td class="end"><Copy text={shell`docker pull ${`${host}/${name}`}`} label={t.copyPull(name)} /></td>
             {/snippet}
           </Table>
         {:else}

@@ -22,7 +22,7 @@
     {#snippet children({ items, isCut })}
       {#if items.some(({ kind }) => kind === 'signature')}
         <Notice tone="info">{t.notVerified}</Notice>
-        <Command label={t.verify} text={shell`cosign verify --key cosign.pub ${image}`} />
+        <Command label={t.verify} text={shell`cosign verify --key cosign.pub --insecure-ignore-tlog ${image}`} />
       {/if}
       {#if isCut}<Notice tone="warning">{t.cut(MOST_ATTACHMENTS)}</Notice>{/if}
       <LocalTable
@@ -46,7 +46,12 @@
           <td><Time at={created} /></td>
         {/snippet}
         {#snippet empty()}
-          <Empty text={t.none}><Command label={t.sign} text={shell`cosign sign --key cosign.key ${image}`} /></Empty>
+          <Empty text={t.none}>
+            <Command
+              label={t.sign}
+              text={shell`cosign sign --key cosign.key --use-signing-config=false --tlog-upload=false ${image}`}
+            />
+          </Empty>
         {/snippet}
       </LocalTable>
     {/snippet}

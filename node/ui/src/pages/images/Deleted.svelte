@@ -15,9 +15,8 @@
   const site = $derived(address.value('site'));
   const found = resource(
     async () => {
-      const asked = site;
-      const options = { params: { query: { limit: 1_000 } }, ...at(asked) };
-      return { ...(await body(api.GET('/mesh/node/deleted', options))), asked };
+      const options = { params: { query: { limit: 1_000 } }, ...at(site) };
+      return body(api.GET('/mesh/node/deleted', options));
     },
     { topics: ['images', 'access'], every: 15_000 },
   );
@@ -36,8 +35,7 @@
     <SitePicker />
     <button onclick={() => (name = '')}>{t.byName}</button>
   {/snippet}
-  <!-- What another site answered earlier must not pass for this site's. -->
-  <Load from={found.data?.asked === site ? found : { ...found, data: undefined }}>
+  <Load from={found}>
     {#snippet children({ projects, images, more })}
       {#if more}<Notice tone="info">{t.cut}</Notice>{/if}
       <HeldImages {images} {projects} {site} />

@@ -1,6 +1,6 @@
 <!-- The findings of the attached scan reports. -->
 <script lang="ts">
-  import { count, host, shell } from '@/frame/format';
+  import { count, host, plainHttp, shell } from '@/frame/format';
   import { Badge, Card, Command, Empty, LocalTable } from '@/parts';
   import common from '@text/frame';
   import words from '@text/images';
@@ -59,7 +59,8 @@
         <Command label={t.make} text={shell`trivy image --format sarif --output report.json ${image}`} />
         <Command
           label={t.attach}
-          text={shell`oras attach --artifact-type application/sarif+json ${image} report.json:application/sarif+json`}
+          text={shell`oras attach --artifact-type application/sarif+json ${image} report.json:application/sarif+json` +
+            plainHttp}
         />
       </Empty>
     {/snippet}

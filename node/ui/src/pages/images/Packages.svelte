@@ -1,6 +1,6 @@
 <!-- The packages that the attached SBOMs list. -->
 <script lang="ts">
-  import { host, shell } from '@/frame/format';
+  import { host, plainHttp, shell } from '@/frame/format';
   import { Card, Command, Empty, LocalTable } from '@/parts';
   import common from '@text/frame';
   import words from '@text/images';
@@ -39,7 +39,8 @@
         <Command label={t.make} text={shell`trivy image --format spdx-json --output sbom.json ${image}`} />
         <Command
           label={t.attach}
-          text={shell`oras attach --artifact-type application/spdx+json ${image} sbom.json:application/spdx+json`}
+          text={shell`oras attach --artifact-type application/spdx+json ${image} sbom.json:application/spdx+json` +
+            plainHttp}
         />
       </Empty>
     {/snippet}

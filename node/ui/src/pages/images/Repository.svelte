@@ -67,7 +67,7 @@
       <Load from={found}>
         {#snippet children(about)}
           {#if about}
-            {const [newest] = $derived(about.newest)}
+            {const newest = $derived(about.newest.find(({ name }) => name === 'latest') ?? about.newest[0])}
             {#if newest}<Command text={pullCommand(newest.type, repository, newest.name)} />{/if}
             <Tabs tabs={t.tabs}>
               {#snippet children(tab)}

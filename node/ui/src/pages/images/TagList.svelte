@@ -28,7 +28,8 @@
       t.pulled,
       { label: common.actions, end: true, hidden: true },
     ]}
-    load={(query, search) => paged(listTags(repository, { ...query, q: containing('name', search) }))}
+    load={(query, search) =>
+      paged(listTags(repository, { ...query, q: containing('name', search.replaceAll('+', '_')) }))}
     fresh={{ topics: ['images'] }}
     key={(tag) => tag.name}
   >

@@ -103,6 +103,7 @@ export class AttachmentReader {
           bytesLeft -= layer.size;
           const reading = await this.#read(subject.repository, digest, layer.digest);
           if (reading) all.readings.push({ ...reading, digest });
+          if (reading?.hasFailed) all.unread.push({ digest, why: t.documents.scanFailed });
         } catch (error) {
           all.unread.push({ digest, why: messageOf(error) });
         }

@@ -1,5 +1,5 @@
 // Finds packages and findings in SBOMs and scan reports, also inside attestations. Anybody may have written them.
-import { entry, fields, list, objects, parse, text, type Fields } from './json';
+import { entry, fields, objects, parse, text, type Fields } from './json';
 
 export const SEVERITIES = ['critical', 'high', 'medium', 'low', 'unknown'] as const;
 export type Severity = (typeof SEVERITIES)[number];
@@ -24,6 +24,8 @@ export interface Reading {
   format: string;
   packages?: Package[];
   findings?: Finding[];
+  /** The report says that its scan did not succeed, so it may leave findings out. */
+  hasFailed?: boolean;
 }
 
 /** Rows of one list that are shown. A document gives one more, so that the page can say that it was cut. */
@@ -84,24 +86,29 @@ function cycloneDx(document: Fields): Reading {
     for (const component of objects(nested)) if (components.length <= MOST_ROWS) components.push(component);
   }
   const licence = ({ license, expression }: Fields) => word(fields(license).id ?? fields(license).name ?? expression);
+  const nameOf = ({ group, name }: Fields) => [group, name].map(word).filter(Boolean).join('/');
   const packages = components.map((item) => ({
-    name: word(item.name),
+    name: nameOf(item),
     version: word(item.version),
     licence: word(objects(item.licenses).map(licence).join(', ')),
     ecosystem: ecosystem(item.purl),
   }));
-  const names = new Map(components.map((item) => [item['bom-ref'], `${word(item.name)} ${word(item.version)}`]));
-  const findings = rows(document.vulnerabilities).map((item) => {
-    const ratings = objects(item.ratings).map((rating) => severity(rating.severity));
-    const affected = objects(item.affects).slice(0, 20);
-    return {
-      id: word(item.id),
-      severity: SEVERITIES.find((name) => ratings.includes(name)) ?? 'unknown',
-      package: sentence(affected.map(({ ref }) => names.get(ref) ?? word(ref)).join(', ')),
-      fix: word(item.recommendation),
-      summary: sentence(item.description),
-    };
-  });
+  const names = new Map(components.map((item) => [item['bom-ref'], `${nameOf(item)} ${word(item.version)}`]));
+  const applies = ({ analysis }: Fields) =>
+    !/^(not_affected|false_positive|resolved)/.test(word(fields(analysis).state));
+  const findings = rows(document.vulnerabilities)
+    .filter(applies)
+    .map((item) => {
+      const ratings = objects(item.ratings).map((rating) => severity(rating.severity));
+      const affected = objects(item.affects).slice(0, 20);
+      return {
+        id: word(item.id),
+        severity: SEVERITIES.find((name) => ratings.includes(name)) ?? 'unknown',
+        package: sentence(affected.map(({ ref }) => names.get(ref) ?? word(ref)).join(', ')),
+        fix: word(item.recommendation),
+        summary: sentence(item.description),
+      };
+    });
   // Scanners write an empty list into a plain SBOM too, so only findings make it a report.
   return { format: 'CycloneDX', packages, findings: findings.length ? findings : undefined };
 }
@@ -124,23 +131,31 @@ function trivy(document: Fields): Reading {
 
 function sarif(document: Fields): Reading {
   const findings: Finding[] = [];
-  for (const run of objects(document.runs)) {
-    const rules = new Map(objects(fields(fields(run.tool).driver).rules).map((rule) => [rule.id, rule]));
-    for (const result of objects(run.results).slice(0, MOST_ROWS + 1 - findings.length)) {
-      const rule = fields(rules.get(result.ruleId));
+  const runs = objects(document.runs);
+  const succeeded = (run: Fields) =>
+    Array.isArray(run.results) && objects(run.invocations).every((call) => call.executionSuccessful !== false);
+  for (const run of runs) {
+    const listed = objects(fields(fields(run.tool).driver).rules);
+    const rules = new Map(listed.map((rule) => [rule.id, rule]));
+    const results = objects(run.results).filter(({ kind }) => kind !== 'pass' && kind !== 'notApplicable');
+    for (const result of results.slice(0, MOST_ROWS + 1 - findings.length)) {
+      const rule = fields(typeof result.ruleIndex === 'number' ? listed[result.ruleIndex] : rules.get(result.ruleId));
       const message = text(fields(result.message).text);
       // SARIF has no fields for these. Trivy writes them as lines of the message.
       const line = (name: string) => word(new RegExp(`^${name}: (.*)`, 'm').exec(message)?.[1]);
+      const level = word(result.level ?? fields(rule.defaultConfiguration).level ?? 'warning');
+      const score = Number(word(fields(rule.properties)['security-severity']));
       findings.push({
-        id: word(result.ruleId),
-        severity: sarifSeverity(Number(word(fields(rule.properties)['security-severity'])), word(result.level)),
+        id: word(result.ruleId ?? rule.id),
+        severity: line('Severity') ? severity(line('Severity')) : sarifSeverity(score, level),
         package: `${line('Package')} ${line('Installed Version')}`.trim(),
         fix: line('Fixed Version'),
         summary: sentence(fields(rule.shortDescription).text ?? message),
       });
     }
   }
-  return { format: 'SARIF', findings: list(document.runs).length ? findings : undefined };
+  const isReport = findings.length > 0 || (runs.length > 0 && runs.every(succeeded));
+  return { format: 'SARIF', findings: isReport ? findings : undefined, hasFailed: !runs.every(succeeded) };
 }
 
 /** By the CVSS score if there is one, and else by the level. */

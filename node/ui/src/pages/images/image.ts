@@ -1,6 +1,6 @@
 // Requests and names that the pages of repositories and artifacts share.
 import { api, at, body, repositoryPath, type Api } from '@/api/client';
-import { host, shell, shortDigest } from '@/frame/format';
+import { host, plainHttp, shell, shortDigest } from '@/frame/format';
 import type { May } from '@/frame/rights.svelte';
 import t from '@text/images';
 import { entry, text } from './json';
@@ -58,10 +58,11 @@ export function deleteTag(repository: string, digest: string, tag_name: string) 
 export function pullCommand(type: string, repository: string, reference: string): string {
   const image = `${host}/${imageName(repository, reference)}`;
   if (type === 'IMAGE' || type === '') return shell`docker pull ${image}`;
-  if (type !== 'CHART') return shell`oras pull ${image}`;
-  if (isDigest(reference)) return shell`helm pull oci://${image}`;
+  if (type !== 'CHART') return shell`oras pull ${image}` + plainHttp;
+  // Helm takes only versions for --version.
+  if (!/^v?\d+\.\d+\.\d+/.test(reference)) return shell`helm pull oci://${image}` + plainHttp;
   // A tag can't hold the "+" of a chart's version.
-  return shell`helm pull oci://${host}/${repository} --version ${reference.replaceAll('_', '+')}`;
+  return shell`helm pull oci://${host}/${repository} --version ${reference.replaceAll('_', '+')}` + plainHttp;
 }
 
 export const isIndex = (mediaType: string) => /image\.index|manifest\.list/.test(mediaType);

@@ -28,14 +28,15 @@ export function removeTag({ repository, may }: Place, digest: string, tag: strin
 
 export function removeArtifact({ repository, isCache }: Place, { digest, tags }: Api['Artifact'], then?: () => void) {
   const undo = () => restoreImage(repository, [digest, ...tags.map(({ name }) => name)]);
+  const name = tags.length ? `${repository}:${tags[0].name}` : shortDigest(digest);
   confirm({
-    title: t.artifact(shortDigest(digest)),
+    title: t.artifact(name),
     text: isCache ? t.cachedText : t.artifactText(tags.length),
     submit: common.delete,
     async action() {
       await api.DELETE(ARTIFACT, { params: { path: artifactPath(repository, digest) } });
       then?.();
-      notify(t.artifactDone(shortDigest(digest)), session.isAdmin && !isCache ? undo : undefined);
+      notify(t.artifactDone(name), session.isAdmin && !isCache ? undo : undefined);
     },
   });
 }

@@ -18,6 +18,7 @@
 
   const form = $state({
     name: '',
+    region: '',
     labels: '',
     projects: '',
     addresses: '',
@@ -30,7 +31,7 @@
   async function create() {
     const name = form.name.trim();
     const terms = {
-      labels: parseLabels(form.labels),
+      labels: { ...parseLabels(form.labels), ...(form.region.trim() && { region: form.region.trim() }) },
       projects: wordsOf(form.projects),
       addresses: wordsOf(form.addresses),
       hours: form.hours,
@@ -46,6 +47,7 @@
 {#if token}
   <Dialog title={isKey ? t.enrolled(form.name) : t.invited(form.name)} wide {onclose}>
     <Notice tone="warning">{t.shownOnce}</Notice>
+    <p>{t.terms(form.hours ?? 24, wordsOf(form.projects))}</p>
     <Command label={t.runThere} text={shell`portolan mesh join ${token}`} />
     <Command label={isKey ? t.runThenEnrolled : t.runThen} text="portolan serve" />
     <div><button class="primary" onclick={onclose}>{common.done}</button></div>
@@ -59,11 +61,12 @@
     <Form submit={isKey ? t.enrolSubmit : t.inviteSubmit} action={create} oncancel={onclose}>
       {#if isKey}<p>{t.enrolLead}</p>{/if}
       <Field label={isKey ? t.keyName : t.siteName} hint={t.siteNameHint} bind:value={form.name} required />
-      <Field label={t.labels} hint={t.labelsHint} bind:value={form.labels} />
+      <Field label={t.region} hint={t.regionHint} bind:value={form.region} />
       <Field label={t.projects} hint={t.projectsHint} bind:value={form.projects} />
       <details>
         <summary>{t.moreOptions}</summary>
         <div class="stack">
+          <Field label={t.labels} hint={t.labelsHint} bind:value={form.labels} />
           <Field label={t.hours} type="number" min="1" bind:value={form.hours} />
           <Field label={t.addresses} hint={t.addressesHint} bind:value={form.addresses} />
           <Check label={t.mayDelete} hint={t.mayDeleteHint} bind:checked={form.mayDelete} />

@@ -12,7 +12,7 @@
   import MissingImages from './MissingImages.svelte';
   import RevokeDialog from './RevokeDialog.svelte';
   import SiteFacts from './SiteFacts.svelte';
-  import { isAway, isMember, judged, TONES, watchProblems, watchSites } from './sites';
+  import { isAway, isMember, judged, watchProblems, watchSites } from './sites';
 
   let { name }: { name: string } = $props();
 
@@ -49,7 +49,7 @@
 
 <Page title={name} trail={[{ label: t.title, href: link('/mesh') }]}>
   {#snippet badges()}
-    {#if site}<Badge tone={TONES[site.state]}>{t.states[site.state]}</Badge>{/if}
+    {#if site}<Badge tone={site.tone}>{t.states[site.state]}</Badge>{/if}
     {#if site?.here}<Badge tone="info">{t.here}</Badge>{/if}
     {#if site?.authority}<Badge>{t.authority}</Badge>{/if}
   {/snippet}

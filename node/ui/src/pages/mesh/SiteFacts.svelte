@@ -2,7 +2,8 @@
 <script lang="ts">
   import { api, at, body } from '@/api/client';
   import { now } from '@/frame/clock.svelte';
-  import { bytes } from '@/frame/format';
+  import { bytes, duration } from '@/frame/format';
+  import { projectLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { link } from '@/frame/router.svelte';
   import { Badge, Card, Load, Meter, Time } from '@/parts';
@@ -19,6 +20,11 @@
     every: 10_000,
   });
   const links = watchLinks();
+  const key = $derived(isMember(site) ? site.node : undefined);
+  const receives = resource(
+    async () => key && body(api.GET('/mesh/site-projects', { params: { query: { site: key } } })),
+    { topics: ['access', 'mesh'] },
+  );
   const ago = (seconds?: number | null) => (seconds == null ? undefined : now() - seconds * 1000);
 </script>
 
@@ -29,6 +35,13 @@
       <dd class="row tight">
         {#each labelWords(site.labels) as word (word)}<Badge>{word}</Badge>{:else}{common.none}{/each}
       </dd>
+      {#if receives.data}
+        <dt>{t.receives}</dt>
+        <dd class="row">
+          {#each receives.data.projects as project (project)}<a href={projectLink(project)}>{project}</a>
+          {:else}{receives.data.all ? t.allProjects : common.none}{/each}
+        </dd>
+      {/if}
       {#if !site.here}
         <dt>{t.lastSeen}</dt>
         <dd><Time at={ago(site.last_seen)} otherwise={t.notSeen} /></dd>
@@ -38,7 +51,7 @@
       <dt>{t.lag}</dt>
       <dd><Time at={ago(site.lag)} /></dd>
       <dt>{t.grantEnds}</dt>
-      <dd><Time at={site.standing === 'ended' ? undefined : site.grant_ends} /></dd>
+      <dd><Time at={site.standing === 'ended' ? undefined : site.grant_ends} exact /></dd>
       <dt>{t.nodeKey}</dt>
       <dd><code>{site.node}</code></dd>
     </dl>
@@ -53,7 +66,7 @@
               <dt>{t.version}</dt>
               <dd>{status.version}</dd>
               <dt>{t.started}</dt>
-              <dd><Time at={status.started} /></dd>
+              <dd>{duration(status.uptime_seconds)}</dd>
               <dt>{t.listens}</dt>
               <dd>{status.listen.join(', ')}</dd>
               <dt>{t.content}</dt>

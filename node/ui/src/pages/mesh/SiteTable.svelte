@@ -7,7 +7,7 @@
   import common from '@text/frame';
   import t from '@text/mesh';
   import { labelWords } from './labels';
-  import { TONES, type JudgedSite } from './sites';
+  import type { JudgedSite } from './sites';
 
   let { sites }: { sites: JudgedSite[] } = $props();
 
@@ -41,7 +41,7 @@
       </div>
     </td>
     <td>
-      <Status tone={TONES[site.state]}>{t.states[site.state]}</Status>
+      <Status tone={site.tone}>{t.states[site.state]}</Status>
       {#if site.state !== 'healthy' && site.problems.length}<div class="muted small">
           {site.problems[0].summary}
         </div>{/if}

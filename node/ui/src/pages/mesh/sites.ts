@@ -24,20 +24,10 @@ export function lagOf(site: Site, mesh: Mesh): number | undefined {
   return site.status.lag + (isAway(site) ? (site.status.age ?? 0) : 0);
 }
 
-export const TONES: Record<SiteState, Tone> = {
-  cutOff: 'error',
-  away: 'error',
-  lapsed: 'error',
-  lagging: 'warning',
-  troubled: 'warning',
-  suspended: 'warning',
-  unheard: 'neutral',
-  healthy: 'good',
-  ended: 'neutral',
-};
-
 export interface JudgedSite extends Site {
   state: SiteState;
+  /** That of its worst problem, as on the home page. */
+  tone: Tone;
   lag: number | undefined;
   problems: Api['MeshProblem'][];
 }
@@ -45,13 +35,15 @@ export interface JudgedSite extends Site {
 /** The sites with their states, the worst first. */
 export function judged(mesh: Mesh, all: Api['MeshProblem'][] = []): JudgedSite[] {
   const bySite = Map.groupBy(all, ({ site }) => site);
-  const order = Object.keys(TONES);
+  const rank = ({ tone, state }: JudgedSite) =>
+    state === 'ended' ? 9 : ['error', 'warning', 'neutral', 'good'].indexOf(tone);
   return mesh.sites
     .map((site) => {
       const problems = site.standing === 'ended' ? [] : (bySite.get(site.site) ?? []);
-      return { ...site, problems, lag: lagOf(site, mesh), state: stateOf(site, problems) };
+      const state = stateOf(site, problems);
+      return { ...site, problems, lag: lagOf(site, mesh), state, tone: toneOf(state, problems) };
     })
-    .sort((a, b) => order.indexOf(a.state) - order.indexOf(b.state));
+    .sort((a, b) => rank(a) - rank(b));
 }
 
 function stateOf(site: Site, problems: Api['MeshProblem'][]): SiteState {
@@ -60,6 +52,12 @@ function stateOf(site: Site, problems: Api['MeshProblem'][]): SiteState {
   if (problems.some(({ kind }) => kind === 'cut_off')) return 'cutOff';
   if (problems.some(({ kind }) => kind === 'site_lagging')) return 'lagging';
   return problems.some(({ severity }) => severity !== 'notice') ? 'troubled' : 'healthy';
+}
+
+function toneOf(state: SiteState, problems: Api['MeshProblem'][]): Tone {
+  if (problems.some(({ severity }) => severity === 'error')) return 'error';
+  if (state === 'healthy') return 'good';
+  return state === 'ended' || state === 'unheard' ? 'neutral' : 'warning';
 }
 
 /** From this share of lost packets on, a link is shown as lossy. */

@@ -26,7 +26,7 @@
 
   function curl(operation: Operation): string {
     const method = { GET: '', HEAD: ' -I' }[operation.method] ?? ` -X ${operation.method}`;
-    const data = json ? shell` -H 'Content-Type: application/json' -d ${json}` : '';
+    const data = json ? shell` -H 'Content-Type: application/json' -d ${json.replace(/\n\s*/g, ' ')}` : '';
     return shell`curl -u ${session.user!.name}` + method + data + shell` ${urlOf(operation)}`;
   }
 

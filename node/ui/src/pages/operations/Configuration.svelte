@@ -33,7 +33,11 @@
           {#snippet row({ key, value, origin, description })}
             <td>
               <code>{key}</code>
-              <div class="muted small">{description}</div>
+              <div class="muted small">
+                {#each description.split('`') as part, index (index)}{#if index % 2}<code>
+                      {part}
+                    </code>{:else}{part}{/if}{/each}
+              </div>
             </td>
             <td><code>{value || common.none}</code></td>
             <td class={{ muted: origin === 'default' }}>{origin}</td>

@@ -1,7 +1,7 @@
 <!-- The room on a site's disk. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
-  import { bytes } from '@/frame/format';
+  import { bytes, percent } from '@/frame/format';
   import { projectLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { Badge, Card, Empty, Figure, Load, LocalTable, Meter, Page, SitePicker } from '@/parts';
@@ -45,7 +45,14 @@
                 <a href={projectLink(name)}>{name}</a>{#if proxy}<Badge>{t.cache}</Badge>{/if}
               </div>
             </td>
-            <td><Meter value={stored} max={disk.blobs} warns={false} text={bytes(stored)} /></td>
+            <td>
+              <Meter
+                value={stored}
+                max={disk.blobs}
+                warns={false}
+                text={t.share(bytes(stored), percent(Math.min(1, stored / (disk.blobs || 1))))}
+              />
+            </td>
             <td>
               {#if quota == null}<span class="muted">{t.noQuota}</span>
               {:else}<Meter value={quota_used} max={quota} text={t.quotaUsed(bytes(quota_used), bytes(quota))} />{/if}

@@ -35,7 +35,10 @@
           <summary>{t.tried(tried.length)}</summary>
           <ol>
             {#each tried as { source, why, outcome }, index (index)}
-              <li><strong>{source}</strong> <span class="muted">({why})</span>: {outcome}</li>
+              <li>
+                <strong>{source}</strong>: {outcome}
+                <div class="muted">{why}</div>
+              </li>
             {/each}
           </ol>
         </details>

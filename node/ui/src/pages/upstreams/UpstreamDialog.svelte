@@ -2,8 +2,9 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import { api, at, body, type Api } from '@/api/client';
-  import { notify } from '@/frame/feedback.svelte';
+  import { notify, warn } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Check, Field, FormDialog, Select } from '@/parts';
   import common from '@text/frame';
   import t from '@text/upstreams';
@@ -11,6 +12,7 @@
 
   let { upstream, site, onclose }: { upstream?: Api['Registry']; site?: string; onclose: () => void } = $props();
 
+  const KEEP_SECRET = '*****';
   const old = untrack(() => upstream);
   const initial = {
     name: old?.name ?? '',
@@ -44,6 +46,7 @@
   }
 
   async function save() {
+    for (const limit of ['max_connections', 'requests_per_minute', 'bytes_per_second'] as const) form[limit] ??= 0;
     // Only what changed is sent: the node drops a stored login when the address or the trust changes.
     const isChanged = ([key, value]: [string, unknown]) => value !== initial[key as keyof typeof initial];
     const { realms, ...changed }: Partial<typeof form> = Object.fromEntries(Object.entries(form).filter(isChanged));
@@ -58,10 +61,18 @@
     }
     // A site that is no authority takes a login only in a request of its own.
     if (isNewLogin) {
-      const credential = { type: 'basic', access_key: login.name, access_secret: login.secret };
+      const credential = {
+        type: 'basic',
+        access_key: login.name,
+        access_secret: login.secret || (old?.credential ? KEEP_SECRET : ''),
+      };
       await api.PUT('/registries/{id}', { params: { path: { id } }, body: { credential }, ...at(site) });
     }
-    notify(t.saved(form.name));
+    const stored = await body(api.GET('/registries/{id}', { params: { path: { id } }, ...at(site) })).catch(
+      () => undefined,
+    );
+    if (login.name && stored && !stored.credential?.access_key) warn(t.loginDropped(form.name));
+    else notify(t.saved(form.name));
   }
 
   /** Set once the upstream exists, in case its login is refused and the form is sent again. */
@@ -79,7 +90,7 @@
   <Field label={t.name} bind:value={form.name} required />
   <Field label={t.address} hint={t.addressHint} bind:value={form.url} required />
   <Field label={t.description} bind:value={form.description} />
-  <Field label={t.login} hint={t.loginHint} bind:value={login.name} />
+  <Field label={t.login} hint={t.loginHint(site || session.info?.site || '')} bind:value={login.name} />
   {#if login.name}
     <Field
       label={t.secret}

@@ -165,7 +165,7 @@ export default {
   why: {
     lead: 'Find out whether an account may do something at this site, and which rule decides.',
     account: 'Account',
-    accountHint: 'A user, a robot’s full name, or anonymous.',
+    accountHint: 'A user, a robot’s full name such as robot$shop+ci, or anonymous.',
     action: 'Action',
     actions: { pull: 'Pull', push: 'Push', delete: 'Delete' },
     image: 'Image',

@@ -9,7 +9,7 @@ export default {
   severities: { error: 'Error', warning: 'Warning', notice: 'To do' },
   since: 'began',
   why: 'Why:',
-  next: 'Next:',
+  next: 'Advice:',
   open: (subject: string) => `Open ${subject}`,
   places: {
     conflicts: 'the conflicts',
@@ -60,8 +60,6 @@ export default {
   repositories: 'Recently changed repositories',
   repository: 'Repository',
   changed: 'Changed',
-  pullLine: 'Pull command',
-  copyPull: (name: string) => `Copy the pull command of ${name}`,
   allProjects: 'All projects',
   nothingVisible: 'There are no images that you may see.',
   firstPush: 'Push your first image',

@@ -60,6 +60,7 @@ export default {
   project: 'Project',
   cache: 'Cache',
   storedHere: 'Stored here',
+  share: (size: string, share: string) => `${size} (${share} of all)`,
   quota: 'Quota',
   quotaUsed: (used: string, limit: string) => `${used} of ${limit}`,
   noQuota: 'No limit',
@@ -102,7 +103,7 @@ export default {
   source: 'From where, and why',
   size: 'Size',
   when: 'When',
-  transferKinds: { manifest: 'Manifest', blob: 'Blob' },
+  transferKinds: { manifest: 'Manifest', blob: 'Layer or configuration' },
   outcomes: { done: 'Done', failed: 'Failed', running: 'Running' },
   origins: {
     site: (name: string) => `Site ${name}`,

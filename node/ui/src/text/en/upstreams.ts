@@ -36,7 +36,9 @@ export default {
   kind: 'Type',
   description: 'Description',
   login: 'User name at the upstream',
-  loginHint: 'Optional. The login is stored only at the site where you enter it.',
+  loginHint: (site: string) => `Optional. The login is sent to the site ${site}, and stored only there.`,
+  loginDropped: (name: string) =>
+    `${name} is saved. Its login was dropped, because the address or the trust changed: enter it again.`,
   secret: 'Password or token',
   secretKept: 'Empty: the stored one stays, unless the address or the trust changes.',
   mirror: 'Serve as its mirror without a log-in',

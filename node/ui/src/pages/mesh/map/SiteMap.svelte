@@ -59,7 +59,7 @@
     const pen = canvas.getContext('2d')!;
     const look = { colours: colours(...COLOURS), font: getComputedStyle(canvas).fontFamily };
     $effect(() => {
-      const scene = { ...look, layout, sites: byName, links, chosen };
+      const scene = { ...look, layout, sites: byName, links, chosen, width, height };
       const ratio = devicePixelRatio.current ?? 1;
       const [pixelsWide, pixelsHigh] = [Math.round(width * ratio), Math.round(height * ratio)];
       void ownView;
@@ -122,8 +122,8 @@
   <div class="row spread foot">
     <div class="row legend muted small">
       <span><i class="good"></i>{t.states.healthy}</span>
-      <span><i class="warning"></i>{t.states.troubled}</span>
-      <span><i class="error"></i>{t.states.away}</span>
+      <span><i class="warning"></i>{t.warning}</span>
+      <span><i class="error"></i>{t.error}</span>
       <span><i class="authority"></i>{t.authority}</span>
       <span><i class="line"></i>{t.paths.quic}</span>
       <span><i class="line tcp"></i>{t.paths.tcp}</span>

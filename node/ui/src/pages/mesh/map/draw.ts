@@ -2,7 +2,7 @@
 import type { Api } from '@/api/client';
 import { bytes, milliseconds, percent } from '@/frame/format';
 import t from '@text/mesh';
-import { LOSSY, TONES, type JudgedSite } from '../sites';
+import { LOSSY, type JudgedSite } from '../sites';
 import { bounds, type Layout, type Place, type Point } from './layout';
 
 export const COLOURS = [
@@ -25,9 +25,12 @@ export interface View extends Point {
 
 export interface Scene {
   layout: Layout;
+  /** By name, the worst first. */
   sites: Map<string, JudgedSite>;
   links: Api['MeshLink'][];
   view: View;
+  width: number;
+  height: number;
   /** The site under the pointer. */
   chosen: string | undefined;
   colours: Record<(typeof COLOURS)[number], string>;
@@ -36,14 +39,15 @@ export interface Scene {
 
 type Pen = CanvasRenderingContext2D;
 
-/** Below this scale names would overlap, so only the chosen site and a few with problems get theirs. */
-const NAMES_FROM = 0.62;
-const MOST_NAMED_PROBLEMS = 12;
-const MOST_MEASURED_LINKS = 8;
+/** From this scale on there is room for all labels. */
+const NEAR = 0.62;
+const MOST_NAMES = 40;
+const MOST_MEASURED_LINKS = 6;
+const MOST_BENT_LINKS = 200;
 
 export function draw(pen: Pen, scene: Scene) {
   const { layout, view, colours } = scene;
-  const isNear = view.scale >= NAMES_FROM;
+  const isNear = view.scale >= NEAR;
   pen.lineJoin = 'round';
   pen.textBaseline = 'middle';
   const outlines = [
@@ -65,25 +69,35 @@ export function draw(pen: Pen, scene: Scene) {
   for (const [link, middle] of measured)
     write(pen, scene, measures(link), middle, isLossy(link) ? colours.warning : colours.muted);
 
-  let namedProblems = 0;
-  for (const place of layout.places) {
-    const { state } = scene.sites.get(place.name)!;
-    const isIll = state !== 'healthy';
-    if (!isNear && place.name !== scene.chosen && !(isIll && namedProblems++ < MOST_NAMED_PROBLEMS)) continue;
-    const { x, y } = onScreen(view, place);
-    if (x < 0 || y < -50 || x > pen.canvas.width || y > pen.canvas.height) continue;
+  drawNames(pen, scene, size);
+}
+
+/** Names the chosen site, then those with problems, then the others, as far as the names do not cover each other. */
+function drawNames(pen: Pen, scene: Scene, size: number) {
+  const { layout, view, chosen } = scene;
+  const isCrowded = view.scale < NEAR && layout.places.length > MOST_NAMES;
+  const sites = [...scene.sites.values()].filter(
+    ({ site, state }) => !isCrowded || site === chosen || state !== 'healthy',
+  );
+  const written: { x: number; y: number; reach: number }[] = [];
+  for (const site of sites.sort((a, b) => Number(b.site === chosen) - Number(a.site === chosen))) {
+    const { x, y } = onScreen(view, layout.byName.get(site.site)!);
+    const reach = Math.min(site.site.length, 36) * 3.6;
+    if (x < -reach || y < -50 || x > scene.width + reach || y > scene.height) continue;
+    if (written.some((other) => Math.abs(other.x - x) < other.reach + reach && Math.abs(other.y - y) < 30)) continue;
+    if (written.push({ x, y, reach }) > 2 * MOST_NAMES) return;
     pen.font = `600 12px ${scene.font}`;
-    write(pen, scene, place.name, { x, y: y + size + 13 }, colours.text);
+    write(pen, scene, site.site, { x, y: y + size + 15 }, scene.colours.text);
     pen.font = `11px ${scene.font}`;
-    if (isIll) write(pen, scene, t.states[state], { x, y: y + size + 27 }, toneOf(scene, state));
+    if (site.state !== 'healthy')
+      write(pen, scene, t.states[site.state], { x, y: y + size + 30 }, colourOf(scene, site));
   }
 }
 
 const onScreen = (view: View, { x, y }: Point) => ({ x: x * view.scale + view.x, y: y * view.scale + view.y });
 const isLossy = (link: Api['MeshLink']) => (link.loss ?? 0) >= LOSSY;
 
-function toneOf({ colours }: Scene, state: JudgedSite['state']): string {
-  const tone = TONES[state];
+function colourOf({ colours }: Scene, { tone }: JudgedSite): string {
   return tone === 'info' || tone === 'neutral' ? colours.muted : colours[tone];
 }
 
@@ -142,9 +156,13 @@ function drawLinks(pen: Pen, { layout, links, view, chosen, colours }: Scene): [
     const [a, b] = [onScreen(view, from), onScreen(view, to)];
     const { path } = looks.get(key)!;
     path.moveTo(a.x, a.y);
-    path.lineTo(b.x, b.y);
-    if (isChosen || (links.length <= MOST_MEASURED_LINKS && view.scale >= NAMES_FROM)) {
-      measured.push([link, { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 }]);
+    // A straight line would run through the sites between its ends, and seem to connect them.
+    const bend = links.length > MOST_BENT_LINKS ? 0 : a.x < b.x ? 0.08 : -0.08;
+    const middle = { x: (a.x + b.x) / 2 + (b.y - a.y) * bend, y: (a.y + b.y) / 2 - (b.x - a.x) * bend };
+    if (bend) path.quadraticCurveTo(2 * middle.x - (a.x + b.x) / 2, 2 * middle.y - (a.y + b.y) / 2, b.x, b.y);
+    else path.lineTo(b.x, b.y);
+    if (isChosen || (links.length <= MOST_MEASURED_LINKS && view.scale >= NEAR)) {
+      measured.push([link, middle]);
     }
   }
   for (const { path, colour, width, isTcp, isFaint } of looks.values()) {
@@ -161,7 +179,7 @@ function drawLinks(pen: Pen, { layout, links, view, chosen, colours }: Scene): [
 
 /** A circle for a healthy site, a triangle for a warning, a square for an error, and a dot without news. An authority has a ring. */
 function symbol(pen: Pen, scene: Scene, site: JudgedSite, { x, y }: Point, size: number) {
-  const tone = TONES[site.state];
+  const { tone } = site;
   if (site.authority) {
     pen.beginPath();
     pen.arc(x, y, size * 1.6, 0, 2 * Math.PI);
@@ -178,6 +196,6 @@ function symbol(pen: Pen, scene: Scene, site: JudgedSite, { x, y }: Point, size:
     pen.lineTo(x - size * 1.2, y + size * 0.85);
   } else if (tone === 'error') pen.rect(x - size, y - size, 2 * size, 2 * size);
   else pen.arc(x, y, tone === 'good' ? size : size / 2, 0, 2 * Math.PI);
-  pen.fillStyle = toneOf(scene, site.state);
+  pen.fillStyle = colourOf(scene, site);
   pen.fill();
 }
