@@ -185,6 +185,7 @@ async fn who_may_do_what_in_every_way_on_everything() {
     }
     let (mut cases, mut wrong) = (0, Vec::new());
     for row in rows() {
+        world.renew_logins().await;
         let changes = !matches!(row.method, "GET" | "HEAD");
         let mut statuses = Vec::new();
         for at in 0..world.actors.len() {

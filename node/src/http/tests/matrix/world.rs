@@ -62,6 +62,10 @@ pub(super) struct Actor {
     /// Headers, each with its end of line.
     headers: String,
     second_token: String,
+    /// The name and password, as a header.
+    basic: String,
+    /// When they logged in, by the monotonic clock.
+    since: std::time::Duration,
 }
 
 impl Actor {
@@ -310,6 +314,18 @@ impl World {
         self.things = Things { ids };
     }
 
+    /// A route that waits steps the clock. Without new tokens and sessions, later rows would show only that these expired.
+    pub(super) async fn renew_logins(&mut self) {
+        let now = protocol::seam::Clock::monotonic(&self.clock);
+        for at in 0..self.actors.len() {
+            let Actor { who, scheme, basic, since, .. } = self.actors[at].clone();
+            if matches!(scheme, Scheme::Token | Scheme::Session) && now.saturating_sub(since).as_secs() >= 60 {
+                self.edge.app.parts.authenticator.forget_failures();
+                self.actors[at] = self.actor(who, scheme, basic).await;
+            }
+        }
+    }
+
     async fn log_all_in(&self) -> Vec<Actor> {
         let bad = self.log_in_in_vain().await;
         let mut actors = vec![self.actor("anonymous", Scheme::Nothing, String::new()).await];
@@ -364,7 +380,8 @@ impl World {
     }
 
     async fn actor(&self, who: &'static str, scheme: Scheme, basic: String) -> Actor {
-        let plain = Actor { who, scheme, headers: basic.clone(), second_token: String::new() };
+        let (headers, since) = (basic.clone(), protocol::seam::Clock::monotonic(&self.clock));
+        let plain = Actor { who, scheme, headers, second_token: String::new(), basic: basic.clone(), since };
         match scheme {
             Scheme::Nothing | Scheme::Basic | Scheme::Bad | Scheme::Ended => plain,
             Scheme::Token => {
