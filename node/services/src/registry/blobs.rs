@@ -53,6 +53,8 @@ pub struct Blob {
 pub enum ReadableBlob {
     /// It is here.
     Here(OpenBlob),
+    /// It is here, in the cache of another registry.
+    Cached(OpenBlob),
     /// It comes from elsewhere, and can be read along.
     Coming(DownloadReader),
 }

@@ -111,7 +111,7 @@ impl Registry {
             match self.open_blob_of(name, digest).await {
                 Ok(open) => {
                     self.mirror.hit(place, digest, open.size);
-                    return Ok(ReadableBlob::Here(open));
+                    return Ok(ReadableBlob::Cached(open));
                 }
                 Err(BlobError::Unknown | BlobError::Damaged) => {}
                 Err(error) => return Err(error),
@@ -126,7 +126,7 @@ impl Registry {
             }
         }
         match self.mirror.blob(place, digest).await {
-            Ok(Piece::Linked) => Ok(ReadableBlob::Here(self.open_blob_of(&place.repository, digest).await?)),
+            Ok(Piece::Linked) => Ok(ReadableBlob::Cached(self.open_blob_of(&place.repository, digest).await?)),
             Ok(Piece::Coming(follower)) => Ok(ReadableBlob::Coming(follower)),
             Err(error) => Err(error.into()),
         }

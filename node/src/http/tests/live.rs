@@ -92,6 +92,10 @@ async fn only_what_a_cache_had_already_counts_as_saved() {
     let manifest = edge.send("GET", "/v2/hub/open/app/manifests/v1", "", b"").await.json();
     assert_eq!(second["cache_saved_bytes"], manifest["config"]["size"]);
     assert!(second["cache_hits"] != 0 && second["upstream_bytes"] == first["upstream_bytes"], "{second}");
+    let blob = format!("/v2/hub/open/app/blobs/{}", manifest["config"]["digest"].as_str().unwrap());
+    assert_eq!(edge.send("GET", &blob, "Range: bytes=0-0\r\n", b"").await.status, 206);
+    let saved = edge.sampled().await["totals"]["cache_saved_bytes"].take();
+    assert_eq!(saved, second["cache_saved_bytes"].as_u64().unwrap() + 1, "a range counts with its own length");
 }
 
 #[tokio::test]

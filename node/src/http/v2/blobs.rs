@@ -25,15 +25,15 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> 
         return Ok(not_modified(digest, ranges::CACHE));
     }
     let size = match &found {
-        ReadableBlob::Here(open) => open.size,
+        ReadableBlob::Here(open) | ReadableBlob::Cached(open) => open.size,
         ReadableBlob::Coming(follower) => follower.size(),
     };
     let plan = ranges::plan(digest, size, call.header(RANGE), call.header(IF_RANGE), || boundary(call))?;
-    if matches!(found, ReadableBlob::Here(_)) && call.registry().is_cached(&permit) {
+    if matches!(found, ReadableBlob::Cached(_)) {
         call.app.metrics().cache_saved.inc_by(plan.pieces.iter().map(Piece::len).sum());
     }
     let body = match (found, plan.pieces.as_slice()) {
-        (ReadableBlob::Here(open), _) => body(call, open, plan.pieces).await?,
+        (ReadableBlob::Here(open) | ReadableBlob::Cached(open), _) => body(call, open, plan.pieces).await?,
         (ReadableBlob::Coming(follower), []) => {
             body(call, follower.whole().await.map_err(BlobError::from)?, plan.pieces).await?
         }

@@ -141,14 +141,6 @@ impl Registry {
             tracing::warn!(%error, "the history of this node's figures can't be written");
         }
     }
-
-    /// Whether a repository is the cache of another registry's. The caller holds a permit to pull from it.
-    pub fn is_cached(&self, permit: &crate::policy::Permit<crate::policy::PullRight>) -> bool {
-        self.directory.read(|book| {
-            let project = permit.project().and_then(|scope| book.project_of(&scope));
-            project.is_some_and(|project| book.stands_for_others(&project.name))
-        })
-    }
 }
 
 #[cfg(test)]
