@@ -295,7 +295,7 @@ mod tests {
         assert!(shown.contains("deleted") && shown.contains(&digest.to_string()) && shown.contains("2027-01-15"));
         let heads = vec![said(Some(digest)), said(None)];
         let (kind, what) = ("tag".to_owned(), "library/app:v1".to_owned());
-        let shown = contested(&[OpenConflict { kind, what, sides: 70, heads }]);
+        let shown = contested(&[OpenConflict { kind, what, sides: 70, heads, ..OpenConflict::default() }]);
         assert_eq!(shown.matches("tag library/app:v1").count(), 1, "{shown}");
         assert!(shown.contains("(70 sides)") && shown.contains("record ab"), "{shown}");
     }

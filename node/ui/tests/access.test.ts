@@ -131,6 +131,12 @@ test('a system robot has its own rights in each project, and keeps the others', 
   await finish(page, 'Create');
   const login = await takeSecret(page, 'robot$courier');
   expect(await pulls(office, login, 'west/app')).toBe(false);
+  await choose(page, 'Show the robots of', 'System robots');
+  await expect(rowOf(page, 'robot$shop+deploy')).toBeHidden();
+  await choose(page, 'Show the robots of', 'All robots');
+  await page.getByLabel('Search robots').fill('shop+dep');
+  await expect(page.getByRole('main').getByRole('row')).toHaveText([/Name/, /shop\+deploy/]);
+  await page.getByLabel('Search robots').fill('');
 
   await press(page, 'Edit robot$courier');
   await press(dialog, 'Add a project');

@@ -395,7 +395,9 @@ test('a conflict between two authorities about a setting is resolved', async ({ 
   nodes.heal(annex);
 
   await open(page, office, '/conflicts');
-  await expect(page.getByRole('heading', { name: 'Conflicting label' })).toBeVisible();
+  await expect(page.getByRole('heading', { name: `Conflicting label ${office.name}` })).toBeVisible();
+  await expect(page.getByText('name: annex')).toBeVisible();
+  await expect(page.getByText(`name: ${office.name}`)).toBeVisible();
   expect((await office.api('GET', `/labels/${id}`)).name).toBe(office.name);
   await press(page, 'Keep this version from annex');
   await expect(page.getByText('There are no conflicts.')).toBeVisible();

@@ -23,6 +23,17 @@ pub struct HistoryEntry {
     pub via: Option<String>,
     /// Whether it has no effect because its site lost its rights.
     pub void: bool,
+    /// In a conflict that is not about a tag: what this version says where the versions differ. At most 20 fields.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<DifferingField>,
+}
+
+/// A field in which the versions of a conflict differ, in words. Never a secret or its hash.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DifferingField {
+    pub name: String,
+    /// A long value is cut.
+    pub value: String,
 }
 
 /// Concurrent versions that an administrator has to choose between.
@@ -32,6 +43,12 @@ pub struct OpenConflict {
     pub kind: String,
     /// The subject: `repository:tag`, `repository@digest`, or the key of the record.
     pub what: String,
+    /// The name by which people know the subject, such as that of a label or a member; else the same as `what`.
+    #[serde(default)]
+    pub subject: String,
+    /// The project that the subject belongs to, if any.
+    #[serde(default)]
+    pub project: Option<String>,
     /// The number of concurrent versions.
     pub sides: u64,
     /// The versions, highest-ranking first. A very long list is cut.

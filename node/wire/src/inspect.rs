@@ -234,3 +234,12 @@ pub struct ProjectDiskUsage {
     /// What counts against that limit, including content at other sites.
     pub quota_used: u64,
 }
+
+/// The manifest that a tag shall point to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TagTargetReq {
+    /// A manifest of the tag's repository.
+    #[schemars(with = "String")]
+    pub digest: Digest,
+}

@@ -175,6 +175,15 @@ pub struct Robot {
     pub update_time: Time,
 }
 
+/// A robot account with its project.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct OwnedRobot {
+    #[serde(flatten)]
+    pub robot: Robot,
+    /// The name of the project; null for a robot of the system.
+    pub project: Option<String>,
+}
+
 /// A robot account to create.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use protocol::{Digest, ProjectName, RepositoryName};
 
 use super::rights::{self, AccessTarget};
-use super::{CreateProject, Gate, Permission, PersonPermit, RobotPermit, Sight, SystemPermit, VisibleRepositories};
+use super::{
+    AdminPermit, CreateProject, Gate, Permission, PersonPermit, RobotPermit, Sight, SystemPermit, VisibleRepositories,
+};
 use crate::auth::{self, Principal, PrincipalKind};
 use crate::directory::{DirectorySnapshot, GroupEntry, ProjectEntry, RobotEntry, USER_ADMIN, UserEntry};
 
@@ -129,6 +131,12 @@ impl<'b> VisibleDirectory<'b> {
     pub fn robots(self, permit: &RobotPermit) -> impl Iterator<Item = &'b RobotEntry> {
         let scope = permit.project().map(|project| project.scope);
         self.book.robots().filter(move |robot| robot.scope == scope)
+    }
+
+    /// The robots of the system and of all projects, each with the name of its project.
+    pub fn all_robots(self, _: &AdminPermit) -> impl Iterator<Item = (&'b RobotEntry, Option<&'b ProjectName>)> {
+        let project = move |robot: &RobotEntry| Some(&self.book.project_of(robot.scope.as_ref()?)?.name);
+        self.book.robots().map(move |robot| (robot, project(robot)))
     }
 
     /// One of [`Self::robots`].

@@ -1,4 +1,4 @@
-//! Changes of artifacts by the administration API: adding and removing a tag, and deleting with accessories. No state.
+//! Changes of artifacts by the administration API: adding, moving and removing a tag, and deleting with accessories. No state.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use storage::meta::{DeletedManifest, DeletedTag, PublishManifest, StoredManifest
 
 const DELETE: Permission = Permission::new(Resource::Artifact, Verb::Delete);
 const CREATE_TAG: Permission = Permission::new(Resource::Tag, Verb::Create);
+const PUSH: Permission = Permission::new(Resource::Repository, Verb::Push);
 const DELETE_TAG: Permission = Permission::new(Resource::Tag, Verb::Delete);
 
 /// How far accessories of accessories are followed.
@@ -38,6 +39,24 @@ impl Registry {
             Err(ShelfError::Manifest(ManifestError::TagExists(tag))) => Err(ShelfError::TagExists(tag)),
             done => done,
         }
+    }
+
+    /// Points a tag at a manifest of the repository in one step, as a push of that manifest under the tag would.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::OfAnother`]; what a push is refused for.
+    pub async fn set_tag(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        digest: Digest,
+        tag: Tag,
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        proven(permit, PUSH, name)?;
+        self.is_own(name)?;
+        let stored = self.pushed_manifest(name, &Reference::Digest(digest)).await?;
+        self.publish_stored(permit, name, stored.ok_or(ShelfError::UnknownArtifact)?, (vec![tag], false), request).await
     }
 
     /// Publishes in `name` a manifest that is here already, in this or another repository, under tags that may have to

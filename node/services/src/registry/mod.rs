@@ -12,6 +12,7 @@ mod cached;
 mod callers;
 pub mod chart;
 mod configuration;
+mod conflict_words;
 mod copy;
 mod copy_plan;
 mod deleted;

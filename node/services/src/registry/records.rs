@@ -9,7 +9,9 @@ use protocol::trust::{Judge as _, MeshTrust};
 use protocol::{Digest, Manifest, ProjectName, Reference, RepositoryName, Tag, manifest};
 use wire::history::{HistoryEntry, OpenConflict};
 
+use super::conflict_words::{self, Version};
 use super::{InternalFault, ManifestError, Registry};
+use crate::directory::DirectorySnapshot;
 use crate::policy::AdminPermit;
 use storage::meta::{
     Act, Choice, ChooseHead, ChooseHeadOutcome, Conflict, DecideTag, DecideTagOutcome, LinkOf, MetaError,
@@ -98,6 +100,7 @@ pub(super) fn history_entry(trust: &MeshTrust, held: &StoredRecord) -> HistoryEn
         site: body.and_then(|body| trust.grant(&body.grant)).map(|grant| grant.site.clone()).unwrap_or_default(),
         via,
         void: trust.judge(record, None, None).is_err(),
+        differences: Vec::new(),
     }
 }
 
@@ -109,12 +112,18 @@ fn forwarded_by<'a>(trust: &MeshTrust, actor: &'a str) -> Option<(&'a str, Strin
     Some((account, grant.site.clone()))
 }
 
-fn open_conflict(trust: &MeshTrust, conflict: &Conflict) -> OpenConflict {
+fn open_conflict(trust: &MeshTrust, book: &DirectorySnapshot, conflict: &Conflict) -> OpenConflict {
+    let topic = &conflict.topic;
+    let versions: Vec<_> = conflict.heads.iter().map(|head| Version::of(topic.kind, head)).collect();
+    let (subject, project) = conflict_words::subject(book, topic, &versions);
+    let heads = conflict.heads.iter().zip(conflict_words::differences(book, topic, &versions));
     OpenConflict {
         kind: conflict.topic.kind.to_string(),
         what: called(&conflict.topic),
+        subject,
+        project,
         sides: conflict.count,
-        heads: conflict.heads.iter().map(|head| history_entry(trust, head)).collect(),
+        heads: heads.map(|(head, differences)| HistoryEntry { differences, ..history_entry(trust, head) }).collect(),
     }
 }
 
@@ -156,7 +165,7 @@ impl Registry {
     /// [`InternalFault`].
     pub async fn conflicts(&self, _permit: &AdminPermit) -> Result<Vec<OpenConflict>, InternalFault> {
         let (conflicts, trust) = (self.store.meta().conflicts(MOST).await?, self.store.meta().trust());
-        Ok(conflicts.iter().map(|conflict| open_conflict(&trust, conflict)).collect())
+        Ok(conflicts.iter().map(|conflict| self.directory.read(|book| open_conflict(&trust, book, conflict))).collect())
     }
 
     /// Settles what a tag names; answers with that.

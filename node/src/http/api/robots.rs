@@ -9,8 +9,8 @@ use http::StatusCode;
 
 use super::ask::{self, Ask};
 use super::model::people::{
-    Access, PermissionPair, Permissions, Robot, RobotCreate, RobotCreated, RobotPermission, RobotReq, RobotSec,
-    RobotSecReq, RobotsLeft,
+    Access, OwnedRobot, PermissionPair, Permissions, Robot, RobotCreate, RobotCreated, RobotPermission, RobotReq,
+    RobotSec, RobotSecReq, RobotsLeft,
 };
 use super::model::time;
 use super::people::id;
@@ -147,18 +147,49 @@ pub(super) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
             [&*row.full, &*row.stored, &*row.robot.is.name].into_iter().any(|name| wanted.accepts(Field::Text(name)))
         };
         let rows = rows.filter(|row| name.is_none_or(|wanted| spellings(row, wanted)));
-        sorted::page(&asked, rows, field).map(|row| shown(directory, &row.robot))
+        sorted::page(&asked, rows, |row, key| field(&row.robot, key)).map(|row| shown(directory, &row.robot))
     });
     page.respond(&ask.call.head.uri)
 }
 
-fn field<'r>(row: &'r Row, key: &str) -> Option<Field<'r>> {
-    let robot = &row.robot.is.is;
+/// A robot in the list of all robots.
+struct OwnedRow {
+    robot: RobotEntry,
+    name: String,
+    project: Option<String>,
+}
+
+pub(super) fn list_all(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (asked, permit) = (ask.list()?, ask.administrator()?);
+    let page = ask.visible(|directory| {
+        let rows = directory.all_robots(permit).map(|(robot, project)| OwnedRow {
+            robot: Arc::clone(robot),
+            name: directory.robot_name(robot),
+            project: project.map(ToString::to_string),
+        });
+        let page = sorted::page(&asked, rows, owned_field);
+        page.map(|row| OwnedRobot { robot: shown(directory, &row.robot), project: row.project })
+    });
+    page.respond(&ask.call.head.uri)
+}
+
+fn owned_field<'r>(row: &'r OwnedRow, key: &str) -> Option<Field<'r>> {
+    match key {
+        "name" => Some(Field::Text(&row.name)),
+        "project" => Some(Field::Text(row.project.as_deref().unwrap_or_default())),
+        "level" => Some(Field::Text(level(&row.robot))),
+        "expires" => Some(Field::Number(row.robot.is.is.expires.map_or(i64::MAX, |_| expires_at(&row.robot)))),
+        _ => field(&row.robot, key),
+    }
+}
+
+fn field<'r>(entry: &'r RobotEntry, key: &str) -> Option<Field<'r>> {
+    let robot = &entry.is.is;
     Some(match key {
         "id" | "ID" => Field::Number(robot.id.into()),
         "description" | "Description" => Field::Text(&robot.description),
         "disable" | "disabled" | "Disabled" => Field::Flag(robot.disabled),
-        "expires_at" | "expiresat" | "ExpiresAt" => Field::Number(expires_at(&row.robot)),
+        "expires_at" | "expiresat" | "ExpiresAt" => Field::Number(expires_at(entry)),
         "duration" | "Duration" => Field::Number(robot.days.map_or(-1, i64::from)),
         "creation_time" | "CreationTime" => Field::at(robot.created),
         "update_time" | "UpdateTime" => Field::at(robot.updated),

@@ -7,6 +7,7 @@ use serde_json::Value;
 use wire::deleted::DeletedContent;
 use wire::history::{ChosenManifest, ConflictResolution, HistoryEntry, OpenConflict, VersionReq};
 use wire::images::{ImageHolders, PrefetchReport, PullExplanation};
+use wire::inspect::TagTargetReq;
 use wire::membership::{
     ApproveReq, DenyReq, EnrolReq, InviteBatch, InviteBatchReq, InviteReq, JoinToken, LeaveReceipt, LeaveReq,
     PendingJoins, RemovalAnswer, RemoveSiteReq, RootActionReq, RootApplied, RootSignedReq, RootSigningRequest,
@@ -19,8 +20,8 @@ use super::content::{artifacts, mirrored, repositories, search, tags};
 use super::model::content::{Accessory, Artifact, LabelReq, Repository, RepositoryReq, Tag, TagReq};
 use super::model::mesh::{Grant, GrantReq, GroupMembers, Undeleted, Why};
 use super::model::people::{
-    CliSecretReq, PasswordReq, PermissionPair, Permissions, Robot, RobotCreate, RobotCreated, RobotReq, RobotSec,
-    RobotSecReq, RobotsLeft, UserCreationReq, UserDisabledFlag, UserGroup, UserGroupReq, UserGroupSearchItem,
+    CliSecretReq, OwnedRobot, PasswordReq, PermissionPair, Permissions, Robot, RobotCreate, RobotCreated, RobotReq,
+    RobotSec, RobotSecReq, RobotsLeft, UserCreationReq, UserDisabledFlag, UserGroup, UserGroupReq, UserGroupSearchItem,
     UserLoginAt, UserProfile, UserResp, UserSearchRespItem, UserSysAdminFlag,
 };
 use super::model::project::{
@@ -40,7 +41,7 @@ use super::route::{NO_PROJECT, Names, Param, Route, Words, delete, get, head, of
 use super::route::{on_project as project, on_system as system};
 use super::{audit, governed, inspect, jobs, live, mesh, node, overview, people, registries, robots, system};
 use crate::policy::Resource as R;
-use crate::policy::Verb::{Create, Delete, List, Pull, Read, Stop, Update};
+use crate::policy::Verb::{Create, Delete, List, Pull, Push, Read, Stop, Update};
 
 const WITH: [Param; 7] = [
     Param::flag("with_tag"),
@@ -397,6 +398,9 @@ const LISTED: &[Route] = routes! { |ask|
     "getHolders" => artifacts::holders(ask).await,
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/sites", "mesh", Handler, "Asks each site whether it holds the whole artifact. For accounts that may read it.")
             .gives(of::<ImageHolders>);
+    "setTag" => tags::set(ask).await,
+        put("/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}", "artifact", project(R::Repository, Push), "Points a tag at a manifest of the repository in one step, as a push would. The tag may exist.")
+            .takes(of::<TagTargetReq>, NO_PROJECT);
     "prefetch" => mirrored::prefetch(ask).await,
         post("/mesh/projects/{project_name_or_id}/prefetch", "mesh", project(R::Artifact, Create), "Fetches an image of another registry or site before anybody needs it.")
             .with(&[Param::needed("image", Names::Image)]).gives(of::<PrefetchReport>);
@@ -415,6 +419,9 @@ const LISTED: &[Route] = routes! { |ask|
     "discardProject" => project::discard(ask).await,
         post("/mesh/projects/{project_name}/discard", "mesh", Administrator, "Confirms the deletion of a project that has unseen pushes.")
             .with(&[Param::needed("id", Names::Nothing)]);
+    "listAllRobots" => robots::list_all(ask),
+        get("/mesh/robots", "mesh", Administrator, "The robots of the system and of all projects. `q` also takes `project` and `level`; `sort=expires` puts those without an expiry last.")
+            .lists(of::<OwnedRobot>);
     "getGroupMembers" => groups::get_group_members(ask),
         get("/mesh/usergroups/{group_id}/members", "mesh", system(R::UserGroup, Read), "The local accounts in a group.")
             .gives(of::<GroupMembers>);

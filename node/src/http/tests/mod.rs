@@ -1,5 +1,6 @@
 //! The edge over real connections: a server on a loopback port, engines that forget behind it.
 
+mod all_robots;
 mod asking;
 mod audit;
 mod behind;
@@ -24,6 +25,7 @@ mod projects;
 mod reach;
 mod registries;
 mod sessions;
+mod set_tag;
 mod settings;
 mod shares;
 mod shelf;

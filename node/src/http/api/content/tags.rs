@@ -1,8 +1,9 @@
-//! Tags of an artifact: made, listed and deleted.
+//! Tags of an artifact: made, moved, listed and deleted.
 
 use std::cmp::Ordering;
 
 use http::StatusCode;
+use wire::inspect::TagTargetReq;
 
 use super::{flag, reference, repository, show};
 use crate::http::Response;
@@ -22,6 +23,15 @@ pub(in crate::http::api) async fn create(ask: &mut Ask<'_>) -> Result<Response, 
     let tag = tag.parse().map_err(|error| error::bad_request(format!("name: {error}")))?;
     ask.call.registry().create_tag(ask.project()?, &name, &reference, tag, &ask.call.id).await?;
     Ok(Ask::status(StatusCode::CREATED))
+}
+
+/// Points a tag at a manifest, whether the tag exists or not.
+pub(in crate::http::api) async fn set(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let TagTargetReq { digest } = ask.read().await?;
+    let tag = ask.matched.param("tag_name").unwrap_or_default();
+    let tag = tag.parse().map_err(|error| error::bad_request(format!("tag: {error}")))?;
+    ask.call.registry().set_tag(ask.project()?, &repository(ask)?, digest, tag, &ask.call.id).await?;
+    Ok(Ask::done())
 }
 
 /// A page of the tags of an artifact.

@@ -154,6 +154,7 @@ fn body(route: &Route, world: &World) -> Value {
         "createProject" => json!({ "project_name": "vault", "registries": ["hidden-hub"] }),
         "CreateRobot" => json!({ "name": "x", "level": "project", "duration": 1, "permissions": permissions }),
         "UpdateRobot" => json!({ "permissions": permissions }),
+        "setTag" => json!({ "digest": world.digest }),
         "addLabel" => json!({ "id": world.id("label_id") }),
         "setGroupMembers" => json!({ "usernames": ["stranger"] }),
         "createProjectMember" => json!({ "role_id": 1, "member_user": { "username": "stranger" } }),

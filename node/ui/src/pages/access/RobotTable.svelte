@@ -8,12 +8,13 @@
 
 <script lang="ts">
   import type { Snippet } from 'svelte';
-  import { api, body } from '@/api/client';
+  import { api, body, type Paged } from '@/api/client';
   import { confirm, feedback, notify } from '@/frame/feedback.svelte';
   import { shell } from '@/frame/format';
   import type { Resource } from '@/frame/resource.svelte';
   import type { May } from '@/frame/rights.svelte';
-  import { Command, Empty, Load, LocalTable } from '@/parts';
+  import { Command, Empty, Load, LocalTable, PagedTable } from '@/parts';
+  import type { PageQuery } from '@/parts/types';
   import a from '@text/access';
   import common from '@text/frame';
   import menu from '@text/menu';
@@ -24,7 +25,8 @@
   import RobotSecret from './RobotSecret.svelte';
 
   interface Props {
-    robots: Resource<OwnedRobot[]>;
+    /** All of them, or a function that asks the node for one page. */
+    robots: Resource<OwnedRobot[]> | ((query: PageQuery, search: string) => Promise<Paged<OwnedRobot>>);
     /** Set if all of them belong to this project. */
     project?: string;
     projects?: string[];
@@ -35,6 +37,21 @@
 
   let editing = $state.raw<{ robot?: Api['Robot']; owner?: string }>();
   let told = $state.raw<{ name: string; secret: string }>();
+
+  const list = $derived({
+    label: menu.robots,
+    search: t.search,
+    sort: 'name',
+    columns: [
+      { label: a.name, sort: 'name' },
+      t.rights,
+      a.state,
+      { label: t.expires, sort: 'expires' },
+      { label: common.actions, hidden: true },
+    ],
+    tools,
+    key: (robot: OwnedRobot) => `${robot.owner} ${robot.id}`,
+  });
 
   export function create() {
     editing = { owner: project };
@@ -68,62 +85,57 @@
   }
 </script>
 
-<Load from={robots}>
-  {#snippet children(rows)}
-    <LocalTable
-      label={menu.robots}
-      search={t.search}
-      sort="name"
-      columns={[
-        { label: a.name, sort: 'name' },
-        t.rights,
-        a.state,
-        { label: t.expires, sort: 'expires' },
-        { label: common.actions, hidden: true },
-      ]}
-      {rows}
-      {tools}
-      key={(robot) => `${robot.owner} ${robot.id}`}
-      searched={(robot) => `${robot.name} ${robot.description}`}
-      sortBy={{
-        name: (robot) => robot.name,
-        expires: (robot) => (robot.expires_at < 0 ? Number.MAX_VALUE : robot.expires_at),
-      }}
-    >
-      {#snippet row(robot)}
-        <RobotCells {robot} namesPlace={!project} />
-        <td class="end">
-          <div class="row">
-            {#if may('robot', 'update')}
-              <button
-                class="small"
-                aria-label={a.editOne(robot.name)}
-                onclick={() => (editing = { robot, owner: robot.owner })}
-              >
-                {common.edit}
-              </button>
-              <button class="small" aria-label={t.newSecretFor(robot.name)} onclick={() => renew(robot)}>
-                {t.newSecret}
-              </button>
-            {/if}
-            {#if may('robot', 'delete')}
-              <button class="small danger" aria-label={a.deleteOne(robot.name)} onclick={() => remove(robot)}>
-                {common.delete}
-              </button>
-            {/if}
-          </div>
-        </td>
-      {/snippet}
-      {#snippet empty()}
-        <Empty text={t.none}>
-          {#if may('robot', 'create')}
-            <Command text={shell`portolan robot create ci --project ${project ?? 'PROJECT'}`} />
-          {/if}
-        </Empty>
-      {/snippet}
-    </LocalTable>
-  {/snippet}
-</Load>
+{#snippet row(robot: OwnedRobot)}
+  <RobotCells {robot} namesPlace={!project} />
+  <td class="end">
+    <div class="row">
+      {#if may('robot', 'update')}
+        <button
+          class="small"
+          aria-label={a.editOne(robot.name)}
+          onclick={() => (editing = { robot, owner: robot.owner })}
+        >
+          {common.edit}
+        </button>
+        <button class="small" aria-label={t.newSecretFor(robot.name)} onclick={() => renew(robot)}>
+          {t.newSecret}
+        </button>
+      {/if}
+      {#if may('robot', 'delete')}
+        <button class="small danger" aria-label={a.deleteOne(robot.name)} onclick={() => remove(robot)}>
+          {common.delete}
+        </button>
+      {/if}
+    </div>
+  </td>
+{/snippet}
+{#snippet empty()}
+  <Empty text={t.none}>
+    {#if may('robot', 'create')}
+      <Command text={shell`portolan robot create ci --project ${project ?? 'PROJECT'}`} />
+    {/if}
+  </Empty>
+{/snippet}
+
+{#if typeof robots === 'function'}
+  <PagedTable {...list} {row} {empty} load={robots} fresh={{ topics: ['access'] }} />
+{:else}
+  <Load from={robots}>
+    {#snippet children(rows)}
+      <LocalTable
+        {...list}
+        {row}
+        {empty}
+        {rows}
+        searched={(robot) => `${robot.name} ${robot.description}`}
+        sortBy={{
+          name: (robot) => robot.name,
+          expires: (robot) => (robot.expires_at < 0 ? Number.MAX_VALUE : robot.expires_at),
+        }}
+      />
+    {/snippet}
+  </Load>
+{/if}
 {#if editing}
   <RobotDialog {...editing} {projects} oncreated={(robot) => (told = robot)} onclose={() => (editing = undefined)} />
 {/if}

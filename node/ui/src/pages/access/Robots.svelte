@@ -1,42 +1,35 @@
 <!-- All robots: those of the system and those of projects. -->
 <script lang="ts">
+  import { api, containing, paged } from '@/api/client';
   import { resource } from '@/frame/resource.svelte';
   import { address, setQuery } from '@/frame/router.svelte';
-  import { Card, Notice, Page } from '@/parts';
+  import { Card, Page } from '@/parts';
+  import type { PageQuery } from '@/parts/types';
   import menu from '@text/menu';
   import t from '@text/robots';
-  import { allProjects, robotsOf } from './lists';
+  import { allProjects } from './lists';
   import { SYSTEM } from './permissions';
   import RobotTable from './RobotTable.svelte';
 
-  /** The node lists robots project by project, so each project costs a request. */
-  const MOST_PROJECTS = 100;
-
   const chosen = $derived(address.value('project'));
-  let projects = $state.raw<string[]>([]);
-  const robots = resource(
-    async () => {
-      const only = chosen;
-      const all = await allProjects();
-      projects = all.map(({ name }) => name);
-      const owners = [{ name: SYSTEM, project_id: undefined }, ...all].filter(({ name }) => !only || name === only);
-      const lists = owners
-        .slice(0, 1 + MOST_PROJECTS)
-        .map(async ({ name, project_id }) => (await robotsOf(project_id)).map((robot) => ({ ...robot, owner: name })));
-      return (await Promise.all(lists)).flat();
-    },
-    { topics: ['access'] },
-  );
+  const found = resource(allProjects, { topics: ['access'] });
+  const projects = $derived(found.data?.map(({ name }) => name) ?? []);
+
+  async function load(query: PageQuery, search: string) {
+    const owner = chosen === SYSTEM ? 'level=system' : chosen && `project=${encodeURIComponent(chosen)}`;
+    const q = [owner, containing('name', search)].filter(Boolean).join(',') || undefined;
+    const { items, total } = await paged(api.GET('/mesh/robots', { params: { query: { ...query, q } } }));
+    return { items: items.map((robot) => ({ ...robot, owner: robot.project ?? SYSTEM })), total };
+  }
   let table: RobotTable;
 </script>
 
 <Page title={menu.robots} lead={t.lead}>
   {#snippet actions()}
-    <button class="primary" disabled={!robots.data} onclick={() => table.create()}>{t.create}</button>
+    <button class="primary" disabled={!found.data} onclick={() => table.create()}>{t.create}</button>
   {/snippet}
-  {#if !chosen && projects.length > MOST_PROJECTS}<Notice tone="info">{t.onlySome(MOST_PROJECTS)}</Notice>{/if}
   <Card>
-    <RobotTable bind:this={table} {robots} {projects} project={projects.find((name) => name === chosen)}>
+    <RobotTable bind:this={table} robots={load} {projects} project={projects.find((name) => name === chosen)}>
       {#snippet tools()}
         <select aria-label={t.filter} bind:value={() => chosen, (project) => setQuery({ project, page: '' })}>
           <option value="">{t.all}</option>

@@ -12,9 +12,9 @@
   let { conflict }: { conflict: Api['OpenConflict'] } = $props();
 
   const t = words.conflicts;
-  const { kind, what, heads, sides } = $derived(conflict);
+  const { kind, what, subject, project, heads, sides } = $derived(conflict);
   const tag = $derived(kind === 'tag' ? splitImageName(what) : undefined);
-  const title = $derived(tag ? what : t.other(kind, what));
+  const title = $derived(tag ? what : t.other(kind, subject || what, project));
   const digests = $derived([...new Set(heads.flatMap(({ digest }) => digest ?? []))]);
 
   function keep({ digest, record, site }: Api['HistoryEntry']) {
@@ -44,6 +44,10 @@
           {#if tag && side.digest}
             <DigestLink repository={tag.repository} digest={side.digest} />
             {#if side === heads[0]}<Badge tone="good">{t.inForce}</Badge>{/if}
+          {:else if side.differences?.length}
+            <div>
+              {#each side.differences as { name, value }, index (index)}<div>{t.field(name, value)}</div>{/each}
+            </div>
           {:else}
             <span title={side.record}>{t.record(side.record.slice(0, 12))}</span>
           {/if}

@@ -1,7 +1,7 @@
 <!-- The versions of a tag, and the way back to an earlier one. -->
 <script lang="ts">
   import { api, ApiError, body, repositoryPath } from '@/api/client';
-  import { confirm, messageOf, notify } from '@/frame/feedback.svelte';
+  import { confirm, notify } from '@/frame/feedback.svelte';
   import { shortDigest } from '@/frame/format';
   import { repositoryLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
@@ -10,14 +10,15 @@
   import common from '@text/frame';
   import words from '@text/images';
   import DigestLink from './DigestLink.svelte';
-  import { addTag, deleteTag, loadArtifact, loadContents, siteName, type Place } from './image';
+  import { loadArtifact, siteName, type Place } from './image';
   import { restoreImage } from './restore';
 
   let { place, tag }: { place: Place; tag: string } = $props();
 
   const t = words.history;
-  const HISTORY = '/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}/history';
+  const TAG = '/mesh/projects/{project_name}/repositories/{repository_name}/tags/{tag_name}';
   const repository = $derived(place.repository);
+  const mayRestore = $derived(!place.isCache && place.may('repository', 'push'));
 
   function absent(error: unknown): undefined {
     if (!(error instanceof ApiError && error.status === 404)) throw error;
@@ -28,7 +29,7 @@
     async () => {
       const params = { path: { ...repositoryPath(repository), tag_name: tag } };
       const [versions = [], artifact] = await Promise.all([
-        body(api.GET(HISTORY, { params })).catch(absent),
+        body(api.GET(`${TAG}/history`, { params })).catch(absent),
         loadArtifact(repository, tag).catch(absent),
       ]);
       const inForce = versions.find((version) => !version.void && version.digest === artifact?.digest);
@@ -37,33 +38,30 @@
     { topics: ['images', 'mesh'] },
   );
 
-  /** The API sets only new tags. So the image is checked first, and the tag is put back if setting it fails. */
-  async function move(from: string | undefined, to: string) {
-    await loadContents(repository, to).catch((error) => {
+  async function move(digest: string) {
+    const params = { path: { ...repositoryPath(repository), tag_name: tag } };
+    const setTag = () => api.PUT(TAG, { params, body: { digest } });
+    // The image may be deleted. An administrator can bring it back.
+    await setTag().catch(async (error) => {
       if (error.status !== 404 || !session.isAdmin) throw error;
-      return restoreImage(repository, [to]);
+      await restoreImage(repository, [digest]);
+      await setTag();
     });
-    if (from) await deleteTag(repository, from, tag);
-    await addTag(repository, to, tag).catch(async (error) => {
-      const isBack = !from || (await addTag(repository, from, tag).catch(() => false));
-      throw isBack ? error : new Error(t.lost(tag, messageOf(error)));
-    });
-    notify(t.done(tag, shortDigest(to)));
+    notify(t.done(tag, shortDigest(digest)));
   }
 
-  const restore = (from: string | undefined, to: string) =>
+  const restore = (to: string) =>
     confirm({
       title: t.question(tag, shortDigest(to)),
-      text: from ? t.text : t.textAbsent,
+      text: t.text,
       submit: words.restore,
-      action: () => move(from, to),
+      action: () => move(to),
     });
 </script>
 
 <Card title={t.title(tag)} lead={t.lead}>
   <Load from={found}>
     {#snippet children({ versions, current, inForce })}
-      {const mayRestore = $derived(place.may('tag', 'create') && (!current || place.may('tag', 'delete')))}
       {#if versions.some((version) => version.void)}<p class="muted">{t.voidText}</p>{/if}
       <LocalTable
         label={t.title(tag)}
@@ -98,7 +96,7 @@
                   <button
                     class="small"
                     aria-label={words.restoreNamed(shortDigest(digest))}
-                    onclick={() => restore(current, digest)}
+                    onclick={() => restore(digest)}
                   >
                     {words.restore}
                   </button>

@@ -247,10 +247,8 @@ export default {
     compareNamed: (digest: string) => `Compare ${digest} with the current image`,
     none: 'The tag has no history.',
     question: (tag: string, digest: string) => `Point ${tag} to ${digest} again?`,
-    text: 'Pulls of the tag get this image at all sites. The tag is deleted and set again, so a pull in that moment may fail.',
-    textAbsent: 'Pulls of the tag get this image at all sites.',
+    text: 'Pulls of the tag get this image at all sites.',
     done: (tag: string, digest: string) => `${tag} now points to ${digest}.`,
-    lost: (tag: string, why: string) => `The tag ${tag} was deleted, but could not be set again: ${why}`,
   },
 
   conflicts: {
@@ -258,9 +256,13 @@ export default {
     lead: 'A conflict arises when two sites change the same thing while they can’t reach each other. Nothing is lost: choose which version all sites keep.',
     none: 'There are no conflicts.',
     tagLead: 'Pulls get the version in force until you choose, or until the tag is pushed again.',
-    otherLead:
-      'Until you choose, the stricter version holds if it is about access, and otherwise the later one. The audit log of each site tells what was changed there.',
-    other: (kind: string, what: string) => `Conflicting ${kind.replaceAll(/[_-]/g, ' ')} ${what}`.trim(),
+    otherLead: 'Until you choose, the stricter version holds if it is about access, and otherwise the later one.',
+    other: (kind: string, subject: string, project?: string | null) => {
+      const what =
+        `Conflicting ${kind === 'particulars' ? 'details of' : kind.replaceAll(/[_-]/g, ' ')} ${subject}`.trim();
+      return project ? `${what} in ${project}` : what;
+    },
+    field: (name: string, value: string) => `${name}: ${value}`,
     version: 'Version',
     inForce: 'In force',
     record: (id: string) => `Record ${id}`,

@@ -9,8 +9,6 @@ export default {
   filter: 'Show the robots of',
   all: 'All robots',
   ofSystem: 'System robots',
-  onlySome: (projects: number) =>
-    `This list has the robots of the system and of the first ${projects} projects. Choose a project to see its robots.`,
   rights: 'Rights',
   noRights: 'None',
   expires: 'Expires',
