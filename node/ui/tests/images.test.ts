@@ -356,10 +356,11 @@ test('a cut-off site is honest, and what it did meanwhile is settled afterwards'
   nodes.heal(shop);
   await expect(visitor.getByText('linux/amd64')).toBeVisible();
   await visitor.close();
-  await expect(row(page, short(atOffice))).toContainText('In force');
-  await expect(row(page, short(atShop))).not.toContainText('In force');
+  await expect(row(page, short(atOffice))).toContainText('Served now');
+  await expect(row(page, short(atShop))).not.toContainText('Served now');
   expect(await digestAt(office, 'library/app:live')).toBe(atOffice.digest);
   await press(page, 'Keep this version from shop');
+  await page.getByRole('dialog').getByRole('button', { name: 'Keep this' }).click();
   await expect(main.getByText('There are no conflicts.')).toBeVisible();
   for (const site of [office, shop]) await expect.poll(() => digestAt(site, 'library/app:live')).toBe(atShop.digest);
 
@@ -400,6 +401,7 @@ test('a conflict between two authorities about a setting is resolved', async ({ 
   await expect(page.getByText(`name: ${office.name}`)).toBeVisible();
   expect((await office.api('GET', `/labels/${id}`)).name).toBe(office.name);
   await press(page, 'Keep this version from annex');
+  await page.getByRole('dialog').getByRole('button', { name: 'Keep this' }).click();
   await expect(page.getByText('There are no conflicts.')).toBeVisible();
   expect((await office.api('GET', `/labels/${id}`)).name).toBe('annex');
 });

@@ -1,7 +1,7 @@
 <!-- The sides of one conflict, and the choice between them. -->
 <script lang="ts">
   import { api, type Api } from '@/api/client';
-  import { attempt } from '@/frame/feedback.svelte';
+  import { confirm, notify } from '@/frame/feedback.svelte';
   import { repositoryLink } from '@/frame/links';
   import { Badge, Card, Table, Time } from '@/parts';
   import common from '@text/frame';
@@ -19,7 +19,8 @@
 
   function keep({ digest, record, site }: Api['HistoryEntry']) {
     const version = tag && digest ? { repository: tag.repository, tag: tag.reference, digest } : { record };
-    return attempt(() => api.POST('/mesh/node/conflicts', { body: version }), t.kept(site));
+    const action = () => api.POST('/mesh/node/conflicts', { body: version }).then(() => notify(t.kept(site)));
+    confirm({ title: t.question(site), text: tag ? t.tagText : t.otherText, submit: t.keep, action });
   }
 </script>
 

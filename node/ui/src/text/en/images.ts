@@ -255,7 +255,7 @@ export default {
     title: 'Conflicts',
     lead: 'A conflict arises when two sites change the same thing while they can’t reach each other. Nothing is lost: choose which version all sites keep.',
     none: 'There are no conflicts.',
-    tagLead: 'Pulls get the version in force until you choose, or until the tag is pushed again.',
+    tagLead: 'Pulls get the version marked “Served now” until you choose, or until the tag is pushed again.',
     otherLead: 'Until you choose, the stricter version holds if it is about access, and otherwise the later one.',
     other: (kind: string, subject: string, project?: string | null) => {
       const what =
@@ -264,7 +264,11 @@ export default {
     },
     field: (name: string, value: string) => `${name}: ${value}`,
     version: 'Version',
-    inForce: 'In force',
+    inForce: 'Served now',
+    question: (site: string) => `Keep the version from ${site}?`,
+    tagText:
+      'The tag will name this image at all sites. The other image stays, and the tag’s history can bring it back.',
+    otherText: 'This version will apply at all sites, and the other is given up.',
     record: (id: string) => `Record ${id}`,
     compare: 'Compare the images',
     keep: 'Keep this',
