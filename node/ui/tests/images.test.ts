@@ -195,7 +195,7 @@ test('hostile and malformed content stays text, and breaks no view', async ({ pa
   await open(page, office, `/images/${repository}@odd`);
   await expect(main.getByRole('definition').filter({ hasText: MARKUP })).toHaveCount(2);
   await view(page, 'Packages');
-  await expect(main.getByText('was not read')).toHaveCount(1);
+  await expect(main.getByText('was not read')).toHaveCount(2);
   await expect(main.getByText('The documents hold more than this page shows.')).toBeVisible();
   await main.getByRole('searchbox').fill('onerror');
   await expect(row(page, MARKUP)).toBeVisible();
@@ -308,7 +308,7 @@ test('a single node with 10,000 tags lists, searches, sorts and restores them', 
   const lost = await pushImage(site, 'library/lost:1');
   await site.api('DELETE', `/projects/library/repositories/lost/artifacts/${lost.digest}`);
   await page.getByRole('link', { name: 'Deleted' }).click();
-  await expect(main).toContainText('A single node has no holds');
+  await expect(main).toContainText('restore those by name');
   await press(page, 'Restore by name');
   await page.getByRole('dialog').getByLabel('Image').fill('library/lost:1');
   await agree(page, 'Restore');
@@ -360,7 +360,7 @@ test('a cut-off site is honest, and what it did meanwhile is settled afterwards'
   await expect(row(page, short(atShop))).not.toContainText('Served now');
   expect(await digestAt(office, 'library/app:live')).toBe(atOffice.digest);
   await press(page, 'Keep this version from shop');
-  await page.getByRole('dialog').getByRole('button', { name: 'Keep this' }).click();
+  await agree(page, 'Keep this');
   await expect(main.getByText('There are no conflicts.')).toBeVisible();
   for (const site of [office, shop]) await expect.poll(() => digestAt(site, 'library/app:live')).toBe(atShop.digest);
 
@@ -401,7 +401,7 @@ test('a conflict between two authorities about a setting is resolved', async ({ 
   await expect(page.getByText(`name: ${office.name}`)).toBeVisible();
   expect((await office.api('GET', `/labels/${id}`)).name).toBe(office.name);
   await press(page, 'Keep this version from annex');
-  await page.getByRole('dialog').getByRole('button', { name: 'Keep this' }).click();
+  await agree(page, 'Keep this');
   await expect(page.getByText('There are no conflicts.')).toBeVisible();
   expect((await office.api('GET', `/labels/${id}`)).name).toBe('annex');
 });

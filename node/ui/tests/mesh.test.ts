@@ -43,7 +43,7 @@ test('three sites are cut and healed while the pages of both sides are open', as
   await aboard.getByRole('button', { name: 'Invite a site' }).click();
   await aboard.getByLabel('Name of the site').fill('tender');
   await aboard.getByRole('button', { name: 'Create invitation' }).click();
-  await expect(aboard.getByRole('alert')).toContainText(/authority/);
+  await expect(aboard.getByRole('alert')).toContainText(/can't be reached at the moment, so nothing was done/);
 
   nodes.heal(ship);
   await expect(aboard.getByText(/This site is cut off from the mesh/)).toHaveCount(0, noticed);

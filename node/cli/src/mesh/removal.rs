@@ -48,7 +48,7 @@ pub(super) fn revoke(
         Err(failure) => session.terminal.warn(&format!("no preview: {}", failure.cause)),
     }
     let which = if since.is_some() { "had not arrived by that time" } else { "did not arrive in time" };
-    session.sure(&format!("{action}, and discard its records that {which}?"))?;
+    session.sure(&format!("{action}, and discard its records that {which}? The time can be corrected later."))?;
     end(session, &request(false))
 }
 
@@ -67,7 +67,13 @@ pub(super) fn leave(session: &mut Session<'_>) -> Result<Exit, Failure> {
 
 fn end(session: &mut Session<'_>, request: &RemoveSiteReq) -> Result<Exit, Failure> {
     let removed = session.connection()?.call::<RemovedSite>(&format!("{API}/mesh/endings"), request, LONG)?;
-    session.print(&removal_text(&removed), &removed)
+    let exit = session.print(&removal_text(&removed), &removed);
+    if request.how == RemovalReason::Compromised && request.since.is_none() && removed.earlier_since.is_none() {
+        session
+            .terminal
+            .warn("what a thief pushed or deleted until now stays in force: to undo it, repeat this with --since TIME");
+    }
+    exit
 }
 
 /// Prints a preview as the result of a dry run.

@@ -4,7 +4,9 @@ pub(in crate::http) mod events;
 
 use std::sync::Arc;
 
-use wire::live::{CallerSession, ChangeHints, ChangeTopic, ConfigurationKey, NodeConfiguration, NodeSeries};
+use wire::live::{
+    CallerSession, ChangeHints, ChangeTopic, ConfigurationKey, NodeConfiguration, NodeSeries, SeriesPoints,
+};
 
 use super::ask::Ask;
 use super::error;
@@ -29,8 +31,8 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
         get("/mesh/changes", "mesh", Handler, "What has changed since the id `after`, of the things that the caller may see.")
             .with(AFTER).gives(of::<ChangeHints>);
     "getSeries" => series(ask),
-        get("/mesh/node/series", "mesh", Administrator, "The history of this node's figures. `range` is `hour` (the default), `day` or `month`.")
-            .with(&[Param::text("range", Names::Nothing)]).gives(of::<NodeSeries>);
+        get("/mesh/node/series", "mesh", Administrator, "The history of this node's figures. `range` is `hour` (the default), `day` or `month`. `only_totals` leaves the steps out.")
+            .with(&[Param::text("range", Names::Nothing), Param::flag("only_totals")]).gives(of::<NodeSeries>);
     "getNodeConfiguration" => configuration(ask),
         get("/mesh/node/configuration", "mesh", Administrator, "The configuration that this node was started with, and the origin of each value.")
             .gives(of::<NodeConfiguration>);
@@ -72,7 +74,11 @@ fn series(ask: &Ask<'_>) -> Result<Response, Error> {
         Some("month") => SeriesRange::Month,
         Some(_) => return Err(error::bad_request("range must be hour, day or month")),
     };
-    Ask::json(&ask.call.registry().series(ask.administrator()?, range))
+    let mut history = ask.call.registry().series(ask.administrator()?, range);
+    if super::node::flag(&ask.call.query()?, "only_totals")? {
+        history.series = SeriesPoints::default();
+    }
+    Ask::json(&history)
 }
 
 fn configuration(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -163,7 +163,7 @@ fn truth(what: &str, text: Option<&str>) -> Result<bool, Error> {
     }
 }
 
-fn flag(query: &Query<'_>, name: &'static str) -> Result<bool, Error> {
+pub(super) fn flag(query: &Query<'_>, name: &'static str) -> Result<bool, Error> {
     truth(name, query.one(name)?)
 }
 

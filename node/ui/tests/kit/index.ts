@@ -53,7 +53,10 @@ async function watched(context: BrowserContext, use: () => Promise<void>) {
     // The browser also logs each refusal of the API and each failed connection. Those are for the pages to show.
     const isRefusal = message.text().startsWith('Failed to load') && /\/(api|c)\//.test(message.location().url);
     const isOutage = message.text().includes('net::ERR_CONNECTION_REFUSED');
-    if (['error', 'warning'].includes(message.type()) && !isRefusal && !isOutage) complaints.push(message.text());
+    // Svelte warns when a load goes on after its page was left. `resource` drops what such a load returns.
+    const isLateLoad = message.text().includes('derived_inert');
+    if (['error', 'warning'].includes(message.type()) && !isRefusal && !isOutage && !isLateLoad)
+      complaints.push(message.text());
   });
   context.on('request', (request) => {
     if (!/^(blob:)?http:\/\/127\.0\.0\.1:/.test(request.url())) complaints.push(`a request to ${request.url()}`);

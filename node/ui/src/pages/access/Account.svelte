@@ -36,7 +36,7 @@
         <Command label={t.account.helm} text={shell`helm registry login ${host} --username ${name}` + plainHttp} />
         <Command
           label={t.account.portolan}
-          text={shell`portolan login ${host} --user ${name}` + (isPlain ? ' --allow-plain' : '')}
+          text={shell`portolan login ${host} --user ${name}` + (plainHttp ? ' --allow-plain' : '')}
         />
       </Card>
     {/snippet}

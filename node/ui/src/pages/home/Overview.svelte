@@ -14,9 +14,12 @@
   const problems = watchProblems();
   const mesh = watchSites();
   const node = resource(() => body(api.GET('/mesh/node/status')), { topics: ['images', 'node'] });
-  const day = resource(() => body(api.GET('/mesh/node/series', { params: { query: { range: 'day' } } })), {
-    every: 30_000,
-  });
+  const day = resource(
+    () => body(api.GET('/mesh/node/series', { params: { query: { range: 'day', only_totals: true } } })),
+    {
+      every: 30_000,
+    },
+  );
   const upstreams = resource(() => body(api.GET('/mesh/upstreams')), { topics: ['node'] });
 
   const members = $derived(mesh.data?.sites.filter(isMember) ?? []);
