@@ -142,7 +142,6 @@ const ITEMS: [Item; 54] = [
 ];
 
 /// The names of all items, in their order.
-#[cfg(any(test, feature = "testing"))]
 pub fn configuration_items() -> impl Iterator<Item = &'static str> {
     ITEMS.iter().map(|item| item.name)
 }

@@ -79,9 +79,7 @@ pub use artifacts::{Artifact, ArtifactExtras, Candidate, LIST_ARTIFACTS, MAX_LOO
 pub use audit::{AuditQuery, RefusedRequest};
 pub use blobs::{Blob, BlobError, ReadableBlob};
 pub use chart::ChartPart;
-#[cfg(any(test, feature = "testing"))]
-pub use configuration::configuration_items;
-pub use configuration::{ConfigurationError, Configured};
+pub use configuration::{ConfigurationError, Configured, configuration_items};
 pub use copy::{CopySource, PULL};
 pub use copy_plan::{CopiedParts, CopyError};
 pub use describe::{Child, Described, Platform, accessory_kind};

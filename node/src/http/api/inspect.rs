@@ -49,11 +49,14 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .gives(of::<DiskUsage>).surveys();
 };
 
-/// The manifest of the path.
-async fn inspect(ask: &Ask<'_>) -> Result<(Permit<PullRight>, InspectedImage), Error> {
-    let permit = ask.call.permit::<PullRight>(&repository(ask)?)?;
-    let image = ask.call.registry().inspect(&permit, &reference(ask)?).await.map_err(ShelfError::from)?;
-    Ok((permit, image))
+/// The manifest of the path, and the caller's share of memory for it.
+async fn inspect(ask: &Ask<'_>) -> Result<(Permit<PullRight>, InspectedImage, MemoryShare), Error> {
+    let (registry, permit) = (ask.call.registry(), ask.call.permit::<PullRight>(&repository(ask)?)?);
+    let stored = registry.manifest_to_inspect(&permit, &reference(ask)?).await.map_err(ShelfError::from)?;
+    // As bytes, and parsed.
+    let share = reserve(ask, 2 * stored.bytes.len() as u64)?;
+    let image = registry.inspect(&permit, stored).await.map_err(ShelfError::from)?;
+    Ok((permit, image, share))
 }
 
 /// Memory for an answer that is being made. The finished answer takes a share of its own.
@@ -63,9 +66,7 @@ fn reserve(ask: &Ask<'_>, bytes: u64) -> Result<MemoryShare, Error> {
 }
 
 async fn contents(ask: &Ask<'_>) -> Result<Response, Error> {
-    let ((permit, image), sight) = (inspect(ask).await?, ask.sight());
-    // As bytes, and parsed.
-    let share = reserve(ask, 2 * image.size())?;
+    let ((permit, image, share), sight) = (inspect(ask).await?, ask.sight());
     ask.call.registry().fetch_config(&permit, &image).await;
     // A forwarding site that holds only some projects reads the answer.
     let alone = !super::elsewhere::tells(ask.call)(None);
@@ -78,7 +79,8 @@ async fn contents(ask: &Ask<'_>) -> Result<Response, Error> {
 
 async fn document(ask: &Ask<'_>) -> Result<Response, Error> {
     let digest: Option<Digest> = ask.matched.param("layer_digest").and_then(|text| text.parse().ok());
-    let (permit, image) = inspect(ask).await?;
+    // The share stays while the layer is fetched: its descriptor can be nearly as large as the manifest.
+    let (permit, image, _share) = inspect(ask).await?;
     let layer = image.layers().find(|layer| Some(layer.digest) == digest).cloned();
     drop(image);
     let layer = layer.ok_or_else(|| error::not_found("layer"))?;

@@ -114,6 +114,8 @@ async fn contents_and_documents_wait_for_a_caller_whose_memory_is_used_up() {
     for part in ["contents".to_owned(), format!("documents/{}", Digest::sha256(b"[1]"))] {
         let (path, unread) = (format!("{APP}/artifacts/v1/{part}"), edge.app.unread.take(visitor, 64 << 20));
         assert_eq!(edge.refusal_for("", &path).await, 429);
+        // Only parsing shows that the layer is absent, and a request must not wait for that without a share.
+        assert_eq!(edge.refusal_for("", &format!("{APP}/artifacts/v1/documents/{}", Digest::sha256(b""))).await, 429);
         drop(unread);
         edge.seen_by("", &path).await;
     }

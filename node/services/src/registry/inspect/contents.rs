@@ -34,12 +34,6 @@ pub struct InspectedImage {
 }
 
 impl InspectedImage {
-    /// The length of the manifest.
-    #[must_use]
-    pub const fn size(&self) -> u64 {
-        self.stored.bytes.len() as u64
-    }
-
     /// Its configuration.
     #[must_use]
     pub fn config(&self) -> Option<&Descriptor> {
@@ -68,13 +62,25 @@ impl Registry {
     ///
     /// # Errors
     /// [`ManifestError`].
-    pub async fn inspect(
+    pub async fn manifest_to_inspect(
         &self,
         permit: &Permit<PullRight>,
         reference: &Reference,
-    ) -> Result<InspectedImage, ManifestError> {
+    ) -> Result<StoredManifest, ManifestError> {
         let served = self.read_manifest_in(permit, self.place_for_look(permit), reference, false).await?;
         let MirroredManifest::Here(stored) = served.found else { return Err(ManifestError::Unknown) };
+        Ok(stored)
+    }
+
+    /// Parses that manifest. A large one waits for its turn, so the caller must have counted its memory.
+    ///
+    /// # Errors
+    /// [`ManifestError`].
+    pub async fn inspect(
+        &self,
+        permit: &Permit<PullRight>,
+        stored: StoredManifest,
+    ) -> Result<InspectedImage, ManifestError> {
         let kind = stored.media_type.clone();
         let parse = move |bytes: &Bytes| Manifest::parse(bytes, Some(&kind));
         let parsed = self.fetch.parse_in_turn(permit.repository(), stored.bytes.clone(), parse).await??;
