@@ -69,6 +69,7 @@ test('the map of 500 sites and 2,000 links', async ({ page, nodes }) => {
       frames.push((await scripting()) - before);
     }
     await page.mouse.up();
+    console.log(`${frames.filter((time) => time > 8).length} of ${frames.length} frames above the bar`);
     report(`scripting per frame, ${action} a map of 500 simulated sites and 2,000 links`, '≤ 8 ms', frames, 'ms');
   }
   await page.getByRole('button', { name: 'Show all sites' }).click();

@@ -24,4 +24,9 @@
   input {
     flex: 0 1 18rem;
   }
+  @media (max-width: 40rem) {
+    input {
+      flex-grow: 1;
+    }
+  }
 </style>

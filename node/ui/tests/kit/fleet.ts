@@ -13,6 +13,7 @@ export async function simulateFleet(page: Page, size: number, linksEach: number)
     grant_ends: Date.now() + 1e10,
     last_seen: number % 61 === 60 ? 4_000 : 1,
     fresh: number % 61 !== 60,
+    absence: number % 61 === 60 ? { shut_down: false, unreported: false } : null,
     status: {
       version: '0.3.0',
       disk_used: number * 1e8,

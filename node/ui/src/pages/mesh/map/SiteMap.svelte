@@ -33,14 +33,19 @@
         .sort((a, b) => (a.name < b.name ? -1 : 1)),
     ),
   );
-  const aspect = $derived(width > 700 ? 3 : 1);
+  const isLarge = $derived(sites.length > 12);
+  const aspect = $derived(width <= 700 ? 1 : isLarge ? 1.7 : 3);
   const layout = $derived(new Layout(JSON.parse(members), aspect));
   const byName = $derived(new Map(sites.map((site) => [site.site, site])));
 
   function currentView(): View {
     if (ownView) return ownView;
     const { left, top, right, bottom } = bounds(layout.places);
-    const scale = Math.min(1, width / (right - left + 2 * MARGIN), (height - 30) / (bottom - top + 2 * MARGIN - 40));
+    const scale = Math.min(
+      1,
+      (width - 24) / (right - left + 2 * MARGIN - 20),
+      (height - 30) / (bottom - top + 2 * MARGIN - 40),
+    );
     return { scale, x: (width - (left + right) * scale) / 2, y: (height + 10 - (top + bottom) * scale) / 2 };
   }
 
@@ -103,7 +108,7 @@
 
 <section aria-label={t.map}>
   <div
-    class={['view', { large: sites.length > 12 }]}
+    class={['view', { large: isLarge }]}
     role="img"
     aria-label={t.mapLabel(sites.length, links.length)}
     bind:clientWidth={width}
