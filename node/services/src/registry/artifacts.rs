@@ -330,6 +330,7 @@ impl Registry {
         let mut described = Described::default();
         if room.takes(view.size)
             && let Some(stored) = self.stored(name, &Reference::Digest(view.digest)).await?
+            && room.takes_parsed(&stored.bytes)
         {
             described = Described::read(&stored);
             self.add_config(name, &mut described, room).await?;
@@ -352,6 +353,7 @@ impl Registry {
         if size <= describe::MAX_CONFIG
             && room.takes(size)
             && let Some(bytes) = self.config(name, &digest).await?
+            && room.takes_parsed(&bytes)
         {
             described.extra = describe::extra(&described.kind, &bytes);
         }

@@ -20,6 +20,9 @@ pub(super) const MAX_CONFIG: u64 = 256 * 1024;
 /// Bytes of manifests and configs that are read for one answer.
 const MAX_READ: u64 = 8 << 20;
 
+/// Memory that they may take once parsed, by [`parsed_size`]. The largest manifest fits.
+const MAX_PARSED: u64 = 48 << 20;
+
 /// Children of indexes that are looked up for one answer.
 const MAX_CHILDREN: usize = 2000;
 
@@ -30,17 +33,39 @@ const MAX_TAGS: (usize, usize) = (10_000, 100);
 #[derive(Debug)]
 pub(super) struct Room {
     bytes: u64,
+    parsed: u64,
     children: usize,
     tags: usize,
 }
 
 impl Default for Room {
     fn default() -> Self {
-        Self { bytes: MAX_READ, children: MAX_CHILDREN, tags: MAX_TAGS.0 }
+        Self { bytes: MAX_READ, parsed: MAX_PARSED, children: MAX_CHILDREN, tags: MAX_TAGS.0 }
     }
 }
 
+/// About the memory that JSON takes as a tree. Many small objects take a hundred times their text.
+fn parsed_size(json: &[u8]) -> u64 {
+    let (mut size, mut in_string, mut is_escaped) = (json.len() as u64, false, false);
+    for byte in json {
+        match byte {
+            b'"' if !is_escaped => in_string = !in_string,
+            b'{' if !in_string => size += 640,
+            b'[' if !in_string => size += 128,
+            b',' | b':' if !in_string => size += 40,
+            _ => {}
+        }
+        is_escaped = *byte == b'\\' && !is_escaped;
+    }
+    size
+}
+
 impl Room {
+    /// Whether this manifest or config, which was read, may also be parsed.
+    pub(super) fn takes_parsed(&mut self, json: &[u8]) -> bool {
+        self.parsed.checked_sub(parsed_size(json)).map(|left| self.parsed = left).is_some()
+    }
+
     pub(super) const fn takes(&mut self, size: u64) -> bool {
         let fits = size <= self.bytes;
         if fits {

@@ -53,8 +53,8 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
 async fn inspect(ask: &Ask<'_>) -> Result<(Permit<PullRight>, InspectedImage, MemoryShare), Error> {
     let (registry, permit) = (ask.call.registry(), ask.call.permit::<PullRight>(&repository(ask)?)?);
     let stored = registry.manifest_to_inspect(&permit, &reference(ask)?).await.map_err(ShelfError::from)?;
-    // As bytes, and parsed.
-    let share = reserve(ask, 2 * stored.bytes.len() as u64)?;
+    // As bytes, and parsed: short annotations take several times their text.
+    let share = reserve(ask, 8 * stored.bytes.len() as u64)?;
     let image = registry.inspect(&permit, stored).await.map_err(ShelfError::from)?;
     Ok((permit, image, share))
 }
@@ -68,8 +68,9 @@ fn reserve(ask: &Ask<'_>, bytes: u64) -> Result<MemoryShare, Error> {
 async fn contents(ask: &Ask<'_>) -> Result<Response, Error> {
     let ((permit, image, share), sight) = (inspect(ask).await?, ask.sight());
     ask.call.registry().fetch_config(&permit, &image).await;
-    // A forwarding site that holds only some projects reads the answer.
-    let alone = !super::elsewhere::tells(ask.call)(None);
+    // A forwarding site that holds only some projects reads the answer, also if an authority relays it to here.
+    let may_be_relayed = ask.call.through().is_some() && !ask.call.registry().site().administers();
+    let alone = may_be_relayed || !super::elsewhere::tells(ask.call)(None);
     surveys::answer(ask.call, move |call| async move {
         let _share = share;
         Ask::json(&call.registry().contents(&permit, (&sight, alone), &image).await?)

@@ -52,6 +52,28 @@ fn column(rows: &Value, key: &str) -> Value {
 }
 
 #[tokio::test]
+async fn a_list_shows_only_as_many_configurations_as_fit_into_memory_once_parsed() {
+    let edge = Edge::start().await;
+    let nested = format!("{}0{}", r#"{"":"#.repeat(20), "}".repeat(20));
+    // The same text costs little inside a string.
+    let costly = format!("[{}]", vec![nested; 1500].join(","));
+    for (repository, value, shown) in [("trees", costly.clone(), 2), ("texts", json!(costly).to_string(), 5)] {
+        let (name, config) = (format!("open/{repository}"), format!(r#"{{"config":{{"x":{value}}}}}"#));
+        let (kind, digest) =
+            ("application/vnd.oci.image.config.v1+json", edge.push_blob(&name, config.as_bytes()).await);
+        let config = json!({ "mediaType": kind, "digest": digest, "size": config.len() });
+        for tag in ["a", "b", "c", "d", "e"] {
+            let body = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [], "annotations": { "of": tag } });
+            edge.put_manifest(&name, Some(tag), MANIFEST, &body).await;
+        }
+        let page = edge.seen_by("", &format!("/projects/open/repositories/{repository}/artifacts")).await;
+        let described =
+            page.as_array().unwrap().iter().filter(|artifact| artifact["extra_attrs"]["config"].is_object());
+        assert_eq!((page.as_array().unwrap().len(), described.count()), (5, shown), "{repository}");
+    }
+}
+
+#[tokio::test]
 async fn a_visitor_sees_the_contents_of_a_public_image_and_that_is_no_pull() {
     let edge = Edge::start().await;
     let digest = edge.push_layers("open/app", "v1", &[b"first", b"second"]).await;
