@@ -154,13 +154,13 @@ impl Registry {
             projects: Some(Arc::new([permit.name().clone()].into())),
             wanted: Some(Arc::new(seen)),
             by: RepositoryKey::Name,
-            ..storage::meta::FindRepositories::containing(String::new(), ListingRange { offset: 0, limit: MAX_LOOKED })
+            ..storage::meta::FindRepositories::containing(String::new(), ListingRange { offset: 0, limit: 0 })
         };
-        let CountedPage { items, total } =
-            self.store.meta().find_repositories(find).await.map_err(InternalFault::from)?;
-        if total > items.len() as u64 {
-            return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
-        }
+        let read = |slice| {
+            let find = storage::meta::FindRepositories { slice, ..find.clone() };
+            async move { Ok(self.store.meta().find_repositories(find).await?) }
+        };
+        let items = super::shelf::survey(read, |_| true).await?;
         for repository in &items {
             self.fetch_for_survey(repository, survey).await?;
         }

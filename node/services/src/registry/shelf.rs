@@ -10,6 +10,7 @@ use protocol::{Digest, ProjectName, RepositoryName};
 use super::{InternalFault, MAX_LOOKED, ManifestError, PULL, Registry};
 use crate::directory::{DirectoryError, ProjectEntry};
 use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb, VisibleRepositories};
+use ground::workers::breathe;
 use storage::meta::{
     CountedPage, DeletedRepository, FindRepositories, ListingRange, ProjectTotals, RepositoryFilter, RepositoryKey,
     RepositoryOrder, RepositoryView, delete_in_steps,
@@ -17,6 +18,12 @@ use storage::meta::{
 
 /// Most bytes of what is said of a repository.
 pub const MAX_DESCRIPTION: usize = 64 * 1024;
+
+/// Repositories that a survey reads at once. With the longest descriptions they take 32 MiB.
+const SURVEYED_AT_ONCE: usize = 512;
+
+/// Bytes of each description that a survey keeps, to sort by.
+const DESCRIPTION_START: usize = 256;
 
 /// Tags and manifests of a repository that are deleted at once: other writes come in between.
 const STEP: usize = 200;
@@ -168,6 +175,30 @@ pub(super) fn part(page: u64, size: usize) -> ListingRange {
     ListingRange { offset: page.saturating_sub(1).saturating_mul(limit as u64), limit }
 }
 
+/// All repositories that `read` finds and `is_wanted` takes, each with only the start of its description.
+pub(super) async fn survey<F: Future<Output = Result<CountedPage<RepositoryView>, InternalFault>>>(
+    read: impl Fn(ListingRange) -> F,
+    is_wanted: impl Fn(&RepositoryView) -> bool,
+) -> Result<Vec<RepositoryView>, ShelfError> {
+    let (mut found, mut names) = (Vec::new(), HashSet::new());
+    for offset in (0..MAX_LOOKED as u64).step_by(SURVEYED_AT_ONCE) {
+        let CountedPage { items, total } = read(ListingRange { offset, limit: SURVEYED_AT_ONCE }).await?;
+        if total > MAX_LOOKED as u64 {
+            return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
+        }
+        // A repository that is made meanwhile moves others into the next part.
+        for view in items.into_iter().filter(|view| is_wanted(view) && names.insert(view.name.clone())) {
+            let start = view.description[..view.description.floor_char_boundary(DESCRIPTION_START)].to_owned();
+            found.push(RepositoryView { description: start, ..view });
+        }
+        if total <= offset + SURVEYED_AT_ONCE as u64 {
+            break;
+        }
+        breathe().await;
+    }
+    Ok(found)
+}
+
 impl Registry {
     /// A repository.
     ///
@@ -201,7 +232,8 @@ impl Registry {
         self.some_repositories(sight, project, asked, slice).await
     }
 
-    /// As [`Registry::repositories`], but all pages: for a choice by more than names.
+    /// As [`Registry::repositories`], but all pages: for a choice by more than names. Descriptions are cut, so pass
+    /// those that are shown to [`Registry::with_whole_descriptions`].
     ///
     /// # Errors
     /// [`ShelfError::TooMany`].
@@ -210,13 +242,25 @@ impl Registry {
         sight: &Sight,
         project: Option<&ProjectName>,
         asked: RepositoryQuery,
+        is_wanted: impl Fn(&RepositoryView) -> bool,
     ) -> Result<Vec<RepositoryView>, ShelfError> {
-        let all = ListingRange { offset: 0, limit: MAX_LOOKED };
-        let CountedPage { items, total } = self.some_repositories(sight, project, asked, all).await?;
-        if total > items.len() as u64 {
-            return Err(ShelfError::TooMany { what: "repositories", most: MAX_LOOKED });
+        survey(|slice| self.some_repositories(sight, project, asked.clone(), slice), is_wanted).await
+    }
+
+    /// Completes the descriptions of repositories from [`Registry::survey_repositories`].
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn with_whole_descriptions(
+        &self,
+        mut views: Vec<RepositoryView>,
+    ) -> Result<Vec<RepositoryView>, InternalFault> {
+        for view in views.iter_mut().filter(|view| !view.description.is_empty()) {
+            if let Some(whole) = self.store.meta().repository(&view.name).await?.filter(|whole| whole.id == view.id) {
+                view.description = whole.description;
+            }
         }
-        Ok(items)
+        Ok(views)
     }
 
     async fn some_repositories(

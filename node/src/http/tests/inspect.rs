@@ -74,6 +74,32 @@ async fn a_list_shows_only_as_many_configurations_as_fit_into_memory_once_parsed
 }
 
 #[tokio::test]
+async fn a_survey_of_repositories_reads_them_in_parts_and_shows_whole_descriptions() {
+    let edge = Edge::start().await;
+    let blob = edge.push_blob("open/r0", b"x").await;
+    for number in 1..520 {
+        let mount = format!("/v2/open/r{number}/blobs/uploads/?mount={blob}&from=open/r0");
+        assert_eq!(edge.admin("POST", &mount, "", b"").await.status, 201);
+    }
+    let description = format!("x{}needle", "ä".repeat(300));
+    for name in ["r0", "r519"] {
+        let (path, body) =
+            (format!("/api/v2.0/projects/open/repositories/{name}"), json!({ "description": description }));
+        assert_eq!(
+            edge.admin("PUT", &path, "Content-Type: application/json\r\n", body.to_string().as_bytes()).await.status,
+            200
+        );
+    }
+    let found = edge.seen_by("", "/repositories?q=description%3D~needle&sort=name").await;
+    assert_eq!(
+        (column(&found, "name"), column(&found, "description")),
+        (json!(["open/r0", "open/r519"]), json!([description, description]))
+    );
+    let all = edge.ask("", "GET", "/repositories?sort=pull_count", Value::Null).await;
+    assert_eq!(all.header("x-total-count"), Some("520"));
+}
+
+#[tokio::test]
 async fn a_visitor_sees_the_contents_of_a_public_image_and_that_is_no_pull() {
     let edge = Edge::start().await;
     let digest = edge.push_layers("open/app", "v1", &[b"first", b"second"]).await;

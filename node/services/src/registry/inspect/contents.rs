@@ -3,6 +3,7 @@
 //! Waiting for other machines and working on the result are separate methods: only the second needs a turn among lists.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use wire::inspect::{ContentOrigin, ImageConfig, ImageContents, ImageLayer, Origi
 use crate::auth::PrincipalKind;
 use crate::policy::{Permit, PullRight, Sight, VisibleRepositories};
 use crate::registry::mirror::{MirroredManifest, ProxiedRepository};
-use crate::registry::{BlobError, InternalFault, MAX_LOOKED, ManifestError, PULL, ReadableBlob, Registry};
+use crate::registry::{BlobError, InternalFault, ManifestError, PULL, ReadableBlob, Registry};
 use ground::workers::breathe;
 use storage::meta::StoredManifest;
 
@@ -181,8 +182,13 @@ impl Registry {
             name: None,
             reason: "The image was pushed to this site.".into(),
         });
-        let mut layers = Vec::new();
+        // A manifest may name one blob 20,000 times.
+        let (mut layers, mut sharing) = (Vec::new(), BTreeMap::new());
         for layer in image.layers() {
+            let shared = match sharing.entry(layer.digest) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(new) => *new.insert(self.is_shared((&names, &digest), &layer.digest, &seen).await?),
+            };
             let here = self.is_stored(&names, &layer.digest).await?;
             let download = downloads.get(&layer.digest).filter(|(_, is_running)| here || *is_running);
             layers.push(ImageLayer {
@@ -191,7 +197,7 @@ impl Registry {
                 size: layer.size,
                 annotations: layer.annotations.clone(),
                 here,
-                shared: self.is_shared((&names, &digest), &layer.digest, &seen).await?,
+                shared,
                 origin: download.map(|(origin, _)| origin).or(pushed.as_ref().filter(|_| here)).cloned(),
             });
             breathe().await;
@@ -247,7 +253,8 @@ impl Registry {
                 return Ok(true);
             }
         }
-        let others = self.store.meta().blob_repositories(blob, MAX_LOOKED).await?;
+        // A limit would count hidden repositories too, and so reveal them.
+        let others = self.store.meta().blob_repositories(blob, usize::MAX).await?;
         for other in others.iter().filter(|other| !names.contains(other) && seen.has(other)) {
             if !self.manifests_naming(other, blob).await?.is_empty() {
                 return Ok(true);

@@ -133,9 +133,11 @@ async fn find(ask: &Ask<'_>, list: &ListQuery, project: Option<&ProjectName>) ->
     if !looks_at_each {
         return page(ask, list, registry.repositories(&sight, project, asked(list)?).await?);
     }
-    let all = registry.survey_repositories(&sight, project, asked(list)?).await?;
-    let found = sorted::page(list, all.into_iter(), field);
-    page(ask, list, CountedPage { items: found.items, total: found.total })
+    let is_wanted = |view: &RepositoryView| list.filter.matches(|key| field(view, key));
+    let wanted = registry.survey_repositories(&sight, project, asked(list)?, is_wanted).await?;
+    // The filter has seen the whole descriptions, and must not be applied to the cut ones.
+    let found = sorted::page(&ListQuery { filter: Filter::default(), ..list.clone() }, wanted.into_iter(), field);
+    page(ask, list, CountedPage { items: registry.with_whole_descriptions(found.items).await?, total: found.total })
 }
 
 fn page(ask: &Ask<'_>, list: &ListQuery, shown: CountedPage<RepositoryView>) -> Result<Response, Error> {
