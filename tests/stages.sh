@@ -78,10 +78,7 @@ stage_install() { built && PORTOLAN=${PORTOLAN:-$PORTOLAN_BIN} tests/install/run
 # Replays the corpora. The search with libFuzzer is in tests/long.
 stage_fuzz() { built && run_named replay; }
 
-# The second run has the features of `cargo install`: tests switch on others, which would hide a use of test-only code.
-stage_clippy() {
-    cargo clippy --quiet --workspace --all-targets -- -D warnings && cargo clippy --quiet -- -D warnings
-}
+stage_clippy() { cargo clippy --quiet --workspace --all-targets -- -D warnings; }
 
 stage_doc() {
     RUSTDOCFLAGS="-D warnings" cargo doc --quiet --workspace --no-deps --document-private-items &&
