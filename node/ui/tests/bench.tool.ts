@@ -12,19 +12,33 @@ function report(what: string, bar: string, values: number[], unit: string) {
   console.log(`| ${what} | ${bar} | ${sorted[sorted.length >> 1]} ${unit} [${sorted[0]}–${sorted.at(-1)}] |`);
 }
 
-/** Milliseconds that the page has spent in scripts. */
-async function scriptClock(page: Page) {
-  const devtools = await page.context().newCDPSession(page);
-  await devtools.send('Performance.enable');
-  return async () =>
-    (await devtools.send('Performance.getMetrics')).metrics.find(({ name }) => name === 'ScriptDuration')!.value * 1000;
+/** Times each animation frame of the page. The returned function takes the times since its last call, in milliseconds. */
+async function timeFrames(page: Page): Promise<() => Promise<number[]>> {
+  await page.addInitScript(() => {
+    const [request, times] = [requestAnimationFrame, [] as number[]];
+    Object.assign(window, { times, nextFrame: () => new Promise(request) });
+    window.requestAnimationFrame = (draw) =>
+      request((now) => {
+        const began = performance.now();
+        draw(now);
+        times.push(performance.now() - began);
+      });
+  });
+  return () => page.evaluate('times.splice(0)');
 }
 
 test('first load, and the way of an event to the screen', async ({ page, sample: { office } }) => {
-  const memory = () => Number(/RssAnon:\s*(\d+)/.exec(readFileSync(`/proc/${office.pid}/status`, 'utf8'))![1]) / 1024;
-  await office.api('GET', '/users/current');
-  await page.request.post(`${office.url}/c/login`, { form: { principal: 'nobody', password: 'warms-the-hashing' } });
-  const before = memory();
+  // Checking a password takes tens of MiB for a moment, so the lowest of many readings counts.
+  const memory = async () => {
+    const readings = [];
+    for (let second = 0; second < 12; second++) {
+      await fetch(`${office.url}/readyz`);
+      await page.waitForTimeout(1_000);
+      readings.push(Number(/RssAnon:\s*(\d+)/.exec(readFileSync(`/proc/${office.pid}/status`, 'utf8'))![1]) / 1024);
+    }
+    return Math.min(...readings);
+  };
+  const before = await memory();
   await open(page, office, '/');
   const devtools = await page.context().newCDPSession(page);
   const [times, sizes, delays]: number[][] = [[], [], []];
@@ -48,30 +62,30 @@ test('first load, and the way of an event to the screen', async ({ page, sample:
   report('home page with an empty cache: transferred, data included', '≤ 200 KB', sizes, 'KB');
   report('the same: until all is shown', '< 1 s', times, 'ms');
   report('from the 201 of a push to the tag on screen', '≤ 1 s', delays, 'ms');
-  report('anonymous memory that all this adds to the node', '≤ 8 MiB', [memory() - before], 'MiB');
+  report('anonymous memory that all this adds to the node', '≤ 8 MiB', [(await memory()) - before], 'MiB');
+  console.log(`The node had ${before.toFixed(1)} MiB before.`);
 });
 
 test('the map of 500 sites and 2,000 links', async ({ page, nodes }) => {
   await simulateFleet(page, 500, 4);
+  const takeFrames = await timeFrames(page);
   await open(page, await nodes.first(), '/mesh');
   const map = page.getByRole('img', { name: 'Map of 500 sites and 2,000 links' });
   await expect(map).toBeVisible();
   const { x, y, width, height } = (await map.boundingBox())!;
-  const scripting = await scriptClock(page);
-  for (const action of ['pointing at', 'dragging']) {
-    const frames: number[] = [];
-    await page.mouse.move(x + width / 2, y + height / 2);
+  await takeFrames();
+  for (const action of ['while it settles', 'pointing at sites', 'dragging']) {
     if (action === 'dragging') await page.mouse.down();
     for (let frame = 0; frame < 150; frame++) {
-      const before = await scripting();
-      await page.mouse.move(x + width / 2 + 150 * Math.sin(frame / 9), y + height / 2 + 90 * Math.cos(frame / 7));
-      await page.evaluate(() => new Promise(requestAnimationFrame));
-      frames.push((await scripting()) - before);
+      const [across, down] = [200 * Math.sin(frame / 9), 200 * Math.cos(frame / 7)];
+      if (action !== 'while it settles') await page.mouse.move(x + width / 2 + across, y + height / 2 + down);
+      await page.evaluate('nextFrame()');
     }
-    await page.mouse.up();
-    console.log(`${frames.filter((time) => time > 8).length} of ${frames.length} frames above the bar`);
-    report(`scripting per frame, ${action} a map of 500 simulated sites and 2,000 links`, '≤ 8 ms', frames, 'ms');
+    const frames = await takeFrames();
+    const above = `${frames.filter((time) => time > 8).length} of ${frames.length} frames above the bar`;
+    report(`scripting per frame of a map with 500 sites and 2,000 links, ${action} (${above})`, '≤ 8 ms', frames, 'ms');
   }
+  await page.mouse.up();
   await page.getByRole('button', { name: 'Show all sites' }).click();
   await page.screenshot({ path: test.info().outputPath('fleet.png') });
 });

@@ -161,7 +161,11 @@ function drawLinks(pen: Pen, { layout, links, view, chosen, colours }: Scene): [
     const middle = { x: (a.x + b.x) / 2 + (b.y - a.y) * bend, y: (a.y + b.y) / 2 - (b.x - a.x) * bend };
     if (bend) path.quadraticCurveTo(2 * middle.x - (a.x + b.x) / 2, 2 * middle.y - (a.y + b.y) / 2, b.x, b.y);
     else path.lineTo(b.x, b.y);
-    if (isChosen || (links.length <= MOST_MEASURED_LINKS && view.scale >= NEAR)) {
+    if (
+      view.scale >= NEAR
+        ? isChosen || links.length <= MOST_MEASURED_LINKS
+        : isChosen && layout.places.length <= MOST_NAMES
+    ) {
       measured.push([link, middle]);
     }
   }
