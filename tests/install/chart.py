@@ -19,6 +19,7 @@ BASE = "--set=image.repository=example.org/portolan,admin.existingSecret=admin"
 ACCEPTED = [
     "--values=manual.yaml",
     f"{BASE},config.http.acme.names=a.example.org,service.type=LoadBalancer,service.port=443",
+    f"{BASE},config.http.acme.names=a.example.org,config.http.acme.http_listen=0.0.0.0:5080",
     f"{BASE},plainHttp=true,service.type=NodePort,service.nodePort=30500,persistence.existingClaim=mine,nodeSelector.a=b",
     f"{BASE},tls.existingSecret=tls,containerd.enabled=true,containerd.url=https://a,containerd.caFile=/ca.crt",
     f"{BASE},tls.names={{a.example.org,10.0.0.1}},persistence.storageClass=fast,image.digest=sha256:{'0' * 64}",
@@ -84,15 +85,24 @@ class Chart(unittest.TestCase):
             env = {variable["name"]: variable["value"] for variable in variables if "value" in variable}
             subprocess.check_output([PORTOLAN, "config", "show"], env=env)
 
-    def test_selectors_and_ports_lead_to_the_node(self) -> None:
+    def test_ports_lead_to_the_node(self) -> None:
+        for release in self.rendered:
+            node = next(item for item in release if item["kind"] == "Deployment")["spec"]["template"]
+            declared = node["spec"]["containers"][0]["ports"]
+            ports = [(port[key], port.get("protocol")) for port in declared for key in ("name", "containerPort")]
+            for service in (item for item in release if item["kind"] == "Service"):
+                for port in service["spec"]["ports"]:
+                    self.assertIn((port["targetPort"], port.get("protocol")), ports)
+        names = [port["name"] for service in self.kinds("Service") for port in service["spec"]["ports"]]
+        self.assertIn("acme-http", names)
+
+    def test_selectors_lead_to_the_node(self) -> None:
         node, daemon = (self.kinds(kind)[0]["spec"]["template"] for kind in ["Deployment", "DaemonSet"])
-        ports = [(port["name"], port.get("protocol")) for port in node["spec"]["containers"][0]["ports"]]
         monitor, scraped = self.kinds("ServiceMonitor")[0]["spec"], set()
         for service in self.kinds("Service"):
             selector = service["spec"]["selector"].items()
             self.assertEqual([selector <= pod["metadata"]["labels"].items() for pod in [node, daemon]], [True, False])
             for port in service["spec"]["ports"]:
-                self.assertIn((port["targetPort"], port.get("protocol")), ports)
                 if monitor["selector"]["matchLabels"].items() <= service["metadata"]["labels"].items():
                     scraped.add(port["name"])
         self.assertEqual(scraped, {monitor["endpoints"][0]["port"]})

@@ -48,6 +48,9 @@ spec:
           ports:
             - {name: registry, containerPort: {{ splitList ":" $config.http.listen | last }}}
             - {name: telemetry, containerPort: {{ splitList ":" $config.http.telemetry_listen | last }}}
+            {{- with dig "http" "acme" "http_listen" "" $config }}
+            - {name: acme-http, containerPort: {{ splitList ":" . | last }}}
+            {{- end }}
             {{- if .Values.mesh.enabled }}
             - {name: mesh-udp, containerPort: {{ splitList ":" $config.mesh.listen | last }}, protocol: UDP}
             - {name: mesh-tcp, containerPort: {{ splitList ":" $config.mesh.listen | last }}, protocol: TCP}

@@ -1,3 +1,4 @@
+{{- $config := mergeOverwrite (include "portolan.config" .Values | fromYaml) (.Values.config | default dict) -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -11,6 +12,9 @@ spec:
     - name: registry
       targetPort: registry
       {{- include "portolan.port" .Values.service | nindent 6 }}
+    {{- if dig "http" "acme" "http_listen" "" $config }}
+    - {name: acme-http, port: 80, targetPort: acme-http}
+    {{- end }}
 ---
 # A Service of its own, so that a load balancer for the registry does not publish the metrics.
 apiVersion: v1
@@ -36,7 +40,8 @@ spec:
   ports:
     {{- range list "udp" "tcp" }}
     - name: mesh-{{ . }}
-      targetPort: mesh-{{ . }}
+      # By number: an upgrade by Helm 3 merges the pod's ports by their numbers, and loses one of the two names.
+      targetPort: {{ splitList ":" $config.mesh.listen | last }}
       protocol: {{ upper . }}
       {{- include "portolan.port" $.Values.mesh.service | nindent 6 }}
     {{- end }}
