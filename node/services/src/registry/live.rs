@@ -1,5 +1,5 @@
-//! What a page needs to stay current: hints of changes ([`journal`], filled by [`observe`]), the history of figures
-//! ([`history`], filled by [`series`]), and the state of its session.
+//! What a page needs to stay current: hints of changes (`journal`, filled by `observe`), the history of figures
+//! (`history`, filled by `series`), and the state of its session.
 
 mod history;
 mod journal;
