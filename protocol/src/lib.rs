@@ -23,6 +23,7 @@ pub mod media_type;
 pub mod name;
 pub mod overlay;
 pub mod presence;
+pub mod pull_gate;
 pub mod reconcile;
 pub mod record;
 pub mod reference;

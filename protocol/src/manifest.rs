@@ -305,6 +305,18 @@ impl Manifest {
         self.config.iter().chain(&self.layers)
     }
 
+    /// The configuration of an image or artifact.
+    #[must_use]
+    pub const fn config(&self) -> Option<&Descriptor> {
+        self.config.as_ref()
+    }
+
+    /// The layers of an image or artifact.
+    #[must_use]
+    pub fn layers(&self) -> &[Descriptor] {
+        &self.layers
+    }
+
     /// Blobs that must be in the registry before the manifest is accepted.
     pub fn required_blobs(&self) -> impl Iterator<Item = &Descriptor> {
         self.blobs().filter(|d| !d.media_type.is_non_distributable())

@@ -18,7 +18,7 @@ const FLOORS: &[&[&str]] = &[
     &["proxy"],
     &["mesh"],
     &["directory", "https"],
-    &["storage"],
+    &["storage", "signatures", "scanners"],
     &["workers"],
     &["telemetry"],
     &["config", "world", "wire"],
@@ -31,7 +31,9 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("node/wire", &["protocol"]),
     ("node/ground", &["protocol"]),
     ("node/storage", &["protocol", "wire", "ground"]),
-    ("node/services", &["protocol", "mesh", "wire", "ground", "storage"]),
+    ("node/signatures", &["protocol"]),
+    ("node/scanners", &["protocol", "ground"]),
+    ("node/services", &["protocol", "mesh", "wire", "ground", "storage", "signatures", "scanners"]),
     ("node/cli", &["protocol", "mesh", "wire", "ground", "storage", "services"]),
     ("node", &["protocol", "mesh", "wire", "ground", "storage", "services", "cli"]),
     ("simulations", &["protocol"]),
@@ -107,7 +109,7 @@ fn sources(dir: &Path, into: &mut Vec<PathBuf>) {
     }
 }
 
-/// Every source file of the node, with its room. `storage`, `wire` and `cli` are crates of one room each.
+/// Every source file of the node, with its room. Every crate but `ground`, `services` and `node` is one room.
 fn node_sources() -> Vec<(String, PathBuf)> {
     let (node, mut files) = (root().join("node"), Vec::new());
     sources(&node, &mut files);
@@ -159,7 +161,9 @@ fn imports_within_the_node_go_down_only() {
     let mut wrong = Vec::new();
     for (room, file) in node_sources() {
         // A test of a lower room may use what stands above it. In a crate of one room, `crate::` stays in the room.
-        if file.to_string_lossy().ends_with("_tests.rs") || ["storage", "wire", "cli"].contains(&room.as_str()) {
+        if file.to_string_lossy().ends_with("_tests.rs")
+            || ["storage", "wire", "cli", "signatures", "scanners"].contains(&room.as_str())
+        {
             continue;
         }
         for other in upward_edges(&room, &fs::read_to_string(&file).expect("a source")) {

@@ -10,7 +10,7 @@ use std::path::Path;
 /// Crates in which each top-level module is a room.
 const CRATES_OF_ROOMS: [&str; 5] = ["protocol", "mesh", "node/ground", "node/services", "node"];
 /// Crates that are one room each.
-const CRATES_OF_ONE_ROOM: [&str; 3] = ["node/storage", "node/cli", "node/wire"];
+const CRATES_OF_ONE_ROOM: [&str; 5] = ["node/storage", "node/signatures", "node/scanners", "node/cli", "node/wire"];
 
 #[derive(Default)]
 struct Sources {

@@ -204,8 +204,134 @@ fn of_settings() -> Vec<Row> {
     ]
 }
 
+fn of_security() -> Vec<Row> {
+    let (id, (created, updated), digest) = (7, TIMES, Some(digest(Algorithm::Sha256)));
+    let (name, description, set) = (|| "n".to_owned(), || "d".to_owned(), |one: &str| [one.to_owned()].into());
+    let entry = TrustEntry {
+        id,
+        name: name(),
+        description: description(),
+        kind: TrustKind::X509,
+        material: "m".into(),
+        identity: "i".into(),
+        issuer: "o".into(),
+        purposes: [TrustPurpose::Image, TrustPurpose::Verdict, TrustPurpose::Vex].into(),
+        revoked: true,
+        created,
+        updated,
+    };
+    let gate = PullGate {
+        id,
+        name: name(),
+        description: description(),
+        mode: GateMode::Enforce,
+        repositories: set("r"),
+        signed: set("s"),
+        severity: Some(Severity::Critical),
+        fixable: true,
+        grace: 2,
+        allow_unknown: true,
+        wait: 3,
+        max_age: 4,
+        scanned_at: set("a"),
+        hold: true,
+        bind_pushers: true,
+        created,
+        updated,
+        unreadable: true,
+    };
+    let exception = GateException {
+        id,
+        name: name(),
+        rule: ExceptedRule::Unscanned,
+        cve: "c".into(),
+        package: "p".into(),
+        repository: "r".into(),
+        digest,
+        until: Timestamp(9),
+        reason: "why".into(),
+        floor: true,
+        created,
+        updated,
+    };
+    let finding = Finding {
+        id: "c".into(),
+        package: "p".into(),
+        version: "1".into(),
+        fixed: "2".into(),
+        severity: Severity::High,
+        score: 9,
+        first_seen: created,
+    };
+    let verdict = ScanVerdict {
+        scanner: name(),
+        scanner_version: "1".into(),
+        database: created,
+        scanned: updated,
+        findings: vec![finding],
+        omitted: vec![OmittedFindings { severity: Severity::Low, fixable: true, count: 8, first_seen: created }],
+        sbom: digest,
+        report: digest,
+    };
+    let held = HeldTag { digest, previous: digest, pusher: "ci".into(), site: "hub".into(), pushed: created };
+    let epoch = ScanEpoch {
+        site: "hub".into(),
+        scanner: name(),
+        database: created,
+        except: digest.into_iter().collect(),
+        stated: updated,
+    };
+    let adapter = ScannerAdapter {
+        id,
+        name: name(),
+        description: description(),
+        url: "u".into(),
+        auth: "a".into(),
+        skip_certificate_check: true,
+        use_internal_address: true,
+        disabled: true,
+        site: "hub".into(),
+        created,
+        updated,
+    };
+    vec![
+        row(
+            29,
+            verdict,
+            "02 02 'n 04 02 '1 06 01 05 08 02 ac 02 0b 0c 01 'c 'p '1 '2 04 09 05 0d 05 01 02 01 08 05 0e 23 01 \
+             21 01 dd*32 10 23 01 21 01 dd*32",
+        ),
+        row(
+            33,
+            entry,
+            "02 01 07 04 02 'n 06 02 'd 09 01 02 0b 02 'm 0d 02 'i 0f 02 'o 11 04 03 00 01 02 13 01 01 14 01 05 \
+             16 02 ac 02",
+        ),
+        row(
+            38,
+            gate,
+            "02 01 07 04 02 'n 06 02 'd 09 01 02 0a 03 01 'r 0d 03 01 's 0f 02 01 05 10 01 01 12 01 02 14 01 01 \
+             16 01 03 19 01 04 1b 03 01 'a 1c 01 01 1f 01 01 20 01 05 22 02 ac 02 25 01 01",
+        ),
+        row(
+            39,
+            exception,
+            "02 01 07 04 02 'n 07 01 02 09 02 'c 0b 02 'p 0d 02 'r 0f 23 01 21 01 dd*32 10 01 09 12 04 'why 14 01 \
+             01 16 01 05 18 02 ac 02",
+        ),
+        row(40, held, "02 23 01 21 01 dd*32 04 23 01 21 01 dd*32 06 03 'ci 08 04 'hub 0a 01 05"),
+        row(41, epoch, "02 04 'hub 04 02 'n 06 01 05 09 23 01 21 01 dd*32 0a 02 ac 02"),
+        row(
+            42,
+            adapter,
+            "02 01 07 04 02 'n 06 02 'd 08 02 'u 0a 02 'a 0c 01 01 0e 01 01 11 01 01 13 04 'hub 14 01 05 16 02 ac \
+             02",
+        ),
+    ]
+}
+
 pub(super) fn rows() -> Vec<Row> {
-    [of_trust(), of_content(), of_accounts(), of_settings()].concat()
+    [of_trust(), of_content(), of_accounts(), of_settings(), of_security()].concat()
 }
 
 #[test]

@@ -6,20 +6,26 @@
 mod label;
 mod member;
 mod particulars;
+mod pull_gate;
 mod quota;
 mod robot;
 mod role;
+mod scan;
 mod setting;
+mod trust_entry;
 mod upstream;
 mod user;
 
 pub use label::{Label, LabelAssignment, LabelAssignmentKey};
 pub use member::{Entity, Member, MemberKey};
 pub use particulars::{Particulars, ParticularsKey};
+pub use pull_gate::{ExceptedRule, GateException, GateMode, HeldTag, PullGate};
 pub use quota::Quota;
 pub use robot::{Robot, RobotRights};
 pub use role::CustomRole;
+pub use scan::{Finding, OmittedFindings, ScanEpoch, ScanVerdict, ScannerAdapter, Severity};
 pub use setting::{Metadata, SettingValue};
+pub use trust_entry::{TrustEntry, TrustKind, TrustPurpose};
 pub use upstream::{ObservedTag, Upstream, UpstreamLimits};
 pub use user::{Group, User, commitment};
 

@@ -40,6 +40,13 @@ impl RecordKind {
     pub const fn is_urgent(self) -> bool {
         matches!(self, Self::REVOCATION | Self::SUSPENSION | Self::DENIAL)
     }
+
+    /// Whether concurrent versions are shown to people. Two pushes of a manifest say the same, and what sites observed
+    /// or wait for needs no decision.
+    #[must_use]
+    pub const fn can_conflict(self) -> bool {
+        !matches!(self, Self::MANIFEST | Self::UPSTREAM_TAG | Self::VERDICT | Self::SCAN_EPOCH | Self::HELD_TAG)
+    }
 }
 
 impl fmt::Display for RecordKind {

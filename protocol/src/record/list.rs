@@ -205,15 +205,15 @@ kinds! {
     /// A label.
     LABEL = 28, "label", Some(GrantAction::Administer) => Label(governed::Label);
     /// What a scan found.
-    VERDICT = 29, "verdict", Some(GrantAction::Scan);
+    VERDICT = 29, "verdict", Some(GrantAction::Scan) => Verdict(governed::ScanVerdict);
     /// A policy.
     POLICY = 30, "policy", Some(GrantAction::Administer) => Policy(value::Policy);
     /// A registry to take content from.
     UPSTREAM = 31, "upstream", Some(GrantAction::Administer) => Upstream(governed::Upstream);
     /// What an upstream's tag named when it was asked.
     UPSTREAM_TAG = 32, "upstream-tag", Some(GrantAction::Observe) => Observed(governed::ObservedTag);
-    /// A key whose signatures count.
-    TRUST_KEY = 33, "trust-key", Some(GrantAction::Administer);
+    /// A signer whose signatures count.
+    TRUST_ENTRY = 33, "trust-entry", Some(GrantAction::Administer) => TrustEntry(governed::TrustEntry);
     /// Where to tell of events.
     WEBHOOK = 34, "webhook", Some(GrantAction::Administer);
     /// A label on a manifest of a repository.
@@ -222,4 +222,14 @@ kinds! {
     PARTICULARS = 36, "particulars", Some(GrantAction::Administer) => Particulars(governed::Particulars);
     /// What a robot of the system may do in the project of the scope.
     ROBOT_RIGHTS = 37, "robot-rights", Some(GrantAction::Administer) => RobotRights(governed::RobotRights);
+    /// Rules that an image must meet to be pulled.
+    GATE = 38, "gate", Some(GrantAction::Administer) => PullGate(governed::PullGate);
+    /// An exception from the gates of a project.
+    GATE_EXCEPTION = 39, "exception", Some(GrantAction::Administer) => GateException(governed::GateException);
+    /// A pushed tag that waits for the gates.
+    HELD_TAG = 40, "held-tag", Some(GrantAction::Tag) => HeldTag(governed::HeldTag);
+    /// How current the verdicts of a site are.
+    SCAN_EPOCH = 41, "scan-epoch", Some(GrantAction::Scan) => ScanEpoch(governed::ScanEpoch);
+    /// A scanner that speaks Harbor's adapter API.
+    SCANNER = 42, "scanner", Some(GrantAction::Administer) => ScannerAdapter(governed::ScannerAdapter);
 }

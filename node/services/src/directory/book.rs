@@ -22,6 +22,7 @@ use super::login_at::Logins;
 use super::people::USER_ADMIN;
 use super::proxied::ProxySettings;
 use super::register::{Numbered, Register};
+use super::security::SecurityEntries;
 use super::stored::ItemsById;
 use super::upstreams::Upstreams;
 use storage::meta::TopicEntry;
@@ -80,6 +81,7 @@ pub struct DirectorySnapshot {
     configuration: BTreeMap<Arc<str>, SettingValue>,
     pub(super) logins: Logins,
     upstreams: Upstreams,
+    security: SecurityEntries,
     /// Counts the copies, which share their large collections. It is the last field, so it is dropped after them.
     pub(super) copies: Arc<()>,
 }
@@ -116,6 +118,7 @@ impl DirectorySnapshot {
             configuration: BTreeMap::new(),
             logins: Logins::default(),
             upstreams: Upstreams::default(),
+            security: SecurityEntries::default(),
             copies: Arc::new(()),
         }
     }
@@ -182,6 +185,12 @@ impl DirectorySnapshot {
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn take(&mut self, entry: TopicEntry) {
         self.take_all([entry]);
+    }
+
+    /// Denied digests, held tags, and the sites that scan.
+    #[must_use]
+    pub const fn security(&self) -> &SecurityEntries {
+        &self.security
     }
 
     /// Takes entries in. An account is put together once, however many of them speak of it.
@@ -252,6 +261,9 @@ impl DirectorySnapshot {
                         }
                     }
                 }
+            }
+            (RecordKind::DENIAL | RecordKind::HELD_TAG | RecordKind::SCAN_EPOCH, _) => {
+                self.security.take(kind, place, &key, entry.value);
             }
             // Misplaced records of these kinds must not use up ids.
             (RecordKind::ROLE | RecordKind::UPSTREAM, _) | (_, None) => {}

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::Uri;
+use protocol::record::RecordId;
 use protocol::record::governed::Upstream;
 use protocol::record::value::Value;
-use protocol::record::{GrantAction, RecordId};
 use protocol::view::Topic;
 
 use super::book::DirectorySnapshot;
@@ -100,22 +100,43 @@ pub fn answers_at(upstream: &Upstream) -> &str {
 }
 
 impl Directory {
-    /// Says what an upstream's tag names, if this site's word on that counts.
+    /// Whether this site's word on a topic counts.
+    pub(crate) fn may_state(&self, topic: &Topic) -> bool {
+        let meta = self.store.meta();
+        let (trust, own) = (meta.trust(), meta.membership().grant);
+        let project = self.read(|book| book.project_of(&topic.scope).map(|project| project.name.clone()));
+        let allows = |action| trust.allows(&own, action, &topic.scope, project.as_ref());
+        own == RecordId::NONE || topic.kind.action().is_none_or(allows)
+    }
+
+    /// Writes what this site has observed, such as an upstream's tag or a verdict; `None` deletes. Returns `false`, and
+    /// writes nothing, if its word on that does not count.
     ///
     /// # Errors
     /// [`DirectoryError`].
-    pub async fn observe(self: &Arc<Self>, topic: Topic, value: &Value, act: Act) -> Result<(), DirectoryError> {
-        let meta = self.store.meta();
-        let (trust, own) = (meta.trust(), meta.membership().grant);
-        if own != RecordId::NONE && !trust.allows(&own, GrantAction::Observe, &topic.scope, None) {
-            return Ok(());
+    pub async fn observe(
+        self: &Arc<Self>,
+        topic: Topic,
+        value: Option<&Value>,
+        act: Act,
+    ) -> Result<bool, DirectoryError> {
+        if !self.may_state(&topic) {
+            return Ok(false);
         }
+        let write =
+            value.map_or_else(|| Write::Delete(topic.clone()), |value| Write::Put(topic.clone(), value.encode()));
         for _ in 0..TRIES {
-            let writes = vec![Write::Put(topic.clone(), value.encode())];
             let (at, due) = (self.read(DirectorySnapshot::last), self.store.due());
-            let amend = Amendment { at, writes, local: Vec::new(), tell: Vec::new(), due, act: act.clone() };
+            let amend = Amendment {
+                at,
+                writes: vec![write.clone()],
+                local: Vec::new(),
+                tell: Vec::new(),
+                due,
+                act: act.clone(),
+            };
             if self.amend(amend).await? != AmendOutcome::Stale {
-                return Ok(());
+                return Ok(true);
             }
         }
         Err(DirectoryError::Contended)

@@ -102,7 +102,7 @@ const TABLE: &[(RecordKind, Reach)] = &[
         ]),
     ),
     (RecordKind::UPSTREAM_TAG, Reach::Unsaid("stands in the scope of its project, as tags do")),
-    (RecordKind::TRUST_KEY, Reach::Unsaid("no version writes it")),
+    (RecordKind::TRUST_ENTRY, Reach::Unsaid("no version writes it")),
     (RecordKind::WEBHOOK, Reach::Unsaid("no version writes it")),
     (RecordKind::LABELLED, Reach::Words(&[])),
     (RecordKind::PARTICULARS, Reach::Words(&[])),

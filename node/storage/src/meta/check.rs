@@ -12,7 +12,7 @@ use protocol::trust::{MeshTrust, TrustImpact};
 use protocol::view::{MemoryViewStore, Topic, View};
 use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 
-use super::entry::is_governed;
+use super::entry::has_entry;
 use super::{LinkOf, Listing, MetaError, MetaStore, Page, RecordAt};
 
 const PAGE: usize = 256;
@@ -150,7 +150,7 @@ impl Checking<'_> {
             let kept = self.meta.heads(&topic).await?;
             let kept: Vec<RecordId> = kept.iter().map(|held| held.record.id()).collect();
             self.hold(kept == heads, || format!("{topic:?} has the heads {heads:?}, but the index has {kept:?}"));
-            if is_governed(topic.kind) || topic == Topic::project(topic.scope) {
+            if has_entry(topic.kind) || topic == Topic::project(topic.scope) {
                 self.in_force.extend(view.in_force(records, &topic).map(|value| (topic, value)));
             }
         }
@@ -217,7 +217,7 @@ impl Checking<'_> {
             after = last.max(after + 1);
             found.extend(entries.into_iter().filter_map(|entry| Some((entry.topic, entry.value?))));
         }
-        let shown = |topic: &Topic| is_governed(topic.kind) || meant.contains(&topic.scope);
+        let shown = |topic: &Topic| has_entry(topic.kind) || meant.contains(&topic.scope);
         let expected: BTreeMap<Topic, Value> =
             std::mem::take(&mut self.in_force).into_iter().filter(|(topic, _)| shown(topic)).collect();
         self.hold(found == expected, || format!("entries are {found:?}, but the records say {expected:?}"));

@@ -62,6 +62,14 @@ pub trait MetaStore:
     /// A live manifest of a repository that names another as its child, the least of them.
     fn named_by<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<Digest>>;
 
+    /// The live manifests of a repository that name another as their child, by digest, at most `limit`.
+    fn parents_of<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        digest: &'a Digest,
+        limit: usize,
+    ) -> Answer<'a, Vec<Digest>>;
+
     /// A blob as part of a repository: `None` when the repository does not link it, whoever else may.
     fn blob<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<BlobRow>>;
 

@@ -76,8 +76,13 @@ pub enum AmendOutcome {
     Unknown,
 }
 
-/// Whether a topic of this kind has an entry: administrators write it, and this version can read its value. Projects have
-/// entries by name instead; sites, denials and policies have none.
+/// Whether a topic of this kind has an entry. Projects have entries by name instead.
+#[must_use]
+pub fn has_entry(kind: RecordKind) -> bool {
+    is_governed(kind) || matches!(kind, RecordKind::DENIAL | RecordKind::HELD_TAG | RecordKind::SCAN_EPOCH)
+}
+
+/// Whether administrators keep items of this kind, and this version can read their values.
 #[must_use]
 pub fn is_governed(kind: RecordKind) -> bool {
     kind.action() == Some(GrantAction::Administer)

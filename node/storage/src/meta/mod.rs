@@ -360,7 +360,7 @@ impl Conflict {
     fn is_disputed(&self) -> bool {
         let mut said = self.heads.iter().map(|head| head.record.value());
         let first = said.next();
-        !matches!(self.topic.kind, RecordKind::MANIFEST | RecordKind::UPSTREAM_TAG)
+        self.topic.kind.can_conflict()
             && (self.count > self.heads.len() as u64 || said.any(|other| Some(other) != first))
     }
 }

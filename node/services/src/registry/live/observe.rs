@@ -160,7 +160,7 @@ impl Registry {
         let (Some(body), Some(topic), meta) = (record.body(), Topic::of(record), self.store.meta()) else {
             return Ok(false);
         };
-        if matches!(body.kind, RecordKind::MANIFEST | RecordKind::UPSTREAM_TAG) {
+        if !body.kind.can_conflict() {
             return Ok(false);
         }
         Ok(body.prev.len() > 1 || (record.author() != meta.author() && meta.heads(&topic).await?.len() > 1))

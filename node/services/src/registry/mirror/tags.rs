@@ -218,7 +218,7 @@ impl Inner {
         }
         let value = Value::Observed(ObservedTag { digest, at: self.parts.clock.now() });
         if let Err(error) =
-            self.parts.directory.observe(Self::topic(place, &place.repository, tag), &value, self.act()).await
+            self.parts.directory.observe(Self::topic(place, &place.repository, tag), Some(&value), self.act()).await
         {
             tracing::warn!(repository = %place.repository, %tag, %error,
                 "the digest of an upstream's tag can't be saved");

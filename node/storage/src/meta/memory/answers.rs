@@ -130,6 +130,15 @@ impl MetaStore for MemoryMeta {
         self.answer(|state| state.named_by(repository, digest))
     }
 
+    fn parents_of<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        digest: &'a Digest,
+        limit: usize,
+    ) -> Answer<'a, Vec<Digest>> {
+        self.answer(move |state| state.parents_of(repository, digest).into_iter().take(limit).collect())
+    }
+
     fn blob<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<BlobRow>> {
         self.answer(|state| state.blob(repository, digest))
     }

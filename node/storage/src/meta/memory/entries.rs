@@ -8,7 +8,7 @@ use protocol::view::Topic;
 use super::State;
 use crate::meta::MetaError;
 use crate::meta::closed::versions_for;
-use crate::meta::entry::{AmendOutcome, Amendment, TopicEntry, Write, is_governed, key};
+use crate::meta::entry::{AmendOutcome, Amendment, TopicEntry, Write, has_entry, key};
 
 /// All entries, and the number of the last change.
 #[derive(Debug, Default)]
@@ -39,11 +39,11 @@ impl State {
     /// Notes what is in force since.
     pub(super) fn note_entries(&mut self) {
         let governed = self.records.iter().filter_map(|held| Topic::of(&held.record));
-        let mut topics: BTreeSet<Topic> = governed.filter(|topic| is_governed(topic.kind)).collect();
+        let mut topics: BTreeSet<Topic> = governed.filter(|topic| has_entry(topic.kind)).collect();
         let meant: BTreeSet<Topic> =
             self.project_names().iter().filter_map(|name| self.scope(name)).map(Topic::project).collect();
         let known = self.entries.rows.values().map(|entry| entry.topic.clone());
-        let gone: Vec<Topic> = known.filter(|topic| !is_governed(topic.kind) && !meant.contains(topic)).collect();
+        let gone: Vec<Topic> = known.filter(|topic| !has_entry(topic.kind) && !meant.contains(topic)).collect();
         topics.extend(meant);
         for topic in gone {
             self.entries.put(topic, None);

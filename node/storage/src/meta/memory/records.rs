@@ -390,7 +390,11 @@ impl State {
 
     /// The least of the manifests that are alive and name this one.
     pub(super) fn named_by(&self, name: &RepositoryName, digest: &Digest) -> Option<Digest> {
-        self.parents(self.scope(&name.project())?, name, digest).into_iter().min()
+        self.parents_of(name, digest).pop_first()
+    }
+
+    pub(super) fn parents_of(&self, name: &RepositoryName, digest: &Digest) -> BTreeSet<Digest> {
+        self.scope(&name.project()).into_iter().flat_map(|scope| self.parents(scope, name, digest)).collect()
     }
 
     /// Manifests that nobody would miss, and when each was last pushed.

@@ -12,7 +12,7 @@ use super::failure::Failure;
 use super::tables::{self, View};
 use super::writing::Writing;
 use crate::meta::closed::versions_for;
-use crate::meta::entry::{self, AmendOutcome, Amendment, TopicEntry, Write, is_governed};
+use crate::meta::entry::{self, AmendOutcome, Amendment, TopicEntry, Write, has_entry};
 use crate::meta::rows::EntryRow;
 
 /// What is said of a topic; `None`: it is deleted.
@@ -21,7 +21,7 @@ type Word = (Topic, Option<Vec<u8>>);
 impl Writing<'_> {
     /// Brings the entries in line with the topics that changed.
     pub(super) fn follow_entries(&mut self, changed: &ViewChanges) -> Result<(), Failure> {
-        for topic in changed.topics.iter().filter(|topic| is_governed(topic.kind)) {
+        for topic in changed.topics.iter().filter(|topic| has_entry(topic.kind)) {
             let value = self.view(|view, set, _| view.in_force(set, topic))?;
             self.put_entry(topic, value.as_ref())?;
         }

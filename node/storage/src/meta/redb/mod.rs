@@ -316,6 +316,15 @@ impl MetaStore for RedbMeta {
         self.read(|view| view.named_by(repository, digest))
     }
 
+    fn parents_of<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        digest: &'a Digest,
+        limit: usize,
+    ) -> Answer<'a, Vec<Digest>> {
+        self.read(move |view| view.parents_of(repository, digest, limit))
+    }
+
     fn blob<'a>(&'a self, repository: &'a RepositoryName, digest: &'a Digest) -> Answer<'a, Option<BlobRow>> {
         self.read(|view| view.blob(repository, digest))
     }

@@ -156,6 +156,21 @@ impl View {
         Digest::from_key(&parent).map(Some).ok_or_else(|| parents.damaged(&key, "the digest can't be read"))
     }
 
+    pub(super) fn parents_of(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        limit: usize,
+    ) -> Result<Vec<Digest>, Failure> {
+        let Some(at) = self.named(repository)?.filter(|_| limit > 0) else { return Ok(Vec::new()) };
+        let (parents, prefix, mut found) = (self.parents()?, tables::item(&at, digest), Vec::new());
+        parents.scan(&prefix, None, |by, _| {
+            found.push(Digest::from_key(by).ok_or_else(|| parents.damaged(&prefix, "the digest can't be read"))?);
+            Ok(found.len() < limit)
+        })?;
+        Ok(found)
+    }
+
     pub(super) fn blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<BlobRow>, Failure> {
         let Some(at) = self.named(repository)? else { return Ok(None) };
         if !self.links()?.has(&tables::item(&at, digest))? {

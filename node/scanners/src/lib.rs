@@ -1,0 +1,1 @@
+//! Vulnerability scanners: Trivy as a child process, and the formats of reports.

@@ -1,0 +1,95 @@
+//! Denied digests, held tags and the sites that scan, as the book keeps them. Copies share what neither has changed.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use protocol::record::governed::{HeldTag, ScanEpoch};
+use protocol::record::value::Value;
+use protocol::record::{RecordKey, RecordKind, ScopeId};
+use protocol::{Digest, RepositoryName, Tag};
+
+type HeldTags = BTreeMap<(RepositoryName, Tag), HeldTag>;
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub struct SecurityEntries {
+    denied: Arc<HashMap<Digest, Arc<str>>>,
+    held: BTreeMap<ScopeId, Arc<HeldTags>>,
+    epochs: BTreeMap<ScopeId, Arc<BTreeMap<String, ScanEpoch>>>,
+}
+
+/// Sets or removes one value of a project.
+fn assign<K: Ord + Clone, V: Clone>(
+    all: &mut BTreeMap<ScopeId, Arc<BTreeMap<K, V>>>,
+    scope: ScopeId,
+    key: K,
+    value: Option<V>,
+) {
+    let of_project = Arc::make_mut(all.entry(scope).or_default());
+    match value {
+        Some(value) => drop(of_project.insert(key, value)),
+        None => drop(of_project.remove(&key)),
+    }
+    if of_project.is_empty() {
+        all.remove(&scope);
+    }
+}
+
+impl SecurityEntries {
+    /// Takes in what is in force of a topic. `project` is `None` for the whole mesh.
+    pub(super) fn take(&mut self, kind: RecordKind, project: Option<ScopeId>, key: &RecordKey, value: Option<Value>) {
+        let text = std::str::from_utf8(key.as_bytes()).unwrap_or_default();
+        match (kind, project) {
+            (RecordKind::DENIAL, None) => {
+                let Ok(digest) = text.parse() else { return };
+                let denied = Arc::make_mut(&mut self.denied);
+                match value {
+                    Some(Value::Denial(denial)) if denial.denied => drop(denied.insert(digest, denial.reason.into())),
+                    _ => drop(denied.remove(&digest)),
+                }
+            }
+            (RecordKind::HELD_TAG, Some(scope)) => {
+                let Some(tag) = key.as_tag() else { return };
+                assign(
+                    &mut self.held,
+                    scope,
+                    tag,
+                    if let Some(Value::HeldTag(held)) = value { Some(held) } else { None },
+                );
+            }
+            (RecordKind::SCAN_EPOCH, Some(scope)) => {
+                let epoch = if let Some(Value::ScanEpoch(epoch)) = value { Some(epoch) } else { None };
+                assign(&mut self.epochs, scope, text.to_owned(), epoch);
+            }
+            _ => {}
+        }
+    }
+
+    /// The denied digests, each with its reason.
+    #[must_use]
+    pub fn denied(&self) -> &HashMap<Digest, Arc<str>> {
+        &self.denied
+    }
+
+    /// The tags of a project that wait for its gates.
+    pub fn held_tags(&self, project: &ScopeId) -> impl Iterator<Item = (&(RepositoryName, Tag), &HeldTag)> {
+        self.held.get(project).into_iter().flat_map(|held| held.iter())
+    }
+
+    /// One of them.
+    #[must_use]
+    pub fn held_tag(&self, project: &ScopeId, repository: &RepositoryName, tag: &Tag) -> Option<&HeldTag> {
+        self.held.get(project)?.get(&(repository.clone(), tag.clone()))
+    }
+
+    /// The projects that have such tags.
+    pub fn projects_with_held_tags(&self) -> impl Iterator<Item = ScopeId> {
+        self.held.keys().copied()
+    }
+
+    /// The sites that scan for a project, by the text of their node's key. Any site of the project could have written
+    /// any of them: good for sharing work, not for a gate.
+    pub fn scan_epochs(&self, project: &ScopeId) -> impl Iterator<Item = (&String, &ScanEpoch)> {
+        self.epochs.get(project).into_iter().flat_map(|epochs| epochs.iter())
+    }
+}

@@ -1,0 +1,1 @@
+//! Verification of cosign and notation signatures, without I/O.
