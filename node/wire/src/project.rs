@@ -78,6 +78,9 @@ pub struct ProjectMetadata {
     pub severity: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auto_scan: Option<String>,
+    /// Whether verdicts are also published as signed attestations.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub publish_verdicts: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auto_sbom_generation: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

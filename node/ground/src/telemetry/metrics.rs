@@ -175,6 +175,10 @@ pub struct Metrics {
     pub blobs_served: Counter,
     /// Manifests served.
     pub manifests_served: Counter,
+    /// Requests for manifests and blobs that a gate or a denial refused.
+    pub pulls_refused: Counter,
+    /// Manifests that were served although a gate objects.
+    pub pulls_warned: Counter,
     gc_runs: Counter,
     gc_freed: Counter,
     gc_freed_bytes: Counter,
@@ -246,6 +250,8 @@ impl Metrics {
             mounts: Counter::default(),
             blobs_served: Counter::default(),
             manifests_served: Counter::default(),
+            pulls_refused: Counter::default(),
+            pulls_warned: Counter::default(),
             gc_runs: Counter::default(),
             gc_freed: Counter::default(),
             gc_freed_bytes: Counter::default(),
@@ -291,6 +297,8 @@ impl Metrics {
         r.register("blob_mounts", "Blobs mounted from another repository", self.mounts.clone());
         r.register("blobs_served", "Blob downloads begun", self.blobs_served.clone());
         r.register("manifests_served", "Manifests served", self.manifests_served.clone());
+        r.register("pulls_refused", "Requests that a gate or a denied digest refused", self.pulls_refused.clone());
+        r.register("pulls_warned", "Manifests served although a gate objects", self.pulls_warned.clone());
     }
 
     fn register_upkeep(&mut self) {

@@ -22,6 +22,8 @@ pub const SPARSE: &str = "sparse";
 pub const TAG_HOME: &str = "tag_home";
 /// Where the vulnerabilities that are not counted are kept, as JSON. Has a way of its own and is none of the names.
 pub const ALLOWLIST: &str = "cve_allowlist";
+/// Where the id of the project's scanner is kept. It is none of the names either.
+pub const SCANNER: &str = "scanner_id";
 
 /// What one name may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,71 +39,31 @@ enum Holds {
     Site,
 }
 
-/// Whether something here obeys what is set.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Obeyed {
-    Yes,
-    /// No. It is kept all the same: clients send it with every project, and by itself it holds nothing back.
-    Kept,
-    /// No, and whoever switched it on would rely on it. Why it can't be.
-    No(&'static str),
-}
-
-const SIGNED: &str = "this node does not check signatures, so unsigned images would still be pulled";
-const SCANNED: &str = "this node does not scan images, so vulnerable ones would still be pulled";
-const MADE: &str = "this node does not generate SBOMs";
-
-const NAMES: [(&str, Holds, Obeyed); 22] = [
-    (PUBLIC, Holds::Flag, Obeyed::Yes),
-    (SPARSE, Holds::Flag, Obeyed::Yes),
-    (TAG_HOME, Holds::Site, Obeyed::Yes),
-    ("enable_content_trust", Holds::Flag, Obeyed::No(SIGNED)),
-    ("enable_content_trust_cosign", Holds::Flag, Obeyed::No(SIGNED)),
-    ("auto_sbom_generation", Holds::Flag, Obeyed::No(MADE)),
-    ("prevent_vul", Holds::Flag, Obeyed::No(SCANNED)),
-    ("auto_scan", Holds::Flag, Obeyed::Kept),
-    ("reuse_sys_cve_allowlist", Holds::Flag, Obeyed::Kept),
-    ("proxy_cache_local_on_not_found", Holds::Flag, Obeyed::Yes),
-    ("proxy_referrer_api", Holds::Flag, Obeyed::Yes),
-    ("severity", Holds::Severity, Obeyed::Kept),
-    ("proxy_speed_kb", Holds::Number, Obeyed::Yes),
-    ("max_upstream_conn", Holds::Count, Obeyed::Yes),
-    ("proxy_cache_filter_pattern", Holds::OfProxy, Obeyed::Yes),
-    ("proxy_cache_filter_kind", Holds::OfProxy, Obeyed::Yes),
-    ("proxy_cache_deny_pattern", Holds::OfProxy, Obeyed::Yes),
-    ("proxy_cache_freshness", Holds::OfProxy, Obeyed::Yes),
-    ("proxy_cache_immutable_tags", Holds::OfProxy, Obeyed::Yes),
-    ("proxy_cache_platforms", Holds::OfProxy, Obeyed::Yes),
-    ("proxy_cache_pins", Holds::OfProxy, Obeyed::Yes),
-    ("proxy_cache_bytes", Holds::OfProxy, Obeyed::Yes),
+const NAMES: [(&str, Holds); 23] = [
+    (PUBLIC, Holds::Flag),
+    (SPARSE, Holds::Flag),
+    (TAG_HOME, Holds::Site),
+    ("enable_content_trust", Holds::Flag),
+    ("enable_content_trust_cosign", Holds::Flag),
+    ("auto_sbom_generation", Holds::Flag),
+    ("prevent_vul", Holds::Flag),
+    ("auto_scan", Holds::Flag),
+    ("publish_verdicts", Holds::Flag),
+    ("reuse_sys_cve_allowlist", Holds::Flag),
+    ("proxy_cache_local_on_not_found", Holds::Flag),
+    ("proxy_referrer_api", Holds::Flag),
+    ("severity", Holds::Severity),
+    ("proxy_speed_kb", Holds::Number),
+    ("max_upstream_conn", Holds::Count),
+    ("proxy_cache_filter_pattern", Holds::OfProxy),
+    ("proxy_cache_filter_kind", Holds::OfProxy),
+    ("proxy_cache_deny_pattern", Holds::OfProxy),
+    ("proxy_cache_freshness", Holds::OfProxy),
+    ("proxy_cache_immutable_tags", Holds::OfProxy),
+    ("proxy_cache_platforms", Holds::OfProxy),
+    ("proxy_cache_pins", Holds::OfProxy),
+    ("proxy_cache_bytes", Holds::OfProxy),
 ];
-
-/// Why a switch can't be set so; `None`: something obeys it, or nobody would rely on it.
-#[must_use]
-pub fn unobeyed(name: &str, value: &str) -> Option<&'static str> {
-    let (_, _, obeyed) = NAMES.iter().find(|(known, ..)| *known == name)?;
-    match obeyed {
-        Obeyed::No(why) if value == "true" => Some(why),
-        Obeyed::No(_) | Obeyed::Yes | Obeyed::Kept => None,
-    }
-}
-
-/// Refuses to switch on what nothing here obeys. What is on already may be said again: clients send a project back whole.
-///
-/// # Errors
-/// [`DirectoryError::Invalid`] with the reason.
-pub(super) fn check_obeyed<'a>(
-    before: Option<&Metadata>,
-    set: impl Iterator<Item = (&'a String, &'a String)>,
-) -> Result<(), DirectoryError> {
-    for (name, value) in set {
-        let is_on = before.and_then(|before| before.get(name)) == Some(value);
-        if let Some(why) = unobeyed(name, value).filter(|_| !is_on) {
-            return Err(DirectoryError::Invalid(format!("{name} can't be switched on: {why}")));
-        }
-    }
-    Ok(())
-}
 
 fn flag(text: &str) -> Option<bool> {
     match text {
@@ -116,7 +78,7 @@ fn flag(text: &str) -> Option<bool> {
 /// # Errors
 /// [`DirectoryError::Invalid`] for a name there is not, and for what it can't hold.
 pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
-    let Some((_, holds, _)) = NAMES.iter().find(|(known, ..)| *known == name) else {
+    let Some((_, holds)) = NAMES.iter().find(|(known, ..)| *known == name) else {
         return Err(DirectoryError::Invalid(format!("{name} is not a project setting")));
     };
     let number = || value.parse::<i32>().ok();
@@ -170,10 +132,6 @@ impl ProjectChange {
         }
         Ok(())
     }
-
-    fn check_obeyed(&self, before: Option<&Metadata>) -> Result<(), DirectoryError> {
-        check_obeyed(before, self.metadata.iter().filter_map(|(name, value)| Some((name, value.as_ref()?))))
-    }
 }
 
 impl Registry {
@@ -198,7 +156,6 @@ impl Registry {
             if all(&project.settings).contains_key(name) {
                 return Err(DirectoryError::Exists(name.to_owned()));
             }
-            change.check_obeyed(None)?;
             draft.change_project(permit.name(), &change)
         };
         self.directory.change(&act, decide).await
@@ -218,7 +175,6 @@ impl Registry {
         let act = self.act(permit.actor(), request);
         let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
-            change.check_obeyed(draft.book.project(permit.name()).map(|project| &project.settings.metadata))?;
             draft.change_project(permit.name(), &change)
         };
         self.directory.change(&act, decide).await
@@ -288,33 +244,34 @@ mod tests {
         ("proxy_cache_bytes", "1GiB"),
     ];
 
+    /// Read by gates and scanning, whose tests switch them on.
+    const OF_SECURITY: [&str; 8] = [
+        "enable_content_trust",
+        "enable_content_trust_cosign",
+        "prevent_vul",
+        "severity",
+        "reuse_sys_cve_allowlist",
+        "auto_scan",
+        "auto_sbom_generation",
+        "publish_verdicts",
+    ];
+
     #[test]
-    fn each_name_has_a_reader_or_can_not_be_switched_on() {
-        for (name, holds, obeyed) in NAMES {
+    fn each_name_has_a_reader() {
+        for (name, _) in NAMES.into_iter().filter(|(name, _)| !OF_SECURITY.contains(name)) {
             let mut settings = ProjectSettings::new(protocol::Timestamp(1), false, false);
-            match obeyed {
-                Obeyed::No(_) => {
-                    let on = Metadata::from([(name.to_owned(), "true".to_owned())]);
-                    assert!(check_obeyed(None, on.iter()).unwrap_err().to_string().starts_with(name));
-                    assert!(check_obeyed(Some(&on), on.iter()).is_ok(), "{name}: what is on may be said again");
-                    assert!(holds == Holds::Flag && unobeyed(name, "false").is_none(), "{name}");
-                }
-                // What they say a check would be, where there is none.
-                Obeyed::Kept => assert!(["auto_scan", "severity", "reuse_sys_cve_allowlist"].contains(&name), "{name}"),
-                Obeyed::Yes if [PUBLIC, SPARSE, TAG_HOME].contains(&name) => {
-                    let mut change = ProjectChange::default();
-                    change.set(name, Some("true")).unwrap();
-                    assert!(change.metadata.is_empty(), "{name} is part of the settings themselves");
-                }
-                Obeyed::Yes => {
-                    let (_, value) = SET.iter().find(|(known, _)| *known == name).expect("a value, and who reads it");
-                    settings.metadata.insert(crate::directory::UPSTREAMS.into(), "1".into());
-                    settings.metadata.insert("proxy_cache_filter_pattern".into(), "a".into());
-                    let before = ProxySettings::of(&settings);
-                    settings.metadata.insert(name.into(), normal(name, value).unwrap());
-                    assert_ne!(ProxySettings::of(&settings), before, "{name} changes nothing");
-                }
+            if [PUBLIC, SPARSE, TAG_HOME].contains(&name) {
+                let mut change = ProjectChange::default();
+                change.set(name, Some("true")).unwrap();
+                assert!(change.metadata.is_empty(), "{name} is part of the settings themselves");
+                continue;
             }
+            let (_, value) = SET.iter().find(|(known, _)| *known == name).expect("a value, and who reads it");
+            settings.metadata.insert(crate::directory::UPSTREAMS.into(), "1".into());
+            settings.metadata.insert("proxy_cache_filter_pattern".into(), "a".into());
+            let before = ProxySettings::of(&settings);
+            settings.metadata.insert(name.into(), normal(name, value).unwrap());
+            assert_ne!(ProxySettings::of(&settings), before, "{name} changes nothing");
         }
     }
 
@@ -327,7 +284,7 @@ mod tests {
     #[test]
     fn every_name_of_proxies_can_be_set() {
         for name in crate::directory::OF_PROXIES {
-            assert!(NAMES.contains(&(name, Holds::OfProxy, Obeyed::Yes)), "{name}");
+            assert!(NAMES.contains(&(name, Holds::OfProxy)), "{name}");
         }
     }
 

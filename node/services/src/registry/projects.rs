@@ -119,7 +119,6 @@ impl Registry {
         new: NewProject,
         request: &Arc<str>,
     ) -> Result<Arc<ProjectEntry>, DirectoryError> {
-        super::metadata::check_obeyed(None, new.metadata.iter())?;
         let act = self.act(permit.actor(), request);
         self.make_project(&act, new, permit.owner()).await
     }
