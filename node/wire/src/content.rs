@@ -158,6 +158,12 @@ pub struct NativeReportSummary {
     pub complete_percent: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scanner: Option<Scanner>,
+    /// The site that scanned. Harbor has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+    /// The time of the vulnerability database for which the findings hold. Harbor has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub database_time: Option<Time>,
 }
 
 /// The number of vulnerabilities by severity.
