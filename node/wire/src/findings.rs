@@ -16,7 +16,7 @@ pub struct SecuritySummary {
     pub unknown_cnt: i64,
     pub total_vuls: i64,
     pub fixable_cnt: i64,
-    /// The images that have a verdict.
+    /// The artifacts that have a verdict. An index counts once.
     pub scanned_cnt: i64,
     pub total_artifact: i64,
     /// The findings that are counted, but that no search finds: their verdict or the index has no room for them.
@@ -67,7 +67,7 @@ pub struct VulnerabilityItem {
     pub package: String,
     pub version: String,
     pub fixed_version: String,
-    /// Empty unless the image's full report is at this site.
+    /// Empty if the image's full report can't be had in time.
     pub desc: String,
     pub links: Vec<String>,
     /// When it was first seen in this image.

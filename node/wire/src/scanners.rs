@@ -65,10 +65,11 @@ pub struct ScannerRegistrationReq {
     pub disabled: Option<bool>,
     /// The site that uses it. Empty: every authority.
     pub site: Option<String>,
+    /// Whether projects use it unless they choose another.
+    pub is_default: Option<bool>,
     /// In a ping: the stored scanner to try. Otherwise ignored.
     pub id: Option<i64>,
     pub uuid: Option<Ignored>,
-    pub is_default: Option<Ignored>,
     pub built_in: Option<Ignored>,
     pub create_time: Option<Ignored>,
     pub update_time: Option<Ignored>,
