@@ -82,7 +82,7 @@ stage_clippy() { cargo clippy --quiet --workspace --all-targets -- -D warnings; 
 
 stage_doc() {
     RUSTDOCFLAGS="-D warnings" cargo doc --quiet --workspace --no-deps --document-private-items &&
-        cargo test --quiet --workspace --doc
+        cargo test --quiet --workspace --doc | sed -E '/^(running 0 tests|test result: ok\. 0 passed; .*)?$/d'
 }
 
 stage_deny() {
