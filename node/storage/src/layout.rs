@@ -6,6 +6,8 @@ pub const METADATA: &str = "meta.redb";
 pub const LOCK: &str = "lock";
 /// The history of the node's figures.
 pub const SERIES: &str = "series";
+/// The scanner's databases and working folders.
+pub const SCANNER: &str = "scanner";
 /// The metadata's name until a restore is complete. No node starts in a directory that has it.
 pub const UNFINISHED_RESTORE: &str = "unfinished-restore";
 /// What file systems put into an empty directory.
@@ -23,7 +25,7 @@ pub enum InBackup {
 }
 
 /// What a node has in its data directory, up to the first dot of the name.
-pub const ENTRIES: [(&str, InBackup); 17] = [
+pub const ENTRIES: [(&str, InBackup); 18] = [
     ("identity", InBackup::AsFound),
     ("caches", InBackup::AsFound),
     ("logins", InBackup::AsFound),
@@ -42,6 +44,7 @@ pub const ENTRIES: [(&str, InBackup); 17] = [
     ("earlier", InBackup::LeftOut),
     ("ballast", InBackup::LeftOut),
     (SERIES, InBackup::LeftOut),
+    (SCANNER, InBackup::LeftOut),
 ];
 
 /// What a back-up does with this name; `None`: no node makes such a file.

@@ -25,6 +25,7 @@ pub mod overview;
 pub mod people;
 pub mod project;
 pub mod registry;
+pub mod scanning;
 pub mod settings;
 pub mod sites;
 pub mod system;

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::deleted::HoldTotals;
+use crate::scanning::ScanningStatus;
 
 // How the ailments begin that a site tells others. Other versions read them, so they stay as they are.
 pub(crate) const READ_ONLY: &str = "read-only: ";
@@ -51,8 +52,10 @@ pub struct NodeStatus {
     /// Projects that were deleted with pushes that the deleting site had not seen.
     #[serde(default)]
     pub deleted_unseen: Vec<String>,
-    /// The number of projects that set `auto_scan`. This node scans no images.
+    /// The number of projects that ask for scans while no site is known to scan for them.
     pub unscanned: u64,
+    #[serde(default)]
+    pub scanning: ScanningStatus,
     /// A reverse proxy that does not report whether clients use HTTPS.
     pub silent_proxy: Option<IpAddr>,
 }

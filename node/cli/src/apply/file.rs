@@ -33,6 +33,8 @@ struct Settings {
     project_creation_restriction: Option<String>,
     read_only: Option<bool>,
     self_registration: Option<bool>,
+    scanner_database: Option<String>,
+    scanner_java_database: Option<String>,
     token_expiration: Option<i64>,
     robot_token_duration: Option<i64>,
     robot_name_prefix: Option<String>,

@@ -23,6 +23,7 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigError> {
     check.storage(config);
     check.times(config);
     check.limits(config);
+    check.scan(config);
     check.log(config);
     check.errors
 }
@@ -238,6 +239,20 @@ impl Check<'_> {
         if auth.token_ttl.0 > MAX_TOKEN_TTL {
             self.refuse("auth.token_ttl", format!("takes at most {}", Period(MAX_TOKEN_TTL)), None);
         }
+    }
+
+    fn scan(&mut self, config: &Config) {
+        let scan = &config.scan;
+        if scan.trivy.is_empty() {
+            self.refuse("scan.trivy", "is empty", Some("give a name or a path, or \"off\""));
+        }
+        if !(1..=64).contains(&scan.at_once) {
+            self.refuse("scan.at_once", "takes a number from 1 to 64", None);
+        }
+        self.period("scan.timeout", scan.timeout);
+        self.size("scan.memory", scan.memory);
+        self.size("scan.disk", scan.disk);
+        self.period("scan.turn", scan.turn);
     }
 
     fn limits(&mut self, config: &Config) {

@@ -13,6 +13,7 @@ pub mod load;
 pub mod origin;
 pub mod read;
 pub mod reference;
+mod scan;
 pub mod text;
 mod units;
 
@@ -28,6 +29,7 @@ pub use acme::AcmeConfig;
 pub use check::is_loopback;
 pub use host::{HostPattern, NoHost};
 pub use in_force::KeyOrigins;
+pub use scan::ScanConfig;
 pub use units::{ByteSize, Period};
 
 /// The whole configuration of a node.
@@ -42,6 +44,8 @@ pub struct Config {
     pub gc: Gc,
     /// Scrub: re-reading all stored blobs to detect corruption.
     pub scrub: Scrub,
+    /// Vulnerability scans at this site.
+    pub scan: ScanConfig,
     /// Projects.
     pub projects: Projects,
     /// Lifetimes of tokens and cached credentials.

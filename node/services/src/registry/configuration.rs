@@ -41,6 +41,8 @@ enum Range {
     Prefix,
     /// Types of entries of the audit log, with commas between them.
     EventTypes,
+    /// `REPOSITORY:TAG` in this registry, or nothing.
+    Artifact,
 }
 
 struct Item {
@@ -84,7 +86,7 @@ const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the f
 const YEAR: i64 = 365 * 24 * 60;
 
 /// All there are, by name.
-const ITEMS: [Item; 54] = [
+const ITEMS: [Item; 56] = [
     none("audit_log_forward_endpoint"),
     item("auth_mode", Default::Text("db_auth"), Range::Fixed),
     item("banner_message", Default::Text(""), Range::Text(4096)),
@@ -130,6 +132,8 @@ const ITEMS: [Item; 54] = [
     item(READ_ONLY, Default::Flag(false), Range::Flag),
     item("robot_name_prefix", Default::Text(crate::auth::ROBOT_PREFIX), Range::Prefix),
     item("robot_token_duration", Default::Number(30), Range::Number(1, 36_500)),
+    item("scanner_database", Default::Text(""), Range::Artifact),
+    item("scanner_java_database", Default::Text(""), Range::Artifact),
     item("scanner_skip_update_pulltime", Default::Flag(false), Range::Flag),
     item("self_registration", Default::Flag(false), Range::Flag),
     item("session_timeout", Default::Number(60), Range::Number(1, YEAR)),
@@ -197,6 +201,7 @@ impl Item {
             | Range::Bytes
             | Range::Text(_)
             | Range::Prefix
+            | Range::Artifact
             | Range::EventTypes => {
                 let set = book.configured(self.name).and_then(|text| serde_json::from_str(text).ok());
                 // What another version wrote and this one does not know is not obeyed.
@@ -234,12 +239,22 @@ impl Range {
                 let good = value.as_str().is_some_and(|t| !t.is_empty() && t.len() <= 64 && t.chars().all(plain));
                 unless(good, "it must be 1 to 64 letters, digits and $ . _ - @ ! #")
             }
+            Self::Artifact => {
+                let good = value.as_str().is_some_and(|text| text.is_empty() || tagged_artifact(text).is_some());
+                unless(good, "it must be PROJECT/REPOSITORY:TAG in this registry, such as ghcr/aquasecurity/trivy-db:2")
+            }
             Self::EventTypes => match value.as_str() {
                 Some(text) => unknown_type(text).map(|name| format!("there is no type {name}")),
                 None => Some("it must be text".into()),
             },
         }
     }
+}
+
+/// Reads `REPOSITORY:TAG`.
+pub(super) fn tagged_artifact(text: &str) -> Option<(protocol::RepositoryName, protocol::Tag)> {
+    let (repository, tag) = text.rsplit_once(':')?;
+    Some((repository.parse().ok()?, tag.parse().ok()?))
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
@@ -374,7 +389,7 @@ mod tests {
     }
 
     /// Who obeys each item that can be set. Those of system.rs and the days of a robot are for clients to read.
-    const READERS: [(&str, &str); 13] = [
+    const READERS: [(&str, &str); 15] = [
         ("banner_message", include_str!("../../../src/http/api/system.rs")),
         (EVENTS_OFF, "obey_configuration"),
         ("notification_enable", "allows webhooks, of which none can be made"),
@@ -383,6 +398,8 @@ mod tests {
         (READ_ONLY, "is_read_only"),
         ("robot_name_prefix", include_str!("../auth/authenticator.rs")),
         ("robot_token_duration", include_str!("../../../wire/src/settings.rs")),
+        ("scanner_database", "is read by the scanning"),
+        ("scanner_java_database", "is read by the scanning"),
         ("scanner_skip_update_pulltime", "is about scanners, of which none can be added"),
         ("self_registration", include_str!("../policy/accounts.rs")),
         ("session_timeout", include_str!("../auth/authenticator.rs")),

@@ -141,6 +141,7 @@ impl Upkeep {
             held: Default::default(),
             deleted_unseen: Vec::new(),
             unscanned: 0,
+            scanning: wire::scanning::ScanningStatus::default(),
             silent_proxy: None,
         })
     }

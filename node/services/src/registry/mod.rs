@@ -44,6 +44,7 @@ mod referrers;
 mod remote;
 mod repeated;
 mod robots;
+pub mod scanning;
 pub mod security;
 mod shelf;
 mod statistics;

@@ -29,6 +29,7 @@ pub fn healthy() -> Status {
         held: Default::default(),
         deleted_unseen: Vec::new(),
         unscanned: 0,
+        scanning: wire::scanning::ScanningStatus::default(),
         silent_proxy: None,
     }
 }
