@@ -28,6 +28,7 @@ pub mod project;
 pub mod registry;
 pub mod security;
 pub mod scanners;
+pub mod scanning;
 pub mod settings;
 pub mod sites;
 pub mod system;
