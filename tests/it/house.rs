@@ -35,7 +35,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("node/scanners", &["protocol", "ground"]),
     ("node/services", &["protocol", "mesh", "wire", "ground", "storage", "signatures", "scanners"]),
     ("node/cli", &["protocol", "mesh", "wire", "ground", "storage", "services"]),
-    ("node", &["protocol", "mesh", "wire", "ground", "storage", "services", "cli"]),
+    ("node", &["protocol", "mesh", "wire", "ground", "storage", "signatures", "services", "cli"]),
     ("simulations", &["protocol"]),
     ("tests", &["protocol", "mesh", "node", "simulations"]),
 ];
