@@ -37,6 +37,7 @@ pub mod reference;
 mod robot;
 mod role;
 mod secret;
+mod security;
 mod serve;
 mod settings;
 mod status;
@@ -247,6 +248,9 @@ enum Command {
     Quota(quota::Quotas),
     /// Show the number of projects and repositories, and the storage used.
     Statistics,
+    Signatures(security::Signatures),
+    Held(security::Held),
+    Deny(security::Deny),
     /// Explain an access decision or a pull.
     #[command(subcommand)]
     Why(why::Why),
@@ -388,6 +392,9 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Statistics => content::statistics(session),
         Command::Wait(wait) => wait.run(session),
         Command::Why(why) => why.run(session),
+        Command::Signatures(signatures) => signatures.run(session),
+        Command::Held(held) => held.run(session),
+        Command::Deny(deny) => deny.run(session),
         Command::Apply(apply) => apply.run(session),
         Command::Login(login) => login.run(session),
         Command::Logout(logout) => logout.run(session),

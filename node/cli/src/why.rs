@@ -11,7 +11,7 @@ use super::exit::Exit;
 use super::failure::Failure;
 use super::plain::line;
 use super::prefetch;
-use super::transport::{API, image, segment};
+use super::transport::{API, segment};
 use super::typed::{Field, listing, or_empty};
 use super::words::period;
 
@@ -30,7 +30,7 @@ pub(super) enum Act {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Why {
-    /// Show whether an account may pull, push or delete an image, and each rule checked. Exits with 4 if it may not.
+    /// Show whether an account may pull, push or delete an image, and each rule and gate checked. Exits with 4 if it may not.
     Denied {
         /// PROJECT/REPOSITORY, with or without :TAG or @DIGEST.
         image: String,
@@ -70,9 +70,7 @@ impl Why {
             Act::Push => "push",
             Act::Delete => "delete",
         };
-        // A tag or digest changes nothing about who may: the repository decides.
-        let of = image(name).map_or(name.as_str(), |(of, _)| of);
-        let mut path = format!("{API}/mesh/why?action={action}&image={}", segment(of));
+        let mut path = format!("{API}/mesh/why?action={action}&image={}", segment(name));
         if let Some(principal) = principal {
             path.push_str(&format!("&principal={}", segment(principal)));
         }
@@ -116,7 +114,7 @@ mod tests {
     #[test]
     fn the_node_is_asked_about_a_repository_and_a_principal() {
         let why = Why::Denied { image: "team/a:v1".into(), principal: Some("robot$team+ci".into()), action: Act::Push };
-        assert_eq!(why.path(), "/api/v2.0/mesh/why?action=push&image=team%2Fa&principal=robot%24team%2Bci");
+        assert_eq!(why.path(), "/api/v2.0/mesh/why?action=push&image=team%2Fa%3Av1&principal=robot%24team%2Bci");
         let why = Why::Denied { image: "team/a".into(), principal: None, action: Act::Pull };
         assert_eq!(why.path(), "/api/v2.0/mesh/why?action=pull&image=team%2Fa");
     }

@@ -68,6 +68,10 @@ impl Node {
         self.until_stopped("projects that were made twice", Arc::clone(&self.twins).follow());
         let registry = self.registry.clone();
         self.until_stopped("changes requested by stolen sites", async move { registry.follow_thefts().await });
+        let registry = self.registry.clone();
+        self.until_stopped("signatures", async move { registry.follow_signatures().await });
+        let registry = self.registry.clone();
+        self.until_stopped("held tags", async move { registry.follow_held_tags().await });
         let (site, names) = (Arc::clone(&self.site), config.mesh.names());
         self.until_stopped("names of sites", async move { site.follow_names(&RealNetwork, &names).await });
         let site = Arc::clone(&self.site);

@@ -9,8 +9,8 @@ use crate::failure::{Code, Failure};
 use crate::governed::{Collection, kinds, preset};
 use crate::role::{pairs, words_of};
 use crate::transport::raw;
-use services::directory::origin;
-use services::registry::governed::{FieldInput, FieldSpec, KindSpec};
+use services::directory::{DirectoryError, origin};
+use services::registry::governed::{FieldInput, FieldSpec, KindSpec, read_date, read_period, show_date, show_period};
 
 fn fields_of(spec: &KindSpec) -> impl Iterator<Item = &FieldSpec> {
     spec.commands.iter().flat_map(|commands| commands.fields)
@@ -25,13 +25,28 @@ pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failur
     }
     for field in fields_of(spec) {
         let Some(Value::String(text)) = item.get_mut(field.key) else { continue };
-        if field.input == FieldInput::RegistryUrl {
-            *text = origin(text).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
-        } else if field.input == FieldInput::TextFile {
-            *text = text.trim().to_owned();
-        }
+        *text = as_shown(field, text).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
     }
     body(spec, &item).map(|_| item)
+}
+
+/// A text as the node will show it.
+fn as_shown(field: &FieldSpec, text: &str) -> Result<String, DirectoryError> {
+    Ok(match field.input {
+        FieldInput::RegistryUrl => origin(text)?,
+        FieldInput::TextFile => text.trim().to_owned(),
+        FieldInput::Word(_) => text.to_ascii_lowercase(),
+        FieldInput::Period => show_period(read_period(field.key, text)?),
+        FieldInput::Date => show_date(read_date(field.key, text)?),
+        FieldInput::Text(_)
+        | FieldInput::Set(_)
+        | FieldInput::Switch
+        | FieldInput::Count
+        | FieldInput::Bytes
+        | FieldInput::Permissions
+        | FieldInput::Login
+        | FieldInput::Secret => text.to_owned(),
+    })
 }
 
 /// The node's items in a project, or in the system, for the kinds that the file mentions there.
@@ -57,7 +72,12 @@ pub(super) fn current(node: &Connection, desired: &Desired, project: Option<&str
 /// A field of an answer as a file would have it. An absent field has its default.
 fn shown(input: FieldInput, value: &Value) -> Option<Value> {
     Some(match input {
-        FieldInput::Text(_) | FieldInput::TextFile | FieldInput::RegistryUrl => json!(raw(value, "")),
+        FieldInput::Text(_)
+        | FieldInput::TextFile
+        | FieldInput::RegistryUrl
+        | FieldInput::Word(_)
+        | FieldInput::Period
+        | FieldInput::Date => json!(raw(value, "")),
         FieldInput::Set(_) => json!(value.as_array().cloned().unwrap_or_default()),
         FieldInput::Switch => json!(*value == true),
         FieldInput::Count | FieldInput::Bytes => json!(value.as_u64().unwrap_or_default()),

@@ -179,7 +179,14 @@ fn value<'de, A: MapAccess<'de>>(input: FieldInput, map: &mut A) -> Result<Value
         FieldInput::Switch => json!(map.next_value::<Option<bool>>()?),
         FieldInput::Count => json!(map.next_value::<Option<u32>>()?),
         FieldInput::Bytes => json!(map.next_value::<Option<u64>>()?),
+        // TOML hands a date without quotes over as a map of one text, and a period of 0 may be a number.
+        FieldInput::Period | FieldInput::Date => match map.next_value()? {
+            Value::Object(date) if date.len() == 1 => date.into_iter().next().map_or(Value::Null, |(_, text)| text),
+            text @ (Value::String(_) | Value::Null) => text,
+            other => other.to_string().into(),
+        },
         FieldInput::Text(_)
+        | FieldInput::Word(_)
         | FieldInput::TextFile
         | FieldInput::RegistryUrl
         | FieldInput::Login

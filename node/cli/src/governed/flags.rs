@@ -2,11 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use protocol::record::RecordKind;
 use serde_json::{Value, json};
 
 use crate::connection::unreadable;
 use crate::failure::Failure;
+use crate::security::dry_run;
 use crate::{quota, role, secret};
 use services::registry::governed::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec};
 
@@ -35,6 +38,7 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
         Some(verb("edit", routes.update).arg(name()).arg(rename).args(editable)),
         commands.ping.map(|help| Command::new("ping").about(help).arg(name())),
         routes.delete.map(|delete| verb("delete", delete).arg(name())),
+        (spec.record == RecordKind::GATE).then(dry_run::command),
     ];
     let command = Command::new(word).about(commands.about).subcommands(verbs.into_iter().flatten());
     let command = command.subcommand_required(true).arg_required_else_help(true);
@@ -81,6 +85,9 @@ fn flags(field: &FieldSpec) -> Vec<Arg> {
     let flag = |placeholder| option(field.flag, placeholder).help(field.help);
     let flag = match field.input {
         FieldInput::Text(placeholder) => flag(placeholder),
+        FieldInput::Word(words) => flag("WORD").value_parser(PossibleValuesParser::new(words)).ignore_case(true),
+        FieldInput::Period => flag("PERIOD"),
+        FieldInput::Date => flag("DATE"),
         FieldInput::Set(placeholder) => flag(placeholder).action(ArgAction::Append),
         FieldInput::TextFile | FieldInput::Secret => flag("FILE").value_parser(value_parser!(PathBuf)),
         FieldInput::Switch => {
@@ -115,7 +122,7 @@ pub(super) fn read(field: &FieldSpec, arguments: &ArgMatches, creates: bool, bod
     let texts = || arguments.get_many::<String>(id).into_iter().flatten().cloned().collect::<Vec<_>>();
     let file = |id| arguments.get_one::<PathBuf>(id).map(PathBuf::as_path);
     body[field.key] = match field.input {
-        FieldInput::Text(_) => json!(text(arguments, id)),
+        FieldInput::Text(_) | FieldInput::Word(_) | FieldInput::Period | FieldInput::Date => json!(text(arguments, id)),
         FieldInput::Set(_) => json!(texts()),
         FieldInput::TextFile => json!(file(id).map(file_text).transpose()?),
         FieldInput::Switch => json!(arguments.get_one::<bool>(id)),

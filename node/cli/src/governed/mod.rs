@@ -12,6 +12,7 @@ use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::security::dry_run;
 use flags::{NAME, PRESET, PROJECT, RENAME, text};
 use services::registry::governed::{FieldInput, GOVERNED_KINDS, ItemPreset, KindCommands, KindSpec};
 
@@ -92,6 +93,9 @@ impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
     }
 
     pub(crate) fn run_at(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
+        if self.verb == dry_run::VERB {
+            return dry_run::run(session, node, self.project.as_deref(), &self.arguments);
+        }
         let items = Collection::open(node, self.spec, self.project.as_deref())?;
         let name = text(&self.arguments, NAME).or(text(&self.arguments, PRESET)).unwrap_or_default();
         match self.verb.as_str() {

@@ -52,6 +52,7 @@ pub use entry::{GroupEntry, LabelEntry, NamedValue, ProjectEntry, RobotEntry, Ro
 pub use expression::Expression;
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
 pub use login_at::SiteSelector;
+pub(crate) use people::check_pattern;
 use people::verifier_name;
 pub use people::{Profile, USER_ADMIN, may_name_a_person};
 pub use presets::{KINDS, PRESETS, PublicRegistry};

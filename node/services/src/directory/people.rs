@@ -466,7 +466,7 @@ fn check_group(name: &str, origin: u8, dn: &str) -> Result<(), DirectoryError> {
 }
 
 /// A pattern over repositories: `*` stands for any part of one path component, `**` for any number of them.
-pub(super) fn check_pattern(pattern: &str) -> Result<(), DirectoryError> {
+pub(crate) fn check_pattern(pattern: &str) -> Result<(), DirectoryError> {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-/*".contains(c);
     if pattern.is_empty() || pattern.len() > 255 || !pattern.chars().all(good) || pattern.matches('*').count() > 8 {
         return Err(DirectoryError::Invalid(

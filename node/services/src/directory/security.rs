@@ -4,9 +4,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use protocol::record::governed::{HeldTag, ScanEpoch};
-use protocol::record::value::Value;
+use protocol::record::value::{Denial, Value};
 use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::{Digest, RepositoryName, Tag};
+
+use super::draft::{DirectoryDraft, Told};
+use super::{DirectoryError, Wording};
+use storage::meta::GovernedKind;
+
+/// The most denied digests.
+const MAX_DENIED: usize = 10_000;
 
 type HeldTags = BTreeMap<(RepositoryName, Tag), HeldTag>;
 
@@ -67,12 +74,15 @@ impl SecurityEntries {
 
     /// The denied digests, each with its reason.
     #[must_use]
-    pub fn denied(&self) -> &HashMap<Digest, Arc<str>> {
+    pub const fn denied(&self) -> &Arc<HashMap<Digest, Arc<str>>> {
         &self.denied
     }
 
     /// The tags of a project that wait for its gates.
-    pub fn held_tags(&self, project: &ScopeId) -> impl Iterator<Item = (&(RepositoryName, Tag), &HeldTag)> {
+    pub fn held_tags<'a>(
+        &'a self,
+        project: &ScopeId,
+    ) -> impl Iterator<Item = (&'a (RepositoryName, Tag), &'a HeldTag)> + use<'a> {
         self.held.get(project).into_iter().flat_map(|held| held.iter())
     }
 
@@ -91,5 +101,29 @@ impl SecurityEntries {
     /// any of them: good for sharing work, not for a gate.
     pub fn scan_epochs(&self, project: &ScopeId) -> impl Iterator<Item = (&String, &ScanEpoch)> {
         self.epochs.get(project).into_iter().flat_map(|epochs| epochs.iter())
+    }
+}
+
+impl DirectoryDraft<'_> {
+    /// Denies a digest in the whole mesh; without a reason, lifts that.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`] for lifting what is not denied; a bad reason; the limit.
+    pub(crate) fn deny(&mut self, digest: &Digest, reason: Option<&str>) -> Result<(), DirectoryError> {
+        let (denied, name) = (self.book.security().denied(), digest.to_string());
+        let before = denied.get(digest).map(|reason| &**reason);
+        match reason {
+            None if before.is_none() => return Err(DirectoryError::Absent("denial")),
+            Some(_) if before.is_none() && denied.len() >= MAX_DENIED => {
+                return Err(DirectoryError::Refused(format!("{MAX_DENIED} digests are denied: lift a denial first")));
+            }
+            Some(reason) => Wording::name("the reason", 512).check(reason)?,
+            None => {}
+        }
+        let kind = GovernedKind::of(RecordKind::DENIAL);
+        self.tell(&Told { kind, name: &name, project: None, before: before.as_ref(), after: reason.as_ref() });
+        let denial = Denial { denied: reason.is_some(), reason: reason.unwrap_or_default().to_owned() };
+        self.put(self.mesh_wide(RecordKind::DENIAL, &name), &Value::Denial(denial));
+        Ok(())
     }
 }

@@ -56,7 +56,6 @@ words! {
         Configuration = "configuration",
         ExportCve = "export-cve",
         GarbageCollection = "garbage-collection",
-        Gate = "gate",
         ImmutableTag = "immutable-tag",
         JobserviceMonitor = "jobservice-monitor",
         Label = "label",

@@ -27,6 +27,8 @@ pub struct Explanation {
     pub allowed: bool,
     /// The facts; the last one decides, or says what to do.
     pub steps: Vec<Step>,
+    /// The account that it is about, if there is one.
+    pub account: Option<PrincipalKind>,
 }
 
 impl Explanation {
@@ -39,7 +41,7 @@ impl Explanation {
         steps.extend(self.steps.into_iter().filter(|step| !decides(step)));
         steps.push(step("denied", "even the correct password is refused here".into()));
         steps.push(step("advice", format!("at an authority: portolan user login-at {name} SITE")));
-        Self { allowed: false, steps }
+        Self { allowed: false, steps, account: None }
     }
 }
 
@@ -97,7 +99,7 @@ pub fn explain(
             "check the name; a robot's name begins with the robot prefix, followed by PROJECT+ for a project robot"
                 .into(),
         );
-        return Explanation { allowed: false, steps: told };
+        return Explanation { allowed: false, steps: told, account: None };
     };
     let (permission, on) = asked;
     let is_in = tell_account(book, now, who, &mut tell);
@@ -128,7 +130,7 @@ pub fn explain(
     if !allowed {
         tell("advice", advice(who, is_in, permission, project.as_ref()));
     }
-    Explanation { allowed, steps: told }
+    Explanation { allowed, steps: told, account: None }
 }
 
 /// Whether the account can log in at all.

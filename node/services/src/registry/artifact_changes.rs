@@ -74,16 +74,16 @@ impl Registry {
         let act = self.act(permit.actor(), request);
         let publish = PublishManifest::of(name, digest, &parsed, bytes, self.store.due(), act);
         let (sparse, quota) = (permit.project().settings.sparse, self.quota_of(permit.name()));
-        Ok(self
-            .publish_with_parts(PublishManifest {
-                project: Some(permit.project().scope),
-                tags,
-                tags_are_new,
-                sparse,
-                quota,
-                ..publish
-            })
-            .await?)
+        self.publish_or_hold(PublishManifest {
+            project: Some(permit.project().scope),
+            tags,
+            tags_are_new,
+            sparse,
+            quota,
+            ..publish
+        })
+        .await?;
+        Ok(())
     }
 
     /// Removes a tag of an artifact; the artifact stays.

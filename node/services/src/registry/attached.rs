@@ -19,7 +19,7 @@ const SUFFIXES: [&str; 3] = [SIGNATURE, ".att", ".sbom"];
 const PAGE: usize = 64;
 
 /// The manifest that a tag attaches something to.
-fn subject_of(tag: &Tag) -> Option<Digest> {
+pub(super) fn subject_of(tag: &Tag) -> Option<Digest> {
     let rest = tag.as_str().strip_prefix(PREFIX)?;
     let hex = SUFFIXES.iter().find_map(|suffix| rest.strip_suffix(suffix))?;
     format!("sha256:{hex}").parse().ok()

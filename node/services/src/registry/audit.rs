@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use protocol::record::ScopeId;
-use protocol::{Digest, Reference, RepositoryName};
+use protocol::{Digest, Reference, RepositoryName, Tag};
 use serde_json::json;
 
 use super::Registry;
+use super::security::PullRefusal;
 use crate::auth::Actor;
 use crate::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Sight, SystemPermit, Verb};
 use storage::audit::{
@@ -102,20 +103,59 @@ impl Registry {
         self.note(actor, request, told);
     }
 
-    /// Notes that someone got a manifest.
-    pub fn note_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest, request: &Arc<str>) {
+    /// Notes that someone got a manifest, and what a gate objects to.
+    pub fn note_pull(
+        &self,
+        permit: &Permit<PullRight>,
+        (reference, digest): (&Reference, &Digest),
+        objection: Option<&str>,
+        request: &Arc<str>,
+    ) {
         if !self.audit_sink().writes(EventType { operation: Operation::Pull, kind: AuditResource::Artifact }) {
             return;
         }
+        let after =
+            objection.map_or_else(|| json!({ "digest": digest }), |text| json!({ "digest": digest, "warning": text }));
+        self.note(permit.actor(), request, AuditEvent { after: Some(after), ..self.pull_event(permit, reference) });
+    }
+
+    /// Notes that a gate or a denial refused a pull. Runtimes repeat it, so repeats are counted.
+    pub fn note_refused_pull(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+        refusal: &PullRefusal,
+        request: &Arc<str>,
+    ) {
+        let reasons =
+            refusal.objections().iter().take(4).map(|it| json!({ "gate": it.gate, "rule": it.rule, "cve": it.cve }));
+        let after = Some(json!({ "digest": refusal.digest(), "objections": reasons.collect::<Vec<_>>() }));
+        let told = AuditEvent { after, ..self.pull_event(permit, reference).refused("DENIED") };
+        self.audit_sink().note_repeated(AuditDraft { act: self.act(permit.actor(), request), told });
+    }
+
+    /// Notes that someone ended the wait of a held tag.
+    pub(super) fn note_dropped_hold(
+        &self,
+        actor: &Actor,
+        (repository, tag): (&RepositoryName, &Tag),
+        digest: Option<Digest>,
+        request: &Arc<str>,
+    ) {
+        let told = self.told_in(
+            repository,
+            AuditEvent::done(Operation::Delete, AuditResource::Tag, format!("{repository}:{tag}")),
+        );
+        self.note(actor, request, AuditEvent { before: Some(json!({ "held": true, "digest": digest })), ..told });
+    }
+
+    fn pull_event(&self, permit: &Permit<PullRight>, reference: &Reference) -> AuditEvent {
         let repository = permit.repository();
         let name = match reference {
             Reference::Tag(tag) => format!("{repository}:{tag}"),
             Reference::Digest(digest) => format!("{repository}:{digest}"),
         };
-        let told = AuditEvent::done(Operation::Pull, AuditResource::Artifact, name);
-        let told = self.told_in(repository, told);
-        let told = AuditEvent { after: Some(json!({ "digest": digest })), ..told };
-        self.note(permit.actor(), request, told);
+        self.told_in(repository, AuditEvent::done(Operation::Pull, AuditResource::Artifact, name))
     }
 
     /// Notes that a cache was told to let go of an image.

@@ -4,6 +4,7 @@ use protocol::{Digest, RepositoryName};
 
 use super::mirror::{MirrorError, ProxiedRepository};
 use super::remote::SMALL_BLOB;
+use super::security::PullRefusal;
 use super::{InternalFault, Registry};
 use crate::fetch::{DownloadReader, FetchError};
 use crate::policy::{DeleteRight, Permit, PullRight, PushRight};
@@ -25,6 +26,9 @@ pub enum BlobError {
         /// One such manifest.
         by: Digest,
     },
+    /// A gate or a denial stops every image that names it.
+    #[error(transparent)]
+    Refused(#[from] Box<PullRefusal>),
     /// Another site has it, and it did not come.
     #[error(transparent)]
     Fetch(#[from] FetchError),
@@ -65,11 +69,12 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
+        self.admit_blob(permit, digest).await?;
         let found = self.blob_by_name(permit, digest).await?;
         self.if_permitted(permit, found).await?.ok_or(BlobError::Unknown)
     }
 
-    async fn blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
+    pub(super) async fn blob_by_name(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<Blob, BlobError> {
         self.check_patterns(permit.repository(), digest).await?;
         match self.blob_here(permit.repository(), digest).await {
             Err(BlobError::Unknown | BlobError::Damaged) => {}
@@ -106,10 +111,11 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn read_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<ReadableBlob, BlobError> {
+        self.admit_blob(permit, digest).await?;
         self.read_blob_in(permit, self.proxied_for(permit), digest).await
     }
 
-    /// `place`: what the permit's repository stands for.
+    /// The same before any gate. `place`: what the permit's repository stands for.
     pub(super) async fn read_blob_in(
         &self,
         permit: &Permit<PullRight>,
@@ -129,7 +135,7 @@ impl Registry {
         if let Some(place) = place {
             return self.mirrored_blob(&place, digest).await;
         }
-        let why = match self.open_blob(permit, digest).await {
+        let why = match self.open_blob_of(permit.repository(), digest).await {
             Ok(open) => return Ok(ReadableBlob::Here(open)),
             Err(why @ (BlobError::Unknown | BlobError::Damaged)) => why,
             Err(error) => return Err(error),
@@ -153,14 +159,6 @@ impl Registry {
         Box::pin(self.fetch.try_small_blob(permit.repository(), digest, SMALL_BLOB)).await;
         let row = self.store.hold(permit.repository(), digest).await.map_err(InternalFault::from)?;
         Self::usable(digest, row)
-    }
-
-    /// Opens a blob that is here.
-    ///
-    /// # Errors
-    /// [`BlobError`].
-    pub async fn open_blob(&self, permit: &Permit<PullRight>, digest: &Digest) -> Result<OpenBlob, BlobError> {
-        self.open_blob_of(permit.repository(), digest).await
     }
 
     pub(super) async fn open_blob_of(

@@ -129,7 +129,7 @@ impl Registry {
                 Some(PrincipalKind::User(id)) => is_own || self.site().takes_log_in(book, id),
                 Some(PrincipalKind::Anonymous | PrincipalKind::Robot(_) | PrincipalKind::Operator) | None => true,
             };
-            Ok(if logs_in_here { found } else { found.elsewhere(name) })
+            Ok(if logs_in_here { Explanation { account: kind, ..found } } else { found.elsewhere(name) })
         })
     }
 }

@@ -88,6 +88,7 @@ impl Registry {
         let (mut plan, mut order) = (CopyPlan::new(to, sparse), Vec::new());
         for digest in self.in_order(from, to, root.digest, &mut tags).await? {
             let stored = self.in_source(source, digest).await?;
+            Box::pin(self.admit_copy((source.permit.holder(), source.permit.project().scope), from, &stored)).await?;
             let parsed = parse(&stored.bytes, &stored.media_type)?;
             let offered = self.fetch_blobs(from, &parsed, sparse).await?;
             self.plan_manifest(&mut plan, (digest, stored.bytes.len() as u64), &parsed, &offered).await?;

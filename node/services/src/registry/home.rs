@@ -215,6 +215,8 @@ impl Home for Registry {
                 | ManifestError::TagExists(_)
                 | ManifestError::TooManyTags { .. }
                 | ManifestError::TooManyChildren
+                | ManifestError::Refused(_)
+                | ManifestError::TooManyHeld
                 | ManifestError::OverQuota { .. } => HomeVerdict::Refused(error.to_string()),
             })
         })

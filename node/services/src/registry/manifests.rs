@@ -7,6 +7,7 @@ use protocol::record::value::MAX_CHILDREN;
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag, manifest};
 
 use super::mirror::MirrorError;
+use super::security::{MAX_HELD_TAGS, PullRefusal};
 use super::{InternalFault, Registry};
 use crate::fetch::FetchError;
 use crate::policy::{self, DeleteRight, Permit, PullRight};
@@ -91,6 +92,14 @@ pub enum ManifestError {
         /// The quota.
         limit: u64,
     },
+    /// A gate or a denial stops it.
+    #[error(transparent)]
+    Refused(#[from] Box<PullRefusal>),
+    /// Too many tags of the project wait for its gates.
+    #[error(
+        "{MAX_HELD_TAGS} tags of this project wait for its gates: sign or drop some (`portolan held`), then push again"
+    )]
+    TooManyHeld,
     /// Another site has it, or what it names, and it did not come.
     #[error(transparent)]
     Fetch(#[from] FetchError),
@@ -128,8 +137,10 @@ pub struct PushedManifest {
     pub digest: Digest,
     /// The manifest it speaks about.
     pub subject: Option<Digest>,
-    /// The tags that name it since.
+    /// The tags that name it since, or will when they are held.
     pub tags: Vec<Tag>,
+    /// Whether its tags wait until it passes the gates.
+    pub is_held: bool,
 }
 
 /// A manifest that is deleted, durable.
@@ -142,11 +153,8 @@ pub struct Deleted {
 }
 
 impl Registry {
-    /// The manifest a reference names.
-    ///
-    /// # Errors
-    /// [`ManifestError::Unknown`].
-    pub async fn manifest(
+    /// The pushed manifest that a reference names, before any gate.
+    pub(super) async fn manifest(
         &self,
         permit: &Permit<PullRight>,
         reference: &Reference,
@@ -187,8 +195,8 @@ impl Registry {
             ..publish
         };
         let subject = publish.subject;
-        self.publish_with_parts(publish).await?;
-        Ok(PushedManifest { digest, subject, tags })
+        let is_held = self.publish_or_hold(publish).await?;
+        Ok(PushedManifest { digest, subject, tags, is_held })
     }
 
     /// Publishes a manifest, after fetching the parts of it that are only at other sites.

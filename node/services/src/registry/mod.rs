@@ -176,6 +176,7 @@ pub struct Registry {
     twins: Arc<TwinProjects>,
     pulls: Arc<PullLog>,
     live: Arc<live::LiveState>,
+    security: Arc<security::SecurityState>,
     unpacking: Arc<tokio::sync::Semaphore>,
 }
 
@@ -212,6 +213,7 @@ impl Registry {
             migration,
             twins,
             pulls: Arc::default(),
+            security: Arc::default(),
             unpacking: Arc::new(tokio::sync::Semaphore::new(chart::AT_ONCE)),
         }
     }

@@ -67,10 +67,14 @@ impl Registry {
         reference: &Reference,
         head: bool,
     ) -> Result<Served, ManifestError> {
-        self.read_manifest_in(permit, self.proxied_for(permit), reference, head).await
+        let place = self.proxied_for(permit);
+        let head = head && (place.is_none() || !self.is_gated(permit));
+        let mut served = self.read_manifest_in(permit, place, reference, head).await?;
+        self.admit_manifest(permit, &mut served).await?;
+        Ok(served)
     }
 
-    /// `place`: what the permit's repository stands for.
+    /// The same before any gate. `place`: what the permit's repository stands for.
     pub(super) async fn read_manifest_in(
         &self,
         permit: &Permit<PullRight>,

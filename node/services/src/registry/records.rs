@@ -76,6 +76,8 @@ impl From<ManifestError> for RecordsError {
             | ManifestError::Mirror(_)
             | ManifestError::TooManyTags { .. }
             | ManifestError::TooManyChildren
+            | ManifestError::Refused(_)
+            | ManifestError::TooManyHeld
             | ManifestError::OverQuota { .. } => Self::Refused(error),
         }
     }

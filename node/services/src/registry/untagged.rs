@@ -109,6 +109,7 @@ impl Registry {
                         goes = self.is_old_enough(*pushed, left.get(digest), older_than)
                             && !late.any_between(repository, *pushed, since);
                     }
+                    goes = goes && !self.is_awaited(repository, digest);
                     goes = goes && !self.waits_for_subject(repository, digest, late).await?;
                     if goes && (dry_run || self.delete_one(repository, (digest, *pushed), &mut along, act).await?) {
                         deleted += 1;

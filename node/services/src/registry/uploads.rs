@@ -231,6 +231,7 @@ impl Registry {
         from: &RepositoryName,
     ) -> Option<Permit<PullRight>> {
         let allowed = gate.permit::<PullRight>(principal, from).ok()?;
-        self.check_patterns(from, digest).await.is_ok().then_some(allowed)
+        self.check_patterns(from, digest).await.ok()?;
+        Box::pin(self.admit_blob(&allowed, digest)).await.is_ok().then_some(allowed)
     }
 }

@@ -9,7 +9,7 @@ use super::route::{self, Listing, NO_PROJECT, Names, Need, PREFIX, Param, Places
 use super::{error, sorted};
 use crate::http::Response;
 use crate::http::error::Error;
-use crate::policy::{Permission, Verb};
+use crate::policy::Verb;
 use crate::registry::governed::{
     GovernedError, GovernedPermit, GovernedResource, ItemProperty, KindAccess, KindSpec, KindVisitor, ListFilters,
     visit_kinds,
@@ -62,7 +62,7 @@ const fn need(access: KindAccess, verb: Verb) -> Need {
         KindAccess::Administrator if access.is_open_to_accounts(verb) => Need::LoggedIn,
         KindAccess::Administrator => Need::Administrator,
         KindAccess::System(resource) => route::on_system(resource, verb),
-        KindAccess::Project(resource) => route::on_project(resource, verb),
+        KindAccess::Project(resource) => Need::Project(KindAccess::permission(resource, verb)),
         KindAccess::SystemOrProject(_) => Need::Handler,
     }
 }
@@ -80,10 +80,10 @@ fn permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb, project: Option<&ProjectKe
             permit.map(GovernedPermit::Administrator).map_err(|denied| refused_by_system(ask.call, denied))
         }
         (KindAccess::System(resource) | KindAccess::SystemOrProject(resource), None) => {
-            ask.permit_system(Permission::new(resource, verb)).map(GovernedPermit::System)
+            ask.permit_system(KindAccess::permission(resource, verb)).map(GovernedPermit::System)
         }
         (KindAccess::Project(resource) | KindAccess::SystemOrProject(resource), Some(project)) => {
-            ask.permit_project(Permission::new(resource, verb), project).map(GovernedPermit::Project)
+            ask.permit_project(KindAccess::permission(resource, verb), project).map(GovernedPermit::Project)
         }
         (_, _) => Err(Error::internal(format!("the path {} does not fit the access of its kind", spec.routes.path))),
     }

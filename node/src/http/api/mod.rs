@@ -31,6 +31,7 @@ mod registries;
 mod rights;
 mod robots;
 pub(crate) mod route;
+mod security;
 mod sorted;
 mod system;
 pub(crate) mod table;

@@ -56,7 +56,16 @@ const WITH: [Param; 7] = [
 /// Every route there is.
 pub(crate) fn all() -> &'static [Route] {
     static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
-        [LISTED, jobs::ROUTES, live::ROUTES, overview::ROUTES, inspect::ROUTES, &governed::routes()].concat()
+        [
+            LISTED,
+            jobs::ROUTES,
+            live::ROUTES,
+            overview::ROUTES,
+            inspect::ROUTES,
+            super::security::ROUTES,
+            &governed::routes(),
+        ]
+        .concat()
     });
     &ALL
 }
@@ -434,7 +443,7 @@ const LISTED: &[Route] = routes! { |ask|
     "setUserLoginAt" => people::place(ask).await,
         put("/mesh/users/{user_id}/login_at", "mesh", Administrator, "Sets the sites where a person can log in, besides the authorities. Empty: the sites of the person's projects.")
             .takes(of::<UserLoginAt>, NO_PROJECT).of_all_sites();
-    "why" => why::answer(ask),
+    "why" => why::answer(ask).await,
         get("/mesh/why", "mesh", Handler, "Explains why an account may or may not do something with an image. Only its administrators can ask about other accounts.")
             .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>);
     "getOpenapi" => system::get_openapi(),

@@ -22,6 +22,7 @@ use crate::http::v2::route::RouteError;
 use crate::mesh::MeshError;
 use crate::proxy::UpstreamError;
 use crate::registry::mirror::MirrorError;
+use crate::registry::security::PullRefusal;
 use crate::registry::{
     BlobError, CopyError, InternalFault, ManifestError, PeopleError, RecordsError, ShelfError, TagError, UploadError,
 };
@@ -244,10 +245,19 @@ impl From<BlobError> for Error {
             )
             .header(ALLOW, HeaderValue::from_static("GET, HEAD"))
             .detail(json!({ "manifest": by })),
+            BlobError::Refused(refusal) => refusal.into(),
             BlobError::Fetch(error) | BlobError::SiteAway(error) => error.into(),
             BlobError::Mirror(error) => Self::mirror(error, "BLOB_UNKNOWN"),
             BlobError::Fault(fault) => fault.into(),
         }
+    }
+}
+
+/// 403 and not Harbor's 412: containerd shows the text of no other status.
+impl From<Box<PullRefusal>> for Error {
+    fn from(refusal: Box<PullRefusal>) -> Self {
+        let detail = json!({ "digest": refusal.digest(), "objections": refusal.objections() });
+        Self::new(StatusCode::FORBIDDEN, "DENIED", refusal.to_string()).detail(detail)
     }
 }
 
@@ -311,6 +321,8 @@ impl From<ManifestError> for Error {
                 Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string())
                     .detail(json!({ "used": used, "adds": adds, "limit": limit }))
             }
+            ManifestError::Refused(refusal) => refusal.into(),
+            ManifestError::TooManyHeld => Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string()),
             ManifestError::Fetch(error) => error.into(),
             ManifestError::Mirror(error) => Self::mirror(error, "MANIFEST_UNKNOWN"),
             ManifestError::Fault(fault) => fault.into(),

@@ -11,6 +11,7 @@ mod console;
 mod content;
 mod detours;
 mod garbage;
+mod gates;
 mod governed;
 mod inspect;
 mod labelled;

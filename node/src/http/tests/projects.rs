@@ -102,7 +102,6 @@ async fn what_a_project_is_told_to_be_is_checked_and_stays() {
         json!({ "project_name": "UPPER" }),
         json!({ "project_name": "x", "metadata": { "public": "perhaps" } }),
         json!({ "project_name": "x", "metadata": { "severity": "dreadful" } }),
-        json!({ "project_name": "x", "metadata": { "enable_content_trust_cosign": "true" } }),
         json!({ "project_name": "x", "metadata": { "retention_id": "5" } }),
         json!({ "project_name": "x", "registry_id": 0 }),
         json!({ "project_name": "x", "storage_limit": -2 }),
@@ -128,9 +127,10 @@ async fn what_a_project_is_told_to_be_is_checked_and_stays() {
     let path = "/projects/shop/metadatas";
     for (method, target, body, status) in [
         ("POST", format!("{path}/"), json!({ "severity": "low" }), 409),
-        ("POST", format!("{path}/"), json!({ "prevent_vul": "T" }), 400),
+        ("POST", format!("{path}/"), json!({ "prevent_vul": "perhaps" }), 400),
         ("POST", format!("{path}/"), json!({ "prevent_vul": "0" }), 200),
-        ("PUT", format!("{path}/prevent_vul"), json!({ "prevent_vul": "true" }), 400),
+        ("PUT", format!("{path}/prevent_vul"), json!({ "prevent_vul": "T" }), 200),
+        ("PUT", format!("{path}/prevent_vul"), json!({ "prevent_vul": "false" }), 200),
         ("POST", format!("{path}/"), json!({ "cve_allowlist": "{}" }), 400),
         ("PUT", format!("{path}/public"), json!({ "sparse": "false" }), 400),
         ("DELETE", format!("{path}/public"), Value::Null, 200),

@@ -18,7 +18,7 @@ use crate::mesh::roster::SiteRoster;
 const SECRET: &str = "merger-with-acme";
 
 /// All words that are said somewhere of somebody or something, beside [`SECRET`].
-const WORDS: [&str; 22] = [
+const WORDS: [&str; 23] = [
     "zz-user-name",
     "zz-user-email",
     "zz-user-realname",
@@ -41,6 +41,7 @@ const WORDS: [&str; 22] = [
     "zz-repository",
     "zz-tag",
     "zz-setting",
+    "zz-denial-reason",
 ];
 
 /// What a site for some projects may read of a kind.
@@ -82,7 +83,7 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::ROLE, Reach::Words(&[("zz-role-name", "a role is for every project")])),
     (RecordKind::MANIFEST, Reach::Words(&[])),
     (RecordKind::TAG, Reach::Words(&[])),
-    (RecordKind::DENIAL, Reach::Unsaid("no version writes it")),
+    (RecordKind::DENIAL, Reach::Words(&[("zz-denial-reason", "every site tells it to whom it refuses")])),
     (RecordKind::QUOTA, Reach::Words(&[])),
     (
         RecordKind::LABEL,
@@ -91,7 +92,7 @@ const TABLE: &[(RecordKind, Reach)] = &[
             ("zz-label-about", "a label for every project is shown with the artifacts of each"),
         ]),
     ),
-    (RecordKind::VERDICT, Reach::Unsaid("no version writes it")),
+    (RecordKind::VERDICT, Reach::Unsaid("stands in the scope of its project, as manifests do")),
     (RecordKind::POLICY, Reach::Unsaid("no version writes it")),
     (
         RecordKind::UPSTREAM,
@@ -102,7 +103,12 @@ const TABLE: &[(RecordKind, Reach)] = &[
         ]),
     ),
     (RecordKind::UPSTREAM_TAG, Reach::Unsaid("stands in the scope of its project, as tags do")),
-    (RecordKind::TRUST_ENTRY, Reach::Unsaid("no version writes it")),
+    (RecordKind::TRUST_ENTRY, Reach::Words(&[])),
+    (RecordKind::GATE, Reach::Words(&[])),
+    (RecordKind::GATE_EXCEPTION, Reach::Words(&[])),
+    (RecordKind::HELD_TAG, Reach::Unsaid("stands in the scope of its project, as tags do")),
+    (RecordKind::SCAN_EPOCH, Reach::Unsaid("stands in the scope of its project")),
+    (RecordKind::SCANNER, Reach::Words(&[])),
     (RecordKind::WEBHOOK, Reach::Unsaid("no version writes it")),
     (RecordKind::LABELLED, Reach::Words(&[])),
     (RecordKind::PARTICULARS, Reach::Words(&[])),
@@ -165,6 +171,8 @@ async fn say_everything(edge: &Edge) {
             edge.plant(spec, project).await;
         }
     }
+    let denial = format!("/mesh/denials/{}", protocol::Digest::sha256(b"denied"));
+    edge.say("PUT", &denial, json!({ "reason": "zz-denial-reason" })).await;
     edge.say("PUT", "/configurations", json!({ "robot_name_prefix": "zz-setting$" })).await;
 }
 

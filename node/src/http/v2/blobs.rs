@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::{IF_RANGE, RANGE, USER_AGENT};
-use protocol::{Digest, RepositoryName};
+use protocol::{Digest, Reference, RepositoryName};
 
 use super::super::Response;
 use super::super::blocks::{Block, SMALL};
@@ -20,7 +20,11 @@ use storage::store::StoreError;
 
 pub(super) async fn get(call: &Call, name: &RepositoryName, digest: &Digest) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
-    let found = call.registry().read_blob(&permit, digest).await.map_err(|error| refusal(call, error))?;
+    let found = call.registry().read_blob(&permit, digest).await;
+    if let Err(BlobError::Refused(why)) = &found {
+        super::note_refusal(call, &permit, &Reference::Digest(*digest), why);
+    }
+    let found = found.map_err(|error| refusal(call, error))?;
     if is_known(call, digest) {
         return Ok(not_modified(digest, ranges::CACHE));
     }

@@ -29,8 +29,14 @@ const LARGE: usize = 256 << 10;
 pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
     let served = call.registry().read_manifest(&permit, reference, call.is_head()).await;
+    if let Err(ManifestError::Refused(why)) = &served {
+        super::note_refusal(call, &permit, reference, why);
+    }
     let served = served.map_err(|error| refusal(call, error))?;
-    let warning = served.warning.as_deref().and_then(warning);
+    let warnings = [&served.warning, &served.objection].map(|text| text.as_deref().and_then(warning));
+    if served.objection.is_some() {
+        call.app.metrics().pulls_warned.inc();
+    }
     let manifest = match served.found {
         MirroredManifest::Here(manifest) => manifest,
         MirroredManifest::Described { digest, media_type, size } => return Ok(described(&digest, &media_type, size)),
@@ -40,7 +46,7 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
     }
     if !call.is_head() {
         call.registry().count_pull(&permit, reference, &manifest.digest);
-        call.registry().note_pull(&permit, reference, &manifest.digest, &call.id);
+        call.registry().note_pull(&permit, (reference, &manifest.digest), served.objection.as_deref(), &call.id);
     }
     let length = manifest.bytes.len() as u64;
     let mut response = Response::new(if call.is_head() { Body::empty() } else { Body::full(manifest.bytes) });
@@ -51,7 +57,9 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
         headers.insert(CONTENT_TYPE, kind);
     }
     headers.insert(CACHE_CONTROL, HeaderValue::from_static(CACHE));
-    headers.extend(warning.map(|warning| (WARNING, warning)));
+    for warning in warnings.into_iter().flatten() {
+        headers.append(WARNING, warning);
+    }
     call.app.metrics().manifests_served.inc();
     Ok(response)
 }
@@ -123,6 +131,11 @@ fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {
     set_digest(&mut response, &pushed.digest);
     if let Some(subject) = &pushed.subject {
         set(&mut response, OCI_SUBJECT, subject.to_string());
+    }
+    if pushed.is_held {
+        let text =
+            format!("the tag moves when {name}@{} has passed the project's gates: see portolan held", pushed.digest);
+        response.headers_mut().extend(warning(&text).map(|warning| (WARNING, warning)));
     }
     for tag in &pushed.tags {
         if let Ok(tag) = HeaderValue::from_str(tag.as_str()) {

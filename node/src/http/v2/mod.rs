@@ -26,6 +26,8 @@ use super::call::Call;
 use super::challenge::Challenge;
 use super::error::Error;
 use super::surveys;
+use crate::policy::{Permit, PullRight};
+use crate::registry::security::PullRefusal;
 use route::{Route, RouteError};
 
 const DOCKER_CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
@@ -100,6 +102,12 @@ async fn handle(call: &Call, route: &Route, body: &mut Receiving) -> Result<Resp
 }
 
 /// An answer without a body.
+/// Counts and audits a pull that a gate or a denial refused.
+fn note_refusal(call: &Call, permit: &Permit<PullRight>, reference: &protocol::Reference, why: &PullRefusal) {
+    call.app.metrics().pulls_refused.inc();
+    call.registry().note_refused_pull(permit, reference, why, &call.id);
+}
+
 fn bare(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;

@@ -10,7 +10,9 @@ use crate::meta::{GovernedKind, Operation, is_governed};
 
 /// The governed kinds that the log calls by the name of their record kind.
 static ITEM_WORDS: LazyLock<BTreeMap<RecordKind, String>> = LazyLock::new(|| {
-    let is_item = |kind: &RecordKind| is_governed(*kind) && GovernedKind::of(*kind) == GovernedKind::Item(*kind);
+    let is_item = |kind: &RecordKind| {
+        (is_governed(*kind) || *kind == RecordKind::DENIAL) && GovernedKind::of(*kind) == GovernedKind::Item(*kind)
+    };
     RecordKind::ALL.iter().copied().filter(is_item).map(|kind| (kind, kind.to_string())).collect()
 });
 

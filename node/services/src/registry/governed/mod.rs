@@ -6,22 +6,25 @@
 
 mod operations;
 mod spec;
+mod typed_time;
 
 use std::collections::BTreeMap;
 use std::future::{Future, ready};
 use std::sync::Arc;
 
 use protocol::Timestamp;
+use protocol::record::ScopeId;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Registry;
-use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem};
+use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem, Wording, check_pattern};
 use storage::secrets::SecretSlot;
 
 pub use operations::{GovernedError, GovernedPermit};
 pub use spec::{FieldInput, FieldSpec, ItemPreset, KindAccess, KindCommands, KindRoutes, KindSpec, OperationSpec};
+pub use typed_time::{read_date, read_period, show_date, show_period};
 
 macro_rules! kinds {
     ($($module:ident::$kind:ident,)+) => {
@@ -38,9 +41,12 @@ macro_rules! kinds {
 }
 
 // The `mod` lines stand outside the macro, where rustfmt finds them.
+mod exception;
+mod gate;
 mod label;
 mod quota;
 mod role;
+mod trust_entry;
 mod upstream;
 
 kinds! {
@@ -48,6 +54,9 @@ kinds! {
     label::LabelKind,
     upstream::UpstreamKind,
     role::RoleKind,
+    trust_entry::TrustEntryKind,
+    gate::GateKind,
+    exception::ExceptionKind,
 }
 
 pub use upstream::UpstreamLogin;
@@ -85,6 +94,14 @@ pub trait GovernedResource: Sized + 'static {
     /// # Errors
     /// [`DirectoryError::Invalid`] with the rule that is broken.
     fn apply(change: &Self::Change, item: &mut Self::Item) -> Result<(), DirectoryError>;
+
+    /// Checks an item against other things, the caller and the time, in the transaction that saves it.
+    ///
+    /// # Errors
+    /// [`DirectoryError`] with the rule that is broken.
+    fn check(_context: &ItemContext<'_>, _old: Option<&Self::Item>, _new: &Self::Item) -> Result<(), DirectoryError> {
+        Ok(())
+    }
 
     /// Why an item can't be deleted now; `None` if it can.
     fn in_use(book: &DirectorySnapshot, item: &Self::Item) -> Option<String>;
@@ -147,6 +164,16 @@ pub trait GovernedResource: Sized + 'static {
 
     /// Runs after this node has created, updated or deleted an item.
     fn after_change(_registry: &Registry, _id: u32) {}
+}
+
+/// What [`GovernedResource::check`] may look at.
+#[derive(Debug)]
+pub struct ItemContext<'a> {
+    book: &'a DirectorySnapshot,
+    /// The item's project; `None` for the system.
+    scope: Option<ScopeId>,
+    is_administrator: bool,
+    now: Timestamp,
 }
 
 /// The parameters of a list request that are set, by name.
@@ -231,4 +258,31 @@ fn assign<T: Clone>(field: &mut T, requested: &Option<T>) {
 
 fn invalid(rule: impl Into<String>) -> DirectoryError {
     DirectoryError::Invalid(rule.into())
+}
+
+/// Checks a name that stands in commands and in refusals.
+fn check_short_name(what: &'static str, name: &str) -> Result<(), DirectoryError> {
+    let good = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    Wording { good, has: "letters, digits and - _ .", ..Wording::name(what, 64) }.check(name)
+}
+
+/// Checks a pattern of repositories below a project. One that repeats the project would silently match nothing.
+fn check_repositories(context: &ItemContext<'_>, pattern: &str) -> Result<(), DirectoryError> {
+    check_pattern(pattern)?;
+    let project = context.scope.and_then(|scope| context.book.project_of(&scope));
+    match project.and_then(|project| pattern.strip_prefix(project.name.as_str())?.strip_prefix('/')) {
+        Some(below) => Err(invalid(format!("name repositories without the project: {below}, not {pattern}"))),
+        None => Ok(()),
+    }
+}
+
+/// Reads a variant of an enum from its word, in any letter case.
+fn from_word<T: DeserializeOwned>(field: &str, word: &str, choices: &str) -> Result<T, DirectoryError> {
+    let variant = serde_json::from_value(word.trim().to_ascii_lowercase().into());
+    variant.map_err(|_| invalid(format!("{field} must be one of {choices}, not {word:?}")))
+}
+
+/// The reverse of [`from_word`].
+fn word_of(variant: &impl Serialize) -> String {
+    serde_json::json!(variant).as_str().unwrap_or_default().to_owned()
 }

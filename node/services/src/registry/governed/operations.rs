@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use protocol::record::ScopeId;
 
-use super::{GovernedResource, KindAccess, KindSpec, ListFilters, SecretChange, SecretContext, invalid};
+use super::{GovernedResource, ItemContext, KindAccess, KindSpec, ListFilters, SecretChange, SecretContext, invalid};
 use crate::auth::Actor;
 use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, ProjectEntry, StoredItem};
-use crate::policy::{AdminPermit, Permission, ProjectPermit, SystemPermit, Verb};
+use crate::policy::{AdminPermit, Permission, ProjectPermit, Resource, SystemPermit, Verb, rights};
 use crate::registry::Registry;
 use crate::registry::projects::{still, still_administers};
 use storage::Store;
@@ -59,10 +59,10 @@ impl GovernedPermit {
             (Self::Account(_), access) => access.is_open_to_accounts(verb),
             (Self::Administrator(_), KindAccess::Administrator) => true,
             (Self::System(permit), KindAccess::System(resource) | KindAccess::SystemOrProject(resource)) => {
-                permit.permission() == Permission::new(resource, verb)
+                permit.permission() == KindAccess::permission(resource, verb)
             }
             (Self::Project(permit), KindAccess::Project(resource) | KindAccess::SystemOrProject(resource)) => {
-                permit.permission() == Permission::new(resource, verb)
+                permit.permission() == KindAccess::permission(resource, verb)
             }
             (_, _) => false,
         };
@@ -70,6 +70,14 @@ impl GovernedPermit {
             return Err(DirectoryError::Refused(format!("this account may not {verb} a {}", spec.noun)));
         }
         Ok(self.project().map(|project| project.scope))
+    }
+
+    fn is_administrator(&self, book: &DirectorySnapshot) -> bool {
+        match self {
+            Self::Account(_) | Self::System(_) => false,
+            Self::Administrator(permit) => permit.holds_in(book),
+            Self::Project(permit) => rights::is_administrator(book, permit.holder()),
+        }
     }
 
     /// Checks the permit again before a write: rights may have changed since it was issued.
@@ -83,6 +91,15 @@ impl GovernedPermit {
 }
 
 impl KindAccess {
+    /// The permission for an operation. No role lists a project's settings, so reading them is enough for that.
+    #[must_use]
+    pub const fn permission(resource: Resource, verb: Verb) -> Permission {
+        Permission::new(
+            resource,
+            if matches!((resource, verb), (Resource::Metadata, Verb::List)) { Verb::Read } else { verb },
+        )
+    }
+
     /// Whether every account may do this with the items of the system.
     #[must_use]
     pub const fn is_open_to_accounts(self, verb: Verb) -> bool {
@@ -206,6 +223,8 @@ impl Registry {
             let mut new = old.cloned().unwrap_or_default();
             K::apply(&change, &mut new)?;
             check_among_others::<K>(draft.book, scope, old, &new)?;
+            let is_administrator = permit.is_administrator(draft.book);
+            K::check(&ItemContext { book: draft.book, scope, is_administrator, now: draft.now }, old, &new)?;
             let writes_record = old != Some(&new) || (K::WRITES_UNCHANGED && !touches_secret);
             if writes_record && is_local {
                 return Err(needs_two_requests(K::SPEC.noun));

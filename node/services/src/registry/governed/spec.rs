@@ -197,6 +197,12 @@ impl FieldSpec {
 pub enum FieldInput {
     /// Text.
     Text(&'static str),
+    /// One of these words, in any letter case.
+    Word(&'static [&'static str]),
+    /// A length of time, such as `14d`.
+    Period,
+    /// A day or a time.
+    Date,
     /// A set of texts. The flag is repeated.
     Set(&'static str),
     /// Long text. The flag names a file.

@@ -53,7 +53,7 @@ fn may_be_json(blob: &Descriptor, most: u64) -> bool {
 }
 
 impl Registry {
-    fn place_for_look(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
+    pub(in crate::registry) fn place_for_look(&self, permit: &Permit<PullRight>) -> Option<ProxiedRepository> {
         let mut place = self.proxied_for(permit)?;
         place.is_look = true;
         Some(place)
@@ -93,6 +93,7 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn fetch_document(&self, permit: &Permit<PullRight>, layer: &Descriptor) -> Result<bool, BlobError> {
+        self.admit_blob(permit, &layer.digest).await?;
         self.fetch_json(permit, layer, MAX_DOCUMENT).await
     }
 
@@ -146,11 +147,15 @@ impl Registry {
     }
 
     /// The names under which the content of a repository may be stored.
-    pub(super) fn names_of(&self, name: &RepositoryName) -> Vec<RepositoryName> {
+    pub(in crate::registry) fn names_of(&self, name: &RepositoryName) -> Vec<RepositoryName> {
         self.mirror.place(name).map_or_else(|| vec![name.clone()], |place| place.repositories().cloned().collect())
     }
 
-    async fn is_stored(&self, names: &[RepositoryName], blob: &Digest) -> Result<bool, InternalFault> {
+    pub(in crate::registry) async fn is_stored(
+        &self,
+        names: &[RepositoryName],
+        blob: &Digest,
+    ) -> Result<bool, InternalFault> {
         for name in names {
             if self.store.meta().blob(name, blob).await?.is_some_and(|row| row.quarantined.is_none()) {
                 return Ok(true);

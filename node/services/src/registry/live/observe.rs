@@ -216,8 +216,13 @@ fn hint_of(record: &Record, book: &DirectorySnapshot, trust: ScopeId) -> Option<
     }
     let access = |resource, verb| Hint::Project(scope, Some(Permission::new(resource, verb)), ChangeTopic::Access);
     Some(match body.kind {
-        RecordKind::TAG | RecordKind::UPSTREAM_TAG => Hint::Repository(scope, body.key.as_tag()?.0),
-        RecordKind::MANIFEST => Hint::Repository(scope, body.key.as_manifest()?.0),
+        RecordKind::TAG | RecordKind::UPSTREAM_TAG | RecordKind::HELD_TAG => {
+            Hint::Repository(scope, body.key.as_tag()?.0)
+        }
+        RecordKind::TRUST_ENTRY | RecordKind::GATE | RecordKind::GATE_EXCEPTION => {
+            access(Resource::Metadata, Verb::Read)
+        }
+        RecordKind::MANIFEST | RecordKind::VERDICT => Hint::Repository(scope, body.key.as_manifest()?.0),
         RecordKind::LABELLED => Hint::Repository(scope, LabelAssignmentKey::read(&body.key)?.repository),
         RecordKind::PROJECT => access(Resource::Project, Verb::Read),
         RecordKind::MEMBER => access(Resource::Member, Verb::List),

@@ -50,11 +50,13 @@ pub struct Served {
     pub found: MirroredManifest,
     /// What whoever gets it should know.
     pub warning: Option<String>,
+    /// What a gate objects to, although it lets the manifest through.
+    pub objection: Option<String>,
 }
 
 impl From<StoredManifest> for Served {
     fn from(manifest: StoredManifest) -> Self {
-        Self { found: MirroredManifest::Here(manifest), warning: None }
+        Self { found: MirroredManifest::Here(manifest), warning: None, objection: None }
     }
 }
 
@@ -297,7 +299,7 @@ impl Inner {
                         media_type: said.media_type,
                         size: said.size,
                     };
-                    return Ok(Served { found, warning: None });
+                    return Ok(Served { found, warning: None, objection: None });
                 }
                 Ok(None) => trail.replied(&upstream.name, SourceReply::Lacks),
                 Err(error) => {

@@ -1,4 +1,41 @@
 //! What may be pulled: signatures, verdicts, gates and denied digests. Facts are cached; decisions are made at each pull.
+//!
+//! `rules` reads a project's rules from the book, `facts` what is known of an image, and `judge` compares the two. Every
+//! way to bytes asks `admit`.
 
+mod admit;
 pub mod content;
+mod denials;
+mod evidence;
+mod facts;
+mod follow;
+mod held;
+mod judge;
+mod memo;
+mod report;
+mod rules;
+mod signatures;
 pub mod verdicts;
+mod words;
+
+use std::sync::atomic::AtomicU64;
+
+pub use admit::PullRefusal;
+pub use held::MAX_HELD_TAGS;
+pub use report::DryRunQuery;
+pub(in crate::registry) use rules::{CONTENT_TRUST, format_of_kind};
+pub use rules::{KeptAllowlist, SYSTEM_ALLOWLIST, needs_verdicts};
+
+/// The caches of this module. All of them may be emptied at any moment.
+#[derive(Debug, Default)]
+pub(super) struct SecurityState {
+    rules: rules::RulesMemo,
+    facts: facts::FactsMemo,
+    signatures: signatures::SignatureMemos,
+    upstream: evidence::UpstreamEvidence,
+    hints: admit::AdmissionHints,
+    /// Counts changes of facts that no commit shows.
+    generation: AtomicU64,
+    /// Held while a tag that may have to wait is pushed or promoted, so that an older push never overtakes a newer one.
+    tagging: tokio::sync::Mutex<()>,
+}

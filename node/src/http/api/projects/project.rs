@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use protocol::ProjectName;
 use protocol::record::value::TagMode;
-use serde::{Deserialize, Serialize};
 
 use super::{header_flag, number, time};
 use crate::directory::{ProjectChange, ProjectEntry, ProxySettings, UPSTREAMS, kept_upstreams};
@@ -23,6 +22,7 @@ use crate::policy::VisibleDirectory;
 use crate::policy::roles::{DEVELOPER, GUEST, LIMITED_GUEST, MAINTAINER, PROJECT_ADMIN};
 use crate::policy::{AccessDenial, AccessTarget, Permission, Resource, Verb};
 use crate::registry::governed::QuotaKind;
+use crate::registry::security::KeptAllowlist;
 use crate::registry::{NewProject, ProjectDetails, metadata};
 
 /// Most vulnerabilities of a list of those that are not counted, as far as they fit into a record.
@@ -251,14 +251,6 @@ fn said(metadata: &ProjectMetadata) -> impl Iterator<Item = (&'static str, &str)
     all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)))
 }
 
-/// Vulnerabilities that are not counted, as they are kept.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Allowlist {
-    items: Vec<String>,
-    expires_at: Option<i64>,
-}
-
 fn kept(list: &CveAllowlist) -> Result<String, Error> {
     let given = list.items.iter().flatten().map(|item| item.cve_id.clone().unwrap_or_default());
     let items: Vec<String> = given.collect();
@@ -268,12 +260,12 @@ fn kept(list: &CveAllowlist) -> Result<String, Error> {
             "cve_allowlist may have at most {MAX_ALLOWED} items, each with a cve_id"
         )));
     }
-    serde_json::to_string(&Allowlist { items, expires_at: list.expires_at }).map_err(Error::internal)
+    serde_json::to_string(&KeptAllowlist { items, expires_at: list.expires_at }).map_err(Error::internal)
 }
 
 fn allowlist(project: &ProjectEntry) -> CveAllowlist {
     let kept = project.settings.metadata.get(metadata::ALLOWLIST);
-    let kept: Allowlist = kept.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    let kept: KeptAllowlist = kept.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
     let item = |id| CveAllowlistItem { cve_id: Some(id) };
     CveAllowlist {
         id: Some(project.settings.id.into()),

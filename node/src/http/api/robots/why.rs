@@ -1,6 +1,6 @@
 //! Why someone may or may not do something. No state.
 
-use protocol::{ProjectName, RepositoryName};
+use protocol::{ProjectName, Reference, RepositoryName};
 
 use crate::auth::RepositoryAction;
 use crate::http::Response;
@@ -8,9 +8,9 @@ use crate::http::api::ask::{self, Ask};
 use crate::http::api::error;
 use crate::http::api::model::mesh::{Why, WhyStep};
 use crate::http::error::Error;
-use crate::policy::{AccessTarget, Permission, permission_of};
+use crate::policy::{AccessTarget, Permission, PullRight, permission_of};
 
-pub(in crate::http::api) fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
+pub(in crate::http::api) async fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
     let who = ask.logged_in()?;
     let query = ask.call.query()?;
     let needed = |name: &'static str| {
@@ -23,7 +23,13 @@ pub(in crate::http::api) fn answer(ask: &Ask<'_>) -> Result<Response, Error> {
     let name = query.one("principal")?.filter(|name| !name.is_empty());
     let name = name.unwrap_or_else(|| who.name());
     let found = ask.call.registry().explain_right(who, name, permission, place.on());
-    let found = found.map_err(|denied| ask::refused(ask.call, denied))?;
+    let mut found = found.map_err(|denied| ask::refused(ask.call, denied))?;
+    if let (Place::Repository(repository), Some(reference)) = (&place, reference_of(image))
+        && permission == permission_of(RepositoryAction::Pull)
+        && let Some(permit) = ask.call.may::<PullRight>(repository)
+    {
+        Box::pin(ask.call.registry().explain_gates(&permit, &reference, &mut found)).await?;
+    }
     let steps = found.steps.into_iter().map(|step| WhyStep { rule: step.rule.to_owned(), outcome: step.outcome });
     Ask::json(&Why {
         principal: name.to_owned(),
@@ -38,6 +44,11 @@ fn permission(action: &str) -> Result<Permission, Error> {
     let of_words = || action.split_once(':').and_then(|(resource, verb)| Permission::from_words(resource, verb));
     let permission = RepositoryAction::from_word(action).map(permission_of).or_else(of_words);
     permission.ok_or_else(|| error::bad_request("action must be pull, push, delete, or RESOURCE:ACTION"))
+}
+
+/// The digest of an image, or else its tag.
+fn reference_of(image: &str) -> Option<Reference> {
+    image.split_once('@').or_else(|| image.rsplit_once(':'))?.1.parse().ok()
 }
 
 /// What an image names: a repository, or a project alone.

@@ -155,6 +155,7 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
         "reference" => "v1".to_owned(),
         "tag_name" => "v1".to_owned(),
         "layer_digest" => world.digest.to_string(),
+        "denied_digest" => protocol::Digest::sha256(b"denied").to_string(),
         "addition" => "build_history".to_owned(),
         "meta_name" => "public".to_owned(),
         "mid" => of_project("member"),

@@ -124,6 +124,7 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
             "reference" => vec!["v1".to_owned(), world.digest.to_string()],
             "tag_name" => vec!["v1".to_owned()],
             "layer_digest" => vec![world.blob.to_string()],
+            "denied_digest" => vec![protocol::Digest::sha256(b"denied").to_string()],
             "addition" => vec!["build_history".to_owned()],
             "job" => vec!["import-1".to_owned()],
             "job_kind" => vec!["prefetch".to_owned()],

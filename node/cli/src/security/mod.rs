@@ -1,0 +1,130 @@
+//! `portolan signatures`, `portolan held` and `portolan deny`; and the dry run of gates.
+
+pub(crate) mod dry_run;
+
+use clap::Args;
+use protocol::Digest;
+use serde_json::json;
+use wire::Received;
+use wire::security::{CheckedSignature, DeniedDigest, HeldTagInfo, ImageAdmission, SignatureStatus};
+
+use crate::Session;
+use crate::connection::Connection;
+use crate::exit::Exit;
+use crate::failure::{Code, Failure};
+use crate::plain::line;
+use crate::transport::{API, artifact, artifact_sites, image, segment};
+use crate::typed::{Field, listing, or_empty, when};
+
+const SIGNATURES: [Field<CheckedSignature>; 4] = [
+    ("STATUS", |signature| json!(signature.status).as_str().unwrap_or_default().to_owned()),
+    ("FORMAT", |signature| signature.format.clone()),
+    ("TRUST ENTRY", |signature| or_empty(signature.trust_entry.as_ref())),
+    ("DETAIL", |signature| signature.detail.clone()),
+];
+
+const HELD: [Field<HeldTagInfo>; 4] = [
+    ("TAG", |held| format!("{}:{}", held.repository, held.tag)),
+    ("DIGEST", |held| or_empty(held.digest)),
+    ("PUSHED", |held| when(held.pushed)),
+    ("WAITS BECAUSE", |held| held.objections.iter().map(|it| it.message.as_str()).collect::<Vec<_>>().join("; ")),
+];
+
+const DENIED: [Field<DeniedDigest>; 2] =
+    [("DIGEST", |denied| denied.digest.clone()), ("REASON", |denied| denied.reason.clone())];
+
+/// Show the signatures and attestations of an image, as the node has checked them. Exits with 4 if none is valid.
+#[derive(Debug, Args)]
+pub(crate) struct Signatures {
+    /// PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST.
+    image: String,
+}
+
+impl Signatures {
+    pub(crate) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let path = artifact_sites(&self.image)?;
+        let path = format!("{}/admission", path.strip_suffix("/sites").unwrap_or(&path));
+        let admission = session.connection()?.read::<ImageAdmission>(&path)?;
+        let signatures = &admission.signatures;
+        let text = if signatures.is_empty() {
+            format!("{} has no signature\n", line(&self.image))
+        } else {
+            listing(&SIGNATURES, signatures)
+        };
+        session.terminal.answer(&text, &admission)?;
+        Ok(if signatures.iter().any(|signature| signature.status == SignatureStatus::Valid) {
+            Exit::Ok
+        } else {
+            Exit::Denied
+        })
+    }
+}
+
+/// List the pushed tags of a project that wait for its gates.
+#[derive(Debug, Args)]
+pub(crate) struct Held {
+    /// The project.
+    #[arg(required_unless_present = "drop")]
+    project: Option<String>,
+    /// End the wait of this tag without setting it.
+    #[arg(long, value_name = "PROJECT/REPOSITORY:TAG", conflicts_with = "project")]
+    drop: Option<String>,
+}
+
+impl Held {
+    pub(crate) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let node = session.connection()?;
+        let Some(name) = &self.drop else {
+            let path =
+                format!("{API}/mesh/projects/{}/held-tags", segment(self.project.as_deref().unwrap_or_default()));
+            return session.print_list(&HELD, &node.read_all(&path)?);
+        };
+        let (path, (_, tag)) = (artifact_sites(name)?, image(name)?);
+        let repository = path.rsplit_once("/artifacts/").map_or(path.as_str(), |(repository, _)| repository);
+        node.delete(&format!("{repository}/held-tags/{}", segment(tag)))?;
+        session.done(&format!("{} no longer waits", line(name)), &json!({ "dropped": name }))
+    }
+}
+
+/// Stop an image or a layer at all sites, in all projects and caches, for everybody.
+#[derive(Debug, Args)]
+pub(crate) struct Deny {
+    /// A digest, or an image whose digest is looked up: PROJECT/REPOSITORY:TAG.
+    #[arg(value_name = "DIGEST|IMAGE", required_unless_present = "list")]
+    what: Option<String>,
+    /// Why. Everybody whose pull is refused reads it.
+    #[arg(long, value_name = "TEXT", required_unless_present_any = ["lift", "list"])]
+    reason: Option<String>,
+    /// Serve it again.
+    #[arg(long, conflicts_with = "reason")]
+    lift: bool,
+    /// List the denied digests.
+    #[arg(long, conflicts_with_all = ["what", "reason", "lift"])]
+    list: bool,
+}
+
+fn digest_of(node: &Connection, what: &str) -> Result<Digest, Failure> {
+    if let Ok(digest) = what.rsplit('@').next().unwrap_or(what).parse() {
+        return Ok(digest);
+    }
+    let found: Received<wire::content::Artifact> = node.read(&artifact(what)?)?;
+    found.digest.to_string().parse().map_err(|_| Failure::new(Code::NotFound, format!("{what:?} has no digest")))
+}
+
+impl Deny {
+    pub(crate) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let (node, path) = (session.connection()?, format!("{API}/mesh/denials"));
+        let Some(what) = self.what.as_deref().filter(|_| !self.list) else {
+            return session.print_list(&DENIED, &node.read_all(&path)?);
+        };
+        let digest = digest_of(&node, what)?;
+        if self.lift {
+            node.delete(&format!("{path}/{digest}"))?;
+            return session.done(&format!("{digest} is served again"), &json!({ "digest": digest, "denied": false }));
+        }
+        node.put(&format!("{path}/{digest}"), &json!({ "reason": self.reason }))?;
+        let text =
+            format!("{digest} is denied. A site that is cut off learns of it when it is back: portolan mesh sites");
+        session.done(&text, &json!({ "digest": digest, "denied": true }))
+    }
+}

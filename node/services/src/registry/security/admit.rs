@@ -1,0 +1,393 @@
+//! The one place where a gate or a denial stops bytes: manifests, blobs, mounts and copies all ask here. State: hints.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::pull_gate::GateObjection;
+use protocol::record::ScopeId;
+use protocol::record::governed::{GateMode, PullGate};
+use protocol::{Digest, Reference, RepositoryName};
+use storage::meta::StoredManifest;
+use wire::security::{PullObjection, PullOutcome};
+
+use super::content::ContentClass;
+use super::facts::{GuardedRepository, ManifestFacts};
+use super::judge::{Cause, Objection, Question};
+use super::memo::Memo;
+use super::words;
+use crate::auth::PrincipalKind;
+use crate::policy::{AccessTarget, Explanation, Permission, Permit, PullRight, Resource, Step, Verb, rights};
+use crate::registry::mirror::{MirroredManifest, Served};
+use crate::registry::{BlobError, InternalFault, ManifestError, Registry};
+
+/// The most manifests that name a blob which are judged for one request.
+const MAX_NAMING: usize = 256;
+
+/// The longest that a pull waits for signatures that are elsewhere.
+const EVIDENCE_WAIT: Duration = Duration::from_secs(20);
+
+/// Why an image is not served.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}. To pull it, {}", words::sentence(&.objections[0]), .objections[0].advice)]
+pub struct PullRefusal {
+    digest: Digest,
+    /// At least one.
+    objections: Vec<PullObjection>,
+}
+
+impl PullRefusal {
+    /// The manifest or blob that was refused.
+    #[must_use]
+    pub const fn digest(&self) -> &Digest {
+        &self.digest
+    }
+
+    /// All reasons.
+    #[must_use]
+    pub fn objections(&self) -> &[PullObjection] {
+        &self.objections
+    }
+}
+
+/// What makes admission quick. A hint that is lost or wrong changes no decision.
+#[derive(Debug, Default)]
+pub(super) struct AdmissionHints {
+    hasher: RandomState,
+    /// By a hash of repository and blob: a manifest that named the blob and passed.
+    witnesses: Memo<u64, Digest, 32_768>,
+    /// By a hash of repository and image: when a pull first waited for its verdict.
+    waited: Memo<u64, Duration, 8192>,
+}
+
+/// What a caller reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    Manifest,
+    Layers,
+}
+
+/// How far gates bind a caller. A denial binds everybody.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    Puller,
+    /// It must read a manifest to sign it, and could push anything else there anyway.
+    Pusher,
+    Scanner,
+}
+
+impl Standing {
+    fn is_bound(self, at: &GuardedRepository, objection: &Objection, part: Part) -> bool {
+        objection.refuses
+            && objection.gate(&at.rules).is_none_or(|applied| match self {
+                Self::Puller => true,
+                Self::Pusher => applied.gate.bind_pushers && part == Part::Layers,
+                Self::Scanner => false,
+            })
+    }
+}
+
+impl Registry {
+    fn guarded(&self, permit: &Permit<PullRight>) -> Option<GuardedRepository> {
+        let rules = self.guarding_rules(permit.project()?)?;
+        Some(GuardedRepository::new(rules, permit.repository(), self.proxied_for(permit)))
+    }
+
+    fn standing(&self, at: &GuardedRepository, holder: PrincipalKind) -> Standing {
+        const PUSH: Permission = Permission::new(Resource::Repository, Verb::Push);
+        let may_push = |book: &_| rights::allows(book, holder, PUSH, AccessTarget::Repository(&at.repository));
+        match holder {
+            PrincipalKind::Operator => Standing::Scanner,
+            // Nobody can push to a proxy cache.
+            _ if at.proxy.is_none() && self.directory.read(may_push) => Standing::Pusher,
+            PrincipalKind::Anonymous | PrincipalKind::User(_) | PrincipalKind::Robot(_) => Standing::Puller,
+        }
+    }
+
+    /// Whether a gate needs the bytes of a manifest, even for a `HEAD`.
+    pub(in crate::registry) fn is_gated(&self, permit: &Permit<PullRight>) -> bool {
+        self.guarded(permit).is_some_and(|at| at.gates().any(|gate| at.rules.gates[gate].gate.mode != GateMode::Off))
+    }
+
+    /// Lets a manifest go to the permit's holder, with a warning if a gate objects without binding the holder.
+    pub(in crate::registry) async fn admit_manifest(
+        &self,
+        permit: &Permit<PullRight>,
+        served: &mut Served,
+    ) -> Result<(), ManifestError> {
+        let Some(at) = self.guarded(permit) else { return Ok(()) };
+        let stored = match &served.found {
+            MirroredManifest::Here(stored) => stored,
+            MirroredManifest::Described { digest, .. } => return Ok(Self::check_denial(&at, digest)?),
+        };
+        let facts = self.facts(&at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
+        let objections = self.judge(&at, &facts, Question::Pull).await?;
+        if objections.is_empty() {
+            self.note_witness(&at, &facts);
+            return Ok(());
+        }
+        let caller = (self.standing(&at, permit.holder()), Part::Manifest);
+        served.objection = Box::pin(self.decide(&at, stored, caller, (facts, objections))).await?;
+        Ok(())
+    }
+
+    /// Refuses to copy a manifest whose layers the holder could not pull.
+    pub(in crate::registry) async fn admit_copy(
+        &self,
+        (holder, scope): (PrincipalKind, ScopeId),
+        repository: &RepositoryName,
+        stored: &StoredManifest,
+    ) -> Result<(), ManifestError> {
+        let Some(rules) = self.guarding_rules(scope) else { return Ok(()) };
+        let at = GuardedRepository::new(rules, repository, self.mirror.place(repository));
+        let facts = self.facts(&at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
+        let objections = self.judge(&at, &facts, Question::Pull).await?;
+        self.decide(&at, stored, (self.standing(&at, holder), Part::Layers), (facts, objections)).await.map(drop)
+    }
+
+    /// Adds what gates and denials say to the explanation of a pull that the account's rights allow.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn explain_gates(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+        why: &mut Explanation,
+    ) -> Result<(), InternalFault> {
+        let Some((at, account)) = self.guarded(permit).zip(why.account).filter(|_| why.allowed) else { return Ok(()) };
+        let mut step = |rule, outcome| why.steps.push(Step { rule, outcome });
+        let (facts, objections) = match self.examine(&at, permit, reference).await {
+            Ok(found) => found,
+            Err(ManifestError::Fault(fault)) => return Err(fault),
+            Err(other) => {
+                step("gates", format!("not checked: {other}"));
+                return Ok(());
+            }
+        };
+        let (standing, mut is_refused) = (self.standing(&at, account), false);
+        for objection in objections.iter().take(10) {
+            let told = words::objection(&at, &facts, objection, self.clock.now());
+            let (rule, is_bound) = (
+                if objection.refuses { "refused" } else { "warning" },
+                standing.is_bound(&at, objection, Part::Layers),
+            );
+            step(if objection.refuses && !is_bound { "exempt" } else { rule }, words::sentence(&told));
+            if is_bound {
+                step("advice", told.advice);
+            } else if objection.refuses {
+                step(
+                    "advice",
+                    "this account may push or scan here; one that may only pull is refused (try --as)".into(),
+                );
+            }
+            is_refused |= is_bound;
+        }
+        if objections.is_empty() {
+            step("gates", "the image passes".into());
+        }
+        if is_refused {
+            why.allowed = false;
+            why.steps.iter_mut().filter(|step| step.rule == "allowed").for_each(|step| step.rule = "rights");
+        }
+        Ok(())
+    }
+
+    /// Gives missing signatures and verdicts their chance, then refuses or returns a warning.
+    async fn decide(
+        &self,
+        at: &GuardedRepository,
+        stored: &StoredManifest,
+        (standing, part): (Standing, Part),
+        (mut facts, mut objections): (Arc<ManifestFacts>, Vec<Objection>),
+    ) -> Result<Option<String>, ManifestError> {
+        let (mut commits, mut has_fetched) = (self.store.meta().commits(), false);
+        while facts.denied.is_none() && !objections.is_empty() {
+            if !std::mem::replace(&mut has_fetched, true) {
+                self.try_evidence(at, &facts).await;
+            } else if let Some(left) = self.ask_for_verdicts(at, &objections).filter(|_| standing == Standing::Puller) {
+                tokio::select! {
+                    _ = commits.changed() => {}
+                    () = self.clock.sleep(left) => {}
+                    () = self.scope.stopping() => break,
+                }
+            } else {
+                break;
+            }
+            facts = self.facts(at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
+            objections = self.judge(at, &facts, Question::Pull).await?;
+        }
+        if objections.iter().any(|objection| standing.is_bound(at, objection, part)) {
+            objections.retain(|objection| standing.is_bound(at, objection, part));
+            return Err(self.refusal(at, &facts, &objections).into());
+        }
+        if objections.iter().all(|objection| !objection.refuses) {
+            self.note_witness(at, &facts);
+        }
+        Ok(objections.first().map(|first| {
+            let sentence = words::sentence(&words::objection(at, &facts, first, self.clock.now()));
+            if first.refuses {
+                format!("served only because this account may push or scan here: {sentence}")
+            } else {
+                sentence
+            }
+        }))
+    }
+
+    /// Fetches the signatures that are not here yet. Mostly they came ahead of the pull, and nothing is to do.
+    pub(super) async fn try_evidence(&self, at: &GuardedRepository, facts: &ManifestFacts) {
+        let bring = async {
+            if let Some(place) = &at.proxy {
+                for subject in &facts.digests {
+                    self.bring_from_upstream(at, place, subject).await;
+                }
+            }
+            if let Err(why) = self.bring_from_sites(at, &facts.attachments).await {
+                tracing::debug!(repository = %at.repository, %why, "signatures could not be fetched");
+            }
+        };
+        let is_missing = facts.attachments.iter().any(|attachment| attachment.checked.is_none());
+        if is_missing || (at.proxy.is_some() && at.rules.reads_signatures()) {
+            tokio::select! {
+                () = Box::pin(bring) => {}
+                () = self.clock.sleep(EVIDENCE_WAIT) => {}
+            }
+        }
+    }
+
+    /// Asks for the scans that are missing. Returns how long a pull may still wait for them: only the first pulls of an
+    /// image wait, and none that something else refuses.
+    fn ask_for_verdicts(&self, at: &GuardedRepository, objections: &[Objection]) -> Option<Duration> {
+        let is_unscanned = |objection: &Objection| matches!(objection.cause, Cause::Gate(_, GateObjection::Unscanned));
+        let (hints, now, mut longest) = (&self.security.hints, self.clock.monotonic(), Duration::ZERO);
+        for objection in objections.iter().filter(|objection| is_unscanned(objection)) {
+            self.request_scan(&at.repository, &objection.image);
+            let gate = &objection.gate(&at.rules)?.gate;
+            if gate.mode == GateMode::Enforce {
+                let key = hints.hasher.hash_one((&at.repository, objection.image));
+                let since = hints.waited.get(&key).unwrap_or(now);
+                hints.waited.put(key, since, 1);
+                longest = longest.max(Duration::from_secs(gate.wait).saturating_sub(now.saturating_sub(since)));
+            }
+        }
+        let is_hopeless = objections.iter().any(|objection| objection.refuses && !is_unscanned(objection));
+        Some(longest).filter(|left| !left.is_zero() && !is_hopeless)
+    }
+
+    fn refusal(&self, at: &GuardedRepository, facts: &ManifestFacts, objections: &[Objection]) -> Box<PullRefusal> {
+        let objections = objections.iter().map(|objection| words::objection(at, facts, objection, self.clock.now()));
+        Box::new(PullRefusal { digest: facts.digests[0], objections: objections.collect() })
+    }
+
+    fn bare_refusal(digest: &Digest, rule: &str, message: String, advice: String) -> Box<PullRefusal> {
+        let objection = PullObjection {
+            rule: rule.into(),
+            outcome: PullOutcome::Refused,
+            message,
+            advice,
+            ..PullObjection::default()
+        };
+        Box::new(PullRefusal { digest: *digest, objections: vec![objection] })
+    }
+
+    fn check_denial(at: &GuardedRepository, digest: &Digest) -> Result<(), Box<PullRefusal>> {
+        let Some((message, advice)) = words::denial(&at.rules, digest) else { return Ok(()) };
+        Err(Self::bare_refusal(digest, "denied", message, advice))
+    }
+
+    fn note_witness(&self, at: &GuardedRepository, facts: &ManifestFacts) {
+        if facts.class != ContentClass::Evidence && !facts.is_noted.swap(true, Ordering::Relaxed) {
+            let hints = &self.security.hints;
+            for blob in facts.blobs.iter().take(MAX_NAMING) {
+                hints.witnesses.put(hints.hasher.hash_one((&at.repository, blob)), facts.digests[0], 1);
+            }
+        }
+    }
+
+    /// Lets a blob go to the permit's holder if an image that names it may.
+    pub(in crate::registry) async fn admit_blob(
+        &self,
+        permit: &Permit<PullRight>,
+        blob: &Digest,
+    ) -> Result<(), BlobError> {
+        let Some(at) = self.guarded(permit) else { return Ok(()) };
+        let hints = &self.security.hints;
+        if !at.rules.denied.contains_key(blob)
+            && let Some(witness) = hints.witnesses.get(&hints.hasher.hash_one((&at.repository, blob)))
+            && let Some(facts) = self.facts(&at, &witness, None).await.map_err(of_blob)?
+            && facts.blobs.contains(blob)
+            && facts.objections(&at.rules, Question::Pull, self.clock.now()).iter().all(|it| !it.refuses)
+        {
+            return Ok(());
+        }
+        let refusal = match Box::pin(self.judge_blob(&at, self.standing(&at, permit.holder()), blob)).await {
+            Err(ManifestError::Refused(refusal)) => refusal,
+            outcome => return outcome.map_err(of_blob),
+        };
+        // A blob that is not there is absent, as without a gate. An upstream is not asked for what would be refused.
+        if at.proxy.is_none() {
+            Box::pin(self.blob_by_name(permit, blob)).await?;
+        }
+        Err(refusal.into())
+    }
+
+    async fn judge_blob(&self, at: &GuardedRepository, standing: Standing, blob: &Digest) -> Result<(), ManifestError> {
+        Self::check_denial(at, blob)?;
+        let binds =
+            |gate: &PullGate| standing == Standing::Puller || (standing == Standing::Pusher && gate.bind_pushers);
+        let is_bound =
+            at.gates().map(|gate| &at.rules.gates[gate].gate).any(|gate| gate.mode == GateMode::Enforce && binds(gate));
+        // Signatures share the empty configuration with artifacts.
+        if (!is_bound && at.rules.denied.is_empty()) || *blob == Digest::sha256(b"{}") {
+            return Ok(());
+        }
+        let (mut refusal, mut is_evidence) = (None, false);
+        for manifest in self.manifests_needing(at, blob).await? {
+            ground::workers::breathe().await;
+            let Some(facts) = self.facts(at, &manifest, None).await? else {
+                refusal = refusal.or(Self::check_denial(at, &manifest).err());
+                continue;
+            };
+            let mut objections = facts.objections(&at.rules, Question::Pull, self.clock.now());
+            if objections.iter().all(|objection| !objection.refuses) {
+                self.note_witness(at, &facts);
+            }
+            objections.retain(|objection| standing.is_bound(at, objection, Part::Layers));
+            match (objections.is_empty(), facts.class) {
+                // A manifest can call any blob a signature: it opens only blobs that no refused image names.
+                (true, ContentClass::Evidence) => is_evidence = true,
+                (true, _) => return Ok(()),
+                (false, _) => refusal = refusal.or_else(|| Some(self.refusal(at, &facts, &objections))),
+            }
+        }
+        let unnamed = || {
+            let message = "this blob belongs to no image that has passed the project's gates at this site".to_owned();
+            Self::bare_refusal(blob, "unnamed", message, "pull the manifest of its image first".to_owned())
+        };
+        refusal.or_else(|| (is_bound && !is_evidence).then(unnamed)).map_or(Ok(()), |refusal| Err(refusal.into()))
+    }
+
+    /// The manifests that name a blob. If only a record does, its manifest is fetched.
+    async fn manifests_needing(&self, at: &GuardedRepository, blob: &Digest) -> Result<Vec<Digest>, ManifestError> {
+        let (meta, mut found) = (self.store.meta(), Vec::new());
+        for name in at.names().collect::<Vec<_>>() {
+            found.extend(meta.pins_of(name, blob, MAX_NAMING).await.map_err(InternalFault::from)?);
+        }
+        found.extend(at.proxy.iter().flat_map(|place| self.mirror.naming(place, blob, MAX_NAMING)));
+        if found.is_empty() {
+            let recorded = meta.recorded_blob(&at.repository, blob).await.map_err(InternalFault::from)?;
+            found.extend(recorded.and_then(|recorded| recorded.manifest));
+            self.fetch_for_page(&at.repository, &found).await?;
+        }
+        Ok(found)
+    }
+}
+
+/// The same failure for a request of a blob.
+fn of_blob(error: ManifestError) -> BlobError {
+    if let ManifestError::Fault(fault) = error {
+        return fault.into();
+    }
+    crate::fetch::FetchError::Unreachable(format!("the gates of this image could not be checked: {error}")).into()
+}

@@ -1,0 +1,156 @@
+//! Finds the manifests that speak about an image, and brings them to this site with their envelopes. State: what
+//! upstreams last listed.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use protocol::{Digest, Reference, RepositoryName};
+use storage::meta::Page;
+
+use super::facts::GuardedRepository;
+use super::memo::Memo;
+use super::signatures::{CheckedManifest, envelopes_to_read};
+use crate::registry::mirror::{MirrorError, MirroredManifest, ProxiedRepository};
+use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
+
+/// The most referrers of one image that are looked at, and the most envelopes in them.
+const MAX_REFERRERS: usize = 1000;
+const MAX_ENVELOPES: usize = 256;
+
+/// The most referrers of one image that are fetched from an upstream.
+const MAX_FROM_UPSTREAM: usize = 32;
+
+/// How long an upstream is not asked again about an image that a gate objects to.
+const UPSTREAM_PAUSE: Duration = Duration::from_secs(60);
+
+/// By project, repository and image: the manifests that upstreams attach, and when they were asked.
+pub(super) type UpstreamEvidence = Memo<(ScopeId, RepositoryName, Digest), (Arc<[Digest]>, Duration), { 4 << 20 }>;
+
+/// A manifest that speaks about an image.
+#[derive(Clone, Debug)]
+pub(super) struct Attachment {
+    pub(super) manifest: Digest,
+    pub(super) subject: Digest,
+    /// `None` while it is not at this site.
+    pub(super) checked: Option<Arc<CheckedManifest>>,
+}
+
+impl Registry {
+    async fn attachment_digests(&self, at: &GuardedRepository, subject: &Digest) -> Result<Vec<Digest>, InternalFault> {
+        let mut found = self.attached_digests(&at.repository, subject).await?;
+        let page = Page { after: None, limit: MAX_REFERRERS };
+        found.extend(self.store.meta().referring(&at.repository, subject, page).await?.items);
+        let upstream = self.security.upstream.get(&(at.rules.scope, at.repository.clone(), *subject));
+        found.extend(upstream.iter().flat_map(|(listed, _)| listed.iter()));
+        Ok(found)
+    }
+
+    /// The signatures and attestations of a manifest, checked. Nothing is fetched.
+    pub(super) async fn attachments(
+        &self,
+        at: &GuardedRepository,
+        subject: &Digest,
+    ) -> Result<Vec<Attachment>, ManifestError> {
+        let (mut found, mut envelopes) = (Vec::new(), 0);
+        for manifest in self.attachment_digests(at, subject).await? {
+            let checked = self.checked_manifest(at, &manifest, subject).await?;
+            let count = checked.as_ref().map_or(1, |checked| checked.envelopes.len());
+            if count > 0 {
+                found.push(Attachment { manifest, subject: *subject, checked });
+            }
+            envelopes += count;
+            if envelopes >= MAX_ENVELOPES {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Fetches attachments that are at other sites, if this site has a link. Each step waits a few seconds at most.
+    pub(super) async fn bring_from_sites(
+        &self,
+        at: &GuardedRepository,
+        attachments: &[Attachment],
+    ) -> Result<(), ManifestError> {
+        let missing = attachments.iter().filter(|attachment| attachment.checked.is_none());
+        let missing: Vec<_> = missing.map(|attachment| attachment.manifest).collect();
+        self.fetch_for_page(&at.repository, &missing).await?;
+        for digest in &missing {
+            let Some(manifest) = self.manifest_here(&at.repository, digest).await? else { continue };
+            for layer in envelopes_to_read(&manifest, &at.rules) {
+                self.fetch.try_small_blob(&at.repository, &layer.digest, layer.size).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches the attachments of a cached image, unless that was tried a moment ago. While the upstream is away, its
+    /// last answers are in the cache.
+    pub(super) async fn bring_from_upstream(
+        &self,
+        at: &GuardedRepository,
+        place: &ProxiedRepository,
+        subject: &Digest,
+    ) {
+        let (key, now) = ((at.rules.scope, at.repository.clone(), *subject), self.clock.monotonic());
+        let known = self.security.upstream.get(&key);
+        if known.as_ref().is_some_and(|(_, asked)| now.saturating_sub(*asked) < UPSTREAM_PAUSE) {
+            return;
+        }
+        let (mut listed, mut is_whole) = (Vec::new(), true);
+        let mut references: Vec<_> = [".sig", ".att"]
+            .into_iter()
+            .filter_map(|suffix| format!("{}{suffix}", subject.to_string().replace(':', "-")).parse().ok())
+            .map(Reference::Tag)
+            .collect();
+        match self.mirror.referrers(place, subject).await {
+            Ok(mut referrers) => {
+                // Signatures first: SBOMs and reports may be many.
+                let is_signature =
+                    |kind: &str| kind.contains("sigstore") || kind.contains("cosign") || kind.contains("notary");
+                referrers.sort_by_key(|it| !it.artifact_type.as_ref().is_some_and(|kind| is_signature(kind.as_str())));
+                references.extend(referrers.iter().take(MAX_FROM_UPSTREAM).map(|it| Reference::Digest(it.digest)));
+            }
+            Err(_) => is_whole = false,
+        }
+        for reference in &references {
+            match self.cache_attachment(at, place, reference).await {
+                Ok(digest) => listed.extend(digest),
+                Err(BlobError::Mirror(MirrorError::Absent(_))) => {}
+                Err(why) => {
+                    tracing::debug!(repository = %at.repository, %reference, %why, "a signature could not be fetched");
+                    is_whole = false;
+                }
+            }
+        }
+        if !is_whole {
+            listed.extend(known.iter().flat_map(|(earlier, _)| earlier.iter()));
+        }
+        listed.sort_unstable();
+        listed.dedup();
+        listed.truncate(2 * MAX_FROM_UPSTREAM);
+        let weight = 512 + size_of_val(&*listed);
+        self.security.upstream.put(key, (listed.into(), now), weight);
+        self.security.generation.fetch_add(1, Ordering::SeqCst);
+    }
+
+    async fn cache_attachment(
+        &self,
+        at: &GuardedRepository,
+        place: &ProxiedRepository,
+        reference: &Reference,
+    ) -> Result<Option<Digest>, BlobError> {
+        let MirroredManifest::Here(stored) = self.mirror.manifest(place, reference, false).await?.found else {
+            return Ok(None);
+        };
+        let Ok(Some(manifest)) = self.manifest_here(&at.repository, &stored.digest).await else { return Ok(None) };
+        for layer in envelopes_to_read(&manifest, &at.rules) {
+            if let ReadableBlob::Coming(download) = Box::pin(self.mirrored_blob(place, &layer.digest)).await? {
+                download.whole().await?;
+            }
+        }
+        Ok(Some(stored.digest))
+    }
+}

@@ -1,0 +1,187 @@
+//! What is known of a manifest at this site. State: the facts that were read since the last commit.
+//!
+//! Any commit makes all cached facts stale. That needs no list of what a fact depends on, and reading them again takes a
+//! few lookups: signatures stay checked.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use protocol::{Digest, Manifest, RepositoryName};
+use storage::meta::StoredManifest;
+
+use super::content::ContentClass;
+use super::evidence::Attachment;
+use super::memo::Memo;
+use super::rules::ProjectRules;
+use super::verdicts::SiteVerdict;
+use crate::policy::rights::matches;
+use crate::registry::mirror::ProxiedRepository;
+use crate::registry::{InternalFault, ManifestError, Registry};
+
+/// The most indexes above one manifest that are looked at.
+const MAX_INDEXES: usize = 256;
+
+/// A repository with the rules of its project.
+#[derive(Debug)]
+pub(super) struct GuardedRepository {
+    pub(super) rules: Arc<ProjectRules>,
+    /// Of a proxy cache's two names, the whole one.
+    pub(super) repository: RepositoryName,
+    pub(super) proxy: Option<ProxiedRepository>,
+}
+
+impl GuardedRepository {
+    pub(super) fn new(rules: Arc<ProjectRules>, repository: &RepositoryName, proxy: Option<ProxiedRepository>) -> Self {
+        let repository = proxy.as_ref().map_or(repository, |place| &place.repository).clone();
+        Self { rules, repository, proxy }
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &RepositoryName> {
+        std::iter::once(&self.repository).chain(self.proxy.iter().flat_map(|place| &place.short))
+    }
+
+    fn meets(&self, pattern: &str) -> bool {
+        self.names().any(|name| matches(pattern, name.path()))
+    }
+
+    /// The positions of the gates that apply here.
+    pub(super) fn gates(&self) -> impl Iterator<Item = usize> {
+        let gates = self.rules.gates.iter().map(|applied| &applied.gate.repositories).enumerate();
+        gates.filter(|(_, patterns)| patterns.is_empty() || patterns.iter().any(|it| self.meets(it))).map(|(at, _)| at)
+    }
+}
+
+/// Commits, the version of the book, and the generation of facts that no commit shows.
+type Stamp = (u64, u64, u64);
+
+pub(super) type FactsMemo = Memo<(RepositoryName, Digest), (Stamp, Arc<ManifestFacts>), { 16 << 20 }>;
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct ManifestFacts {
+    pub(super) class: ContentClass,
+    /// Its digest, then those of the indexes whose bytes name it, directly or through another index.
+    pub(super) digests: Vec<Digest>,
+    /// The first denied digest among its own, its blobs and the indexes above it.
+    pub(super) denied: Option<Digest>,
+    pub(super) blobs: Vec<Digest>,
+    pub(super) children: Vec<Digest>,
+    /// Of all `digests`.
+    pub(super) attachments: Vec<Attachment>,
+    pub(super) verdicts: Vec<SiteVerdict>,
+    /// The positions of the gates and of the exceptions that apply to its repository.
+    pub(super) gates: Vec<usize>,
+    pub(super) exceptions: Vec<usize>,
+    /// Whether its blobs were noted as those of an image that passes.
+    pub(super) is_noted: AtomicBool,
+}
+
+impl ManifestFacts {
+    fn weight(&self) -> usize {
+        let digests = self.digests.len() + self.blobs.len() + self.children.len() + 4 * self.attachments.len();
+        let findings = self.verdicts.iter().map(|one| one.verdict.findings.len()).sum::<usize>();
+        1024 + digests * size_of::<Digest>() + findings * 256 + self.exceptions.len() * 8
+    }
+}
+
+impl Registry {
+    /// The facts of a manifest; `None` if it is not at this site. `served` stands in for one that a full cache did not keep.
+    pub(super) async fn facts(
+        &self,
+        at: &GuardedRepository,
+        digest: &Digest,
+        served: Option<&StoredManifest>,
+    ) -> Result<Option<Arc<ManifestFacts>>, ManifestError> {
+        // Read before the facts: a commit meanwhile makes them stale at once.
+        let commits = *self.store.meta().commits().borrow();
+        let stamp = (commits, at.rules.version, self.security.generation.load(Ordering::SeqCst));
+        let key = (at.repository.clone(), *digest);
+        if let Some((_, facts)) = self.security.facts.get(&key).filter(|(of, _)| *of == stamp) {
+            return Ok(Some(facts));
+        }
+        let reads_signatures = at.rules.reads_signatures();
+        let Some(facts) = Box::pin(self.read_facts(at, digest, served, reads_signatures)).await? else {
+            return Ok(None);
+        };
+        let facts = Arc::new(facts);
+        self.security.facts.put(key, (stamp, Arc::clone(&facts)), facts.weight());
+        Ok(Some(facts))
+    }
+
+    /// Reads the facts from the store.
+    pub(super) async fn read_facts(
+        &self,
+        at: &GuardedRepository,
+        digest: &Digest,
+        served: Option<&StoredManifest>,
+        with_signatures: bool,
+    ) -> Result<Option<ManifestFacts>, ManifestError> {
+        let manifest = match (self.manifest_here(&at.repository, digest).await?, served) {
+            (Some(manifest), _) => manifest,
+            (None, Some(served)) => Manifest::parse(&served.bytes, Some(&served.media_type))?,
+            (None, None) => return Ok(None),
+        };
+        let (rules, class) = (&at.rules, ContentClass::of(&manifest));
+        let blobs: Vec<_> = manifest.blobs().map(|blob| blob.digest).collect();
+        let children = manifest.children().iter().map(|child| child.digest).collect();
+        drop(manifest);
+        let gates: Vec<_> = if class == ContentClass::Evidence { Vec::new() } else { at.gates().collect() };
+        let is_judged = with_signatures || !gates.is_empty();
+        let (digests, claimed) = self.indexes_above(at, digest, is_judged).await?;
+        let denied = claimed.iter().chain(&blobs).find(|one| rules.denied.contains_key(one)).copied();
+        let mut attachments = Vec::new();
+        if with_signatures && class != ContentClass::Evidence {
+            for subject in &digests {
+                attachments.extend(self.attachments(at, subject).await?);
+            }
+        }
+        let mut verdicts = Vec::new();
+        if class == ContentClass::Image && gates.iter().any(|gate| rules.gates[*gate].gate.severity.is_some()) {
+            verdicts = self.verdicts_of(rules.scope, &at.repository, digest).await.map_err(InternalFault::from)?;
+        }
+        let exceptions =
+            rules.exceptions.iter().enumerate().filter(|(_, it)| !gates.is_empty() && at.meets(&it.repository));
+        let (exceptions, is_noted) = (exceptions.map(|(at, _)| at).collect(), AtomicBool::new(false));
+        Ok(Some(ManifestFacts {
+            class,
+            digests,
+            denied,
+            blobs,
+            children,
+            attachments,
+            verdicts,
+            gates,
+            exceptions,
+            is_noted,
+        }))
+    }
+
+    /// A manifest and the indexes above it: those whose bytes prove that (if `proves`), and those that records claim. A
+    /// site could claim that a signed index names its own image.
+    pub(super) async fn indexes_above(
+        &self,
+        at: &GuardedRepository,
+        digest: &Digest,
+        proves: bool,
+    ) -> Result<(Vec<Digest>, Vec<Digest>), ManifestError> {
+        let (mut proven, mut claimed, mut next) = (vec![*digest], vec![*digest], 0);
+        while let Some(child) = claimed.get(next).copied().filter(|_| claimed.len() <= MAX_INDEXES) {
+            next += 1;
+            let parents = self.store.meta().parents_of(&at.repository, &child, MAX_INDEXES).await;
+            let mut parents = parents.map_err(InternalFault::from)?;
+            parents.extend(at.proxy.iter().flat_map(|place| self.mirror.naming(place, &child, MAX_INDEXES)));
+            for parent in parents {
+                if proves && proven.contains(&child) && !proven.contains(&parent) {
+                    let index = self.manifest_here(&at.repository, &parent).await?;
+                    let names_it = index.is_some_and(|index| index.children().iter().any(|it| it.digest == child));
+                    proven.extend(names_it.then_some(parent));
+                    ground::workers::breathe().await;
+                }
+                if !claimed.contains(&parent) {
+                    claimed.push(parent);
+                }
+            }
+        }
+        Ok((proven, claimed))
+    }
+}

@@ -1,0 +1,207 @@
+//! Fetches and checks signatures when their records arrive, so that a site has them when its uplink is down. State: how
+//! far the records were read, and the images whose signatures could not be fetched yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use protocol::record::value::Value;
+use protocol::record::{RecordKind, ScopeId, StoredRecord};
+use protocol::{Digest, RepositoryName};
+
+use super::facts::GuardedRepository;
+use super::rules::needs_signatures;
+use super::signatures::stored_name;
+use crate::registry::attached::subject_of;
+use crate::registry::{InternalFault, ManifestError, Registry};
+
+/// Records read at once.
+const PAGE: usize = 256;
+
+/// The least time between two rounds, and the longest while something is left to do.
+const PAUSE: Duration = Duration::from_millis(100);
+const RETRY: Duration = Duration::from_secs(5);
+
+/// The most images that are remembered for another try. Beyond that, all records are read again.
+const MAX_WAITING: usize = 10_000;
+
+type SignedImage = (ScopeId, RepositoryName, Digest);
+
+#[derive(Default)]
+struct Progress {
+    /// The version of the book, and in it the hash of the signers of each project whose signatures are looked at.
+    signers: (u64, BTreeMap<ScopeId, [u8; 32]>),
+    /// The last record that was read, in the order of arrival.
+    place: u64,
+    waiting: BTreeSet<SignedImage>,
+    has_overflowed: bool,
+    retried: Duration,
+    /// Tries without success, which lengthen the pause.
+    failures: u32,
+}
+
+/// What a record means for signatures.
+enum News {
+    Attached(RepositoryName, Digest),
+    Deleted(Digest),
+}
+
+fn news_of(held: &StoredRecord) -> Option<News> {
+    let body = held.record.body()?;
+    if body.kind == RecordKind::TAG {
+        let (repository, tag) = body.key.as_tag()?;
+        return Some(News::Attached(repository, subject_of(&tag)?));
+    }
+    let (repository, digest) = body.key.as_manifest().filter(|_| body.kind == RecordKind::MANIFEST)?;
+    if held.record.value().is_none() {
+        return Some(News::Deleted(digest));
+    }
+    let Ok(Value::Pushed(pushed)) = Value::read(body.kind, held.value.as_deref()?) else { return None };
+    if pushed.withdrawn { Some(News::Deleted(digest)) } else { Some(News::Attached(repository, pushed.subject?)) }
+}
+
+impl Registry {
+    /// Checks the signatures that arrive, for as long as the node runs. It reads nothing while no signer is trusted.
+    pub async fn follow_signatures(&self) {
+        let (mut commits, mut progress) = (self.store.meta().commits(), Progress::default());
+        loop {
+            commits.mark_unchanged();
+            let has_failed = Box::pin(self.check_new_signatures(&mut progress)).await.inspect_err(|why| {
+                tracing::warn!(%why, "signatures could not be checked; this is tried again");
+            });
+            let has_work = has_failed.is_err() || !progress.waiting.is_empty() || progress.has_overflowed;
+            self.next_round(&mut commits, has_work).await;
+        }
+    }
+
+    /// Sets held tags when their images pass, for as long as the node runs.
+    pub async fn follow_held_tags(&self) {
+        let mut commits = self.store.meta().commits();
+        loop {
+            commits.mark_unchanged();
+            let started = self.clock.monotonic();
+            let waits = self.directory.refresh().await.is_err() || Box::pin(self.promote_held_tags()).await;
+            // Many waiting tags take a tenth of one core at most.
+            self.clock.sleep((self.clock.monotonic().saturating_sub(started) * 9).min(RETRY)).await;
+            self.next_round(&mut commits, waits).await;
+        }
+    }
+
+    async fn next_round(&self, commits: &mut tokio::sync::watch::Receiver<u64>, has_work: bool) {
+        self.clock.sleep(PAUSE).await;
+        tokio::select! {
+            Ok(()) = commits.changed() => {}
+            () = self.clock.sleep(RETRY), if has_work => {}
+            else => std::future::pending().await,
+        }
+    }
+
+    /// Starts over if a project has other signers than before.
+    fn notice_signers(&self, progress: &mut Progress) {
+        let (version, scopes) = self.directory.read(|book| {
+            let projects =
+                book.projects().filter(|project| book.last() != progress.signers.0 && needs_signatures(book, project));
+            (book.last(), projects.map(|project| project.scope).collect::<Vec<_>>())
+        });
+        if version == progress.signers.0 {
+            return;
+        }
+        let hash = |scope| Some((scope, self.rules_if(scope, needs_signatures)?.signers_hash));
+        let now: BTreeMap<_, _> = scopes.into_iter().filter_map(hash).collect();
+        let known: BTreeSet<_> = progress.signers.1.values().collect();
+        // A new project with the signers of the mesh has no older records.
+        let is_new = |(scope, hash): (&ScopeId, &[u8; 32])| {
+            progress.signers.1.get(scope).map_or(!known.contains(hash), |it| it != hash)
+        };
+        if now.iter().any(is_new) {
+            progress.place = 0;
+        }
+        progress.signers = (version, now);
+    }
+
+    async fn check_new_signatures(&self, progress: &mut Progress) -> Result<(), ManifestError> {
+        let meta = self.store.meta();
+        loop {
+            let is_idle = progress.signers.1.is_empty();
+            let (records, place) =
+                meta.kept(progress.place, if is_idle { 0 } else { PAGE }).await.map_err(InternalFault::from)?;
+            // The book must know the projects of these records.
+            self.directory.refresh().await.map_err(InternalFault::from)?;
+            let before = progress.place;
+            self.notice_signers(progress);
+            if progress.signers.1.is_empty() {
+                *progress = Progress { signers: std::mem::take(&mut progress.signers), ..Progress::default() };
+                return Ok(());
+            } else if is_idle || progress.place != before {
+                continue;
+            } else if records.is_empty() {
+                break;
+            }
+            let mut images = BTreeSet::new();
+            for held in &records {
+                match progress.signers.1.get(&held.record.scope()).and_then(|_| news_of(held)) {
+                    Some(News::Attached(repository, subject)) => {
+                        images.extend([(held.record.scope(), repository, subject)])
+                    }
+                    Some(News::Deleted(digest)) => self.forget_checks(held.record.scope(), &digest).await?,
+                    None => {}
+                }
+            }
+            self.check_images(images, progress).await;
+            progress.place = place;
+            ground::workers::breathe().await;
+        }
+        let (now, pause) = (self.clock.monotonic(), RETRY * (1 + progress.failures.min(11)));
+        if now.saturating_sub(progress.retried) >= pause {
+            let waiting = std::mem::take(&mut progress.waiting);
+            self.check_images(waiting, progress).await;
+            progress.retried = self.clock.monotonic();
+            progress.failures = if progress.waiting.is_empty() { 0 } else { progress.failures + 1 };
+            if progress.waiting.len() < MAX_WAITING / 2 && std::mem::take(&mut progress.has_overflowed) {
+                progress.place = 0;
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_images(&self, images: BTreeSet<SignedImage>, progress: &mut Progress) {
+        for image in images {
+            ground::workers::breathe().await;
+            let checked = self.check_image(&image).await;
+            if checked
+                .inspect_err(|why| tracing::debug!(%why, "a signature could not be checked"))
+                .is_ok_and(|done| done)
+            {
+                progress.waiting.remove(&image);
+            } else if progress.waiting.len() < MAX_WAITING {
+                progress.waiting.insert(image);
+            } else {
+                progress.has_overflowed = true;
+            }
+        }
+    }
+
+    /// Returns whether all signatures of the image are here.
+    async fn check_image(&self, (scope, repository, subject): &SignedImage) -> Result<bool, ManifestError> {
+        let rules = self.rules_if(*scope, needs_signatures);
+        let Some(rules) = rules.filter(|rules| rules.project.as_str() == repository.project_str()) else {
+            return Ok(true);
+        };
+        let at = GuardedRepository::new(rules, repository, None);
+        let mut attachments = self.attachments(&at, subject).await?;
+        if attachments.iter().any(|attachment| attachment.checked.is_none()) {
+            self.bring_from_sites(&at, &attachments).await?;
+            attachments = self.attachments(&at, subject).await?;
+        }
+        Ok(attachments.iter().all(|attachment| attachment.checked.is_some()))
+    }
+
+    async fn forget_checks(&self, scope: ScopeId, manifest: &Digest) -> Result<(), InternalFault> {
+        let (meta, beginning) = (self.store.meta(), stored_name(scope, manifest));
+        let rows = meta.locals(beginning.clone()).await?;
+        if !rows.is_empty() {
+            meta.put_locals(rows.into_iter().map(|(subject, _)| (format!("{beginning}{subject}"), None)).collect())
+                .await?;
+        }
+        Ok(())
+    }
+}

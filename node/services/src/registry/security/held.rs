@@ -1,0 +1,246 @@
+//! Promotion: a pushed tag waits until its image passes the gates that hold. State: one record for each waiting tag.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::pull_gate::GateObjection;
+use protocol::record::governed::{GateMode, HeldTag};
+use protocol::record::value::Value;
+use protocol::record::{RecordKey, RecordKind, ScopeId};
+use protocol::view::Topic;
+use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
+use storage::meta::{Act, ActorOrigin, MetaError, PublishManifest};
+use wire::security::HeldTagInfo;
+
+use super::content::ContentClass;
+use super::facts::{GuardedRepository, ManifestFacts};
+use super::judge::{Cause, Objection, Question};
+use super::words;
+use crate::directory::DirectoryError;
+use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
+use crate::registry::shelf::proven;
+use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
+
+/// The most tags that wait in one project.
+pub const MAX_HELD_TAGS: usize = 1000;
+
+/// How long a tag waits. Its image stays, untagged.
+const LONGEST_WAIT: Duration = Duration::from_secs(30 * 86_400);
+
+fn topic(scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Topic {
+    Topic { scope, kind: RecordKind::HELD_TAG, key: RecordKey::tag(repository, tag) }
+}
+
+fn holds(at: &GuardedRepository, gate: usize) -> bool {
+    at.rules.gates.get(gate).is_some_and(|applied| applied.gate.hold && applied.gate.mode == GateMode::Enforce)
+}
+
+fn not_stored(error: DirectoryError) -> ManifestError {
+    let error = if let DirectoryError::Meta(error) = error { error } else { MetaError::Engine(error.to_string()) };
+    InternalFault::from(error).into()
+}
+
+impl Registry {
+    /// What keeps an image from getting its tags, with its facts. Here a missing verdict always counts.
+    async fn obstacles(
+        &self,
+        at: &GuardedRepository,
+        digest: &Digest,
+    ) -> Result<Option<(Arc<ManifestFacts>, Vec<Objection>)>, ManifestError> {
+        let Some(facts) = self.facts(at, digest, None).await? else { return Ok(None) };
+        let mut objections = self.judge(at, &facts, Question::Whole).await?;
+        objections.retain(|objection| match &objection.cause {
+            Cause::Denied(_) => true,
+            Cause::Gate(_, GateObjection::InGrace(..)) | Cause::Unverified(_) => false,
+            Cause::Gate(gate, _) => holds(at, *gate),
+        });
+        Ok(Some((facts, objections)))
+    }
+
+    fn any_rules(&self, scope: ScopeId, repository: &RepositoryName) -> Option<GuardedRepository> {
+        Some(GuardedRepository::new(self.rules_if(scope, |_, _| true)?, repository, None))
+    }
+
+    async fn tagged(&self, repository: &RepositoryName, tag: &Tag) -> Result<Option<Digest>, InternalFault> {
+        Ok(self.store.meta().artifact(repository, &Reference::Tag(tag.clone())).await?.map(|view| view.digest))
+    }
+
+    /// Publishes a manifest. Its tags wait if a gate holds them; returns whether they do.
+    pub(in crate::registry) async fn publish_or_hold(&self, publish: PublishManifest) -> Result<bool, ManifestError> {
+        let may_wait = !publish.tags.is_empty() && !publish.tags_are_new;
+        let rules = publish.project.filter(|_| may_wait).and_then(|scope| self.guarding_rules(scope));
+        let at = rules.map(|rules| GuardedRepository::new(rules, &publish.repository, None));
+        let Some(at) = at.filter(|at| at.gates().any(|gate| holds(at, gate))) else {
+            return self.publish_with_parts(publish).await.map(|()| false);
+        };
+        // Half of it would leave an image without its tag or its wait, so it goes on when the client hangs up.
+        let registry = self.clone();
+        let work = Box::pin(async move { registry.publish_held(&at, publish).await });
+        self.scope.run("publish a tag that may wait", work).await.map_err(InternalFault::from)?
+    }
+
+    async fn publish_held(&self, at: &GuardedRepository, publish: PublishManifest) -> Result<bool, ManifestError> {
+        let (scope, repository, digest) = (at.rules.scope, &at.repository, publish.digest);
+        let topics: Vec<_> = publish.tags.iter().map(|tag| topic(scope, repository, tag)).collect();
+        let is_evidence =
+            ContentClass::of(&Manifest::parse(&publish.bytes, Some(&publish.media_type))?) == ContentClass::Evidence;
+        let is_list_of_referrers = publish.tags.iter().all(|tag| tag.as_str().starts_with("sha256-"));
+        if is_evidence || is_list_of_referrers || !topics.iter().all(|topic| self.directory.may_state(topic)) {
+            return self.publish_with_parts(publish).await.map(|()| false);
+        }
+        let waiting =
+            |tag: &Tag| self.directory.read(|book| book.security().held_tag(&scope, repository, tag).is_some());
+        let count = self.directory.read(|book| book.security().held_tags(&scope).count());
+        let passes = |found: Option<(_, Vec<_>)>| found.is_some_and(|(_, obstacles)| obstacles.is_empty());
+        let mut passes_now = passes(self.obstacles(at, &digest).await?);
+        if !passes_now {
+            if count + publish.tags.iter().filter(|tag| !waiting(tag)).count() > MAX_HELD_TAGS {
+                return Err(ManifestError::TooManyHeld);
+            }
+            self.publish_with_parts(PublishManifest { tags: Vec::new(), ..publish.clone() }).await?;
+            passes_now = passes(self.obstacles(at, &digest).await?);
+        }
+        let _turn = self.security.tagging.lock().await;
+        let (tags, act) = (publish.tags.clone(), publish.act.clone());
+        if passes_now {
+            self.publish_with_parts(publish).await?;
+        }
+        let mut is_held = false;
+        for (tag, topic) in tags.iter().zip(topics) {
+            let previous = self.tagged(repository, tag).await?;
+            let held = (previous != Some(digest)).then(|| {
+                let (pusher, site) = (act.actor.to_string(), self.mesh.name());
+                Value::HeldTag(HeldTag { digest: Some(digest), previous, pusher, site, pushed: act.at })
+            });
+            let held = held.filter(|_| !passes_now);
+            is_held |= held.is_some();
+            if held.is_some() || waiting(tag) {
+                self.directory.observe(topic, held.as_ref(), act.clone()).await.map_err(not_stored)?;
+            }
+        }
+        Ok(is_held)
+    }
+
+    /// Whether a tag waits for this image.
+    pub(in crate::registry) fn is_awaited(&self, repository: &RepositoryName, digest: &Digest) -> bool {
+        self.directory.read(|book| {
+            let mut held =
+                book.project(&repository.project()).into_iter().flat_map(|it| book.security().held_tags(&it.scope));
+            let now = self.clock.now();
+            held.any(|((name, _), held)| {
+                name == repository && held.digest == Some(*digest) && now.since(held.pushed) < LONGEST_WAIT
+            })
+        })
+    }
+
+    /// Sets the tags that were pushed at this site and whose images pass now. Returns whether any still waits.
+    pub(super) async fn promote_held_tags(&self) -> bool {
+        let mut waiting: Vec<_> = self.directory.read(|book| {
+            let scopes = book.security().projects_with_held_tags().filter(|scope| book.project_of(scope).is_some());
+            let held = scopes.flat_map(|scope| book.security().held_tags(&scope).map(move |held| (scope, held)));
+            held.map(|(scope, (name, held))| (scope, name.clone(), held.clone())).collect()
+        });
+        let (site, mut waits) = (self.mesh.name(), false);
+        waiting.retain(|(.., held)| held.site == site);
+        for (scope, (repository, tag), held) in waiting {
+            ground::workers::breathe().await;
+            match self.promote(scope, (&repository, &tag), &held).await {
+                Ok(has_ended) => waits |= !has_ended,
+                Err(why) => {
+                    tracing::debug!(%repository, %tag, %why, "a held tag can't be set yet");
+                    waits = true;
+                }
+            }
+        }
+        waits
+    }
+
+    /// Returns whether the wait has ended.
+    async fn promote(
+        &self,
+        scope: ScopeId,
+        (repository, tag): (&RepositoryName, &Tag),
+        held: &HeldTag,
+    ) -> Result<bool, ManifestError> {
+        let (Some(at), Some(digest)) = (self.any_rules(scope, repository), held.digest) else { return Ok(true) };
+        let found = self.obstacles(&at, &digest).await?;
+        let _turn = self.security.tagging.lock().await;
+        if self.directory.read(|book| book.security().held_tag(&scope, repository, tag) != Some(held)) {
+            return Ok(false);
+        }
+        let now = self.clock.now();
+        let act = Act { actor: "portolan".into(), at: now, request: "promotion".into(), via: ActorOrigin::default() };
+        let stored =
+            self.store.meta().manifest(repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
+        let is_current = self.tagged(repository, tag).await? == held.previous && now.since(held.pushed) < LONGEST_WAIT;
+        if let Some((stored, (_, obstacles))) = stored.zip(found).filter(|_| is_current) {
+            if !obstacles.is_empty() {
+                return Ok(false);
+            }
+            let parsed = Manifest::parse(&stored.bytes, Some(&stored.media_type))?;
+            // The tag's history names who pushed.
+            let act = Act { actor: held.pusher.as_str().into(), ..act.clone() };
+            let publish = PublishManifest::of(repository, digest, &parsed, stored.bytes, self.store.due(), act);
+            // The push has checked the parts and the quota.
+            self.publish(PublishManifest { project: Some(scope), tags: vec![tag.clone()], sparse: true, ..publish })
+                .await?;
+        }
+        self.directory.observe(topic(scope, repository, tag), None, act).await.map_err(not_stored)?;
+        Ok(true)
+    }
+
+    /// The waiting tags of a project that the caller may see. They lack their objections: see [`Self::explain_held`].
+    #[must_use]
+    pub fn held_tags(&self, permit: &ProjectPermit, sight: &Sight) -> Vec<HeldTagInfo> {
+        self.directory.read(|book| {
+            let visible = sight.repositories(book, crate::registry::LIST_ARTIFACTS, Some(permit.name()));
+            let held = book.security().held_tags(&permit.project().scope);
+            let held = held.filter(|((name, _), _)| name.project_str() == permit.name().as_str() && visible.has(name));
+            held.map(|((repository, tag), held)| HeldTagInfo {
+                repository: repository.to_string(),
+                tag: tag.to_string(),
+                digest: held.digest,
+                pushed: wire::time(held.pushed),
+                objections: Vec::new(),
+            })
+            .collect()
+        })
+    }
+
+    /// Adds what a listed tag waits for.
+    ///
+    /// # Errors
+    /// [`ManifestError`].
+    pub async fn explain_held(&self, permit: &ProjectPermit, held: &mut HeldTagInfo) -> Result<(), ManifestError> {
+        let at = held.repository.parse().ok().and_then(|name| self.any_rules(permit.project().scope, &name));
+        if let Some((at, digest)) = at.zip(held.digest)
+            && let Some((facts, obstacles)) = self.obstacles(&at, &digest).await?
+        {
+            held.objections = obstacles.iter().map(|it| words::objection(&at, &facts, it, self.clock.now())).collect();
+        }
+        Ok(())
+    }
+
+    /// Ends the wait of a tag without setting it.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`] if the tag does not wait.
+    pub async fn drop_held_tag(
+        &self,
+        permit: &ProjectPermit,
+        (repository, tag): (&RepositoryName, &Tag),
+        request: &Arc<str>,
+    ) -> Result<(), ShelfError> {
+        proven(permit, Permission::new(Resource::Tag, Verb::Delete), repository)?;
+        let (scope, _turn) = (permit.project().scope, self.security.tagging.lock().await);
+        let held = self.directory.read(|book| book.security().held_tag(&scope, repository, tag)?.digest);
+        let act = self.act(permit.actor(), request);
+        if held.is_none()
+            || !self.directory.observe(topic(scope, repository, tag), None, act).await.map_err(not_stored)?
+        {
+            return Err(ShelfError::UnknownArtifact);
+        }
+        self.note_dropped_hold(permit.actor(), (repository, tag), held, request);
+        Ok(())
+    }
+}

@@ -1,0 +1,236 @@
+//! What the gates say of one image, or would say of a whole project. No state.
+
+use protocol::record::governed::GateMode;
+use protocol::{Digest, Reference, RepositoryName};
+use storage::meta::{ArtifactOrder, ListingRange, Page};
+use wire::security::{DryRunImage, GateDryRun, ImageAdmission, PullObjection, PullOutcome};
+
+use super::content::ContentClass;
+use super::facts::{GuardedRepository, ManifestFacts};
+use super::judge::{Objection, Question};
+use super::words;
+use crate::policy::{Permit, ProjectPermit, PullRight, Sight};
+use crate::registry::{InternalFault, LIST_ARTIFACTS, ManifestError, Registry, ShelfError};
+
+/// The most images that one request of a dry run judges.
+const IMAGES_AT_ONCE: usize = 200;
+
+/// The most objections that are told of one image.
+const MAX_TOLD: usize = 10;
+
+/// Which part of a dry run is asked for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DryRunQuery<'a> {
+    /// Only the gates of this name.
+    pub gate: Option<&'a str>,
+    /// The `next` of the answer before.
+    pub after: Option<&'a str>,
+    /// Only images whose manifests this site has stored. Otherwise the others are fetched.
+    pub only_here: bool,
+}
+
+fn outcome(objections: &[PullObjection]) -> PullOutcome {
+    objections.iter().map(|objection| objection.outcome).max().unwrap_or_default()
+}
+
+/// An image that a repository lists.
+struct ListedImage {
+    digest: Digest,
+    /// `None`: they are in the store.
+    tags: Option<Vec<String>>,
+    pulled: Option<protocol::Timestamp>,
+}
+
+impl Registry {
+    fn told(&self, at: &GuardedRepository, facts: &ManifestFacts, objections: &[Objection]) -> Vec<PullObjection> {
+        objections.iter().take(MAX_TOLD).map(|it| words::objection(at, facts, it, self.clock.now())).collect()
+    }
+
+    /// The facts of an image with all its signatures, and the objections to any of its platforms.
+    pub(super) async fn examine(
+        &self,
+        at: &GuardedRepository,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+    ) -> Result<(ManifestFacts, Vec<Objection>), ManifestError> {
+        let stored = Box::pin(self.manifest_to_inspect(permit, reference)).await?;
+        let read = || Box::pin(self.read_facts(at, &stored.digest, Some(&stored), true));
+        let facts = read().await?.ok_or(ManifestError::Unknown)?;
+        self.try_evidence(at, &facts).await;
+        self.fetch_for_page(&at.repository, &facts.children).await?;
+        let facts = read().await?.ok_or(ManifestError::Unknown)?;
+        let objections = self.judge(at, &facts, Question::Whole).await?;
+        Ok((facts, objections))
+    }
+
+    /// Whether this site serves an image, with all its platforms, to an account that may only pull.
+    ///
+    /// # Errors
+    /// [`ManifestError`].
+    pub async fn admission(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+    ) -> Result<ImageAdmission, ManifestError> {
+        let rules =
+            permit.project().and_then(|scope| self.rules_if(scope, |_, _| true)).ok_or(ManifestError::Unknown)?;
+        let at = GuardedRepository::new(rules, permit.repository(), self.place_for_look(permit));
+        let (facts, objections) = self.examine(&at, permit, reference).await?;
+        let objections = self.told(&at, &facts, &objections);
+        let gates =
+            facts.gates.iter().map(|gate| &at.rules.gates[*gate].gate).filter(|gate| gate.mode != GateMode::Off);
+        Ok(ImageAdmission {
+            digest: facts.digests[0].to_string(),
+            outcome: outcome(&objections),
+            gates: gates.map(|gate| gate.name.clone()).collect(),
+            objections,
+            signatures: words::signatures(&at.rules, &facts.attachments, self.clock.now()),
+        })
+    }
+
+    /// What this site would refuse if the gates of a project were enforced now: the next part of it.
+    ///
+    /// # Errors
+    /// [`ShelfError`].
+    pub async fn dry_run(
+        &self,
+        permit: &ProjectPermit,
+        sight: &Sight,
+        query: DryRunQuery<'_>,
+    ) -> Result<GateDryRun, ShelfError> {
+        let mut run = GateDryRun { site: self.mesh.name(), ..GateDryRun::default() };
+        let Some(rules) = self.guarding_rules(permit.project().scope) else { return Ok(run) };
+        let question = Question::DryRun(query.gate);
+        run.gates = rules
+            .gates
+            .iter()
+            .filter(|applied| question.mode_of(applied) != GateMode::Off)
+            .map(|applied| applied.gate.name.clone())
+            .collect();
+        if run.gates.is_empty() {
+            return Ok(run);
+        }
+        let (first, offset) = query.after.and_then(|after| after.rsplit_once('@')).unwrap_or_default();
+        let visible = self.directory.read(|book| sight.repositories(book, LIST_ARTIFACTS, Some(permit.name())));
+        let (mut left, mut looked) = (IMAGES_AT_ONCE, 0);
+        let mut names = self.repositories_from(permit, first).await?;
+        names.retain(|name| visible.has(name));
+        for name in names {
+            let offset = if name.as_str() == first { offset.parse().unwrap_or(0) } else { 0 };
+            looked += 1;
+            if left == 0 || looked > IMAGES_AT_ONCE {
+                run.next = Some(format!("{name}@{offset}"));
+                break;
+            }
+            let at = GuardedRepository::new(std::sync::Arc::clone(&rules), &name, self.mirror.place(&name));
+            let images = self.listed_images(&at, offset, left).await?;
+            left -= images.len();
+            let next = (left == 0).then(|| format!("{name}@{}", offset + images.len()));
+            Box::pin(self.try_images(&at, images, (question, query.only_here), &mut run)).await?;
+            if next.is_some() {
+                run.next = next;
+                break;
+            }
+        }
+        Ok(run)
+    }
+
+    /// The repositories of a project from one on, pushed and cached, by name.
+    async fn repositories_from(
+        &self,
+        permit: &ProjectPermit,
+        first: &str,
+    ) -> Result<Vec<RepositoryName>, InternalFault> {
+        let (below, mut names) = (format!("{}/", permit.name()), self.mirror.repositories(permit.name()));
+        names.extend(first.parse().ok().filter(|_| first.starts_with(&below)));
+        let mut after = Some(first.max(&below).to_owned());
+        while let Some(start) = after.take() {
+            let page = self.store.meta().repositories(Page { after: Some(start), limit: 1000 }).await?;
+            after = page.items.last().map(ToString::to_string).filter(|last| page.more && last.starts_with(&below));
+            names.extend(
+                page.items.iter().filter(|name| name.as_str().starts_with(&below)).map(|name| self.recorded_name(name)),
+            );
+            ground::workers::breathe().await;
+        }
+        let mut names: Vec<_> = names.into_iter().filter(|name| name.as_str() >= first).collect();
+        names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
+        Ok(names)
+    }
+
+    /// The pushed images of a repository, then the cached ones.
+    async fn listed_images(
+        &self,
+        at: &GuardedRepository,
+        offset: usize,
+        limit: usize,
+    ) -> Result<Vec<ListedImage>, InternalFault> {
+        let range = ListingRange { offset: offset as u64, limit };
+        let page = self.store.meta().artifacts(&at.repository, ArtifactOrder::Digest, range).await?;
+        let (pushed, total) = page.map_or((Vec::new(), 0), |page| (page.items, page.total));
+        let mut images: Vec<_> =
+            pushed.iter().map(|view| ListedImage { digest: view.digest, tags: None, pulled: view.pulled }).collect();
+        if at.proxy.is_some() {
+            let mut cached = self.mirror.images(&at.repository);
+            cached.retain(|image| image.is_listed);
+            cached.sort_unstable_by_key(|image| image.digest);
+            let cached = cached.into_iter().skip(offset.saturating_sub(usize::try_from(total).unwrap_or(usize::MAX)));
+            images.extend(cached.take(limit - images.len()).map(|image| ListedImage {
+                digest: image.digest,
+                tags: Some(image.tags.iter().take(MAX_TOLD).map(ToString::to_string).collect()),
+                pulled: Some(image.used),
+            }));
+        }
+        Ok(images)
+    }
+
+    async fn try_images(
+        &self,
+        at: &GuardedRepository,
+        images: Vec<ListedImage>,
+        (question, only_here): (Question<'_>, bool),
+        run: &mut GateDryRun,
+    ) -> Result<(), ManifestError> {
+        if !only_here {
+            let digests: Vec<_> = images.iter().map(|image| image.digest).collect();
+            self.fetch_for_page(&at.repository, &digests).await?;
+        }
+        for ListedImage { digest, tags, pulled } in images {
+            ground::workers::breathe().await;
+            let Some(facts) = self.facts(at, &digest, None).await? else {
+                run.unavailable += u64::from(!only_here);
+                continue;
+            };
+            if facts.class == ContentClass::Evidence {
+                continue;
+            }
+            // Signatures of cached images are fetched only for a gate that is on, so this site may never have asked.
+            if !only_here || at.proxy.is_some() {
+                self.fetch_for_page(&at.repository, &facts.children).await?;
+                self.try_evidence(at, &facts).await;
+            }
+            let Some(facts) = self.facts(at, &digest, None).await? else { continue };
+            run.checked += 1;
+            let objections = self.told(at, &facts, &self.judge(at, &facts, question).await?);
+            if objections.is_empty() {
+                continue;
+            }
+            let tags = match tags {
+                Some(tags) => tags,
+                None => {
+                    let tags = self.store.meta().tags_of(&at.repository, &digest, MAX_TOLD).await;
+                    tags.map_err(InternalFault::from)?.iter().map(|tag| tag.name.to_string()).collect()
+                }
+            };
+            let (repository, digest, pulled) = (at.repository.to_string(), digest.to_string(), pulled.map(wire::time));
+            run.images.push(DryRunImage {
+                repository,
+                digest,
+                tags,
+                outcome: outcome(&objections),
+                objections,
+                pulled,
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,237 @@
+//! The rules for the pulls of one project, read from the book: gates, Harbor's switches, exceptions, signers, denials.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use protocol::record::governed::{GateException, GateMode, PullGate, Severity, TrustEntry, TrustKind, TrustPurpose};
+use protocol::record::{RecordKind, ScopeId};
+use protocol::{Digest, ProjectName, Timestamp};
+use serde::{Deserialize, Serialize};
+use signatures::SignatureFormat;
+
+use super::memo::Memo;
+use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem};
+use crate::registry::{Registry, metadata};
+
+/// Harbor's switches that ask for a signature, each with the format it asks for.
+pub(in crate::registry) const CONTENT_TRUST: [(&str, SignatureFormat); 2] =
+    [("enable_content_trust_cosign", SignatureFormat::Cosign), ("enable_content_trust", SignatureFormat::Notation)];
+
+/// Harbor's switch against vulnerable images.
+const PREVENT_VULNERABLE: &str = "prevent_vul";
+
+/// The name of Harbor's allowlist of the system among the settings of the mesh.
+pub const SYSTEM_ALLOWLIST: &str = "system_cve_allowlist";
+
+/// Seconds for which a pull waits for a verdict under Harbor's switch.
+const SWITCH_WAIT: u64 = 10;
+
+/// Vulnerabilities that Harbor's switch does not count, as they are stored.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeptAllowlist {
+    /// Their ids.
+    pub items: Vec<String>,
+    /// When the list ends, in seconds since 1970.
+    pub expires_at: Option<i64>,
+}
+
+/// Where a gate comes from.
+#[derive(Debug)]
+pub(super) enum GateOrigin {
+    /// The whole mesh.
+    Floor,
+    /// The project.
+    Project,
+    /// One of Harbor's switches for signatures.
+    ContentTrust(SignatureFormat),
+    /// Harbor's switch against vulnerable images, with the ids that it allows and until when.
+    PreventVulnerable(BTreeSet<String>, Timestamp),
+}
+
+#[derive(Debug)]
+pub(super) struct AppliedGate {
+    pub(super) gate: PullGate,
+    pub(super) origin: GateOrigin,
+}
+
+impl AppliedGate {
+    pub(super) const fn is_floor(&self) -> bool {
+        matches!(self.origin, GateOrigin::Floor)
+    }
+
+    /// Whether a signer's word counts for this gate. A project can't add signers to the floor.
+    pub(super) fn trusts(&self, signer: &TrustedSigner, purpose: TrustPurpose) -> bool {
+        !signer.entry.revoked && signer.entry.purposes.contains(&purpose) && !(signer.in_project && self.is_floor())
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct TrustedSigner {
+    pub(super) entry: TrustEntry,
+    pub(super) in_project: bool,
+    /// A hash of everything in the entry that verification depends on.
+    pub(super) fingerprint: [u8; 32],
+}
+
+/// The format of the signatures that a kind of trust entry verifies.
+pub(in crate::registry) const fn format_of_kind(kind: TrustKind) -> SignatureFormat {
+    match kind {
+        TrustKind::Key | TrustKind::Sigstore => SignatureFormat::Cosign,
+        TrustKind::X509 => SignatureFormat::Notation,
+    }
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct ProjectRules {
+    /// The version of the book that they were read from.
+    pub(super) version: u64,
+    pub(super) scope: ScopeId,
+    pub(super) project: ProjectName,
+    /// Also those that are off.
+    pub(super) gates: Vec<AppliedGate>,
+    pub(super) exceptions: Vec<GateException>,
+    pub(super) signers: Vec<TrustedSigner>,
+    /// A hash of the signers' fingerprints, and of whether attestations are read.
+    pub(super) signers_hash: [u8; 32],
+    pub(super) denied: Arc<HashMap<Digest, Arc<str>>>,
+}
+
+pub(super) type RulesMemo = Memo<ScopeId, Arc<ProjectRules>, { 8 << 20 }>;
+
+fn is_on(project: &ProjectEntry, switch: &str) -> bool {
+    project.settings.metadata.get(switch).is_some_and(|value| value == "true")
+}
+
+fn has_content_trust(project: &ProjectEntry) -> bool {
+    CONTENT_TRUST.iter().any(|(switch, _)| is_on(project, switch))
+}
+
+fn has_items(book: &DirectorySnapshot, kind: RecordKind, project: &ProjectEntry) -> bool {
+    [None, Some(project.scope)].into_iter().any(|scope| book.items().ids(kind, scope).next().is_some())
+}
+
+/// Whether a gate or Harbor's switch asks for the images of a project to be scanned.
+#[must_use]
+pub fn needs_verdicts(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+    let mut gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(book, scope));
+    is_on(project, PREVENT_VULNERABLE) || gates.any(|gate| gate.mode != GateMode::Off && gate.severity.is_some())
+}
+
+/// Whether signatures in a project are looked at.
+pub(super) fn needs_signatures(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+    has_content_trust(project) || has_items(book, RecordKind::TRUST_ENTRY, project)
+}
+
+/// Whether anything could stop a pull in a project. It is asked at every pull, and allocates nothing.
+fn is_guarded(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+    has_items(book, RecordKind::GATE, project)
+        || !book.security().denied().is_empty()
+        || has_content_trust(project)
+        || is_on(project, PREVENT_VULNERABLE)
+}
+
+/// Harbor's switches, as gates. Like Harbor they are enforced for everybody, but a signer can read the manifest.
+fn switches(book: &DirectorySnapshot, project: &ProjectEntry) -> Vec<AppliedGate> {
+    let named =
+        |name: &str| PullGate { name: name.into(), mode: GateMode::Enforce, bind_pushers: true, ..PullGate::default() };
+    let on = CONTENT_TRUST.into_iter().filter(|(switch, _)| is_on(project, switch));
+    let mut gates: Vec<_> = on
+        .map(|(switch, format)| AppliedGate {
+            gate: PullGate { signed: [switch.to_owned()].into(), ..named(switch) },
+            origin: GateOrigin::ContentTrust(format),
+        })
+        .collect();
+    if is_on(project, PREVENT_VULNERABLE) {
+        let setting = |name| project.settings.metadata.get(name).map(String::as_str);
+        let is_own = setting("reuse_sys_cve_allowlist") == Some("false");
+        let list = if is_own { setting(metadata::ALLOWLIST) } else { book.configured(SYSTEM_ALLOWLIST) };
+        let list: KeptAllowlist = list.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        // Clients send 0 for "never".
+        let ends = list.expires_at.and_then(|at| u64::try_from(at).ok()).filter(|at| *at > 0);
+        // Harbor serves what it has no scanner for.
+        let has_scanner = book.security().scan_epochs(&project.scope).next().is_some()
+            || book.items().ids(RecordKind::SCANNER, None).next().is_some();
+        let gate = PullGate {
+            severity: Some(setting("severity").and_then(Severity::from_word).unwrap_or(Severity::Unknown)),
+            allow_unknown: !has_scanner,
+            wait: if has_scanner { SWITCH_WAIT } else { 0 },
+            ..named(PREVENT_VULNERABLE)
+        };
+        let ends = Timestamp(ends.map_or(u64::MAX, |seconds| seconds.saturating_mul(1000)));
+        gates.push(AppliedGate { gate, origin: GateOrigin::PreventVulnerable(list.items.into_iter().collect(), ends) });
+    }
+    gates
+}
+
+impl ProjectRules {
+    fn read(book: &DirectorySnapshot, project: &ProjectEntry) -> Self {
+        let (mut gates, mut signers) = (Vec::new(), Vec::new());
+        for scope in [None, Some(project.scope)] {
+            let origin = || if scope.is_some() { GateOrigin::Project } else { GateOrigin::Floor };
+            gates.extend(PullGate::all(book, scope).into_iter().map(|gate| AppliedGate { gate, origin: origin() }));
+            signers.extend(TrustEntry::all(book, scope).into_iter().map(|entry| {
+                let parts = (entry.kind, &entry.material, &entry.identity, &entry.issuer);
+                let fingerprint = blake3::hash(&protocol::canonical::encode(&parts)).into();
+                TrustedSigner { entry, in_project: scope.is_some(), fingerprint }
+            }));
+        }
+        gates.extend(switches(book, project));
+        let mut rules = Self {
+            version: book.last(),
+            scope: project.scope,
+            project: project.name.clone(),
+            gates,
+            exceptions: GateException::all(book, Some(project.scope)),
+            signers,
+            signers_hash: [0; 32],
+            denied: Arc::clone(book.security().denied()),
+        };
+        let fingerprints: Vec<_> = rules.signers.iter().map(|signer| signer.fingerprint).collect();
+        rules.signers_hash =
+            blake3::hash(&protocol::canonical::encode(&(fingerprints, rules.reads_attestations()))).into();
+        rules
+    }
+
+    /// Whether some signer is trusted for verdicts or VEX. Only then are large envelopes fetched.
+    pub(super) fn reads_attestations(&self) -> bool {
+        self.signers.iter().flat_map(|signer| &signer.entry.purposes).any(|purpose| *purpose != TrustPurpose::Image)
+    }
+
+    /// Whether signatures can change a decision.
+    pub(super) fn reads_signatures(&self) -> bool {
+        self.gates.iter().any(|applied| {
+            !applied.gate.signed.is_empty() || (applied.gate.severity.is_some() && self.reads_attestations())
+        })
+    }
+
+    fn weight(&self) -> usize {
+        let material = self.signers.iter().map(|signer| signer.entry.material.len()).sum::<usize>();
+        material + 1024 * (1 + self.gates.len() + self.exceptions.len() + self.signers.len())
+    }
+}
+
+impl Registry {
+    /// The rules of a project, if `wanted` says so of it.
+    pub(super) fn rules_if(
+        &self,
+        scope: ScopeId,
+        wanted: fn(&DirectorySnapshot, &ProjectEntry) -> bool,
+    ) -> Option<Arc<ProjectRules>> {
+        self.directory.read(|book| {
+            let project = book.project_of(&scope).filter(|project| wanted(book, project))?;
+            let known = self.security.rules.get(&scope).filter(|rules| rules.version == book.last());
+            Some(known.unwrap_or_else(|| {
+                let rules = Arc::new(ProjectRules::read(book, project));
+                self.security.rules.put(scope, Arc::clone(&rules), rules.weight());
+                rules
+            }))
+        })
+    }
+
+    /// The rules of a project; `None` if nothing could stop a pull there.
+    pub(super) fn guarding_rules(&self, scope: ScopeId) -> Option<Arc<ProjectRules>> {
+        self.rules_if(scope, is_guarded)
+    }
+}

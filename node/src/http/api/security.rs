@@ -1,0 +1,80 @@
+//! What gates say of images, denied digests, and tags that wait.
+
+use protocol::{Digest, Tag};
+use wire::security::{DenialReq, DeniedDigest, GateDryRun, HeldTagInfo, ImageAdmission};
+
+use super::ask::Ask;
+use super::content::{reference, repository};
+use super::error;
+use super::paged::Page;
+use super::route::Need::Administrator;
+use super::route::{NO_PROJECT, Names, Param, Route, delete, get, of, on_project, put, routes};
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::policy::Verb::{Delete, List, Pull, Read};
+use crate::policy::{PullRight, Resource};
+use crate::registry::ShelfError;
+use crate::registry::security::DryRunQuery;
+
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "getAdmission" => Box::pin(admission(ask)).await,
+        get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/admission", "gate", on_project(Resource::Repository, Pull), "Whether this site serves an artifact to an account that may only pull, and its checked signatures.")
+            .gives(of::<ImageAdmission>).surveys();
+    "dryRunGates" => Box::pin(dry_run(ask)).await,
+        get("/mesh/projects/{project_name}/dry-run", "gate", on_project(Resource::Metadata, Read), "What this site would refuse if the project's gates were enforced now. Repeat with `after` while the answer has `next`.")
+            .with(&[Param::text("gate", Names::Nothing), Param::text("after", Names::Nothing), Param::flag("only_here")]).gives(of::<GateDryRun>).surveys();
+    "listHeldTags" => Box::pin(held_tags(ask)).await,
+        get("/mesh/projects/{project_name}/held-tags", "gate", on_project(Resource::Artifact, List), "Pushed tags that wait until their images pass the gates.")
+            .pages(of::<HeldTagInfo>);
+    "dropHeldTag" => drop_held_tag(ask).await,
+        delete("/mesh/projects/{project_name}/repositories/{repository_name}/held-tags/{tag_name}", "gate", on_project(Resource::Tag, Delete), "End the wait of a tag without setting it.");
+    "listDenials" => Page::read(&ask.call.query()?)?.of(ask.call.registry().denied_digests(ask.administrator()?)).respond(&ask.call.head.uri),
+        get("/mesh/denials", "gate", Administrator, "The digests that no site serves.")
+            .pages(of::<DeniedDigest>);
+    "denyDigest" => deny(ask).await,
+        put("/mesh/denials/{denied_digest}", "gate", Administrator, "Stop an image or a layer at all sites, in all projects and caches.")
+            .takes(of::<DenialReq>, NO_PROJECT).of_all_sites();
+    "liftDenial" => set_denial(ask, None).await,
+        delete("/mesh/denials/{denied_digest}", "gate", Administrator, "Serve a denied digest again.")
+            .of_all_sites();
+};
+
+async fn admission(ask: &Ask<'_>) -> Result<Response, Error> {
+    let permit = ask.call.permit::<PullRight>(&repository(ask)?)?;
+    Ask::json(&ask.call.registry().admission(&permit, &reference(ask)?).await.map_err(ShelfError::from)?)
+}
+
+async fn dry_run(ask: &Ask<'_>) -> Result<Response, Error> {
+    let query = ask.call.query()?;
+    let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
+    let only_here = given("only_here")?.and_then(super::q::flag).unwrap_or(false);
+    let query = DryRunQuery { gate: given("gate")?, after: given("after")?, only_here };
+    Ask::json(&ask.call.registry().dry_run(ask.project()?, &ask.sight(), query).await?)
+}
+
+async fn held_tags(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (permit, registry) = (ask.project()?, ask.call.registry());
+    let mut page = Page::read(&ask.call.query()?)?.of(registry.held_tags(permit, &ask.sight()));
+    for held in &mut page.items {
+        registry.explain_held(permit, held).await.map_err(ShelfError::from)?;
+    }
+    page.respond(&ask.call.head.uri)
+}
+
+async fn drop_held_tag(ask: &Ask<'_>) -> Result<Response, Error> {
+    let tag: Tag = ask.matched.param("tag_name").unwrap_or_default().parse().map_err(|_| error::not_found("tag"))?;
+    ask.call.registry().drop_held_tag(ask.project()?, (&repository(ask)?, &tag), &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+async fn deny(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let DenialReq { reason } = ask.read().await?;
+    set_denial(ask, Some(&reason)).await
+}
+
+async fn set_denial(ask: &Ask<'_>, reason: Option<&str>) -> Result<Response, Error> {
+    let digest = ask.matched.param("denied_digest").unwrap_or_default().parse::<Digest>();
+    let digest = digest.map_err(|why| error::bad_request(format!("digest: {why}")))?;
+    ask.call.registry().deny_digest(ask.administrator()?, &digest, reason, &ask.call.id).await?;
+    Ok(Ask::done())
+}

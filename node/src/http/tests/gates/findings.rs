@@ -1,0 +1,145 @@
+//! Gates on findings: grace, exceptions, statements of others, the dry run and `why`.
+
+use serde_json::{Value, json};
+use signatures::testing::TestKey;
+
+use super::{message, shop, till};
+
+#[tokio::test]
+async fn a_dry_run_and_a_warning_tell_what_the_refusal_then_says() {
+    let edge = shop().await;
+    for (tag, age) in [("old", Some(20)), ("new", Some(3)), ("clean", None)] {
+        edge.verdict("shop/app", &edge.runnable("shop/app", Some(tag), tag).await.digest, age).await;
+    }
+    edge.runnable("shop/web", Some("unknown"), "unknown").await;
+    let rules =
+        json!({ "name": "clean", "mode": "off", "severity": "critical", "fixable": true, "grace": "14d", "wait": "0" });
+    let gate = edge.govern("gates", Some("shop"), rules).await;
+    let run = edge.order("GET", "/mesh/projects/shop/dry-run", Value::Null).await.json();
+    let row = |image: &Value| {
+        format!("{} {} {}", image["tags"][0], image["outcome"], image["objections"][0]["rule"]).replace('"', "")
+    };
+    let mut rows: Vec<_> = run["images"].as_array().unwrap().iter().map(row).collect();
+    rows.sort();
+    assert_eq!(rows, ["new warned grace", "old refused vulnerable", "unknown refused unscanned"]);
+    assert_eq!((&run["checked"], &run["next"]), (&json!(4), &Value::Null));
+    let rest = edge.order("GET", "/mesh/projects/shop/dry-run?after=shop/app@2", Value::Null).await.json();
+    assert_eq!(rest["checked"], 2);
+    assert_eq!(edge.get_as(&till(), "shop/app", "old").await.header("warning"), None);
+
+    let objection =
+        "the gate clean objects to this image: it has CVE-2099-1 (critical) in openssl 3.1.4, fixed in 3.1.5";
+    edge.amend(&gate, json!({ "mode": "warn" })).await;
+    assert!(edge.get_as(&till(), "shop/app", "old").await.header("warning").unwrap().contains(objection));
+    edge.amend(&gate, json!({ "mode": "enforce" })).await;
+    let refusal = edge.refusal("old").await;
+    assert!(
+        refusal.starts_with(objection) && refusal.contains("an administrator of shop can make an exception"),
+        "{refusal}"
+    );
+    assert!(edge.get_as(&till(), "shop/app", "new").await.header("warning").unwrap().contains("the grace ends at"));
+    for (who, allowed, rule) in [("till", false, "refused"), ("dev", true, "exempt")] {
+        let why = edge
+            .order("GET", &format!("/mesh/why?action=pull&image=shop/app:old&principal={who}"), Value::Null)
+            .await
+            .json();
+        let step = json!({ "rule": rule, "outcome": objection });
+        assert!(why["allowed"] == allowed && why["steps"].as_array().unwrap().contains(&step), "{why}");
+    }
+
+    for (change, reason) in [
+        (json!({ "max_age": "12h" }), "which is too old"),
+        (json!({ "max_age": "2d", "scanned_at": ["elsewhere"] }), "it has not been scanned at elsewhere"),
+    ] {
+        edge.amend(&gate, change).await;
+        assert!(edge.refusal("clean").await.contains(reason), "{reason}");
+    }
+    edge.amend(&gate, json!({ "unknown": "allow" })).await;
+    assert!(edge.get_as(&till(), "shop/app", "clean").await.header("warning").unwrap().contains("not been scanned"));
+}
+
+#[tokio::test]
+async fn an_exception_must_name_what_it_is_for_and_covers_no_more() {
+    let edge = shop().await;
+    for repository in ["shop/app", "shop/web"] {
+        edge.verdict(repository, &edge.runnable(repository, Some("1"), "one").await.digest, Some(1)).await;
+    }
+    edge.govern("gates", Some("shop"), json!({ "name": "clean", "mode": "enforce", "severity": "low" })).await;
+    let whole = json!({ "name": "x", "cve": "CVE-2099-1", "repository": "app", "until": "7d", "reason": "Not used" });
+    let bad = ["cve", "repository", "until", "reason"].map(|field| (field, Value::Null));
+    let worse =
+        [("until", json!("2001-01-01")), ("until", json!("900d")), ("cve", json!("*")), ("rule", json!("unsigned"))];
+    for (field, value) in bad.into_iter().chain(worse) {
+        let mut exception = whole.clone();
+        exception[field] = value;
+        assert_eq!(edge.order("POST", "/mesh/projects/shop/exceptions", exception).await.status, 400, "{field}");
+    }
+    assert_eq!(edge.order("POST", "/mesh/projects/shop/exceptions", whole).await.status, 201);
+    assert_eq!((edge.refusal(1).await.as_str(), edge.get_as(&till(), "shop/web", 1).await.status), ("", 403));
+}
+
+#[tokio::test]
+async fn a_pull_waits_for_a_verdict_and_an_index_is_served_while_one_platform_is() {
+    let edge = shop().await;
+    let (one, other) = (edge.runnable("shop/app", None, "one").await, edge.runnable("shop/app", None, "other").await);
+    edge.index_over("shop/app", "all", &[&one, &other]).await;
+    edge.govern("gates", Some("shop"), json!({ "name": "clean", "mode": "enforce", "severity": "low", "wait": "60s" }))
+        .await;
+    edge.verdict("shop/app", &other.digest, Some(1)).await;
+    let (refusal, ()) = tokio::join!(edge.refusal(one.digest), async {
+        assert_ne!(edge.refusal(other.digest).await, "");
+        edge.verdict("shop/app", &one.digest, None).await;
+    });
+    assert_eq!((refusal, edge.refusal("all").await), Default::default());
+    edge.verdict("shop/app", &one.digest, Some(1)).await;
+    assert!(edge.refusal("all").await.contains("CVE-2099-1"));
+}
+
+#[tokio::test]
+async fn statements_of_others_count_only_for_what_their_signer_is_trusted_for() {
+    let edge = shop().await;
+    let image = edge.runnable("shop/app", Some("1"), "one").await;
+    for (name, key, purpose) in [("ci", 1, "image"), ("scans", 2, "verdict"), ("security", 3, "vex")] {
+        edge.trust_key(Some("shop"), name, key, purpose).await;
+    }
+    edge.govern("gates", Some("shop"), json!({ "name": "clean", "mode": "enforce", "severity": "high", "wait": "0" }))
+        .await;
+    let found =
+        json!({ "VulnerabilityID": "CVE-2099-7", "PkgName": "zlib", "InstalledVersion": "1", "Severity": "HIGH" });
+    let scan = json!({
+        "scanner": { "uri": "pkg:github/aquasecurity/trivy", "version": "0.74.0", "result": { "SchemaVersion": 2, "Results": [{ "Vulnerabilities": [found] }] } },
+        "metadata": { "scanStartedOn": "2026-01-01T00:00:00Z", "scanFinishedOn": "2026-01-01T00:00:01Z" },
+    });
+    let product = json!({ "@id": format!("pkg:oci/app@{}", image.digest) });
+    let statement = json!({ "vulnerability": { "name": "CVE-2099-7" }, "products": [product], "status": "not_affected", "justification": "component_not_present" });
+    let vex = json!({ "@context": "https://openvex.dev/ns/v0.2.0", "timestamp": "2026-01-01T00:00:00Z", "statements": [statement] });
+    for (key, kind, predicate, expected) in [
+        (1, signatures::VULN_PREDICATE, &scan, Some("has not been scanned")),
+        (2, signatures::VULN_PREDICATE, &scan, Some("CVE-2099-7")),
+        (2, "https://openvex.dev/ns", &vex, Some("CVE-2099-7")),
+        (3, "https://openvex.dev/ns", &vex, None),
+    ] {
+        edge.attach_bundle("shop/app", &image, &TestKey::from_seed(key).attest(&image.digest, kind, predicate)).await;
+        let refusal = edge.refusal(1).await;
+        assert!(expected.map_or(refusal.is_empty(), |words| refusal.contains(words)), "{key} {kind}: {refusal}");
+    }
+}
+
+#[tokio::test]
+async fn harbors_switch_obeys_its_severity_and_its_allowlist() {
+    let edge = shop().await;
+    let image = edge.runnable("shop/app", Some("1"), "one").await;
+    edge.amend("/projects/shop", json!({ "metadata": { "prevent_vul": "true", "severity": "high" } })).await;
+    assert!(edge.get_as(&till(), "shop/app", 1).await.header("warning").unwrap().contains("not been scanned"));
+    edge.verdict("shop/app", &image.digest, Some(0)).await;
+    assert!(message(&edge.get_as(&till(), "shop/app", 1).await).contains("prevent_vul"));
+    for (reuse, expires_at, is_served) in [("true", 0, false), ("false", 0, true), ("false", 1000, false)] {
+        let list = json!({ "items": [{ "cve_id": "CVE-2099-1" }], "expires_at": expires_at });
+        edge.amend(
+            "/projects/shop",
+            json!({ "metadata": { "reuse_sys_cve_allowlist": reuse }, "cve_allowlist": list }),
+        )
+        .await;
+        assert_eq!(edge.refusal(1).await.is_empty(), is_served, "{reuse} {expires_at}");
+    }
+}
