@@ -14,7 +14,7 @@ use protocol::seam::{Clock, Entropy};
 use wire::live::{ChangeHints, ChangeTopic};
 
 use crate::auth::PrincipalKind;
-use crate::directory::DirectorySnapshot;
+use crate::directory::{Directory, DirectorySnapshot};
 use crate::policy::{Permission, Sight, rights};
 use crate::registry::LIST_ARTIFACTS;
 
@@ -194,24 +194,27 @@ impl Journal {
     pub(super) fn since(
         &self,
         after: Option<&str>,
-        book: &DirectorySnapshot,
+        directory: &Directory,
         sight: &Sight,
         clock: &dyn Clock,
     ) -> HintsSince {
-        let rights = self.rights_of(book, sight);
         let (mut times, now) = self.times(clock);
         times.asked = Some(now);
         let known = after.and_then(|id| self.read_id(id, now));
-        let recent = known.filter(|(_, then)| *then == rights).map(|(after, _)| (after, times.recent(after)));
+        let recent = known.map(|(after, _)| (after, times.recent(after)));
         drop(times);
-        let (topics, projects) = match (after, recent) {
-            (None, _) => Default::default(),
-            (_, Some((after, recent))) => recent.since(after, book, sight),
-            (Some(_), None) => (vec![ChangeTopic::All], Vec::new()),
-        };
-        let id = format!("{:032x}-{rights:016x}", self.offset.wrapping_add(now.as_nanos()));
-        let rights_changed = known.is_some_and(|(_, then)| then != rights);
-        HintsSince { hints: ChangeHints { id, topics, projects }, rights_changed }
+        // A directory that is older than the hints would lack a new project, which then looks deleted.
+        directory.read(|book| {
+            let rights = self.rights_of(book, sight);
+            let rights_changed = known.is_some_and(|(_, then)| then != rights);
+            let (topics, projects) = match (after, recent.filter(|_| !rights_changed)) {
+                (None, _) => Default::default(),
+                (_, Some((after, recent))) => recent.since(after, book, sight),
+                (Some(_), None) => (vec![ChangeTopic::All], Vec::new()),
+            };
+            let id = format!("{:032x}-{rights:016x}", self.offset.wrapping_add(now.as_nanos()));
+            HintsSince { hints: ChangeHints { id, topics, projects }, rights_changed }
+        })
     }
 
     /// The moment and the hash of rights in an id that is still good.

@@ -66,7 +66,7 @@ impl Registry {
 
     /// What the caller may learn of the changes that were found since it got the id `after`. It can cost as much as a list.
     pub fn changes_since(&self, sight: &Sight, after: Option<&str>) -> HintsSince {
-        self.directory.read(|book| self.live.journal.since(after, book, sight, &*self.clock))
+        self.live.journal.since(after, &self.directory, sight, &*self.clock)
     }
 
     /// Looks for changes, unless another listener just did. It may be cancelled at any point.

@@ -37,16 +37,23 @@ impl Listener {
         }
     }
 
-    /// All topics and projects that come until `word` is among them.
-    async fn until(&mut self, word: &str) -> Vec<String> {
-        let mut words = BTreeSet::new();
+    /// All topics and projects that come until each of `wanted` is among them.
+    async fn until(&mut self, wanted: &[&str]) -> Vec<String> {
+        let mut words = BTreeSet::<String>::new();
         let read = async {
-            while !words.contains(word) {
-                words.extend(words_of(&self.next().await.unwrap()));
+            while !wanted.iter().all(|word| words.contains(*word)) {
+                words.extend(words_of(&self.next().await?));
             }
+            Some(())
         };
-        tokio::time::timeout(PATIENCE, read).await.unwrap();
+        let came = tokio::time::timeout(PATIENCE, read).await;
+        assert_eq!(came, Ok(Some(())), "waited for {wanted:?}, and heard {words:?}");
         words.into_iter().collect()
+    }
+
+    /// Waits for all these words, and fails if another came. Records and jobs are looked at apart, so their order varies.
+    async fn hears_only(&mut self, sorted: &[&str], who: &str) {
+        assert_eq!(self.until(sorted).await, sorted, "{who}");
     }
 }
 
@@ -122,23 +129,23 @@ async fn strangers_hear_nothing_while_a_private_project_changes() {
     edge.write_audit().await;
     edge.sampled().await;
     edge.open_project("second").await;
-    assert_eq!(admin.until("second").await, ["access", "audit", "images", "jobs", "node", "second", "vault"]);
+    admin.hears_only(&["access", "audit", "images", "jobs", "node", "second", "vault"], "admin").await;
 
     for (_, id, headers) in &outsiders {
         let hints = edge.poll(headers, id).await;
         assert_eq!(words_of(&hints), [""; 0], "{headers}");
         assert_eq!((hints.id.len(), hints.id.split('-').nth(1)), (id.len(), id.split('-').nth(1)));
     }
-    // Events keep their order, so this is all that each stream has told.
+    // All hints above were noted before this one, so this is all that each stream has told.
     edge.push_image("open/app", Some("1"), "app").await;
     for (listener, _, headers) in &mut outsiders {
-        assert_eq!(listener.until("open").await, ["images", "open"], "{headers}");
+        listener.hears_only(&["images", "open"], headers).await;
     }
-    assert_eq!(guest.until("open").await, ["images", "open", "vault"], "a limited guest sees no members and no log");
-    assert_eq!(owner.until("open").await, ["access", "audit", "images", "open", "vault"]);
+    guest.hears_only(&["images", "open", "vault"], "a limited guest sees no members and no log").await;
+    owner.hears_only(&["access", "audit", "images", "open", "vault"], "owner").await;
 
     edge.push_image("vault/seen/app", Some("1"), "seen").await;
-    assert!(outsiders[3].0.until("vault").await.contains(&"images".to_owned()));
+    outsiders[3].0.until(&["images", "vault"]).await;
 }
 
 #[tokio::test]
@@ -150,7 +157,7 @@ async fn a_listener_catches_up_by_its_id_or_is_told_to_reload_everything() {
     edge.push_image("open/app", Some("2"), "new").await;
     edge.listen("").await;
     let mut listener = edge.open_stream(&format!("Last-Event-ID: {}\r\n", first.id)).await;
-    assert_eq!(listener.until("open").await, ["images", "open"]);
+    listener.hears_only(&["images", "open"], "a visitor").await;
     let headers = ["content-type", "x-accel-buffering", "cache-control"].map(|name| listener.1.header(name).unwrap());
     assert_eq!(headers, ["text/event-stream", "no", "no-store"]);
     let missed = edge.poll("", &first.id).await;
@@ -180,10 +187,10 @@ async fn an_id_expires_by_age_and_an_open_stream_keeps_no_session_alive() {
     assert_eq!(edge.poll("", &id).await.topics, []);
     edge.push_image("open/app", Some("1"), "app").await;
     clock.step(Duration::from_secs(1));
-    listener.until("open").await;
+    listener.until(&["open"]).await;
     clock.step(Duration::from_secs(60));
     assert_eq!(edge.poll("", &id).await.topics, [ChangeTopic::All]);
-    listener.until("all").await;
+    listener.until(&["all"]).await;
     assert_eq!(listener.next().await, None);
 }
 
@@ -194,9 +201,9 @@ async fn a_silent_stream_has_heartbeats_and_a_job_shows_its_progress() {
         .await;
     let (mut visitor, mut admin) = (edge.listen("").await, edge.listen(&basic()).await);
     edge.changed("POST", "/mesh/jobs/import-1/report", json!({ "progress": { "done": 1, "unit": "images" } })).await;
-    assert_eq!(admin.until("jobs").await, ["jobs"]);
+    admin.hears_only(&["jobs"], "admin").await;
     edge.health.fail("a test");
-    assert!(admin.until("session").await.contains(&"node".to_owned()));
+    admin.until(&["node", "session"]).await;
     assert_eq!(visitor.next().await.unwrap().topics, []);
 }
 
@@ -207,7 +214,7 @@ async fn a_stream_ends_with_its_session_its_account_or_its_rights() {
     let id = edge.enrol("ann").await;
     let membership = edge.appoint("vault", json!({ "username": "ann" }), 2).await;
     let ends = async |mut listener: Listener| {
-        listener.until("all").await;
+        listener.until(&["all"]).await;
         assert_eq!(listener.next().await, None);
     };
     let cookie = edge.session("ann", PILOT).await;
