@@ -6,7 +6,12 @@ function keep(line) { messages[++kept] = line }
 NF == 0 { next }
 {
     gsub(/\033\[[0-9;]*m/, "")
-    recent[++count % 30] = length($0) > 500 ? substr($0, 1, 500) " ..." : $0
+    if (length($0) > 500) {
+        $0 = substr($0, 1, 500)
+        # The cut may have split a character.
+        sub(/[^ -~]*$/, " ...")
+    }
+    recent[++count % 30] = $0
 }
 
 /^test .* \.\.\. FAILED$/ || /^FAILED / || /^ +✘ / { names[++named] = recent[count % 30] }
