@@ -56,6 +56,9 @@ fn hub_and_shop() -> (TestNode, TestNode) {
     said(&hub, &["user", "login-at", "admin", "shop"]);
     until_let_in(&shop, "ann", PILOT);
     until_let_in(&shop, "admin", PASSWORD);
+    // Her account can arrive before her role, and a listener whose rights change is only told to reload everything.
+    let members = || shop.web().signed_in("ann", PILOT).get("/api/v2.0/projects/library/members");
+    wait::until("Ann's role", SOON, || (members().status == 200).then_some(()));
     (hub, shop)
 }
 
@@ -125,6 +128,8 @@ fn a_page_at_a_shop_hears_of_other_sites_and_keeps_its_figures() {
     let (ann, admin) = (Browser::at(&shop, "ann", PILOT), Browser::at(&shop, "admin", PASSWORD));
     ann.hears("library", || drop(push::image(&hub.admin(), "library/app", "1", "app")));
     admin.hears("audit", || drop(Browser::at(&shop, "ann", PILOT)));
+    // The hint may be that of the manifest's record, or of the project's log.
+    wait::until("the tag", SOON, || (tags(&shop, "library/app") == ["1"]).then_some(()));
     let manifest = shop.web().get("/v2/library/app/manifests/1").expect(200).json();
     let layer = &manifest["layers"][0];
     shop.web().get(&format!("/v2/library/app/blobs/{}", layer["digest"].as_str().unwrap())).expect(200);
