@@ -13,8 +13,10 @@
   import WhyAnswer from './WhyAnswer.svelte';
 
   const t = access.why;
+  // `session.user` is a new object after each refresh. If `asked` read it, a refresh would undo what is being typed.
+  const ownName = $derived(session.user?.name ?? '');
   const asked = $derived({
-    account: address.value('account') || (session.user?.name ?? ''),
+    account: address.value('account') || ownName,
     action: address.value('action') || 'pull',
     image: address.value('image'),
   });
