@@ -21,6 +21,12 @@ async function finish(page: Page, name: string) {
   await expect(button).toBeHidden();
 }
 
+/** Saves the form of a page, and waits for the answer: until then the form ignores its button. */
+async function save(page: Page) {
+  await press(page, 'Save');
+  await settled(page);
+}
+
 /** Reads a robot's secret from its dialog, and returns `name:secret`. */
 async function takeSecret(page: Page, name: string) {
   const dialog = page.getByRole('dialog', { name: `The secret of ${name}` });
@@ -281,6 +287,8 @@ test('a project administrator manages members, grants and robots', async ({ page
   await press(page, 'Change role of emil');
   await choose(dialog, 'Role', 'Project administrator');
   await finish(page, 'Save');
+  // Undo gives back the role that the row showed.
+  await expect(rowOf(page, 'emil')).toHaveText([/Project administrator/]);
   const access = [{ resource: 'repository', action: 'pull' }];
   const robot = {
     name: 'hose',
@@ -316,6 +324,10 @@ test('somebody without a role sees only their own account and rights', async ({ 
   await expect(page.getByText('there is no project shop, or this account may not see it')).toBeVisible();
   await expect(page.getByRole('list', { name: 'Access' }).getByRole('link')).toHaveText(['Check access']);
   await field(page, 'Account').fill('ana');
+  // What is typed outlasts a refresh of the session.
+  const refreshed = page.waitForResponse('**/mesh/session');
+  await page.evaluate(() => document.dispatchEvent(new Event('visibilitychange')));
+  await (await refreshed).finished();
   await press(page, 'Check');
   await expect(page.getByText('Only administrators of the project may check other accounts.')).toBeVisible();
   for (const path of ['/users', '/users/1', '/robots', '/roles', '/quotas', '/audit', '/settings']) {
@@ -399,7 +411,7 @@ test('quotas and settings take effect, and a changed log is noticed', async ({ p
   // What somebody else sets meanwhile shows in the form, and is not overwritten.
   await site.api('PUT', '/configurations', { session_timeout: 90 });
   await expect(field(page, 'Session timeout in minutes')).toHaveValue('90');
-  await press(page, 'Save');
+  await save(page);
   await expect
     .poll(() => site.api('GET', '/configurations'))
     .toMatchObject({ session_timeout: { value: 90 }, disabled_audit_log_event_types: { value: 'pull_artifact' } });
@@ -409,7 +421,7 @@ test('quotas and settings take effect, and a changed log is noticed', async ({ p
 
   for (const isReadOnly of [true, false]) {
     await field(page, 'Read-only').setChecked(isReadOnly);
-    await press(page, 'Save');
+    await save(page);
     await expect(page.getByText('The registry is read-only.')).toBeVisible({ visible: isReadOnly });
     expect(await pushes(site, `admin:${PASSWORD}`, 'attic/app')).toBe(!isReadOnly);
   }

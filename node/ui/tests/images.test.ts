@@ -260,6 +260,8 @@ test('tags and images are changed, deleted and brought back', async ({ page, sam
   expect(await live()).toBe(first.digest);
 
   await view(page, 'Overview');
+  // The history and the image are loaded apart, and the new tag goes to the image that is shown.
+  await expect(main).toContainText(`shop/door@${first.digest}`);
   await press(page, 'Add tag');
   await page.getByRole('dialog').getByLabel('Name').fill('stable');
   await agree(page, 'Add tag');

@@ -53,6 +53,9 @@ test('a project is created, pushed to, changed, deleted and brought back', async
   expect([await isPublic(), await quota()]).toEqual(['true', -1]);
   expect((await office.api('GET', '/projects/kiosk')).metadata.tag_home).toBe(office.name);
 
+  // After a save, the form shows its old values until the project is loaded again.
+  await expect(main.getByLabel('Tag home')).toHaveValue(office.name);
+
   // A form that was open while somebody made the project private does not make it public again.
   await main.getByLabel('Tag home').fill('');
   await office.api('PUT', '/projects/kiosk', { public: false });
