@@ -43,7 +43,7 @@ async fn a_tag_keeps_its_old_image_until_the_newest_push_is_signed_and_scanned()
     edge.sign("shop/app", &old, 1).await;
     let overtaken = edge.runnable("shop/app", Some("1"), "overtaken").await;
     let new = edge.runnable("shop/app", None, "new").await;
-    let (_, answer) = edge.put_manifest("shop/app", Some("1"), new.body.clone()).await;
+    let (_, answer) = edge.publish_json("shop/app", Some("1"), new.body.clone()).await;
     assert!(answer.header("warning").unwrap().contains("the tag moves when"), "{answer:?}");
     assert_eq!((edge.named("1").await, edge.refusal(1).await.as_str()), (Some(old.digest.to_string()), ""));
     assert_eq!(
@@ -67,7 +67,7 @@ async fn a_tag_keeps_its_old_image_until_the_newest_push_is_signed_and_scanned()
 
     // An image that passes gets its tag at once, and ends the wait of another.
     edge.runnable("shop/app", Some("1"), "unsigned").await;
-    let (_, answer) = edge.put_manifest("shop/app", Some("1"), overtaken.body.clone()).await;
+    let (_, answer) = edge.publish_json("shop/app", Some("1"), overtaken.body.clone()).await;
     assert_eq!((answer.header("warning"), edge.named("1").await), (None, Some(overtaken.digest.to_string())));
     assert!(edge.waiting().await.is_empty());
 }

@@ -67,7 +67,7 @@ impl Edge {
         json!({ "mediaType": kind, "digest": self.push_blob(repository, bytes).await, "size": bytes.len() })
     }
 
-    async fn put_manifest(&self, repository: &str, tag: Option<&str>, body: Value) -> (Pushed, Answer) {
+    async fn publish_json(&self, repository: &str, tag: Option<&str>, body: Value) -> (Pushed, Answer) {
         let (bytes, kind) = (body.to_string(), body["mediaType"].as_str().unwrap());
         let digest = Digest::sha256(bytes.as_bytes());
         let target = format!("/v2/{repository}/manifests/{}", tag.map_or_else(|| digest.to_string(), str::to_owned));
@@ -86,12 +86,12 @@ impl Edge {
         let own = self.descriptor(repository, LAYER, json!([content]).to_string().as_bytes()).await;
         let layers = [own, self.descriptor(repository, LAYER, b"base").await];
         let body = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": layers });
-        self.put_manifest(repository, tag, body).await.0
+        self.publish_json(repository, tag, body).await.0
     }
 
     async fn index_over(&self, repository: &str, tag: &str, images: &[&Pushed]) -> Pushed {
         let manifests: Vec<_> = images.iter().map(|image| &image.descriptor).collect();
-        self.put_manifest(
+        self.publish_json(
             repository,
             Some(tag),
             json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": manifests }),
@@ -110,7 +110,7 @@ impl Edge {
             "schemaVersion": 2, "mediaType": MANIFEST, "artifactType": kind, "config": config, "layers": layers,
             "subject": image.descriptor,
         });
-        self.put_manifest(repository, None, body).await.0
+        self.publish_json(repository, None, body).await.0
     }
 
     async fn sign(&self, repository: &str, image: &Pushed, key: u8) -> Pushed {

@@ -14,7 +14,7 @@ impl Edge {
         layer["annotations"] = json!(annotations);
         let config = self.descriptor(repository, "application/vnd.oci.image.config.v1+json", b"{\"os\":\"\"}").await;
         let body = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer] });
-        self.put_manifest(repository, Some(&format!("sha256-{}.sig", image.digest.hex())), body).await;
+        self.publish_json(repository, Some(&format!("sha256-{}.sig", image.digest.hex())), body).await;
     }
 }
 

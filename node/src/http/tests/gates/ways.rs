@@ -48,7 +48,7 @@ async fn a_refused_image_can_not_be_had_in_any_way_until_the_cause_is_gone() {
         let edge = shop().await;
         let (image, good) =
             (edge.runnable("shop/app", Some("1"), "bad").await, edge.runnable("shop/app", Some("2"), "good").await);
-        edge.put_manifest("shop/app", Some("other"), image.body.clone()).await;
+        edge.publish_json("shop/app", Some("other"), image.body.clone()).await;
         let index = edge.index_over("shop/app", "all", &[&image]).await;
         edge.trust_key(None, "ci", 1, "image").await;
         let signature = edge.sign("shop/app", &good, 1).await;
@@ -73,13 +73,13 @@ async fn a_refused_image_can_not_be_had_in_any_way_until_the_cause_is_gone() {
             // Neither a referrer nor a made-up signature opens its layer.
             let mut disguised = image.body.clone();
             disguised["subject"] = good.descriptor.clone();
-            let referrer = edge.put_manifest("shop/app", None, disguised).await.0;
+            let referrer = edge.publish_json("shop/app", None, disguised).await.0;
             assert_ne!(edge.refusal(referrer.digest).await, "", "{cause:?}");
             let mut layer = image.body["layers"][0].clone();
             layer["mediaType"] = json!(signatures::BUNDLE_MEDIA_TYPE);
             let config = &signature.body["config"];
             let fake = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer], "subject": good.descriptor });
-            let fake = edge.put_manifest("shop/app", None, fake).await.0;
+            let fake = edge.publish_json("shop/app", None, fake).await.0;
             assert_eq!(edge.refusal(fake.digest).await, "");
             let document =
                 format!("/mesh/projects/shop/repositories/app/artifacts/{}/documents/{}", fake.digest, image.layer());
