@@ -33,4 +33,5 @@ mod peers;
 mod proxy;
 mod released;
 mod restart;
+mod scanning;
 mod upstream;

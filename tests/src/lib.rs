@@ -20,6 +20,7 @@ pub mod pebble;
 pub mod port;
 pub mod process;
 pub mod push;
+pub mod scanning;
 pub mod tls;
 pub mod tools;
 pub mod uplink;

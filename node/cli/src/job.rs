@@ -163,7 +163,12 @@ impl JobCommand {
     }
 }
 
-fn started(session: &mut Session<'_>, node: &Connection, mut job: JobInfo, wait: bool) -> Result<Exit, Failure> {
+pub(super) fn started(
+    session: &mut Session<'_>,
+    node: &Connection,
+    mut job: JobInfo,
+    wait: bool,
+) -> Result<Exit, Failure> {
     if !wait {
         session.terminal.answer(&format!("job {} started\n", line(&job.id)), &job)?;
         return Ok(Exit::Ok);

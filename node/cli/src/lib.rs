@@ -36,6 +36,7 @@ mod record;
 pub mod reference;
 mod robot;
 mod role;
+mod scan;
 mod secret;
 mod security;
 mod serve;
@@ -190,6 +191,8 @@ enum Command {
     Project(project::Project),
     /// Download images from upstreams or other sites ahead of the first pull.
     Prefetch(prefetch::Prefetch),
+    /// Scan images for vulnerabilities, or show their scans.
+    Scan(scan::Scan),
     /// List, run, stop and schedule the background jobs of a node.
     #[command(subcommand)]
     Job(job::JobCommand),
@@ -377,6 +380,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Restore(restore) => restore.run(session),
         Command::Project(project) => project.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
+        Command::Scan(scan) => scan.run(session),
         Command::Job(job) => job.run(session),
         Command::Import(import) => import.run(session),
         Command::Mirror(mirror) => mirror.run(session),

@@ -75,12 +75,9 @@ fn screen(status: &NodeStatus, https: Option<&Check>, wrong: &[String], now: Tim
     }
     let others = |line: &String| row("mesh", line.clone());
     rows.extend(status.other_sites.iter().map(others));
-    if status.unscanned > 0 {
-        let text = format!(
-            "no images are scanned here, though {} for it (auto_scan)",
-            count(status.unscanned, "project asks", "projects ask")
-        );
-        rows.push(row("scans", text));
+    for check in super::scan::checks(status, now) {
+        rows.push(row(check.name, check.cause));
+        rows.extend(check.fix.iter().map(|fix| row("", format!("fix: {fix}"))));
     }
     // Colours come last: a cell shows them as text.
     columns(&rows).replacen(health, &terminal.word(tone, health), 1)
@@ -178,7 +175,7 @@ snapshot  60m ago
         let status = NodeStatus { unscanned: 2, ..healthy() };
         assert!(
             screen(&status, None, &[], Timestamp(0), &terminal)
-                .contains("scans     no images are scanned here, though 2")
+                .contains("scans     2 projects ask for scans, and no site scans")
         );
     }
 }

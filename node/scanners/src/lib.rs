@@ -1,11 +1,25 @@
 //! Vulnerability scanners: Trivy as a child process, and the formats of reports.
+//!
+//! Trivy opens real files, so this crate uses the real disk and not `protocol::seam`. Nothing that it keeps is promised to anybody.
 
+mod database;
+mod folder;
 mod harbor;
+mod layout;
+mod process;
 mod report;
+mod sbom;
+mod trivy;
 mod trivy_report;
 
+pub use database::{DatabaseKind, TrivyDatabase};
+pub use folder::{ScannerFolder, WorkFolder};
 pub use harbor::HARBOR_REPORT_MEDIA_TYPE;
+pub use layout::ImageLayout;
+pub use process::{ProcessBounds, ScannerError};
 pub use report::{
     Cvss, REPORT_MEDIA_TYPE, ReportError, ReportedFinding, ScanReport, ScannerName, read_time, write_time,
 };
+pub use sbom::{CYCLONEDX_MEDIA_TYPE, packages_digest};
+pub use trivy::{MAX_DOCUMENT, Trivy, TrivyRun};
 pub use trivy_report::{attested_findings, vuln_predicate};

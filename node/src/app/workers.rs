@@ -99,6 +99,8 @@ impl Node {
         });
         let (sampled, metrics) = (registry.clone(), Arc::clone(app.metrics()));
         self.until_stopped("series", async move { sampled.keep_series(&metrics).await });
+        let scanning = registry.clone();
+        self.until_stopped("scans", async move { scanning.follow_scans().await });
         self.every("pulls", PULLS_PERIOD, registry.clone(), note_pulls);
         self.every("caches of other registries", CACHES_PERIOD, registry.mirror().clone(), |mirror| async move {
             mirror.look_after(false).await;

@@ -11,7 +11,10 @@ use wire::jobs::{JobParameters, JobSchedule, JobState, JobTrigger};
 
 use super::stored::{PREFIX, schedule_key};
 use super::timing::Due;
-use super::{DefaultSchedule, JobError, JobHandle, JobKindEntry, JobTiming, Jobs, KindState, StoredSchedule};
+use super::{
+    DefaultSchedule, JobError, JobHandle, JobKind, JobKindEntry, JobTiming, Jobs, KindState, StoredSchedule,
+    parameters_of,
+};
 
 /// How often conditions are checked and the logs of running jobs are stored.
 const CHECK_PERIOD: Duration = Duration::from_secs(15);
@@ -100,6 +103,19 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             }
         }
         self.save_if_possible().await;
+    }
+
+    /// Whether a job of a kind waits or runs.
+    #[must_use]
+    pub fn is_busy<K: JobKind>(&self) -> bool {
+        self.state().of(K::RULES.name).unfinished().next().is_some()
+    }
+
+    /// Starts a job that the node's condition calls for, without waiting for the next check.
+    pub async fn start_needed<K: JobKind<Host = H>>(self: &Arc<Self>, host: &H, job: &K) {
+        if let Ok(kind) = self.kind(K::RULES.name) {
+            self.start_own(kind, host, parameters_of(job), JobTrigger::Condition).await;
+        }
     }
 
     fn stage_logs(&self, kind: &'static str) {

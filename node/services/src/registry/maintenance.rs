@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use protocol::Timestamp;
-use protocol::record::governed::Metadata;
 use protocol::seam::Clock;
 
 use super::jobs::{GcJob, PREFETCH_LIMITS, ScrubJob, kinds};
@@ -159,13 +158,10 @@ impl Registry {
         let taken_out = crate::mesh::taken_out(&shown);
         let other_sites = if taken_out.is_none() { shown.notes } else { Vec::new() };
         let out_of_mesh = self.mesh.kept_out().or(taken_out);
-        let unscanned = self.directory.read(|book| {
-            let asks = |set: &Metadata| set.get("auto_scan").is_some_and(|on| on == "true");
-            book.projects().filter(|project| asks(&project.settings.metadata)).count() as u64
-        });
+        let (scanning, unscanned) = Box::pin(self.scanning_status()).await;
         let (held, deleted_unseen) = (self.store.on_hold().await?, self.deleted_unseen().await?);
         let status = Status { held, deleted_unseen, ..self.upkeep.status().await? };
-        Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, ..status })
+        Ok(Status { out_of_mesh, other_sites, contested_ids, made_twice, unscanned, scanning, ..status })
     }
 
     /// The audit log.

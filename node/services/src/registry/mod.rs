@@ -177,6 +177,7 @@ pub struct Registry {
     pulls: Arc<PullLog>,
     live: Arc<live::LiveState>,
     security: Arc<security::SecurityState>,
+    scanning: Arc<scanning::ScanningState>,
     unpacking: Arc<tokio::sync::Semaphore>,
 }
 
@@ -212,6 +213,7 @@ impl Registry {
             mirror,
             migration,
             twins,
+            scanning: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),
             unpacking: Arc::new(tokio::sync::Semaphore::new(chart::AT_ONCE)),

@@ -119,6 +119,14 @@ impl<'a> Ask<'a> {
         permit.map_err(|denied| lacks(self.call, denied, permission))
     }
 
+    /// A permit for what the path names, for handlers that choose the permission themselves.
+    ///
+    /// # Errors
+    /// As [`Ask::open`].
+    pub(crate) fn permit_of_path(&self, permission: Permission) -> Result<ProjectPermit, Error> {
+        project(self.call, &self.matched, permission)
+    }
+
     /// A permit for something in a repository the path does not name.
     ///
     /// # Errors

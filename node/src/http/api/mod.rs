@@ -32,6 +32,7 @@ mod rights;
 mod robots;
 pub(crate) mod route;
 mod security;
+mod scanning;
 mod sorted;
 mod system;
 pub(crate) mod table;

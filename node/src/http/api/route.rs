@@ -213,6 +213,8 @@ pub(crate) struct RouteSpec {
     pub(crate) answer: Answer,
     /// Whether all went well is 201 with `Location`, not 200.
     pub(crate) created: bool,
+    /// Whether it is 202: the work goes on.
+    accepted: bool,
 }
 
 macro_rules! methods {
@@ -240,6 +242,7 @@ macro_rules! methods {
                     reach: None,
                     answer: Answer::Empty,
                     created: false,
+                    accepted: false,
                 }
             }
         )+
@@ -340,6 +343,12 @@ impl RouteSpec {
         self
     }
 
+    /// Answers 202.
+    pub(crate) const fn accepts(mut self) -> Self {
+        self.accepted = true;
+        self
+    }
+
     /// Answers 201 with `Location`.
     pub(crate) const fn creates(mut self) -> Self {
         self.created = true;
@@ -407,7 +416,11 @@ fn digits(text: &str) -> Option<i64> {
 
 /// The status of an answer when all went well.
 pub(crate) fn status(route: &Route) -> StatusCode {
-    if route.created { StatusCode::CREATED } else { StatusCode::OK }
+    match (route.created, route.accepted) {
+        (true, _) => StatusCode::CREATED,
+        (false, true) => StatusCode::ACCEPTED,
+        (false, false) => StatusCode::OK,
+    }
 }
 
 #[cfg(test)]

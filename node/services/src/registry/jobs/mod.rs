@@ -32,6 +32,8 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
         JobKindEntry::of::<GcJob>(),
         JobKindEntry::of::<import::ImportJob>(),
         JobKindEntry::of::<prefetch::PrefetchJob>(),
+        JobKindEntry::of::<super::scanning::RematchJob>(),
+        JobKindEntry::of::<super::scanning::ScanAllJob>(),
         JobKindEntry::of::<ScrubJob>(),
         JobKindEntry::of::<snapshot::SnapshotJob>(),
     ]
@@ -44,6 +46,7 @@ impl Registry {
     /// [`MetaError`].
     pub async fn open_jobs(&self, config: &Config, metrics: Arc<Metrics>) -> Result<(), MetaError> {
         let _ = self.upkeep.metrics.set(Arc::downgrade(&metrics));
+        self.open_scanning(config).await;
         let earlier = self.migration.as_ref().and_then(|migration| migration.earlier_store());
         let inherited = inherited::rows(self.store.meta(), earlier).await?;
         self.upkeep.jobs().open(self, config, inherited).await

@@ -91,6 +91,11 @@ impl Registry {
         self.hint([Hint::Repository(permit.project().scope, repository)]);
     }
 
+    /// Announces a change of an image's scan.
+    pub(in crate::registry) fn announce_image(&self, scope: ScopeId, repository: RepositoryName) {
+        self.hint([Hint::Repository(scope, repository)]);
+    }
+
     /// Announces that the audit log has so many new entries.
     pub async fn announce_audit(&self, entries: u64) {
         const READ: Option<Permission> = Some(Permission::new(Resource::Log, Verb::List));
@@ -143,7 +148,7 @@ impl Registry {
     }
 
     /// The place of the newest record, found by bisection: reading all of them takes seconds.
-    async fn last_place(&self) -> Result<u64, MetaError> {
+    pub(in crate::registry) async fn last_place(&self) -> Result<u64, MetaError> {
         let (mut low, mut high) = (0, u64::MAX);
         while low < high {
             let middle = low + (high - low) / 2;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::super::ask::Ask;
 use super::super::error;
 use super::super::model::Time;
-use super::super::model::system::{ExecHistory, ScheduleReq, ScheduleTime};
+use super::super::model::system::{ExecHistory, ScheduleReq, ScheduleTime, ScheduleTimeReq};
 use super::shown;
 use crate::http::Response;
 use crate::http::error::Error;
@@ -103,21 +103,31 @@ async fn schedule(ask: &Ask<'_>, asked: ScheduleReq) -> Result<u64, Error> {
     }
 }
 
-fn read(asked: ScheduleReq) -> Result<Wish, Error> {
-    let schedule = asked.schedule.ok_or_else(|| error::bad_request("schedule is missing"))?;
-    let (label, given) = (schedule.kind.unwrap_or_default(), asked.parameters.unwrap_or_default());
+/// Reads Harbor's schedule: its type, and its times unless it asks for a run now.
+pub(in crate::http::api) fn timing(schedule: Option<ScheduleTimeReq>) -> Result<(String, Option<JobTiming>), Error> {
+    let schedule = schedule.ok_or_else(|| error::bad_request("schedule is missing"))?;
+    let label = schedule.kind.unwrap_or_default();
     let usual = match label.as_str() {
         "Hourly" => "0 0 * * * *",
         "Daily" => "0 0 0 * * *",
         "Weekly" => "0 0 0 * * 0",
         "Custom" => "",
-        "Manual" => return Ok(Wish::Now(parameters(&given)?)),
-        "None" => return Ok(Wish::Schedule { label, when: JobTiming::Off, parameters: None }),
+        "Manual" => return Ok((label, None)),
+        "None" => return Ok((label, Some(JobTiming::Off))),
         _ => return Err(error::bad_request("schedule.type must be Hourly, Daily, Weekly, Custom, Manual or None")),
     };
     let cron = schedule.cron.as_deref().filter(|cron| !cron.is_empty()).unwrap_or(usual);
     let when = JobTiming::cron(cron).map_err(|error| error::bad_request(format!("schedule.cron: {error}")))?;
-    Ok(Wish::Schedule { label, when, parameters: Some(parameters(&given)?) })
+    Ok((label, Some(when)))
+}
+
+fn read(asked: ScheduleReq) -> Result<Wish, Error> {
+    let given = asked.parameters.unwrap_or_default();
+    Ok(match timing(asked.schedule)? {
+        (_, None) => Wish::Now(parameters(&given)?),
+        (label, Some(JobTiming::Off)) => Wish::Schedule { label, when: JobTiming::Off, parameters: None },
+        (label, Some(when)) => Wish::Schedule { label, when, parameters: Some(parameters(&given)?) },
+    })
 }
 
 fn parameters(given: &BTreeMap<String, Value>) -> Result<PurgeParameters, Error> {

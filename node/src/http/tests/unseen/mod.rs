@@ -134,6 +134,7 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
                 let planted = world.examples.iter().find(|(spec, _)| kind_of(route) == Some(*spec));
                 vec![planted.map_or(1, |(_, id)| *id).to_string()]
             }
+            "report_id" => vec![crate::registry::scanning::report_id(&world.digest)],
             "purge_id" => vec!["1".to_owned()],
             other => vec![world.id(other).to_string()],
         };

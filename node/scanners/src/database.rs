@@ -1,0 +1,169 @@
+//! Trivy's databases, unpacked in the scanner's folder. A newer one replaces the older one when the last scan has let go of that.
+
+use std::fs;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use flate2::read::GzDecoder;
+use protocol::seam::File;
+use protocol::{Digest, Timestamp};
+use serde::Deserialize;
+
+use crate::layout::BlobReader;
+use crate::{ScannerError, ScannerFolder, read_time};
+
+pub(crate) const METADATA: &str = "metadata.json";
+
+/// The digest of the layer from which a database was unpacked. It is written last, and removed first.
+const SOURCE: &str = "source";
+
+/// Which of Trivy's two databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DatabaseKind {
+    /// The advisories.
+    Vulnerabilities,
+    /// The names of Java archives by their hashes.
+    JavaIndex,
+}
+
+impl DatabaseKind {
+    /// The media type of the layer that holds it.
+    #[must_use]
+    pub const fn media_type(self) -> &'static str {
+        ["application/vnd.aquasec.trivy.db.layer.v1.tar+gzip", "application/vnd.aquasec.trivy.javadb.layer.v1.tar+gzip"]
+            [self as usize]
+    }
+
+    /// The name of its folder in Trivy's cache.
+    pub(crate) const fn folder(self) -> &'static str {
+        ["db", "java-db"][self as usize]
+    }
+
+    pub(crate) const fn file(self) -> &'static str {
+        ["trivy.db", "trivy-java.db"][self as usize]
+    }
+}
+
+/// An unpacked database. Its folder is removed with this value, unless it is kept.
+#[derive(Debug)]
+pub struct TrivyDatabase {
+    /// The layer that it came from.
+    pub source: Digest,
+    /// When it was made.
+    pub made: Timestamp,
+    pub(crate) path: PathBuf,
+    folder: ScannerFolder,
+    is_kept: AtomicBool,
+}
+
+fn made(folder: &Path) -> Result<Timestamp, ScannerError> {
+    #[derive(Deserialize)]
+    struct Metadata {
+        #[serde(rename = "UpdatedAt")]
+        updated: String,
+    }
+    let metadata = fs::File::open(folder.join(METADATA)).ok();
+    let metadata = metadata.and_then(|file| serde_json::from_reader::<_, Metadata>(file.take(4096)).ok());
+    let made = metadata.map(|metadata| read_time(&metadata.updated)).filter(|made| made.0 > 0);
+    made.ok_or_else(|| ScannerError::Database(format!("its {METADATA} does not say when it was made")))
+}
+
+fn unpack_into(folder: &Path, kind: DatabaseKind, layer: Arc<dyn File>, room: u64) -> Result<(), ScannerError> {
+    let damaged = |error: io::Error| ScannerError::Database(error.to_string());
+    let mut archive = tar::Archive::new(GzDecoder::new(BlobReader(layer, 0)));
+    let mut missing = vec![kind.file(), METADATA];
+    let mut room = room;
+    // Raw entries: long names are not needed, and would be read into memory.
+    for entry in archive.entries().map_err(damaged)?.raw(true) {
+        let mut entry = entry.map_err(damaged)?;
+        room = room.checked_sub(entry.size().max(512)).ok_or(ScannerError::NoRoom)?;
+        let name = entry.path_bytes().into_owned();
+        let name = name.strip_prefix(b"./").unwrap_or(&name);
+        let Some(at) = missing.iter().position(|wanted| wanted.as_bytes() == name) else { continue };
+        let mut file = fs::File::create(folder.join(missing.remove(at)))?;
+        if io::copy(&mut entry, &mut file)? != entry.size() {
+            return Err(ScannerError::Database("it is cut short".into()));
+        }
+        file.sync_all()?;
+    }
+    // The checksum of gzip follows the end of the archive.
+    io::copy(&mut archive.into_inner().take(1 << 20), &mut io::sink()).map_err(damaged)?;
+    missing.first().map_or(Ok(()), |name| Err(ScannerError::Database(format!("it has no {name}"))))
+}
+
+impl TrivyDatabase {
+    /// The database of a kind that was kept last. Others are removed.
+    pub async fn open(folder: &ScannerFolder, kind: DatabaseKind) -> Option<Self> {
+        let (all, folder_of_all) = (folder.path.join(kind.folder()), folder.clone());
+        let find = move || {
+            let mut found = Vec::new();
+            for entry in fs::read_dir(all)? {
+                let path = entry?.path();
+                let source = fs::read_to_string(path.join(SOURCE)).ok().and_then(|text| text.parse().ok());
+                match source.zip(made(&path).ok()) {
+                    Some((source, made)) => {
+                        found.push(Self { source, made, path, folder: folder_of_all.clone(), is_kept: true.into() });
+                    }
+                    None => fs::remove_dir_all(path)?,
+                }
+            }
+            found.sort_by_key(|database| database.made);
+            let newest = found.pop();
+            found.iter().for_each(Self::retire);
+            Ok(newest)
+        };
+        folder.blocking(find).await.ok().flatten()
+    }
+
+    /// Unpacks a layer into at most `room` bytes.
+    ///
+    /// # Errors
+    /// [`ScannerError`].
+    pub async fn unpack(
+        folder: &ScannerFolder,
+        kind: DatabaseKind,
+        (source, layer): (Digest, Arc<dyn File>),
+        room: u64,
+    ) -> Result<Self, ScannerError> {
+        let (work, owner) = (folder.work().await?, folder.clone());
+        let unpack = move || {
+            unpack_into(&work.path, kind, layer, room)?;
+            let (made, all) = (made(&work.path)?, owner.path.join(kind.folder()));
+            let mut name = std::ffi::OsString::from(format!("{}-", made.0));
+            name.extend(work.path.file_name());
+            let path = all.join(name);
+            crate::folder::create_private(&all)?;
+            fs::rename(&work.path, &path)?;
+            drop(work);
+            Ok(Self { source, made, path, folder: owner, is_kept: false.into() })
+        };
+        folder.blocking(unpack).await
+    }
+
+    /// Keeps it, also over a restart.
+    ///
+    /// # Errors
+    /// [`ScannerError::Disk`].
+    pub async fn keep(&self) -> Result<(), ScannerError> {
+        let (path, source) = (self.path.join(SOURCE), self.source.to_string());
+        self.folder.blocking(move || Ok(fs::write(path, source)?)).await?;
+        self.is_kept.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Gives it up. Scans that have it can finish.
+    pub fn retire(&self) {
+        let _ = fs::remove_file(self.path.join(SOURCE));
+        self.is_kept.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Drop for TrivyDatabase {
+    fn drop(&mut self) {
+        if !*self.is_kept.get_mut() {
+            self.folder.discard(std::mem::take(&mut self.path));
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! The built-in engine: the Trivy that is installed at this site, and its databases.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use protocol::{Manifest, Reference, RepositoryName, Tag};
+use scanners::{
+    DatabaseKind, ImageLayout, ProcessBounds, ScannerError, ScannerFolder, ScannerName, Trivy, TrivyDatabase, TrivyRun,
+};
+use storage::meta::StoredManifest;
+
+use super::{BuiltInScanner, ScanFailure, ScanLog, ScanObstacle, ScanSetup, ScanTarget, ScanWants, failure, locked};
+use crate::registry::Registry;
+use crate::registry::configuration::tagged_artifact;
+
+pub(super) const DATABASES: [DatabaseKind; 2] = [DatabaseKind::Vulnerabilities, DatabaseKind::JavaIndex];
+
+/// How long it is believed that Trivy is there in some version, and that it is not.
+const FOUND_FOR: Duration = Duration::from_secs(3600);
+const MISSING_FOR: Duration = Duration::from_secs(30);
+
+/// The largest database, unpacked. Those of 2026 have about 1.5 GB.
+const MAX_DATABASE: u64 = 16 << 30;
+
+/// A database dated further ahead would make verdicts look current for that long.
+const AHEAD: Duration = Duration::from_secs(24 * 3600);
+
+/// The disk space that scans leave to pushes.
+const SPARE: u64 = 256 << 20;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct BuiltInState {
+    /// The last look for the program, and until when it holds.
+    program: tokio::sync::Mutex<Option<(Option<Arc<Trivy>>, Duration)>>,
+    databases: Mutex<[Option<Arc<TrivyDatabase>>; 2]>,
+    /// Held while databases are fetched.
+    fetching: tokio::sync::Mutex<()>,
+    /// For administrators: why the program can't be used, and why the last look for databases failed.
+    troubles: Mutex<[Option<String>; 2]>,
+}
+
+impl BuiltInState {
+    pub(super) async fn open(&self, folder: &ScannerFolder) {
+        for kind in DATABASES {
+            let found = TrivyDatabase::open(folder, kind).await;
+            self.replace(kind, found);
+        }
+    }
+
+    fn held(&self, kind: DatabaseKind) -> Option<Arc<TrivyDatabase>> {
+        locked(&self.databases)[kind as usize].clone()
+    }
+
+    fn replace(&self, kind: DatabaseKind, new: Option<TrivyDatabase>) {
+        let old = std::mem::replace(&mut locked(&self.databases)[kind as usize], new.map(Arc::new));
+        old.inspect(|old| old.retire());
+    }
+
+    /// What an administrator should know about the program or the databases.
+    pub(super) fn trouble(&self) -> Option<String> {
+        locked(&self.troubles).iter().flatten().next().cloned()
+    }
+}
+
+impl ScanSetup {
+    pub(super) const fn bounds(&self) -> ProcessBounds {
+        ProcessBounds { time: self.config.timeout.0, memory: self.config.memory.0, disk: self.config.disk.0 }
+    }
+}
+
+const fn setting_of(kind: DatabaseKind) -> &'static str {
+    match kind {
+        DatabaseKind::Vulnerabilities => "scanner_database",
+        DatabaseKind::JavaIndex => "scanner_java_database",
+    }
+}
+
+impl Registry {
+    /// The Trivy that is installed at this site.
+    pub async fn built_in_scanner(&self) -> Option<BuiltInScanner> {
+        let scanner = ScannerName::trivy(&self.trivy().await.ok()?.version);
+        Some(BuiltInScanner { scanner, database: self.database(DatabaseKind::Vulnerabilities).map(|held| held.made) })
+    }
+
+    pub(super) async fn trivy(&self) -> Result<Arc<Trivy>, ScanObstacle> {
+        let (setup, state) = (self.scan_setup()?, &self.scanning.built_in);
+        let mut program = state.program.lock().await;
+        if program.as_ref().is_none_or(|(_, until)| *until <= self.clock.monotonic()) {
+            let found = match setup.config.trivy.as_str() {
+                "off" => Err("scan.trivy is off".to_owned()),
+                name => match Box::pin(Trivy::find(name, &setup.folder)).await {
+                    Ok(found) => found.ok_or_else(|| format!("the program {name} is not found (scan.trivy)")),
+                    Err(error) => Err(error.to_string()),
+                },
+            };
+            locked(&state.troubles)[0] = found.as_ref().err().cloned();
+            let until = self.clock.monotonic() + if found.is_ok() { FOUND_FOR } else { MISSING_FOR };
+            *program = Some((found.ok().map(Arc::new), until));
+        }
+        program.as_ref().and_then(|(trivy, _)| trivy.clone()).ok_or(ScanObstacle::NoScanner)
+    }
+
+    /// The artifact that the mesh's settings name as a database.
+    pub(super) fn database_setting(&self, kind: DatabaseKind) -> Option<(RepositoryName, Tag)> {
+        tagged_artifact(&self.directory.read(|book| book.configured_text(setting_of(kind)))?)
+    }
+
+    /// A database that is set and has been fetched.
+    pub(super) fn database(&self, kind: DatabaseKind) -> Option<Arc<TrivyDatabase>> {
+        self.database_setting(kind).and(self.scanning.built_in.held(kind))
+    }
+
+    /// Whether a database that such a scan needs is set but not here. Without its Java index, a scan would miss packages.
+    pub(super) fn lacks_database(&self, wants: ScanWants) -> bool {
+        let lacks = |kind| self.database_setting(kind).is_some() && self.database(kind).is_none();
+        lacks(DatabaseKind::JavaIndex) || (wants.report && lacks(DatabaseKind::Vulnerabilities))
+    }
+
+    fn free_disk(&self) -> u64 {
+        let room = self.upkeep.parts.room.status().ok().filter(|room| room.refusing_uploads.is_none());
+        room.map_or(0, |room| room.available.saturating_sub(SPARE))
+    }
+
+    /// Fetches the databases that the settings name, unless they are here. One that can't be had or used leaves the old one.
+    /// The error and the log name repositories: they are for administrators.
+    pub(super) async fn fetch_databases(&self, trivy: &Trivy, log: &(dyn Fn(&str) + Sync)) -> Result<(), ScanFailure> {
+        let state = &self.scanning.built_in;
+        let (_fetching, mut trouble) = (state.fetching.lock().await, None);
+        for kind in DATABASES {
+            let Some((repository, tag)) = self.database_setting(kind) else {
+                state.replace(kind, None);
+                continue;
+            };
+            match Box::pin(self.fetch_database(trivy, kind, &repository, &tag)).await {
+                Ok(None) => {}
+                Ok(Some(database)) => {
+                    log(&format!("unpacked {repository}:{tag}, made at {}", database.made));
+                    state.replace(kind, Some(database));
+                }
+                Err(cause) => drop(trouble.get_or_insert(format!("{} {repository}:{tag}: {cause}", setting_of(kind)))),
+            }
+        }
+        locked(&state.troubles)[1].clone_from(&trouble);
+        trouble.map_or(Ok(()), |trouble| Err(ScanFailure(trouble)))
+    }
+
+    async fn fetch_database(
+        &self,
+        trivy: &Trivy,
+        kind: DatabaseKind,
+        repository: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<Option<TrivyDatabase>, ScanFailure> {
+        let setup = self.scan_setup()?;
+        let found = self.manifest_for_scan(repository, &Reference::Tag(tag.clone())).await?;
+        let (_, manifest) = found.ok_or_else(|| failure("this site knows no such artifact"))?;
+        let layer = manifest.layers().iter().find(|layer| layer.media_type.as_str() == kind.media_type());
+        let layer = layer.ok_or_else(|| failure(format!("it has no layer of the type {}", kind.media_type())))?;
+        if self.scanning.built_in.held(kind).is_some_and(|held| held.source == layer.digest) {
+            return Ok(None);
+        }
+        let source = (layer.digest, self.blob_for_scan(repository, layer).await?.file);
+        let database = TrivyDatabase::unpack(&setup.folder, kind, source, self.free_disk().min(MAX_DATABASE)).await;
+        let database = database.map_err(failure)?;
+        if kind == DatabaseKind::Vulnerabilities {
+            if database.made.since(self.now()) > AHEAD {
+                return Err(failure(format!("it is dated {}, which is in the future", database.made)));
+            }
+            trivy.try_database(&database, setup.bounds()).await.map_err(failure)?;
+        }
+        database.keep().await.map_err(failure)?;
+        Ok(Some(database))
+    }
+
+    /// Copies an image into a working folder. What is not at this site is fetched.
+    pub(super) async fn lay_out(
+        &self,
+        image: &ScanTarget,
+        (stored, manifest): &(StoredManifest, Manifest),
+    ) -> Result<ImageLayout, ScanFailure> {
+        let setup = self.scan_setup()?;
+        if manifest.required_blobs().count() < manifest.blobs().count() {
+            return Err(failure("the image has layers that registries do not distribute"));
+        }
+        let blobs: std::collections::BTreeMap<_, _> = manifest.blobs().map(|blob| (blob.digest, blob)).collect();
+        let bytes = blobs.values().fold(0_u64, |sum, blob| sum.saturating_add(blob.size));
+        if bytes > setup.config.disk.0 {
+            return Err(failure(ScannerError::TooMuchDisk(setup.config.disk.0)));
+        }
+        let work = setup.folder.work().await.map_err(failure)?;
+        let layout = ImageLayout::new(work, image.digest, &stored.media_type, stored.bytes.to_vec()).await;
+        let layout = layout.map_err(failure)?;
+        for (digest, blob) in blobs {
+            let open = self.blob_for_scan(&image.repository, blob).await?;
+            if open.size > self.free_disk() {
+                return Err(failure(ScannerError::NoRoom));
+            }
+            layout.add(&digest, open.file).await.map_err(failure)?;
+        }
+        Ok(layout)
+    }
+
+    /// How Trivy is run now: it may fill the disk no further than pushes can bear.
+    pub(super) fn trivy_run<'a>(&self, log: &'a ScanLog) -> Result<TrivyRun<'a>, ScanFailure> {
+        let bounds = self.scan_setup()?.bounds();
+        match self.free_disk() {
+            0 => Err(failure(ScannerError::NoRoom)),
+            free => Ok(TrivyRun { bounds: ProcessBounds { disk: bounds.disk.min(free), ..bounds }, log: &**log }),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! How scans read manifests and blobs, whether they are at this site, at another, or at an upstream. No state.
+
+use protocol::record::value::Value;
+use protocol::record::{RecordKey, RecordKind};
+use protocol::view::Topic;
+use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
+use serde::Deserialize;
+use storage::blobs::OpenBlob;
+use storage::meta::{MetaError, StoredManifest};
+
+use super::{ScanFailure, ScanTarget, failure};
+use crate::registry::mirror::{MirrorError, MirroredManifest};
+use crate::registry::security::content::ContentClass;
+use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
+
+/// The topic of a manifest's record.
+pub(super) fn manifest_topic(image: &ScanTarget, digest: &Digest) -> Topic {
+    Topic { scope: image.scope, kind: RecordKind::MANIFEST, key: RecordKey::manifest(&image.repository, digest) }
+}
+
+/// The children of an index, each with its platform, such as `linux/arm/v7`.
+pub(super) fn platforms_of(index: &[u8]) -> Vec<(Digest, Option<String>)> {
+    #[derive(Deserialize)]
+    struct Index {
+        manifests: Vec<Child>,
+    }
+    #[derive(Deserialize)]
+    struct Child {
+        digest: Digest,
+        platform: Option<Platform>,
+    }
+    #[derive(Deserialize)]
+    struct Platform {
+        os: Option<String>,
+        architecture: Option<String>,
+        variant: Option<String>,
+    }
+    let name = |it: Platform| Vec::from_iter([it.os, it.architecture, it.variant].into_iter().flatten()).join("/");
+    let children = serde_json::from_slice::<Index>(index).map(|index| index.manifests).unwrap_or_default();
+    children.into_iter().map(|child| (child.digest, child.platform.map(name))).collect()
+}
+
+impl Registry {
+    /// A manifest from wherever it is. `None`: there is none.
+    pub(super) async fn manifest_for_scan(
+        &self,
+        repository: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<(StoredManifest, Manifest)>, ScanFailure> {
+        let mut found = Box::pin(self.pushed_manifest(repository, reference)).await.map_err(failure)?;
+        if let Some(place) = self.mirror.place(repository).filter(|_| found.is_none()) {
+            found = match Box::pin(self.mirror.manifest(&place, reference, false)).await.map(|served| served.found) {
+                Ok(MirroredManifest::Here(stored)) => Some(stored),
+                Ok(MirroredManifest::Described { .. }) | Err(MirrorError::Absent(_)) => None,
+                Err(error) => return Err(failure(error)),
+            };
+        }
+        let Some(stored) = found else { return Ok(None) };
+        let kind = stored.media_type.clone();
+        let parsed =
+            self.fetch.parse_in_turn(repository, stored.bytes.clone(), move |it| Manifest::parse(it, Some(&kind)));
+        Ok(Some((stored, parsed.await.map_err(failure)?.map_err(failure)?)))
+    }
+
+    /// A whole blob from wherever it is.
+    pub(super) async fn blob_for_scan(
+        &self,
+        repository: &RepositoryName,
+        blob: &Descriptor,
+    ) -> Result<OpenBlob, ScanFailure> {
+        let open = Box::pin(self.whole_blob(repository, &blob.digest)).await;
+        match open.map_err(|error| failure(format!("the blob {} can't be read: {error}", blob.digest)))? {
+            // The bounds were checked against the size in the manifest.
+            open if open.size == blob.size => Ok(open),
+            _ => Err(failure(format!("the blob {} has another size than its manifest says", blob.digest))),
+        }
+    }
+
+    async fn whole_blob(&self, repository: &RepositoryName, digest: &Digest) -> Result<OpenBlob, BlobError> {
+        let found = match self.mirror.place(repository) {
+            Some(place) => self.mirrored_blob(&place, digest).await?,
+            None => match self.open_blob_of(repository, digest).await {
+                Err(why @ (BlobError::Unknown | BlobError::Damaged)) => {
+                    let wanted = self.fetch.wanted(repository, digest).await?.ok_or(why)?;
+                    ReadableBlob::Coming(self.fetch.from_sites(wanted).await?)
+                }
+                open => ReadableBlob::Here(open?),
+            },
+        };
+        match found {
+            ReadableBlob::Here(open) | ReadableBlob::Cached(open) => Ok(open),
+            ReadableBlob::Coming(download) => Ok(download.whole().await?),
+        }
+    }
+
+    /// Whether a manifest was pushed at any site and is not deleted.
+    pub(super) async fn is_pushed(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool, MetaError> {
+        Ok(self.store.meta().artifact(repository, &Reference::Digest(*digest)).await?.is_some())
+    }
+
+    /// Whether a manifest is an image, without fetching anything. One that is only at other sites counts as an image if its
+    /// record allows that.
+    pub(super) async fn seems_an_image(&self, image: &ScanTarget) -> Result<bool, ManifestError> {
+        if let Some(manifest) = self.manifest_here(&image.repository, &image.digest).await? {
+            return Ok(ContentClass::of(&manifest) == ContentClass::Image);
+        }
+        let heads =
+            self.store.meta().heads(&manifest_topic(image, &image.digest)).await.map_err(InternalFault::from)?;
+        let value = heads.first().and_then(|head| Value::read(RecordKind::MANIFEST, head.value.as_deref()?).ok());
+        let may_be = matches!(value, Some(Value::Manifest(it)) if it.children.is_empty() && it.subject.is_none());
+        Ok(may_be && self.is_pushed(&image.repository, &image.digest).await.map_err(InternalFault::from)?)
+    }
+}

@@ -1,0 +1,131 @@
+//! What a project asks of scanners, and whether and with which engine this site can do it. No state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::record::ScopeId;
+use protocol::record::governed::{GateMode, PullGate, ScannerAdapter};
+use scanners::{DatabaseKind, Trivy};
+
+use super::{ScanFailure, ScanWants};
+use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem as _};
+use crate::registry::Registry;
+use crate::registry::security::needs_verdicts;
+use crate::registry::security::verdicts::epoch_topic;
+
+/// Why this site does not scan for a project. Members of the project may read it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ScanObstacle {
+    /// Neither Trivy nor an adapter.
+    #[error("this site has no scanner: install Trivy there, or register a scanner")]
+    NoScanner,
+    /// The setting is empty.
+    #[error("no vulnerability database is set: an administrator sets `scanner_database`")]
+    DatabaseNotSet,
+    /// It has not been fetched.
+    #[error("this site does not have the scanner's databases yet")]
+    NoDatabase,
+    /// The site's grant lacks the right.
+    #[error("this site has no right to record verdicts in the project")]
+    NoRight,
+    /// A verdict of this site would replace one that counts.
+    #[error("the project's gates count only verdicts from {0}: scan there")]
+    OtherSites(String),
+    /// The records are refused, for instance while an older version is in the mesh.
+    #[error("verdicts can't be recorded: {0}")]
+    Unrecorded(String),
+}
+
+impl From<ScanObstacle> for ScanFailure {
+    fn from(obstacle: ScanObstacle) -> Self {
+        Self(obstacle.to_string())
+    }
+}
+
+/// What scans at this site.
+#[derive(Clone, Debug)]
+pub(super) enum Engine {
+    Trivy(Arc<Trivy>),
+    Adapter(Box<ScannerAdapter>),
+}
+
+/// What a project asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ScanDuty {
+    pub(super) scope: ScopeId,
+    /// What each image is to have without anybody asking.
+    pub(super) wants: ScanWants,
+    /// Whether verdicts are also published as signed statements.
+    pub(super) publishes: bool,
+    /// Whether it is a proxy cache. Such a project takes no referrers.
+    pub(super) is_cache: bool,
+    /// The only sites whose verdicts its gates count. Empty: all.
+    pub(super) sites: BTreeSet<String>,
+}
+
+impl ScanDuty {
+    pub(super) fn of(book: &DirectorySnapshot, project: &ProjectEntry) -> Self {
+        let is_on = |switch: &str| project.settings.metadata.get(switch).is_some_and(|value| value == "true");
+        let gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(book, scope));
+        let gates = gates.filter(|gate| gate.mode != GateMode::Off && gate.severity.is_some());
+        let named = gates.map(|gate| gate.scanned_at.clone()).filter(|sites| !sites.is_empty());
+        let is_cache = project.proxied.is_some();
+        Self {
+            scope: project.scope,
+            wants: ScanWants {
+                report: is_on("auto_scan") || needs_verdicts(book, project),
+                sbom: is_on("auto_sbom_generation") && !is_cache,
+            },
+            publishes: is_on("publish_verdicts") && !is_cache,
+            is_cache,
+            // An image has one verdict, so it should come from a site that all gates name.
+            sites: named.reduce(|a, b| if a.is_disjoint(&b) { &a | &b } else { &a & &b }).unwrap_or_default(),
+        }
+    }
+
+    /// Whether images are scanned without anybody asking.
+    pub(super) const fn is_automatic(&self) -> bool {
+        self.wants.report || self.wants.sbom
+    }
+
+    /// Whether a site's verdicts count.
+    pub(super) fn counts(&self, site: &str) -> bool {
+        self.sites.is_empty() || self.sites.contains(site)
+    }
+}
+
+impl Registry {
+    /// What a project asks for; `None` if it is gone.
+    pub(super) fn scan_duty(&self, scope: &ScopeId) -> Option<ScanDuty> {
+        self.directory.read(|book| book.project_of(scope).map(|project| ScanDuty::of(book, project)))
+    }
+
+    /// The projects that ask for scans, and those in which this site has scanned.
+    pub(super) fn scan_duties(&self) -> Vec<ScanDuty> {
+        let me = self.store.meta().author().to_string();
+        self.directory.read(|book| {
+            let has_scanned = |scope| book.security().scan_epochs(&scope).any(|(node, _)| *node == me);
+            let all = book.projects().map(|project| ScanDuty::of(book, project));
+            all.filter(|duty| duty.is_automatic() || has_scanned(duty.scope)).collect()
+        })
+    }
+
+    /// The engine with which this site scans for a project. Trivy's databases may still have to be fetched.
+    pub(super) async fn scan_engine(&self, duty: &ScanDuty, wants: ScanWants) -> Result<Engine, ScanObstacle> {
+        if !self.directory.may_state(&epoch_topic(duty.scope, &self.store.meta().author())) {
+            return Err(ScanObstacle::NoRight);
+        }
+        if !duty.counts(&self.mesh.name()) {
+            return Err(ScanObstacle::OtherSites(Vec::from_iter(duty.sites.iter().cloned()).join(" or ")));
+        }
+        let project = self.directory.read(|book| book.project_of(&duty.scope).cloned());
+        if let Some(adapter) = project.and_then(|project| self.adapter_for(&project)) {
+            return Ok(Engine::Adapter(Box::new(adapter)));
+        }
+        let trivy = self.trivy().await?;
+        if wants.report && self.database_setting(DatabaseKind::Vulnerabilities).is_none() {
+            return Err(ScanObstacle::DatabaseNotSet);
+        }
+        Ok(Engine::Trivy(trivy))
+    }
+}

@@ -1,0 +1,273 @@
+//! The task that follows the projects and their records, and decides what this site scans.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ground::workers::breathe;
+use protocol::record::value::Value;
+use protocol::record::{RecordKind, ScopeId, StoredRecord};
+use protocol::{RepositoryName, Tag, Timestamp};
+use scanners::DatabaseKind;
+use wire::live::ChangeTopic;
+
+use super::board::Urgency;
+use super::built_in::DATABASES;
+use super::duty::{Engine, ScanDuty};
+use super::{RematchJob, ScanFailure, ScanObstacle, ScanTarget, ScanWants, failure, locked};
+use crate::directory::DirectorySnapshot;
+use crate::registry::Registry;
+
+/// The least time between two looks, and the most while a project asks for scans.
+const PAUSE: Duration = Duration::from_millis(200);
+const LOOK: Duration = Duration::from_secs(1);
+
+/// How often it is checked whether this site can scan, if nothing has changed that tells.
+const REVIEW: Duration = Duration::from_secs(15);
+
+/// How often all images of a project are looked at, and how soon again if the board had no room or the sweep failed.
+const SWEEP: Duration = Duration::from_secs(6 * 3600);
+const SWEEP_AGAIN: Duration = Duration::from_secs(60);
+
+/// How often a proxy cache is looked at: what comes into it writes no record.
+const CACHE_SWEEP: Duration = Duration::from_secs(30);
+
+/// The first and the longest pause after a `rematch` that left work undone.
+const REMATCH_PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3600));
+
+/// Records read at once.
+const PAGE: usize = 256;
+
+/// For which projects this site scans unasked.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct SiteStanding {
+    pub(super) serving: BTreeSet<ScopeId>,
+    /// Why it does not for one of the others.
+    pub(super) obstacle: Option<ScanObstacle>,
+}
+
+/// When a project was last swept, for which duty.
+struct Swept {
+    duty: ScanDuty,
+    due: Duration,
+    cache_due: Duration,
+}
+
+#[derive(Default)]
+struct Follower {
+    /// The version of the directory and the dates of the databases at the last review, and when the next is due.
+    reviewed: Option<((u64, [Option<Timestamp>; 2]), Duration)>,
+    duties: BTreeMap<ScopeId, ScanDuty>,
+    /// The projects whose verdicts this site makes with Trivy.
+    with_trivy: Vec<ScanDuty>,
+    swept: BTreeMap<ScopeId, Swept>,
+    /// The last record that was looked at, in the order of arrival.
+    place: Option<u64>,
+    /// The databases that were last looked for. `None`: there may be newer ones.
+    databases: Option<[Option<(RepositoryName, Tag)>; 2]>,
+    /// No `rematch` is started before this time, and the pause that led to it.
+    rematch: (Duration, Duration),
+}
+
+impl Registry {
+    /// Scans what is to be scanned, as long as it is polled. Until a project asks for scans, it only reads the directory.
+    pub async fn follow_scans(&self) {
+        tokio::join!(Box::pin(self.follow_projects()), Box::pin(self.work_off_scans()));
+    }
+
+    async fn follow_projects(&self) {
+        let (mut seen, mut commits) = (Follower::default(), self.store.meta().commits());
+        loop {
+            commits.mark_unchanged();
+            if let Err(cause) = Box::pin(self.look_for_scans(&mut seen)).await {
+                tracing::warn!(%cause, "the images that need a scan could not be found");
+                self.clock.sleep(REVIEW).await;
+                continue;
+            }
+            self.clock.sleep(PAUSE).await;
+            tokio::select! {
+                changed = commits.changed() => if changed.is_err() {
+                    return;
+                },
+                () = self.clock.sleep(LOOK), if !seen.duties.is_empty() => {}
+            }
+        }
+    }
+
+    async fn look_for_scans(&self, seen: &mut Follower) -> Result<(), ScanFailure> {
+        if self.is_read_only() {
+            return Ok(());
+        }
+        self.directory.refresh().await.map_err(failure)?;
+        let made = DATABASES.map(|kind| self.database(kind).map(|database| database.made));
+        let (version, now) = ((self.directory.read(DirectorySnapshot::last), made), self.clock.monotonic());
+        if seen.reviewed.is_none_or(|(old, due)| old != version || (due <= now && !seen.duties.is_empty())) {
+            self.review(seen).await;
+            seen.reviewed = Some((version, now + REVIEW));
+        }
+        if seen.duties.is_empty() {
+            (seen.place, seen.databases) = (None, None);
+            return Ok(());
+        }
+        self.follow_records(seen).await?;
+        self.start_rematch(seen).await;
+        self.sweep_due(seen).await;
+        Ok(())
+    }
+
+    /// Finds out for which projects this site can scan, and tells the other sites.
+    async fn review(&self, seen: &mut Follower) {
+        let mut standing = SiteStanding::default();
+        seen.duties = self.scan_duties().into_iter().map(|duty| (duty.scope, duty)).collect();
+        seen.with_trivy.clear();
+        for duty in seen.duties.values() {
+            let engine = self.scan_engine(duty, duty.wants).await;
+            let is_trivy = matches!(engine, Ok(Engine::Trivy(_)));
+            seen.with_trivy.extend(is_trivy.then(|| duty.clone()));
+            if !duty.is_automatic() {
+                continue;
+            }
+            let ready = match engine {
+                Ok(_) if is_trivy && self.lacks_database(duty.wants) => Err(ScanObstacle::NoDatabase),
+                Ok(_) if self.epoch_of(&duty.scope, &self.store.meta().author()).is_some() => Ok(()),
+                Ok(engine) => {
+                    let _writing = self.scanning.writing.lock().await;
+                    self.announce_scanner(duty.scope, &engine).await
+                }
+                Err(obstacle) => Err(obstacle),
+            };
+            match ready {
+                Ok(()) => drop(standing.serving.insert(duty.scope)),
+                Err(obstacle) => drop(standing.obstacle.get_or_insert(obstacle)),
+            }
+        }
+        seen.swept
+            .retain(|scope, swept| standing.serving.contains(scope) && seen.duties.get(scope) == Some(&swept.duty));
+        locked(&self.scanning.laggards).retain(|(scope, _), _| seen.duties.contains_key(scope));
+        let mut old = locked(&self.scanning.standing);
+        match &standing.obstacle {
+            Some(cause @ ScanObstacle::Unrecorded(_)) if old.obstacle != standing.obstacle => {
+                tracing::warn!(%cause, "projects ask for scans, and this site does not scan");
+            }
+            Some(cause) if old.obstacle != standing.obstacle => tracing::info!(%cause, "this site does not scan"),
+            Some(_) | None => {}
+        }
+        if *old != standing {
+            *old = standing;
+            self.announce(ChangeTopic::Node);
+        }
+    }
+
+    async fn follow_records(&self, seen: &mut Follower) -> Result<(), ScanFailure> {
+        let mut place = match seen.place {
+            Some(place) => place,
+            // The sweeps find what came before.
+            None => self.last_place().await.map_err(failure)?,
+        };
+        let databases =
+            DATABASES.map(|kind| self.database_setting(kind).map(|(name, tag)| (self.recorded_name(&name), tag)));
+        loop {
+            seen.place = Some(place);
+            let (page, last) = self.store.meta().kept(place, PAGE).await.map_err(failure)?;
+            if page.is_empty() {
+                return Ok(());
+            }
+            for held in &page {
+                let tags =
+                    held.record.body().filter(|body| matches!(body.kind, RecordKind::TAG | RecordKind::UPSTREAM_TAG));
+                if tags.and_then(|body| body.key.as_tag()).is_some_and(|tag| databases.contains(&Some(tag))) {
+                    seen.databases = None;
+                }
+                if let Some(duty) = seen.duties.get(&held.record.scope())
+                    && let Err(cause) = Box::pin(self.follow_record(duty, held)).await
+                {
+                    tracing::warn!(%cause, "a change was not considered for scans; the next sweep will");
+                }
+            }
+            place = last;
+            breathe().await;
+        }
+    }
+
+    async fn follow_record(&self, duty: &ScanDuty, held: &StoredRecord) -> Result<(), ScanFailure> {
+        let Some(body) = held.record.body() else { return Ok(()) };
+        let is_served = locked(&self.scanning.standing).serving.contains(&duty.scope);
+        if body.kind == RecordKind::UPSTREAM_TAG && is_served {
+            return self.consider_observed(duty, held).await;
+        }
+        let key = matches!(body.kind, RecordKind::MANIFEST | RecordKind::VERDICT).then(|| body.key.as_manifest());
+        let Some((repository, digest)) = key.flatten() else { return Ok(()) };
+        let image = ScanTarget { scope: duty.scope, repository, digest };
+        let has_scanned = self.epoch_of(&duty.scope, &self.store.meta().author()).is_some();
+        if (has_scanned && self.forget_if_deleted(duty, &image).await?) || !is_served {
+            return Ok(());
+        }
+        self.consider_scan(duty, &image, Urgency::Pushed).await?;
+        // Another site's SBOM may be what an image waited for.
+        if let Some(Ok(Value::Manifest(value))) = held.value.as_deref().map(|bytes| Value::read(body.kind, bytes))
+            && let Some(digest) = value.subject.filter(|_| duty.wants.sbom)
+        {
+            self.consider_scan(duty, &ScanTarget { digest, ..image }, Urgency::Pushed).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts the job `rematch` if there may be a newer database, or verdicts are behind the one that is here.
+    async fn start_rematch(&self, seen: &mut Follower) {
+        let (wanted, now) = (DATABASES.map(|kind| self.database_setting(kind)), self.clock.monotonic());
+        if seen.with_trivy.is_empty() || wanted.iter().all(Option::is_none) {
+            return;
+        }
+        let me = self.store.meta().author();
+        let is_behind = self.database(DatabaseKind::Vulnerabilities).is_some_and(|database| {
+            let is_behind = |duty: &&ScanDuty| {
+                // Every project is asked, because that starts the wait for a silent site.
+                !self.silent_scanners(duty, database.made).is_empty()
+                    || self.epoch_of(&duty.scope, &me).is_some_and(|epoch| epoch.database < database.made)
+            };
+            seen.with_trivy.iter().filter(is_behind).count() > 0
+        });
+        let is_new = seen.databases.as_ref() != Some(&wanted);
+        let is_undone = is_behind
+            || self.lacks_database(ScanWants { report: true, sbom: true })
+            || self.scanning.built_in.trouble().is_some();
+        if is_new || !is_undone {
+            seen.rematch = Default::default();
+        }
+        let jobs = self.upkeep.jobs();
+        if jobs.is_busy::<RematchJob>() {
+            seen.rematch.0 = now + seen.rematch.1;
+        } else if is_new || (is_undone && seen.rematch.0 <= now) {
+            jobs.start_needed(self, &RematchJob {}).await;
+            let pause = (seen.rematch.1 * 2).clamp(REMATCH_PAUSES.0, REMATCH_PAUSES.1);
+            (seen.databases, seen.rematch) = (Some(wanted), (now + pause, pause));
+        }
+    }
+
+    async fn sweep_due(&self, seen: &mut Follower) {
+        let serving = locked(&self.scanning.standing).serving.clone();
+        for duty in serving.iter().filter_map(|scope| seen.duties.get(scope)) {
+            let now = self.clock.monotonic();
+            let fresh = || Swept { duty: duty.clone(), due: now, cache_due: now + CACHE_SWEEP };
+            let swept = seen.swept.entry(duty.scope).or_insert_with(fresh);
+            if self.scan_board().take_overflow(&duty.scope) {
+                swept.due = swept.due.min(now + SWEEP_AGAIN);
+            }
+            if swept.due <= now {
+                let outcome = Box::pin(self.sweep(duty)).await;
+                swept.due = now + if outcome.is_ok() { SWEEP } else { SWEEP_AGAIN };
+                drop(
+                    outcome.inspect_err(
+                        |cause| tracing::warn!(%cause, "a project's images could not be listed for scans"),
+                    ),
+                );
+            } else if duty.is_cache && swept.cache_due <= now {
+                swept.cache_due = now + CACHE_SWEEP;
+                for image in self.cached_manifests(duty.scope) {
+                    breathe().await;
+                    // The next sweep reports what fails.
+                    let _ = self.consider_scan(duty, &image, Urgency::Pushed).await;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! The job `rematch`: fetches a newer vulnerability database, and matches the SBOMs of this site's verdicts against it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ground::config::Config;
+use ground::workers::breathe;
+use protocol::identity::NodeKey;
+use protocol::{Digest, Reference};
+use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, Trivy, TrivyDatabase};
+use serde::{Deserialize, Serialize};
+
+use super::board::{ScanOrder, Urgency};
+use super::duty::{Engine, ScanDuty};
+use super::results::ScanResult;
+use super::{ScanFailure, ScanLog, ScanOutput, ScanTarget, ScanWants, failure, locked};
+use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
+use crate::registry::Registry;
+use crate::registry::security::verdicts::{SiteVerdict, epoch_topic};
+
+const REPORT: ScanWants = ScanWants { report: true, sbom: false };
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::registry) struct RematchJob {}
+
+/// What a run did.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+pub(in crate::registry) struct RematchReport {
+    /// Whether a new database was unpacked.
+    new_database: bool,
+    /// Images whose SBOM was matched.
+    matched: u64,
+    /// Images whose layers were read, because their SBOM could not be had.
+    scanned: u64,
+    /// Of both, those whose verdict was another site's.
+    taken_over: u64,
+    failed: u64,
+}
+
+impl JobKind for RematchJob {
+    type Host = Registry;
+    type Output = RematchReport;
+    type Error = ScanFailure;
+
+    // It needs no second attempt and no record of its start: it is started again while work is left.
+    const RULES: JobRules = JobRules {
+        queue: 4,
+        attempts: 1,
+        cancel_safe: true,
+        storage: JobStorage::AtStartIfRequested,
+        ..JobRules::new("rematch", "Fetch a newer vulnerability database and match the SBOMs again")
+    };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<RematchReport, ScanFailure> {
+        Box::pin(registry.rematch(job)).await
+    }
+
+    fn was_idle(report: &RematchReport) -> bool {
+        *report == RematchReport::default()
+    }
+
+    async fn default_schedule(registry: &Registry, config: &Config) -> Option<DefaultSchedule> {
+        // A site that scans looks for a database when it starts.
+        Some(DefaultSchedule {
+            every: config.scan.database_every.0,
+            last_done: Some(registry.now()),
+            ..DefaultSchedule::default()
+        })
+    }
+}
+
+/// One run.
+struct Rematch<'a> {
+    registry: &'a Registry,
+    job: &'a JobHandle,
+    trivy: Arc<Trivy>,
+    database: Arc<TrivyDatabase>,
+    report: RematchReport,
+    /// The SBOMs in the scanner's folder for which no verdict has been seen yet.
+    unused: BTreeSet<Digest>,
+}
+
+impl Registry {
+    async fn rematch(&self, job: &JobHandle) -> Result<RematchReport, ScanFailure> {
+        let (mut duties, mut found) = (Vec::new(), None);
+        for duty in self.scan_duties() {
+            if let Ok(Engine::Trivy(trivy)) = self.scan_engine(&duty, ScanWants::default()).await {
+                duties.push(duty);
+                found = Some(trivy);
+            }
+        }
+        let Some(trivy) = found.filter(|_| !self.is_read_only()) else {
+            job.log("this site scans for no project with Trivy");
+            return Ok(RematchReport::default());
+        };
+        let source = || self.database(DatabaseKind::Vulnerabilities).map(|database| database.source);
+        let (before, mut outcome) = (source(), self.fetch_databases(&trivy, &|line| job.log(line)).await);
+        let report = RematchReport { new_database: source() != before, ..RematchReport::default() };
+        let Some(database) = self.database(DatabaseKind::Vulnerabilities) else { return outcome.map(|()| report) };
+        let folder = &self.scan_setup()?.folder;
+        let unused = {
+            let _writing = self.scanning.writing.lock().await;
+            folder.kept_sboms().await
+        };
+        let (mut run, mut is_complete) = (Rematch { registry: self, job, trivy, database, report, unused }, true);
+        for duty in &duties {
+            let of_project = Box::pin(run.project(duty)).await.inspect_err(|cause| job.log(&cause.0));
+            is_complete &= of_project.is_ok();
+            outcome = outcome.and(of_project);
+        }
+        for name in run.unused.into_iter().filter(|_| is_complete) {
+            folder.forget_sbom(name).await;
+        }
+        let RematchReport { matched, scanned, taken_over, failed, .. } = run.report;
+        job.log(format!("matched: {matched}, scanned anew: {scanned}, taken over: {taken_over}, failed: {failed}"));
+        outcome.map(|()| run.report)
+    }
+}
+
+impl Rematch<'_> {
+    async fn project(&mut self, duty: &ScanDuty) -> Result<(), ScanFailure> {
+        let (registry, made) = (self.registry, self.database.made);
+        let (me, silent) = (registry.store.meta().author(), registry.silent_scanners(duty, made));
+        let (mut confirmed, mut unfinished) = (BTreeSet::new(), BTreeSet::<NodeKey>::new());
+        for image in registry.judged_images(duty.scope).await.map_err(failure)? {
+            breathe().await;
+            if registry.forget_if_deleted(duty, &image).await? {
+                continue;
+            }
+            self.unused.remove(&image.sbom_name());
+            let verdicts =
+                registry.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+            let is_orphan = |one: &&SiteVerdict| {
+                silent.contains(&one.author) || registry.epoch_of(&duty.scope, &one.author).is_none()
+            };
+            let old = verdicts.iter().find(|one| one.author == me).or(verdicts.first().filter(is_orphan));
+            let Some(old) = old.filter(|one| one.database < made) else { continue };
+            match Box::pin(self.image(duty, &image, old)).await {
+                Ok(is_confirmed) => {
+                    self.report.taken_over += u64::from(is_confirmed && old.author != me);
+                    confirmed.extend(is_confirmed.then_some(image));
+                }
+                Err(cause) => {
+                    self.job.log(format!("{image}: {cause}"));
+                    self.report.failed += 1;
+                    unfinished.insert(old.author);
+                }
+            }
+            self.job.progress(self.report.matched + self.report.scanned + self.report.failed, None, "images");
+        }
+        if registry.epoch_of(&duty.scope, &me).is_some() {
+            let scanner = Engine::Trivy(Arc::clone(&self.trivy)).name();
+            registry.state_epoch(duty.scope, (scanner, made), &confirmed).await?;
+        }
+        for node in silent {
+            // With work left, the wait for it begins again. Otherwise it has no turn until it announces itself anew.
+            locked(&registry.scanning.laggards).remove(&(duty.scope, node));
+            if !unfinished.contains(&node)
+                && registry.epoch_of(&duty.scope, &node).is_some_and(|epoch| epoch.database < made)
+            {
+                registry.record_scan(epoch_topic(duty.scope, &node), None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the verdict in force holds for the database now.
+    async fn image(&mut self, duty: &ScanDuty, image: &ScanTarget, old: &SiteVerdict) -> Result<bool, ScanFailure> {
+        let (registry, engine) = (self.registry, Engine::Trivy(Arc::clone(&self.trivy)));
+        let (setup, log) = (registry.scan_setup()?, Arc::new(|_: &str| {}) as ScanLog);
+        let _turn = setup.turns.acquire().await.map_err(failure)?;
+        let sbom = match old.verdict.sbom {
+            _ if old.verdict.scanner != engine.name() || !duty.counts(&old.site) => None,
+            Some(referrer) => registry.read_evidence(&image.repository, referrer, CYCLONEDX_MEDIA_TYPE).await,
+            None => setup.folder.kept_sbom(image.sbom_name()).await,
+        };
+        let Some(sbom) = sbom else {
+            let order = ScanOrder { epoch_follows: true, ..ScanOrder::automatic(REPORT, Urgency::Background) };
+            let result = Box::pin(registry.scan_now(image, duty.clone(), engine, order, &log)).await?;
+            let is_confirmed = registry.keep_result(result.ok_or_else(|| failure("the image can't be had"))?).await?;
+            self.report.scanned += 1;
+            return Ok(is_confirmed);
+        };
+        let (report, original) =
+            self.trivy.match_sbom(sbom, &self.database, registry.trivy_run(&log)?).await.map_err(failure)?;
+        let mut manifest = None;
+        if !duty.is_cache {
+            manifest = registry.manifest_for_scan(&image.repository, &Reference::Digest(image.digest)).await?;
+        }
+        let (output, original) = (ScanOutput { report: Some(report), sbom: None }, Some(original));
+        let (image, duty) = (image.clone(), duty.clone());
+        let result = ScanResult {
+            image,
+            duty,
+            engine,
+            manifest,
+            output,
+            original,
+            is_requested: false,
+            epoch_follows: true,
+            log,
+        };
+        let is_confirmed = registry.keep_result(result).await?;
+        self.report.matched += 1;
+        Ok(is_confirmed)
+    }
+}

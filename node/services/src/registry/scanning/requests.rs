@@ -1,0 +1,282 @@
+//! What people ask about scans: start one, stop it, its state and log, and the state of scanning at this site. No state.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use protocol::{Digest, Reference, RepositoryName, Timestamp};
+use wire::jobs::JobLogLine;
+use wire::scanning::{ImageScan, ScanPhase, ScanType, ScanningStatus, VerdictKey, VerdictSummary};
+use wire::{Time, time};
+
+use super::board::{Queued, ScanOrder, Urgency};
+use super::content::platforms_of;
+use super::{ScanObstacle, ScanTarget, ScanWants, locked, report_id};
+use crate::jobs::JobError;
+use crate::policy::{Permission, ProjectPermit, Resource, Verb};
+use crate::registry::security::verdicts::SiteVerdict;
+use crate::registry::shelf::proven;
+use crate::registry::{InternalFault, Registry, ShelfError};
+
+/// The most manifests that are looked at below one index.
+const MAX_MANIFESTS: usize = 2048;
+
+/// Why a request about scans is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum ScanRefusal {
+    /// No scanner reads it.
+    #[error("this artifact is no container image and names none, so it can't be scanned")]
+    NoImage,
+    /// Nothing to stop.
+    #[error("no scan of this artifact waits or runs at this site")]
+    NotRunning,
+    /// The board is full.
+    #[error("too many scans are waiting: try again later")]
+    Full,
+    /// An SBOM alone was asked for in a proxy cache.
+    #[error("a proxy cache takes no referrers, so it can't hold an SBOM")]
+    SbomInCache,
+    /// This site can't scan.
+    #[error(transparent)]
+    Obstacle(#[from] ScanObstacle),
+    /// The artifact.
+    #[error(transparent)]
+    Shelf(#[from] ShelfError),
+    /// The job.
+    #[error(transparent)]
+    Job(#[from] JobError),
+}
+
+fn summary(one: &SiteVerdict) -> VerdictSummary {
+    let (verdict, counts) = (&one.verdict, one.verdict.counts());
+    VerdictSummary {
+        site: one.site.clone(),
+        scanner: format!("{} {}", verdict.scanner, verdict.scanner_version),
+        changed: time(verdict.scanned),
+        database: time(one.database),
+        findings: counts.iter().map(|(severity, (all, _))| (severity.as_str().to_owned(), *all)).collect(),
+        fixable: counts.values().fold(0, |sum, (_, fixable)| sum.saturating_add(*fixable)),
+        sbom: verdict.sbom.map(|digest| digest.to_string()),
+    }
+}
+
+impl Registry {
+    /// The permission to start or stop a scan of a type.
+    #[must_use]
+    pub const fn scan_permission(kind: ScanType, verb: Verb) -> Permission {
+        Permission::new(if matches!(kind, ScanType::Sbom) { Resource::Sbom } else { Resource::Scan }, verb)
+    }
+
+    /// The images that a reference means, each with its platform. Of a cached index, those that are in the cache.
+    async fn images_meant(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Vec<(ScanTarget, Option<String>)>, ShelfError> {
+        let pushed = self.store.meta().artifact(name, reference).await.map_err(InternalFault::from)?;
+        let is_meant = |digest: &Digest, tags: &[protocol::Tag]| match reference {
+            Reference::Digest(wanted) => wanted == digest,
+            Reference::Tag(wanted) => tags.contains(wanted),
+        };
+        let cached = || {
+            self.images(name).into_iter().find(|image| is_meant(&image.digest, &image.tags)).map(|image| image.digest)
+        };
+        let first = pushed.map(|view| view.digest).or_else(cached).ok_or(ShelfError::UnknownArtifact)?;
+        let (mut found, mut seen, mut level) = (Vec::new(), BTreeSet::from([first]), vec![(first, None)]);
+        while !level.is_empty() {
+            let digests: Vec<_> = level.iter().map(|(digest, _)| *digest).collect();
+            Box::pin(self.fetch_for_page(name, &digests)).await?;
+            for (digest, platform) in std::mem::take(&mut level) {
+                let image = self.scan_target(permit.project().scope, name, &digest);
+                if self.seems_an_image(&image).await? {
+                    found.push((image, platform));
+                    continue;
+                }
+                let mut stored =
+                    self.store.meta().manifest(name, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
+                if stored.is_none() && self.mirror.place(name).is_some() {
+                    stored = self.mirror.shown(name, &digest).await.ok().flatten().map(|shown| shown.manifest);
+                }
+                let children = stored.map(|stored| platforms_of(&stored.bytes)).unwrap_or_default();
+                level.extend(
+                    children.into_iter().filter(|(child, _)| seen.len() < MAX_MANIFESTS && seen.insert(*child)),
+                );
+            }
+        }
+        Ok(found)
+    }
+
+    /// Scans an image, or each image of an index, without waiting for it.
+    ///
+    /// # Errors
+    /// [`ScanRefusal`].
+    pub async fn begin_scan(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        kind: ScanType,
+    ) -> Result<(), ScanRefusal> {
+        proven(permit, Self::scan_permission(kind, Verb::Create), name)?;
+        let images = self.images_meant(permit, name, reference).await?;
+        let duty = self.scan_duty(&permit.project().scope).ok_or(ShelfError::UnknownRepository)?;
+        let wants = ScanWants { report: kind == ScanType::Vulnerability, sbom: kind == ScanType::Sbom };
+        if images.is_empty() {
+            return Err(ScanRefusal::NoImage);
+        }
+        if wants.sbom && duty.is_cache {
+            return Err(ScanRefusal::SbomInCache);
+        }
+        self.scan_engine(&duty, wants).await?;
+        let order = ScanOrder { wants, urgency: Urgency::Awaited, is_requested: true, epoch_follows: false };
+        let is_full = |(image, _): &(ScanTarget, _)| self.queue_scan(image, order, Duration::ZERO) == Queued::Full;
+        if images.iter().any(is_full) { Err(ScanRefusal::Full) } else { Ok(()) }
+    }
+
+    pub(super) fn stop_one_scan(&self, image: &ScanTarget, by: &str) -> bool {
+        let stopped = self.scan_board().stop(image, self.now());
+        if stopped {
+            self.scan_board().note(image, &format!("stopped by {by}"), self.now());
+            self.scan_changed(image);
+        }
+        stopped
+    }
+
+    /// Stops the scans of an artifact at this site.
+    ///
+    /// # Errors
+    /// [`ScanRefusal`].
+    pub async fn stop_scan(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        kind: ScanType,
+    ) -> Result<(), ScanRefusal> {
+        proven(permit, Self::scan_permission(kind, Verb::Stop), name)?;
+        let mut stopped = false;
+        for (image, _) in self.images_meant(permit, name, reference).await? {
+            // The right to stop SBOMs is no right to keep an image from getting its verdict.
+            let is_meant = self
+                .scan_board()
+                .state(&image)
+                .is_some_and(|state| kind == ScanType::Vulnerability || !state.wants.report);
+            stopped |= is_meant && self.stop_one_scan(&image, &permit.actor().name);
+        }
+        if stopped { Ok(()) } else { Err(ScanRefusal::NotRunning) }
+    }
+
+    /// The scan and the verdict of each image of an artifact.
+    ///
+    /// # Errors
+    /// [`ShelfError`].
+    pub async fn image_scans(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Vec<ImageScan>, ShelfError> {
+        proven(permit, Permission::new(Resource::Scan, Verb::Read), name)?;
+        let mut scans = Vec::new();
+        for (image, platform) in self.images_meant(permit, name, reference).await? {
+            // The state is read first: a scan that has succeeded has written its verdict.
+            let state = self.scan_board().state(&image).cloned();
+            let verdicts = self.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalFault::from)?;
+            let (verdict, state) = (verdicts.first(), state.as_ref());
+            let (scanned, shown) =
+                (verdict.map(|one| one.verdict.scanned), |at: Option<Timestamp>| at.map_or(Time::NEVER, time));
+            scans.push(ImageScan {
+                digest: image.digest.to_string(),
+                platform,
+                status: state.map(|state| state.phase).or(verdict.map(|_| ScanPhase::Success)),
+                report_id: report_id(&image.digest),
+                start_time: shown(state.map(|state| state.started).or(scanned)),
+                end_time: shown(state.map_or(scanned, |state| state.ended)),
+                error: state.and_then(|state| state.error.clone()),
+                retry_time: shown(state.and_then(|state| state.retry)),
+                verdict: verdict.map(summary),
+            });
+        }
+        Ok(scans)
+    }
+
+    /// The log of the latest scan with this report. `None`: the artifact has no such report.
+    ///
+    /// # Errors
+    /// [`ShelfError`].
+    pub async fn scan_log(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+        report: &str,
+    ) -> Result<Option<Vec<JobLogLine>>, ShelfError> {
+        proven(permit, Permission::new(Resource::Scan, Verb::Read), name)?;
+        let mut images = self.images_meant(permit, name, reference).await?.into_iter().map(|(image, _)| image);
+        let Some(image) = images.find(|image| report_id(&image.digest) == report) else { return Ok(None) };
+        let log = self.scan_board().log(&image);
+        if log.is_some() {
+            return Ok(log);
+        }
+        let verdicts = self.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalFault::from)?;
+        let line = |one: &SiteVerdict| JobLogLine {
+            at: one.verdict.scanned.0,
+            text: format!("scanned at {}; only the site that scans has the log, and not after a restart", one.site),
+        };
+        Ok(verdicts.first().map(|one| vec![line(one)]))
+    }
+
+    /// The public key of this site's signed verdicts.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn verdict_key(&self) -> Result<VerdictKey, InternalFault> {
+        Ok(VerdictKey { site: self.mesh.name(), public_key: self.statement_key().await?.public_pem() })
+    }
+
+    /// Scanning at this site, and the number of projects that ask for scans which no site is known to make.
+    pub(in crate::registry) async fn scanning_status(&self) -> (ScanningStatus, u64) {
+        let (mut status, mut unscanned, mut others) = (ScanningStatus::default(), 0, BTreeSet::new());
+        let duties = self.scan_duties();
+        if duties.is_empty() && self.scan_board().states().next().is_none() {
+            return (status, 0);
+        }
+        if let Some(built_in) = self.built_in_scanner().await {
+            status.scanner = Some(format!("{} {}", built_in.scanner.name, built_in.scanner.version));
+            status.database = built_in.database.map(|made| made.0);
+        }
+        let (serving, obstacle) = {
+            let standing = locked(&self.scanning.standing);
+            (standing.serving.clone(), standing.obstacle.clone())
+        };
+        for duty in duties.iter().filter(|duty| duty.is_automatic()) {
+            let sites = self.other_scanners(duty);
+            status.projects += 1;
+            unscanned += u64::from(sites.is_empty() && !serving.contains(&duty.scope));
+            others.extend(sites.into_values());
+        }
+        status.other_sites = others.into_iter().collect();
+        let trouble = self.scanning.built_in.trouble();
+        status.obstacle = match (obstacle, trouble) {
+            (Some(cause @ (ScanObstacle::NoScanner | ScanObstacle::NoDatabase)), Some(more)) => {
+                Some(format!("{cause} ({more})"))
+            }
+            (Some(cause), _) => Some(cause.to_string()),
+            (None, trouble) => {
+                trouble.filter(|_| status.scanner.is_some()).map(|it| format!("its database is not renewed ({it})"))
+            }
+        };
+        let mut latest = None;
+        for (image, state) in self.scan_board().states() {
+            status.waiting += u64::from(state.phase == ScanPhase::Pending);
+            status.running += u64::from(state.phase == ScanPhase::Running);
+            status.failed += u64::from(state.phase == ScanPhase::Error);
+            if let Some(cause) =
+                state.error.as_ref().filter(|_| state.phase == ScanPhase::Error && state.ended > latest)
+            {
+                (latest, status.last_failure) = (state.ended, Some(format!("{image}: {cause}")));
+            }
+        }
+        (status, unscanned)
+    }
+}

@@ -1,0 +1,261 @@
+//! The job `scan-all`: scans every image again from its layers. Harbor's permissions to scan all reach this kind and no other.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ground::workers::breathe;
+use protocol::{ProjectName, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use storage::audit::{AuditEvent, AuditResource};
+use storage::meta::Operation;
+use wire::jobs::{JobInfo, JobParameters, JobRequest, JobState, JobTrigger};
+use wire::scanning::{ScanAllMetrics, ScanPhase};
+
+use super::board::{Queued, ScanOrder, Urgency};
+use super::duty::{Engine, ScanDuty};
+use super::{ScanFailure, ScanObstacle, ScanRefusal, ScanTarget, ScanWants, failure, locked};
+use crate::jobs::{JobError, JobHandle, JobKind, JobRules, JobTiming, StoredSchedule};
+use crate::policy::SystemPermit;
+use crate::registry::Registry;
+
+const KIND: &str = "scan-all";
+
+const REPORT: ScanWants = ScanWants { report: true, sbom: false };
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::registry) struct ScanAllJob {
+    project: Option<ProjectName>,
+}
+
+/// The images of a run, by how their scans ended.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::registry) struct ScanTally {
+    images: u64,
+    succeeded: u64,
+    failed: u64,
+    stopped: u64,
+}
+
+impl JobKind for ScanAllJob {
+    type Host = Registry;
+    type Output = ScanTally;
+    type Error = ScanFailure;
+
+    const RULES: JobRules = JobRules { queue: 8, attempts: 1, ..JobRules::new(KIND, "Scan all images again") };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<ScanTally, ScanFailure> {
+        let (mut work, mut tally) = (Vec::new(), ScanTally::default());
+        for (duty, engine) in registry.scannable_projects(self.project.as_ref()).await? {
+            let mut images = Vec::new();
+            for image in registry.manifests_of_project(duty.scope).await.map_err(failure)? {
+                breathe().await;
+                if job.should_stop() {
+                    return Ok(tally);
+                }
+                if registry.seems_an_image(&image).await.map_err(failure)? {
+                    images.push(image);
+                }
+            }
+            tally.images += images.len() as u64;
+            work.push((duty, engine, images));
+        }
+        for (duty, engine, images) in work {
+            let (began, is_adapter) = (registry.now(), matches!(engine, Engine::Adapter(_)));
+            let order = ScanOrder {
+                wants: ScanWants { report: true, ..duty.wants },
+                urgency: Urgency::Background,
+                is_requested: true,
+                epoch_follows: is_adapter,
+            };
+            let scanned = registry.scan_in_turn(images, order, job, &mut tally).await?;
+            // Trivy's epochs are stated by `rematch`.
+            if is_adapter {
+                registry.state_adapter_epoch(&scanned, began).await?;
+            }
+        }
+        job.log(format!("images: {}, scanned: {}, failed: {}", tally.images, tally.succeeded, tally.failed));
+        Ok(tally)
+    }
+
+    fn check_names(&self, registry: &Registry) -> Result<(), String> {
+        let unknown = self.project.as_ref().filter(|name| registry.directory.read(|book| book.project(name).is_none()));
+        unknown.map_or(Ok(()), |name| Err(format!("there is no project {name}")))
+    }
+}
+
+impl Registry {
+    /// The projects for which this site can scan. If there is none, the reason for one of the others.
+    async fn scannable_projects(&self, only: Option<&ProjectName>) -> Result<Vec<(ScanDuty, Engine)>, ScanObstacle> {
+        let duties: Vec<_> = self.directory.read(|book| {
+            let chosen = book.projects().filter(|project| only.is_none_or(|name| *name == project.name));
+            chosen.map(|project| ScanDuty::of(book, project)).collect()
+        });
+        let (mut able, mut obstacle) = (Vec::new(), None);
+        for duty in duties {
+            match self.scan_engine(&duty, REPORT).await {
+                Ok(engine) => able.push((duty, engine)),
+                Err(cause) => obstacle = Some(cause),
+            }
+        }
+        obstacle.filter(|_| able.is_empty()).map_or(Ok(able), Err)
+    }
+
+    /// Scans images a few at a time, so that other scans come in between. Returns those that were scanned.
+    async fn scan_in_turn(
+        &self,
+        images: Vec<ScanTarget>,
+        order: ScanOrder,
+        job: &JobHandle,
+        tally: &mut ScanTally,
+    ) -> Result<BTreeSet<ScanTarget>, ScanFailure> {
+        let (at_once, mut ended) = (self.scan_setup()?.config.at_once as usize, self.scanning.ended.subscribe());
+        let (mut images, mut open, mut scanned) = (images.into_iter(), VecDeque::new(), BTreeSet::new());
+        loop {
+            *locked(&self.scanning.tally) = Some((job.info().number, *tally));
+            job.progress(tally.succeeded + tally.failed + tally.stopped, Some(tally.images), "images");
+            if job.should_stop() {
+                for image in &open {
+                    tally.stopped += u64::from(self.stop_one_scan(image, KIND));
+                }
+                return Ok(scanned);
+            }
+            for image in images.by_ref().take(at_once - open.len()) {
+                if self.queue_scan(&image, order, Duration::ZERO) == Queued::Full {
+                    return Err(failure(ScanRefusal::Full));
+                }
+                open.push_back(image);
+            }
+            let Some(image) = open.pop_front() else { return Ok(scanned) };
+            ended.mark_unchanged();
+            let state = self.scan_board().state(&image).map(|state| (state.phase, state.error.clone()));
+            match state {
+                Some((ScanPhase::Pending | ScanPhase::Running, _)) => {
+                    open.push_front(image);
+                    tokio::select! {
+                        _ = ended.changed() => {}
+                        () = job.stopping() => {}
+                    }
+                }
+                Some((ScanPhase::Success, _)) => {
+                    tally.succeeded += 1;
+                    scanned.insert(image);
+                }
+                Some((ScanPhase::Error, cause)) => {
+                    tally.failed += 1;
+                    job.log(format!("{image}: {}", cause.unwrap_or_default()));
+                }
+                Some((ScanPhase::Stopped, _)) => tally.stopped += 1,
+                // It was deleted, or is no image after all.
+                None => tally.images -= 1,
+            }
+        }
+    }
+
+    /// States that an adapter's unchanged verdicts still held when a run began.
+    async fn state_adapter_epoch(&self, scanned: &BTreeSet<ScanTarget>, began: Timestamp) -> Result<(), ScanFailure> {
+        let Some(image) = scanned.first() else { return Ok(()) };
+        let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await.map_err(failure)?;
+        let Some(one) = verdicts.first() else { return Ok(()) };
+        self.state_epoch(image.scope, (one.verdict.scanner.clone(), began), scanned).await
+    }
+
+    fn scan_all_jobs(&self) -> Vec<JobInfo> {
+        self.upkeep.jobs().list(Some(KIND)).unwrap_or_default()
+    }
+
+    fn note_scan_all(&self, permit: &SystemPermit, request: &Arc<str>, details: serde_json::Value) {
+        let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, "scan_all");
+        self.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
+    }
+
+    /// Starts a scan of all images without waiting for it.
+    ///
+    /// # Errors
+    /// [`ScanRefusal`].
+    pub async fn begin_scan_all(&self, permit: &SystemPermit, request: &Arc<str>) -> Result<(), ScanRefusal> {
+        self.scannable_projects(None).await?;
+        if self.scan_all_jobs().iter().any(|job| !job.state.has_ended()) {
+            return Err(JobError::Conflict("a scan of all images is still running".into()).into());
+        }
+        let job = JobRequest { kind: KIND.into(), parameters: JobParameters::new(), external: false };
+        self.upkeep.jobs().start(self, job, self.act(permit.actor(), request)).await?;
+        self.note_scan_all(permit, request, json!({ "action": "run" }));
+        Ok(())
+    }
+
+    /// Stops the scans of all images. Returns whether there was one.
+    pub async fn stop_scan_all(&self, permit: &SystemPermit, request: &Arc<str>) -> bool {
+        let mut stopped = false;
+        for job in self.scan_all_jobs().iter().filter(|job| !job.state.has_ended()) {
+            stopped |= self.upkeep.jobs().stop(&job.id, &permit.actor().name).await.is_ok();
+        }
+        if stopped {
+            self.note_scan_all(permit, request, json!({ "action": "stop" }));
+        }
+        stopped
+    }
+
+    /// The progress of the latest scan of all images, or of the latest that was scheduled.
+    #[must_use]
+    pub fn scan_all_metrics(&self, _permit: &SystemPermit, only_scheduled: bool) -> ScanAllMetrics {
+        let latest =
+            self.scan_all_jobs().into_iter().find(|job| !only_scheduled || job.trigger == JobTrigger::Schedule);
+        let Some(job) = latest else { return ScanAllMetrics::default() };
+        let running = locked(&self.scanning.tally).filter(|(number, _)| *number == job.number).map(|(_, tally)| tally);
+        let result = job.result.and_then(|result| serde_json::from_value(result).ok());
+        let ScanTally { images, succeeded, failed, stopped } = result.or(running).unwrap_or_default();
+        let (rest, ongoing) = (images.saturating_sub(succeeded + failed + stopped), !job.state.has_ended());
+        let of_rest = match job.state {
+            JobState::Waiting | JobState::Running => ScanPhase::Pending,
+            JobState::Failed => ScanPhase::Error,
+            JobState::Succeeded | JobState::Stopped => ScanPhase::Stopped,
+        };
+        let mut metrics = BTreeMap::new();
+        let counts = [
+            (ScanPhase::Success, succeeded),
+            (ScanPhase::Error, failed),
+            (ScanPhase::Stopped, stopped),
+            (of_rest, rest),
+        ];
+        for (phase, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+            *metrics.entry(phase.as_str().to_owned()).or_default() += count;
+        }
+        let trigger = if job.trigger == JobTrigger::Schedule { "Schedule" } else { "Manual" };
+        ScanAllMetrics {
+            total: images,
+            completed: if ongoing { images - rest } else { images },
+            metrics,
+            ongoing,
+            trigger: Some(trigger.into()),
+        }
+    }
+
+    /// The schedule of scans of all images, and its next time. `None`: there is none, or it is off.
+    #[must_use]
+    pub fn scan_all_schedule(&self, _permit: &SystemPermit) -> Option<(StoredSchedule, Option<Timestamp>)> {
+        let jobs = self.upkeep.jobs();
+        let schedule = jobs.stored_schedule(KIND).filter(|schedule| schedule.when != JobTiming::Off)?;
+        Some((schedule, jobs.schedule(KIND).ok()?.next_run.map(Timestamp)))
+    }
+
+    /// Sets that schedule. `label` is Harbor's type, such as `Daily`.
+    ///
+    /// # Errors
+    /// [`JobError`].
+    pub async fn schedule_scan_all(
+        &self,
+        permit: &SystemPermit,
+        label: String,
+        when: JobTiming,
+        request: &Arc<str>,
+    ) -> Result<(), JobError> {
+        let details = json!({ "type": label, "when": String::from(when.clone()) });
+        self.upkeep.jobs().set_schedule(KIND, when, None, Some(label)).await?;
+        self.note_scan_all(permit, request, details);
+        Ok(())
+    }
+}

@@ -1,0 +1,143 @@
+//! Finds the images that lack what their project asks for. No state.
+
+use std::time::Duration;
+
+use ground::workers::breathe;
+use protocol::record::value::Value;
+use protocol::record::{RecordKind, ScopeId, StoredRecord};
+use protocol::{RepositoryName, Timestamp};
+use storage::meta::{ManifestLocation, MetaError, Page};
+use wire::scanning::ScanPhase;
+
+use super::board::{Queued, ScanOrder, Urgency};
+use super::content::manifest_topic;
+use super::duty::ScanDuty;
+use super::evidence::EvidenceKind;
+use super::{ScanFailure, ScanTarget, ScanWants, failure};
+use crate::registry::Registry;
+
+/// Names and digests read at once.
+const PAGE: usize = 256;
+
+/// For how long a tag that another site pulled through a proxy cache is a reason to scan.
+const OBSERVED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+
+impl Registry {
+    /// What an image lacks; `None`: nothing.
+    pub(super) async fn missing_of(&self, duty: &ScanDuty, image: &ScanTarget) -> Result<Option<ScanWants>, MetaError> {
+        let verdicts = self.verdicts_of(image.scope, &image.repository, &image.digest).await?;
+        let verdict = verdicts.iter().find(|one| duty.counts(&one.site));
+        let is_to_state = duty.publishes && verdict.is_some_and(|one| one.author == self.store.meta().author());
+        let is_to_list = duty.wants.sbom && verdict.is_none_or(|one| one.verdict.sbom.is_none());
+        let evidence = if is_to_state || is_to_list { self.evidence_of(image).await? } else { Vec::new() };
+        let lacks = |wanted| evidence.iter().all(|(kind, _)| *kind != wanted);
+        let report = (duty.wants.report && verdict.is_none()) || (is_to_state && lacks(EvidenceKind::Statement));
+        let sbom = is_to_list && lacks(EvidenceKind::Sbom);
+        Ok((report || sbom).then_some(ScanWants { report, sbom }))
+    }
+
+    /// Queues a scan of a manifest if it is an image that lacks something, and withdraws one that is no longer needed.
+    pub(super) async fn consider_scan(
+        &self,
+        duty: &ScanDuty,
+        image: &ScanTarget,
+        urgency: Urgency,
+    ) -> Result<Queued, ScanFailure> {
+        let Some(wants) = self.missing_of(duty, image).await.map_err(failure)? else {
+            if self.scan_board().withdraw(image) {
+                self.scan_changed(image);
+            }
+            return Ok(Queued::Known);
+        };
+        // What the last scan could not store is tried again by the next sweep, not because of that scan's own records.
+        let has_succeeded = self.scan_board().state(image).is_some_and(|state| state.phase == ScanPhase::Success);
+        if (has_succeeded && urgency != Urgency::Background) || !self.seems_an_image(image).await.map_err(failure)? {
+            return Ok(Queued::Known);
+        }
+        let pusher = if duty.is_cache {
+            Some(self.store.meta().author())
+        } else {
+            let heads = self.store.meta().heads(&manifest_topic(image, &image.digest)).await.map_err(failure)?;
+            heads.first().map(|head| head.record.author())
+        };
+        Ok(self.queue_scan(image, ScanOrder::automatic(wants, urgency), self.wait_for_turn(duty, image, pusher)))
+    }
+
+    /// Queues a scan of what a site without a scanner has pulled by tag through a proxy cache.
+    pub(super) async fn consider_observed(&self, duty: &ScanDuty, held: &StoredRecord) -> Result<(), ScanFailure> {
+        let (author, key) = (held.record.author(), held.record.body().and_then(|body| body.key.as_tag()));
+        let value = held.value.as_deref().and_then(|bytes| Value::read(RecordKind::UPSTREAM_TAG, bytes).ok());
+        let (Some((repository, _)), Some(Value::Observed(seen))) = (key, value) else { return Ok(()) };
+        if author == self.store.meta().author() || self.other_scanners(duty).contains_key(&author) {
+            return Ok(());
+        }
+        let image = self.scan_target(duty.scope, &repository, &seen.digest);
+        if let Some(wants) = self.missing_of(duty, &image).await.map_err(failure)? {
+            self.queue_scan(
+                &image,
+                ScanOrder::automatic(wants, Urgency::Pushed),
+                self.wait_for_turn(duty, &image, None),
+            );
+        }
+        Ok(())
+    }
+
+    /// The manifests in this site's cache of a project.
+    pub(super) fn cached_manifests(&self, scope: ScopeId) -> Vec<ScanTarget> {
+        let Some(name) = self.directory.read(|book| book.project_of(&scope).map(|it| it.name.clone())) else {
+            return Vec::new();
+        };
+        let of = |repository: RepositoryName| {
+            let images = self.mirror.images(&repository).into_iter();
+            images.map(move |image| ScanTarget { scope, repository: repository.clone(), digest: image.digest })
+        };
+        self.mirror.repositories(&name).into_iter().flat_map(of).collect()
+    }
+
+    /// The manifests of a project: pushed at any site, or cached at this one.
+    pub(super) async fn manifests_of_project(&self, scope: ScopeId) -> Result<Vec<ScanTarget>, MetaError> {
+        let (meta, mut found) = (self.store.meta(), self.cached_manifests(scope));
+        let Some(name) = self.directory.read(|book| book.project_of(&scope).map(|it| it.name.clone())) else {
+            return Ok(found);
+        };
+        let mut after = Some(format!("{name}/"));
+        while after.is_some() {
+            let page = meta.repositories(Page { after: after.take(), limit: PAGE }).await?;
+            for repository in page.items.iter().filter(|repository| repository.project() == name) {
+                for location in [ManifestLocation::Stored, ManifestLocation::Remote] {
+                    let mut last = None;
+                    loop {
+                        breathe().await;
+                        let digests = meta.manifests_in(repository, location, last, PAGE).await?;
+                        found.extend(digests.items.iter().map(|digest| self.scan_target(scope, repository, digest)));
+                        last = digests.items.last().copied();
+                        if !digests.more {
+                            break;
+                        }
+                    }
+                }
+            }
+            after = page.items.last().filter(|last| page.more && last.project() == name).map(ToString::to_string);
+        }
+        Ok(found)
+    }
+
+    /// Considers all images of a project, as far as the board has room.
+    pub(super) async fn sweep(&self, duty: &ScanDuty) -> Result<(), ScanFailure> {
+        for image in self.manifests_of_project(duty.scope).await.map_err(failure)? {
+            breathe().await;
+            if self.consider_scan(duty, &image, Urgency::Background).await? == Queued::Full {
+                return Ok(());
+            }
+        }
+        if duty.is_cache {
+            let since = Timestamp(self.now().0.saturating_sub(OBSERVED_FOR.as_secs() * 1000));
+            for topic in self.topics_since(duty.scope, RecordKind::UPSTREAM_TAG, since).await.map_err(failure)? {
+                for head in self.store.meta().heads(&topic).await.map_err(failure)? {
+                    self.consider_observed(duty, &head).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
