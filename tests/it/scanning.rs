@@ -332,3 +332,33 @@ fn a_proxy_cache_brings_the_database_and_its_images_are_scanned_for_a_site_witho
     let verdict = until_found(&hub, "far/library/app:1", json!({ "critical": 1, "medium": 1 }));
     assert_eq!((&verdict["site"], &verdict["sbom"]), (&json!("lab"), &Value::Null));
 }
+
+#[test]
+#[ignore = "a measurement of about half an hour: tests/long rematch"]
+fn many_images_are_matched_again_beside_pulls() {
+    let count: u64 = std::env::var("PORTOLAN_IMAGES").map_or(1000, |count| count.parse().unwrap());
+    let (node, folder) = (TestNode::with(with_trivy(Setup::default())), tempfile::tempdir().unwrap());
+    let (web, limit) = (node.admin(), SOON * 10 + SOON / 10 * u32::try_from(count).unwrap());
+    let large = folder.path().join("large.db.gz").display().to_string();
+    let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/scanning/databases");
+    process::output("go", &["run", "-C", sources, ".", "large", &large]);
+    with_database(&node);
+    for number in 0..count {
+        scanning::push(&node, "large", &format!("library/app:{number}"));
+    }
+    said(&node, &["scan", "--all"]);
+    let is_scanned = || web.get("/api/v2.0/scans/all/metrics").json()["metrics"]["Success"] == count;
+    wait::until("the first scans", limit, || is_scanned().then_some(()));
+
+    // Every image gets 200 findings, so every verdict and report is written.
+    scanning::push(&node, &large, DATABASE);
+    let mut pulls = 0;
+    let job = wait::until("the matches", limit, || {
+        web.get("/v2/library/app/manifests/0").expect(200);
+        pulls += 1;
+        let jobs = web.get("/api/v2.0/mesh/jobs?kind=rematch").json();
+        jobs.as_array()?.iter().find(|job| job["result"]["matched"] == count).cloned()
+    });
+    let millis = job["ended"].as_u64().unwrap() - job["created"].as_u64().unwrap();
+    println!("{count} SBOMs of 800 packages matched in {millis} ms, {} ms each, beside {pulls} pulls", millis / count);
+}
