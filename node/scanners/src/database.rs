@@ -12,7 +12,7 @@ use protocol::{Digest, Timestamp};
 use serde::Deserialize;
 
 use crate::layout::BlobReader;
-use crate::{ScannerError, ScannerFolder, read_time};
+use crate::{ScannerFolder, TrivyError, read_time};
 
 pub(crate) const METADATA: &str = "metadata.json";
 
@@ -58,7 +58,7 @@ pub struct TrivyDatabase {
     is_kept: AtomicBool,
 }
 
-fn made(folder: &Path) -> Result<Timestamp, ScannerError> {
+fn made(folder: &Path) -> Result<Timestamp, TrivyError> {
     #[derive(Deserialize)]
     struct Metadata {
         #[serde(rename = "UpdatedAt")]
@@ -67,30 +67,30 @@ fn made(folder: &Path) -> Result<Timestamp, ScannerError> {
     let metadata = fs::File::open(folder.join(METADATA)).ok();
     let metadata = metadata.and_then(|file| serde_json::from_reader::<_, Metadata>(file.take(4096)).ok());
     let made = metadata.map(|metadata| read_time(&metadata.updated)).filter(|made| made.0 > 0);
-    made.ok_or_else(|| ScannerError::Database(format!("its {METADATA} does not say when it was made")))
+    made.ok_or_else(|| TrivyError::Database(format!("its {METADATA} does not say when it was made")))
 }
 
-fn unpack_into(folder: &Path, kind: DatabaseKind, layer: Arc<dyn File>, room: u64) -> Result<(), ScannerError> {
-    let damaged = |error: io::Error| ScannerError::Database(error.to_string());
+fn unpack_into(folder: &Path, kind: DatabaseKind, layer: Arc<dyn File>, room: u64) -> Result<(), TrivyError> {
+    let damaged = |error: io::Error| TrivyError::Database(error.to_string());
     let mut archive = tar::Archive::new(GzDecoder::new(BlobReader(layer, 0)));
     let mut missing = vec![kind.file(), METADATA];
     let mut room = room;
     // Raw entries: long names are not needed, and would be read into memory.
     for entry in archive.entries().map_err(damaged)?.raw(true) {
         let mut entry = entry.map_err(damaged)?;
-        room = room.checked_sub(entry.size().max(512)).ok_or(ScannerError::NoRoom)?;
+        room = room.checked_sub(entry.size().max(512)).ok_or(TrivyError::NoRoom)?;
         let name = entry.path_bytes().into_owned();
         let name = name.strip_prefix(b"./").unwrap_or(&name);
         let Some(at) = missing.iter().position(|wanted| wanted.as_bytes() == name) else { continue };
         let mut file = fs::File::create(folder.join(missing.remove(at)))?;
         if io::copy(&mut entry, &mut file)? != entry.size() {
-            return Err(ScannerError::Database("it is cut short".into()));
+            return Err(TrivyError::Database("it is cut short".into()));
         }
         file.sync_all()?;
     }
     // The checksum of gzip follows the end of the archive.
     io::copy(&mut archive.into_inner().take(1 << 20), &mut io::sink()).map_err(damaged)?;
-    missing.first().map_or(Ok(()), |name| Err(ScannerError::Database(format!("it has no {name}"))))
+    missing.first().map_or(Ok(()), |name| Err(TrivyError::Database(format!("it has no {name}"))))
 }
 
 impl TrivyDatabase {
@@ -120,13 +120,13 @@ impl TrivyDatabase {
     /// Unpacks a layer into at most `room` bytes.
     ///
     /// # Errors
-    /// [`ScannerError`].
+    /// [`TrivyError`].
     pub async fn unpack(
         folder: &ScannerFolder,
         kind: DatabaseKind,
         (source, layer): (Digest, Arc<dyn File>),
         room: u64,
-    ) -> Result<Self, ScannerError> {
+    ) -> Result<Self, TrivyError> {
         let (work, owner) = (folder.work().await?, folder.clone());
         let unpack = move || {
             unpack_into(&work.path, kind, layer, room)?;
@@ -145,8 +145,8 @@ impl TrivyDatabase {
     /// Keeps it, also over a restart.
     ///
     /// # Errors
-    /// [`ScannerError::Disk`].
-    pub async fn keep(&self) -> Result<(), ScannerError> {
+    /// [`TrivyError::Disk`].
+    pub async fn keep(&self) -> Result<(), TrivyError> {
         let (path, source) = (self.path.join(SOURCE), self.source.to_string());
         self.folder.blocking(move || Ok(fs::write(path, source)?)).await?;
         self.is_kept.store(true, Ordering::Relaxed);

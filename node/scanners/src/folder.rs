@@ -14,7 +14,7 @@ use flate2::write::GzEncoder;
 use ground::workers::TaskScope;
 use protocol::Digest;
 
-use crate::{MAX_DOCUMENT, ScannerError};
+use crate::{MAX_DOCUMENT, TrivyError};
 
 const WORK: &str = "work";
 const SBOMS: &str = "sboms";
@@ -50,8 +50,8 @@ impl ScannerFolder {
     /// Runs work that waits for the disk or takes long.
     pub(crate) async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> Result<T, ScannerError> + Send + 'static,
-    ) -> Result<T, ScannerError> {
+        work: impl FnOnce() -> Result<T, TrivyError> + Send + 'static,
+    ) -> Result<T, TrivyError> {
         self.scope.run_blocking("scanner's files", work).await.map_err(io::Error::other)?
     }
 
@@ -68,8 +68,8 @@ impl ScannerFolder {
     /// Makes a working folder.
     ///
     /// # Errors
-    /// [`ScannerError::Disk`].
-    pub async fn work(&self) -> Result<WorkFolder, ScannerError> {
+    /// [`TrivyError::Disk`].
+    pub async fn work(&self) -> Result<WorkFolder, TrivyError> {
         let name = format!("{}-{}", std::process::id(), self.next.fetch_add(1, Ordering::Relaxed));
         let work = WorkFolder { path: self.path.join(WORK).join(name), of: self.clone() };
         self.blocking(move || Ok(create_private(&work.path).map(|()| work)?)).await
@@ -78,8 +78,8 @@ impl ScannerFolder {
     /// Keeps an SBOM under a name.
     ///
     /// # Errors
-    /// [`ScannerError::Disk`].
-    pub async fn keep_sbom(&self, name: Digest, sbom: Vec<u8>) -> Result<(), ScannerError> {
+    /// [`TrivyError::Disk`].
+    pub async fn keep_sbom(&self, name: Digest, sbom: Vec<u8>) -> Result<(), TrivyError> {
         let (work, folder) = (self.work().await?, self.path.join(SBOMS));
         let keep = move || {
             let unfinished = work.path.join("sbom");

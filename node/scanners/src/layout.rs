@@ -10,7 +10,7 @@ use protocol::{Digest, MediaType};
 use serde_json::json;
 
 use crate::folder::create_private;
-use crate::{ScannerError, WorkFolder};
+use crate::{TrivyError, WorkFolder};
 
 /// The layout's name in its working folder.
 pub(crate) const LAYOUT: &str = "image";
@@ -37,13 +37,13 @@ impl ImageLayout {
     /// A layout with this manifest and no blobs yet.
     ///
     /// # Errors
-    /// [`ScannerError::Disk`].
+    /// [`TrivyError::Disk`].
     pub async fn new(
         work: WorkFolder,
         digest: Digest,
         kind: &MediaType,
         manifest: Vec<u8>,
-    ) -> Result<Self, ScannerError> {
+    ) -> Result<Self, TrivyError> {
         let this = Self(work);
         let (root, path) = (this.0.path.join(LAYOUT), this.blob_path(&digest));
         let entry = json!({ "mediaType": kind.as_str(), "digest": digest, "size": manifest.len() });
@@ -66,8 +66,8 @@ impl ImageLayout {
     /// Copies a blob into the layout.
     ///
     /// # Errors
-    /// [`ScannerError::Disk`].
-    pub async fn add(&self, digest: &Digest, blob: Arc<dyn File>) -> Result<(), ScannerError> {
+    /// [`TrivyError::Disk`].
+    pub async fn add(&self, digest: &Digest, blob: Arc<dyn File>) -> Result<(), TrivyError> {
         let path = self.blob_path(digest);
         let mut ends = (BlobReader(blob, 0), self.0.of.blocking(move || Ok(fs::File::create(path)?)).await?);
         loop {

@@ -16,7 +16,7 @@ pub use database::{DatabaseKind, TrivyDatabase};
 pub use folder::{ScannerFolder, WorkFolder};
 pub use harbor::HARBOR_REPORT_MEDIA_TYPE;
 pub use layout::ImageLayout;
-pub use process::{ProcessBounds, ScannerError};
+pub use process::{ProcessBounds, TrivyError};
 pub use report::{
     Cvss, REPORT_MEDIA_TYPE, ReportError, ReportedFinding, ScanReport, ScannerName, read_time, write_time,
 };

@@ -29,7 +29,7 @@ const LINE_BYTES: u64 = 2048;
 
 /// Why a scanner gave no result.
 #[derive(Debug, thiserror::Error)]
-pub enum ScannerError {
+pub enum TrivyError {
     /// The program is not there, or is no program.
     #[error("Trivy can't be started: {0}")]
     Start(io::Error),
@@ -120,17 +120,17 @@ fn bytes_below(folder: &Path) -> u64 {
 }
 
 /// Returns when the process is beyond its bound on memory or files.
-async fn watch(process: Pid, work: &WorkFolder, bounds: ProcessBounds) -> ScannerError {
+async fn watch(process: Pid, work: &WorkFolder, bounds: ProcessBounds) -> TrivyError {
     loop {
         for _ in 0..LOOKS_PER_DISK_LOOK {
             tokio::time::sleep(LOOK).await;
             if memory_of(process).is_some_and(|used| used > bounds.memory) {
-                return ScannerError::TooMuchMemory(bounds.memory);
+                return TrivyError::TooMuchMemory(bounds.memory);
             }
         }
         let temporary = work.path.join("tmp");
         if work.of.blocking(move || Ok(bytes_below(&temporary))).await.is_ok_and(|used| used > bounds.disk) {
-            return ScannerError::TooMuchDisk(bounds.disk);
+            return TrivyError::TooMuchDisk(bounds.disk);
         }
     }
 }
@@ -148,12 +148,12 @@ async fn read_lines(output: Option<impl AsyncRead + Unpin>, lines: &mut VecDeque
     }
 }
 
-fn failure(status: ExitStatus, said: &VecDeque<String>, bounds: ProcessBounds) -> ScannerError {
+fn failure(status: ExitStatus, said: &VecDeque<String>, bounds: ProcessBounds) -> TrivyError {
     let fatal = said.iter().find_map(|line| Some(line.split_once(" FATAL ")?.1));
     match fatal.or(said.back().map(String::as_str)) {
-        Some(line) if line.contains("file too large") => ScannerError::TooMuchDisk(bounds.disk),
-        Some(line) if status.signal().is_none() => ScannerError::Failed(line.trim_start_matches("Fatal error ").into()),
-        _ => ScannerError::Failed(status.to_string()),
+        Some(line) if line.contains("file too large") => TrivyError::TooMuchDisk(bounds.disk),
+        Some(line) if status.signal().is_none() => TrivyError::Failed(line.trim_start_matches("Fatal error ").into()),
+        _ => TrivyError::Failed(status.to_string()),
     }
 }
 
@@ -165,7 +165,7 @@ pub(crate) async fn run(
     work: &WorkFolder,
     bounds: ProcessBounds,
     log: &(dyn Fn(&str) + Send + Sync),
-) -> Result<Vec<String>, ScannerError> {
+) -> Result<Vec<String>, TrivyError> {
     let temporary = work.path.join("tmp");
     create_private(&temporary)?;
     let mut command = Command::new(program);
@@ -174,9 +174,9 @@ pub(crate) async fn run(
     // Go collects garbage more often near this limit.
     command.env("GOMEMLIMIT", (bounds.memory / 4 * 3).to_string());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(ScannerError::Start)?;
+    let mut child = command.spawn().map_err(TrivyError::Start)?;
     let process = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
-    let process = process.ok_or_else(|| ScannerError::Start(io::ErrorKind::NotFound.into()))?;
+    let process = process.ok_or_else(|| TrivyError::Start(io::ErrorKind::NotFound.into()))?;
     let mut group = Group(Some(process));
     confine(process, bounds);
     let (mut printed, mut said) = (VecDeque::new(), VecDeque::new());
@@ -187,9 +187,9 @@ pub(crate) async fn run(
         status
     };
     let ended = tokio::select! {
-        status = to_its_end => status.map_err(ScannerError::Start),
+        status = to_its_end => status.map_err(TrivyError::Start),
         beyond = watch(process, work, bounds) => Err(beyond),
-        () = tokio::time::sleep(bounds.time) => Err(ScannerError::TooSlow(bounds.time)),
+        () = tokio::time::sleep(bounds.time) => Err(TrivyError::TooSlow(bounds.time)),
     };
     drop(group);
     // Members of a project read the log, and need not know where the data directory is.
@@ -213,7 +213,7 @@ mod tests {
 
     const WIDE: ProcessBounds = ProcessBounds { time: Duration::from_secs(120), memory: 1 << 30, disk: 1 << 30 };
 
-    async fn shell(script: &str, bounds: ProcessBounds) -> Result<Vec<String>, ScannerError> {
+    async fn shell(script: &str, bounds: ProcessBounds) -> Result<Vec<String>, TrivyError> {
         let data = tempfile::tempdir().unwrap();
         let work = ScannerFolder::open(data.path(), TaskScope::new()).await.work().await.unwrap();
         run(Path::new("/bin/sh"), &["-c", script], &work, bounds, &|_| {}).await
@@ -232,11 +232,11 @@ mod tests {
     #[tokio::test]
     async fn each_bound_ends_a_process() {
         let slow = shell("sleep 120", ProcessBounds { time: Duration::from_millis(50), ..WIDE }).await;
-        assert!(matches!(slow, Err(ScannerError::TooSlow(_))), "{slow:?}");
+        assert!(matches!(slow, Err(TrivyError::TooSlow(_))), "{slow:?}");
         let hungry = shell("x=$(seq 500000); sleep 120; echo $x", ProcessBounds { memory: 2 << 20, ..WIDE }).await;
-        assert!(matches!(hungry, Err(ScannerError::TooMuchMemory(_))), "{hungry:?}");
+        assert!(matches!(hungry, Err(TrivyError::TooMuchMemory(_))), "{hungry:?}");
         let many = shell("cd $TMPDIR; touch $(seq 100); sleep 120", ProcessBounds { disk: 100_000, ..WIDE }).await;
-        assert!(matches!(many, Err(ScannerError::TooMuchDisk(_))), "{many:?}");
+        assert!(matches!(many, Err(TrivyError::TooMuchDisk(_))), "{many:?}");
     }
 
     #[tokio::test]

@@ -11,7 +11,7 @@ use crate::database::METADATA;
 use crate::folder::create_private;
 use crate::layout::LAYOUT;
 use crate::{
-    DatabaseKind, ImageLayout, ProcessBounds, ScanReport, ScannerError, ScannerFolder, TrivyDatabase, WorkFolder,
+    DatabaseKind, ImageLayout, ProcessBounds, ScanReport, ScannerFolder, TrivyDatabase, TrivyError, WorkFolder,
     process, sbom,
 };
 
@@ -71,18 +71,18 @@ impl Trivy {
     /// Finds the program and asks for its version. `None`: it is not installed.
     ///
     /// # Errors
-    /// [`ScannerError`]: it does not work.
-    pub async fn find(name: &str, folder: &ScannerFolder) -> Result<Option<Self>, ScannerError> {
+    /// [`TrivyError`]: it does not work.
+    pub async fn find(name: &str, folder: &ScannerFolder) -> Result<Option<Self>, TrivyError> {
         let Some(program) = locate(name) else { return Ok(None) };
         let bounds = ProcessBounds { time: Duration::from_secs(120), memory: 1 << 30, disk: 1 << 20 };
         let printed = process::run(&program, &["--version"], &folder.work().await?, bounds, &|_| {}).await?;
         let version = printed.iter().find_map(|line| line.strip_prefix("Version: "));
-        let version = version.ok_or_else(|| ScannerError::Failed("`--version` names no version".into()))?;
+        let version = version.ok_or_else(|| TrivyError::Failed("`--version` names no version".into()))?;
         Ok(Some(Self { version: version.chars().take(64).collect(), program, folder: folder.clone() }))
     }
 
     /// Runs a command and returns the document that it wrote.
-    async fn produce(&self, command: &[&str], work: &WorkFolder, run: TrivyRun<'_>) -> Result<Vec<u8>, ScannerError> {
+    async fn produce(&self, command: &[&str], work: &WorkFolder, run: TrivyRun<'_>) -> Result<Vec<u8>, TrivyError> {
         // Trivy's own limit is five minutes. This one ends it if the node was killed.
         let time = format!("{}s", run.bounds.time.as_secs().saturating_add(5));
         let usual = [
@@ -102,7 +102,7 @@ impl Trivy {
             let mut document = Vec::new();
             fs::File::open(&path)?.take(MAX_DOCUMENT + 1).read_to_end(&mut document)?;
             fs::remove_file(path)?;
-            if document.len() as u64 > MAX_DOCUMENT { Err(ScannerError::TooLarge) } else { Ok(document) }
+            if document.len() as u64 > MAX_DOCUMENT { Err(TrivyError::TooLarge) } else { Ok(document) }
         };
         self.folder.blocking(read).await
     }
@@ -110,14 +110,14 @@ impl Trivy {
     /// Lists the packages of an image in CycloneDX, under the name `image`. No vulnerability database is needed.
     ///
     /// # Errors
-    /// [`ScannerError`].
+    /// [`TrivyError`].
     pub async fn extract(
         &self,
         layout: ImageLayout,
         image: String,
         java_index: Option<&TrivyDatabase>,
         run: TrivyRun<'_>,
-    ) -> Result<Vec<u8>, ScannerError> {
+    ) -> Result<Vec<u8>, TrivyError> {
         let (work, java_index) = (layout.0.path.clone(), java_index.map(|index| index.path.clone()));
         let prepare = move || {
             let (kind, empty) = (DatabaseKind::JavaIndex, work.join("empty-index"));
@@ -145,13 +145,13 @@ impl Trivy {
     /// Matches an SBOM against a database. Returns the findings, and Trivy's own report.
     ///
     /// # Errors
-    /// [`ScannerError`].
+    /// [`TrivyError`].
     pub async fn match_sbom(
         &self,
         sbom: Vec<u8>,
         database: &TrivyDatabase,
         run: TrivyRun<'_>,
-    ) -> Result<(ScanReport, Vec<u8>), ScannerError> {
+    ) -> Result<(ScanReport, Vec<u8>), TrivyError> {
         let work = self.folder.work().await?;
         let (path, advisories) = (work.path.clone(), database.path.clone());
         let prepare = move || {
@@ -168,8 +168,8 @@ impl Trivy {
     /// Checks that this Trivy can open a database.
     ///
     /// # Errors
-    /// [`ScannerError`].
-    pub async fn try_database(&self, database: &TrivyDatabase, bounds: ProcessBounds) -> Result<(), ScannerError> {
+    /// [`TrivyError`].
+    pub async fn try_database(&self, database: &TrivyDatabase, bounds: ProcessBounds) -> Result<(), TrivyError> {
         self.match_sbom(EMPTY_SBOM.into(), database, TrivyRun { bounds, log: &|_| {} }).await.map(drop)
     }
 }

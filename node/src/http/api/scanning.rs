@@ -31,7 +31,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "getReportLog" => log(ask).await,
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/scan/{report_id}/log", "scan", on_project(Resource::Scan, Verb::Read), "The log of an image's latest scan at this site.")
             .text().surveys();
-    "listImageScans" => Ask::json(&ask.call.registry().image_scans(ask.project()?, &repository(ask)?, &reference(ask)?).await?),
+    "listImageScans" => Ask::json(&ask.call.registry().scans_of_artifact(ask.project()?, &repository(ask)?, &reference(ask)?).await?),
         get("/mesh/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/scans", "mesh", on_project(Resource::Scan, Verb::Read), "The state of the scan and the verdict of an image, or of each image of an index.")
             .gives(of::<Vec<ImageScan>>).surveys();
     "getVerdictKey" => Ask::json(&ask.call.registry().verdict_key().await?),

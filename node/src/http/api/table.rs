@@ -59,6 +59,7 @@ pub(crate) fn all() -> &'static [Route] {
         [
             LISTED,
             jobs::ROUTES,
+            super::scanning::ROUTES,
             live::ROUTES,
             overview::ROUTES,
             inspect::ROUTES,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::{Manifest, Reference, RepositoryName, Tag};
 use scanners::{
-    DatabaseKind, ImageLayout, ProcessBounds, ScannerError, ScannerFolder, ScannerName, Trivy, TrivyDatabase, TrivyRun,
+    DatabaseKind, ImageLayout, ProcessBounds, ScannerFolder, ScannerName, Trivy, TrivyDatabase, TrivyError, TrivyRun,
 };
 use storage::meta::StoredManifest;
 
@@ -186,7 +186,7 @@ impl Registry {
         let blobs: std::collections::BTreeMap<_, _> = manifest.blobs().map(|blob| (blob.digest, blob)).collect();
         let bytes = blobs.values().fold(0_u64, |sum, blob| sum.saturating_add(blob.size));
         if bytes > setup.config.disk.0 {
-            return Err(failure(ScannerError::TooMuchDisk(setup.config.disk.0)));
+            return Err(failure(TrivyError::TooMuchDisk(setup.config.disk.0)));
         }
         let work = setup.folder.work().await.map_err(failure)?;
         let layout = ImageLayout::new(work, image.digest, &stored.media_type, stored.bytes.to_vec()).await;
@@ -194,7 +194,7 @@ impl Registry {
         for (digest, blob) in blobs {
             let open = self.blob_for_scan(&image.repository, blob).await?;
             if open.size > self.free_disk() {
-                return Err(failure(ScannerError::NoRoom));
+                return Err(failure(TrivyError::NoRoom));
             }
             layout.add(&digest, open.file).await.map_err(failure)?;
         }
@@ -205,7 +205,7 @@ impl Registry {
     pub(super) fn trivy_run<'a>(&self, log: &'a ScanLog) -> Result<TrivyRun<'a>, ScanFailure> {
         let bounds = self.scan_setup()?.bounds();
         match self.free_disk() {
-            0 => Err(failure(ScannerError::NoRoom)),
+            0 => Err(failure(TrivyError::NoRoom)),
             free => Ok(TrivyRun { bounds: ProcessBounds { disk: bounds.disk.min(free), ..bounds }, log: &**log }),
         }
     }

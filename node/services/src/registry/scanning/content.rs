@@ -107,7 +107,7 @@ impl Registry {
         let heads =
             self.store.meta().heads(&manifest_topic(image, &image.digest)).await.map_err(InternalFault::from)?;
         let value = heads.first().and_then(|head| Value::read(RecordKind::MANIFEST, head.value.as_deref()?).ok());
-        let may_be = matches!(value, Some(Value::Manifest(it)) if it.children.is_empty() && it.subject.is_none());
+        let may_be = matches!(value, Some(Value::Pushed(it)) if it.children.is_empty() && it.subject.is_none());
         Ok(may_be && self.is_pushed(&image.repository, &image.digest).await.map_err(InternalFault::from)?)
     }
 }

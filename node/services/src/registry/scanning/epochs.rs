@@ -127,7 +127,8 @@ impl Registry {
         if self.epoch_of(&scope, &self.store.meta().author()).is_some() {
             return Ok(());
         }
-        let judged = self.judged_images(scope).await.map_err(|error| ScanObstacle::Unrecorded(error.to_string()))?;
+        let judged =
+            self.images_with_verdicts(scope).await.map_err(|error| ScanObstacle::Unrecorded(error.to_string()))?;
         // Where there are verdicts already, they have to be matched again first.
         let database = self
             .database(DatabaseKind::Vulnerabilities)
@@ -163,7 +164,7 @@ impl Registry {
     ) -> Result<(), ScanFailure> {
         let (_writing, me) = (self.scanning.writing.lock().await, self.store.meta().author());
         let mut except = BTreeSet::new();
-        for image in self.judged_images(scope).await.map_err(failure)?.difference(confirmed) {
+        for image in self.images_with_verdicts(scope).await.map_err(failure)?.difference(confirmed) {
             breathe().await;
             let verdicts = self.verdicts_of(scope, &image.repository, &image.digest).await.map_err(failure)?;
             if verdicts.iter().any(|one| one.author == me && one.verdict.scanner == scanner && one.database < database)
@@ -187,7 +188,7 @@ impl Registry {
     }
 
     /// The images of a project that have or once had a verdict.
-    pub(super) async fn judged_images(&self, scope: ScopeId) -> Result<BTreeSet<ScanTarget>, MetaError> {
+    pub(super) async fn images_with_verdicts(&self, scope: ScopeId) -> Result<BTreeSet<ScanTarget>, MetaError> {
         let topics = self.topics_since(scope, RecordKind::VERDICT, Timestamp(0)).await?.into_iter();
         let images = topics.filter_map(|topic| topic.key.as_manifest());
         Ok(images.map(|(repository, digest)| ScanTarget { scope, repository, digest }).collect())

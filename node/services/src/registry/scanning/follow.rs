@@ -203,7 +203,7 @@ impl Registry {
         }
         self.consider_scan(duty, &image, Urgency::Pushed).await?;
         // Another site's SBOM may be what an image waited for.
-        if let Some(Ok(Value::Manifest(value))) = held.value.as_deref().map(|bytes| Value::read(body.kind, bytes))
+        if let Some(Ok(Value::Pushed(value))) = held.value.as_deref().map(|bytes| Value::read(body.kind, bytes))
             && let Some(digest) = value.subject.filter(|_| duty.wants.sbom)
         {
             self.consider_scan(duty, &ScanTarget { digest, ..image }, Urgency::Pushed).await?;

@@ -3,6 +3,7 @@
 //! `follow` finds the images that lack a verdict and puts them on the `board`; `run` scans them; `results` writes verdicts,
 //! and `evidence` the referrers. Nothing of the board is stored: after a restart it is found again.
 
+mod adapter_choice;
 mod board;
 mod built_in;
 mod content;

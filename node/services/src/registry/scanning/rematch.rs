@@ -123,7 +123,7 @@ impl Rematch<'_> {
         let (registry, made) = (self.registry, self.database.made);
         let (me, silent) = (registry.store.meta().author(), registry.silent_scanners(duty, made));
         let (mut confirmed, mut unfinished) = (BTreeSet::new(), BTreeSet::<NodeKey>::new());
-        for image in registry.judged_images(duty.scope).await.map_err(failure)? {
+        for image in registry.images_with_verdicts(duty.scope).await.map_err(failure)? {
             breathe().await;
             if registry.forget_if_deleted(duty, &image).await? {
                 continue;

@@ -170,7 +170,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`ShelfError`].
-    pub async fn image_scans(
+    pub async fn scans_of_artifact(
         &self,
         permit: &ProjectPermit,
         name: &RepositoryName,

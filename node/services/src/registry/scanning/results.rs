@@ -92,7 +92,7 @@ impl Registry {
         if duty.publishes && !is_stated {
             let name = image.to_string();
             let signed = self.statement(image, move || vuln_predicate(&name, &report, original.as_deref())).await?;
-            statement = self.try_evidence(&result, &scanner, "signed statement", signed).await;
+            statement = self.try_to_store(&result, &scanner, "signed statement", signed).await;
         }
         let is_kept = |kind, digest: &Digest| match kind {
             EvidenceKind::Sbom => verdict.sbom.is_none_or(|kept| kept == *digest),
@@ -105,7 +105,7 @@ impl Registry {
     }
 
     /// Stores a referrer if that is possible. The verdict does not depend on it.
-    async fn try_evidence(&self, result: &ScanResult, scanner: &str, what: &str, new: NewEvidence) -> Option<Digest> {
+    async fn try_to_store(&self, result: &ScanResult, scanner: &str, what: &str, new: NewEvidence) -> Option<Digest> {
         let (subject, _) = result.manifest.as_ref().filter(|_| !result.duty.is_cache)?;
         let added = Box::pin(self.add_evidence(&result.image, (subject, scanner), new)).await;
         added.inspect_err(|cause| (result.log)(&format!("the {what} is not stored: {cause}"))).ok()
@@ -131,7 +131,7 @@ impl Registry {
         }
         let document = bytes::Bytes::from(bytes);
         let new = NewEvidence { media_type, document: document.clone(), annotations: [(PACKAGES, packages)].into() };
-        let stored = self.try_evidence(result, scanner, "SBOM", new).await;
+        let stored = self.try_to_store(result, scanner, "SBOM", new).await;
         if stored.is_none() && !has_report {
             return Err(failure("the SBOM can't be stored in the project; the log says why"));
         }
@@ -191,7 +191,7 @@ impl Registry {
             let document = self.scope.run_blocking("write a report", move || serde_json::to_vec(&*found)).await;
             let document = document.map_err(failure)?.map_err(failure)?.into();
             let new = NewEvidence { media_type: REPORT_MEDIA_TYPE, document, annotations: BTreeMap::new() };
-            verdict.report = self.try_evidence(result, scanner, "full report", new).await;
+            verdict.report = self.try_to_store(result, scanner, "full report", new).await;
         }
         let count: u32 = verdict.counts().values().map(|(all, _)| all).sum();
         if let Some(one) = unchanged.filter(|_| verdict.report.is_none()) {

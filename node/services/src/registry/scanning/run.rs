@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::Reference;
-use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, ScannerError};
+use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, TrivyError};
 
 use super::board::{Moment, Queued, ScanOrder, TakenScan, Urgency};
 use super::content::platforms_of;
@@ -192,7 +192,7 @@ impl Registry {
     ) -> Result<T, ScanFailure> {
         tokio::select! {
             outcome = work => outcome,
-            () = self.clock.sleep(time) => Err(failure(ScannerError::TooSlow(time))),
+            () = self.clock.sleep(time) => Err(failure(TrivyError::TooSlow(time))),
         }
     }
 
