@@ -88,8 +88,8 @@ impl PublicKey {
         UnparsedPublicKey::new(algorithm, &self.raw).verify(message, sig).is_ok()
     }
 
-    /// Whether cosign made `signature` with this key. Its envelopes do not name the hash or the padding, which depend on
-    /// cosign's version and on the key service.
+    /// Whether cosign made `signature` with this key. Its envelopes do not name the hash or the padding, which depend
+    /// on cosign's version and on the key service.
     pub(crate) fn signed_with_cosign(&self, message: &[u8], signature: &[u8]) -> bool {
         let candidates: &[&'static dyn VerificationAlgorithm] = match self.kind {
             KeyKind::P256 => &[&algorithms::ECDSA_P256_SHA256_ASN1],

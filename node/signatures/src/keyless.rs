@@ -164,10 +164,6 @@ fn log_entry(annotation: &str) -> Result<Value, Rejection> {
         serde_json::from_str(annotation).map_err(Rejection::unreadable(PART))?;
     let body = from_base64(&payload.body).map_err(Rejection::unreadable(PART))?;
     let EntryKind { kind, api_version } = serde_json::from_slice(&body).map_err(Rejection::unreadable(PART))?;
-    if !matches!((kind.as_str(), api_version.as_str()), ("hashedrekord" | "dsse", "0.0.1") | ("intoto", "0.0.2")) {
-        let detail = format!("its log entry has the type {kind} {api_version}; sign again with a current cosign");
-        return Err(RejectionKind::Unsupported.because(detail));
-    }
     let log: Digest = format!("sha256:{}", payload.log_id).parse().map_err(Rejection::unreadable(PART))?;
     Ok(json!({
         "logIndex": payload.log_index.to_string(),

@@ -170,7 +170,14 @@ impl Root {
 }
 
 fn parse(bundle: &[u8]) -> Result<Bundle, Rejection> {
-    serde_json::from_slice(bundle).map_err(Rejection::unreadable("its bundle"))
+    serde_json::from_slice(bundle).map_err(|error| {
+        // cosign 3.0 wrote entries of the type dsse 0.0.2, which Rekor 2 has since given up.
+        if error.to_string().starts_with("unsupported Rekor entry format") {
+            let detail = "the type of its log entry is not supported; sign again with a current cosign";
+            return RejectionKind::Unsupported.because(detail);
+        }
+        Rejection::unreadable("its bundle")(error)
+    })
 }
 
 #[allow(clippy::wildcard_enum_match_arm, reason = "the library's errors are not exhaustive")]

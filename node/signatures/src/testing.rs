@@ -56,3 +56,26 @@ impl TestKey {
         self.0.attest(NAME, subject, predicate_type, predicate)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use protocol::Timestamp;
+    use protocol::record::governed::TrustEntry;
+
+    use super::*;
+    use crate::{BUNDLE_MEDIA_TYPE, Claim, Envelope, Signer, verify};
+
+    #[test]
+    fn what_a_test_key_signs_counts_for_it_alone() {
+        let (key, subject) = (TestKey::from_seed(1), Digest::sha256(b"image"));
+        let (payload, annotations) = key.sign_simple(&subject);
+        for (media_type, bytes) in [(SIMPLE_MEDIA_TYPE, payload), (BUNDLE_MEDIA_TYPE, key.sign_bundle(&subject))] {
+            let claim = |seed| {
+                let entry = TrustEntry { material: TestKey::from_seed(seed).public_pem(), ..TrustEntry::default() };
+                let envelope = Envelope { media_type, annotations: &annotations, bytes: &bytes };
+                verify(&envelope, &subject, &Signer::parse(&entry).unwrap(), Timestamp(0)).ok().map(|found| found.claim)
+            };
+            assert_eq!((claim(1), claim(2)), (Some(Claim::Signature), None));
+        }
+    }
+}

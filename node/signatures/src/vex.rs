@@ -88,8 +88,7 @@ pub fn vex_dismissals(predicate: &Value, subject: &Digest) -> Vec<VexDismissal> 
         let Some(name) = names(statement).next().and_then(|name| first_names.get(name)) else { continue };
         let dismissed = matches!(statement["status"].as_str(), Some("not_affected" | "fixed"));
         let standing = standings.entry(name).or_default();
-        // An image that may be this one is enough to take a dismissal back, but not to make one.
-        for scope in scopes(statement, subject, one_image || !dismissed) {
+        for scope in scopes(statement, subject, one_image, dismissed) {
             standing.note(scope, dismissed);
         }
     }
@@ -174,8 +173,10 @@ fn names_one_image<'d>(products: impl Iterator<Item = &'d Value>) -> bool {
     names.len() <= 1 && spellings.len() <= 1
 }
 
-/// The parts of `subject` that a statement is about; `by_name` admits images that are named without a digest.
-fn scopes(statement: &Value, subject: &Digest, by_name: bool) -> Vec<Scope> {
+/// The parts of `subject` that a statement is about. A doubtful product is enough to take a dismissal back, but not to
+/// make one.
+fn scopes(statement: &Value, subject: &Digest, one_image: bool, dismissed: bool) -> Vec<Scope> {
+    let by_name = one_image || !dismissed;
     let subject = subject.to_string();
     // Without products, a statement is about the subject of the attestation.
     let mut whole_image = is_absent(&statement["products"]);
@@ -186,6 +187,8 @@ fn scopes(statement: &Value, subject: &Digest, by_name: bool) -> Vec<Scope> {
             // What a package says about its own dependencies does not hold for their other users in the image.
             if is_absent(parts) && is_absent(&statement["subcomponents"]) {
                 scopes.push(package(product));
+            } else if !dismissed {
+                scopes.extend(list(parts).iter().chain([product]).map(package));
             }
             continue;
         }

@@ -133,7 +133,7 @@ mod tests {
             (r"x509.subject: cn = release , O=M\c3\bcller\2C Inc., S=WA, C=US", true),
             (r"C=US, ST=WA, O=Müller\, Inc., CN=releas", false),
             (r"C=US, ST=WA, O=Müller\, Inc., CN=Release", false),
-            (r"C=US, ST=WA, O=Müller\, Inc., CN=release\ ", false),
+            (r"CN=release\ , C=US, ST=WA, O=Müller\, Inc.", false),
             (r"C=US, ST=WA, O=Müller\, Inc., CN=*", false),
             (r"C=US, ST=WA, O=Müller\, Inc., L=Seattle", false),
             (r"C=US, ST=WA, O=Müller\, Inc., OU=a", false),
