@@ -3,6 +3,7 @@
 mod clocks;
 mod console;
 mod deletes;
+mod gates;
 mod https;
 mod limits;
 mod migration;

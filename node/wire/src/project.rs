@@ -21,6 +21,9 @@ pub struct Project {
     /// Portolan only: the URL of the first upstream, if anyone may pull its content through the project.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mirror_of: Option<String>,
+    /// Portolan only: true if such a project enforces a gate, so that runtimes must not fall back to the upstream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gated: Option<bool>,
     pub creation_time: Time,
     pub update_time: Time,
     pub deleted: bool,
@@ -47,6 +50,7 @@ pub struct ProjectReq {
     pub registry_id: Option<i64>,
     pub registries: Option<Vec<String>>,
     pub mirror_of: Option<Ignored>,
+    pub gated: Option<Ignored>,
     pub project_id: Option<Ignored>,
     pub owner_id: Option<Ignored>,
     pub name: Option<Ignored>,

@@ -30,6 +30,11 @@ impl Cosign {
         Self { client, registry: registry.clone() }
     }
 
+    /// The file with its public key.
+    pub fn public_key(&self) -> std::path::PathBuf {
+        self.client.file("cosign.pub")
+    }
+
     /// Signs in; cosign keeps the credentials unchecked.
     #[track_caller]
     pub fn login(&self, user: &str, password: &str) {

@@ -32,6 +32,7 @@ fn sound() -> Facts {
         ready: Some(Ok(())),
         now: NOW,
         open_files: Some(65_536),
+        falling_back: Vec::new(),
         password_files: Vec::new(),
     }
 }

@@ -78,6 +78,8 @@ pub struct Facts {
     pub open_files: Option<u64>,
     /// Files in the data directory that look as if they held a password.
     pub password_files: Vec<PathBuf>,
+    /// Runtimes of this machine that get from a public registry what the node refuses.
+    pub falling_back: Vec<&'static str>,
 }
 
 /// Gathers them.
@@ -102,6 +104,7 @@ pub(crate) fn gather(session: &Session<'_>) -> Facts {
     let directory = directory(&data);
     let there = matches!(directory, Directory::Present { .. });
     let (node, ready) = connection.as_ref().map_or_else(|failure| (Err(failure.clone()), None), node);
+    let falling_back = connection.as_ref().ok().filter(|_| node.is_ok()).map(super::fallback::look).unwrap_or_default();
     let mesh = connection.and_then(|connection| overview(&connection)).ok().map(|mesh| mesh.typed);
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let file_system = &*session.host.file_system;
@@ -120,6 +123,7 @@ pub(crate) fn gather(session: &Session<'_>) -> Facts {
         now: session.host.clock.now(),
         open_files: rustix::process::getrlimit(rustix::process::Resource::Nofile).current,
         password_files: password_files(&data),
+        falling_back,
         config,
     }
 }

@@ -4,7 +4,8 @@
 
 pub mod checks;
 pub mod facts;
-pub mod mounts;
+pub mod fallback;
+mod mounts;
 pub mod port;
 pub mod probe;
 mod record_limits;

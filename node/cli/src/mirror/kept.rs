@@ -28,6 +28,11 @@ fn is_ours(path: &Path) -> bool {
     fs::read(path).ok().is_some_and(|now| fs::read(beside(path, OURS)).is_ok_and(|ours| ours == now))
 }
 
+/// Whether a file was written here, even if somebody changed it since.
+pub(super) fn was_written(path: &Path) -> bool {
+    beside(path, OURS).exists()
+}
+
 /// What a file says without what was written here: that is what has to be added to.
 ///
 /// # Errors

@@ -3,6 +3,7 @@
 //! What stood in a file before is kept beside it and put back by `remove`. A file that somebody changed since is left alone.
 
 mod containerd;
+mod fallback;
 mod k3s;
 mod kept;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::nearby::Place;
 use super::transport::API;
+pub(crate) use fallback::runtimes_that_fall_back;
 use ground::config::text;
 use kept::{Written, put, standing_without_ours, take_back};
 use services::directory::namespace_of;
@@ -91,6 +93,10 @@ pub(super) struct Setup {
     /// Set up the node's own images even if it caches no other registry.
     #[arg(long)]
     own_images: bool,
+    /// Whether the runtime asks the public registry when the node is down or refuses an image. Default: yes, unless the
+    /// project enforces a gate. For containerd, podman and CRI-O.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    fallback: Option<bool>,
 }
 
 /// The node as a runtime reaches it.
@@ -118,8 +124,8 @@ impl Node {
 struct Standing {
     /// What runtimes call it: `docker.io`.
     registry: String,
-    /// Where it is without the node.
-    server: String,
+    /// Where it is without the node; `None` if the runtime must not go there.
+    server: Option<String>,
     /// The project that stands for it.
     project: String,
 }
@@ -160,13 +166,24 @@ impl Runtime {
 impl Setup {
     fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let is_docker = self.at.runtime == Runtime::Docker;
-        let standing = if is_docker { Vec::new() } else { standing(&self.asked(session)?)? };
+        let standing = if is_docker { Vec::new() } else { standing(&self.asked(session)?, self.fallback)? };
         if standing.is_empty() && !is_docker && !self.own_images {
             let cause = "no public project of this node caches a public upstream";
             return Err(Failure::new(Code::NotFound, cause).next(
                 "portolan upstream create --preset dockerhub --public, then portolan project create hub --public \
                  --upstream dockerhub; or --own-images",
             ));
+        }
+        if is_docker && self.fallback == Some(false) {
+            let cause = "the Docker daemon always falls back to Docker Hub";
+            return Err(
+                Failure::new(Code::Usage, cause).next("block Docker Hub in the firewall, or pull by the node's name")
+            );
+        }
+        if self.at.runtime == Runtime::K3s && standing.iter().any(|one| one.server.is_none()) {
+            session
+                .terminal
+                .warn("start k3s with --disable-default-registry-endpoint, or it pulls what this node refuses");
         }
         let ca = session.global.ca.as_deref().map(certificates).transpose()?;
         let files = self.at.files(&Node { url: self.url(session)?, ca }, &standing)?;
@@ -264,13 +281,14 @@ fn reached(url: &str) -> String {
 }
 
 /// The registries that anyone may pull through the node, each by the first project that stands for it.
-fn standing(node: &Connection) -> Result<Vec<Standing>, Failure> {
+fn standing(node: &Connection, fallback: Option<bool>) -> Result<Vec<Standing>, Failure> {
     let mut all: Vec<Standing> = Vec::new();
     for project in &node.read_all::<Project>(&format!("{API}/projects?public=true"))? {
         let url = project.mirror_of.clone().unwrap_or_default();
         let registry = namespace_of(&url).to_owned();
         if !url.is_empty() && all.iter().all(|one| one.registry != registry) {
             let server = if registry == "docker.io" { "https://registry-1.docker.io".into() } else { url };
+            let server = fallback.unwrap_or(project.gated != Some(true)).then_some(server);
             all.push(Standing { registry, server, project: project.name.clone() });
         }
     }
@@ -327,7 +345,14 @@ impl Where {
 
     /// containerd says by `ns` which registry it means.
     fn hosts(&self, node: &Node, one: &Standing) -> Result<Written, Failure> {
-        self.host(&one.registry, &one.server, node, "\"pull\", \"resolve\"")
+        const MAY: &str = "\"pull\", \"resolve\"";
+        if let Some(server) = &one.server {
+            return self.host(&one.registry, server, node, MAY);
+        }
+        // After any refusal containerd tries the next host, and `server` last. So the node is the only one.
+        let ca = node.ca.as_ref().map(|ca| format!("ca = {:?}\n", ca.path.display().to_string())).unwrap_or_default();
+        let path = self.root.join(CONTAINERD_HOSTS).join(&one.registry).join("hosts.toml");
+        Ok(Written { path, text: format!("{OURS}\nserver = {:?}\ncapabilities = [{MAY}]\n{ca}", node.url) })
     }
 
     /// The node's own images: how it is reached, and whom to believe.
@@ -349,10 +374,15 @@ impl Where {
     fn registries(&self, node: &Node, standing: &[Standing]) -> Written {
         let host = node.host();
         let mut text = format!("{OURS}\n");
-        for Standing { registry, project, .. } in standing {
+        for Standing { registry, project, server } in standing {
+            let head = if server.is_some() {
+                format!("location = {registry:?}\n\n[[registry.mirror]]")
+            } else {
+                format!("prefix = {registry:?}")
+            };
             let location = format!("{host}/{project}");
             text.push_str(&format!(
-                "\n[[registry]]\nlocation = {registry:?}\n\n[[registry.mirror]]\nlocation = {location:?}\ninsecure = {}\n",
+                "\n[[registry]]\n{head}\nlocation = {location:?}\ninsecure = {}\n",
                 node.is_plain()
             ));
         }

@@ -4,7 +4,11 @@ use super::*;
 use ground::world::scratch::Scratch;
 
 fn hub() -> Standing {
-    Standing { registry: "docker.io".into(), server: "https://registry-1.docker.io".into(), project: "hub".into() }
+    Standing {
+        registry: "docker.io".into(),
+        server: Some("https://registry-1.docker.io".into()),
+        project: "hub".into(),
+    }
 }
 
 fn node() -> Node {
@@ -121,7 +125,7 @@ fn understands(runtime: Runtime, text: &str) -> Result<(), String> {
 #[test]
 fn each_runtime_is_told_in_its_own_way_and_forgets_it_again() {
     let dir = Scratch::new();
-    let quay = Standing { registry: "quay.io".into(), server: "https://quay.io".into(), project: "quay".into() };
+    let quay = Standing { registry: "quay.io".into(), server: Some("https://quay.io".into()), project: "quay".into() };
     for (runtime, path, says) in [
         (Runtime::Containerd, "etc/containerd/certs.d/docker.io/hosts.toml", "[host.\"http://127.0.0.1:5000\"]"),
         (Runtime::Podman, "etc/containers/registries.conf.d/50-portolan.conf", "location = \"127.0.0.1:5000/hub\""),

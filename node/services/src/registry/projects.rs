@@ -43,6 +43,8 @@ pub struct ProjectDetails {
     pub upstreams: Vec<(u32, String)>,
     /// The URL of the first of them, when anyone may pull its content through the project: runtimes are set up by that.
     pub mirror_of: Option<String>,
+    /// Whether it is a proxy cache that enforces a gate.
+    pub is_gated: bool,
 }
 
 /// Checks the permit again before writing: rights may have changed while the client sent the body.
@@ -186,6 +188,7 @@ impl Registry {
                 .into_iter()
                 .filter_map(|id| Some((id, book.upstreams().get(id)?.name.clone())))
                 .collect(),
+            is_gated: project.proxied.is_some() && super::security::enforces_gates(book, project),
             mirror_of: ProxySettings::upstreams_of(&project.settings)
                 .first()
                 .and_then(|id| book.upstreams().get(*id))

@@ -23,7 +23,7 @@ use std::sync::atomic::AtomicU64;
 pub use admit::PullRefusal;
 pub use held::MAX_HELD_TAGS;
 pub use report::DryRunQuery;
-pub(in crate::registry) use rules::{CONTENT_TRUST, format_of_kind};
+pub(in crate::registry) use rules::{CONTENT_TRUST, enforces_gates, format_of_kind};
 pub use rules::{KeptAllowlist, SYSTEM_ALLOWLIST, needs_verdicts};
 
 /// The caches of this module. All of them may be emptied at any moment.

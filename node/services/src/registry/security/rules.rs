@@ -119,6 +119,12 @@ pub fn needs_verdicts(book: &DirectorySnapshot, project: &ProjectEntry) -> bool 
     is_on(project, PREVENT_VULNERABLE) || gates.any(|gate| gate.mode != GateMode::Off && gate.severity.is_some())
 }
 
+/// Whether a gate or one of Harbor's switches may refuse an image of a project.
+pub(in crate::registry) fn enforces_gates(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
+    let mut gates = [None, Some(project.scope)].into_iter().flat_map(|scope| PullGate::all(book, scope));
+    has_content_trust(project) || is_on(project, PREVENT_VULNERABLE) || gates.any(|gate| gate.mode == GateMode::Enforce)
+}
+
 /// Whether signatures in a project are looked at.
 pub(super) fn needs_signatures(book: &DirectorySnapshot, project: &ProjectEntry) -> bool {
     has_content_trust(project) || has_items(book, RecordKind::TRUST_ENTRY, project)

@@ -318,6 +318,7 @@ pub(in crate::http::api) fn show(project: &ProjectEntry, about: &ProjectDetails)
         registry_id: about.upstreams.first().map(|(id, _)| i64::from(*id)),
         registries: about.upstreams.iter().map(|(_, name)| name.clone()).collect(),
         mirror_of: about.mirror_of.clone(),
+        gated: (about.is_gated && about.mirror_of.is_some()).then_some(true),
         creation_time: time(settings.created),
         update_time: time(settings.updated),
         deleted: false,
