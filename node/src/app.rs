@@ -43,6 +43,7 @@ use crate::proxy::OutboundProxy;
 use crate::registry::maintenance::{Upkeep, UpkeepParts};
 use crate::registry::migration::{Migration, OpenMigration};
 use crate::registry::mirror::{LocalUpstreamSettings, Mirror, OpenMirror};
+use crate::registry::scanning::AdapterAccess;
 use crate::registry::twins::TwinProjects;
 use crate::registry::{OpenRegistry, Registry, RegistryRules};
 use crate::telemetry;
@@ -469,6 +470,13 @@ impl Node {
     /// A full disk is no reason not to start: pulls still work, and deletes make room.
     fn announce(&self, config: &Config, world: &World, bound: &BoundAddresses) {
         let address = WelcomeAddress::of(config, bound.main, &host_name());
+        let mut own = config.clone();
+        own.http.public_url = None;
+        self.registry.open_to_adapters(AdapterAccess {
+            public_url: address.url.clone(),
+            internal_url: WelcomeAddress::of(&own, bound.main, &host_name()).url,
+            passes: self.app.scanner_passes(),
+        });
         self.store.make_room();
         let main = format!("{}://{}", if bound.tls { "https" } else { "http" }, bound.main);
         let mirror = bound.mirror.map(|mirror| format!("http://{mirror}"));

@@ -16,6 +16,7 @@ mod deleted;
 pub mod doctor;
 pub mod exit;
 pub mod failure;
+mod findings;
 mod governed;
 mod group;
 mod habits;
@@ -230,6 +231,8 @@ enum Command {
     Conflicts(record::Conflicts),
     /// Restore a deleted tag to its last digest, or a deleted manifest whose data is still stored.
     Undelete(record::Undelete),
+    /// List the vulnerabilities of an image, of a project, or of all images.
+    Findings(findings::Findings),
     /// List deleted projects and images, or stop holding the images.
     #[command(subcommand)]
     Deleted(deleted::Deleted),
@@ -401,6 +404,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Mesh(mesh) => mesh.run(session),
         Command::Tag(tags) => tags.run(session),
         Command::Conflicts(conflicts) => conflicts.run(session),
+        Command::Findings(findings) => findings.run(session),
         Command::Deleted(deleted) => deleted.run(session),
         Command::Undelete(undelete) => undelete.run(session),
         Command::Audit(audit) => audit.run(session),

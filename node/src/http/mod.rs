@@ -198,6 +198,12 @@ impl AppState {
         })
     }
 
+    /// The passes of scanners that it accepts.
+    #[must_use]
+    pub fn scanner_passes(&self) -> crate::auth::ScannerPasses {
+        self.parts.authenticator.scanner_passes()
+    }
+
     /// Notes a proxy that does not say whether clients come by HTTPS, where nothing else tells; the first is logged.
     fn note_silent_proxy(&self, proxy: IpAddr) {
         if self.parts.settings.public_url.is_none() && self.silent_proxy.set(proxy).is_ok() {

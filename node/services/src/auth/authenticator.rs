@@ -23,6 +23,7 @@ use super::backoff::Backoff;
 use super::checked::Checked;
 use super::line::{Full, Line};
 use super::password::{self, Verifier, WeakPassword};
+use super::scanner_pass::{self, ScannerPasses};
 use super::session::Sessions;
 use super::token::{Claims, Key, Reader};
 use super::{ADMIN, ClientCredentials, ClientSecret, Principal, PrincipalKind, TokenScope};
@@ -118,6 +119,7 @@ pub struct Authenticator {
     backoff: Mutex<Backoff>,
     line: Line,
     operator: Arc<str>,
+    passes: ScannerPasses,
 }
 
 impl Authenticator {
@@ -144,6 +146,7 @@ impl Authenticator {
             backoff: Mutex::default(),
             line: Line::new(parts.rules.password_checks),
             operator: "operator".into(),
+            passes: ScannerPasses::default(),
             parts,
         };
         let made_up = this.open_admin(password).await?;
@@ -217,6 +220,11 @@ impl Authenticator {
         credentials: &ClientCredentials,
         party: Option<IpAddr>,
     ) -> Result<Principal, AuthError> {
+        if let Some(pass) = self.passes.find(credentials) {
+            let via = ActorOrigin { credential: Credential::Token, ..ActorOrigin::default() };
+            let (name, scopes) = (scanner_pass::BEARER.into(), Some([].into()));
+            return Ok(Principal { name, scopes, via, pass: Some(pass), ..Principal::anonymous() });
+        }
         match credentials {
             ClientCredentials::None => Ok(Principal::anonymous()),
             ClientCredentials::LocalOperator => {
@@ -232,7 +240,7 @@ impl Authenticator {
     #[expect(clippy::unused_self, reason = "none but an authenticator makes principals")]
     fn principal(&self, kind: PrincipalKind, name: &Arc<str>, credential: Credential) -> Principal {
         let via = ActorOrigin { credential, ..ActorOrigin::default() };
-        Principal { kind, name: Arc::clone(name), scopes: None, interactive: true, via, generation: 0 }
+        Principal { kind, name: Arc::clone(name), scopes: None, interactive: true, via, generation: 0, pass: None }
     }
 
     fn by_token(&self, token: &ClientSecret) -> Result<Principal, AuthError> {
@@ -308,6 +316,11 @@ impl Authenticator {
     /// # Errors
     /// [`AuthError::Invalid`] for one who shows a token: tokens make no tokens; and for an account that is no more.
     pub fn issue(&self, principal: &Principal, scopes: Vec<TokenScope>) -> Result<IssuedToken, AuthError> {
+        if let Some(pass) = &principal.pass {
+            // The pass is its own token, so that none outlives the scan.
+            let (token, issued_at) = (pass.secret.reveal().to_owned(), self.parts.clock.now());
+            return Ok(IssuedToken { token, expires_in: self.token_ttl(), issued_at });
+        }
         if principal.scopes.is_some() || !self.is_unchanged(principal) {
             return Err(AuthError::Invalid);
         }
@@ -332,6 +345,12 @@ impl Authenticator {
         let claims = Claims { audience: SERVICE.into(), account, generation, expires, scopes: scopes.into() };
         let token = self.tokens.sign(&claims).ok_or(AuthError::Invalid)?;
         Ok(IssuedToken { token, expires_in, issued_at })
+    }
+
+    /// The passes of scanners that it accepts.
+    #[must_use]
+    pub fn scanner_passes(&self) -> ScannerPasses {
+        self.passes.clone()
     }
 
     /// How long a token of this node is good at most.

@@ -8,6 +8,7 @@ mod backoff;
 mod checked;
 mod line;
 mod password;
+mod scanner_pass;
 mod scope;
 mod session;
 mod token;
@@ -19,6 +20,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use protocol::RepositoryName;
+use protocol::record::ScopeId;
 
 pub use authenticator::{
     AuthError, AuthRules, Authenticator, CheckedCaller, IssuedToken, OpenAuth, ROBOT_PREFIX, full_name, robot_prefix,
@@ -27,6 +29,7 @@ pub use authenticator::{
 #[cfg(any(test, feature = "testing"))]
 pub use password::quick_verifier;
 pub use password::{WeakPassword, check_rules, may_be_robot_secret};
+pub use scanner_pass::{ScannerPass, ScannerPasses};
 pub use scope::ScopeError;
 
 use crate::mesh::forward::VouchedPrincipal;
@@ -158,6 +161,8 @@ pub struct Principal {
     via: ActorOrigin,
     /// The generation of the account when its credentials were checked.
     generation: u64,
+    /// The pass of a scanner, which is anonymous otherwise.
+    pass: Option<Arc<scanner_pass::Admission>>,
 }
 
 impl Principal {
@@ -171,6 +176,7 @@ impl Principal {
             interactive: false,
             via: ActorOrigin::default(),
             generation: 0,
+            pass: None,
         }
     }
 
@@ -233,6 +239,18 @@ impl Principal {
                 TokenScope::Catalog => false,
             })
         })
+    }
+
+    /// Whether it is a scanner with a pass to pull from this repository of the project with this scope.
+    #[must_use]
+    pub fn scans(&self, project: ScopeId, repository: &RepositoryName) -> bool {
+        self.pass.as_ref().is_some_and(|pass| pass.project == project && pass.repository == *repository)
+    }
+
+    /// Whether it shows a scanner's pass.
+    #[must_use]
+    pub const fn is_scanner(&self) -> bool {
+        self.pass.is_some()
     }
 
     /// Whether the credential shown was made with this repository in mind, whatever it may do there.

@@ -54,7 +54,11 @@ impl IdOf {
 
     /// Ids up to this one are built in.
     fn floor(self) -> u32 {
-        if self.kind() == RecordKind::ROLE { super::BUILT_IN } else { 0 }
+        match self.kind() {
+            RecordKind::ROLE => super::BUILT_IN,
+            RecordKind::SCANNER => super::BUILT_IN_SCANNER,
+            _ => 0,
+        }
     }
 }
 

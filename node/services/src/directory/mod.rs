@@ -68,6 +68,9 @@ pub use verifiers::{Account, VerifierHolder};
 pub(crate) use wording::Wording;
 pub use wording::is_hidden;
 
+/// The id of the built-in scanner.
+pub const BUILT_IN_SCANNER: u32 = 1;
+
 /// Most entries read at once.
 const PAGE: usize = 4096;
 

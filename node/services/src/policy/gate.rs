@@ -62,9 +62,17 @@ impl Gate {
         principal: &Principal,
         repository: &RepositoryName,
     ) -> Result<Permit<R>, AccessDenial> {
+        let project = || self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
         if self.allows(principal, R::ACTION, repository) && principal.scope_allows(R::ACTION, repository) {
-            let project = self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
-            return Ok(Permit::new(principal, repository, project));
+            return Ok(Permit::new(principal, repository, project()));
+        }
+        if R::ACTION == RepositoryAction::Pull
+            && principal.is_scanner()
+            && let Some(project) = project().filter(|project| principal.scans(*project, repository))
+        {
+            // A scanner pulls for the node itself.
+            let permit = Permit::new(principal, repository, Some(project));
+            return Ok(Permit { holder: PrincipalKind::Operator, is_for_scanner: true, ..permit });
         }
         Err(denied(principal))
     }

@@ -61,13 +61,20 @@ pub struct Permit<R> {
     holder: PrincipalKind,
     repository: RepositoryName,
     project: Option<ScopeId>,
+    is_for_scanner: bool,
     right: PhantomData<fn() -> R>,
 }
 
 impl<R: RepositoryRight> Permit<R> {
     fn new(principal: &Principal, repository: &RepositoryName, project: Option<ScopeId>) -> Self {
         let (actor, holder) = (principal.actor(), principal.kind());
-        Self { actor, holder, repository: repository.clone(), project, right: PhantomData }
+        Self { actor, holder, repository: repository.clone(), project, is_for_scanner: false, right: PhantomData }
+    }
+
+    /// Whether a scanner holds it by its pass. Its holder is then the operator.
+    #[must_use]
+    pub const fn is_for_scanner(&self) -> bool {
+        self.is_for_scanner
     }
 
     /// The account that holds it.

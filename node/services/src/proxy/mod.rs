@@ -14,6 +14,7 @@ mod challenge;
 mod connection;
 mod dial;
 mod error;
+mod exchange;
 mod guard;
 mod health;
 mod helper;

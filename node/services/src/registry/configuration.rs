@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::Registry;
+use super::security::{KeptAllowlist, SYSTEM_ALLOWLIST};
 use crate::directory::{DirectoryError, DirectorySnapshot};
 use crate::policy::SystemPermit;
 use storage::audit::EventType;
@@ -74,8 +75,9 @@ const EVENTS_OFF: &str = "disabled_audit_log_event_types";
 /// The most minutes a token is good. Each node's `auth.token_ttl` is a bound too, and is shown while this is not set.
 const TOKEN_MINUTES: &str = "token_expiration";
 
-/// Items that clients send and that are never shown. They belong to absent features, so they may only be empty.
-const UNSHOWN: [&str; 4] = ["ldap_search_password", "oidc_client_secret", "scan_all_policy", "uaa_client_secret"];
+/// Items that clients send and that are never shown. They belong to absent features or other routes, so they may only be empty.
+const UNSHOWN: [&str; 4] = ["ldap_search_password", "oidc_client_secret", SCAN_ALL, "uaa_client_secret"];
+const SCAN_ALL: &str = "scan_all_policy";
 
 /// Items that are taken because Terraform always sends them. Until one is set it shows as not editable, as it does in version 0.2.
 const UNOFFERED: [&str; 3] = ["notification_enable", "scanner_skip_update_pulltime", TOKEN_MINUTES];
@@ -285,7 +287,8 @@ fn decide(
             if is_empty(value) {
                 continue;
             }
-            return Err(ConfigurationError::Invalid { name, why: NO_FEATURE.into() });
+            let why = if name == SCAN_ALL { "set the schedule at /system/scanAll/schedule" } else { NO_FEATURE };
+            return Err(ConfigurationError::Invalid { name, why: why.into() });
         }
         let item = ITEMS.iter().find(|item| item.name == name);
         let item = item.ok_or_else(|| ConfigurationError::Unknown(name.clone()))?;
@@ -337,6 +340,26 @@ impl Registry {
             .await?;
         self.obey_configuration();
         Ok(())
+    }
+
+    /// The system's list of ignored vulnerabilities.
+    #[must_use]
+    pub fn system_allowlist(&self) -> KeptAllowlist {
+        self.directory.read(|book| serde_json::from_str(book.configured(SYSTEM_ALLOWLIST)?).ok()).unwrap_or_default()
+    }
+
+    /// Replaces that list by one in JSON.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn set_system_allowlist(
+        &self,
+        permit: &SystemPermit,
+        list: String,
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
+        let setting = BTreeMap::from([(SYSTEM_ALLOWLIST.to_owned(), list)]);
+        self.directory.change(&self.act(permit.actor(), request), |draft| draft.configure(&setting)).await
     }
 
     /// One item that everyone may know, for what a node says of itself.
@@ -400,7 +423,7 @@ mod tests {
         ("robot_token_duration", include_str!("../../../wire/src/settings.rs")),
         ("scanner_database", "is read by the scanning"),
         ("scanner_java_database", "is read by the scanning"),
-        ("scanner_skip_update_pulltime", "is about scanners, of which none can be added"),
+        ("scanner_skip_update_pulltime", include_str!("manifests.rs")),
         ("self_registration", include_str!("../policy/accounts.rs")),
         ("session_timeout", include_str!("../auth/authenticator.rs")),
         ("storage_per_project", include_str!("governed/quota.rs")),

@@ -167,6 +167,10 @@ impl Registry {
 
     /// Counts a pull: the manifest was given, and not by its name alone.
     pub fn count_pull(&self, permit: &Permit<PullRight>, reference: &Reference, digest: &Digest) {
+        let skips_scanners = || self.directory.read(|book| book.configured_flag("scanner_skip_update_pulltime"));
+        if permit.is_for_scanner() && skips_scanners() == Some(true) {
+            return;
+        }
         self.pulls.count(permit.repository(), *digest, reference, self.clock.now());
     }
 

@@ -17,6 +17,7 @@ mod copy;
 mod copy_plan;
 mod deleted;
 mod describe;
+pub mod findings;
 mod forwarded_changes;
 pub mod governed;
 mod holders;
@@ -175,6 +176,8 @@ pub struct Registry {
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
     pulls: Arc<PullLog>,
+    adapters: Arc<scanning::adapter::AdapterState>,
+    findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
     security: Arc<security::SecurityState>,
     unpacking: Arc<tokio::sync::Semaphore>,
@@ -214,6 +217,8 @@ impl Registry {
             twins,
             pulls: Arc::default(),
             security: Arc::default(),
+            adapters: Arc::default(),
+            findings: Arc::default(),
             unpacking: Arc::new(tokio::sync::Semaphore::new(chart::AT_ONCE)),
         }
     }

@@ -28,7 +28,7 @@ pub(super) fn reference(ask: &Ask<'_>) -> Result<Reference, Error> {
 }
 
 /// A truth value of the query.
-fn flag(ask: &Ask<'_>, name: &'static str, default: bool) -> Result<bool, Error> {
+pub(super) fn flag(ask: &Ask<'_>, name: &'static str, default: bool) -> Result<bool, Error> {
     match ask.call.query()?.one(name)? {
         None | Some("") => Ok(default),
         Some(text) => {

@@ -12,7 +12,7 @@ use crate::http::error::Error;
 use crate::policy::Verb;
 use crate::registry::governed::{
     GovernedError, GovernedPermit, GovernedResource, ItemProperty, KindAccess, KindSpec, KindVisitor, ListFilters,
-    visit_kinds,
+    ScannerKind, visit_kinds,
 };
 
 /// The routes of all kinds. Called once, for the table of routes.
@@ -51,6 +51,7 @@ impl KindVisitor for KindTable {
         self.0.push(write(route).serves(routes.update.0, |ask| Box::pin(update::<K>(ask))));
         if let Some((id, summary)) = routes.delete {
             let route = route::delete(item, tag, need(Verb::Delete), summary);
+            let route = if K::ANSWERS_DELETE { route.gives(of::<K::Answer>) } else { route };
             self.0.push(write(route).serves(id, |ask| Box::pin(delete::<K>(ask))));
         }
     }
@@ -109,7 +110,11 @@ fn place_permit(
 /// The id in the path, and the permit for that item. An item that the caller may not see is answered like an absent one.
 pub(super) fn item_permit(ask: &Ask<'_>, spec: &KindSpec, verb: Verb) -> Result<(u32, GovernedPermit), Error> {
     let absent = || error::not_found(spec.noun);
-    let id = u32::try_from(ask.matched.id(spec.routes.id_variable())?).map_err(|_| absent())?;
+    let variable = spec.routes.id_variable();
+    let id = match ask.matched.param(variable).filter(|_| spec == ScannerKind::SPEC) {
+        Some(uuid) => super::scanners::id_of(uuid)?,
+        None => u32::try_from(ask.matched.id(variable)?).map_err(|_| absent())?,
+    };
     if !chooses_scope(spec) {
         return Ok((id, place_permit(ask, spec, verb, (None, None))?));
     }
@@ -189,7 +194,10 @@ async fn update<K: GovernedResource>(ask: &mut Ask<'_>) -> Result<Response, Erro
 
 async fn delete<K: GovernedResource>(ask: &Ask<'_>) -> Result<Response, Error> {
     let (id, permit) = item_permit(ask, K::SPEC, Verb::Delete)?;
-    ask.call.registry().delete_item::<K>(&permit, id, &ask.call.id).await?;
+    let item = ask.call.registry().delete_item::<K>(&permit, id, &ask.call.id).await?;
+    if K::ANSWERS_DELETE {
+        return Ask::json(&K::show(ask.call.registry(), &item, project_id(&permit)).await?);
+    }
     Ok(Ask::done())
 }
 

@@ -58,6 +58,8 @@ pub(crate) fn all() -> &'static [Route] {
     static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         [
             LISTED,
+            super::findings::ROUTES,
+            super::scanners::ROUTES,
             jobs::ROUTES,
             live::ROUTES,
             overview::ROUTES,
@@ -189,7 +191,7 @@ const LISTED: &[Route] = routes! { |ask|
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/accessories", "artifact", project(R::Accessory, List), "Signatures, SBOMs and other artifacts that refer to an artifact.")
             .lists(of::<Accessory>);
     "getAddition" => artifacts::addition(ask).await,
-        get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/additions/{addition}", "artifact", project(R::ArtifactAddition, Read), "The build history of an image, or a file of a chart.")
+        get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/additions/{addition}", "artifact", project(R::ArtifactAddition, Read), "The build history, the vulnerabilities or the SBOM of an image, or a file of a chart.")
             .text().surveys();
     "addLabel" => artifacts::add_label(ask).await,
         post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels", "artifact", project(R::ArtifactLabel, Create), "Puts a label on an artifact.")

@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Registry;
-use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem, Wording, check_pattern};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, StoredItem, Wording, check_pattern};
 use storage::secrets::SecretSlot;
 
 pub use operations::{GovernedError, GovernedPermit};
@@ -46,6 +46,7 @@ mod gate;
 mod label;
 mod quota;
 mod role;
+mod scanner;
 mod trust_entry;
 mod upstream;
 
@@ -57,8 +58,10 @@ kinds! {
     trust_entry::TrustEntryKind,
     gate::GateKind,
     exception::ExceptionKind,
+    scanner::ScannerKind,
 }
 
+pub use scanner::ScannerChange;
 pub use upstream::UpstreamLogin;
 
 /// Does something for each kind, with its types.
@@ -77,6 +80,8 @@ pub trait GovernedResource: Sized + 'static {
     /// Whether an update that changes nothing is written and audited all the same. An update of the secret alone never
     /// writes a record.
     const WRITES_UNCHANGED: bool = true;
+    /// Whether a delete answers with the item.
+    const ANSWERS_DELETE: bool = false;
 
     /// What is stored. Other sites and the audit log see all of it.
     type Item: StoredItem;
@@ -150,6 +155,18 @@ pub trait GovernedResource: Sized + 'static {
         _change: &mut Self::Change,
     ) -> impl Future<Output = ()> + Send {
         ready(())
+    }
+
+    /// Writes what a request asks for beside the item, in the same transaction. Returns whether it wrote a record.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    fn with_save(
+        _draft: &mut DirectoryDraft<'_>,
+        _change: &Self::Change,
+        _item: &Self::Item,
+    ) -> Result<bool, DirectoryError> {
+        Ok(false)
     }
 
     /// Runs before an item is deleted, outside the transaction.

@@ -232,6 +232,9 @@ impl Registry {
             if writes_record {
                 new = draft.save_item(scope, old, new)?;
             }
+            if K::with_save(draft, &change, &new)? && is_local {
+                return Err(needs_two_requests(K::SPEC.noun));
+            }
             let context = SecretContext::<K> { change: &change, old, new: &new, stored: stored.as_deref() };
             if let Some(outcome) = self.save_secret(draft, seen.as_ref(), context)?
                 && !writes_record
@@ -280,7 +283,7 @@ impl Registry {
         }
     }
 
-    /// Deletes an item and its secret. The id is never used again.
+    /// Deletes an item and its secret, and returns the item. The id is never used again.
     ///
     /// # Errors
     /// [`GovernedError`].
@@ -289,7 +292,7 @@ impl Registry {
         permit: &GovernedPermit,
         id: u32,
         request: &Arc<str>,
-    ) -> Result<(), GovernedError> {
+    ) -> Result<K::Item, GovernedError> {
         let scope = permit.scope_for(K::SPEC, Verb::Delete)?;
         refuse_built_in::<K>(id)?;
         if let Some(item) = self.directory.read(|book| K::Item::get(book, scope, id)) {
@@ -305,10 +308,10 @@ impl Registry {
                 draft.write_secret(rules.slot(&item).removal());
             }
             draft.remove_item(scope, &item);
-            Ok(())
+            Ok(item)
         };
-        self.directory.change(&self.act(permit.actor(), request), decide).await?;
+        let item = self.directory.change(&self.act(permit.actor(), request), decide).await?;
         K::after_change(self, id);
-        Ok(())
+        Ok(item)
     }
 }

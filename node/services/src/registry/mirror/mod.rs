@@ -20,6 +20,7 @@ mod keeper;
 mod lists;
 mod manifests;
 mod prefetch;
+mod services;
 mod shares;
 mod shelf;
 mod shown;

@@ -1,5 +1,8 @@
 //! Scans of images: who scans what and when, the engines, and what is kept of the results.
 
+pub(super) mod adapter;
+mod adapter_choice;
+pub(super) mod adapter_client;
 mod seam;
 
 use protocol::record::ScopeId;
@@ -9,6 +12,8 @@ use scanners::ScanReport;
 
 use super::Registry;
 
+pub use adapter::{AdapterAccess, REPORT_TYPES, is_same_type};
+pub use adapter_choice::ScannerError;
 pub use seam::{BuiltInScanner, SbomDocument, ScanFailure, ScanLog, ScanOutput, ScanState, ScanWants, report_id};
 
 impl Registry {

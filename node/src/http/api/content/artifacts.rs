@@ -1,10 +1,10 @@
 //! Artifacts: listed, shown, copied and deleted, with what speaks about them and how they were built.
 
 use std::cmp::Ordering;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use http::HeaderValue;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use protocol::{Reference, RepositoryName, Timestamp};
 
 use super::{flag, lists, reference, repository, show};
@@ -16,20 +16,21 @@ use crate::http::api::q::{Field, Filter, ListQuery, Pattern, SortKey};
 use crate::http::error::Error;
 use crate::http::surveys;
 use crate::policy::VisibleDirectory;
-use crate::policy::{Permission, Resource, Verb};
+use crate::policy::{Permission, ProjectPermit, Resource, Verb};
+use crate::registry::findings::OverviewParts;
+use crate::registry::scanning::{REPORT_TYPES, is_same_type};
 use crate::registry::{
     ArtifactExtras, Candidate, ChartPart, CopySource, LIST_ARTIFACTS, PULL, READ_ARTIFACT, ShelfError, Survey,
 };
 
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
-/// What can be asked for beyond a manifest. `sbom`, `license` and `files` are of kinds of artifacts nobody has here.
+/// What can be asked for beyond a manifest. `license` and `files` are of kinds of artifacts nobody has here.
 const ADDITIONS: [&str; 8] =
     ["build_history", "vulnerabilities", "values.yaml", "readme.md", "dependencies", "sbom", "license", "files"];
 
 /// Parameters that ask for what no artifact has here; they are read so that a wrong one is told.
-const NEVER_THERE: [&str; 4] =
-    ["with_scan_overview", "with_sbom_overview", "with_immutable_status", "with_inherited_accessory"];
+const NEVER_THERE: [&str; 2] = ["with_immutable_status", "with_inherited_accessory"];
 
 fn with(ask: &Ask<'_>, accessories: bool) -> Result<ArtifactExtras, Error> {
     for name in NEVER_THERE {
@@ -189,17 +190,32 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
         (page.items, page.total)
     };
     let shown = registry.details(permit, candidates, with).await?;
-    page(ask, &list, shown, total)
+    lists::respond(ask, list.page, with_scans(ask, permit, shown).await?, total)
 }
 
-fn page(
+/// The media type under which the client wants reports: the first it names that there is. Both have one form.
+fn report_type(ask: &Ask<'_>) -> Option<&'static str> {
+    let named = ask.call.headers().get_all("x-accept-vulnerabilities").iter();
+    let named = named.flat_map(|value| value.to_str().unwrap_or_default().split(','));
+    let mut named = named.filter(|one| !one.trim().is_empty()).peekable();
+    if named.peek().is_none() {
+        return Some(REPORT_TYPES[0]);
+    }
+    named.find_map(|one| REPORT_TYPES.into_iter().find(|known| is_same_type(known, one)))
+}
+
+/// Artifacts as clients know them, with the overviews that are asked for.
+async fn with_scans(
     ask: &Ask<'_>,
-    list: &ListQuery,
+    permit: &ProjectPermit,
     artifacts: Vec<crate::registry::Artifact>,
-    total: u64,
-) -> Result<Response, Error> {
-    let items = ask.visible(|directory| artifacts.into_iter().map(|one| show::artifact(directory, one)).collect());
-    lists::respond(ask, list.page, items, total)
+) -> Result<Vec<wire::content::Artifact>, Error> {
+    let report_type = report_type(ask);
+    let scan = flag(ask, "with_scan_overview", false)? && report_type.is_some();
+    let parts = OverviewParts { scan, sbom: flag(ask, "with_sbom_overview", false)? };
+    let scans = Box::pin(ask.call.registry().scan_overviews(permit, &artifacts, parts)).await?;
+    let (both, report_type) = (artifacts.into_iter().zip(scans), report_type.unwrap_or_default());
+    Ok(ask.visible(|directory| both.map(|(one, scans)| show::artifact(directory, one, scans, report_type)).collect()))
 }
 
 /// A page of the artifacts of all repositories of a project that one may see. As in Harbor for accounts alone.
@@ -223,7 +239,7 @@ pub(in crate::http::api) async fn list_of_project(ask: &Ask<'_>) -> Result<Respo
     let all = wanted.of(ask, all).into_iter().filter(|candidate| !latest || told.insert(candidate.repository.id));
     let found = list.page.sorted(all, |a, b| wanted.compare(a, b));
     let shown = ask.call.registry().details(&permit, found.items, with).await?;
-    page(ask, &list, shown, found.total)
+    lists::respond(ask, list.page, with_scans(ask, &permit, shown).await?, found.total)
 }
 
 /// An artifact.
@@ -231,7 +247,7 @@ pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> 
     let with = with(ask, false)?;
     flag(ask, "with_signature", false)?;
     let found = ask.call.registry().artifact(ask.project()?, &repository(ask)?, &reference(ask)?, with).await?;
-    Ask::json(&ask.visible(|directory| show::artifact(directory, found)))
+    Ask::json(&with_scans(ask, ask.project()?, vec![found]).await?.pop())
 }
 
 /// Which sites hold an artifact whole: for accounts alone, since it names sites and has each of them look.
@@ -336,9 +352,22 @@ pub(in crate::http::api) async fn addition(ask: &Ask<'_>) -> Result<Response, Er
         return Ask::json(&history);
     }
     if addition == "vulnerabilities" {
-        // Reports by their media types. Nothing scans here, so there is none: Harbor's answer for an unscanned artifact.
-        registry.described(permit, &name, &reference).await?;
-        return Ask::json(&serde_json::Map::new());
+        // Reports by their media types. An artifact that was never scanned has none.
+        let report = Box::pin(registry.vulnerability_report(permit, &name, &reference)).await?;
+        return Ask::json(&report_type(ask).zip(report).into_iter().collect::<BTreeMap<_, _>>());
+    }
+    if addition == "sbom" {
+        let document = Box::pin(registry.sbom_document(permit, &name, &reference)).await?;
+        let mut response = Ask::text(document.ok_or_else(|| error::not_found("SBOM"))?);
+        // Whoever may push can have written these bytes, so a browser must neither show nor run them.
+        let headers = [
+            (CONTENT_TYPE, "application/json"),
+            (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
+            (CONTENT_DISPOSITION, "attachment"),
+        ];
+        response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        return Ok(response);
     }
     let Some(part) = ChartPart::named(addition) else {
         let described = registry.described(permit, &name, &reference).await?;

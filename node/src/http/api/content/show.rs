@@ -5,6 +5,7 @@ use protocol::Timestamp;
 use crate::http::api::model::content::{Accessory, AdditionLink, Artifact, Platform, Reference, Repository, Tag};
 use crate::http::api::model::{Time, number, time};
 use crate::policy::VisibleDirectory;
+use crate::registry::findings::ArtifactScans;
 use crate::registry::governed::LabelKind;
 use crate::registry::{self, ChartPart, accessory_kind};
 use storage::meta::{ArtifactView, RepositoryView, TagView};
@@ -58,19 +59,30 @@ pub(super) fn accessory(repository: &str, subject: &ArtifactView, view: &Artifac
     }
 }
 
-pub(super) fn artifact(directory: VisibleDirectory<'_>, artifact: registry::Artifact) -> Artifact {
+/// `report_type` is the media type under which the scan's overview stands.
+pub(super) fn artifact(
+    directory: VisibleDirectory<'_>,
+    artifact: registry::Artifact,
+    scans: ArtifactScans,
+    report_type: &str,
+) -> Artifact {
     let registry::Artifact { view, repository, tags, described, accessories, labels } = artifact;
     let name = repository.name.to_string();
     let additions = match (described.is_image(), described.is_chart()) {
-        (true, _) => vec!["build_history"],
+        (true, _) => vec!["build_history", "vulnerabilities"],
         (_, true) => ChartPart::ALL.map(ChartPart::name).into(),
+        (false, false) if described.kind == "IMAGE" => vec!["vulnerabilities"],
         (false, false) => Vec::new(),
     };
     let link = (!additions.is_empty()).then(|| {
         let (project, path) = (repository.name.project_str(), repository.name.path().replace('/', "%252F"));
-        let at = format!("/api/v2.0/projects/{project}/repositories/{path}/artifacts/{}/additions", view.digest);
-        let link = |name| (String::from(name), AdditionLink { href: format!("{at}/{name}"), absolute: false });
-        additions.into_iter().map(link).collect()
+        let link = |digest: &str, addition: &str| AdditionLink {
+            href: format!("/api/v2.0/projects/{project}/repositories/{path}/artifacts/{digest}/additions/{addition}"),
+            absolute: false,
+        };
+        let sbom = scans.sbom.as_ref().map(|sbom| sbom.sbom_digest.as_str()).filter(|digest| !digest.is_empty());
+        let own = additions.into_iter().map(|name| (name.to_owned(), link(&view.digest.to_string(), name)));
+        own.chain(sbom.map(|digest| ("sboms".to_owned(), link(digest, "sbom")))).collect()
     });
     let reference = |child: registry::Child| Reference {
         parent_id: view.id.into(),
@@ -101,8 +113,8 @@ pub(super) fn artifact(directory: VisibleDirectory<'_>, artifact: registry::Arti
         tags: tags.iter().map(|shown| tag(&repository, &view, shown)).collect(),
         addition_links: link,
         labels: labels.iter().map(|one| LabelKind::answer(&one.is, one.scope.and(Some(project)))).collect(),
-        scan_overview: None,
-        sbom_overview: None,
+        scan_overview: scans.scan.map(|scan| [(report_type.to_owned(), scan)].into()),
+        sbom_overview: scans.sbom,
         accessories: accessories.iter().map(|one| accessory(&name, &view, one)).collect(),
         inherited_accessories: Vec::new(),
         repository_name: name,

@@ -251,7 +251,7 @@ fn said(metadata: &ProjectMetadata) -> impl Iterator<Item = (&'static str, &str)
     all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)))
 }
 
-fn kept(list: &CveAllowlist) -> Result<String, Error> {
+pub(in crate::http::api) fn kept(list: &CveAllowlist) -> Result<String, Error> {
     let given = list.items.iter().flatten().map(|item| item.cve_id.clone().unwrap_or_default());
     let items: Vec<String> = given.collect();
     let good = |id: &String| (1..=64).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_graphic());

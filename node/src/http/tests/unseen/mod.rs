@@ -134,6 +134,7 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
                 let planted = world.examples.iter().find(|(spec, _)| kind_of(route) == Some(*spec));
                 vec![planted.map_or(1, |(_, id)| *id).to_string()]
             }
+            "execution_id" => vec!["1".to_owned()],
             "purge_id" => vec!["1".to_owned()],
             other => vec![world.id(other).to_string()],
         };
@@ -157,6 +158,7 @@ fn body(route: &Route, world: &World) -> Value {
         "createProject" => json!({ "project_name": "vault", "registries": ["hidden-hub"] }),
         "CreateRobot" => json!({ "name": "x", "level": "project", "duration": 1, "permissions": permissions }),
         "UpdateRobot" => json!({ "permissions": permissions }),
+        "exportScanData" => json!({ "projects": [project] }),
         "setTag" => json!({ "digest": world.digest }),
         "addLabel" => json!({ "id": world.id("label_id") }),
         "setGroupMembers" => json!({ "usernames": ["stranger"] }),

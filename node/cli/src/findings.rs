@@ -1,0 +1,140 @@
+//! `portolan findings`: the vulnerabilities of an image, of a project, or of all images.
+
+use clap::Args;
+use protocol::record::governed::Severity;
+use wire::Received;
+use wire::content::Artifact;
+use wire::findings::{SecuritySummary, VulnerabilityItem};
+
+use super::Session;
+use super::connection::Connection;
+use super::exit::Exit;
+use super::failure::{Code, Failure};
+use super::transport::{API, artifact, image, segment};
+use super::typed::Field;
+
+/// Findings asked for at a time.
+const PAGE: usize = 100;
+
+const COLUMNS: [Field<VulnerabilityItem>; 7] = [
+    ("SEVERITY", |item| item.severity.to_lowercase()),
+    ("SCORE", |item| if item.cvss_v3_score > 0.0 { format!("{:.1}", item.cvss_v3_score) } else { String::new() }),
+    ("ID", |item| item.cve_id.clone()),
+    ("PACKAGE", |item| item.package.clone()),
+    ("VERSION", |item| item.version.clone()),
+    ("FIXED IN", |item| item.fixed_version.clone()),
+    ("IMAGE", |item| {
+        let tag = item.tags.first().map(|tag| format!(":{tag}")).unwrap_or_default();
+        format!("{}{tag}@{}", item.repository_name, item.digest.get(..19).unwrap_or(&item.digest))
+    }),
+];
+
+#[derive(Debug, Args)]
+pub(super) struct Findings {
+    /// PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST. Without it and --project: all images, for administrators.
+    image: Option<String>,
+    /// Search the images of this project.
+    #[arg(long, value_name = "PROJECT", conflicts_with = "image")]
+    project: Option<String>,
+    /// Only this vulnerability, such as CVE-2023-2650.
+    #[arg(long, value_name = "ID", value_parser = term)]
+    cve: Option<String>,
+    /// Only this severity and worse: unknown, negligible, low, medium, high or critical.
+    #[arg(long, value_name = "SEVERITY", value_parser = severity)]
+    severity: Option<Severity>,
+    /// Only findings that a newer version fixes.
+    #[arg(long)]
+    fixable: bool,
+    /// Only packages whose name contains this text.
+    #[arg(long, value_name = "NAME", value_parser = term)]
+    package: Option<String>,
+    /// Maximum number of findings, the worst first.
+    #[arg(long, value_name = "NUMBER", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    limit: u32,
+}
+
+fn severity(word: &str) -> Result<Severity, &'static str> {
+    Severity::from_word(word).ok_or("not a severity")
+}
+
+/// A value that can stand in `q`.
+fn term(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.contains([',', '%']) {
+        Err("it must not be empty, or contain , or %")
+    } else {
+        Ok(text.into())
+    }
+}
+
+impl Findings {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let node = session.connection()?;
+        let (mut terms, mut project) = (Vec::new(), self.project.as_deref());
+        if let Some(name) = &self.image {
+            let (repository, digest, percent) = scanned(&node, name)?;
+            if percent < 100 {
+                session.terminal.warn(&format!("only {percent}% of the images in this index are scanned"));
+            }
+            terms = vec![format!("repository_name={repository}"), format!("digest={digest}")];
+            project = image(name)?.0.split('/').next();
+        }
+        let (search, summary) = match project.map(|name| format!("{API}/mesh/projects/{}/findings", segment(name))) {
+            Some(search) => (search.clone(), format!("{search}/summary")),
+            None => (format!("{API}/security/vul"), format!("{API}/security/summary")),
+        };
+        let summary: Received<SecuritySummary> = node.read(&format!("{summary}?q={}", segment(&terms.join(","))))?;
+        terms.extend(self.terms());
+        let (q, limit) = (segment(&terms.join(",")), self.limit as usize);
+        let mut items: Vec<Received<VulnerabilityItem>> = Vec::new();
+        for page in 1..=limit / PAGE + 1 {
+            items.extend(node.get::<Vec<_>>(&format!("{search}?q={q}&with_tag=true&page={page}&page_size={PAGE}"))?);
+            if items.len() < page * PAGE {
+                break;
+            }
+        }
+        if items.len() > limit {
+            items.truncate(limit);
+            session.terminal.warn(&format!("only the worst {limit} findings are shown: raise --limit"));
+        }
+        let (scanned, total, unlisted) = (summary.scanned_cnt, summary.total_artifact, summary.unlisted_cnt);
+        if scanned < total {
+            session
+                .terminal
+                .warn(&format!("{scanned} of {total} artifacts are scanned: nothing is known of the others"));
+        }
+        if unlisted > 0 {
+            session.terminal.warn(&format!("{unlisted} more findings were not searched: only full reports list them"));
+        }
+        if items.is_empty() { session.print("no findings", &items) } else { session.print_list(&COLUMNS, &items) }
+    }
+
+    fn terms(&self) -> impl Iterator<Item = String> {
+        let from = |least| Severity::ALL.into_iter().filter(move |one| *one >= least).map(Severity::as_str);
+        let terms = [
+            self.cve.as_ref().map(|id| format!("cve_id=\\{id}")),
+            self.package.as_ref().map(|name| format!("package=~{name}")),
+            self.severity.map(|least| format!("severity={{{}}}", from(least).collect::<Vec<_>>().join(" "))),
+            self.fixable.then(|| "status=fixed".to_owned()),
+        ];
+        terms.into_iter().flatten()
+    }
+}
+
+/// The repository and digest of an image, and how many percent of it are scanned. An empty list must not pass for clean.
+fn scanned(node: &Connection, name: &str) -> Result<(String, String, i64), Failure> {
+    let found: Received<Artifact> = node.read(&format!("{}?with_scan_overview=true", artifact(name)?))?;
+    let overview = found.scan_overview.iter().flat_map(|all| all.values()).next();
+    match overview {
+        Some(scan) if scan.summary.is_some() => {
+            Ok((found.repository_name.clone(), found.digest.clone(), scan.complete_percent))
+        }
+        Some(scan) => Err(Failure::new(
+            Code::Refused,
+            format!("{name} has no verdict: its scan is in the state {}", scan.scan_status),
+        )),
+        None => {
+            Err(Failure::new(Code::Refused, format!("{name} has not been scanned"))
+                .next(format!("portolan scan {name}")))
+        }
+    }
+}

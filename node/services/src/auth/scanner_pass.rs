@@ -1,0 +1,90 @@
+//! What a scanner outside the node shows to pull the image that it is to scan. State: the passes of the scans that run.
+//!
+//! A pass is good for pulls from one repository of one project, until its scan ends. For everything else its bearer is
+//! anonymous.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use protocol::RepositoryName;
+use protocol::record::ScopeId;
+use protocol::seam::Entropy;
+use sha2::{Digest as _, Sha256};
+
+use super::{ClientCredentials, ClientSecret};
+
+/// The name of a pass's bearer, in Basic credentials and in the audit log.
+pub(super) const BEARER: &str = "scanner$adapter";
+
+/// How the secret of a pass begins.
+const PREFIX: &str = "scan.";
+
+/// What a pass is good for.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Admission {
+    pub(super) secret: ClientSecret,
+    pub(super) project: ScopeId,
+    pub(super) repository: RepositoryName,
+}
+
+/// The passes that are good now, by the hash of their secret. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct ScannerPasses(Arc<Mutex<HashMap<[u8; 32], Arc<Admission>>>>);
+
+/// A pass. It ends when it is dropped.
+#[derive(Debug)]
+pub struct ScannerPass {
+    secret: ClientSecret,
+    passes: ScannerPasses,
+}
+
+fn hash(secret: &ClientSecret) -> [u8; 32] {
+    Sha256::digest(secret.reveal()).into()
+}
+
+impl ScannerPasses {
+    /// A new pass for a repository of the project with this scope.
+    pub(crate) fn issue(&self, entropy: &dyn Entropy, project: ScopeId, repository: &RepositoryName) -> ScannerPass {
+        let mut random = [0; 32];
+        entropy.fill(&mut random);
+        let secret = ClientSecret::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random)));
+        let admission = Admission { secret: secret.clone(), project, repository: repository.clone() };
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(hash(&secret), Arc::new(admission));
+        ScannerPass { secret, passes: self.clone() }
+    }
+
+    /// What these credentials are good for, if they are a pass.
+    pub(super) fn find(&self, credentials: &ClientCredentials) -> Option<Arc<Admission>> {
+        let secret = match credentials {
+            ClientCredentials::Bearer(secret) => secret,
+            ClientCredentials::Basic { name, password } if name == BEARER => password,
+            ClientCredentials::Basic { .. }
+            | ClientCredentials::None
+            | ClientCredentials::Session(_)
+            | ClientCredentials::LocalOperator
+            | ClientCredentials::Vouched(_) => return None,
+        };
+        let hash = secret.reveal().starts_with(PREFIX).then(|| hash(secret))?;
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&hash).cloned()
+    }
+}
+
+impl ScannerPass {
+    /// The pass as a token.
+    pub(crate) fn token(&self) -> &str {
+        self.secret.reveal()
+    }
+
+    /// The pass as name and password, encoded for `Authorization: Basic`.
+    pub(crate) fn login(&self) -> String {
+        STANDARD.encode(format!("{BEARER}:{}", self.token()))
+    }
+}
+
+impl Drop for ScannerPass {
+    fn drop(&mut self) {
+        self.passes.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&hash(&self.secret));
+    }
+}

@@ -1,0 +1,25 @@
+//! Single requests to a service that is no registry, over the same guarded connections. No state.
+
+use bytes::Bytes;
+use http::{Request, Response};
+
+use super::UpstreamClient;
+use super::error::UpstreamError;
+use super::place::RemoteUrl;
+use super::pool::{Question, Size};
+
+impl UpstreamClient {
+    /// Sends a request, whose URI is a path, and reads an answer of at most `most` bytes. No redirect is followed and no
+    /// login is added, so the request's headers reach this origin alone.
+    ///
+    /// # Errors
+    /// [`UpstreamError`]. Any status is an answer.
+    pub async fn exchange(&self, request: Request<Bytes>, most: u64) -> Result<Response<Bytes>, UpstreamError> {
+        let (head, body) = request.into_parts();
+        let place = RemoteUrl::new(self.0.terms.origin.clone(), head.uri.to_string());
+        let question = Question { method: head.method, headers: head.headers, body, size: Size::Small };
+        let answer = self.0.pool.ask(&place, &question).await?;
+        let head = answer.head.clone();
+        Ok(Response::from_parts(head, answer.whole(most).await?))
+    }
+}

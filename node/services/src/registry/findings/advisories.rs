@@ -1,0 +1,77 @@
+//! The descriptions and links of vulnerabilities, which verdicts do not hold. State: those that were last read from reports.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use scanners::{ReportedFinding, ScanReport};
+use wire::findings::VulnerabilityItem;
+
+use super::search::JudgedImage;
+use crate::registry::Registry;
+
+/// The most advisories that are kept, and the most bytes of a description and of a link.
+const MAX_KEPT: usize = 8192;
+const MAX_DESCRIPTION: usize = 1024;
+const MAX_LINK: usize = 256;
+/// The most links of an advisory.
+const MAX_LINKS: usize = 3;
+/// The most reports that are read for one answer, and the time after which no further one is.
+const MAX_REPORTS: usize = 8;
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Descriptions and links by project and id. A site of one project has no say in what another shows.
+#[derive(Debug, Default)]
+pub(super) struct Advisories(HashMap<(ScopeId, String), (String, Vec<String>)>);
+
+impl Advisories {
+    fn keep(&mut self, scope: ScopeId, finding: &ReportedFinding) {
+        let text = if finding.description.is_empty() { &finding.title } else { &finding.description };
+        let links = finding.links.iter().filter(|link| link.len() <= MAX_LINK).take(MAX_LINKS).cloned().collect();
+        self.0.insert((scope, finding.id.clone()), (text[..text.floor_char_boundary(MAX_DESCRIPTION)].into(), links));
+    }
+
+    /// Takes in a report: the wanted advisories in any case, and the others while there is room.
+    fn learn(&mut self, scope: ScopeId, report: &ScanReport, wanted: &HashSet<String>) {
+        if self.0.len() >= MAX_KEPT {
+            self.0.clear();
+        }
+        for finding in &report.findings {
+            if wanted.contains(&finding.id) || (self.0.len() < MAX_KEPT / 2 && finding.id.len() <= MAX_LINK) {
+                self.keep(scope, finding);
+            }
+        }
+    }
+}
+
+impl Registry {
+    /// Adds descriptions and links to findings, as far as their images' reports can be had in a short time.
+    pub(super) async fn describe_findings(&self, items: &mut [(&JudgedImage, VulnerabilityItem)]) {
+        let advisories = || self.findings.advisories.lock().unwrap_or_else(PoisonError::into_inner);
+        let wanted: HashSet<String> = items.iter().map(|(_, item)| item.cve_id.clone()).collect();
+        let (began, mut read) = (self.clock.monotonic(), HashSet::new());
+        for (image, item) in items {
+            let key = (image.project.scope, item.cve_id.clone());
+            let may_read = read.len() < MAX_REPORTS && self.clock.monotonic().saturating_sub(began) < PATIENCE;
+            let is_known = advisories().0.contains_key(&key);
+            if !is_known
+                && may_read
+                && read.insert(image.digest)
+                && let Some(report) = self.report_of(image).await
+            {
+                advisories().learn(key.0, &report, &wanted);
+            }
+            if let Some(known) = advisories().0.get(&key) {
+                (item.desc, item.links) = known.clone();
+            }
+        }
+    }
+
+    /// The full report of an image, if it can be had.
+    pub(super) async fn report_of(&self, image: &JudgedImage) -> Option<ScanReport> {
+        let scope = image.project.scope;
+        let verdicts = self.verdicts_of(scope, &image.repository, &image.digest).await.ok()?;
+        Box::pin(self.full_report(scope, &image.repository, &verdicts.first()?.verdict)).await
+    }
+}

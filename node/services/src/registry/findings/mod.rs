@@ -1,0 +1,57 @@
+//! What scans found, as people ask for it: for one artifact (`overview`, `reports`), and across images (`index`, `search`,
+//! `summary`, `export`). All of it is read from verdict records, so every site of a project gives the same answers.
+
+mod advisories;
+mod export;
+mod follow;
+mod index;
+mod overview;
+mod reports;
+mod search;
+mod summary;
+
+use std::collections::HashSet;
+use std::sync::Mutex;
+
+use protocol::{Digest, Reference, RepositoryName};
+
+use super::{InternalFault, Registry, ShelfError};
+
+pub use export::{EXPORT_FINDINGS, ExportError, READ_EXPORT};
+pub use overview::{ArtifactScans, OverviewParts};
+pub use search::{FindingKey, FindingQuery, FindingScope, ImageChoice, READ_FINDINGS, TextTest};
+pub use summary::SummaryParts;
+
+/// The most manifests below one index that are looked at.
+const MAX_BELOW: usize = 2048;
+
+/// The state of this module in one registry.
+#[derive(Debug, Default)]
+pub(super) struct FindingsState {
+    follower: tokio::sync::Mutex<follow::Follower>,
+    advisories: Mutex<advisories::Advisories>,
+    exports: Mutex<Vec<export::Export>>,
+}
+
+impl Registry {
+    /// The manifests that are no indexes among a manifest and all that it names. Nothing is fetched.
+    async fn leaves(&self, repository: &RepositoryName, top: &Digest) -> Result<Vec<Digest>, ShelfError> {
+        let (mut open, mut seen, mut leaves) = (vec![*top], HashSet::from([*top]), Vec::new());
+        while let Some(digest) = open.pop() {
+            let row = self.store.meta().artifact(repository, &Reference::Digest(digest)).await;
+            let children = match row.map_err(InternalFault::from)? {
+                Some(_) => self.parts_named(repository, &digest).await?.1,
+                None => {
+                    let cached = self.manifest_here(repository, &digest).await?;
+                    cached.iter().flat_map(|manifest| manifest.children()).map(|child| child.digest).collect()
+                }
+            };
+            if children.is_empty() {
+                leaves.push(digest);
+            }
+            open.extend(children.into_iter().rev().filter(|child| seen.len() < MAX_BELOW && seen.insert(*child)));
+            ground::workers::breathe().await;
+        }
+        Ok(leaves)
+    }
+}

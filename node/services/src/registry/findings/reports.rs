@@ -1,0 +1,125 @@
+//! The vulnerability report and the SBOM of one artifact. No state.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use protocol::{Digest, Manifest, Reference, RepositoryName};
+use scanners::{ReportedFinding, ScanReport, ScannerName};
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+
+use super::READ_FINDINGS;
+use super::overview::{merged_counts, scanner_of};
+use crate::policy::ProjectPermit;
+use crate::registry::inspect::MAX_DOCUMENT;
+use crate::registry::scanning::adapter::SBOM_TYPES;
+use crate::registry::shelf::proven;
+use crate::registry::{InternalFault, Registry, ShelfError};
+
+/// The most full reports that are read for an index. Its other images are shown from their verdicts.
+const MAX_REPORTS: usize = 16;
+/// The most findings of an answer.
+const MAX_FINDINGS: usize = 20_000;
+/// The artifact type of an SBOM that Harbor made.
+const HARBOR_SBOM: &str = "application/vnd.goharbor.harbor.sbom.v1";
+
+/// The digest and size of the document, if a manifest is an SBOM.
+fn sbom_layer(manifest: &Manifest) -> Option<(Digest, u64)> {
+    let [layer] = manifest.layers() else { return None };
+    let is_harbors = manifest.config().is_some_and(|config| config.media_type.as_str() == HARBOR_SBOM);
+    (is_harbors || SBOM_TYPES.contains(&layer.media_type.as_str())).then_some((layer.digest, layer.size))
+}
+
+impl Registry {
+    /// Harbor's report about an image, or about all images of an index; `None` if none has a verdict. Findings that only
+    /// a full report lists, which can't be had, are counted in `unlisted`.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`].
+    pub async fn vulnerability_report(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<Value>, ShelfError> {
+        proven(permit, READ_FINDINGS, name)?;
+        let (scope, artifact) = (permit.project().scope, self.look_up(name, reference).await?.digest);
+        let (images, _) = self.image_scans(scope, name, &artifact).await?;
+        let judged: Vec<_> =
+            images.iter().filter_map(|image| Some((image.digest, &*image.verdict.as_ref()?.verdict))).collect();
+        let Some((_, first)) = judged.first() else { return Ok(None) };
+        let wire::content::Scanner { name: scanner, vendor, version } = scanner_of(first);
+        let mut merged =
+            ScanReport { scanner: ScannerName { name: scanner, vendor, version }, ..ScanReport::default() };
+        let (mut places, mut found_in) = (HashMap::new(), Vec::<Vec<String>>::new());
+        for (at, (digest, verdict)) in judged.iter().enumerate() {
+            let full = if at < MAX_REPORTS { Box::pin(self.full_report(scope, name, verdict)).await } else { None };
+            let mut findings = match full {
+                Some(full) => {
+                    merged.scanner = full.scanner;
+                    full.findings
+                }
+                None => verdict.findings.iter().map(ReportedFinding::from).collect(),
+            };
+            merged.generated = merged.generated.max(verdict.scanned);
+            findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+            let digest = digest.to_string();
+            for finding in findings {
+                let key = (finding.id.clone(), finding.package.clone(), finding.version.clone());
+                match places.get(&key).and_then(|place: &usize| found_in.get_mut(*place)) {
+                    Some(images) if images.len() >= MAX_REPORTS || images.contains(&digest) => {}
+                    Some(images) => images.push(digest.clone()),
+                    None if merged.findings.len() < MAX_FINDINGS => {
+                        places.insert(key, merged.findings.len());
+                        merged.findings.push(finding);
+                        found_in.push(vec![digest.clone()]);
+                    }
+                    None => {}
+                }
+            }
+            ground::workers::breathe().await;
+        }
+        let mut report = merged.to_harbor(&artifact);
+        for (item, images) in report["vulnerabilities"].as_array_mut().into_iter().flatten().zip(found_in) {
+            item["artifact_digests"] = json!(images);
+        }
+        let counts = merged_counts(&judged.iter().map(|(_, verdict)| *verdict).collect::<Vec<_>>());
+        let unlisted = counts.values().map(|(all, _)| all).sum::<i64>() - wire::number(merged.findings.len() as u64);
+        if unlisted > 0 {
+            report["unlisted"] = json!(unlisted);
+        }
+        Ok(Some(report))
+    }
+
+    /// The document of an SBOM, named by its own manifest or by its image; `None` if there is none that can be shown.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`].
+    pub async fn sbom_document(
+        &self,
+        permit: &ProjectPermit,
+        name: &RepositoryName,
+        reference: &Reference,
+    ) -> Result<Option<Bytes>, ShelfError> {
+        let parsed =
+            |stored: storage::meta::StoredManifest| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok();
+        let stored = self.manifest_for_addition(permit, name, reference).await?;
+        let (named, recorded) = (stored.digest, self.recorded_name(name));
+        let mut layer = parsed(stored).as_ref().and_then(sbom_layer);
+        if layer.is_none() {
+            let (images, _) = self.image_scans(permit.project().scope, name, &named).await?;
+            let Some(image) = images.iter().find(|image| image.digest == named) else { return Ok(None) };
+            let Some((sbom, _)) = self.sbom_of(name, image).await? else { return Ok(None) };
+            let stored = self.pushed_manifest(&recorded, &Reference::Digest(sbom)).await?;
+            layer = stored.and_then(parsed).as_ref().and_then(sbom_layer);
+        }
+        let Some((digest, size)) = layer.filter(|(_, size)| *size <= MAX_DOCUMENT) else { return Ok(None) };
+        self.fetch.try_small_blob(&recorded, &digest, size).await;
+        let row = self.store.meta().blob(&recorded, &digest).await.map_err(InternalFault::from)?;
+        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, &digest).await.is_err() {
+            return Ok(None);
+        }
+        let bytes = self.store.read_whole(&digest, size, &self.scope).await.map_err(InternalFault::from)?;
+        Ok(bytes.filter(|bytes| serde_json::from_slice::<IgnoredAny>(bytes).is_ok()))
+    }
+}

@@ -1,0 +1,315 @@
+//! Searches the findings of many images. No state.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use ground::workers::breathe;
+use protocol::record::governed::Severity;
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
+use scanners::ScanReport;
+use storage::meta::CountedPage;
+use wire::findings::VulnerabilityItem;
+
+use super::follow::MAX_PARENTS;
+use super::index::{FindingIndex, FindingRow, ImagePlace, IndexedVerdict, TextId, Texts};
+use crate::directory::ProjectEntry;
+use crate::policy::{Permission, ProjectPermit, Resource, Sight, SystemPermit, Verb, VisibleRepositories};
+use crate::registry::artifacts::LIST_TAGS;
+use crate::registry::{InternalFault, Registry, ShelfError};
+
+/// To see what was found in the images of a repository. Harbor asks the same for the report of one image.
+pub const READ_FINDINGS: Permission = Permission::new(Resource::ArtifactAddition, Verb::Read);
+
+/// The most tags that are read of one manifest.
+const MAX_TAGS: usize = 100;
+
+/// Whether a text is wanted.
+pub type TextTest<'a> = Box<dyn Fn(&str) -> bool + Send + Sync + 'a>;
+
+/// The images whose findings a caller may see.
+#[derive(Clone, Debug)]
+pub struct FindingScope {
+    pub(super) projects: Vec<Arc<ProjectEntry>>,
+    pub(super) repositories: VisibleRepositories,
+    /// Those whose tags may be seen too.
+    tags: VisibleRepositories,
+}
+
+/// Which of those images are wanted.
+#[derive(Default)]
+pub struct ImageChoice<'a> {
+    /// The id of their project.
+    pub project: Option<u32>,
+    /// The full name of their repository.
+    pub repository: Option<TextTest<'a>>,
+    /// Tags or digests that all name them, or an index above them.
+    pub references: Vec<Reference>,
+}
+
+/// What findings can be sorted by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each is named as what it is")]
+pub enum FindingKey {
+    Severity,
+    Score,
+    Id,
+    Package,
+    Repository,
+    FirstSeen,
+}
+
+/// Which findings are wanted, and in what order.
+#[derive(Default)]
+pub struct FindingQuery<'a> {
+    /// Their images.
+    pub images: ImageChoice<'a>,
+    /// The id of the vulnerability.
+    pub id: Option<TextTest<'a>>,
+    /// The name of the package.
+    pub package: Option<TextTest<'a>>,
+    /// Their severities.
+    pub severities: Option<Vec<Severity>>,
+    /// The lowest and the highest score, in tenths.
+    pub score: Option<(u8, u8)>,
+    /// Whether they have a fix.
+    pub fixable: Option<bool>,
+    /// Keys, each with whether the greatest comes first. After these, the worst come first.
+    pub order: Vec<(FindingKey, bool)>,
+}
+
+/// A live image with a verdict.
+#[derive(Clone, Debug)]
+pub(super) struct JudgedImage {
+    pub(super) project: Arc<ProjectEntry>,
+    pub(super) repository: Arc<RepositoryName>,
+    pub(super) digest: Digest,
+    pub(super) place: ImagePlace,
+    pub(super) verdict: Arc<IndexedVerdict>,
+}
+
+/// A finding, with the position of its image and its own among all matches.
+#[derive(Clone, Copy)]
+pub(super) struct Match<'a> {
+    pub(super) image: u32,
+    position: u32,
+    pub(super) row: &'a FindingRow,
+}
+
+impl FindingScope {
+    /// Whether the caller may see no repository.
+    #[must_use]
+    pub const fn is_nothing(&self) -> bool {
+        self.repositories.is_nothing()
+    }
+}
+
+/// A test that is made once for each text.
+fn remembered<'a>(test: Option<&'a TextTest<'_>>, texts: &'a Texts) -> impl FnMut(TextId) -> bool + 'a {
+    let mut known = vec![None; if test.is_some() { texts.len() } else { 0 }];
+    move |id| match (test, known.get_mut(id.0 as usize)) {
+        (Some(test), Some(known)) => *known.get_or_insert_with(|| test(texts.get(id))),
+        (_, _) => true,
+    }
+}
+
+/// The findings of these images that a query wants, image by image.
+pub(super) fn matches<'a>(images: &'a [JudgedImage], texts: &Texts, query: &FindingQuery<'_>) -> Vec<Match<'a>> {
+    let (mut id, mut package) = (remembered(query.id.as_ref(), texts), remembered(query.package.as_ref(), texts));
+    let severities = Severity::ALL.map(|one| query.severities.as_ref().is_none_or(|wanted| wanted.contains(&one)));
+    let (lowest, highest) = query.score.unwrap_or((0, u8::MAX));
+    let mut found = Vec::new();
+    for (image, judged) in (0..).zip(images) {
+        for row in &judged.verdict.rows {
+            if severities[row.severity as usize]
+                && (lowest..=highest).contains(&row.score)
+                && query.fixable.is_none_or(|wanted| wanted == row.is_fixable)
+                && id(row.id)
+                && package(row.package)
+            {
+                found.push(Match { image, position: found.len() as u32, row });
+            }
+        }
+    }
+    found
+}
+
+/// A part of the matches in the query's order. Only that part is sorted.
+fn ordered<'m, 'a>(
+    found: &'m mut [Match<'a>],
+    (images, texts): (&[JudgedImage], &Texts),
+    order: &[(FindingKey, bool)],
+    (offset, limit): (usize, usize),
+) -> &'m [Match<'a>] {
+    let compare = |a: &Match<'_>, b: &Match<'_>| {
+        for (key, descending) in order {
+            let by_key = match key {
+                FindingKey::Severity => a.row.severity.cmp(&b.row.severity),
+                FindingKey::Score => a.row.score.cmp(&b.row.score),
+                FindingKey::Id => texts.get(a.row.id).cmp(texts.get(b.row.id)),
+                FindingKey::Package => texts.get(a.row.package).cmp(texts.get(b.row.package)),
+                FindingKey::Repository => images[a.image as usize].repository.cmp(&images[b.image as usize].repository),
+                FindingKey::FirstSeen => a.row.first_seen.cmp(&b.row.first_seen),
+            };
+            if by_key != Ordering::Equal {
+                return if *descending { by_key.reverse() } else { by_key };
+            }
+        }
+        (b.row.severity, b.row.score, a.position).cmp(&(a.row.severity, a.row.score, b.position))
+    };
+    let end = offset.saturating_add(limit).min(found.len());
+    if offset >= end {
+        return &[];
+    }
+    found.select_nth_unstable_by(end - 1, compare);
+    found[..end].select_nth_unstable_by(offset, compare);
+    found[offset..end].sort_unstable_by(compare);
+    &found[offset..end]
+}
+
+pub(super) fn item(image: &JudgedImage, row: &FindingRow, texts: &Texts) -> VulnerabilityItem {
+    VulnerabilityItem {
+        project_id: image.project.settings.id.into(),
+        repository_name: image.repository.to_string(),
+        digest: image.digest.to_string(),
+        cve_id: texts.get(row.id).into(),
+        severity: ScanReport::harbor_severity(Some(row.severity)).into(),
+        status: if row.is_fixable { "fixed" } else { "affected" }.into(),
+        cvss_v3_score: f64::from(row.score) / 10.0,
+        package: texts.get(row.package).into(),
+        version: texts.get(row.version).into(),
+        fixed_version: texts.get(row.fixed).into(),
+        first_seen: wire::time(Timestamp(u64::from(row.first_seen) * 1000)),
+        ..VulnerabilityItem::default()
+    }
+}
+
+impl Registry {
+    /// All images, for those with a permission for the security hub.
+    #[must_use]
+    pub fn all_findings(&self, permit: &SystemPermit) -> FindingScope {
+        let is_hub = permit.permission().resource == Resource::SecurityHub;
+        let repositories = if is_hub { VisibleRepositories::Everything } else { VisibleRepositories::Nothing };
+        let projects = self.directory.read(|book| book.projects().cloned().collect());
+        FindingScope { projects, tags: repositories.clone(), repositories }
+    }
+
+    /// The images of a project in whose repositories the caller has [`READ_FINDINGS`].
+    #[must_use]
+    pub fn project_findings(&self, permit: &ProjectPermit, sight: &Sight) -> FindingScope {
+        let [repositories, tags] = self.directory.read(|book| {
+            [READ_FINDINGS, LIST_TAGS].map(|permission| sight.repositories(book, permission, Some(permit.name())))
+        });
+        FindingScope { projects: vec![Arc::clone(permit.project())], repositories, tags }
+    }
+
+    /// All images of a project, for an export.
+    pub(super) fn exported_findings(permit: &ProjectPermit) -> FindingScope {
+        let all = VisibleRepositories::Everything;
+        FindingScope { projects: vec![Arc::clone(permit.project())], repositories: all.clone(), tags: all }
+    }
+
+    /// A part of the findings that a query wants: so many are skipped, and at most so many shown.
+    ///
+    /// # Errors
+    /// [`ShelfError`].
+    pub async fn findings(
+        &self,
+        scope: &FindingScope,
+        query: &FindingQuery<'_>,
+        part: (usize, usize),
+        with_tags: bool,
+    ) -> Result<CountedPage<VulnerabilityItem>, ShelfError> {
+        let index = self.finding_index().await.map_err(InternalFault::from)?;
+        let images = self.judged_images(&index, scope, &query.images).await?;
+        let mut found = matches(&images, &index.texts, query);
+        let total = found.len() as u64;
+        let shown = ordered(&mut found, (&images, &index.texts), &query.order, part).iter().map(|found| {
+            let image = &images[found.image as usize];
+            (image, item(image, found.row, &index.texts))
+        });
+        let mut shown: Vec<_> = shown.collect();
+        drop(index);
+        for (image, item) in &mut shown {
+            if with_tags && scope.tags.has(&image.repository) {
+                item.tags = self.tags_above(image).await?.iter().map(ToString::to_string).collect();
+            }
+        }
+        self.describe_findings(&mut shown).await;
+        Ok(CountedPage { items: shown.into_iter().map(|(_, item)| item).collect(), total })
+    }
+
+    /// The live images with a verdict that the caller may see and wants.
+    pub(super) async fn judged_images(
+        &self,
+        index: &FindingIndex,
+        scope: &FindingScope,
+        choice: &ImageChoice<'_>,
+    ) -> Result<Vec<JudgedImage>, ShelfError> {
+        let mut judged = Vec::new();
+        for project in scope.projects.iter().filter(|one| choice.project.is_none_or(|id| id == one.settings.id)) {
+            for (name, images) in index.projects.get(&project.scope).into_iter().flatten() {
+                // A site of one project could write any name into a key.
+                let is_seen = name.project_str() == project.name.as_str() && scope.repositories.has(name);
+                if !is_seen || choice.repository.as_ref().is_some_and(|test| !test(name.as_str())) {
+                    continue;
+                }
+                let Some(named) = self.named_images(name, scope, &choice.references).await? else { continue };
+                let (repository, proxied, cached) =
+                    (Arc::new(name.clone()), self.mirror.place(name), self.images(name));
+                let cached: std::collections::HashMap<_, _> =
+                    cached.iter().map(|one| (one.digest, one.is_listed)).collect();
+                for (digest, image) in images.iter().filter(|(digest, _)| named.iter().all(|all| all.contains(*digest)))
+                {
+                    let in_cache = || {
+                        let stands_alone = *cached.get(digest)?;
+                        Some(ImagePlace {
+                            parents: self.mirror.naming(proxied.as_ref()?, digest, MAX_PARENTS),
+                            stands_alone,
+                        })
+                    };
+                    if let Some(verdict) = image.verdict.clone()
+                        && let Some(place) = image.place.clone().or_else(in_cache)
+                    {
+                        let (project, repository) = (Arc::clone(project), Arc::clone(&repository));
+                        judged.push(JudgedImage { project, repository, digest: *digest, place, verdict });
+                    }
+                }
+                breathe().await;
+            }
+        }
+        Ok(judged)
+    }
+
+    /// For each reference, the images that it stands for in a repository; `None` if one of them names nothing.
+    async fn named_images(
+        &self,
+        name: &RepositoryName,
+        scope: &FindingScope,
+        references: &[Reference],
+    ) -> Result<Option<Vec<HashSet<Digest>>>, ShelfError> {
+        let mut named = Vec::new();
+        for reference in references {
+            if matches!(reference, Reference::Tag(_)) && !scope.tags.has(name) {
+                return Ok(None);
+            }
+            match self.look_up(name, reference).await {
+                Ok(view) => named.push(self.leaves(name, &view.digest).await?.into_iter().collect()),
+                Err(ShelfError::UnknownArtifact) => return Ok(None),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Some(named))
+    }
+
+    /// The tags of an image and of the indexes that name it.
+    pub(super) async fn tags_above(&self, image: &JudgedImage) -> Result<BTreeSet<Tag>, InternalFault> {
+        let (mut tags, cached) = (BTreeSet::new(), self.images(&image.repository));
+        for digest in image.place.parents.iter().chain([&image.digest]) {
+            let pushed = self.store.meta().tags_of(&image.repository, digest, MAX_TAGS).await?;
+            tags.extend(pushed.into_iter().map(|tag| tag.name));
+            tags.extend(cached.iter().filter(|one| one.digest == *digest).flat_map(|one| one.tags.iter().cloned()));
+        }
+        Ok(tags)
+    }
+}

@@ -1,0 +1,347 @@
+//! Scanners: the built-in Trivy, and services that speak Harbor's adapter API. Which is the default is a setting of the mesh.
+//!
+//! Only those with the system permission see where a scanner is and how the node logs in there. The secret is used only
+//! with the URL and the certificate check that it was given for.
+
+use std::collections::BTreeMap;
+
+use protocol::Timestamp;
+use protocol::record::governed::ScannerAdapter;
+use protocol::record::value::Value;
+use protocol::record::{RecordKey, RecordKind, ScopeId};
+use wire::scanners::{ScannerRegistration, ScannerRegistrationReq};
+
+use super::FieldInput::{Secret, Switch, Text};
+use super::operations::secret_of;
+use super::{
+    FieldSpec, GovernedResource, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, ListFilters,
+    SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid,
+};
+use crate::directory::{BUILT_IN_SCANNER, DirectoryDraft, DirectoryError, DirectorySnapshot, StoredItem, Wording};
+use crate::policy::Resource;
+use crate::registry::Registry;
+use crate::registry::scanning::adapter_client::{AdapterAddress, AdapterAuth};
+
+/// The name of the built-in scanner, as in Harbor.
+const BUILT_IN_NAME: &str = "Trivy";
+/// The setting of the mesh with the id of the default scanner.
+const DEFAULT: &str = "default_scanner";
+/// The most bytes of a secret.
+const MAX_SECRET: usize = 4096;
+
+/// Scanners.
+#[derive(Debug)]
+pub struct ScannerKind;
+
+/// What a request asks for.
+#[derive(Debug)]
+pub struct ScannerChange {
+    request: ScannerRegistrationReq,
+    /// Whether the scanner is new, at a site without a built-in one.
+    is_first_engine: bool,
+}
+
+impl From<ScannerRegistrationReq> for ScannerChange {
+    fn from(request: ScannerRegistrationReq) -> Self {
+        Self { request, is_first_engine: false }
+    }
+}
+
+impl ScannerChange {
+    /// The secret in the request. Harbor's clients send an empty one to keep the stored one.
+    pub(in crate::registry) fn secret(&self) -> Option<&str> {
+        let sent = self.request.access_credential.as_ref().map(wire::Hidden::reveal);
+        sent.filter(|secret| !secret.is_empty() && *secret != SECRET_MASK)
+    }
+}
+
+const FIELDS: &[FieldSpec] = &[
+    FieldSpec::new("url", Text("URL"), "URL of the adapter, without /api/v1. Changing it removes the secret")
+        .required(),
+    FieldSpec::new("description", Text("TEXT"), "Description"),
+    FieldSpec::new("auth", Text("TYPE"), "How the secret is sent: Basic, Bearer or APIKey; \"\" for no secret"),
+    FieldSpec::new(
+        "access_credential",
+        Secret,
+        "File with the secret (USER:PASSWORD for Basic), kept on this node only",
+    )
+    .flag("credential-file"),
+    FieldSpec::new("is_default", Switch, "Use it for projects that choose no scanner").flag("default"),
+    FieldSpec::new("site", Text("SITE"), "The one site that uses it; \"\" for every authority").flag("used-by"),
+    FieldSpec::new("skip_certVerify", Switch, "Do not verify the adapter's certificate").flag("insecure"),
+    FieldSpec::new(
+        "use_internal_addr",
+        Switch,
+        "Have it pull from the node's listener rather than from http.public_url",
+    )
+    .flag("internal-address"),
+    FieldSpec::new("disabled", Switch, "Do not use it"),
+];
+
+impl GovernedResource for ScannerKind {
+    const SPEC: &'static KindSpec = &KindSpec {
+        record: RecordKind::SCANNER,
+        noun: "scanner",
+        access: KindAccess::System(Resource::Scanner),
+        limit: 100,
+        routes: KindRoutes {
+            path: "/scanners/{registration_id}",
+            tag: "scanner",
+            filters: &[],
+            list: ("listScanners", "List scanners."),
+            create: Some(("createScanner", "Add a scanner that speaks Harbor's adapter API.")),
+            get: ("getScanner", "Show a scanner."),
+            update: ("updateScanner", "Change a scanner. Settings that are not given stay unchanged."),
+            delete: Some(("deleteScanner", "Delete a scanner. Its projects then use the default one.")),
+        },
+        commands: Some(KindCommands {
+            word: "scanner",
+            section: "scanners",
+            about: "Manage scanners: the built-in Trivy, and services that speak Harbor's adapter API",
+            columns: &[
+                ("NAME", "/name"),
+                ("URL", "/url"),
+                ("DEFAULT", "/is_default"),
+                ("DISABLED", "/disabled"),
+                ("USED BY", "/site"),
+                ("HEALTH", "/health"),
+                ("DESCRIPTION", "/description"),
+            ],
+            fields: FIELDS,
+            sends_whole: false,
+            presets: None,
+            ping: Some("Check that the node reaches a scanner and can use it"),
+        }),
+        example: r#"{"name": "example-scanner", "url": "https://scanner.example", "disabled": true,
+            "auth": "Bearer", "access_credential": "example-secret"}"#,
+    };
+    const SECRET: Option<SecretRules<Self>> = Some(SecretRules {
+        purpose: "scanner-credential",
+        created: |scanner| scanner.created,
+        bound_to: destination,
+        change: change_secret,
+    });
+    const WRITES_UNCHANGED: bool = false;
+    const ANSWERS_DELETE: bool = true;
+
+    type Item = ScannerAdapter;
+    type Create = ScannerRegistrationReq;
+    type Update = ScannerRegistrationReq;
+    type Change = ScannerChange;
+    type Answer = ScannerRegistration;
+
+    fn apply(change: &ScannerChange, scanner: &mut ScannerAdapter) -> Result<(), DirectoryError> {
+        merge(change, scanner)?;
+        Wording::name("a scanner's name", 128).check(&scanner.name)?;
+        Wording::text("a scanner's description", 1024).check(&scanner.description)?;
+        Wording::text("a scanner's site", 128).check(&scanner.site)?;
+        if Self::same_name(&scanner.name, BUILT_IN_NAME) {
+            return Err(invalid(format!("{BUILT_IN_NAME} is the name of the built-in scanner")));
+        }
+        Ok(())
+    }
+
+    fn in_use(_: &DirectorySnapshot, _: &ScannerAdapter) -> Option<String> {
+        None
+    }
+
+    async fn show(
+        registry: &Registry,
+        scanner: &ScannerAdapter,
+        _: Option<u32>,
+    ) -> Result<Self::Answer, DirectoryError> {
+        let has_secret = registry.scanner_secret(scanner).await?.is_some();
+        Ok(ScannerRegistration {
+            url: scanner.url.clone(),
+            auth: scanner.auth.clone(),
+            access_credential: if has_secret { SECRET_MASK.into() } else { String::new() },
+            skip_cert_verify: scanner.skip_certificate_check,
+            use_internal_addr: scanner.use_internal_address,
+            site: scanner.site.clone(),
+            ..registry.scanner_for_members(scanner).await.ok_or(DirectoryError::Absent("scanner"))?
+        })
+    }
+
+    fn property<'a>(scanner: &'a ScannerAdapter, key: &str) -> Option<ItemProperty<'a>> {
+        Some(match key {
+            "id" | "uuid" => ItemProperty::Number(scanner.id.into()),
+            "name" => ItemProperty::Text(&scanner.name),
+            "description" => ItemProperty::Text(&scanner.description),
+            "url" => ItemProperty::Text(&scanner.url),
+            "disabled" => ItemProperty::Flag(scanner.disabled),
+            "create_time" => ItemProperty::Time(scanner.created),
+            "update_time" => ItemProperty::Time(scanner.updated),
+            _ => return None,
+        })
+    }
+
+    fn same_name(one: &str, other: &str) -> bool {
+        one.eq_ignore_ascii_case(other)
+    }
+
+    fn built_in(id: u32) -> Option<&'static str> {
+        (id == BUILT_IN_SCANNER).then_some(BUILT_IN_NAME)
+    }
+
+    async fn select(
+        registry: &Registry,
+        scanners: &mut Vec<ScannerAdapter>,
+        _: &ListFilters<'_>,
+    ) -> Result<(), DirectoryError> {
+        let is_installed = registry.built_in_scanner().await.is_some();
+        scanners.retain(|scanner| is_installed || scanner.id != BUILT_IN_SCANNER);
+        Ok(())
+    }
+
+    async fn before_save(registry: &Registry, old: Option<&ScannerAdapter>, change: &mut ScannerChange) {
+        change.is_first_engine = old.is_none() && registry.built_in_scanner().await.is_none();
+    }
+
+    fn with_save(
+        draft: &mut DirectoryDraft<'_>,
+        change: &ScannerChange,
+        scanner: &ScannerAdapter,
+    ) -> Result<bool, DirectoryError> {
+        let book = draft.book;
+        // As in Harbor, the first scanner becomes the default, unless a site scans with its own already.
+        let some_site_scans = || book.projects().any(|one| book.security().scan_epochs(&one.scope).next().is_some());
+        let is_only =
+            change.is_first_engine && !scanner.disabled && chosen_default(book).is_none() && !some_site_scans();
+        match change.request.is_default.or(is_only.then_some(true)) {
+            Some(is_default) => Self::set_default(draft, scanner.id, is_default),
+            None => Ok(false),
+        }
+    }
+
+    fn after_change(registry: &Registry, id: u32) {
+        registry.forget_contact(id);
+    }
+}
+
+impl ScannerKind {
+    /// The scanner of projects that choose none.
+    pub(in crate::registry) fn default_in(book: &DirectorySnapshot) -> ScannerAdapter {
+        chosen_default(book).unwrap_or_else(built_in)
+    }
+
+    /// Makes a scanner the default, or the built-in one in its place. Returns whether that is a change.
+    pub(in crate::registry) fn set_default(
+        draft: &mut DirectoryDraft<'_>,
+        id: u32,
+        is_default: bool,
+    ) -> Result<bool, DirectoryError> {
+        if (Self::default_in(draft.book).id == id) == is_default {
+            return Ok(false);
+        }
+        let id = if is_default { id } else { BUILT_IN_SCANNER };
+        draft.configure(&BTreeMap::from([(DEFAULT.to_owned(), id.to_string())]))?;
+        Ok(true)
+    }
+
+    /// A scanner with the changes of a request, and the secret to try it with.
+    pub(in crate::registry) async fn trial(
+        registry: &Registry,
+        old: Option<&ScannerAdapter>,
+        change: &ScannerChange,
+    ) -> Result<(ScannerAdapter, Option<Vec<u8>>), DirectoryError> {
+        let mut trial = old.cloned().unwrap_or_default();
+        merge(change, &mut trial)?;
+        let secret = match (change.secret(), old) {
+            (Some(secret), _) => Some(checked(secret, &trial)?),
+            (None, Some(old)) if destination(old) == destination(&trial) => registry.scanner_secret(old).await?,
+            (None, _) => None,
+        };
+        Ok((trial, secret))
+    }
+}
+
+impl Registry {
+    /// This node's secret for a scanner.
+    pub(in crate::registry) async fn scanner_secret(
+        &self,
+        scanner: &ScannerAdapter,
+    ) -> Result<Option<Vec<u8>>, DirectoryError> {
+        Ok(secret_of::<ScannerKind>(&self.store, scanner).await?)
+    }
+}
+
+fn chosen_default(book: &DirectorySnapshot) -> Option<ScannerAdapter> {
+    ScannerAdapter::get(book, None, u32::try_from(book.configured_number(DEFAULT)?).ok()?)
+}
+
+fn built_in() -> ScannerAdapter {
+    let description = "The Trivy that is installed at this site".into();
+    ScannerAdapter { id: BUILT_IN_SCANNER, name: BUILT_IN_NAME.into(), description, ..ScannerAdapter::default() }
+}
+
+/// Who can read the secret.
+fn destination(scanner: &ScannerAdapter) -> String {
+    format!("send to {}{}", scanner.url, if scanner.skip_certificate_check { " unverified" } else { "" })
+}
+
+fn merge(ScannerChange { request, .. }: &ScannerChange, scanner: &mut ScannerAdapter) -> Result<(), DirectoryError> {
+    assign(&mut scanner.name, &request.name);
+    assign(&mut scanner.description, &request.description);
+    assign(&mut scanner.skip_certificate_check, &request.skip_cert_verify);
+    assign(&mut scanner.use_internal_address, &request.use_internal_addr);
+    assign(&mut scanner.disabled, &request.disabled);
+    assign(&mut scanner.site, &request.site);
+    assign(&mut scanner.auth, &request.auth);
+    scanner.url = AdapterAddress::parse(request.url.as_ref().unwrap_or(&scanner.url)).map_err(invalid)?.to_string();
+    AdapterAuth::parse(&scanner.auth).map(drop).map_err(invalid)
+}
+
+fn checked(secret: &str, scanner: &ScannerAdapter) -> Result<Vec<u8>, DirectoryError> {
+    if scanner.auth.is_empty() {
+        return Err(invalid("access_credential needs auth: Basic, Bearer or APIKey"));
+    }
+    Wording::name("access_credential", MAX_SECRET).check(secret).map(|()| secret.into())
+}
+
+fn change_secret(context: SecretContext<'_, ScannerKind>) -> Result<SecretChange, DirectoryError> {
+    match context.change.secret() {
+        Some(secret) => checked(secret, context.new).map(SecretChange::Set),
+        None if context.stored.is_some() && context.new.auth.is_empty() => Ok(SecretChange::Remove),
+        None => Ok(SecretChange::Keep),
+    }
+}
+
+impl StoredItem for ScannerAdapter {
+    const KIND: RecordKind = RecordKind::SCANNER;
+
+    fn id(&self) -> u32 {
+        self.id
+    }
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn all(book: &DirectorySnapshot, _: Option<ScopeId>) -> Vec<Self> {
+        let added = book.items().ids(Self::KIND, None).filter(|id| *id > BUILT_IN_SCANNER);
+        std::iter::once(built_in()).chain(added.filter_map(|id| Self::get(book, None, id))).collect()
+    }
+
+    fn get(book: &DirectorySnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
+        if id == BUILT_IN_SCANNER {
+            return Some(built_in());
+        }
+        let Value::ScannerAdapter(scanner) = book.items().get(Self::KIND, None, id)? else { return None };
+        (scanner.id == id).then(|| scanner.clone())
+    }
+
+    fn stamp(&mut self, new_id: Option<u32>, now: Timestamp) {
+        if let Some(id) = new_id {
+            (self.id, self.created) = (id, now);
+        }
+        self.updated = now;
+    }
+
+    fn record(&self) -> (RecordKey, Value) {
+        (RecordKey::named(&self.id.to_string()), Value::ScannerAdapter(self.clone()))
+    }
+
+    fn audited(&self) -> serde_json::Value {
+        serde_json::json!(self)
+    }
+}

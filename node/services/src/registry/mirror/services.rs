@@ -1,0 +1,29 @@
+//! Clients for services beside the node, such as scanners. No state.
+
+use super::Mirror;
+use crate::proxy::{AddressBlock, RemoteOrigin, UpstreamClient, UpstreamError, UpstreamTerms};
+
+impl Mirror {
+    /// The client of a service that an administrator named. It may be in a private network, and is then reached without
+    /// the outbound proxy. Link-local and metadata addresses stay closed.
+    ///
+    /// # Errors
+    /// [`UpstreamError::Terms`].
+    pub(in crate::registry) async fn service_client(
+        &self,
+        origin: RemoteOrigin,
+        insecure: bool,
+    ) -> Result<UpstreamClient, UpstreamError> {
+        let mut terms = UpstreamTerms::new(origin);
+        terms.open.extend(AddressBlock::PRIVATE);
+        terms.trust.insecure = insecure;
+        if let Some(proxy) = &self.0.parts.own.through {
+            let is_private = match terms.origin.host().parse() {
+                Ok(address) => AddressBlock::PRIVATE.iter().any(|block| block.contains(address)),
+                Err(_) => self.is_private_name(terms.origin.host()).await,
+            };
+            terms.through = (!is_private).then(|| proxy.clone());
+        }
+        UpstreamClient::new(terms, self.0.seams())
+    }
+}

@@ -1,0 +1,227 @@
+//! Which scanner a project uses, and what may be asked about scanners beyond their records. No state.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::record::governed::ScannerAdapter;
+use wire::content::Scanner;
+use wire::scanners::{ScannerAdapterMetadata, ScannerCapability, ScannerRegistration, ScannerRegistrationReq};
+
+use super::adapter::{DATABASE_TIME, REPORT_TYPES};
+use crate::directory::{
+    BUILT_IN_SCANNER, DirectoryDraft, DirectoryError, DirectorySnapshot, ProjectChange, ProjectEntry, StoredItem as _,
+};
+use crate::policy::{ProjectPermit, SystemPermit};
+use crate::registry::Registry;
+use crate::registry::governed::ScannerKind;
+use crate::registry::projects::still;
+
+/// The key of a project's metadata with the id of its scanner. It is no setting: it has a permission of its own.
+const CHOICE: &str = "scanner_id";
+
+/// Members' requests make the node ask an adapter at most so often, and wait for it at most so long.
+const CONTACT_AGE: Duration = Duration::from_secs(60);
+const CONTACT_WAIT: Duration = Duration::from_secs(3);
+
+/// Why a scanner told nothing about itself.
+#[derive(Debug, thiserror::Error)]
+pub enum ScannerError {
+    /// It is not contacted.
+    #[error("this scanner is disabled")]
+    Disabled,
+    /// It did not answer as it should.
+    #[error("the scanner can't be used: {0}")]
+    Unusable(String),
+    /// There is no such scanner, or the request is invalid.
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+}
+
+fn chosen(book: &DirectorySnapshot, project: &ProjectEntry) -> ScannerAdapter {
+    let id = project.settings.metadata.get(CHOICE).and_then(|id| id.parse().ok());
+    id.and_then(|id| ScannerAdapter::get(book, None, id)).unwrap_or_else(|| ScannerKind::default_in(book))
+}
+
+fn existing(book: &DirectorySnapshot, id: u32) -> Result<ScannerAdapter, DirectoryError> {
+    ScannerAdapter::get(book, None, id).ok_or(DirectoryError::Absent("scanner"))
+}
+
+/// As [`existing`], for a scanner that is to be used from now on.
+fn usable(book: &DirectorySnapshot, id: u32) -> Result<(), DirectoryError> {
+    if existing(book, id)?.disabled { Err(DirectoryError::Invalid("this scanner is disabled".into())) } else { Ok(()) }
+}
+
+impl Registry {
+    /// The adapter with which this site scans a project. `None`: its scanner is the built-in one, is disabled, or is for
+    /// other sites.
+    #[must_use]
+    pub fn adapter_for(&self, project: &ProjectEntry) -> Option<ScannerAdapter> {
+        Some(self.directory.read(|book| chosen(book, project))).filter(|scanner| self.uses_adapter(scanner))
+    }
+
+    fn uses_adapter(&self, scanner: &ScannerAdapter) -> bool {
+        let is_for_here =
+            || if scanner.site.is_empty() { self.mesh.administers() } else { scanner.site == self.mesh.name() };
+        scanner.id != BUILT_IN_SCANNER && !scanner.disabled && is_for_here()
+    }
+
+    /// The scanner of a project; `None` if that is the built-in one and this site has none.
+    pub async fn project_scanner(&self, permit: &ProjectPermit) -> Option<ScannerRegistration> {
+        let scanner = self.directory.read(|book| chosen(book, permit.project()));
+        let last = self.last_contact(&scanner);
+        let is_recent = last.as_ref().is_some_and(|last| self.clock.monotonic().saturating_sub(last.at) < CONTACT_AGE);
+        if self.uses_adapter(&scanner) && !is_recent {
+            // Noted first, so that other requests do not ask as well.
+            self.note_contact(&scanner, last.and_then(|last| last.metadata).as_deref());
+            tokio::select! {
+                _ = Box::pin(self.contact(&scanner)) => {}
+                () = self.clock.sleep(CONTACT_WAIT) => self.note_contact(&scanner, None),
+            }
+        }
+        self.scanner_for_members(&scanner).await
+    }
+
+    /// The scanners that a project can choose from.
+    pub async fn scanner_candidates(&self, _: &ProjectPermit) -> Vec<ScannerRegistration> {
+        let mut shown = Vec::new();
+        for scanner in self.directory.read(|book| ScannerAdapter::all(book, None)) {
+            shown.extend(self.scanner_for_members(&scanner).await);
+        }
+        shown
+    }
+
+    /// A scanner without its address and login; `None` for the built-in one if this site has none.
+    pub(in crate::registry) async fn scanner_for_members(
+        &self,
+        scanner: &ScannerAdapter,
+    ) -> Option<ScannerRegistration> {
+        let built_in = scanner.id == BUILT_IN_SCANNER;
+        let known = if built_in {
+            Some(Some(Arc::new(self.built_in_metadata().await?)))
+        } else {
+            self.last_contact(scanner).map(|contact| contact.metadata)
+        };
+        let metadata = known.as_ref().and_then(Option::as_deref);
+        let supports = |metadata: &ScannerAdapterMetadata| {
+            let has = |kind| (format!("support_{kind}"), metadata.capabilities.iter().any(|one| one.kind == kind));
+            BTreeMap::from(["vulnerability", "sbom"].map(has))
+        };
+        let time = |at| if built_in { wire::Time::NEVER } else { wire::time(at) };
+        Some(ScannerRegistration {
+            id: scanner.id.into(),
+            uuid: scanner.id.to_string(),
+            name: scanner.name.clone(),
+            description: scanner.description.clone(),
+            disabled: scanner.disabled,
+            is_default: self.directory.read(ScannerKind::default_in).id == scanner.id,
+            built_in,
+            create_time: time(scanner.created),
+            update_time: time(scanner.updated),
+            adapter: metadata.map(|it| it.scanner.name.clone()),
+            vendor: metadata.map(|it| it.scanner.vendor.clone()),
+            version: metadata.map(|it| it.scanner.version.clone()),
+            health: known.as_ref().map(|known| if known.is_some() { "healthy" } else { "unhealthy" }.to_owned()),
+            capabilities: metadata.map(supports),
+            ..ScannerRegistration::default()
+        })
+    }
+
+    async fn built_in_metadata(&self) -> Option<ScannerAdapterMetadata> {
+        let installed = self.built_in_scanner().await?;
+        let images =
+            ["application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json"];
+        let capability = |(kind, produces): (&str, &str)| ScannerCapability {
+            kind: kind.into(),
+            consumes_mime_types: images.map(String::from).into(),
+            produces_mime_types: vec![produces.into()],
+        };
+        let scanners::ScannerName { name, vendor, version } = installed.scanner;
+        let capabilities = [("vulnerability", REPORT_TYPES[0]), ("sbom", super::adapter::SBOM_TYPES[0])];
+        Some(ScannerAdapterMetadata {
+            scanner: Scanner { name, vendor, version },
+            capabilities: capabilities.map(capability).into(),
+            properties: installed
+                .database
+                .map(|at| (DATABASE_TIME.into(), scanners::write_time(at)))
+                .into_iter()
+                .collect(),
+        })
+    }
+
+    /// Asks a scanner what it can do.
+    ///
+    /// # Errors
+    /// [`ScannerError`].
+    pub async fn scanner_metadata(&self, _: &SystemPermit, id: u32) -> Result<ScannerAdapterMetadata, ScannerError> {
+        let scanner = self.directory.read(|book| existing(book, id))?;
+        if id == BUILT_IN_SCANNER {
+            return Ok(self.built_in_metadata().await.ok_or(DirectoryError::Absent("scanner"))?);
+        }
+        if scanner.disabled {
+            return Err(ScannerError::Disabled);
+        }
+        let (_, abilities) = self.contact(&scanner).await.map_err(|error| ScannerError::Unusable(error.to_string()))?;
+        Ok(abilities.metadata)
+    }
+
+    /// Checks that a scanner answers this node: a stored one with trial changes, or one that the request describes.
+    ///
+    /// # Errors
+    /// [`ScannerError`].
+    pub async fn ping_scanner(
+        &self,
+        permit: &SystemPermit,
+        request: ScannerRegistrationReq,
+    ) -> Result<(), ScannerError> {
+        let id = request.id.map(|id| u32::try_from(id).unwrap_or_default());
+        if id == Some(BUILT_IN_SCANNER) {
+            return self.scanner_metadata(permit, BUILT_IN_SCANNER).await.map(drop);
+        }
+        let old = id.map(|id| self.directory.read(|book| existing(book, id))).transpose()?;
+        let change = request.into();
+        let (trial, secret) = ScannerKind::trial(self, old.as_ref(), &change).await?;
+        let outcome = self.greet_adapter(&trial, secret).await;
+        if old.as_ref() == Some(&trial) && change.secret().is_none() {
+            self.note_contact(&trial, outcome.as_ref().ok().map(|(_, abilities)| &abilities.metadata));
+        }
+        outcome.map(drop).map_err(|error| ScannerError::Unusable(error.to_string()))
+    }
+
+    /// Makes a scanner the default, or the built-in one in its place.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn set_default_scanner(
+        &self,
+        permit: &SystemPermit,
+        (id, is_default): (u32, bool),
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
+        let decide = |draft: &mut DirectoryDraft<'_>| {
+            if is_default { usable(draft.book, id) } else { existing(draft.book, id).map(drop) }?;
+            ScannerKind::set_default(draft, id, is_default).map(drop)
+        };
+        self.directory.change(&self.act(permit.actor(), request), decide).await
+    }
+
+    /// Gives a project a scanner of its own, or the default one again.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn choose_scanner(
+        &self,
+        permit: &ProjectPermit,
+        id: Option<u32>,
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
+        let mut change = ProjectChange::default();
+        change.metadata.push((CHOICE.to_owned(), id.map(|id| id.to_string())));
+        let decide = |draft: &mut DirectoryDraft<'_>| {
+            still(draft.book, permit)?;
+            id.map_or(Ok(()), |id| usable(draft.book, id))?;
+            draft.change_project(permit.name(), &change)
+        };
+        self.directory.change(&self.act(permit.actor(), request), decide).await
+    }
+}

@@ -1,0 +1,94 @@
+//! Findings across images: Harbor's security hub, the same for one project, exports, and the system's allowlist. No state.
+
+mod allowlist;
+mod export;
+mod query;
+
+use wire::findings::{
+    ScanDataExportExecution, ScanDataExportExecutionList, ScanDataExportJob, ScanDataExportRequest, SecuritySummary,
+    VulnerabilityItem,
+};
+use wire::project::CveAllowlist;
+
+use super::ask::Ask;
+use super::content::flag;
+use super::error;
+use super::paged::Paged;
+use super::q::Filter;
+use super::route::Need::{Handler, LoggedIn};
+use super::route::{NO_PROJECT, Names, Param, Route, get, of, on_system, post, put, routes};
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::policy::Verb::{List, Read, Update};
+use crate::policy::{Permission, Resource};
+use crate::registry::findings::{FindingScope, READ_FINDINGS, SummaryParts};
+
+const SUMMARY: [Param; 3] =
+    [Param::flag("with_dangerous_cve"), Param::flag("with_dangerous_artifact"), Param::text("q", Names::Nothing)];
+const SEARCH: [Param; 2] = [Param::flag("with_tag"), Param::flag("tune_count")];
+
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "getSecuritySummary" => Box::pin(summary(ask, everything(ask)?)).await,
+        get("/security/summary", "securityhub", on_system(Resource::SecurityHub, Read), "The findings of all images, counted. `q` takes `project_id`, `repository_name`, `digest` and `tag`.")
+            .with(&SUMMARY).gives(of::<SecuritySummary>).surveys();
+    "ListVulnerabilities" => Box::pin(search(ask, everything(ask)?)).await,
+        get("/security/vul", "securityhub", on_system(Resource::SecurityHub, List), "Searches the findings of all images, the worst first. `q` takes `cve_id`, `severity`, `status`, `cvss_score_v3`, `package`, `project_id`, `repository_name`, `digest` and `tag`.")
+            .lists(of::<VulnerabilityItem>).with(&SEARCH);
+    "getProjectSecuritySummary" => Box::pin(summary(ask, of_project(ask)?)).await,
+        get("/mesh/projects/{project_name_or_id}/findings/summary", "mesh", Handler, "As `/security/summary`, for the repositories of a project in which the caller has `artifact-addition:read`.")
+            .with(&SUMMARY).gives(of::<SecuritySummary>).surveys();
+    "listProjectFindings" => Box::pin(search(ask, of_project(ask)?)).await,
+        get("/mesh/projects/{project_name_or_id}/findings", "mesh", Handler, "As `/security/vul`, for the repositories of a project in which the caller has `artifact-addition:read`.")
+            .lists(of::<VulnerabilityItem>).with(&SEARCH);
+    "exportScanData" => export::create(ask).await,
+        post("/export/cve", "scan data export", Handler, "Prepares an export of one project's findings. Needs `export-cve:create` there.")
+            .takes(of::<ScanDataExportRequest>, &["projects/*"]).gives(of::<ScanDataExportJob>).of_named();
+    "getScanDataExportExecutionList" => export::list(ask),
+        get("/export/cve/executions", "scan data export", LoggedIn, "The caller's exports at this site.")
+            .gives(of::<ScanDataExportExecutionList>);
+    "getScanDataExportExecution" => export::get(ask),
+        get("/export/cve/execution/{execution_id}", "scan data export", LoggedIn, "One of the caller's exports.")
+            .gives(of::<ScanDataExportExecution>);
+    "downloadScanData" => Box::pin(export::download(ask)).await,
+        get("/export/cve/download/{execution_id}", "scan data export", LoggedIn, "One of the caller's exports as CSV.")
+            .file().surveys();
+    "getSystemCVEAllowlist" => allowlist::get(ask),
+        get("/system/CVEAllowlist", "SystemCVEAllowlist", LoggedIn, "The vulnerabilities that `prevent_vul` ignores in projects without a list of their own.")
+            .gives(of::<CveAllowlist>);
+    "putSystemCVEAllowlist" => allowlist::set(ask).await,
+        put("/system/CVEAllowlist", "SystemCVEAllowlist", on_system(Resource::Configuration, Update), "Replaces the system's list of ignored vulnerabilities.")
+            .takes(of::<CveAllowlist>, NO_PROJECT);
+};
+
+fn everything(ask: &Ask<'_>) -> Result<FindingScope, Error> {
+    Ok(ask.call.registry().all_findings(ask.system()?))
+}
+
+fn of_project(ask: &Ask<'_>) -> Result<FindingScope, Error> {
+    const SEE_PROJECT: Permission = Permission::new(Resource::Project, Read);
+    let key = ask.matched.project(ask.call.headers())?.ok_or_else(|| error::not_found("project"))?;
+    let permit = ask.permit_project(SEE_PROJECT, &key).or_else(|_| ask.permit_project(READ_FINDINGS, &key))?;
+    let scope = ask.call.registry().project_findings(&permit, &ask.sight());
+    if scope.is_nothing() {
+        ask.permit_project(READ_FINDINGS, &key)?;
+    }
+    Ok(scope)
+}
+
+async fn summary(ask: &Ask<'_>, scope: FindingScope) -> Result<Response, Error> {
+    let filter = Filter::parse(ask.call.query()?.one("q")?.unwrap_or_default())?;
+    let parts = SummaryParts {
+        cves: flag(ask, "with_dangerous_cve", false)?,
+        artifacts: flag(ask, "with_dangerous_artifact", false)?,
+    };
+    Ask::json(&ask.call.registry().security_summary(&scope, &query::images(&filter)?, parts).await?)
+}
+
+async fn search(ask: &Ask<'_>, scope: FindingScope) -> Result<Response, Error> {
+    let (list, with_tags) = (ask.list()?, flag(ask, "with_tag", false)?);
+    // The count is exact in any case.
+    flag(ask, "tune_count", false)?;
+    let part = [list.page.before(), list.page.size].map(|count| usize::try_from(count).unwrap_or(usize::MAX));
+    let found = ask.call.registry().findings(&scope, &query::findings(&list)?, part.into(), with_tags).await?;
+    Paged { items: found.items, total: found.total, page: list.page }.respond(&ask.call.head.uri)
+}
