@@ -15,6 +15,9 @@
 //	HARBOR_INDEX_TAG    a tag of an index over that image and a second, untagged one
 //	HARBOR_INDEX        the digest of that index
 //	HARBOR_ACCESSORY    the digest of a manifest whose subject is the image
+//
+// With HARBOR_ADAPTER and HARBOR_ADAPTER_TOKEN, the URL of a scanner adapter and its secret, it takes the steps about scans
+// instead of the others.
 package main
 
 import (
@@ -59,25 +62,34 @@ func main() {
 	}
 	walk.name, walk.password = given["HARBOR_USER"], given["HARBOR_PASSWORD"]
 
-	walk.system()
-	walk.projects()
-	walk.metadata()
-	walk.users()
-	walk.groups()
-	walk.members()
-	walk.repositories(there)
-	walk.artifacts(there)
-	walk.tags(there)
-	walk.labels(there)
-	walk.robots(there)
-	walk.quotas()
-	walk.configuration()
-	walk.audit(there)
-	walk.purge()
-	walk.deletions(there)
+	if adapter := os.Getenv("HARBOR_ADAPTER"); adapter != "" {
+		walk.scans(there, adapter, os.Getenv("HARBOR_ADAPTER_TOKEN"))
+	} else {
+		walk.administration(there)
+	}
 
 	fmt.Printf("%d passed, %d failed\n", walk.passed, walk.failed)
 	if walk.failed > 0 {
 		os.Exit(1)
 	}
+}
+
+// administration takes the steps that need no scanner.
+func (w *walk) administration(there pushed) {
+	w.system()
+	w.projects()
+	w.metadata()
+	w.users()
+	w.groups()
+	w.members()
+	w.repositories(there)
+	w.artifacts(there)
+	w.tags(there)
+	w.labels(there)
+	w.robots(there)
+	w.quotas()
+	w.configuration()
+	w.audit(there)
+	w.purge()
+	w.deletions(there)
 }

@@ -2,6 +2,7 @@
 
 use tests::{node::TestNode, process, tools};
 
+use super::adapter::{Adapter, SECRET};
 use super::{judge, pushed};
 
 const PROGRAM: &str = "harbor-goclient";
@@ -15,4 +16,16 @@ fn harbor_client_in_go_finds_every_route_as_it_is_used_to() {
     let environment = pushed(&node);
     let finished = process::run(&tools::require(PROGRAM), &[], &environment, None);
     judge(&finished, &node, 90);
+}
+
+#[test]
+fn harbor_client_in_go_scans_with_an_adapter_and_reads_the_findings() {
+    if !tools::present(&[PROGRAM]) {
+        return;
+    }
+    let (node, adapter) = (super::scanners::node(), Adapter::start());
+    let mut environment = pushed(&node);
+    environment.extend([("HARBOR_ADAPTER".into(), adapter.url()), ("HARBOR_ADAPTER_TOKEN".into(), SECRET.into())]);
+    let finished = process::run(&tools::require(PROGRAM), &[], &environment, None);
+    judge(&finished, &node, 13);
 }

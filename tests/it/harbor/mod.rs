@@ -2,12 +2,14 @@
 //! models, and a conformance run against Harbor's description. Each test has a node of its own; this module pushes
 //! what the programs find there. Beside them are stories that send what other software written for Harbor sends.
 
+mod adapter;
 mod content;
 mod goclient;
 mod kit;
 mod python;
 mod replication;
 mod requests;
+mod scanners;
 mod schema;
 
 use std::path::PathBuf;

@@ -10,6 +10,7 @@ mod connections;
 mod console;
 mod content;
 mod detours;
+mod findings;
 mod garbage;
 mod gates;
 mod governed;

@@ -1,0 +1,176 @@
+//! A scanner adapter on the loopback. It pulls each image with the credential that it is given, as a real one does, and
+//! finds one vulnerability in it.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread::{self, JoinHandle};
+
+use serde_json::{Value, json};
+use tests::{image::digest_of, push, web::Web};
+
+/// What the adapter wants in `Authorization: Bearer`.
+pub(super) const SECRET: &str = "secret-of-the-adapter";
+pub(super) const REPORT: &str = "application/vnd.security.vulnerability.report; version=1.1";
+pub(super) const OLD_REPORT: &str = "application/vnd.scanner.adapter.vuln.report.harbor+json; version=1.0";
+const SBOM_REPORT: &str = "application/vnd.security.sbom.report+json; version=1.0";
+
+/// A status, more headers, and a body.
+pub(super) type Reply = (u16, String, String);
+
+/// How the adapter behaves, and what it has seen.
+#[derive(Default)]
+pub(super) struct Conduct {
+    /// It speaks version 1.0: no SBOMs, the older report, and the pass as a token.
+    pub(super) is_old: bool,
+    /// It says that no report is ready.
+    pub(super) is_slow: bool,
+    /// Its answer to every request for a report.
+    pub(super) reply: Option<Reply>,
+    /// The bodies of the scans that it accepted.
+    pub(super) scans: Vec<Value>,
+    /// The target of each request.
+    pub(super) asked: Vec<String>,
+    is_stopped: bool,
+}
+
+pub(super) struct Adapter {
+    address: SocketAddr,
+    conduct: Arc<Mutex<Conduct>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Adapter {
+    pub(super) fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, conduct) = (listener.local_addr().unwrap(), Arc::<Mutex<Conduct>>::default());
+        let shared = Arc::clone(&conduct);
+        let thread = thread::spawn(move || {
+            for stream in listener.incoming().flatten().take_while(|_| !shared.lock().unwrap().is_stopped) {
+                // The node may hang up at any time.
+                let _ = serve(&stream, &shared);
+            }
+        });
+        Self { address, conduct, thread: Some(thread) }
+    }
+
+    pub(super) fn url(&self) -> String {
+        format!("http://{}/adapter", self.address)
+    }
+
+    pub(super) fn conduct(&self) -> MutexGuard<'_, Conduct> {
+        self.conduct.lock().unwrap()
+    }
+
+    /// The body that registers it.
+    pub(super) fn registration(&self) -> Value {
+        json!({"name": "lookout", "url": self.url(), "auth": "Bearer", "access_credential": SECRET})
+    }
+}
+
+impl Drop for Adapter {
+    fn drop(&mut self) {
+        if let Ok(mut conduct) = self.conduct.lock() {
+            conduct.is_stopped = true;
+        }
+        let _ = TcpStream::connect(self.address);
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+fn serve(mut stream: &TcpStream, conduct: &Mutex<Conduct>) -> std::io::Result<()> {
+    let mut reader = BufReader::new(stream);
+    let head: Vec<String> = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let header = |name: &str| head.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or("");
+    let mut body = vec![0; header("content-length").parse().unwrap_or(0)];
+    reader.read_exact(&mut body)?;
+    let target = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
+    let mut conduct = conduct.lock().unwrap();
+    conduct.asked.push(target.to_owned());
+    let (status, headers, body) = match target.strip_prefix("/adapter/api/v1/") {
+        _ if header("authorization") != format!("Bearer {SECRET}") => refusal(401, "wrong credentials"),
+        Some("metadata") => (200, String::new(), metadata(conduct.is_old).to_string()),
+        Some("scan") => {
+            let request = serde_json::from_slice(&body)?;
+            pull(&request).map_or_else(
+                || refusal(500, "the image can't be pulled"),
+                |()| {
+                    conduct.scans.push(request.clone());
+                    (202, String::new(), json!({"id": format!("job-{}", conduct.scans.len())}).to_string())
+                },
+            )
+        }
+        Some(path) if path.starts_with("scan/job-") => report(&conduct, target, header("accept")),
+        Some(_) | None => refusal(404, "no such path"),
+    };
+    drop(conduct);
+    write!(stream, "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n{headers}\r\n{body}", body.len())
+}
+
+pub(super) fn refusal(status: u16, message: &str) -> Reply {
+    (status, String::new(), json!({"error": {"message": message}}).to_string())
+}
+
+fn scanner() -> Value {
+    json!({"name": "Lookout", "vendor": "Tests", "version": "1.2"})
+}
+
+fn metadata(is_old: bool) -> Value {
+    let images = [push::MANIFEST, "application/vnd.docker.distribution.manifest.v2+json"];
+    if is_old {
+        let capabilities = [json!({"consumes_mime_types": images, "produces_mime_types": [OLD_REPORT]})];
+        let properties = json!({"harbor.scanner-adapter/registry-authorization-type": "Bearer"});
+        return json!({"scanner": scanner(), "capabilities": capabilities, "properties": properties});
+    }
+    let capabilities = json!([
+        {"type": "vulnerability", "consumes_mime_types": images, "produces_mime_types": [OLD_REPORT, REPORT]},
+        {"type": "sbom", "consumes_mime_types": images, "produces_mime_types": [SBOM_REPORT],
+            "additional_attributes": {"sbom_media_types": ["application/spdx+json"]}},
+    ]);
+    let properties = json!({"harbor.scanner-adapter/vulnerability-database-updated-at": "2025-01-02T03:04:05Z"});
+    json!({"scanner": scanner(), "capabilities": capabilities, "properties": properties})
+}
+
+/// Pulls the image of a request as a registry client does: name and password are exchanged for a token.
+fn pull(request: &Value) -> Option<()> {
+    let (node, repository) =
+        (Web::new(request["registry"]["url"].as_str()?, None), request["artifact"]["repository"].as_str()?);
+    let get = |path: &str, login: &str| {
+        node.try_send("GET", path, &[("Authorization", login)], b"").filter(|it| it.status == 200)
+    };
+    let mut login = request["registry"]["authorization"].as_str()?.to_owned();
+    if login.starts_with("Basic ") {
+        let token = get(&format!("/service/token?service=portolan&scope=repository:{repository}:pull"), &login)?;
+        login = format!("Bearer {}", token.json()["token"].as_str()?);
+    }
+    get("/v2/", &login)?;
+    let manifest =
+        get(&format!("/v2/{repository}/manifests/{}", request["artifact"]["digest"].as_str()?), &login)?.json();
+    for part in manifest["layers"].as_array()?.iter().chain([&manifest["config"]]) {
+        let blob = get(&format!("/v2/{repository}/blobs/{}", part["digest"].as_str()?), &login)?;
+        (digest_of(&blob.body) == part["digest"]).then_some(())?;
+    }
+    Some(())
+}
+
+fn report(conduct: &Conduct, target: &str, accept: &str) -> Reply {
+    if let Some(reply) = &conduct.reply {
+        return reply.clone();
+    }
+    if conduct.is_slow || conduct.asked.iter().filter(|asked| *asked == target).count() == 1 {
+        return (302, format!("Location: {target}\r\nRefresh-After: 0\r\n"), String::new());
+    }
+    let mut answer = json!({"generated_at": "2025-01-03T00:00:00Z", "scanner": scanner()});
+    if accept == SBOM_REPORT && target.ends_with("?sbom_media_type=application%2Fspdx%2Bjson") {
+        answer["sbom"] = json!({"spdxVersion": "SPDX-2.3", "packages": [{"name": "openssl"}]});
+    } else if accept == if conduct.is_old { OLD_REPORT } else { REPORT } {
+        answer["vulnerabilities"] = json!([{
+            "id": "CVE-2023-2650", "package": "openssl", "version": "3.0.8", "fix_version": "3.0.9", "severity": "High",
+            "description": "Slow object identifiers.", "links": ["https://advisories.example/2650"],
+            "preferred_cvss": {"score_v3": 7.5},
+        }]);
+    } else {
+        return refusal(501, "no such report");
+    }
+    (200, String::new(), answer.to_string())
+}
