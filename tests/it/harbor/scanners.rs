@@ -2,19 +2,27 @@
 
 use std::time::Duration;
 
+use node::world::RealClock;
+use protocol::seam::Clock as _;
 use serde_json::{Value, json};
 use tests::node::{Setup, TestNode};
 use tests::{push, wait, web::Web};
 
 use super::adapter::{Adapter, REPORT, SECRET, refusal};
 use super::kit::{api, create, read, robot};
+use crate::mesh;
 
 const LIMIT: Duration = Duration::from_secs(120);
 const IMAGE: &str = "/projects/shop/repositories/till/artifacts/1";
 
 /// A node without a scanner of its own, whatever this machine has installed.
 pub(super) fn node() -> TestNode {
-    TestNode::with(Setup { config: "[scan]\ntrivy = \"off\"\n".into(), ..Setup::default() })
+    node_with(Setup::default())
+}
+
+fn node_with(mut setup: Setup) -> TestNode {
+    setup.config += "[scan]\ntrivy = \"off\"\n";
+    TestNode::with(setup)
 }
 
 fn scan(admin: &Web, kind: &str) {
@@ -145,4 +153,36 @@ fn an_adapter_that_misbehaves_gives_no_verdict_and_no_secret_travels() {
     assert_eq!(read(&admin, &scanner)["access_credential"], "");
     admin.get(&format!("/api/v2.0{scanner}/metadata")).expect(503);
     assert_eq!((read(&admin, &scanner)["health"].take(), elsewhere.conduct().asked.len()), (json!("unhealthy"), 0));
+}
+
+#[test]
+fn findings_of_another_site_are_searched_until_that_site_is_revoked() {
+    let (hub, adapter) = (node_with(mesh::setup(None)), Adapter::start());
+    let edge = node_with(mesh::setup(Some(mesh::invite(&hub, "edge", &[]))));
+    let admin = hub.admin();
+    push::project(&admin, "shop", false);
+    push::image(&admin, "shop/till", "1", "till");
+    hub.cli(&["scanner", "create", "lookout", "--url", &adapter.url(), "--auth", "Bearer", "--used-by", "edge"])
+        .expect_success();
+    let secret = edge.data().join("adapter-secret");
+    std::fs::write(&secret, SECRET).unwrap();
+    let succeeds = |arguments: &[&str]| edge.cli(arguments).succeeded().then_some(());
+    wait::until("the edge has the scanner", LIMIT, || {
+        succeeds(&["scanner", "edit", "lookout", "--credential-file", &secret.display().to_string()])
+    });
+    assert_eq!(read(&admin, "/security/vul"), json!([]));
+    let before = hub.cli(&["findings", "shop/till:1"]).expect_failure();
+    assert!(before.contains("has not been scanned"), "{before}");
+
+    let since = RealClock::new().now().0.to_string();
+    wait::until("the edge scans", LIMIT, || succeeds(&["scan", "shop/till:1"]));
+    let found = || read(&admin, "/security/vul").as_array().unwrap().len();
+    wait::until("the hub finds it", LIMIT, || (found() == 1).then_some(()));
+    assert_eq!(scan_overview(&admin, "Success")["site"], "edge");
+    wait::until("the hub shows the full report", LIMIT, || {
+        let report = read(&admin, &format!("{IMAGE}/additions/vulnerabilities"));
+        (report[REPORT]["vulnerabilities"][0]["description"] == "Slow object identifiers.").then_some(())
+    });
+    hub.cli(&["mesh", "revoke", "edge", "--since", &since, "--yes"]).expect_success();
+    assert_eq!(found(), 0);
 }
