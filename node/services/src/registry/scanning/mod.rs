@@ -16,6 +16,8 @@ mod requests;
 mod results;
 mod run;
 mod scan_all;
+pub(super) mod adapter;
+pub(super) mod adapter_client;
 mod seam;
 mod sweep;
 
@@ -33,6 +35,8 @@ use super::Registry;
 
 pub use duty::ScanObstacle;
 pub use requests::ScanRefusal;
+pub use adapter::{AdapterAccess, REPORT_TYPES, is_same_type};
+pub use adapter_choice::ScannerError;
 pub use seam::{BuiltInScanner, SbomDocument, ScanFailure, ScanLog, ScanOutput, ScanState, ScanWants, report_id};
 pub(super) use {rematch::RematchJob, scan_all::ScanAllJob};
 
