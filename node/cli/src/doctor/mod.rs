@@ -4,8 +4,8 @@
 
 pub mod checks;
 pub mod facts;
-pub mod fallback;
-mod mounts;
+mod fallback;
+pub mod mounts;
 pub mod port;
 pub mod probe;
 mod record_limits;

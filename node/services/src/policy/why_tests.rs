@@ -257,7 +257,7 @@ fn who_logs_in_elsewhere_is_told_where_that_is_changed() {
     let step = |rule, outcome: &str| Step { rule, outcome: outcome.into() };
     let steps =
         vec![step("account", "carl can log in"), step("project", "shop is private"), step("allowed", "by a role")];
-    let told = Explanation { allowed: true, steps }.elsewhere("carl");
+    let told = Explanation { allowed: true, steps, account: None }.elsewhere("carl");
     let rules: Vec<&str> = told.steps.iter().map(|step| step.rule).collect();
     assert_eq!((told.allowed, rules), (false, vec!["account", "project", "denied", "advice"]));
     assert!(told.steps[0].outcome.contains("may not log in at this site"));
