@@ -62,7 +62,7 @@ impl Edge {
     }
 
     /// The ids that a search of all images finds.
-    async fn found(&self, query: &str) -> String {
+    async fn ids_found(&self, query: &str) -> String {
         each(&self.shown_to_admin(&format!("/security/vul?{}", query.replace(' ', "%20"))).await, "cve_id")
     }
 }
@@ -133,7 +133,7 @@ async fn findings_are_filtered_sorted_and_paged() {
         (&format!("q=digest={index},tag=v2"), ""),
         (&format!("q=project_id={shop}"), "CVE-4 CVE-3"),
     ] {
-        assert_eq!(edge.found(query).await, expected, "{query}");
+        assert_eq!(edge.ids_found(query).await, expected, "{query}");
     }
     for bad in ["cve=CVE-1", "severity=dreadful", "cvss_score_v3=11", "digest=x", "status=~f"] {
         assert_eq!(edge.order("GET", &format!("/security/vul?q={bad}"), Value::Null).await.status, 400, "{bad}");
@@ -150,24 +150,24 @@ async fn findings_are_filtered_sorted_and_paged() {
 async fn the_search_follows_verdicts_images_and_projects() {
     let edge = Edge::start().await;
     let image = edge.judged("shop/a", Some("1"), "a", vec![shared()]).await;
-    assert_eq!(edge.found("").await, "CVE-1");
+    assert_eq!(edge.ids_found("").await, "CVE-1");
     edge.judge_in("shop", "shop/a", &image, vec![finding("CVE-2", "zlib", Severity::Low, 0, "")]).await;
     // A record of one project has no say about another's images.
     edge.judge_in("open", "shop/a", &image, vec![shared()]).await;
-    assert_eq!(edge.found("").await, "CVE-2");
+    assert_eq!(edge.ids_found("").await, "CVE-2");
     for (method, path, expected) in [
         ("DELETE", "/mesh/projects/shop", ""),
         ("POST", "/mesh/projects/shop/undelete", "CVE-2"),
         ("DELETE", "/projects/shop/repositories/a/artifacts/1", ""),
     ] {
         assert_eq!(edge.order(method, path, Value::Null).await.status, 200, "{path}");
-        assert_eq!(edge.found("").await, expected, "{path}");
+        assert_eq!(edge.ids_found("").await, expected, "{path}");
     }
     edge.push_image("shop/a", Some("again"), "a").await;
-    assert_eq!(edge.found("").await, "CVE-2");
+    assert_eq!(edge.ids_found("").await, "CVE-2");
     assert_eq!(edge.order("DELETE", "/mesh/projects/shop", Value::Null).await.status, 200);
     edge.push_image("shop/a", Some("1"), "a").await;
-    assert_eq!(edge.found("").await, "", "another project has the name");
+    assert_eq!(edge.ids_found("").await, "", "another project has the name");
 }
 
 #[tokio::test]

@@ -13,12 +13,9 @@ use crate::directory::{
     BUILT_IN_SCANNER, DirectoryDraft, DirectoryError, DirectorySnapshot, ProjectChange, ProjectEntry, StoredItem as _,
 };
 use crate::policy::{ProjectPermit, SystemPermit};
-use crate::registry::Registry;
 use crate::registry::governed::ScannerKind;
 use crate::registry::projects::still;
-
-/// The key of a project's metadata with the id of its scanner. It is no setting: it has a permission of its own.
-const CHOICE: &str = "scanner_id";
+use crate::registry::{Registry, metadata};
 
 /// Members' requests make the node ask an adapter at most so often, and wait for it at most so long.
 const CONTACT_AGE: Duration = Duration::from_secs(60);
@@ -39,7 +36,7 @@ pub enum ScannerError {
 }
 
 fn chosen(book: &DirectorySnapshot, project: &ProjectEntry) -> ScannerAdapter {
-    let id = project.settings.metadata.get(CHOICE).and_then(|id| id.parse().ok());
+    let id = project.settings.metadata.get(metadata::SCANNER).and_then(|id| id.parse().ok());
     id.and_then(|id| ScannerAdapter::get(book, None, id)).unwrap_or_else(|| ScannerKind::default_in(book))
 }
 
@@ -216,7 +213,7 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<(), DirectoryError> {
         let mut change = ProjectChange::default();
-        change.metadata.push((CHOICE.to_owned(), id.map(|id| id.to_string())));
+        change.metadata.push((metadata::SCANNER.to_owned(), id.map(|id| id.to_string())));
         let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
             id.map_or(Ok(()), |id| usable(draft.book, id))?;
