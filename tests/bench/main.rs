@@ -18,6 +18,7 @@ mod client;
 mod contest;
 mod data;
 mod footprint;
+mod gate;
 mod http;
 mod listings;
 mod load;
@@ -104,6 +105,7 @@ fn measure(ground: &Ground, plan: &Plan) -> io::Result<String> {
     footprint::run(ground, plan, &mut report)?;
     records::run(ground, plan, &mut report)?;
     rights::run(ground, plan, &mut report)?;
+    gate::run(ground, plan, &mut report)?;
     listings::run(ground, plan, &mut report)?;
     surveys::run(ground, plan, &mut report)?;
     mesh::run(ground, plan, &mut report)?;

@@ -58,6 +58,8 @@ pub(crate) enum Row {
     Records,
     /// What it costs to be someone.
     Rights,
+    /// What a gate adds to a pull.
+    Gate,
     /// Lists of a large installation.
     Listings,
     /// Pulls and probes beside anonymous clients who ask for the costliest lists.
@@ -76,7 +78,7 @@ pub(crate) enum Row {
 
 impl Row {
     /// Every row, in the order in which they are measured.
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Large1,
         Self::Large16,
         Self::Large64,
@@ -90,6 +92,7 @@ impl Row {
         Self::Start,
         Self::Records,
         Self::Rights,
+        Self::Gate,
         Self::Listings,
         Self::Surveys,
         Self::Mesh,
@@ -115,6 +118,7 @@ impl Row {
             Self::Start => "start",
             Self::Records => "records",
             Self::Rights => "rights",
+            Self::Gate => "gate",
             Self::Listings => "listings",
             Self::Surveys => "surveys",
             Self::Mesh => "mesh",

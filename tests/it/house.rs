@@ -37,7 +37,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("node/cli", &["protocol", "mesh", "wire", "ground", "storage", "services"]),
     ("node", &["protocol", "mesh", "wire", "ground", "storage", "signatures", "services", "cli"]),
     ("simulations", &["protocol"]),
-    ("tests", &["protocol", "mesh", "node", "simulations"]),
+    ("tests", &["protocol", "mesh", "node", "signatures", "simulations"]),
 ];
 
 /// Every crate `protocol` may be built from. A new one is a decision, not an accident.
