@@ -114,8 +114,8 @@ impl Registry {
         if !self.audit_sink().writes(EventType { operation: Operation::Pull, kind: AuditResource::Artifact }) {
             return;
         }
-        let after =
-            objection.map_or_else(|| json!({ "digest": digest }), |text| json!({ "digest": digest, "warning": text }));
+        let after = objection
+            .map_or_else(|| json!({ "digest": digest }), |text| json!({ "digest": digest, "objection": text }));
         self.note(permit.actor(), request, AuditEvent { after: Some(after), ..self.pull_event(permit, reference) });
     }
 
@@ -127,9 +127,7 @@ impl Registry {
         refusal: &PullRefusal,
         request: &Arc<str>,
     ) {
-        let reasons =
-            refusal.objections().iter().take(4).map(|it| json!({ "gate": it.gate, "rule": it.rule, "cve": it.cve }));
-        let after = Some(json!({ "digest": refusal.digest(), "objections": reasons.collect::<Vec<_>>() }));
+        let after = Some(json!({ "digest": refusal.digest(), "objection": refusal.reason() }));
         let told = AuditEvent { after, ..self.pull_event(permit, reference).refused("DENIED") };
         self.audit_sink().note_repeated(AuditDraft { act: self.act(permit.actor(), request), told });
     }

@@ -82,6 +82,9 @@ fn new(entry: &AuditEntry) -> AuditLogExt {
         AuditOutcome::Done => String::new(),
         AuditOutcome::Refused(code) => format!(", refused: {code}"),
     };
+    // What a gate objects to.
+    let objection = told.after.as_ref().and_then(|after| after.get("objection")?.as_str());
+    let ending = objection.map_or_else(|| ending.clone(), |text| format!("{ending} ({text})"));
     AuditLogExt {
         id: i64::try_from(entry.seq).unwrap_or(i64::MAX),
         username: act.actor.as_ref().to_owned(),

@@ -1,6 +1,6 @@
 //! The one place where a gate or a denial stops bytes: manifests, blobs, mounts and copies all ask here. State: hints.
 
-use std::hash::{BuildHasher as _, RandomState};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,7 +30,7 @@ const EVIDENCE_WAIT: Duration = Duration::from_secs(20);
 
 /// Why an image is not served.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}. To pull it, {}", words::sentence(&.objections[0]), .objections[0].advice)]
+#[error("{}. To pull it, {}", self.reason(), .objections[0].advice)]
 pub struct PullRefusal {
     digest: Digest,
     /// At least one.
@@ -44,6 +44,12 @@ impl PullRefusal {
         &self.digest
     }
 
+    /// The first reason, in a sentence.
+    #[must_use]
+    pub fn reason(&self) -> String {
+        self.objections.first().map(words::sentence).unwrap_or_default()
+    }
+
     /// All reasons.
     #[must_use]
     pub fn objections(&self) -> &[PullObjection] {
@@ -54,7 +60,7 @@ impl PullRefusal {
 /// What makes admission quick. A hint that is lost or wrong changes no decision.
 #[derive(Debug, Default)]
 pub(super) struct AdmissionHints {
-    hasher: RandomState,
+    hasher: BuildHasherDefault<DefaultHasher>,
     /// By a hash of repository and blob: a manifest that named the blob and passed.
     witnesses: Memo<u64, Digest, 32_768>,
     /// By a hash of repository and image: when a pull first waited for its verdict.
