@@ -53,8 +53,9 @@ test('a member looks into an image and compares two tags', async ({ page, sample
   await expect(main).toContainText(/Only in this image\s*146\sKiB/);
   await view(page, 'Build');
   await expect(row(page, 'apt-get')).toContainText(/293\sKiB/);
+  await view(page, 'Signatures');
+  await expect(main).toContainText('No trusted signer has signed this image.');
   await view(page, 'Attached');
-  await expect(main).toContainText('Signatures are listed, not verified');
   await expect(row(page, 'application/spdx+json')).toContainText('SBOM');
   await view(page, 'Packages');
   await expect(row(page, 'libssl3')).toHaveCount(1);

@@ -3,15 +3,19 @@
 //   FRESH=1 PAGES='/ /mesh?tab=links' OUT=folder npm run look
 //
 // Optional: WIDTHS='1360 390', SCHEME=dark, AS=ana (or AS=visitor), SITE=shop, PRESS='Invite a site'.
+// A button for one page alone follows its address: /mesh#Invite.
 import { expect, open, settled, test } from './kit';
+import { addSecurity } from './kit/sample';
 
 const { PAGES = '/', OUT = 'test-results', WIDTHS = '1360 820 390', AS = 'admin', SITE, SCHEME, PRESS } = process.env;
 
 test('look', async ({ page, sample }) => {
+  await addSecurity(sample);
   await page.emulateMedia({ colorScheme: SCHEME === 'dark' ? 'dark' : 'light' });
   for (const path of PAGES.split(' ')) {
     await open(page, SITE === 'shop' ? sample.shop : sample.office, path, AS === 'visitor' ? null : AS);
-    if (PRESS) await page.getByRole('button', { name: PRESS }).first().click();
+    const name = decodeURIComponent(path.split('#')[1] ?? PRESS ?? '');
+    if (name) await page.getByRole('button', { name }).first().click();
     for (const width of WIDTHS.split(' ').map(Number)) {
       await page.setViewportSize({ width, height: 860 });
       await settled(page);

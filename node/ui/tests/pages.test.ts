@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { expect, open, settled, test } from './kit';
 import { violations } from './kit/axe';
 import { crawl, ROUTES } from './kit/crawl';
-import { makeSample } from './kit/sample';
+import { addSecurity, makeSample } from './kit/sample';
 
 const MARKUP = `<img src=x id=planted><b onclick=alert(1)>"'</td><script id=planted>alert(1)</script>{{7*7}}`;
 
@@ -15,6 +15,11 @@ const STARTS = [
   '/images/shop/till@1.5',
   '/images/shop/tools/scale@2.0',
   '/projects/hub',
+  ...['findings', 'gates', 'signers'].map((tab) => `/projects/release?tab=${tab}`),
+  '/projects/release/dry-run',
+  '/images/release/kiosk?tab=artifacts',
+  ...['', '?tab=signatures', '?tab=findings'].map((query) => `/images/release/kiosk@1.0${query}`),
+  '/images/shop/till@1.5?tab=findings',
 ];
 
 test('every page opens by its address, is accessible, fits a phone, and shows markup as text', async ({
@@ -22,7 +27,9 @@ test('every page opens by its address, is accessible, fits a phone, and shows ma
   nodes,
 }) => {
   test.slow();
-  const { office } = await makeSample(nodes, MARKUP);
+  const sample = await makeSample(nodes, MARKUP);
+  await addSecurity(sample, MARKUP);
+  const { office } = sample;
 
   // An upstream and a job that put markup into their errors.
   const upstream = createServer((_, answer) =>
@@ -64,6 +71,9 @@ test('dialogs and the sign-in form are accessible', async ({ page, sample }) => 
     ['/mesh', 'Invite a site'],
     ['/mesh/sites/shop-hamburg', 'Revoke'],
     ['/upstreams', 'Add an upstream'],
+    ['/security?tab=signers', 'Add a signer'],
+    ['/security?tab=scanners', 'Add a scanner'],
+    ['/projects/shop?tab=gates', 'New exception'],
     ['/robots', /^(New|Create).* robot/],
   ] as const) {
     await open(page, sample.office, path);

@@ -48,7 +48,7 @@ test('a project is created, pushed to, changed, deleted and brought back', async
   await main.getByLabel('Public').check();
   await main.getByLabel('Quota').fill('');
   await main.getByLabel('Tag home').fill(office.name);
-  await main.getByRole('button', { name: 'Save' }).click();
+  await main.getByRole('button', { name: 'Save', exact: true }).click();
   await expect(page.getByText('Settings saved.')).toBeVisible();
   expect([await isPublic(), await quota()]).toEqual(['true', -1]);
   expect((await office.api('GET', '/projects/kiosk')).metadata.tag_home).toBe(office.name);
@@ -59,7 +59,7 @@ test('a project is created, pushed to, changed, deleted and brought back', async
   // A form that was open while somebody made the project private does not make it public again.
   await main.getByLabel('Tag home').fill('');
   await office.api('PUT', '/projects/kiosk', { public: false });
-  await main.getByRole('button', { name: 'Save' }).click();
+  await main.getByRole('button', { name: 'Save', exact: true }).click();
   await expect.poll(async () => (await office.api('GET', '/projects/kiosk')).metadata.tag_home).toBeUndefined();
   expect(await isPublic()).toBe('false');
 

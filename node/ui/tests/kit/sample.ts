@@ -1,6 +1,7 @@
 // A small company: three sites, an upstream, people and images. Every page has something to show in it.
 import { attach, pull, pushImage, pushIndex, type Image } from './images';
 import type { Nodes } from './mesh';
+import { DATABASE, makeSigner, pushDatabase, pushScannable, scanned, WITH_TRIVY } from './security';
 import { PASSWORD, type Site } from './site';
 
 export interface Sample {
@@ -16,7 +17,7 @@ export interface Sample {
 
 /** `text` goes into every field that takes free text. */
 export async function makeSample(nodes: Nodes, text?: string): Promise<Sample> {
-  const [office, upstream] = await Promise.all([nodes.first(), nodes.first()]);
+  const [office, upstream] = await Promise.all([nodes.first(WITH_TRIVY), nodes.first()]);
   const say = (ordinary: string) => text ?? ordinary;
 
   await office.api('POST', '/projects', { project_name: 'shop', storage_limit: 64 * 2 ** 20 });
@@ -73,6 +74,60 @@ export async function makeSample(nodes: Nodes, text?: string): Promise<Sample> {
   await shop.learns('/v2/shop/till/manifests/1.5');
   await pull(shop, 'shop/till', '1.5');
   return { office, shop, plant, upstream };
+}
+
+/** Adds the project `release` with signed and scanned images, and gates. It changes the whole mesh: not for the shared sample. */
+export async function addSecurity({ office, upstream }: Sample, text?: string) {
+  const say = (ordinary: string) => text ?? ordinary;
+  await office.api('POST', '/projects', { project_name: 'release' });
+  await office.api('POST', '/projects/release/members', { role_id: 1, member_user: { username: 'ana' } });
+  const { project_id } = await office.api('GET', '/projects/release');
+  await pushDatabase(office);
+  await office.api('PUT', '/configurations', { scanner_database: DATABASE });
+  const [ci, old, good, , denied] = await Promise.all([
+    makeSigner(office),
+    pushScannable(office, 'vulnerable', 'release/kiosk:1.0'),
+    pushScannable(office, 'clean', 'release/kiosk:1.1'),
+    pushScannable(office, 'debian', 'release/backup:7'),
+    pushImage(office, 'plant/press:6'),
+  ]);
+  await Promise.all([old, good].map((digest) => ci.sign('release/kiosk', digest)));
+
+  const own = { scope: 'p', project_id };
+  const key = { material: ci.publicKey, description: say('Signs in the release pipeline') };
+  await office.api('POST', '/mesh/trust-entries', { name: 'ci', ...key, ...own });
+  await office.api('POST', '/mesh/trust-entries', {
+    name: 'vendor',
+    description: say('Base images of our supplier'),
+    identity: 'https://ci.example.org/base/*',
+    issuer: 'https://login.example.org',
+    scope: 'g',
+  });
+  await office.api('POST', '/mesh/gates', {
+    name: 'base-images',
+    description: say('Only what the supplier built'),
+    signed: ['vendor'],
+    repositories: ['base/**'],
+    scope: 'g',
+  });
+  const rules = { signed: ['ci'], severity: 'critical', fixable: true, hold: true, mode: 'enforce' };
+  await office.api('POST', '/mesh/gates', { name: 'releases', description: say('For shops'), ...rules, ...own });
+  await office.api('POST', '/mesh/projects/release/exceptions', {
+    name: 'busybox',
+    cve: 'CVE-2099-0002',
+    repository: 'kiosk',
+    until: '30d',
+    reason: say('The kiosk has no shell'),
+  });
+  await office.api('PUT', `/mesh/denials/${denied.digest}`, { reason: say('Holds a leaked key') });
+  await pushScannable(office, 'clean', 'release/kiosk:1.2');
+  await scanned(office, 'release/kiosk:1.0', 'release/kiosk:1.1', 'release/backup:7');
+  await office.api('POST', '/scanners', {
+    name: 'grype',
+    description: say('A second opinion'),
+    url: upstream.url,
+    disabled: true,
+  });
 }
 
 async function pushImages(site: Site, say: (ordinary: string) => string) {

@@ -34,6 +34,8 @@ export class Site {
       `http.listen = "${this.host}"`,
       `mesh.listen = "127.0.0.1:${this.meshPort}"`,
       `mesh.discover = "off"`,
+      // Only a site that is given a scanner has one, whatever is installed.
+      settings.includes('scan.trivy') ? '' : `scan.trivy = "off"`,
       settings,
     ];
     writeFileSync(join(this.folder, 'node.toml'), lines.join('\n'));

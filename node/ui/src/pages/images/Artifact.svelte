@@ -4,9 +4,12 @@
   import { projectLink, repositoryLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
   import { go, link } from '@/frame/router.svelte';
+  import { session } from '@/frame/session.svelte';
   import { Badge, Load, Notice, Page } from '@/parts';
   import t from '@text/images';
+  import security from '@text/security';
   import LabelBadge from '../projects/LabelBadge.svelte';
+  import DenyDialog from '../security/DenyDialog.svelte';
   import ArtifactTabs from './ArtifactTabs.svelte';
   import History from './History.svelte';
   import { isDigest, isUnread, loadArtifact, typeName } from './image';
@@ -21,6 +24,9 @@
   const found = resource(() => loadArtifact(repository, reference, { with_tag: true, with_label: true }), {
     topics: ['images', 'access'],
   });
+
+  /** Kept apart from `found`: the tag may move while the dialog is open. */
+  let denied = $state<string>();
 
   // No event tells that a manifest has come within reach.
   $effect(() => {
@@ -45,6 +51,9 @@
     {/if}
   {/snippet}
   {#snippet actions()}
+    {#if found.data && session.isAdmin}
+      <button class="danger" onclick={() => (denied = found.data!.digest)}>{security.denials.open}</button>
+    {/if}
     {#if found.data && here.data?.may('artifact', 'delete')}
       <button
         class="danger"
@@ -67,3 +76,5 @@
     {/snippet}
   </Load>
 </Page>
+
+{#if denied}<DenyDialog digest={denied} onclose={() => (denied = undefined)} />{/if}

@@ -7,7 +7,9 @@
   import { Badge, Card, Check, Empty, PagedTable, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/images';
+  import security from '@text/security';
   import LabelBadge from '../projects/LabelBadge.svelte';
+  import ScanSummary from '../security/ScanSummary.svelte';
   import DigestLink from './DigestLink.svelte';
   import { ARTIFACTS, isUnread, platformsOf, typeName, type Place } from './image';
   import { text } from './json';
@@ -21,7 +23,7 @@
 
   function load(page: object, search: string) {
     const q = onlyUntagged ? 'tags=nil' : containing('tags', search);
-    const query = { ...page, q, with_label: true, with_accessory: true };
+    const query = { ...page, q, with_label: true, with_accessory: true, with_scan_overview: true };
     return paged(api.GET(ARTIFACTS, { params: { path: repositoryPath(repository), query } }));
   }
 
@@ -45,6 +47,7 @@
       t.artifact.tags,
       t.type,
       t.repository.platforms,
+      security.scan.column,
       { label: t.size, sort: 'size', end: true },
       { label: place.isCache ? t.cached : t.pushed, sort: 'push_time' },
       { label: common.actions, end: true, hidden: true },
@@ -79,6 +82,7 @@
         </div>
       </td>
       <td>{platforms.slice(0, SHOWN).join(', ') || common.none} {@render more(platforms)}</td>
+      <td><ScanSummary {artifact} /></td>
       <td class="end">{bytes(artifact.size)}</td>
       <td><Time at={artifact.push_time} /></td>
       <td class="end">

@@ -4,6 +4,9 @@
   import { address, setQuery } from '@/frame/router.svelte';
   import { Card, Code, Select, Tabs } from '@/parts';
   import words from '@text/images';
+  import Admission from '../security/Admission.svelte';
+  import ImageScan from '../security/ImageScan.svelte';
+  import Signatures from '../security/Signatures.svelte';
   import Attached from './Attached.svelte';
   import Build from './Build.svelte';
   import ChartFile from './ChartFile.svelte';
@@ -22,10 +25,11 @@
   let { place, artifact, tag }: { place: Place; artifact: Api['Artifact']; tag?: string } = $props();
 
   const t = words.artifact;
-  const BY_PLATFORM = ['layers', 'build', 'attached', 'packages', 'findings', 'sites'];
+  const BY_PLATFORM = ['layers', 'build', 'signatures', 'attached', 'packages', 'findings', 'sites'];
   const MOST_CHOICES = 200;
 
   const repository = $derived(place.repository);
+  const digest = $derived(artifact.digest);
   const platforms = $derived(platformsOf(artifact));
   const platform = $derived(platforms.find(({ name }) => name === address.value('platform')) ?? platforms.at(0));
   const image = $derived(platform?.digest ?? artifact.digest);
@@ -46,6 +50,9 @@
   }}
 >
   {#snippet children(tab)}
+    {#if !isUnread(artifact)}
+      {#key digest}<Admission {place} {digest} brief={tab !== 'overview'} />{/key}
+    {/if}
     {#if BY_PLATFORM.includes(tab)}
       <PlatformPicker names={platforms.map(({ name }) => name)} chosen={platform?.name} />
     {/if}
@@ -63,14 +70,17 @@
       {:else if tab === 'chart'}
         <ChartFile {repository} digest={image} file="readme.md" />
         <ChartFile {repository} digest={image} file="values.yaml" />
-      {:else if isUnread(artifact) && ['attached', 'packages', 'findings'].includes(tab)}
+      {:else if isUnread(artifact) && ['signatures', 'attached', 'packages', 'findings'].includes(tab)}
         <!-- An index that has not been read may hold attestations, so "none" could be untrue. -->
         <Contents {repository} digest={image}>{#snippet children()}{/snippet}</Contents>
+      {:else if tab === 'signatures'}
+        <Signatures {place} digest={image} signed={digest} />
       {:else if tab === 'attached'}
         <Attached {subject} />
       {:else if tab === 'packages'}
-        <Packages {subject} />
+        <Packages {subject} mayGenerate={isImage && !place.isCache && place.may('sbom', 'create')} />
       {:else if tab === 'findings'}
+        {#if isImage}<ImageScan {place} digest={image} />{/if}
         <Findings {subject} />
       {:else if tab === 'sites'}
         <Sites {place} digest={artifact.digest} {image} tag={shownTag} />

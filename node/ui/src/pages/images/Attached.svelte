@@ -1,9 +1,9 @@
 <!-- Signatures, SBOMs, reports and whatever else refers to an image. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import { bytes, host, shell } from '@/frame/format';
+  import { bytes } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
-  import { Card, Command, Empty, Load, LocalTable, Notice, Time } from '@/parts';
+  import { Card, Empty, Load, LocalTable, Notice, Time } from '@/parts';
   import common from '@text/frame';
   import words from '@text/images';
   import { AttachmentReader, MOST_ATTACHMENTS, type Subject } from './attachments';
@@ -14,16 +14,11 @@
   const t = words.attached;
   const reader = new AttachmentReader();
   const found = resource(() => untrack(() => reader.attachments(subject)), { topics: ['images', 'mesh'] });
-  const image = $derived(`${host}/${subject.repository}@${subject.artifact.digest}`);
 </script>
 
-<Card title={t.title}>
+<Card title={t.title} lead={t.lead}>
   <Load from={found}>
     {#snippet children({ items, isCut })}
-      {#if items.some(({ kind }) => kind === 'signature')}
-        <Notice tone="info">{t.notVerified}</Notice>
-        <Command label={t.verify} text={shell`cosign verify --key cosign.pub --insecure-ignore-tlog ${image}`} />
-      {/if}
       {#if isCut}<Notice tone="warning">{t.cut(MOST_ATTACHMENTS)}</Notice>{/if}
       <LocalTable
         label={t.title}
@@ -45,14 +40,7 @@
           <td class="end">{size === undefined ? common.none : bytes(size)}</td>
           <td><Time at={created} /></td>
         {/snippet}
-        {#snippet empty()}
-          <Empty text={t.none}>
-            <Command
-              label={t.sign}
-              text={shell`cosign sign --key cosign.key --use-signing-config=false --tlog-upload=false ${image}`}
-            />
-          </Empty>
-        {/snippet}
+        {#snippet empty()}<Empty text={t.none} />{/snippet}
       </LocalTable>
     {/snippet}
   </Load>

@@ -55,14 +55,16 @@
       </LocalTable>
     {/snippet}
     {#snippet absent()}
-      <Empty text={t.none}>
+      <details>
+<summary>{t.none}</summary>
+<div class="stack">
         <Command label={t.make} text={shell`trivy image --format sarif --output report.json ${image}`} />
         <Command
           label={t.attach}
           text={shell`oras attach --artifact-type application/sarif+json ${image} report.json:application/sarif+json` +
             plainHttp}
         />
-      </Empty>
+</div></details>
     {/snippet}
   </DocumentRows>
 </Card>

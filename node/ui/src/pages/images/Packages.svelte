@@ -4,10 +4,11 @@
   import { Card, Command, Empty, LocalTable } from '@/parts';
   import common from '@text/frame';
   import words from '@text/images';
+  import GenerateSbom from '../security/GenerateSbom.svelte';
   import type { Subject } from './attachments';
   import DocumentRows from './DocumentRows.svelte';
 
-  let { subject }: { subject: Subject } = $props();
+  let { subject, mayGenerate }: { subject: Subject; mayGenerate: boolean } = $props();
 
   const t = words.packages;
   const image = $derived(`${host}/${subject.repository}@${subject.image}`);
@@ -36,6 +37,7 @@
     {/snippet}
     {#snippet absent()}
       <Empty text={t.none}>
+        {#if mayGenerate}<GenerateSbom repository={subject.repository} digest={subject.image} />{/if}
         <Command label={t.make} text={shell`trivy image --format spdx-json --output sbom.json ${image}`} />
         <Command
           label={t.attach}

@@ -10,6 +10,11 @@
   import ProjectAudit from '../access/ProjectAudit.svelte';
   import ProjectMembers from '../access/ProjectMembers.svelte';
   import ProjectRobots from '../access/ProjectRobots.svelte';
+  import Exceptions from '../security/Exceptions.svelte';
+  import FindingSearch from '../security/FindingSearch.svelte';
+  import Gates from '../security/Gates.svelte';
+  import HeldTags from '../security/HeldTags.svelte';
+  import Signers from '../security/Signers.svelte';
   import LabelList from './LabelList.svelte';
   import { isCache, isPublic, loadProject, projectPath } from './project';
   import Repositories from './Repositories.svelte';
@@ -51,6 +56,9 @@
       <Tabs
         tabs={{
           repositories: t.tabs.repositories,
+          findings: may('artifact-addition', 'read') && t.tabs.findings,
+          gates: may('metadata', 'read') && t.tabs.gates,
+          signers: may('metadata', 'read') && t.tabs.signers,
           members: may('member', 'list') && t.tabs.members,
           robots: may('robot', 'list') && t.tabs.robots,
           labels: may('label', 'list') && t.tabs.labels,
@@ -59,7 +67,15 @@
         }}
       >
         {#snippet children(tab)}
-          {#if tab === 'members'}
+          {#if tab === 'findings'}
+            <FindingSearch project={name} />
+          {:else if tab === 'gates'}
+            <Gates {project} {may} />
+            <HeldTags project={name} {may} />
+            <Exceptions project={name} {may} />
+          {:else if tab === 'signers'}
+            <Signers {project} {may} />
+          {:else if tab === 'members'}
             <ProjectMembers {project} />
           {:else if tab === 'robots'}
             <ProjectRobots {project} />
@@ -70,6 +86,7 @@
           {:else if tab === 'settings'}
             <Settings {project} limit={quota?.limit ?? -1} {may} />
           {:else}
+            {#if may('artifact', 'list')}<HeldTags project={name} {may} />{/if}
             <Repositories {project} {may} />
           {/if}
         {/snippet}

@@ -11,6 +11,7 @@
   import t from '@text/projects';
   import QuotaField from '../access/QuotaField.svelte';
   import { restoreProject } from '../images/restore';
+  import ScanSettings from '../security/ScanSettings.svelte';
   import CacheSettings from './CacheSettings.svelte';
   import { edits } from './edits.svelte';
   import { isCache, isPublic, projectPath } from './project';
@@ -83,6 +84,7 @@
         {/if}
       </Form>
     </Card>
+    <ScanSettings {project} {may} />
     {#if may('project', 'delete')}
       <Card title={t.remove.title}>
         <p class="muted">{mustBeEmptied ? t.remove.notEmpty : consequence}</p>

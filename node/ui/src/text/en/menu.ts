@@ -3,6 +3,7 @@ export default {
   home: 'Home',
   projects: 'Projects',
   upstreams: 'Upstreams',
+  security: 'Security',
   conflicts: 'Conflicts',
   deleted: 'Deleted',
   labels: 'Labels',

@@ -31,6 +31,9 @@ export default {
 
   tabs: {
     repositories: 'Repositories',
+    findings: 'Findings',
+    gates: 'Gates',
+    signers: 'Signers',
     members: 'Members',
     robots: 'Robots',
     labels: 'Labels',

@@ -1,0 +1,47 @@
+<!-- The digests that no site serves. -->
+<script lang="ts">
+  import { api, paged } from '@/api/client';
+  import { confirm } from '@/frame/feedback.svelte';
+  import { shortDigest } from '@/frame/format';
+  import { Card, Empty, PagedTable, type PageQuery } from '@/parts';
+  import common from '@text/frame';
+  import words from '@text/security';
+  import DenyDialog from './DenyDialog.svelte';
+  import { DECISIONS, liftDenial } from './security';
+
+  const t = words.denials;
+  let isDenying = $state(false);
+
+  const lift = (digest: string) =>
+    confirm({
+      title: t.liftNamed(shortDigest(digest)),
+      text: t.liftText,
+      submit: t.lift,
+      action: () => liftDenial(digest),
+    });
+</script>
+
+<Card title={t.title} lead={t.lead}>
+  {#snippet actions()}<button class="primary" onclick={() => (isDenying = true)}>{t.create}</button>{/snippet}
+  <PagedTable
+    label={t.title}
+    columns={[words.digest, words.reason, { label: common.actions, end: true, hidden: true }]}
+    load={({ page, page_size }: PageQuery) =>
+      paged(api.GET('/mesh/denials', { params: { query: { page, page_size } } }))}
+    fresh={DECISIONS}
+    key={({ digest }) => digest}
+  >
+    {#snippet row({ digest, reason })}
+      <td><code>{digest}</code></td>
+      <td>{reason}</td>
+      <td class="end">
+        <button class="small" aria-label={t.liftNamed(shortDigest(digest))} onclick={() => lift(digest)}>
+          {t.lift}
+        </button>
+      </td>
+    {/snippet}
+    {#snippet empty()}<Empty text={t.none} />{/snippet}
+  </PagedTable>
+</Card>
+
+{#if isDenying}<DenyDialog onclose={() => (isDenying = false)} />{/if}

@@ -1,0 +1,19 @@
+import ShieldCheck from '@lucide/svelte/icons/shield-check';
+import type { PageRoute } from '@/frame/pages';
+import t from '@text/menu';
+
+export default [
+  {
+    path: '/security',
+    audience: 'admin',
+    load: () => import('./Security.svelte'),
+    menu: { label: t.security, icon: ShieldCheck, group: 'images', order: 2.5 },
+  },
+  { path: '/security/dry-run', audience: 'admin', load: () => import('./DryRunPage.svelte'), under: '/security' },
+  {
+    path: '/projects/:project/dry-run',
+    audience: 'account',
+    load: () => import('./DryRunPage.svelte'),
+    under: '/projects',
+  },
+] satisfies PageRoute[];

@@ -1,0 +1,268 @@
+// Signatures, scans, gates and denials, with real cosign and real Trivy.
+import type { Page } from '@playwright/test';
+import { createServer } from 'node:http';
+import { expect, open, settled, test } from './kit';
+import { violations } from './kit/axe';
+import { pushImage, pushManifest } from './kit/images';
+import { DATABASE, makeSigner, pushDatabase, pushScannable, scanned, WITH_TRIVY } from './kit/security';
+import { PASSWORD, type Site } from './kit/site';
+
+const SCAN = { timeout: 120_000 };
+
+const row = (page: Page, text: string | RegExp) => page.getByRole('row').filter({ hasText: text });
+const press = (page: Page, name: string | RegExp) =>
+  page.getByRole('main').getByRole('button', { name, exact: true }).click();
+
+async function finish(page: Page, name: string) {
+  await page.getByRole('dialog').getByRole('button', { name, exact: true }).click();
+  await expect(page.getByRole('dialog')).toHaveCount(0);
+}
+
+async function view(page: Page, name: string) {
+  const tab = page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name });
+  await tab.click();
+  await expect(tab).toHaveAttribute('aria-current', 'page');
+  await settled(page);
+}
+
+/** Creates a project with its administrator ana, and ben, who may only pull. */
+async function makeProject(site: Site, name: string) {
+  await site.api('POST', '/projects', { project_name: name });
+  for (const [username, role_id] of Object.entries({ ana: 1, ben: 3 })) {
+    const email = `${username}@example.org`;
+    await site.api('POST', '/users', { username, email, realname: username, password: PASSWORD });
+    await site.api('POST', `/projects/${name}/members`, { role_id, member_user: { username } });
+  }
+}
+
+/** Waits until ben's pull of a tag gets this answer: the image, or a refusal with these words. */
+async function pulls(site: Site, name: string, answer: 'served' | RegExp) {
+  const pull = async () => {
+    const response = await site.request(`/v2/${name.replace(':', '/manifests/')}`, {}, `ben:${PASSWORD}`);
+    return response.ok ? 'served' : response.text();
+  };
+  await expect.poll(pull, { message: `${name} at ${site.name}` }).toMatch(answer);
+}
+
+test('a team tries a gate, enforces it, and a site that is cut off and has no scanner obeys', async ({
+  page,
+  secondPage,
+  nodes,
+}) => {
+  const [main, dialog] = [page.getByRole('main'), page.getByRole('dialog')];
+  const office = await nodes.first(WITH_TRIVY);
+  await makeProject(office, 'release');
+  await pushDatabase(office);
+  await office.api('PUT', '/configurations', { scanner_database: DATABASE });
+  const [ci, shop, good, old] = await Promise.all([
+    makeSigner(office),
+    nodes.join(office, 'shop-kiel'),
+    pushScannable(office, 'clean', 'release/till:good'),
+    pushScannable(office, 'vulnerable', 'release/till:old'),
+    pushScannable(office, 'clean', 'release/till:unsigned'),
+  ]);
+  await Promise.all([good, old].map((digest) => ci.sign('release/till', digest)));
+
+  // "Release images are signed by CI, and nothing critical and fixable older than 14 days runs."
+  await open(page, office, '/projects/release?tab=signers', 'ana');
+  await press(page, 'Add a signer');
+  await dialog.getByLabel('Name').fill('ci');
+  await dialog.getByLabel('Public key').fill(ci.publicKey);
+  await finish(page, 'Save');
+  await view(page, 'Gates');
+  await press(page, 'New gate');
+  await dialog.getByLabel('Name').fill('releases');
+  await dialog.getByRole('button', { name: 'Save' }).click();
+  await expect(dialog).toContainText('A gate needs a rule');
+  await dialog.getByLabel('ci', { exact: true }).check();
+  await dialog.getByLabel('no finding that is').selectOption('Critical');
+  await dialog.getByLabel('only findings that have a fix').check();
+  await dialog.getByLabel('Grace').fill('14d');
+  await dialog.getByText('More options').click();
+  await dialog.getByLabel('Hold a pushed tag').check();
+  expect(await violations(page)).toEqual([]);
+  await finish(page, 'Save');
+  await expect(row(page, 'releases')).toContainText(/Warns\s*Signed by ci; nothing critical and fixable older than 14d/);
+  const all = ['good', 'old', 'unsigned'].map((tag) => `release/till:${tag}`);
+  await scanned(office, ...all);
+  await pulls(office, 'release/till:unsigned', 'served');
+
+  // An administrator asks the other site.
+  await scanned(shop, ...all);
+  await open(secondPage, office, '/projects/release/dry-run?gate=releases');
+  await secondPage.getByRole('combobox', { name: 'Site' }).selectOption('shop-kiel');
+  await expect(async () => {
+    await press(secondPage, 'Run again');
+    await expect(secondPage.getByText('shop-kiel would refuse 1 of 3 images.')).toBeVisible({ timeout: 2_000 });
+  }).toPass();
+
+  await press(page, 'Enforce releases');
+  await expect(dialog).toContainText(/would refuse 1 of 3 images\.\s*1 image would be served with a warning/);
+  await expect(dialog.getByRole('row')).toHaveText([
+    /Image/,
+    /till:unsigned.*Refused.*not signed by ci/s,
+    /till:old.*Warning.*CVE-2099-0001.*grace ends/s,
+  ]);
+  await finish(page, 'Enforce');
+  await expect(row(page, 'releases')).toContainText('Enforced');
+
+  await pulls(shop, 'release/till:unsigned', /not signed by ci/);
+  await open(secondPage, shop, '/images/release/till@good');
+  await expect(secondPage.getByText('It passes the gate releases.')).toBeVisible();
+  nodes.cut(shop);
+  await pulls(shop, 'release/till:good', 'served');
+  await pulls(shop, 'release/till:old', 'served');
+  await pulls(shop, 'release/till:unsigned', /not signed by ci/);
+  await view(secondPage, 'Signatures');
+  await expect(row(secondPage, 'cosign')).toContainText(/Valid\s*ci/);
+  await secondPage.goto(`${shop.url}/ui/images/release/till@unsigned`);
+  await expect(secondPage.getByText('Pulls of this image are refused at shop-kiel.')).toBeVisible();
+
+  // A new tag waits for its signature.
+  const next = await pushScannable(office, 'clean', 'release/till:next');
+  await expect(row(page, 'release/till:next')).toContainText('not signed by ci');
+  await ci.sign('release/till', next);
+  await expect(main.getByText('Tags that wait')).toHaveCount(0, SCAN);
+  await pulls(office, 'release/till:next', 'served');
+
+  // Without the grace the finding counts, until it is excepted.
+  await press(page, 'Edit releases');
+  await dialog.getByLabel('Grace').fill('');
+  await finish(page, 'Save');
+  await pulls(office, 'release/till:old', /CVE-2099-0001/);
+  await page.goto(`${office.url}/ui/images/release/till@old`);
+  await expect(main).toContainText(/are refused at.*openssl 3\.1\.4-r5, fixed in 3\.1\.4-r6/s);
+  await press(page, /^Make an exception/);
+  await expect(dialog.getByLabel('Vulnerability', { exact: true })).toHaveValue('CVE-2099-0001');
+  await dialog.getByLabel('Reason').fill('The till speaks no TLS');
+  await finish(page, 'Save');
+  await expect(main).toContainText('It passes the gate releases.');
+  await pulls(office, 'release/till:old', 'served');
+
+  await page.goto(`${office.url}/ui/projects/release?tab=gates`);
+  await expect(row(page, 'The till speaks no TLS')).toContainText(`till@${old.slice(7, 19)}`);
+  await view(page, 'Signers');
+  await press(page, 'Revoke ci');
+  await finish(page, 'Revoke');
+  await pulls(office, 'release/till:good', /revoked/);
+  await page.goto(`${office.url}/ui/images/release/till@good?tab=signatures`);
+  await expect(row(page, 'cosign')).toContainText(/Does not count.*revoked/s);
+});
+
+test('an administrator sets up scanning, finds a vulnerability, and denies its image', async ({ page, nodes }) => {
+  const [main, dialog] = [page.getByRole('main'), page.getByRole('dialog')];
+  const office = await nodes.first(WITH_TRIVY);
+  await makeProject(office, 'shop');
+  await Promise.all([
+    pushDatabase(office),
+    pushScannable(office, 'vulnerable', 'shop/till:1'),
+    pushScannable(office, 'debian', 'shop/till:2'),
+  ]);
+
+  await open(page, office, '/security');
+  await expect(main).toContainText('That does not mean that they are clean.');
+  await view(page, 'Scanners');
+  await main.getByRole('textbox', { name: 'Database' }).fill(DATABASE);
+  await press(page, 'Save database');
+  await expect(page.getByText('Database saved.')).toBeVisible();
+
+  await page.goto(`${office.url}/ui/images/shop/till@1?tab=findings`);
+  await expect(main).toContainText('That does not mean that it is clean.');
+  await press(page, 'Scan');
+  await expect(row(page, 'CVE-2099')).toHaveText([/0001.*Critical.*openssl 3\.1\.4-r5\s*3\.1\.4-r6/s, /0002/], SCAN);
+  await expect(main).toContainText(/Trivy.*Database made\s*\d+ minutes ago/s);
+  await main.getByLabel('Severity').selectOption('Medium');
+  await expect(row(page, 'CVE-2099')).toHaveText([/0002/]);
+  await press(page, 'Log');
+  await expect(dialog.getByRole('group', { name: 'Log of the scan' })).toBeVisible();
+
+  await page.goto(`${office.url}/ui/images/shop/till?tab=artifacts`);
+  await expect(row(page, /1 critical\s*1 medium/)).toHaveCount(1);
+  await expect(row(page, 'Not scanned')).toHaveCount(1);
+  await page.goto(`${office.url}/ui/images/shop/till@2?tab=packages`);
+  await press(page, 'Generate an SBOM');
+  await expect(row(page, 'bash')).toContainText('5.2.15-2', SCAN);
+
+  await page.goto(`${office.url}/ui/security?tab=scanners`);
+  await press(page, 'Scan all now');
+  await expect(main).toContainText(/Last run\s*2 of 2 images/, SCAN);
+  await press(page, 'Change the schedule');
+  await dialog.getByLabel('Schedule').selectOption('Every day');
+  await finish(page, 'Save');
+  await expect(main).toContainText(/Schedule\s*Every day\s*Next run/);
+
+  await view(page, 'Findings');
+  await expect(row(page, 'CVE-2099')).toHaveText([/0001/, /0002/, /0005.*No fix yet/s]);
+  await main.getByLabel('Only with a fix').check();
+  await expect(row(page, 'CVE-2099')).toHaveText([/0001/, /0002/]);
+  await main.getByLabel('Search in').selectOption('Search by package');
+  await main.getByRole('searchbox').fill('ssl');
+  await expect(row(page, 'CVE-2099')).toHaveText([/0001/]);
+  await main.getByRole('link', { name: 'shop/till:1' }).click();
+
+  await press(page, 'Deny this image');
+  await dialog.getByLabel('Reason').fill('Under attack');
+  await finish(page, 'Deny');
+  await pulls(office, 'shop/till:1', /Under attack/);
+  await main.getByRole('link', { name: 'See why' }).click();
+  await expect(main).toContainText('is denied: Under attack');
+  await main.getByRole('link', { name: 'Denied images' }).click();
+  await press(page, /^Lift the denial/);
+  await finish(page, 'Lift');
+  await pulls(office, 'shop/till:1', 'served');
+
+  // Another scanner, which takes a key.
+  const { port } = nodes.machine('adapter');
+  const capability = {
+    consumes_mime_types: ['application/vnd.oci.image.manifest.v1+json'],
+    produces_mime_types: ['application/vnd.security.vulnerability.report; version=1.1'],
+  };
+  const metadata = { scanner: { name: 'Acme', vendor: 'Acme', version: '7' }, capabilities: [capability] };
+  const adapter = createServer(({ headers }, answer) =>
+    answer.writeHead(headers.authorization === 'Bearer sesame' ? 200 : 401).end(JSON.stringify(metadata)),
+  ).unref();
+  await new Promise<void>((listens) => adapter.listen(port, '127.0.0.1', listens));
+  await view(page, 'Scanners');
+  await press(page, 'Add a scanner');
+  await dialog.getByLabel('Name').fill('acme');
+  await dialog.getByLabel('Address').fill(`http://127.0.0.1:${port}`);
+  await dialog.getByLabel('Sign-in').selectOption('Bearer token');
+  await dialog.getByLabel('Secret').fill('sesame');
+  await finish(page, 'Save');
+  await press(page, 'Test acme');
+  await expect(row(page, 'acme')).toContainText(/Answers\s*Acme 7/);
+
+  await open(page, office, '/projects/shop?tab=settings', 'ana');
+  await main.getByLabel('Scan images when they arrive').check();
+  await main.getByRole('combobox', { name: 'Scanner' }).selectOption('acme');
+  await press(page, 'Save scan settings');
+  await expect(page.getByText('Scan settings saved.')).toBeVisible();
+  expect((await office.api('GET', '/projects/shop')).metadata.auto_scan).toBe('true');
+  expect((await office.api('GET', '/projects/shop/scanner')).name).toBe('acme');
+  adapter.close();
+});
+
+test('the dry run of a gate for all projects goes through every part of each', async ({ page, nodes }) => {
+  const office = await nodes.first();
+  await makeProject(office, 'many');
+  const { publicKey } = await makeSigner(office);
+  await office.api('POST', '/mesh/trust-entries', { name: 'ci', material: publicKey, scope: 'g' });
+  await office.api('POST', '/mesh/gates', { name: 'signed', signed: ['ci'], mode: 'off', scope: 'g' });
+  await pushImage(office, 'library/alpine:3');
+  await pushImage(office, 'many/app:1');
+  // One answer of the node judges 200 images.
+  const manifest = await (await office.request('/v2/many/app/manifests/1')).json();
+  for (let batch = 0; batch < 10; batch++) {
+    const variants = Array.from({ length: 20 }, (_, index) => ({ annotations: { build: `${batch}.${index}` } }));
+    await Promise.all(variants.map((variant) => pushManifest(office, 'many/app', { ...manifest, ...variant })));
+  }
+
+  await open(page, office, '/security?tab=gates');
+  await page.getByRole('link', { name: 'Dry run of signed' }).click();
+  await expect(page.getByText('would refuse 202 of 202 images.')).toBeVisible();
+
+  // A project's administrator sees the gate, and can't change it.
+  await open(page, office, '/projects/many?tab=gates', 'ana');
+  await expect(row(page, 'signed')).toContainText('Off');
+  await expect(row(page, 'signed').getByRole('button')).toHaveCount(0);
+});
