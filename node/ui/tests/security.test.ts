@@ -82,7 +82,9 @@ test('a team tries a gate, enforces it, and a site that is cut off and has no sc
   await dialog.getByLabel('Hold a pushed tag').check();
   expect(await violations(page)).toEqual([]);
   await finish(page, 'Save');
-  await expect(row(page, 'releases')).toContainText(/Warns\s*Signed by ci; nothing critical and fixable older than 14d/);
+  await expect(row(page, 'releases')).toContainText(
+    /Warns\s*Signed by ci; nothing critical and fixable older than 14d/,
+  );
   const all = ['good', 'old', 'unsigned'].map((tag) => `release/till:${tag}`);
   await scanned(office, ...all);
   await pulls(office, 'release/till:unsigned', 'served');

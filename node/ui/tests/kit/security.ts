@@ -29,7 +29,8 @@ export async function pushDatabase(site: Site) {
 }
 
 /** The API's path of an image such as `shop/till:1`. */
-export const artifactPath = (name: string) => name.replace(/^(.*?)\/(.*?)[:@](.*)/, '/projects/$1/repositories/$2/artifacts/$3');
+export const artifactPath = (name: string) =>
+  name.replace(/^(.*?)\/(.*?)[:@](.*)/, '/projects/$1/repositories/$2/artifacts/$3');
 
 /** Waits until a site knows a verdict on each image. */
 export async function scanned(site: Site, ...names: string[]) {

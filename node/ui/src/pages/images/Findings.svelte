@@ -56,15 +56,16 @@
     {/snippet}
     {#snippet absent()}
       <details>
-<summary>{t.none}</summary>
-<div class="stack">
-        <Command label={t.make} text={shell`trivy image --format sarif --output report.json ${image}`} />
-        <Command
-          label={t.attach}
-          text={shell`oras attach --artifact-type application/sarif+json ${image} report.json:application/sarif+json` +
-            plainHttp}
-        />
-</div></details>
+        <summary>{t.none}</summary>
+        <div class="stack">
+          <Command label={t.make} text={shell`trivy image --format sarif --output report.json ${image}`} />
+          <Command
+            label={t.attach}
+            text={shell`oras attach --artifact-type application/sarif+json ${image} report.json:application/sarif+json` +
+              plainHttp}
+          />
+        </div>
+      </details>
     {/snippet}
   </DocumentRows>
 </Card>

@@ -43,7 +43,11 @@
     }
     // A site that is no authority takes a secret only in a request of its own.
     if (form.auth && secret) {
-      await api.PUT('/scanners/{registration_id}', { params: params(), body: { access_credential: secret }, ...there() });
+      await api.PUT('/scanners/{registration_id}', {
+        params: params(),
+        body: { access_credential: secret },
+        ...there(),
+      });
     }
     notify(words.saved(form.name));
   }

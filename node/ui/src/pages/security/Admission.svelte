@@ -37,7 +37,8 @@
   /** The exception that lifts an objection, if there is one and the user may make it. */
   function exceptionFor({ rule: broken, cve, floor }: Api['PullObjection']): Api['ExceptionReq'] | undefined {
     const rule = entry(LIFTED_BY, broken);
-    if (!rule || (rule === 'finding' && !cve) || !place.may('metadata', 'create') || (floor && !session.isAdmin)) return;
+    if (!rule || (rule === 'finding' && !cve) || !place.may('metadata', 'create') || (floor && !session.isAdmin))
+      return;
     const name = `${(cve ?? rule).replace(/[^\w.-]/g, '-').slice(0, 50)}-${shortDigest(digest)}`;
     return { name, rule, cve: cve ?? '', repository: path.repository_name, digest, floor };
   }

@@ -20,7 +20,12 @@
       body(api.GET('/scans/all/metrics', there())),
       body(api.GET(SCHEDULE, there())),
     ]);
-    return { progress, type: schedule?.type || 'None', cron: schedule?.cron ?? '', next: schedule?.next_scheduled_time };
+    return {
+      progress,
+      type: schedule?.type || 'None',
+      cron: schedule?.cron ?? '',
+      next: schedule?.next_scheduled_time,
+    };
   }, JOBS);
   let draft = $state<{ type: string; cron: string }>();
 

@@ -30,7 +30,9 @@ export function dryRun(wanted: () => { project?: string; gate?: string }) {
 
   function add(part: Api['GateDryRun']) {
     const next = { ...result, site: part.site, hasGate: result.hasGate || !!part.gates.length };
-    const listed = part.images.filter(({ outcome }) => ++next[outcome === 'refused' ? 'refused' : 'warned'] <= MOST_LISTED);
+    const listed = part.images.filter(
+      ({ outcome }) => ++next[outcome === 'refused' ? 'refused' : 'warned'] <= MOST_LISTED,
+    );
     next.checked += part.checked;
     next.unavailable += part.unavailable;
     result = { ...next, images: [...result.images, ...listed] };
@@ -42,9 +44,9 @@ export function dryRun(wanted: () => { project?: string; gate?: string }) {
       let after: string | undefined;
       do {
         const params = { path: { project_name: name }, query: { gate, after } };
-        const part = await body(api.GET('/mesh/projects/{project_name}/dry-run', { params, signal, ...at(site) })).catch(
-          (error) => (site && error.status === 404 ? undefined : Promise.reject(error)),
-        );
+        const part = await body(
+          api.GET('/mesh/projects/{project_name}/dry-run', { params, signal, ...at(site) }),
+        ).catch((error) => (site && error.status === 404 ? undefined : Promise.reject(error)));
         signal.throwIfAborted();
         if (part) add(part);
         else result = { ...result, absent: result.absent + 1 };

@@ -132,7 +132,11 @@ export default {
     create: 'New gate',
     mode: 'Mode',
     modes: { off: 'Off', warn: 'Warns', enforce: 'Enforced' },
-    modeChoices: { off: 'Off: do nothing', warn: 'Warn: serve the image, with a warning', enforce: 'Enforce: refuse it' },
+    modeChoices: {
+      off: 'Off: do nothing',
+      warn: 'Warn: serve the image, with a warning',
+      enforce: 'Enforce: refuse it',
+    },
     modeHint: 'Choose Enforce in the list of gates, which first shows what would be refused.',
     isEnforced: 'This gate is enforced, so a change acts at once. To try it first, set the mode to Warn.',
     rules: 'Rules',
@@ -293,7 +297,8 @@ export default {
     lastFailure: 'A failure',
     unscanned: (projects: number) => `No site scans for ${counted(projects, 'project')} with a need for scans.`,
     database: 'Vulnerability database',
-    databaseLead: 'For all sites. It is an image in this registry, pushed or in a cache, so that it is downloaded once.',
+    databaseLead:
+      'For all sites. It is an image in this registry, pushed or in a cache, so that it is downloaded once.',
     databaseField: 'Database',
     databaseHint: 'PROJECT/REPOSITORY:TAG, such as ghcr/aquasecurity/trivy-db:2.',
     javaField: 'Java index',
