@@ -324,7 +324,7 @@ fn a_proxy_cache_brings_the_database_and_its_images_are_scanned_for_a_site_witho
     scanning::push(&upstream, "vulnerable", "library/app:1");
     let hub = TestNode::with(with_scanner(setup(None), Path::new("off")));
     let _lab = TestNode::with(with_trivy(setup(Some(invite(&hub, "lab", &[])))));
-    said(&hub, &["upstream", "create", "far", "--url", &format!("http://{}", upstream.registry().address())]);
+    said(&hub, &["upstream", "create", "far", "--url", &upstream.registry().address()]);
     said(&hub, &["project", "create", "far", "--upstream", "far"]);
     said(&hub, &["settings", "set", &format!("scanner_database=far/{DATABASE}")]);
     switch_on(&hub, "far", "auto_scan");

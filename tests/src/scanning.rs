@@ -23,7 +23,7 @@ pub fn with_trivy(setup: Setup) -> Setup {
 /// returns its digest. The name is part of an image's content.
 pub fn push(node: &TestNode, what: &str, name: &str) -> String {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scanning/push");
-    let arguments = [&format!("http://{}", node.registry().address()), what, name, name].map(str::to_owned);
+    let arguments = [&node.registry().address(), what, name, name].map(str::to_owned);
     let pushed = process::run(&script, &arguments, &[("LOGIN".into(), format!("{ADMIN}:{PASSWORD}"))], None);
     pushed.expect_success().stdout().trim().to_owned()
 }
