@@ -8,7 +8,7 @@ use http::{Method, StatusCode};
 use protocol::Timestamp;
 use protocol::record::governed::Severity;
 use serde_json::json;
-use wire::jobs::JobRequest;
+use wire::jobs::{JobInfo, JobRequest};
 use wire::node::NodeStatus;
 use wire::scanning::{ImageScan, ScanPhase, ScanRequest, ScanType, VerdictKey};
 
@@ -18,8 +18,8 @@ use super::doctor::checks::Check;
 use super::exit::Exit;
 use super::failure::Failure;
 use super::job::{JOBS, started};
-use super::plain::{line, lines};
-use super::transport::{API, artifact};
+use super::plain::{line, page};
+use super::transport::{API, artifact, segment};
 use super::typed::when;
 use super::words::{ago, count, table};
 
@@ -69,11 +69,16 @@ impl Scan {
         let node = session.connection()?;
         if self.key {
             let key: VerdictKey = node.get(&format!("{API}/mesh/verdict-key"))?;
-            return session.print(&lines(&key.public_key), &key);
+            return session.print(&page(&key.public_key), &key);
         }
         let Some(path) = path else {
             let request = JobRequest { kind: "scan-all".into(), parameters: Default::default(), external: false };
-            return started(session, &node, node.send_for(JOBS, &json!(request), SHORT)?, self.wait);
+            let job: JobInfo = node.send_for(JOBS, &json!(request), SHORT)?;
+            let path = format!("{JOBS}/{}", segment(&job.id));
+            let exit = started(session, &node, job, self.wait)?;
+            // The job succeeds also if some of its scans fail.
+            let result = if self.wait { node.get::<JobInfo>(&path)?.result } else { None };
+            return Ok(if result.is_some_and(|result| result["failed"] != 0) { Exit::Failure } else { exit });
         };
         let request = json!(ScanRequest { scan_type: self.sbom.then_some(ScanType::Sbom) });
         if self.stop {
@@ -85,7 +90,7 @@ impl Scan {
         let (until, mut scans) = (session.host.clock.monotonic() + self.timeout.0, node.get::<Vec<ImageScan>>(&state)?);
         if self.log {
             let logs = logs(&node, &path, &scans)?;
-            return session.print(&lines(&logs), &json!({ "log": logs }));
+            return session.print(&page(&logs), &json!({ "log": logs }));
         }
         let is_open =
             |scans: &[ImageScan]| scans.iter().any(|scan| scan.status.map_or(self.show, |it| !it.has_ended()));
@@ -108,7 +113,7 @@ impl Scan {
 fn logs(node: &Connection, path: &str, scans: &[ImageScan]) -> Result<String, Failure> {
     let mut text = String::new();
     for scan in scans.iter().filter(|scan| scan.status.is_some()) {
-        let path = format!("{path}/scan/{}/log", super::transport::segment(&scan.report_id));
+        let path = format!("{path}/scan/{}/log", segment(&scan.report_id));
         let answer = node.ask(Method::GET, &path, bytes::Bytes::new(), SHORT)?;
         if answer.status != StatusCode::OK {
             return Err(node.refusal(&answer));
