@@ -315,6 +315,49 @@ fn one_site_scans_for_all_and_another_takes_over_when_it_goes_silent() {
 }
 
 #[test]
+fn only_the_sites_that_a_gate_names_scan_and_they_replace_the_verdicts_of_others() {
+    if !tools::present(&["trivy"]) {
+        return;
+    }
+    let hub = TestNode::with(with_trivy(setup(None)));
+    let _lab = TestNode::with(with_trivy(setup(Some(invite(&hub, "lab", &[])))));
+    with_database(&hub);
+    scanning::push(&hub, "clean", "library/app:1");
+    assert_ne!(said(&hub, &["scan", "library/app:1", "--wait"])[0]["verdict"]["site"], "lab");
+    let gate = "project gate library create strict --mode warn --severity critical --scanned-at lab";
+    said(&hub, &gate.split(' ').collect::<Vec<_>>());
+    until_scan(&hub, "library/app:1", |scan| scan["verdict"]["site"] == "lab");
+    assert!(hub.cli(&["scan", "library/app:1"]).expect_failure().contains("count only verdicts from lab"));
+}
+
+#[test]
+fn all_images_are_scanned_by_harbors_schedule() {
+    if !tools::present(&["trivy"]) {
+        return;
+    }
+    let node = TestNode::with(with_trivy(Setup::default()));
+    let (web, path) = (node.admin(), "/api/v2.0/system/scanAll/schedule");
+    with_database(&node);
+    scanning::push(&node, "clean", "library/app:1");
+    // Its configuration lists no layer, so Trivy would read none.
+    push::image(&web, "library/app", "broken", "broken");
+    let schedule = |kind: &str, cron: &str| {
+        let body = json!({ "schedule": { "type": kind, "cron": cron } }).to_string();
+        web.send("PUT", path, &[("content-type", "application/json")], body.as_bytes()).expect(200);
+    };
+    schedule("Custom", "* * * * * *");
+    assert_eq!(web.get(path).json()["schedule"]["cron"], "* * * * * *");
+    let metrics = || web.get("/api/v2.0/scans/schedule/metrics").json();
+    wait::until("a run", SOON, || (metrics()["trigger"] == "Schedule").then_some(()));
+    schedule("None", "");
+    let ended = wait::until("its end", SOON, || Some(metrics()).filter(|metrics| metrics["ongoing"] == false));
+    assert_eq!((&ended["completed"], &ended["metrics"]), (&json!(2), &json!({ "Success": 1, "Error": 1 })), "{ended}");
+    let broken = scan_of(&node, "library/app:broken");
+    assert!(broken["verdict"].is_null() && broken["error"].as_str().unwrap().contains("diff_ids"), "{broken}");
+    assert_eq!(node.cli(&["scan", "--all", "--wait"]).code(), Some(1));
+}
+
+#[test]
 fn a_proxy_cache_brings_the_database_and_its_images_are_scanned_for_a_site_without_a_scanner() {
     if !tools::present(&["trivy"]) {
         return;

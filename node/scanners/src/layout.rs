@@ -1,12 +1,14 @@
 //! An image as an OCI layout in a working folder: all that Trivy gets to see.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol::seam::File;
-use protocol::{Digest, MediaType};
+use protocol::{Descriptor, Digest, MediaType};
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::folder::create_private;
@@ -17,6 +19,30 @@ pub(crate) const LAYOUT: &str = "image";
 
 /// The bytes that are copied between two chances to stop.
 const STEP: u64 = 16 << 20;
+
+/// The largest configuration of an image, in bytes.
+const MAX_CONFIG: u64 = 16 << 20;
+
+/// The largest layer that may share its diff ID with another: builders compress the empty layer in several ways.
+const EMPTY_LAYER: u64 = 64;
+
+/// Whether Trivy would read every layer. It goes by the diff IDs in the configuration, and calls an image clean that lists none.
+fn names_each_layer(config: impl Read, layers: &[(Digest, u64)]) -> bool {
+    #[derive(Deserialize)]
+    struct Config {
+        rootfs: FileSystem,
+    }
+    #[derive(Deserialize)]
+    struct FileSystem {
+        diff_ids: Option<Vec<String>>,
+    }
+    let Ok(config) = serde_json::from_reader::<_, Config>(config) else { return false };
+    let (ids, mut first) = (config.rootfs.diff_ids.unwrap_or_default(), BTreeMap::new());
+    let is_read = |(id, (digest, size)): (&String, &(Digest, u64))| {
+        *first.entry(id.clone()).or_insert(*digest) == *digest || *size <= EMPTY_LAYER
+    };
+    ids.len() == layers.len() && ids.iter().zip(layers).all(is_read)
+}
 
 /// Reads a stored blob from an offset on.
 pub(crate) struct BlobReader(pub(crate) Arc<dyn File>, pub(crate) u64);
@@ -63,6 +89,19 @@ impl ImageLayout {
         self.0.path.join(LAYOUT).join("blobs").join(digest.algorithm().as_str()).join(digest.hex())
     }
 
+    /// Checks that Trivy will read all layers. The configuration has been added.
+    ///
+    /// # Errors
+    /// [`TrivyError::LayersUnlisted`].
+    pub async fn check(&self, config: Digest, layers: &[Descriptor]) -> Result<(), TrivyError> {
+        let (path, layers) = (self.blob_path(&config), Vec::from_iter(layers.iter().map(|it| (it.digest, it.size))));
+        let check = move || {
+            let config = io::BufReader::new(fs::File::open(path)?.take(MAX_CONFIG));
+            if names_each_layer(config, &layers) { Ok(()) } else { Err(TrivyError::LayersUnlisted) }
+        };
+        self.0.of.blocking(check).await
+    }
+
     /// Copies a blob into the layout.
     ///
     /// # Errors
@@ -80,5 +119,26 @@ impl ImageLayout {
                 _ => return Ok(()),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_layer_hides_behind_a_missing_or_repeated_diff_id() {
+        let [a, b, empty] = [(1, 900), (2, 900), (3, 32)].map(|(byte, size)| (Digest::sha256(&[byte]), size));
+        for (ids, layers, is_read) in [
+            (json!(["x", "y"]), vec![a, b], true),
+            (json!(["x", "x", "x"]), vec![a, a, empty], true),
+            (json!(null), vec![], true),
+            (json!(["x"]), vec![a, b], false),
+            (json!(["x", "x"]), vec![empty, b], false),
+        ] {
+            let config = json!({ "rootfs": { "diff_ids": ids } }).to_string();
+            assert_eq!(names_each_layer(config.as_bytes(), &layers), is_read, "{config}");
+        }
+        assert!(!names_each_layer(&b"{}"[..], &[a]));
     }
 }

@@ -51,6 +51,9 @@ pub enum TrivyError {
     /// Its result is above the bound on documents.
     #[error("the scanner's result is larger than {}", ByteSize(crate::MAX_DOCUMENT))]
     TooLarge,
+    /// Trivy would skip layers, and call the image clean.
+    #[error("the image's configuration does not list each of its layers in rootfs.diff_ids")]
+    LayersUnlisted,
     /// The artifact is no database.
     #[error("it is no usable database: {0}")]
     Database(String),

@@ -198,6 +198,8 @@ impl Registry {
             }
             layout.add(&digest, open.file).await.map_err(failure)?;
         }
+        let config = manifest.config().ok_or_else(|| failure("the image has no configuration"))?;
+        layout.check(config.digest, manifest.layers()).await.map_err(failure)?;
         Ok(layout)
     }
 

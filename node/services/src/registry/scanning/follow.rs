@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ground::workers::breathe;
+use protocol::identity::NodeKey;
 use protocol::record::value::Value;
 use protocol::record::{RecordKind, ScopeId, StoredRecord};
 use protocol::{RepositoryName, Tag, Timestamp};
@@ -64,6 +65,8 @@ struct Follower {
     place: Option<u64>,
     /// The databases that were last looked for. `None`: there may be newer ones.
     databases: Option<[Option<(RepositoryName, Tag)>; 2]>,
+    /// The epochs that were behind the database when `rematch` was last started.
+    behind: BTreeSet<(ScopeId, NodeKey)>,
     /// No `rematch` is started before this time, and the pause that led to it.
     rematch: (Duration, Duration),
 }
@@ -217,19 +220,18 @@ impl Registry {
         if seen.with_trivy.is_empty() || wanted.iter().all(Option::is_none) {
             return;
         }
-        let me = self.store.meta().author();
-        let is_behind = self.database(DatabaseKind::Vulnerabilities).is_some_and(|database| {
-            let is_behind = |duty: &&ScanDuty| {
-                // Every project is asked, because that starts the wait for a silent site.
-                !self.silent_scanners(duty, database.made).is_empty()
-                    || self.epoch_of(&duty.scope, &me).is_some_and(|epoch| epoch.database < database.made)
-            };
-            seen.with_trivy.iter().filter(is_behind).count() > 0
-        });
-        let is_new = seen.databases.as_ref() != Some(&wanted);
-        let is_undone = is_behind
-            || self.lacks_database(ScanWants { report: true, sbom: true })
-            || self.scanning.built_in.trouble().is_some();
+        let (me, mut behind) = (self.store.meta().author(), BTreeSet::new());
+        if let Some(database) = self.database(DatabaseKind::Vulnerabilities) {
+            for duty in &seen.with_trivy {
+                let own = self.epoch_of(&duty.scope, &me).filter(|epoch| epoch.database < database.made).map(|_| me);
+                behind.extend(
+                    self.silent_scanners(duty, database.made).into_iter().chain(own).map(|node| (duty.scope, node)),
+                );
+            }
+        }
+        let is_new = seen.databases.as_ref() != Some(&wanted) || !behind.is_subset(&seen.behind);
+        let lacks = self.lacks_database(ScanWants { report: true, sbom: true });
+        let is_undone = !behind.is_empty() || lacks || self.scanning.built_in.trouble().is_some();
         if is_new || !is_undone {
             seen.rematch = Default::default();
         }
@@ -239,7 +241,7 @@ impl Registry {
         } else if is_new || (is_undone && seen.rematch.0 <= now) {
             jobs.start_needed(self, &RematchJob {}).await;
             let pause = (seen.rematch.1 * 2).clamp(REMATCH_PAUSES.0, REMATCH_PAUSES.1);
-            (seen.databases, seen.rematch) = (Some(wanted), (now + pause, pause));
+            (seen.databases, seen.behind, seen.rematch) = (Some(wanted), behind, (now + pause, pause));
         }
     }
 

@@ -3,7 +3,9 @@
 //! `follow` finds the images that lack a verdict and puts them on the `board`; `run` scans them; `results` writes verdicts,
 //! and `evidence` the referrers. Nothing of the board is stored: after a restart it is found again.
 
+pub(super) mod adapter;
 mod adapter_choice;
+pub(super) mod adapter_client;
 mod board;
 mod built_in;
 mod content;
@@ -16,8 +18,6 @@ mod requests;
 mod results;
 mod run;
 mod scan_all;
-pub(super) mod adapter;
-pub(super) mod adapter_client;
 mod seam;
 mod sweep;
 
@@ -33,10 +33,10 @@ use tokio::sync::{Notify, Semaphore, watch};
 use self::board::{Board, ScanOrder, Urgency};
 use super::Registry;
 
-pub use duty::ScanObstacle;
-pub use requests::ScanRefusal;
 pub use adapter::{AdapterAccess, REPORT_TYPES, is_same_type};
 pub use adapter_choice::ScannerError;
+pub use duty::ScanObstacle;
+pub use requests::ScanRefusal;
 pub use seam::{BuiltInScanner, SbomDocument, ScanFailure, ScanLog, ScanOutput, ScanState, ScanWants, report_id};
 pub(super) use {rematch::RematchJob, scan_all::ScanAllJob};
 
