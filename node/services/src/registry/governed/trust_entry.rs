@@ -163,9 +163,6 @@ impl GovernedResource for TrustEntryKind {
         if old.is_some_and(|old| old.name == new.name) {
             return Ok(());
         }
-        if context.scope.is_some() && TrustEntry::all(context.book, None).iter().any(|entry| entry.name == new.name) {
-            return Err(DirectoryError::Exists(format!("the mesh's trust entry {}", new.name)));
-        }
         old.and_then(|old| dependants(context.book, context.scope, old))
             .map_or(Ok(()), |why| Err(DirectoryError::InUse(why)))
     }

@@ -87,7 +87,7 @@ async fn only_a_signature_of_this_image_by_a_named_signer_counts() {
 async fn a_project_can_not_weaken_the_floor() {
     let edge = shop().await;
     let (boss, image) = (basic_of("boss", PILOT), edge.runnable("shop/app", Some("1"), "one").await);
-    // The project had the name first.
+    // The project has an entry of the same name.
     edge.trust_key(Some("shop"), "ci", 2, "image").await;
     edge.trust_key(None, "ci", 1, "image").await;
     let floor = edge.govern("gates", None, json!({ "name": "base", "mode": "enforce", "signed": ["ci"] })).await;

@@ -107,6 +107,7 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("site" | "ldap_group_dn", _) => text(&["vault"]),
         ("kind", _) => text(&["import"]),
         ("after", _) => text(&["vault"]),
+        ("gate", _) => text(&["example-gate"]),
         ("range", _) => text(&["hour"]),
         ("older_than", _) => text(&["1h"]),
         (other, _) => panic!("nothing private is planted for the parameter {other}"),
