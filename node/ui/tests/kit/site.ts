@@ -31,6 +31,8 @@ export class Site {
     mkdirSync(this.folder);
     const lines = [
       `storage.data = "${this.folder}/data"`,
+      // How full this machine's disk is must decide no test.
+      `storage.refuse_uploads_at = 100`,
       `http.listen = "${this.host}"`,
       `mesh.listen = "127.0.0.1:${this.meshPort}"`,
       `mesh.discover = "off"`,
