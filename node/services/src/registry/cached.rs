@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
+use ground::workers::breathe;
+use protocol::{Digest, ProjectName, Reference, RepositoryName, Timestamp};
 
 use super::artifacts::MAX_LOOKED;
 use super::mirror::Image;
@@ -13,12 +14,14 @@ use super::{InternalFault, ManifestError, Registry, RepositoryQuery, ShelfError}
 use crate::auth::Actor;
 use crate::policy::VisibleRepositories;
 use storage::meta::{
-    ArtifactView, CountedPage, FindRepositories, ListingRange, MAX_ID, RepositoryKey, RepositoryView, StoredManifest,
-    TagView,
+    ArtifactView, CountedPage, ListingRange, MAX_ID, Page, RepositoryKey, RepositoryView, StoredManifest, TagView,
 };
 
 /// Most images of one repository that are read for a list: those that came last.
 const MAX_IMAGES: usize = 2000;
+
+/// Names of repositories that are read at once.
+const NAMES_AT_ONCE: usize = 1000;
 
 /// A number that fits where others have one of a counter.
 fn number(of: &str) -> u32 {
@@ -83,6 +86,11 @@ impl Registry {
         if self.stands_for_others(&name.project()) { self.mirror.images(name) } else { Vec::new() }
     }
 
+    /// The one of them that a reference names.
+    fn cached_image(&self, name: &RepositoryName, reference: &Reference) -> Option<Image> {
+        if self.stands_for_others(&name.project()) { self.mirror.image(name, reference) } else { None }
+    }
+
     /// A repository with what is cached of it.
     pub(super) fn with_cached(&self, name: &RepositoryName, own: Option<RepositoryView>) -> Option<RepositoryView> {
         if !self.stands_for_others(&name.project()) {
@@ -112,37 +120,34 @@ impl Registry {
         if !self.stands_for_others(project) {
             return Ok(None);
         }
-        let all = ListingRange { offset: 0, limit: MAX_LOOKED };
-        let find = FindRepositories {
-            projects: Some(Arc::new([project.clone()].into())),
-            ..FindRepositories::containing(String::new(), all)
-        };
-        let own = self.store.meta().find_repositories(find).await?.items;
         let mut names = self.mirror.repositories(project);
-        names.extend(own.iter().map(|view| view.name.clone()));
+        names.extend(self.stored_repositories(project).await?);
         let is_wanted = |name: &RepositoryName| {
             let text = name.as_str();
             seen.has(name)
                 && text.contains(&asked.contains)
                 && asked.wanted.as_ref().is_none_or(|wanted| wanted.wants(text))
         };
-        let mut own: std::collections::BTreeMap<_, _> = own.into_iter().map(|view| (view.name.clone(), view)).collect();
-        let mut views = Vec::new();
-        for name in &names {
-            if is_wanted(name) {
-                views.extend(self.with_cached(name, own.remove(name)));
-            }
-            ground::workers::breathe().await;
+        let has_images = |name: &RepositoryName| !self.mirror.images(name).is_empty();
+        let read = |name: RepositoryName| async move {
+            let own = self.store.meta().repository(&name).await?;
+            Ok(self.with_cached(&name, own))
+        };
+        let names = Vec::from_iter(names);
+        Ok(Some(repository_page(names, (is_wanted, has_images), read, (asked.by, asked.descending), slice).await?))
+    }
+
+    /// The names of a project's repositories in the store, without their rows.
+    async fn stored_repositories(&self, project: &ProjectName) -> Result<Vec<RepositoryName>, InternalFault> {
+        let (below, mut names) = (format!("{project}/"), Vec::new());
+        let mut after = Some(below.clone());
+        while after.is_some() && names.len() < MAX_LOOKED {
+            let page = self.store.meta().repositories(Page { after, limit: NAMES_AT_ONCE }).await?;
+            after = page.items.last().map(ToString::to_string).filter(|last| page.more && last.starts_with(&below));
+            names.extend(page.items.into_iter().filter(|name| name.as_str().starts_with(&below)));
+            breathe().await;
         }
-        views.sort_by(|a, b| {
-            let order = match asked.by {
-                RepositoryKey::Name => a.name.cmp(&b.name),
-                RepositoryKey::Created => a.created.cmp(&b.created),
-                RepositoryKey::Updated => a.updated.cmp(&b.updated),
-            };
-            if asked.descending { order.reverse() } else { order }
-        });
-        Ok(Some(page(views, slice)))
+        Ok(names)
     }
 
     /// An image in a cache as an artifact; `None` when it has just gone.
@@ -151,6 +156,7 @@ impl Registry {
         name: &RepositoryName,
         image: &Image,
     ) -> Result<Option<ArtifactView>, ShelfError> {
+        breathe().await;
         let shown = self.mirror.shown(name, &image.digest).await.map_err(ManifestError::from)?;
         Ok(shown.map(|shown| ArtifactView {
             id: number(&image.digest.to_string()),
@@ -159,7 +165,7 @@ impl Registry {
             artifact_type: shown.artifact_type,
             subject: image.subject,
             size: image.size,
-            total: image.total,
+            total: self.mirror.total(&name.project(), &image.digest),
             pushed: image.since,
             pulled: Some(image.used),
         }))
@@ -202,9 +208,8 @@ impl Registry {
             Err(why @ ShelfError::UnknownArtifact) => why,
             found => return found,
         };
-        let images = self.images(name);
-        let Some(image) = named(&images, reference) else { return Err(why) };
-        self.cached_view(name, image).await?.ok_or(why)
+        let Some(image) = self.cached_image(name, reference) else { return Err(why) };
+        self.cached_view(name, &image).await?.ok_or(why)
     }
 
     /// A manifest, pushed or cached.
@@ -216,8 +221,7 @@ impl Registry {
         if let Some(own) = self.store.meta().manifest(name, reference).await.map_err(InternalFault::from)? {
             return Ok(Some(own));
         }
-        let images = self.images(name);
-        let Some(image) = named(&images, reference) else { return Ok(None) };
+        let Some(image) = self.cached_image(name, reference) else { return Ok(None) };
         let shown = self.mirror.shown(name, &image.digest).await.map_err(ManifestError::from)?;
         Ok(shown.map(|shown| shown.manifest))
     }
@@ -230,9 +234,8 @@ impl Registry {
         reference: Option<&Reference>,
         request: &Arc<str>,
     ) -> Result<bool, ManifestError> {
-        let images = self.images(name);
         let image = match reference {
-            Some(reference) => match named(&images, reference) {
+            Some(reference) => match self.cached_image(name, reference) {
                 Some(image) => Some(image.digest),
                 None => return Ok(false),
             },
@@ -251,16 +254,74 @@ impl Registry {
     }
 }
 
-fn named<'a>(images: &'a [Image], reference: &Reference) -> Option<&'a Image> {
-    let has = |image: &Image, tag: &Tag| image.tags.contains(tag);
-    images.iter().find(|image| match reference {
-        Reference::Digest(digest) => image.digest == *digest,
-        Reference::Tag(tag) => has(image, tag),
-    })
+/// A page of the wanted repositories among `names`, which are in order. A row can have a long description, so only those of the
+/// page are kept. Another one is read only for its time, or to learn whether a repository without cached images is listed.
+async fn repository_page<F: Future<Output = Result<Option<RepositoryView>, InternalFault>>>(
+    names: Vec<RepositoryName>,
+    (is_wanted, has_images): (impl Fn(&RepositoryName) -> bool, impl Fn(&RepositoryName) -> bool),
+    read: impl Fn(RepositoryName) -> F,
+    (by, descending): (RepositoryKey, bool),
+    slice: ListingRange,
+) -> Result<CountedPage<RepositoryView>, InternalFault> {
+    let mut found = Vec::new();
+    for name in names {
+        breathe().await;
+        if !is_wanted(&name) {
+            continue;
+        }
+        let time = match by {
+            RepositoryKey::Name if has_images(&name) => Some(Timestamp(0)),
+            RepositoryKey::Name => read(name.clone()).await?.map(|_| Timestamp(0)),
+            RepositoryKey::Created => read(name.clone()).await?.map(|view| view.created),
+            RepositoryKey::Updated => read(name.clone()).await?.map(|view| view.updated),
+        };
+        found.extend(time.map(|time| (time, name)));
+    }
+    found.sort_by(|a, b| {
+        let order = if by == RepositoryKey::Name { a.1.cmp(&b.1) } else { a.0.cmp(&b.0) };
+        if descending { order.reverse() } else { order }
+    });
+    let (CountedPage { items: shown, total }, mut items) = (page(found, slice), Vec::new());
+    for (_, name) in shown {
+        items.extend(read(name).await?);
+        breathe().await;
+    }
+    Ok(CountedPage { items, total })
 }
 
 /// A part of what is in memory.
 pub(super) fn page<T>(all: Vec<T>, slice: ListingRange) -> CountedPage<T> {
     let (total, offset) = (all.len() as u64, usize::try_from(slice.offset).unwrap_or(usize::MAX));
     CountedPage { items: all.into_iter().skip(offset).take(slice.limit).collect(), total }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_page_of_repositories_reads_rows_one_by_one_and_by_name_only_its_own() {
+        let name = |n: u64| -> RepositoryName { format!("hub/r{n:03}").parse().unwrap() };
+        // The first is hidden. The next two have no cached images, and only the second of these has pushed ones.
+        let (is_wanted, has_images) = (|it: &RepositoryName| *it != name(0), |it: &RepositoryName| *it > name(2));
+        for (order, first, rows) in [
+            ((RepositoryKey::Name, false), 3, 2 + 1),
+            ((RepositoryKey::Name, true), 598, 2 + 1),
+            ((RepositoryKey::Created, true), 3, 599 + 1),
+        ] {
+            let reads = Cell::new(0);
+            let read = |it: RepositoryName| {
+                reads.set(reads.get() + 1);
+                let created = Timestamp(1000 - it.as_str()[5..].parse::<u64>().unwrap());
+                let view = RepositoryView { created, description: "whole".into(), ..repository(&it, &[]) };
+                std::future::ready(Ok((it != name(1)).then_some(view)))
+            };
+            let (names, slice) = ((0..600).map(name).collect(), ListingRange { offset: 1, limit: 1 });
+            let page = repository_page(names, (is_wanted, has_images), read, order, slice).await.unwrap();
+            let shown: Vec<_> = page.items.iter().map(|view| (view.name.clone(), view.description.as_str())).collect();
+            assert_eq!((shown, page.total, reads.get()), (vec![(name(first), "whole")], 598, rows), "{order:?}");
+        }
+    }
 }

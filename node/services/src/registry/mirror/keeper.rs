@@ -109,6 +109,21 @@ impl Inner {
             self.shrink(most).await;
         }
         self.relieve().await;
+        self.thin_out().await;
+    }
+
+    /// Evicts from the caches that take more than their share of memory, however few bytes they have.
+    async fn thin_out(&self) {
+        let share = self.shelf().share();
+        let projects = self.shelf().projects();
+        for project in &projects {
+            let is_crowded = self.shelf().is_crowded(project, share);
+            let Some(proxied) = self.proxied(project).filter(|_| is_crowded) else { continue };
+            self.note(|shelf, _| shelf.forget_loose_tags(project));
+            let victims = self.shelf().crowding(project, share, pinned(&proxied));
+            self.let_go(victims).await;
+            self.note(|shelf, _| shelf.forget_loose_tags(project));
+        }
     }
 
     /// Sees to it that all caches together have at most so many bytes: each gives its part of what is too much.
@@ -163,7 +178,7 @@ impl Inner {
 }
 
 /// Which tags of a project stay: patterns of `repository:tag`.
-fn pinned(proxied: &ProxySettings) -> impl Fn(&RepositoryName, &Tag) -> bool + '_ {
+pub(super) fn pinned(proxied: &ProxySettings) -> impl Fn(&RepositoryName, &Tag) -> bool + '_ {
     move |repository, tag| {
         let name = format!("{}:{tag}", repository.path());
         proxied.pins.iter().any(|pattern| matches(pattern, &name))

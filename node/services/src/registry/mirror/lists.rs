@@ -25,13 +25,13 @@ impl Mirror {
         place.taken()?;
         let last = page.after.as_deref();
         let after: Option<Tag> = last.and_then(|last| last.parse().ok());
-        let here: BTreeSet<Tag> =
-            place.repositories().flat_map(|name| self.0.shelf().tags((place.scope, name))).collect();
-        let (mut known, mut more) = (!here.is_empty(), false);
+        let here = |after: &str, limit: usize| -> BTreeSet<Tag> {
+            place.repositories().flat_map(|name| self.0.shelf().tags((place.scope, name), after, limit)).collect()
+        };
+        let (mut known, mut more) = (!here("", 1).is_empty(), false);
         // What follows the end of a page that has more is not complete.
         let mut whole_to: Option<Tag> = None;
-        let mut all: BTreeSet<Tag> =
-            here.into_iter().filter(|tag| last.is_none_or(|last| tag.as_str() > last)).collect();
+        let mut all = here(last.unwrap_or_default(), page.limit.saturating_add(1));
         let mut why = None;
         for upstream in &place.upstreams {
             let listed = match self.client(upstream, place.party).await {

@@ -8,7 +8,7 @@ use protocol::manifest::{MAX_BYTES, ManifestKind};
 use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName, Tag};
 use wire::inspect::{OriginKind, TransferKind};
 
-use super::shelf::Whose;
+use super::shelf::{Crowded, Whose};
 use super::verified::Read;
 use super::{Inner, Mirror, MirrorError, ProxiedRepository};
 use crate::fetch::{SourceGround, SourceReply, TransferSubject, TransferTrail};
@@ -101,7 +101,8 @@ impl Mirror {
 }
 
 impl Inner {
-    /// A manifest that is in the cache, and wanted.
+    /// A manifest that is in the cache, and wanted. One that the shelf lacks and has no room for is refused: gates would not know
+    /// its parts.
     pub(super) async fn local(
         &self,
         place: &ProxiedRepository,
@@ -110,7 +111,7 @@ impl Inner {
         for repository in place.repositories() {
             if let Some(read) = self.read(repository, digest).await? {
                 if !place.is_look {
-                    self.wanted((place.scope, repository), &read);
+                    self.wanted((place.scope, repository), &read)?;
                 }
                 return Ok(Some(read.manifest.clone()));
             }
@@ -129,13 +130,14 @@ impl Inner {
         self.parts.scope.run_blocking("parse a large manifest", move || (parse(), turn)).await.ok()?.0
     }
 
-    fn wanted(&self, whose: Whose<'_>, read: &Read) {
+    fn wanted(&self, whose: Whose<'_>, read: &Read) -> Result<(), Crowded> {
         let manifest = (read.manifest.digest, read.size());
         self.note(|shelf, now| {
-            if shelf.manifest(whose, manifest, &read.parts, read.subject, now) {
+            if shelf.manifest(whose, manifest, &read.parts, read.subject, now)? {
                 self.unwritten.store(true, Ordering::Relaxed);
             }
-        });
+            Ok(())
+        })
     }
 
     /// A manifest that is in the cache, held against its digest: now, or a while ago.
@@ -329,17 +331,34 @@ impl Inner {
         bytes: &Bytes,
         media_type: &MediaType,
     ) {
-        let kept = self.parts.store.cache((&place.repository, place.scope), digest, bytes.clone(), self.act()).await;
-        match (kept, self.parse(bytes.clone(), media_type.clone()).await) {
-            (Ok(true), Some(parsed)) => {
-                let (media_type, bytes) = (media_type.clone(), bytes.clone());
-                let read = Read::of(StoredManifest { digest: *digest, media_type, bytes }, &parsed);
-                self.wanted(place.whose(), &read);
-                self.verified.keep(Arc::new(read));
-            }
-            (Ok(_), _) => {}
-            (Err(error), _) => tracing::warn!(%digest, %error, "an upstream's manifest was served but can't be cached"),
+        if let Err(error) = self.try_cache(place, digest, bytes, media_type).await {
+            tracing::warn!(%digest, %error, "an upstream's manifest was served but can't be cached");
         }
+    }
+
+    /// The store keeps only what the shelf takes.
+    async fn try_cache(
+        &self,
+        place: &ProxiedRepository,
+        digest: &Digest,
+        bytes: &Bytes,
+        media_type: &MediaType,
+    ) -> Result<(), MirrorError> {
+        let manifest = StoredManifest { digest: *digest, media_type: media_type.clone(), bytes: bytes.clone() };
+        let read = self.parse(bytes.clone(), media_type.clone()).await.map(|parsed| Read::of(manifest, &parsed));
+        if read.as_ref().is_some_and(|read| !self.shelf().takes(place.whose(), digest, read.parts.len())) {
+            return Err(Crowded.into());
+        }
+        let (store, whose) = (&self.parts.store, (&place.repository, place.scope));
+        let is_kept = store.cache(whose, digest, bytes.clone(), self.act()).await?;
+        let Some(read) = read.filter(|_| is_kept) else { return Ok(()) };
+        // Others may have taken the room meanwhile.
+        if let Err(crowded) = self.wanted(place.whose(), &read) {
+            store.drop_cached(whose, digest).await?;
+            return Err(crowded.into());
+        }
+        self.verified.keep(Arc::new(read));
+        Ok(())
     }
 
     /// Notes what a tag names, now that an upstream said so.

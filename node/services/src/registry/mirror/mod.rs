@@ -58,7 +58,7 @@ use self::clients::Clients;
 use self::flights::Flights;
 use self::given::Given;
 use self::shares::Shares;
-use self::shelf::{Shelf, Whose};
+use self::shelf::{Crowded, Shelf, Whose};
 use self::verified::Verified;
 
 pub use self::blobs::Piece;
@@ -123,6 +123,12 @@ impl MirrorError {
 impl From<StoreError> for MirrorError {
     fn from(error: StoreError) -> Self {
         Self::Here(error.to_string())
+    }
+}
+
+impl From<Crowded> for MirrorError {
+    fn from(crowded: Crowded) -> Self {
+        Self::Here(crowded.to_string())
     }
 }
 
@@ -309,7 +315,11 @@ impl Mirror {
             None
         });
         let scope = |name: &ProjectName| parts.directory.read(|book| book.project(name).map(|project| project.scope));
-        let shelf = shelf.as_deref().map(|bytes| Shelf::from_bytes(bytes, scope)).unwrap_or_default();
+        let is_pinned = |project: &ScopeId, repository: &RepositoryName, tag: &Tag| {
+            let proxied = parts.directory.read(|book| book.project_of(project)?.proxied.clone());
+            proxied.is_some_and(|proxied| keeper::pinned(&proxied)(repository, tag))
+        };
+        let shelf = shelf.as_deref().map(|bytes| Shelf::from_bytes(bytes, scope, is_pinned)).unwrap_or_default();
         Self(Arc::new(Inner {
             given: Given::open(&parts.note),
             parts,
@@ -440,9 +450,10 @@ impl Inner {
     }
 
     /// Notes something on the shelf, which is written again soon.
-    fn note(&self, note: impl FnOnce(&mut Shelf, Timestamp)) {
-        note(&mut self.shelf(), self.parts.clock.now());
+    fn note<T>(&self, note: impl FnOnce(&mut Shelf, Timestamp) -> T) -> T {
+        let noted = note(&mut self.shelf(), self.parts.clock.now());
         self.changes.fetch_add(1, Ordering::Relaxed);
+        noted
     }
 
     fn act(&self) -> Act {
@@ -496,9 +507,11 @@ impl Inner {
         let mut absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
         if absent.len() >= MOST_KNOWN {
             absent.retain(|_, (until, _)| *until > now);
+            // Else every further name would scan them all. It costs a question each.
+            if absent.len() > MOST_KNOWN / 2 {
+                absent.clear();
+            }
         }
-        if absent.len() < MOST_KNOWN {
-            absent.insert(key, (now + ABSENT, why.clone()));
-        }
+        absent.insert(key, (now + ABSENT, why.clone()));
     }
 }

@@ -73,6 +73,9 @@ impl Mirror {
             let served = self.manifest(place, &Reference::Digest(digest), false).await?;
             let MirroredManifest::Here(StoredManifest { bytes, media_type, .. }) = served.found else { continue };
             let Some(manifest) = self.0.parse(bytes.clone(), media_type).await else { continue };
+            if !self.0.shelf().has(&place.scope, &digest) {
+                return Err(MirrorError::Here(format!("the cache has no room for the manifest {digest}")));
+            }
             fetched.manifests += 1;
             job.log(format!("manifest {digest}"));
             self.fetch_blobs(place, &manifest, &mut fetched, job).await?;

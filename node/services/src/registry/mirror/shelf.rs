@@ -5,21 +5,28 @@
 //! have most of it already. So no image that is in use loses a layer.
 
 mod images;
+mod pairs;
+mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use protocol::record::ScopeId;
 use protocol::{Digest, ProjectName, RepositoryName, Tag, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub(in crate::registry) use images::Image;
+use pairs::Pairs;
+#[cfg(test)]
+pub(super) use room::PROJECT_ENTRIES;
+use room::{MANY_PARTS, TAG_ENTRIES};
 
 /// How much longer something stays for each time it was wanted twice as often.
 const FOR_USE: u64 = 24 * 60 * 60 * 1000;
 /// More than this counts no more.
 const MOST_USE: u32 = 1 << 10;
-/// Most pieces of content that are remembered of a project. Each takes some hundred bytes of memory.
-const MOST_ITEMS: usize = 200_000;
+/// How often the parts of a large manifest are made as fresh as it is, however often it is pulled.
+const REFRESH_EVERY: Duration = Duration::from_secs(60);
 /// Evicting goes on a little further than needed, so that the next pull need not evict again: a part of 16.
 const AHEAD: u64 = 16;
 
@@ -39,6 +46,9 @@ struct Item {
     parts: Vec<(Digest, u64)>,
     /// What it speaks about, if it is a manifest that does.
     subject: Option<Digest>,
+    /// When its parts were last made as fresh as it, if it is a large manifest.
+    #[serde(skip)]
+    refreshed: Option<Timestamp>,
 }
 
 impl Item {
@@ -54,15 +64,32 @@ struct Rack {
     items: BTreeMap<Digest, Item>,
     /// What tags named last.
     tags: BTreeMap<(RepositoryName, Tag), Digest>,
-    /// Manifests that name something.
+    /// The manifests that name something, with the length that each gives.
     #[serde(skip)]
-    named_by: BTreeMap<Digest, BTreeSet<Digest>>,
+    named_by: Pairs<Digest, Digest, u64>,
+    /// The manifests that speak about something.
+    #[serde(skip)]
+    referrers: Pairs<Digest, Digest>,
+    /// The tags that name something.
+    #[serde(skip)]
+    tagged: Pairs<Digest, (RepositoryName, Tag)>,
     /// The items of each repository, so that a question about one does not scan the whole cache.
     #[serde(skip)]
     by_repository: BTreeMap<RepositoryName, BTreeSet<Digest>>,
     #[serde(skip)]
     bytes: u64,
+    /// The repositories of all items, counted.
+    #[serde(skip)]
+    links: usize,
+    /// The parts of all items, counted.
+    #[serde(skip)]
+    parts: usize,
 }
+
+/// A cache has too many entries in memory to note a manifest now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the index of this proxy cache is full until content has been evicted")]
+pub(super) struct Crowded;
 
 /// What a manifest says of something it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,18 +126,39 @@ pub(super) struct Shelf(BTreeMap<ScopeId, Rack>);
 /// The same as it is written: earlier versions wrote the first part alone, and names in place of scopes.
 type Written = (BTreeMap<ProjectName, Rack>, BTreeMap<ScopeId, Rack>);
 
+/// Where the tags of a repository begin: no tag sorts before "0".
+fn first_tag(repository: &RepositoryName) -> Option<(RepositoryName, Tag)> {
+    Some((repository.clone(), "0".parse().ok()?))
+}
+
 impl Rack {
-    /// The tags of one repository.
-    fn tags_of<'a>(&'a self, repository: &'a RepositoryName) -> impl Iterator<Item = (&'a Tag, &'a Digest)> {
-        // No tag sorts before "0".
-        let from = "0".parse().into_iter().flat_map(|first: Tag| self.tags.range((repository.clone(), first)..));
-        from.take_while(move |((of, _), _)| of == repository).map(|((_, tag), digest)| (tag, digest))
+    /// The tags of a repository that name something.
+    fn tags_of<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        digest: &Digest,
+    ) -> impl Iterator<Item = &'a Tag> + use<'a> {
+        self.tagged
+            .of_from(*digest, first_tag(repository))
+            .map_while(move |((of, tag), ())| (of == repository).then_some(tag))
+    }
+
+    fn is_in(&self, repository: &RepositoryName, digest: &Digest) -> bool {
+        self.by_repository.get(repository).is_some_and(|listed| listed.contains(digest))
     }
 
     fn unlist(&mut self, repository: &RepositoryName, digest: &Digest) {
-        if self.by_repository.get_mut(repository).is_some_and(|listed| listed.remove(digest) && listed.is_empty()) {
+        let Some(listed) = self.by_repository.get_mut(repository) else { return };
+        self.links -= usize::from(listed.remove(digest));
+        if listed.is_empty() {
             self.by_repository.remove(repository);
         }
+    }
+
+    fn count(&mut self) {
+        self.bytes = self.items.values().map(|item| item.size).sum();
+        self.links = self.items.values().map(|item| item.repositories.len()).sum();
+        self.parts = self.items.values().map(|item| item.parts.len()).sum();
     }
 
     fn index(&mut self) {
@@ -118,11 +166,15 @@ impl Rack {
             for repository in &item.repositories {
                 self.by_repository.entry(repository.clone()).or_default().insert(*digest);
             }
+            for (part, size) in &item.parts {
+                self.named_by.insert(*part, *digest, *size);
+            }
+            if let Some(subject) = item.subject {
+                self.referrers.insert(subject, *digest, ());
+            }
         }
-        self.bytes = self.items.values().map(|item| item.size).sum();
-        let all = self.items.iter().flat_map(|(by, item)| item.parts.iter().map(|(part, _)| (*part, *by)));
-        for (part, by) in all.collect::<Vec<_>>() {
-            self.named_by.entry(part).or_default().insert(by);
+        for (name, digest) in &self.tags {
+            self.tagged.insert(*digest, name.clone(), ());
         }
     }
 
@@ -130,13 +182,24 @@ impl Rack {
         let item = self.items.entry(digest).or_insert_with(|| {
             self.bytes += size;
             let (repositories, parts) = (BTreeSet::new(), Vec::new());
-            Item { size, used: now, uses: 0, kept: Timestamp(0), repositories, since: now, parts, subject: None }
+            Item {
+                size,
+                used: now,
+                uses: 0,
+                kept: Timestamp(0),
+                repositories,
+                since: now,
+                parts,
+                subject: None,
+                refreshed: None,
+            }
         });
         item.used = item.used.max(now);
         item.uses = item.uses.saturating_add(1);
         if !item.repositories.contains(repository) {
             item.repositories.insert(repository.clone());
             self.by_repository.entry(repository.clone()).or_default().insert(digest);
+            self.links += 1;
             item.kept = Timestamp(0);
         }
         item
@@ -146,13 +209,12 @@ impl Rack {
         let Some(item) = self.items.remove(digest) else { return };
         self.bytes -= item.size;
         item.repositories.iter().for_each(|repository| self.unlist(repository, digest));
+        self.parts -= item.parts.len();
         for (part, _) in &item.parts {
-            if let Some(by) = self.named_by.get_mut(part) {
-                by.remove(digest);
-                if by.is_empty() {
-                    self.named_by.remove(part);
-                }
-            }
+            self.named_by.remove(*part, *digest);
+        }
+        if let Some(subject) = item.subject {
+            self.referrers.remove(subject, *digest);
         }
     }
 
@@ -176,13 +238,20 @@ impl Shelf {
     /// As [`Shelf::to_bytes`] wrote it; an empty one for anything else: what is not known here is noted again when it is
     /// wanted, and else the store lets go of it.
     /// `scope`: that of the project that has a name.
-    pub(super) fn from_bytes(bytes: &[u8], scope: impl Fn(&ProjectName) -> Option<ScopeId>) -> Self {
+    pub(super) fn from_bytes(
+        bytes: &[u8],
+        scope: impl Fn(&ProjectName) -> Option<ScopeId>,
+        is_pinned: impl Fn(&ScopeId, &RepositoryName, &Tag) -> bool,
+    ) -> Self {
         let written: Result<Written, _> = postcard::from_bytes(bytes);
         let (named, mut racks) =
             written.unwrap_or_else(|_| (postcard::from_bytes(bytes).unwrap_or_default(), BTreeMap::new()));
         racks.extend(named.into_iter().filter_map(|(name, rack)| Some((scope(&name)?, rack))));
-        racks.values_mut().for_each(Rack::index);
-        Self(racks)
+        let mut shelf = Self(racks);
+        shelf.0.values_mut().for_each(Rack::count);
+        shelf.shed(is_pinned);
+        shelf.0.values_mut().for_each(Rack::index);
+        shelf
     }
 
     pub(super) fn to_bytes(&self) -> Vec<u8> {
@@ -196,6 +265,7 @@ impl Shelf {
     }
 
     /// Somebody wanted this manifest, which names these parts and may speak about another one. Whether that was not known.
+    /// It is noted with all its parts or not at all, because gates decide by them.
     pub(super) fn manifest(
         &mut self,
         (project, repository): Whose<'_>,
@@ -203,50 +273,75 @@ impl Shelf {
         parts: &[(Digest, u64)],
         subject: Option<Digest>,
         now: Timestamp,
-    ) -> bool {
+    ) -> Result<bool, Crowded> {
+        if !self.takes((project, repository), &digest, parts.len()) {
+            return Err(Crowded);
+        }
         let rack = self.0.entry(project).or_default();
         let item = rack.note(repository, digest, size, now);
         item.subject = subject;
+        let is_fresh = item.refreshed.is_some_and(|at| now.since(at) < REFRESH_EVERY);
+        if !is_fresh && parts.len() > MANY_PARTS {
+            item.refreshed = Some(now);
+        }
         let is_new = item.parts.is_empty() && !parts.is_empty();
         if is_new {
             item.parts = parts.to_vec();
+            rack.parts += parts.len();
+            for (part, size) in parts {
+                rack.named_by.insert(*part, digest, *size);
+            }
+        }
+        if let Some(subject) = subject {
+            rack.referrers.insert(subject, digest, ());
+        }
+        if !is_fresh {
             for (part, _) in parts {
-                rack.named_by.entry(*part).or_default().insert(digest);
+                if let Some(item) = rack.items.get_mut(part) {
+                    item.used = item.used.max(now);
+                }
             }
         }
-        for (part, _) in parts {
-            if let Some(item) = rack.items.get_mut(part) {
-                item.used = item.used.max(now);
-            }
-        }
-        is_new
+        Ok(is_new)
     }
 
-    /// What a tag names.
+    /// What a tag names. A new one is left out while there is no room.
     pub(super) fn tag(&mut self, (project, repository): Whose<'_>, tag: &Tag, digest: Digest) {
+        let name = (repository.clone(), tag.clone());
+        let is_known = self.0.get(&project).is_some_and(|rack| rack.tags.contains_key(&name));
+        if !is_known && !self.has_room(&project, TAG_ENTRIES, false) {
+            return;
+        }
         let rack = self.0.entry(project).or_default();
-        rack.tags.insert((repository.clone(), tag.clone()), digest);
+        if let Some(before) = rack.tags.insert(name.clone(), digest) {
+            rack.tagged.remove(before, name.clone());
+        }
+        rack.tagged.insert(digest, name, ());
     }
 
-    /// The tags of a repository that are known here.
-    pub(super) fn tags(&self, (project, repository): Whose<'_>) -> BTreeSet<Tag> {
-        let rack = self.0.get(&project);
-        rack.into_iter().flat_map(|rack| rack.tags_of(repository)).map(|(tag, _)| tag.clone()).collect()
+    /// The first `limit` tags of a repository that sort after a text.
+    pub(super) fn tags(&self, (project, repository): Whose<'_>, after: &str, limit: usize) -> Vec<Tag> {
+        let from = after.parse().ok().map(|tag| (repository.clone(), tag)).or_else(|| first_tag(repository));
+        let (Some(rack), Some(from)) = (self.0.get(&project), from) else { return Vec::new() };
+        let tags = rack.tags.range(from..).map_while(|((of, tag), _)| (of == repository).then_some(tag));
+        tags.skip_while(|tag| tag.as_str() <= after).take(limit).cloned().collect()
     }
 
     /// Whether a manifest of this repository names something, and what it says of it.
     pub(super) fn named(&self, (project, repository): Whose<'_>, digest: &Digest) -> Option<Named> {
         let rack = self.0.get(&project)?;
-        rack.named_by.get(digest)?.iter().find_map(|by| {
-            let item = rack.items.get(by).filter(|item| item.repositories.contains(repository))?;
-            let (_, size) = item.parts.iter().find(|(part, _)| part == digest)?;
-            Some(Named { size: *size, by: *by })
-        })
+        let (by, size) = rack.named_by.of(*digest).find(|(by, _)| rack.is_in(repository, by))?;
+        Some(Named { size: *size, by: *by })
     }
 
     /// Whether a manifest that came to this project from its upstreams names something.
     pub(super) fn names(&self, project: &ScopeId, digest: &Digest) -> bool {
-        self.0.get(project).is_some_and(|rack| rack.named_by.contains_key(digest))
+        self.0.get(project).is_some_and(|rack| rack.named_by.of(*digest).next().is_some())
+    }
+
+    /// Whether a project's cache has something.
+    pub(super) fn has(&self, project: &ScopeId, digest: &Digest) -> bool {
+        self.0.get(project).is_some_and(|rack| rack.items.contains_key(digest))
     }
 
     /// Bytes of a project's cache.
@@ -272,17 +367,16 @@ impl Shelf {
         is_pinned: impl Fn(&RepositoryName, &Tag) -> bool,
     ) -> Vec<Victim> {
         let Some(rack) = self.0.get(project) else { return Vec::new() };
-        let too_many = rack.items.len().saturating_sub(MOST_ITEMS);
-        if rack.bytes <= most && too_many == 0 {
+        if rack.bytes <= most {
             return Vec::new();
         }
-        let aim = if rack.bytes > most { most - most / AHEAD } else { most };
+        let aim = most - most / AHEAD;
         let pinned = rack.pinned(is_pinned);
         let mut all: Vec<_> = rack.items.iter().filter(|(digest, _)| !pinned.contains(*digest)).collect();
         all.sort_unstable_by_key(|(digest, item)| (item.worth(), **digest));
         let (mut left, mut victims) = (rack.bytes, Vec::new());
         for (digest, item) in all {
-            if left <= aim && victims.len() >= too_many {
+            if left <= aim {
                 break;
             }
             left -= item.size;
@@ -363,11 +457,11 @@ mod tests {
     fn an_image_in_use_loses_no_layer_and_a_pinned_one_nothing() {
         let mut shelf = Shelf::default();
         let parts = [(blob(1), 100), (blob(2), 100)];
-        shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(0));
+        shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(0)).unwrap();
         parts.iter().for_each(|(part, size)| shelf.blob((HUB, &hub()), *part, *size, Timestamp(0)));
         shelf.blob((HUB, &hub()), blob(3), 100, Timestamp(DAY));
         // A client that has both layers already asks for the manifest alone.
-        shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(2 * DAY));
+        shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(2 * DAY)).unwrap();
         assert_eq!(gone(&shelf, 225), [blob(3)]);
         shelf.blob((HUB, &hub()), blob(4), 100, Timestamp(9 * DAY));
         shelf.tag((HUB, &hub()), &"pinned".parse().unwrap(), blob(9));
@@ -387,6 +481,26 @@ mod tests {
         assert_eq!(shelf.lapsing(Timestamp(5), 9)[0].repositories.len(), 2);
     }
 
+    #[test]
+    fn the_parts_of_a_large_manifest_are_not_walked_at_every_pull() {
+        let (mut shelf, parts) = (Shelf::default(), vec![(blob(1), 1); MANY_PARTS + 1]);
+        shelf.blob((HUB, &hub()), blob(1), 1, Timestamp(0));
+        for (now, used) in [(5, 5), (6, 5), (DAY, DAY)] {
+            shelf.manifest((HUB, &hub()), (blob(9), 10), &parts, None, Timestamp(now)).unwrap();
+            assert_eq!(shelf.0[&HUB].items[&blob(1)].used, Timestamp(used));
+        }
+    }
+
+    #[test]
+    fn tags_are_read_a_page_at_a_time() {
+        let mut shelf = Shelf::default();
+        ["a", "b", "c"].iter().for_each(|tag| shelf.tag((HUB, &hub()), &tag.parse().unwrap(), blob(1)));
+        shelf.tag((HUB, &"hub/other/app".parse().unwrap()), &"d".parse().unwrap(), blob(1));
+        for (after, page) in [("", "ab"), ("a", "bc"), ("b!", "c"), ("c", "")] {
+            assert_eq!(shelf.tags((HUB, &hub()), after, 2).iter().map(Tag::as_str).collect::<String>(), page);
+        }
+    }
+
     proptest! {
         #[test]
         fn counts_are_right_whatever_happens_and_after_a_restart(
@@ -396,13 +510,14 @@ mod tests {
             for (n, (a, b, comes)) in steps.into_iter().enumerate() {
                 if comes {
                     shelf.blob((HUB, &hub()), blob(a), 100, Timestamp(n as u64));
-                    shelf.manifest((HUB, &hub()), (blob(a + 100), 10), &[(blob(a), 100), (blob(b), 100)], None, Timestamp(n as u64));
+                    shelf.manifest((HUB, &hub()), (blob(a + 100), 10), &[(blob(a), 100), (blob(b), 100)], Some(blob(a + 1)), Timestamp(n as u64)).unwrap();
+                    shelf.tag((HUB, &hub()), &format!("v{b}").parse().unwrap(), blob(a + 100));
                 } else {
                     shelf.gone(&HUB, &blob(a));
                     shelf.gone(&HUB, &blob(b + 100));
                 }
             }
-            prop_assert_eq!(&Shelf::from_bytes(&shelf.to_bytes(), |_| None), &shelf);
+            prop_assert_eq!(&Shelf::from_bytes(&shelf.to_bytes(), |_| None, |_, _, _| false), &shelf);
             for digest in gone(&shelf, most) {
                 shelf.gone(&HUB, &digest);
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::record::ScopeId;
-use protocol::{Digest, MediaType, ProjectName, RepositoryName, Tag};
+use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 
 use super::{Image, Mirror, MirrorError, ProxiedRepository};
 use storage::meta::StoredManifest;
@@ -33,17 +33,33 @@ impl Mirror {
     /// The images of a repository, the one that came last first.
     pub(in crate::registry) fn images(&self, repository: &RepositoryName) -> Vec<Image> {
         let Some(scope) = self.scope_of(&repository.project()) else { return Vec::new() };
-        let (names, shelf) = (self.names(repository), self.0.shelf());
-        let mut images: Vec<Image> = Vec::new();
-        for name in &names {
-            let more = shelf.images((scope, name));
-            images.extend(
-                more.into_iter()
-                    .filter(|one| images.iter().all(|image| image.digest != one.digest))
-                    .collect::<Vec<_>>(),
-            );
+        let (mut images, mut seen) = (Vec::new(), BTreeSet::new());
+        for name in self.names(repository) {
+            let (first, mut after) = (images.len(), None);
+            loop {
+                let (some, next) = self.0.shelf().images((scope, &name), after);
+                images.extend(some.into_iter().filter(|image| seen.insert(image.digest)));
+                after = next;
+                if after.is_none() {
+                    break;
+                }
+                // The mutex is not fair: a pull that waits for it needs a moment to wake.
+                std::thread::yield_now();
+            }
+            images[first..].sort_unstable_by_key(|image| std::cmp::Reverse((image.since, image.digest)));
         }
         images
+    }
+
+    /// The image of a repository that a reference names.
+    pub(in crate::registry) fn image(&self, repository: &RepositoryName, reference: &Reference) -> Option<Image> {
+        let scope = self.scope_of(&repository.project())?;
+        self.names(repository).iter().find_map(|name| self.0.shelf().image((scope, name), reference))
+    }
+
+    /// Bytes of a cached manifest and of what is here of all it names. With thousands of parts, only of the first.
+    pub(in crate::registry) fn total(&self, project: &ProjectName, digest: &Digest) -> u64 {
+        self.scope_of(project).map_or(0, |scope| self.0.shelf().total(&scope, digest))
     }
 
     /// The repositories a project's cache has something of.

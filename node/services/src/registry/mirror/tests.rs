@@ -197,6 +197,27 @@ async fn an_index_of_ten_thousand_children_is_given_as_it_is_and_asks_for_none()
     assert_eq!(hub.evil.asked().len(), 1);
 }
 
+#[tokio::test]
+async fn a_cache_without_room_in_memory_serves_no_cached_manifest_whose_parts_it_does_not_know() {
+    let child = |n: u32| Digest::sha256(&n.to_le_bytes());
+    let children: Vec<_> =
+        (0..300).map(|n| format!(r#"{{"mediaType":"{INDEX}","digest":"{}","size":7}}"#, child(n))).collect();
+    let body = MANIFEST.replace("[]", &format!("[{}]", children.join(",")));
+    let (digest, given) = (Digest::sha256(body.as_bytes()), body.clone());
+    let hub = Hub::new("ttl=1h", move |_| index(&given)).await;
+    let (inner, place, parts) = (&hub.mirror.0, &hub.place, vec![(known(), 1); shelf::PROJECT_ENTRIES]);
+    inner.note(|shelf, now| shelf.manifest(place.whose(), (child(999), 1), &parts, None, now)).unwrap();
+    assert_eq!(digest_of(&hub.pull().await.unwrap()), digest, "it is passed on");
+    assert!(hub.mirror.shown(&place.repository, &digest).await.unwrap().is_none(), "and not kept");
+    // As after a crash: the store has it, and the shelf does not.
+    hub.site.store.cache((&place.repository, place.scope), &digest, body.into(), inner.act()).await.unwrap();
+    assert!(matches!(hub.pull().await, Err(MirrorError::Here(_))));
+    // The project has no limit of bytes.
+    hub.mirror.look_after(false).await;
+    assert_eq!(digest_of(&hub.pull().await.unwrap()), digest);
+    assert!((0..300).all(|n| hub.mirror.naming(place, &child(n), 9) == [digest]));
+}
+
 /// What a test puts somewhere: half a MiB.
 fn piece(seed: u32) -> Bytes {
     (0..128 * 1024_u32).flat_map(|at| (at ^ (seed << 20)).to_le_bytes()).collect()

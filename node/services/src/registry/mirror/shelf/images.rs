@@ -2,11 +2,15 @@
 //! deletes. No state of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use protocol::record::ScopeId;
-use protocol::{Digest, RepositoryName, Tag, Timestamp};
+use protocol::{Digest, Reference, RepositoryName, Tag, Timestamp};
 
-use super::{Item, Rack, Shelf, Whose};
+use super::{Rack, Shelf, Whose};
+
+/// Entries that are looked at for a list or a size before the shelf is given back to pulls.
+const STEPS: usize = 4096;
 
 /// An image of a repository, as far as it is known without reading it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,8 +19,6 @@ pub(in crate::registry) struct Image {
     pub(in crate::registry) digest: Digest,
     /// Bytes of the manifest.
     pub(in crate::registry) size: u64,
-    /// Bytes of the manifest and of what is here of all it names.
-    pub(in crate::registry) total: u64,
     /// When it came.
     pub(in crate::registry) since: Timestamp,
     /// When it was wanted last.
@@ -40,85 +42,87 @@ fn is_of_referrers(tag: &Tag) -> bool {
 }
 
 impl Rack {
-    fn is_in(&self, repository: &RepositoryName, digest: &Digest) -> Option<&Item> {
-        self.items.get(digest).filter(|item| item.repositories.contains(repository))
-    }
-
-    /// Bytes of all that belongs to a manifest and is here.
-    fn total(&self, digest: &Digest) -> u64 {
-        let (mut seen, mut waiting, mut total) = (BTreeSet::new(), vec![*digest], 0);
-        while let Some(digest) = waiting.pop() {
-            if let Some(item) = self.items.get(&digest).filter(|_| seen.insert(digest)) {
-                total += item.size;
-                waiting.extend(item.parts.iter().map(|(part, _)| *part));
-            }
+    /// An item of a repository, if it is an image. Adds the entries that it looks at to `steps`.
+    fn image(&self, repository: &RepositoryName, digest: &Digest, steps: &mut usize) -> Option<Image> {
+        *steps += 1;
+        let item = self.items.get(digest).filter(|item| item.repositories.contains(repository))?;
+        let (lists, tags): (Vec<Tag>, Vec<Tag>) = self.tags_of(repository, digest).cloned().partition(is_of_referrers);
+        *steps += lists.len() + tags.len();
+        if tags.is_empty() && (item.parts.is_empty() || !lists.is_empty()) {
+            return None;
         }
-        total
+        let mut naming = self.named_by.of(*digest).inspect(|_| *steps += 1);
+        let is_listed =
+            item.subject.is_none() && (!tags.is_empty() || !naming.any(|(by, _)| self.is_in(repository, by)));
+        let (size, since, used, uses, subject) = (item.size, item.since, item.used, item.uses, item.subject);
+        Some(Image { digest: *digest, size, since, used, uses, subject, tags, is_listed })
     }
 
     /// What goes with a manifest: what speaks about it, and what no other manifest of the repository names.
     fn belongings(&self, repository: &RepositoryName, root: &Digest) -> BTreeSet<Digest> {
-        let mut doomed = BTreeSet::new();
+        // For each part, how many manifests of the repository name it and stay.
+        let (mut doomed, mut staying) = (BTreeSet::new(), BTreeMap::new());
         let mut waiting = vec![*root];
         while let Some(digest) = waiting.pop() {
-            let Some(item) = self.is_in(repository, &digest) else { continue };
+            let Some(item) = self.items.get(&digest).filter(|_| self.is_in(repository, &digest)) else { continue };
             if !doomed.insert(digest) {
                 continue;
             }
-            let speaking = self.items.iter().filter(|(_, item)| item.subject == Some(digest));
-            waiting.extend(speaking.map(|(digest, _)| *digest));
-            let is_wanted = |part: &Digest| {
-                let mut by = self.named_by.get(part).into_iter().flatten();
-                by.any(|by| !doomed.contains(by) && self.is_in(repository, by).is_some())
-            };
-            // A part that two of them name is looked at again with the second.
-            waiting.extend(item.parts.iter().map(|(part, _)| *part).filter(|part| !is_wanted(part)));
+            waiting.extend(self.referrers.of(digest).map(|(referrer, ())| *referrer));
+            let parts = item.parts.iter().map(|(part, _)| *part).filter(|part| self.is_in(repository, part));
+            for part in parts.collect::<BTreeSet<_>>() {
+                let naming = || self.named_by.of(part).filter(|(by, _)| self.is_in(repository, by)).count();
+                let left: &mut usize = staying.entry(part).or_insert_with(naming);
+                *left -= 1;
+                waiting.extend((*left == 0).then_some(part));
+            }
         }
         doomed
     }
 }
 
 impl Shelf {
-    /// The images of a repository, the one that came last first.
-    pub(in super::super) fn images(&self, (project, repository): Whose<'_>) -> Vec<Image> {
-        let Some(rack) = self.0.get(&project) else { return Vec::new() };
-        let (mut tags, mut lists) = (BTreeMap::<_, Vec<Tag>>::new(), BTreeSet::new());
-        for (tag, digest) in rack.tags_of(repository) {
-            if is_of_referrers(tag) {
-                lists.insert(*digest);
-            } else {
-                tags.entry(*digest).or_default().push(tag.clone());
+    /// Some images of a repository, by digest, and the digest after which there may be more.
+    pub(in super::super) fn images(
+        &self,
+        (project, repository): Whose<'_>,
+        after: Option<Digest>,
+    ) -> (Vec<Image>, Option<Digest>) {
+        let (mut images, mut steps) = (Vec::new(), 0);
+        let Some(rack) = self.0.get(&project) else { return (images, None) };
+        let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        for digest in rack.by_repository.get(repository).into_iter().flat_map(|listed| listed.range(rest)) {
+            images.extend(rack.image(repository, digest, &mut steps));
+            if steps >= STEPS {
+                return (images, Some(*digest));
             }
         }
-        let all = rack
-            .by_repository
-            .get(repository)
-            .into_iter()
-            .flatten()
-            .filter_map(|digest| rack.items.get_key_value(digest));
-        let mut images: Vec<Image> = all
-            .filter(|(digest, item)| tags.contains_key(digest) || !item.parts.is_empty() && !lists.contains(digest))
-            .map(|(digest, item)| {
-                let tags = tags.get(digest).cloned().unwrap_or_default();
-                let is_part = rack
-                    .named_by
-                    .get(digest)
-                    .is_some_and(|by| by.iter().any(|by| rack.is_in(repository, by).is_some()));
-                Image {
-                    digest: *digest,
-                    size: item.size,
-                    total: rack.total(digest),
-                    since: item.since,
-                    used: item.used,
-                    uses: item.uses,
-                    subject: item.subject,
-                    is_listed: item.subject.is_none() && (!tags.is_empty() || !is_part),
-                    tags,
-                }
-            })
-            .collect();
-        images.sort_unstable_by_key(|image| std::cmp::Reverse((image.since, image.digest)));
-        images
+        (images, None)
+    }
+
+    /// The image of a repository that a reference names.
+    pub(in super::super) fn image(&self, (project, repository): Whose<'_>, reference: &Reference) -> Option<Image> {
+        let rack = self.0.get(&project)?;
+        let digest = match reference {
+            Reference::Digest(digest) => digest,
+            Reference::Tag(tag) if is_of_referrers(tag) => return None,
+            Reference::Tag(tag) => rack.tags.get(&(repository.clone(), tag.clone()))?,
+        };
+        rack.image(repository, digest, &mut 0)
+    }
+
+    /// Bytes of a manifest and of what is here of all it names, as far as the first [`STEPS`] descriptors lead.
+    pub(in super::super) fn total(&self, project: &ScopeId, digest: &Digest) -> u64 {
+        let Some(rack) = self.0.get(project) else { return 0 };
+        let (mut seen, mut waiting, mut total, mut left) = (BTreeSet::new(), vec![*digest], 0, STEPS);
+        while let Some(digest) = waiting.pop() {
+            if let Some(item) = rack.items.get(&digest).filter(|_| seen.insert(digest)) {
+                total += item.size;
+                waiting.extend(item.parts.iter().take(left).map(|(part, _)| *part));
+                left = left.saturating_sub(item.parts.len());
+            }
+        }
+        total
     }
 
     /// The manifests of a repository that name something, at most `limit`.
@@ -129,13 +133,13 @@ impl Shelf {
         limit: usize,
     ) -> Vec<Digest> {
         let Some(rack) = self.0.get(&project) else { return Vec::new() };
-        let all = rack.named_by.get(part).into_iter().flatten();
-        all.filter(|by| rack.is_in(repository, by).is_some()).take(limit).copied().collect()
+        let all = rack.named_by.of(*part).map(|(by, _)| *by);
+        all.filter(|by| rack.is_in(repository, by)).take(limit).collect()
     }
 
     /// A tag that named a manifest last.
     pub(in super::super) fn tag_of(&self, (project, repository): Whose<'_>, digest: &Digest) -> Option<Tag> {
-        self.0.get(&project)?.tags_of(repository).find(|(_, named)| *named == digest).map(|(tag, _)| tag.clone())
+        self.0.get(&project)?.tags_of(repository, digest).next().cloned()
     }
 
     /// The repositories a project's cache has something of.
@@ -148,7 +152,7 @@ impl Shelf {
     pub(in super::super) fn going(&self, (project, repository): Whose<'_>, image: Option<&Digest>) -> Vec<Digest> {
         let Some(rack) = self.0.get(&project) else { return Vec::new() };
         let Some(image) = image else {
-            return rack.items.keys().filter(|digest| rack.is_in(repository, digest).is_some()).copied().collect();
+            return rack.by_repository.get(repository).into_iter().flatten().copied().collect();
         };
         let mut going = rack.belongings(repository, image);
         let root = going.take(image);
@@ -158,7 +162,11 @@ impl Shelf {
     /// A repository has something no more, nor the tags that named it.
     pub(in super::super) fn left(&mut self, (project, repository): Whose<'_>, digest: &Digest) {
         let Some(rack) = self.0.get_mut(&project) else { return };
-        rack.tags.retain(|(of, _), named| of != repository || named != digest);
+        for tag in rack.tags_of(repository, digest).cloned().collect::<Vec<_>>() {
+            let name = (repository.clone(), tag);
+            rack.tags.remove(&name);
+            rack.tagged.remove(*digest, name);
+        }
         rack.unlist(repository, digest);
         let Some(item) = rack.items.get_mut(digest) else { return };
         item.repositories.remove(repository);
@@ -188,11 +196,11 @@ mod tests {
         for part in [1, 2, 3, 4] {
             shelf.blob((HUB, &app()), blob(part), 100, at(1));
         }
-        shelf.manifest((HUB, &app()), (blob(11), 10), &[(blob(1), 100), (blob(2), 100)], None, at(2));
-        shelf.manifest((HUB, &app()), (blob(12), 10), &[(blob(2), 100), (blob(3), 100)], None, at(3));
-        shelf.manifest((HUB, &app()), (blob(13), 10), &[(blob(12), 10)], None, at(4));
-        shelf.manifest((HUB, &app()), (blob(14), 10), &[(blob(4), 100)], Some(blob(11)), at(5));
-        shelf.manifest((HUB, &app()), (blob(15), 10), &[(blob(14), 10)], None, at(6));
+        shelf.manifest((HUB, &app()), (blob(11), 10), &[(blob(1), 100), (blob(2), 100)], None, at(2)).unwrap();
+        shelf.manifest((HUB, &app()), (blob(12), 10), &[(blob(2), 100), (blob(3), 100)], None, at(3)).unwrap();
+        shelf.manifest((HUB, &app()), (blob(13), 10), &[(blob(12), 10)], None, at(4)).unwrap();
+        shelf.manifest((HUB, &app()), (blob(14), 10), &[(blob(4), 100)], Some(blob(11)), at(5)).unwrap();
+        shelf.manifest((HUB, &app()), (blob(15), 10), &[(blob(14), 10)], None, at(6)).unwrap();
         shelf.tag((HUB, &app()), &"v1".parse().unwrap(), blob(11));
         shelf.tag((HUB, &app()), &"latest".parse().unwrap(), blob(13));
         shelf.tag((HUB, &app()), &format!("sha256-{}", blob(11).hex()).parse().unwrap(), blob(15));
@@ -201,12 +209,47 @@ mod tests {
 
     #[test]
     fn images_are_listed_as_those_that_were_pushed() {
-        let images = shelf().images((HUB, &app()));
+        let (mut images, _) = shelf().images((HUB, &app()), None);
+        images.sort_by_key(|image| std::cmp::Reverse(image.since));
         let listed: Vec<_> = images.iter().filter(|image| image.is_listed).collect();
-        let told: Vec<_> = listed.iter().map(|image| (image.digest, image.total, image.tags[0].as_str())).collect();
+        let told: Vec<_> = listed
+            .iter()
+            .map(|image| (image.digest, shelf().total(&HUB, &image.digest), image.tags[0].as_str()))
+            .collect();
         assert_eq!(told, [(blob(13), 220, "latest"), (blob(11), 210, "v1")]);
         assert_eq!(images.len(), 4, "the child and the signature are there, the list of signatures is none");
         assert_eq!(shelf().repositories(&HUB), [app()].into());
+    }
+
+    #[test]
+    fn one_image_is_found_as_the_list_has_it() {
+        let (shelf, list) = (shelf(), format!("sha256-{}", blob(11).hex()));
+        let find = |reference: &str| shelf.image((HUB, &app()), &reference.parse().unwrap());
+        for image in shelf.images((HUB, &app()), None).0 {
+            assert!(image.tags.iter().all(|tag| find(tag.as_str()).as_ref() == Some(&image)));
+            assert_eq!(find(&image.digest.to_string()), Some(image));
+        }
+        assert_eq!([find(&list), find(&blob(15).to_string()), find(&blob(1).to_string())], [None, None, None]);
+    }
+
+    #[test]
+    fn a_list_and_a_size_look_at_a_bounded_number_of_entries_at_once() {
+        let (mut shelf, at, of) = (Shelf::default(), Timestamp(1), |n: usize| Digest::sha256(&n.to_be_bytes()));
+        let parts: Vec<_> = (0..2 * STEPS).map(|n| (of(n), 1)).collect();
+        parts.iter().for_each(|(part, _)| shelf.blob((HUB, &app()), *part, 1, at));
+        shelf.manifest((HUB, &app()), (blob(1), 0), &parts, None, at).unwrap();
+        for index in 2..=200 {
+            shelf.manifest((HUB, &app()), (blob(index), 0), &[(blob(1), 0)], None, at).unwrap();
+        }
+        // Each layer that is looked at adds one byte.
+        assert_eq!(shelf.total(&HUB, &blob(2)), STEPS as u64 - 1);
+        let (mut found, mut after, mut turns) = (Vec::new(), None, 0);
+        while turns == 0 || after.is_some() {
+            let (images, next) = shelf.images((HUB, &app()), after);
+            found.extend(images);
+            (after, turns) = (next, turns + 1);
+        }
+        assert_eq!((turns, found.len(), found.iter().filter(|image| image.is_listed).count()), (3, 200, 199));
     }
 
     impl Shelf {
@@ -223,7 +266,7 @@ mod tests {
         let mut shelf = shelf();
         assert_eq!(shelf.take_out(&app(), Some(&blob(11))), [blob(11), blob(1), blob(14), blob(4)].into());
         assert_eq!(shelf.bytes(&HUB), 230);
-        assert!(shelf.images((HUB, &app())).iter().all(|image| !image.tags.contains(&"v1".parse().unwrap())));
+        assert_eq!(shelf.tag_of((HUB, &app()), &blob(11)), None);
         assert_eq!(shelf.take_out(&app(), Some(&blob(13))), [blob(13), blob(12), blob(2), blob(3)].into());
         assert_eq!(shelf.take_out(&app(), Some(&blob(13))), BTreeSet::new());
         assert_eq!(shelf.take_out(&app(), None), [blob(15)].into());

@@ -1,0 +1,218 @@
+//! The memory that the shelf may take. It is counted in entries: a piece of content, a repository that has it, a descriptor of
+//! a manifest, and two for a tag. No state of its own.
+//!
+//! Above its share a cache is evicted from. Until that has happened it takes no large manifest, and a quarter more of the rest.
+
+use std::collections::BTreeSet;
+
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName, Tag};
+
+use super::{AHEAD, Item, Rack, Shelf, Victim, Whose};
+
+/// Most entries of one project.
+pub(in super::super) const PROJECT_ENTRIES: usize = 400_000;
+/// Most entries of all projects.
+const NODE_ENTRIES: usize = 600_000;
+/// A manifest with more descriptors is large. Runtimes take no image with half as many layers.
+pub(super) const MANY_PARTS: usize = 256;
+/// A tag is in two indexes.
+pub(super) const TAG_ENTRIES: usize = 2;
+
+impl Item {
+    const fn is_large(&self) -> bool {
+        self.parts.len() > MANY_PARTS
+    }
+}
+
+impl Rack {
+    fn entries(&self) -> usize {
+        self.items.len() + self.links + self.parts + TAG_ENTRIES * self.tags.len()
+    }
+
+    /// What is not pinned, in the order of going. Large manifests are first, so that a few of them push out no images.
+    fn by_expense(&self, pinned: &BTreeSet<Digest>) -> Vec<(&Digest, &Item)> {
+        let mut all: Vec<_> = self.items.iter().filter(|(digest, _)| !pinned.contains(*digest)).collect();
+        all.sort_by_key(|(_, item)| (!item.is_large(), item.worth()));
+        all
+    }
+}
+
+impl Shelf {
+    /// The entries that a project may keep. If the node has too many, the projects with the most give way.
+    pub(in super::super) fn share(&self) -> usize {
+        let mut sizes: Vec<usize> = self.0.values().map(Rack::entries).collect();
+        sizes.sort_unstable();
+        let mut left = NODE_ENTRIES;
+        for (at, size) in sizes.iter().enumerate() {
+            let even = left / (sizes.len() - at);
+            if *size > even {
+                return even.min(PROJECT_ENTRIES);
+            }
+            left -= size;
+        }
+        PROJECT_ENTRIES
+    }
+
+    /// Whether a project may add so many entries now.
+    pub(super) fn has_room(&self, project: &ScopeId, entries: usize, is_large: bool) -> bool {
+        let bound = |most: usize| if is_large { most } else { most + most / 4 };
+        let own = self.0.get(project).map_or(0, Rack::entries);
+        own <= bound(PROJECT_ENTRIES)
+            && (self.0.values().map(Rack::entries).sum::<usize>() <= bound(NODE_ENTRIES)
+                || own + entries <= self.share())
+    }
+
+    /// Whether [`Shelf::manifest`] would take a manifest with so many descriptors. It always takes one that it has.
+    pub(in super::super) fn takes(&self, (project, repository): Whose<'_>, digest: &Digest, parts: usize) -> bool {
+        let item = self.0.get(&project).and_then(|rack| rack.items.get(digest));
+        let parts = if item.is_some_and(|item| !item.parts.is_empty()) { 0 } else { parts };
+        let is_linked = item.is_some_and(|item| item.repositories.contains(repository));
+        let entries = usize::from(item.is_none()) + usize::from(!is_linked) + parts;
+        entries == 0 || self.has_room(&project, entries, parts > MANY_PARTS)
+    }
+
+    /// Whether a project has more entries than its share.
+    pub(in super::super) fn is_crowded(&self, project: &ScopeId, share: usize) -> bool {
+        self.0.get(project).is_some_and(|rack| rack.entries() > share)
+    }
+
+    /// Forgets the tags whose manifests are not here. A pull notes them again.
+    pub(in super::super) fn forget_loose_tags(&mut self, project: &ScopeId) {
+        let Some(Rack { tags, tagged, items, .. }) = self.0.get_mut(project) else { return };
+        tags.retain(|name, digest| {
+            let is_here = items.contains_key(digest);
+            if !is_here {
+                tagged.remove(*digest, name.clone());
+            }
+            is_here
+        });
+    }
+
+    /// What goes so that a project has a little less than its share, once the tags of that are forgotten too.
+    pub(in super::super) fn crowding(
+        &self,
+        project: &ScopeId,
+        share: usize,
+        is_pinned: impl Fn(&RepositoryName, &Tag) -> bool,
+    ) -> Vec<Victim> {
+        let Some(rack) = self.0.get(project) else { return Vec::new() };
+        let (aim, mut left, mut victims) = (share - share / AHEAD as usize, rack.entries(), Vec::new());
+        for (digest, item) in rack.by_expense(&rack.pinned(is_pinned)) {
+            if left <= aim {
+                break;
+            }
+            left -= 1 + item.repositories.len() + item.parts.len() + TAG_ENTRIES * rack.tagged.of(*digest).count();
+            victims.push(Victim { project: *project, digest: *digest, repositories: item.repositories.clone() });
+        }
+        victims
+    }
+
+    /// For a shelf that was read and has no indexes yet: forgets the descriptors of large manifests beyond each project's share.
+    /// Their bytes still count, and they are not served before they are noted again. The keeper evicts any further excess.
+    pub(super) fn shed(&mut self, is_pinned: impl Fn(&ScopeId, &RepositoryName, &Tag) -> bool) {
+        let share = self.share();
+        for (project, rack) in self.0.iter_mut().filter(|(_, rack)| rack.entries() > share) {
+            let pinned = rack.pinned(|repository, tag| is_pinned(project, repository, tag));
+            let large = rack.by_expense(&pinned).into_iter().take_while(|(_, item)| item.is_large());
+            for digest in large.map(|(digest, _)| *digest).collect::<Vec<_>>() {
+                if rack.entries() > share
+                    && let Some(item) = rack.items.get_mut(&digest)
+                {
+                    rack.parts -= std::mem::take(&mut item.parts).len();
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use protocol::{ProjectName, Timestamp};
+
+    use super::*;
+
+    const HUB: ScopeId = ScopeId([1; 32]);
+
+    fn blob(n: u32) -> Digest {
+        Digest::sha256(&n.to_be_bytes())
+    }
+
+    fn app() -> RepositoryName {
+        "hub/library/app".parse().unwrap()
+    }
+
+    /// Offers manifests that name one layer so many times; how many were taken.
+    fn offer(shelf: &mut Shelf, project: ScopeId, manifests: std::ops::Range<u32>, parts: usize) -> usize {
+        let parts = vec![(blob(0), 1); parts];
+        let mut note = |n: &u32| shelf.manifest((project, &app()), (blob(*n), 9), &parts, None, Timestamp((*n).into()));
+        manifests.filter(|n| note(n).is_ok()).count()
+    }
+
+    /// As the keeper does.
+    fn evict(shelf: &mut Shelf) {
+        let share = shelf.share();
+        for project in shelf.projects() {
+            if shelf.is_crowded(&project, share) {
+                for victim in shelf.crowding(&project, share, |_, tag| tag.as_str() == "pinned") {
+                    shelf.gone(&project, &victim.digest);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn large_manifests_wait_for_room_and_go_before_older_images() {
+        let mut shelf = Shelf::default();
+        assert_eq!(offer(&mut shelf, HUB, 1..2, 10), 1);
+        assert_eq!(offer(&mut shelf, HUB, 100..200, 19_000), 22);
+        assert_eq!(shelf.naming((HUB, &app()), &blob(0), 999).len(), 23, "all that were taken, and no others");
+        assert_eq!(offer(&mut shelf, HUB, 100..101, 19_000), 1, "it is there already");
+        assert_eq!(offer(&mut shelf, HUB, 2..3, 10), 1, "ordinary images still come");
+        shelf.tag((HUB, &app()), &"pinned".parse().unwrap(), blob(101));
+        evict(&mut shelf);
+        assert!(shelf.0[&HUB].entries() <= PROJECT_ENTRIES);
+        assert!([1, 2, 101].iter().all(|n| shelf.has(&HUB, &blob(*n))) && !shelf.has(&HUB, &blob(102)));
+        assert_eq!(offer(&mut shelf, HUB, 200..201, 19_000), 1);
+    }
+
+    #[test]
+    fn small_manifests_and_tags_have_a_bound_too() {
+        let mut shelf = Shelf::default();
+        shelf.tag((HUB, &app()), &"loose".parse().unwrap(), blob(0));
+        assert!(offer(&mut shelf, HUB, 1..2500, MANY_PARTS) < 2000);
+        shelf.tag((HUB, &app()), &"late".parse().unwrap(), blob(1));
+        assert_eq!(shelf.0[&HUB].tags.len(), 1);
+        shelf.forget_loose_tags(&HUB);
+        assert_eq!((shelf.0[&HUB].tags.len(), shelf.tag_of((HUB, &app()), &blob(0))), (0, None));
+    }
+
+    #[test]
+    fn projects_that_fill_the_node_stop_no_other_and_evict_nothing_of_it() {
+        let (mut shelf, modest) = (Shelf::default(), ScopeId([9; 32]));
+        for project in 1..4 {
+            offer(&mut shelf, ScopeId([project; 32]), 1..40, 19_000);
+        }
+        assert_eq!(offer(&mut shelf, modest, 1..4, 19_000), 3);
+        evict(&mut shelf);
+        assert!(shelf.0.values().map(Rack::entries).sum::<usize>() <= NODE_ENTRIES);
+        assert_eq!(shelf.0[&modest].items.len(), 3);
+    }
+
+    #[test]
+    fn a_file_of_version_0_2_with_too_many_descriptors_is_read_within_the_bound() {
+        // The fields of an item and of a rack, as that version wrote them.
+        let (at, parts) = (Timestamp(1), vec![(blob(0), 1_u64); 19_000]);
+        let item = (9_u64, at, 1_u32, at, BTreeSet::from([app()]), at, &parts, None::<Digest>);
+        let items: BTreeMap<_, _> = (1..=30).map(|n| (blob(n), item.clone())).collect();
+        let first = *items.keys().next().unwrap();
+        let tags = BTreeMap::from([((app(), "pinned".parse::<Tag>().unwrap()), first)]);
+        let file = (BTreeMap::<ProjectName, ()>::new(), BTreeMap::from([(HUB, (items, tags))]));
+        let shelf = Shelf::from_bytes(&postcard::to_stdvec(&file).unwrap(), |_| None, |_, _, _| true);
+        let naming = shelf.naming((HUB, &app()), &blob(0), 999);
+        assert_eq!((naming.len(), shelf.0[&HUB].parts, shelf.bytes(&HUB)), (21, 21 * 19_000, 30 * 9));
+        assert!(naming.contains(&first));
+    }
+}
