@@ -17,9 +17,9 @@ const MAX_DESCRIPTION: usize = 1024;
 const MAX_LINK: usize = 256;
 /// The most links of an advisory.
 const MAX_LINKS: usize = 3;
-/// The most reports that are read for one answer, and the time after which no further one is.
+/// The most reports that are read for one answer, and how long they are waited for.
 const MAX_REPORTS: usize = 8;
-const PATIENCE: Duration = Duration::from_secs(1);
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Descriptions and links by project and id. A site of one project has no say in what another shows.
 #[derive(Debug, Default)]
@@ -50,15 +50,14 @@ impl Registry {
     pub(super) async fn describe_findings(&self, items: &mut [(&JudgedImage, VulnerabilityItem)]) {
         let advisories = || self.findings.advisories.lock().unwrap_or_else(PoisonError::into_inner);
         let wanted: HashSet<String> = items.iter().map(|(_, item)| item.cve_id.clone()).collect();
-        let (began, mut read) = (self.clock.monotonic(), HashSet::new());
+        let (deadline, mut read) = (self.clock.monotonic() + PATIENCE, HashSet::new());
         for (image, item) in items {
             let key = (image.project.scope, item.cve_id.clone());
-            let may_read = read.len() < MAX_REPORTS && self.clock.monotonic().saturating_sub(began) < PATIENCE;
             let is_known = advisories().0.contains_key(&key);
             if !is_known
-                && may_read
+                && read.len() < MAX_REPORTS
                 && read.insert(image.digest)
-                && let Some(report) = self.report_of(image).await
+                && let Some(report) = self.report_of(image, deadline).await
             {
                 advisories().learn(key.0, &report, &wanted);
             }
@@ -68,10 +67,10 @@ impl Registry {
         }
     }
 
-    /// The full report of an image, if it can be had.
-    pub(super) async fn report_of(&self, image: &JudgedImage) -> Option<ScanReport> {
+    /// The full report of an image, if it can be had in time.
+    pub(super) async fn report_of(&self, image: &JudgedImage, deadline: Duration) -> Option<ScanReport> {
         let scope = image.project.scope;
         let verdicts = self.verdicts_of(scope, &image.repository, &image.digest).await.ok()?;
-        Box::pin(self.full_report(scope, &image.repository, &verdicts.first()?.verdict)).await
+        self.report_until((scope, &image.repository), &verdicts.first()?.verdict, deadline).await
     }
 }

@@ -220,8 +220,9 @@ impl Registry {
         }
         drop(index);
 
+        let deadline = self.clock.monotonic() + super::REPORT_WAIT;
         for (at, (image, scanner, mut written)) in incomplete.into_iter().enumerate() {
-            let report = if at < MAX_REPORTS { self.report_of(image).await } else { None };
+            let report = if at < MAX_REPORTS { self.report_of(image, deadline).await } else { None };
             let Some(report) = report else {
                 // A file that is silent about them would pass for complete.
                 let note = format!("{} more findings are not listed", image.verdict.unlisted());

@@ -12,8 +12,12 @@ mod summary;
 
 use std::collections::HashSet;
 use std::sync::Mutex;
+use std::time::Duration;
 
+use protocol::record::ScopeId;
+use protocol::record::governed::ScanVerdict;
 use protocol::{Digest, Reference, RepositoryName};
+use scanners::ScanReport;
 
 use super::{InternalFault, Registry, ShelfError};
 
@@ -24,6 +28,8 @@ pub use summary::SummaryParts;
 
 /// The most manifests below one index that are looked at.
 const MAX_BELOW: usize = 2048;
+/// How long the full reports of an artifact or of an export are waited for.
+const REPORT_WAIT: Duration = Duration::from_secs(10);
 
 /// The state of this module in one registry.
 #[derive(Debug, Default)]
@@ -34,6 +40,20 @@ pub(super) struct FindingsState {
 }
 
 impl Registry {
+    /// The report behind a verdict, if it can be had before a time of the monotonic clock. It may be at another site.
+    async fn report_until(
+        &self,
+        (scope, repository): (ScopeId, &RepositoryName),
+        verdict: &ScanVerdict,
+        deadline: Duration,
+    ) -> Option<ScanReport> {
+        let (left, repository) = (deadline.checked_sub(self.clock.monotonic())?, self.recorded_name(repository));
+        tokio::select! {
+            report = Box::pin(self.full_report(scope, &repository, verdict)) => report,
+            () = self.clock.sleep(left) => None,
+        }
+    }
+
     /// The manifests that are no indexes among a manifest and all that it names. Nothing is fetched.
     async fn leaves(&self, repository: &RepositoryName, top: &Digest) -> Result<Vec<Digest>, ShelfError> {
         let (mut open, mut seen, mut leaves) = (vec![*top], HashSet::from([*top]), Vec::new());

@@ -52,8 +52,9 @@ impl Registry {
         let mut merged =
             ScanReport { scanner: ScannerName { name: scanner, vendor, version }, ..ScanReport::default() };
         let (mut places, mut found_in) = (HashMap::new(), Vec::<Vec<String>>::new());
+        let deadline = self.clock.monotonic() + super::REPORT_WAIT;
         for (at, (digest, verdict)) in judged.iter().enumerate() {
-            let full = if at < MAX_REPORTS { Box::pin(self.full_report(scope, name, verdict)).await } else { None };
+            let full = if at < MAX_REPORTS { self.report_until((scope, name), verdict, deadline).await } else { None };
             let mut findings = match full {
                 Some(full) => {
                     merged.scanner = full.scanner;
