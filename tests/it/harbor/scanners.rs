@@ -43,7 +43,7 @@ fn scan_overview(admin: &Web, status: &str) -> Value {
 
 #[test]
 fn an_adapter_pulls_with_a_pass_that_is_good_for_nothing_else() {
-    let (node, adapter) = (node(), Adapter::start());
+    let (mut node, adapter) = (node(), Adapter::start());
     let admin = node.admin();
     push::project(&admin, "shop", false);
     let image = push::image(&admin, "shop/till", "1", "till");
@@ -110,7 +110,8 @@ fn an_adapter_pulls_with_a_pass_that_is_good_for_nothing_else() {
         let shown = read(&member, path).to_string();
         assert!(shown.contains("\"healthy\"") && !shown.contains("127.0.0.1") && !shown.contains("Bearer"), "{shown}");
     }
-    let mut node = node;
+    // Pulls are noted at the latest when the node stops.
+    node.stop();
     node.restart();
     assert_eq!(read(&node.admin(), "/projects/shop/repositories/till")["pull_count"], 0);
     assert!(!node.log().contains(SECRET) && !node.log().contains(pass));
