@@ -67,6 +67,7 @@ fn answered(route: &Route, target: &str, text: &str, body: &Value) -> u16 {
 fn set(body: &mut Value, place: &str, name: &str) {
     match place.split_once('/') {
         None => body[place] = name.into(),
+        Some((list, "*")) => body[list] = json!([OURS.1, name]),
         Some((list, rest)) => {
             let mut one = json!({});
             set(&mut one, rest.strip_prefix("*/").unwrap(), name);
