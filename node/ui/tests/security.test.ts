@@ -89,14 +89,15 @@ test('a team tries a gate, enforces it, and a site that is cut off and has no sc
   await scanned(office, ...all);
   await pulls(office, 'release/till:unsigned', 'served');
 
-  // An administrator asks the other site.
+  // An administrator asks the other site, until the gate and the signatures have arrived there.
   await scanned(shop, ...all);
   await open(secondPage, office, '/projects/release/dry-run?gate=releases');
   await secondPage.getByRole('combobox', { name: 'Site' }).selectOption('shop-kiel');
   await expect(async () => {
     await press(secondPage, 'Run again');
-    await expect(secondPage.getByText('shop-kiel would refuse 1 of 3 images.')).toBeVisible({ timeout: 2_000 });
-  }).toPass();
+    await settled(secondPage);
+    expect(await secondPage.getByRole('main').innerText()).toContain('shop-kiel would refuse 1 of 3 images.');
+  }).toPass(SCAN);
 
   await press(page, 'Enforce releases');
   await expect(dialog).toContainText(/would refuse 1 of 3 images\.\s*1 image would be served with a warning/);

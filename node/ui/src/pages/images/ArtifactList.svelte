@@ -69,7 +69,7 @@
           {#each artifact.tags.slice(0, SHOWN) as { name }, index (index)}
             <a href={artifactLink(repository, name)}>{name}</a>
           {:else}
-            <span class="muted">{t.untagged}</span>
+            <span class="muted nowrap">{t.untagged}</span>
           {/each}
           {@render more(artifact.tags)}
           {#each artifact.labels as label, index (index)}<LabelBadge {label} />{/each}
@@ -78,7 +78,9 @@
       <td>
         <div class="row">
           {typeName(isUnread(artifact) ? '' : artifact.type, artifact.manifest_media_type)}
-          {#if artifact.accessories.some(({ type }) => type.startsWith('signature.'))}<Badge>{t.signed}</Badge>{/if}
+          {#if artifact.accessories.some(({ type }) => type.startsWith('signature.'))}<Badge>
+              <span class="nowrap">{t.signed}</span>
+            </Badge>{/if}
         </div>
       </td>
       <td>{platforms.slice(0, SHOWN).join(', ') || common.none} {@render more(platforms)}</td>

@@ -41,7 +41,13 @@
       {#if rows.length}
         <Table
           label={t.adapters}
-          columns={[words.name, words.state, t.address, t.site, { label: common.actions, end: true, hidden: true }]}
+          columns={[
+            words.name,
+            words.state,
+            t.address,
+            common.site,
+            { label: common.actions, end: true, hidden: true },
+          ]}
           {rows}
           key={({ id }) => id}
         >

@@ -1,7 +1,6 @@
 <!-- Whether this site serves an artifact, and why not. With `brief` only a refusal or a warning is told, in one line. -->
 <script lang="ts">
   import { repositoryPath, type Api } from '@/api/client';
-  import { messageOf } from '@/frame/feedback.svelte';
   import { shortDigest } from '@/frame/format';
   import { resource } from '@/frame/resource.svelte';
   import { changedLink, link } from '@/frame/router.svelte';
@@ -11,7 +10,7 @@
   import type { Place } from '../images/image';
   import { entry } from '../images/json';
   import ExceptionDialog from './ExceptionDialog.svelte';
-  import { DECISIONS, loadAdmission, OUTCOME_TONES } from './security';
+  import { asSentence, DECISIONS, loadAdmission, OUTCOME_TONES } from './security';
 
   let { place, digest, brief }: { place: Place; digest: string; brief: boolean } = $props();
 
@@ -65,11 +64,11 @@
               <li>
                 <div class="what">
                   <Status tone={OUTCOME_TONES[outcome]} wraps>
-                    <strong>{message.startsWith('sha256:') ? message : messageOf(message)}</strong>
+                    <strong>{asSentence(message)}</strong>
                     {#if gate}<Badge>{floor ? t.floor(gate) : t.gate(gate)}</Badge>{/if}
                   </Status>
                   <p class="muted">
-                    {messageOf(said)}
+                    {asSentence(said)}
                     {#if command}<code>{command}</code>{/if}
                   </p>
                 </div>

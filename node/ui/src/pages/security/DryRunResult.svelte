@@ -1,13 +1,12 @@
 <!-- What a dry run has found so far. -->
 <script lang="ts">
-  import { messageOf } from '@/frame/feedback.svelte';
   import { shortDigest } from '@/frame/format';
   import { artifactLink } from '@/frame/links';
   import { LocalTable, Notice, Status, Time } from '@/parts';
   import common from '@text/frame';
   import words from '@text/security';
   import type { DryRun } from './dryRun.svelte';
-  import { OUTCOME_TONES } from './security';
+  import { asSentence, OUTCOME_TONES } from './security';
 
   let { run }: { run: DryRun } = $props();
 
@@ -56,7 +55,7 @@
       <td><Status tone={OUTCOME_TONES[outcome]}>{words.outcomes[outcome]}</Status></td>
       <td>
         {#each new Set(objections.map(({ message }) => message)) as message (message)}
-          <div>{messageOf(message)}</div>
+          <div>{asSentence(message)}</div>
         {/each}
       </td>
       <td><Time at={pulled} otherwise={common.never} /></td>

@@ -44,7 +44,7 @@
     sort="-until"
     columns={[
       { label: words.name, sort: 'name' },
-      t.rule,
+      t.excepts,
       t.where,
       { label: t.until, sort: 'until' },
       { label: common.actions, end: true, hidden: true },

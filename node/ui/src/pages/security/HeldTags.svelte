@@ -1,14 +1,14 @@
 <!-- The pushed tags of a project that wait for their gates. Without any it shows nothing. -->
 <script lang="ts">
   import { api, paged, repositoryPath, type Api } from '@/api/client';
-  import { confirm, messageOf } from '@/frame/feedback.svelte';
+  import { confirm } from '@/frame/feedback.svelte';
   import { resource } from '@/frame/resource.svelte';
   import type { May } from '@/frame/rights.svelte';
   import { Card, PagedTable, Time, type PageQuery } from '@/parts';
   import common from '@text/frame';
   import words from '@text/security';
   import DigestLink from '../images/DigestLink.svelte';
-  import { DECISIONS } from './security';
+  import { asSentence, DECISIONS } from './security';
 
   let { project, may }: { project: string; may: May } = $props();
 
@@ -50,7 +50,7 @@
         </td>
         <td>
           {#each new Set(held.objections.map(({ message }) => message)) as message (message)}
-            <div>{messageOf(message)}</div>
+            <div>{asSentence(message)}</div>
           {:else}
             <span class="muted">{t.passes}</span>
           {/each}

@@ -1,7 +1,6 @@
 <!-- The signatures and attestations of an image, as this site has verified them. -->
 <script lang="ts">
   import { repositoryPath } from '@/api/client';
-  import { messageOf } from '@/frame/feedback.svelte';
   import { host, shell } from '@/frame/format';
   import { projectLink } from '@/frame/links';
   import { resource } from '@/frame/resource.svelte';
@@ -10,7 +9,7 @@
   import words from '@text/security';
   import DigestLink from '../images/DigestLink.svelte';
   import type { Place } from '../images/image';
-  import { DECISIONS, loadAdmission } from './security';
+  import { asSentence, DECISIONS, loadAdmission } from './security';
 
   /** `signed` is the digest that a new signature should name: of the index, if `digest` is one of its platforms. */
   let { place, digest, signed }: { place: Place; digest: string; signed: string } = $props();
@@ -44,18 +43,20 @@
           <td><Status tone={TONES[status]}>{t.statuses[status]}</Status></td>
           <td>{trust_entry ?? common.none}</td>
           <td>
-            {messageOf(detail)}
+            <span title={detail}>{asSentence(detail)}</span>
             {#if subject !== digest}<div class="muted small">{t.ofIndex}</div>{/if}
           </td>
           <td>{format || common.none}</td>
           <td><DigestLink {repository} digest={manifest} /></td>
         {/snippet}
         {#snippet empty()}
-          <Empty text={t.none}>
-            <Command
-              label={t.sign}
-              text={shell`cosign sign --key cosign.key --use-signing-config=false --tlog-upload=false ${host}/${repository}@${signed}`}
-            />
+          <Empty text={admission ? t.none : t.hidden}>
+            {#if place.may('repository', 'push')}
+              <Command
+                label={t.sign}
+                text={shell`cosign sign --key cosign.key --use-signing-config=false --tlog-upload=false ${host}/${repository}@${signed}`}
+              />
+            {/if}
           </Empty>
         {/snippet}
       </LocalTable>

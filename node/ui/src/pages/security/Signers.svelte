@@ -8,7 +8,7 @@
   import common from '@text/frame';
   import words from '@text/security';
   import { entry } from '../images/json';
-  import { changeSigner, loadSigners, signerPath } from './security';
+  import { changeSigner, loadSigners, shortened, signerPath } from './security';
   import SignerDialog from './SignerDialog.svelte';
 
   let { project, may }: { project?: Api['Project']; may: May } = $props();
@@ -56,7 +56,7 @@
         {#if description}<div class="muted small">{description}</div>{/if}
       </td>
       <td><Status tone={revoked ? 'error' : 'good'}>{revoked ? t.revoked : t.active}</Status></td>
-      <td><code>{summary}</code></td>
+      <td><code title={summary}>{shortened(summary)}</code></td>
       <td>{purposes.map((purpose) => entry(t.purposes, purpose) ?? purpose).join(', ')}</td>
       <td class="end">
         {#if isOwn}

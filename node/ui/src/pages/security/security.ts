@@ -1,5 +1,6 @@
 // Requests and small tables that the pages about security share.
 import { allPages, api, body, type Api } from '@/api/client';
+import { messageOf } from '@/frame/feedback.svelte';
 import type { Freshness } from '@/frame/resource.svelte';
 import type { Tone } from '@/parts';
 import { ARTIFACT, artifactPath } from '../images/image';
@@ -27,6 +28,12 @@ export function severityOf(word: string): Severity {
   const name = word.toLowerCase();
   return SEVERITIES.find((severity) => severity === name) ?? (name === 'none' ? 'negligible' : 'unknown');
 }
+
+/** Cuts the digests and fingerprints in a text of the node. */
+export const shortened = (text: string) => text.replace(/\b(sha\d+:[\da-f]{12})[\da-f]{52,}/gi, '$1…');
+
+/** A text of the node as a sentence. One that begins with a digest gets no capital. */
+export const asSentence = (text: string) => shortened(/^sha\d+:/.test(text) ? text : messageOf(text));
 
 /** The options of a Select, from labels by value. */
 export const optionsOf = (labels: Record<string, string>) =>
