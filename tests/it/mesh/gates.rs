@@ -60,7 +60,7 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
     cosign.login(ADMIN, PASSWORD);
     said(&hq, &["trust", "create", "ci", "--file", cosign.public_key().to_str().unwrap()]);
     let gate = |arguments: &[&str]| said(&hq, &[&["project", "gate", "library"], arguments].concat());
-    gate(&["create", "release", "--signed", "ci", "--severity", "critical", "--fixable", "--wait", "0"]);
+    gate(&["create", "release", "--signed", "ci", "--severity", "critical", "--fixable", "--wait", "0", "--repository", "app"]);
     let [good, old, bad, unsigned] =
         [("clean", "good"), ("debian", "old"), ("vulnerable", "bad"), ("debian", "unsigned")]
             .map(|(what, tag)| scanning::push(&ci, what, &format!("library/app:{tag}")));
