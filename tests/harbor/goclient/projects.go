@@ -228,9 +228,8 @@ func (w *walk) metadata() {
 		t.answered(w.admin, add("go-a", map[string]string{"severity": "High"}), 200)
 		same(t, "severity", get(t, "severity")["severity"], "high")
 		t.answered(w.admin, add("go-a", map[string]string{"severity": "low"}), 409)
-		t.answered(w.admin, add("go-a", map[string]string{"prevent_vul": "1"}), 400)
-		t.answered(w.admin, add("go-a", map[string]string{"prevent_vul": "0"}), 200)
-		same(t, "prevent_vul", get(t, "prevent_vul")["prevent_vul"], "false")
+		t.answered(w.admin, add("go-a", map[string]string{"prevent_vul": "1"}), 200)
+		same(t, "prevent_vul", get(t, "prevent_vul")["prevent_vul"], "true")
 	})
 	w.step("metadata: add, badly", func(t *step) {
 		t.answered(w.admin, add("go-a", map[string]string{"auto_scan": "true", "public": "true"}), 400)

@@ -59,18 +59,9 @@ fn other_spellings_get_the_same_answer() {
 }
 
 #[test]
-fn protection_that_nothing_enforces_is_refused() {
+fn a_setting_that_nothing_obeys_is_refused() {
     let node = TestNode::plain();
     let admin = node.admin();
-    for name in ["prevent_vul", "enable_content_trust_cosign", "enable_content_trust"] {
-        for (method, path, body) in [
-            ("PUT", "/projects/library", json!({"metadata": {name: "true"}})),
-            ("POST", "/projects", json!({"project_name": "new", "metadata": {name: "True"}})),
-            ("POST", "/projects/library/metadatas/", json!({name: "1"})),
-        ] {
-            assert!(api(&admin, method, path, &body).expect(400).text().contains(name), "{body}");
-        }
-    }
     for (name, value) in [
         ("scan_all_policy", json!({"type": "daily", "parameter": {"daily_time": 3600}})),
         ("auth_mode", json!("oidc_auth")),

@@ -102,7 +102,9 @@ fn an_adapter_pulls_with_a_pass_that_is_good_for_nothing_else() {
     scan(&admin, "sbom");
     let sbom = overview(&admin, "/sbom_overview", "Success")["sbom_digest"].as_str().unwrap().to_owned();
     for artifact in [IMAGE, &IMAGE.replace("/1", &format!("/{sbom}"))] {
-        assert_eq!(read(&admin, &format!("{artifact}/additions/sbom"))["packages"][0]["name"], "openssl");
+        let answer = admin.get(&format!("/api/v2.0{artifact}/additions/sbom")).expect(200);
+        assert_eq!(answer.header("content-type"), "application/json");
+        assert_eq!(answer.json()["packages"][0]["name"], "openssl");
     }
     // Members see the scanner, and neither where it is nor its secret.
     let member = robot(&admin, "member", &[("shop", "scanner:read scanner:create")]);

@@ -13,6 +13,7 @@ use crate::http::api::ask::Ask;
 use crate::http::api::error;
 use crate::http::api::model::content::LabelReq;
 use crate::http::api::q::{Field, Filter, ListQuery, Pattern, SortKey};
+use crate::http::body::Body;
 use crate::http::error::Error;
 use crate::http::surveys;
 use crate::policy::VisibleDirectory;
@@ -358,7 +359,7 @@ pub(in crate::http::api) async fn addition(ask: &Ask<'_>) -> Result<Response, Er
     }
     if addition == "sbom" {
         let document = Box::pin(registry.sbom_document(permit, &name, &reference)).await?;
-        let mut response = Ask::text(document.ok_or_else(|| error::not_found("SBOM"))?);
+        let mut response = Response::new(Body::full(document.ok_or_else(|| error::not_found("SBOM"))?));
         // Whoever may push can have written these bytes, so a browser must neither show nor run them.
         let headers = [
             (CONTENT_TYPE, "application/json"),

@@ -8,6 +8,7 @@ use crate::http::Response;
 use crate::http::api::ask::Ask;
 use crate::http::api::error;
 use crate::http::api::route::ProjectKey;
+use crate::http::body::Body;
 use crate::http::error::Error;
 use crate::registry::findings::{EXPORT_FINDINGS, ExportError, READ_EXPORT};
 use crate::registry::scanning::{REPORT_TYPES, is_same_type};
@@ -44,7 +45,7 @@ pub(super) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
 pub(super) async fn download(ask: &Ask<'_>) -> Result<Response, Error> {
     let (project, ScanDataExportExecution { id, .. }) = named(ask)?;
     let permit = ask.permit_project(READ_EXPORT, &ProjectKey::Id(project.into()))?;
-    let mut response = Ask::text(ask.call.registry().export_file(&permit, id).await?);
+    let mut response = Response::new(Body::full(ask.call.registry().export_file(&permit, id).await?));
     let name = HeaderValue::try_from(format!("attachment; filename=\"scandata_export_{id}.csv\""));
     response.headers_mut().extend([
         (CONTENT_TYPE, HeaderValue::from_static("text/csv")),
