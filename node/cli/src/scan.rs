@@ -161,8 +161,9 @@ pub(super) fn checks(status: &NodeStatus, now: Timestamp) -> Vec<Check> {
     let others = (!it.other_sites.is_empty()).then(|| format!("other sites that scan: {}", it.other_sites.join(", ")));
     if status.unscanned > 0 {
         let cause = format!(
-            "{} for scans, and no site scans; here: {obstacle}",
-            count(status.unscanned, "project asks", "projects ask")
+            "{} for scans, and no site scans{}",
+            count(status.unscanned, "project asks", "projects ask"),
+            if obstacle.is_empty() { " yet".to_owned() } else { format!("; here: {obstacle}") }
         );
         let effect = "images get no verdict, and gates treat them as unknown";
         checks.push(Check::fail(name, cause, effect, "install Trivy and set scanner_database: see docs/scanning.md"));

@@ -60,7 +60,19 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
     cosign.login(ADMIN, PASSWORD);
     said(&hq, &["trust", "create", "ci", "--file", cosign.public_key().to_str().unwrap()]);
     let gate = |arguments: &[&str]| said(&hq, &[&["project", "gate", "library"], arguments].concat());
-    gate(&["create", "release", "--signed", "ci", "--severity", "critical", "--fixable", "--wait", "0", "--repository", "app"]);
+    gate(&[
+        "create",
+        "release",
+        "--signed",
+        "ci",
+        "--severity",
+        "critical",
+        "--fixable",
+        "--wait",
+        "0",
+        "--repository",
+        "app",
+    ]);
     let [good, old, bad, unsigned] =
         [("clean", "good"), ("debian", "old"), ("vulnerable", "bad"), ("debian", "unsigned")]
             .map(|(what, tag)| scanning::push(&ci, what, &format!("library/app:{tag}")));
@@ -100,6 +112,11 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
     until(&shop, "good", 200, "CVE-2099-0003 (critical) in zlib");
     gate(&["edit", "release", "--grace", "1s"]);
     until(&shop, "good", 403, "CVE-2099-0003");
+
+    gate(&["edit", "release", "--scanned-at", "ci"]);
+    until(&shop, "old", 403, "it has not been scanned at ci");
+    gate(&["edit", "release", "--scanned-at", ""]);
+    until(&shop, "old", 200, "");
 
     said(&hq, &["deny", "library/app:next", "--reason", "A miner"]);
     until(&shop, "next", 403, "A miner");

@@ -34,6 +34,16 @@ pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failur
 fn as_shown(field: &FieldSpec, text: &str) -> Result<String, DirectoryError> {
     Ok(match field.input {
         FieldInput::RegistryUrl => origin(text)?,
+        FieldInput::TextFile if text.contains("PRIVATE KEY-----") => {
+            return Err(DirectoryError::Invalid(format!("{} holds a private key: give the public one", field.key)));
+        }
+        FieldInput::Word(words) if !words.iter().any(|word| word.eq_ignore_ascii_case(text)) => {
+            return Err(DirectoryError::Invalid(format!(
+                "{} must be one of {}, not {text:?}",
+                field.key,
+                words.join(", ")
+            )));
+        }
         FieldInput::TextFile => text.trim().to_owned(),
         FieldInput::Word(_) => text.to_ascii_lowercase(),
         FieldInput::Period => show_period(read_period(field.key, text)?),

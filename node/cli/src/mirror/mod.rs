@@ -349,10 +349,11 @@ impl Where {
         if let Some(server) = &one.server {
             return self.host(&one.registry, server, node, MAY);
         }
-        // After any refusal containerd tries the next host, and `server` last. So the node is the only one.
+        // After any refusal containerd tries the next host, and `server` last. So the node is the only one. Without the
+        // empty table, versions such as 1.6 ignore the whole file.
         let ca = node.ca.as_ref().map(|ca| format!("ca = {:?}\n", ca.path.display().to_string())).unwrap_or_default();
         let path = self.root.join(CONTAINERD_HOSTS).join(&one.registry).join("hosts.toml");
-        Ok(Written { path, text: format!("{OURS}\nserver = {:?}\ncapabilities = [{MAY}]\n{ca}", node.url) })
+        Ok(Written { path, text: format!("{OURS}\nserver = {:?}\ncapabilities = [{MAY}]\n{ca}\n[host]\n", node.url) })
     }
 
     /// The node's own images: how it is reached, and whom to believe.

@@ -120,7 +120,7 @@ impl Report {
 /// Runs for one project, or for all that the caller sees.
 pub(crate) fn run(
     session: &mut Session<'_>,
-    node: &Connection,
+    mut node: Connection,
     project: Option<&str>,
     arguments: &ArgMatches,
 ) -> Result<Exit, Failure> {
@@ -132,7 +132,7 @@ pub(crate) fn run(
     };
     let (mut report, mut gated) = (Report::default(), Vec::new());
     for name in projects {
-        match report.ask(session, node, &path(&name)) {
+        match report.ask(session, &node, &path(&name)) {
             Ok(has_gates) => gated.extend(has_gates.then_some(name)),
             Err(failure) if failure.code == Code::Denied && project.is_none() => {}
             Err(failure) => return Err(failure),
@@ -158,9 +158,9 @@ pub(crate) fn run(
         if report.checked.contains_key(&site) {
             continue;
         }
-        let there = session.connection()?.at(Some(&site));
+        node = node.at(Some(&site));
         for name in &gated {
-            match report.ask(session, &there, &format!("{}&only_here=true", path(name))) {
+            match report.ask(session, &node, &format!("{}&only_here=true", path(name))) {
                 // It does not hold this project.
                 Err(failure) if failure.code == Code::NotFound => {}
                 Err(failure) => {

@@ -107,6 +107,10 @@ fn digest_of(node: &Connection, what: &str) -> Result<Digest, Failure> {
     if let Ok(digest) = what.rsplit('@').next().unwrap_or(what).parse() {
         return Ok(digest);
     }
+    if what.starts_with("sha256:") {
+        return Err(Failure::new(Code::Usage, "give the whole digest, of 64 digits")
+            .next("or name the image: PROJECT/REPOSITORY:TAG"));
+    }
     let found: Received<wire::content::Artifact> = node.read(&artifact(what)?)?;
     found.digest.to_string().parse().map_err(|_| Failure::new(Code::NotFound, format!("{what:?} has no digest")))
 }

@@ -64,6 +64,8 @@ impl Registry {
                 }
                 self.publish_stored(permit, to, stored, (tags, false), request).await?;
             }
+            // Signatures are copied after their image, whose tag a gate has held meanwhile.
+            Box::pin(self.promote_held_tags(Some(to))).await;
             Ok(())
         };
         self.carry_out(plan, sets_tags, Box::pin(copy)).await

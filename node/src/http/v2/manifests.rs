@@ -1,16 +1,18 @@
 //! `…/manifests/<reference>`: resolve, publish, delete.
 
 use bytes::Bytes;
-use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, WARNING};
+use http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, USER_AGENT, WARNING};
 use http::{HeaderName, HeaderValue, StatusCode};
 use protocol::manifest::MAX_BYTES;
 use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
 
 use super::super::body::{Body, Receiving};
 use super::super::call::Call;
+use super::super::challenge::Challenge;
 use super::super::error::Error;
 use super::super::{Response, surveys};
 use super::{bare, is_known, location, not_modified, set, set_digest};
+use crate::auth::RepositoryAction;
 use crate::policy::{DeleteRight, PullRight, PushRight};
 use crate::registry::mirror::MirroredManifest;
 use crate::registry::{self, ManifestError, PushedManifest};
@@ -30,6 +32,9 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
     let permit = call.permit::<PullRight>(name)?;
     let served = call.registry().read_manifest(&permit, reference, call.is_head()).await;
     if let Err(ManifestError::Refused(why)) = &served {
+        if !call.shown && logs_in_only_when_asked(call) {
+            return Err(Error::unauthorized(Challenge::repository(name, RepositoryAction::Pull), why.to_string()));
+        }
         super::note_refusal(call, &permit, reference, why);
     }
     let served = served.map_err(|error| refusal(call, error))?;
@@ -62,6 +67,12 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
     }
     call.app.metrics().manifests_served.inc();
     Ok(response)
+}
+
+/// Clients built on ORAS send their credentials only after a challenge. In a public project, a gate would take a signer
+/// among them for an anonymous puller.
+fn logs_in_only_when_asked(call: &Call) -> bool {
+    call.header(USER_AGENT).is_some_and(|agent| ["oras", "notation", "Helm"].iter().any(|name| agent.starts_with(name)))
 }
 
 /// Docker hides the text of a 503, and prints that of an error with the code `UNSUPPORTED`.

@@ -106,15 +106,19 @@ impl Registry {
             |stored: storage::meta::StoredManifest| Manifest::parse(&stored.bytes, Some(&stored.media_type)).ok();
         let stored = self.manifest_for_addition(permit, name, reference).await?;
         let (named, recorded) = (stored.digest, self.recorded_name(name));
-        let mut layer = parsed(stored).as_ref().and_then(sbom_layer);
+        let mut layer = parsed(stored).as_ref().and_then(sbom_layer).filter(|_| !self.is_denied(&named));
         if layer.is_none() {
             let (images, _) = self.image_scans(permit.project().scope, name, &named).await?;
             let Some(image) = images.iter().find(|image| image.digest == named) else { return Ok(None) };
             let Some((sbom, _)) = self.sbom_of(name, image).await? else { return Ok(None) };
-            let stored = self.pushed_manifest(&recorded, &Reference::Digest(sbom)).await?;
+            let stored =
+                self.pushed_manifest(&recorded, &Reference::Digest(sbom)).await?.filter(|_| !self.is_denied(&sbom));
             layer = stored.and_then(parsed).as_ref().and_then(sbom_layer);
         }
-        let Some((digest, size)) = layer.filter(|(_, size)| *size <= MAX_DOCUMENT) else { return Ok(None) };
+        let Some((digest, size)) = layer.filter(|(digest, size)| *size <= MAX_DOCUMENT && !self.is_denied(digest))
+        else {
+            return Ok(None);
+        };
         self.fetch.try_small_blob(&recorded, &digest, size).await;
         let row = self.store.meta().blob(&recorded, &digest).await.map_err(InternalFault::from)?;
         if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, &digest).await.is_err() {

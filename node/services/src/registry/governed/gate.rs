@@ -118,7 +118,8 @@ fn summary(gate: &PullGate) -> String {
         format!("nothing {}{worse}{fixable}{older}", severity.as_str())
     });
     let within = (!gate.repositories.is_empty()).then(|| format!("in {}", list(&gate.repositories, ", ")));
-    let parts = [signed, clean, gate.hold.then(|| "holds tags".to_owned()), within];
+    let sites = (!gate.scanned_at.is_empty()).then(|| format!("scanned at {}", list(&gate.scanned_at, " or ")));
+    let parts = [signed, clean, sites, gate.hold.then(|| "holds tags".to_owned()), within];
     parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
@@ -246,6 +247,11 @@ impl GovernedResource for GateKind {
 
     fn check(context: &ItemContext<'_>, old: Option<&PullGate>, new: &PullGate) -> Result<(), DirectoryError> {
         new.repositories.iter().try_for_each(|pattern| check_repositories(context, pattern))?;
+        let mesh = &context.registry.mesh;
+        let mut added = new.scanned_at.iter().filter(|site| old.is_none_or(|old| !old.scanned_at.contains(*site)));
+        if let Some(site) = added.find(|site| **site != mesh.name() && mesh.node_let_in(site).is_none()) {
+            return Err(invalid(format!("scanned_at: no site is called {site:?}: see `portolan mesh sites`")));
+        }
         let mut entries = TrustEntry::all(context.book, None);
         entries.extend(context.scope.into_iter().flat_map(|scope| TrustEntry::all(context.book, Some(scope))));
         for name in new.signed.iter().filter(|name| old.is_none_or(|old| !old.signed.contains(*name))) {

@@ -190,6 +190,7 @@ pub struct ItemContext<'a> {
     /// The item's project; `None` for the system.
     scope: Option<ScopeId>,
     is_administrator: bool,
+    registry: &'a Registry,
     now: Timestamp,
 }
 

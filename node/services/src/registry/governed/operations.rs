@@ -224,7 +224,11 @@ impl Registry {
             K::apply(&change, &mut new)?;
             check_among_others::<K>(draft.book, scope, old, &new)?;
             let is_administrator = permit.is_administrator(draft.book);
-            K::check(&ItemContext { book: draft.book, scope, is_administrator, now: draft.now }, old, &new)?;
+            K::check(
+                &ItemContext { book: draft.book, scope, is_administrator, registry: self, now: draft.now },
+                old,
+                &new,
+            )?;
             let writes_record = old != Some(&new) || (K::WRITES_UNCHANGED && !touches_secret);
             if writes_record && is_local {
                 return Err(needs_two_requests(K::SPEC.noun));

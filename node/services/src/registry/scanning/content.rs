@@ -98,8 +98,8 @@ impl Registry {
         Ok(self.store.meta().artifact(repository, &Reference::Digest(*digest)).await?.is_some())
     }
 
-    /// Whether a manifest is an image, without fetching anything. One that is only at other sites counts as an image if its
-    /// record allows that.
+    /// Whether a manifest is an image. One that is only at other sites counts as an image if its record allows that, and is
+    /// fetched only if it has a subject.
     pub(super) async fn seems_an_image(&self, image: &ScanTarget) -> Result<bool, ManifestError> {
         if let Some(manifest) = self.manifest_here(&image.repository, &image.digest).await? {
             return Ok(ContentClass::of(&manifest) == ContentClass::Image);
@@ -107,7 +107,13 @@ impl Registry {
         let heads =
             self.store.meta().heads(&manifest_topic(image, &image.digest)).await.map_err(InternalFault::from)?;
         let value = heads.first().and_then(|head| Value::read(RecordKind::MANIFEST, head.value.as_deref()?).ok());
-        let may_be = matches!(value, Some(Value::Pushed(it)) if it.children.is_empty() && it.subject.is_none());
+        if matches!(&value, Some(Value::Pushed(it)) if it.subject.is_some()) {
+            // Mostly a signature, but a subject does not keep an image from running.
+            self.fetch_for_page(&image.repository, &[image.digest]).await?;
+            let manifest = self.manifest_here(&image.repository, &image.digest).await?;
+            return Ok(manifest.is_some_and(|manifest| ContentClass::of(&manifest) == ContentClass::Image));
+        }
+        let may_be = matches!(value, Some(Value::Pushed(it)) if it.children.is_empty());
         Ok(may_be && self.is_pushed(&image.repository, &image.digest).await.map_err(InternalFault::from)?)
     }
 }

@@ -12,15 +12,16 @@ use protocol::{Digest, Reference, RepositoryName};
 use storage::meta::StoredManifest;
 use wire::security::{PullObjection, PullOutcome};
 
-use super::content::ContentClass;
+use super::content::{ContentClass, is_document};
 use super::facts::{GuardedRepository, ManifestFacts};
 use super::judge::{Cause, Objection, Question};
 use super::memo::Memo;
 use super::words;
 use crate::auth::PrincipalKind;
+use crate::fetch::FetchError;
 use crate::policy::{AccessTarget, Explanation, Permission, Permit, PullRight, Resource, Step, Verb, rights};
 use crate::registry::mirror::{MirroredManifest, Served};
-use crate::registry::{BlobError, InternalFault, ManifestError, Registry};
+use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
 
 /// The most manifests that name a blob which are judged for one request.
 const MAX_NAMING: usize = 256;
@@ -149,7 +150,14 @@ impl Registry {
         let at = GuardedRepository::new(rules, repository, self.mirror.place(repository));
         let facts = self.facts(&at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
         let objections = self.judge(&at, &facts, Question::Pull).await?;
-        self.decide(&at, stored, (self.standing(&at, holder), Part::Layers), (facts, objections)).await.map(drop)
+        let standing = self.standing(&at, holder);
+        if facts.class == ContentClass::Evidence {
+            // No gate objects to it, so its blobs are judged as at a pull.
+            for blob in &facts.blobs {
+                Box::pin(self.judge_blob(&at, standing, blob)).await?;
+            }
+        }
+        self.decide(&at, stored, (standing, Part::Layers), (facts, objections)).await.map(drop)
     }
 
     /// Adds what gates and denials say to the explanation of a pull that the account's rights allow.
@@ -348,7 +356,7 @@ impl Registry {
         if (!is_bound && at.rules.denied.is_empty()) || *blob == Digest::sha256(b"{}") {
             return Ok(());
         }
-        let (mut refusal, mut is_evidence) = (None, false);
+        let (mut refusal, mut is_evidence, mut could_run) = (None, false, false);
         for manifest in self.manifests_needing(at, blob).await? {
             ground::workers::breathe().await;
             let Some(facts) = self.facts(at, &manifest, None).await? else {
@@ -362,16 +370,50 @@ impl Registry {
             objections.retain(|objection| standing.is_bound(at, objection, Part::Layers));
             match (objections.is_empty(), facts.class) {
                 // A manifest can call any blob a signature: it opens only blobs that no refused image names.
-                (true, ContentClass::Evidence) => is_evidence = true,
+                (true, ContentClass::Evidence) => {
+                    is_evidence = true;
+                    could_run |= facts.is_runnable;
+                }
                 (true, _) => return Ok(()),
                 (false, _) => refusal = refusal.or_else(|| Some(self.refusal(at, &facts, &objections))),
             }
+        }
+        if refusal.is_none()
+            && let Some(image) = Box::pin(self.denied_image_of(&at.rules, blob)).await?
+        {
+            Self::check_denial(at, &image)?;
+        }
+        // podman would run an image whose layers are merely called signatures.
+        if is_bound && could_run && refusal.is_none() {
+            is_evidence = Box::pin(self.is_document(at, blob)).await?;
         }
         let unnamed = || {
             let message = "this blob belongs to no image that has passed the project's gates at this site".to_owned();
             Self::bare_refusal(blob, "unnamed", message, "pull the manifest of its image first".to_owned())
         };
         refusal.or_else(|| (is_bound && !is_evidence).then(unnamed)).map_or(Ok(()), |refusal| Err(refusal.into()))
+    }
+
+    /// Whether a blob is a document and no archive. It is fetched for that.
+    async fn is_document(&self, at: &GuardedRepository, blob: &Digest) -> Result<bool, ManifestError> {
+        let open = async {
+            let Some(place) = &at.proxy else {
+                self.fetch.whole_blob(&at.repository, blob).await?;
+                return self.open_blob_of(&at.repository, blob).await;
+            };
+            match self.mirrored_blob(place, blob).await? {
+                ReadableBlob::Here(open) | ReadableBlob::Cached(open) => Ok(open),
+                ReadableBlob::Coming(download) => Ok(download.whole().await?),
+            }
+        };
+        let unread = |why: String| ManifestError::from(FetchError::Unreachable(why));
+        let file = open.await.map_err(|why| unread(why.to_string()))?.file;
+        let read = move || {
+            let mut start = [0; 512];
+            file.read_full_at(&mut start, 0).map(|length| is_document(&start[..length]))
+        };
+        let read = self.scope.run_blocking("read the start of a blob", read).await.map_err(InternalFault::from)?;
+        read.map_err(|why| unread(why.to_string()))
     }
 
     /// The manifests that name a blob. If only a record does, its manifest is fetched.
@@ -395,5 +437,5 @@ fn of_blob(error: ManifestError) -> BlobError {
     if let ManifestError::Fault(fault) = error {
         return fault.into();
     }
-    crate::fetch::FetchError::Unreachable(format!("the gates of this image could not be checked: {error}")).into()
+    FetchError::Unreachable(format!("the gates of this image could not be checked: {error}")).into()
 }

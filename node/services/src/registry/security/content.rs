@@ -5,7 +5,7 @@ use protocol::{Descriptor, Digest, Manifest, Reference, RepositoryName};
 use crate::registry::{InternalFault, ManifestError, Registry};
 
 /// The beginnings of the media types of layers that speak about an image, and that no runtime unpacks.
-const EVIDENCE: [&str; 15] = [
+const EVIDENCE: [&str; 14] = [
     "application/vnd.dev.cosign.simplesigning.",
     "application/vnd.dev.sigstore.bundle",
     "application/vnd.dsse.envelope.",
@@ -18,20 +18,54 @@ const EVIDENCE: [&str; 15] = [
     "application/vnd.syft+json",
     "application/vnd.openvex",
     "application/sarif+json",
-    "application/vnd.goharbor.harbor.sbom.",
     "application/vnd.security.",
     "application/vnd.portolan.scan-report.",
 ];
 
-/// The beginnings of the media types of layers that hold a file system.
-const FILE_SYSTEMS: [&str; 2] = ["application/vnd.oci.image.layer.", "application/vnd.docker.image.rootfs."];
+/// The configuration of an SBOM that Harbor made. Its layer has the type of a file system.
+const HARBOR_SBOM: &str = "application/vnd.goharbor.harbor.sbom.";
 
-/// The media types of an image's configuration.
-const IMAGE_CONFIGURATIONS: [&str; 3] = [
-    "application/vnd.oci.image.config.v1+json",
-    "application/vnd.docker.container.image.v1+json",
-    "application/octet-stream",
-];
+/// The media types of an image's configuration. podman runs such an image whatever its layers are called.
+const IMAGE_CONFIGURATIONS: [&str; 2] =
+    ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
+
+/// Types of configurations and layers that Docker accepts from old registries, and its other types of layers.
+const LEGACY: [&str; 3] = ["application/octet-stream", "application/json", "text/html"];
+const FILE_SYSTEMS: [&str; 2] = ["application/vnd.oci.image.", "application/vnd.docker."];
+
+fn is_any(part: &Descriptor, types: &[&str]) -> bool {
+    let kind = part.media_type.as_str();
+    types.iter().any(|it| kind.get(..it.len()).is_some_and(|start| start.eq_ignore_ascii_case(it)))
+}
+
+/// Whether some runtime would unpack the layers of this manifest.
+pub(super) fn is_runnable(manifest: &Manifest) -> bool {
+    let unpacks = |layer: &Descriptor| is_any(layer, &LEGACY) || is_any(layer, &FILE_SYSTEMS);
+    manifest.config().is_some_and(|config| {
+        is_any(config, &IMAGE_CONFIGURATIONS) || (is_any(config, &LEGACY) && manifest.layers().iter().all(unpacks))
+    })
+}
+
+/// Whether the first 512 bytes of a blob are those of a document, and not of an archive. Every compression has a magic
+/// number that no document begins with, and a tar header has a checksum.
+pub(super) fn is_document(start: &[u8]) -> bool {
+    let text = start.strip_prefix(b"\xef\xbb\xbf").unwrap_or(start).trim_ascii_start();
+    let stated = start
+        .get(148..156)
+        .filter(|_| start.len() >= 512)
+        .and_then(|field| i64::from_str_radix(std::str::from_utf8(field).ok()?.trim_matches([' ', '\0']), 8).ok());
+    let sum = |value: fn(u8) -> i64| {
+        start
+            .iter()
+            .take(512)
+            .enumerate()
+            .map(|(at, byte)| if (148..156).contains(&at) { 32 } else { value(*byte) })
+            .sum::<i64>()
+    };
+    let is_tar =
+        stated.is_some_and(|stated| stated == sum(i64::from) || stated == sum(|byte| byte.cast_signed().into()));
+    text.first().is_some_and(|first| b"{[<#S".contains(first)) && !is_tar
+}
 
 /// What a manifest is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,16 +85,14 @@ impl ContentClass {
     /// runtimes ignore both.
     #[must_use]
     pub fn of(manifest: &Manifest) -> Self {
-        let is_any =
-            |part: &Descriptor, types: &[&str]| types.iter().any(|it| part.media_type.as_str().starts_with(it));
         let layers = manifest.layers();
         if manifest.kind().is_index() {
             Self::Index
-        } else if !layers.is_empty() && layers.iter().all(|layer| is_any(layer, &EVIDENCE)) {
-            Self::Evidence
-        } else if manifest.config().is_some_and(|config| is_any(config, &IMAGE_CONFIGURATIONS))
-            && (layers.is_empty() || layers.iter().any(|layer| is_any(layer, &FILE_SYSTEMS)))
+        } else if (!layers.is_empty() && layers.iter().all(|layer| is_any(layer, &EVIDENCE)))
+            || manifest.config().is_some_and(|config| is_any(config, &[HARBOR_SBOM]))
         {
+            Self::Evidence
+        } else if is_runnable(manifest) {
             Self::Image
         } else {
             Self::Artifact
@@ -89,5 +121,44 @@ impl Registry {
     /// The name under which records speak of a repository: a proxy cache may have two for one.
     pub(in crate::registry) fn recorded_name(&self, repository: &RepositoryName) -> RepositoryName {
         self.mirror.place(repository).map_or_else(|| repository.clone(), |place| place.repository)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_manifest_is_what_a_runtime_makes_of_it() {
+        let part = |kind| json!({ "mediaType": kind, "digest": Digest::sha256(b"x"), "size": 1 });
+        let (image, tar) = (IMAGE_CONFIGURATIONS[0], "application/vnd.oci.image.layer.v1.tar");
+        for (config, layer, class) in [
+            (image, tar, ContentClass::Image),
+            (image, "text/plain", ContentClass::Image),
+            ("application/json", "application/octet-stream", ContentClass::Image),
+            ("application/json", "text/plain", ContentClass::Artifact),
+            ("application/vnd.cncf.helm.config.v1+json", tar, ContentClass::Artifact),
+            (image, "application/vnd.in-toto+json", ContentClass::Evidence),
+            ("application/vnd.goharbor.harbor.sbom.v1", tar, ContentClass::Evidence),
+        ] {
+            let kind = "application/vnd.oci.image.manifest.v1+json";
+            let body =
+                json!({ "schemaVersion": 2, "mediaType": kind, "config": part(config), "layers": [part(layer)] });
+            assert_eq!(ContentClass::of(&Manifest::parse(body.to_string().as_bytes(), None).unwrap()), class, "{body}");
+        }
+    }
+
+    #[test]
+    fn an_archive_is_no_document_whatever_its_first_file_is_called() {
+        let mut header = tar::Header::new_ustar();
+        header.set_path("{").unwrap();
+        header.set_cksum();
+        for archive in [header.as_bytes().as_slice(), b"\x1f\x8b\x08", b"\x28\xb5\x2f\xfd", b"BZh9", b""] {
+            assert!(!is_document(archive), "{archive:?}");
+        }
+        let digits = format!("{{\"a\":\"{}\"}}", "7".repeat(600));
+        assert!([digits.as_str(), "\n<bom>", "SPDXVersion: SPDX-2.3"].iter().all(|text| is_document(text.as_bytes())));
     }
 }

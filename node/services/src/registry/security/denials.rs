@@ -1,16 +1,72 @@
-//! Digests that no site serves. No state: each is a record, which travels ahead of all others.
+//! Digests that no site serves. Each is a record, which travels ahead of all others.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use protocol::Digest;
+use protocol::manifest::MAX_BYTES;
+use protocol::{Digest, Manifest, ManifestKind};
+use storage::store::StoreError;
 use wire::security::DeniedDigest;
 
+use super::rules::ProjectRules;
 use crate::directory::{DirectoryDraft, DirectoryError};
 use crate::policy::AdminPermit;
 use crate::registry::Registry;
 use crate::registry::projects::still_administers;
 
+/// How long the blobs of denied images are believed, and how many are kept.
+const KEPT: Duration = Duration::from_secs(10);
+const MAX_BLOBS: usize = 100_000;
+
+/// The blobs of the denied images whose manifests are on this disk, also deleted ones.
+#[derive(Debug, Default)]
+pub(super) struct DeniedBlobs {
+    /// The denials that they were read for, and when.
+    read: Option<(Arc<HashMap<Digest, Arc<str>>>, Duration)>,
+    images: HashMap<Digest, Digest>,
+}
+
 impl Registry {
+    /// The denied image that names a blob, for a blob that no live image names. Deleting an image leaves its manifest on
+    /// the disk as long as its layers.
+    pub(super) async fn denied_image_of(
+        &self,
+        rules: &ProjectRules,
+        blob: &Digest,
+    ) -> Result<Option<Digest>, StoreError> {
+        if rules.denied.is_empty() {
+            return Ok(None);
+        }
+        let (mut known, now) = (self.security.denied_blobs.lock().await, self.clock.monotonic());
+        if known.read.as_ref().is_none_or(|(of, at)| !Arc::ptr_eq(of, &rules.denied) || now.saturating_sub(*at) > KEPT)
+        {
+            let (mut images, mut seen) = (HashMap::new(), HashSet::new());
+            let mut left: Vec<_> = rules.denied.keys().map(|denied| (*denied, *denied)).collect();
+            while let Some((digest, denied)) = left.pop() {
+                if images.len() + seen.len() + left.len() > MAX_BLOBS || !seen.insert(digest) {
+                    continue;
+                }
+                ground::workers::breathe().await;
+                let Some(bytes) = self.store.read_whole(&digest, MAX_BYTES as u64, &self.scope).await? else {
+                    continue;
+                };
+                let kinds = [None, Some(ManifestKind::Image.media_type()), Some(ManifestKind::Index.media_type())];
+                if let Some(manifest) = kinds.iter().find_map(|kind| Manifest::parse(&bytes, kind.as_ref()).ok()) {
+                    images.extend(manifest.blobs().map(|blob| (blob.digest, denied)));
+                    left.extend(manifest.children().iter().map(|child| (child.digest, denied)));
+                }
+            }
+            *known = DeniedBlobs { read: Some((Arc::clone(&rules.denied), self.clock.monotonic())), images };
+        }
+        Ok(known.images.get(blob).copied())
+    }
+
+    /// Whether a digest is denied.
+    pub(in crate::registry) fn is_denied(&self, digest: &Digest) -> bool {
+        self.directory.read(|book| book.security().denied().contains_key(digest))
+    }
+
     /// The denied digests, in their order.
     #[must_use]
     pub fn denied_digests(&self, _permit: &AdminPermit) -> Vec<DeniedDigest> {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use protocol::{Digest, Manifest, RepositoryName};
 use storage::meta::StoredManifest;
 
-use super::content::ContentClass;
+use super::content::{ContentClass, is_runnable};
 use super::evidence::Attachment;
 use super::memo::Memo;
 use super::rules::ProjectRules;
@@ -60,6 +60,8 @@ pub(super) type FactsMemo = Memo<(RepositoryName, Digest), (Stamp, Arc<ManifestF
 #[derive(Debug)]
 pub(super) struct ManifestFacts {
     pub(super) class: ContentClass,
+    /// Whether a runtime would unpack its layers. That is so of cosign's tags and buildx's attestations too.
+    pub(super) is_runnable: bool,
     /// Its digest, then those of the indexes whose bytes name it, directly or through another index.
     pub(super) digests: Vec<Digest>,
     /// The first denied digest among its own, its blobs and the indexes above it.
@@ -124,6 +126,7 @@ impl Registry {
         let (rules, class) = (&at.rules, ContentClass::of(&manifest));
         let blobs: Vec<_> = manifest.blobs().map(|blob| blob.digest).collect();
         let children = manifest.children().iter().map(|child| child.digest).collect();
+        let is_runnable = is_runnable(&manifest);
         drop(manifest);
         let gates: Vec<_> = if class == ContentClass::Evidence { Vec::new() } else { at.gates().collect() };
         let is_judged = with_signatures || !gates.is_empty();
@@ -144,6 +147,7 @@ impl Registry {
         let (exceptions, is_noted) = (exceptions.map(|(at, _)| at).collect(), AtomicBool::new(false));
         Ok(Some(ManifestFacts {
             class,
+            is_runnable,
             digests,
             denied,
             blobs,

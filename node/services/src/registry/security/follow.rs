@@ -79,7 +79,7 @@ impl Registry {
         loop {
             commits.mark_unchanged();
             let started = self.clock.monotonic();
-            let waits = self.directory.refresh().await.is_err() || Box::pin(self.promote_held_tags()).await;
+            let waits = self.directory.refresh().await.is_err() || Box::pin(self.promote_held_tags(None)).await;
             // Many waiting tags take a tenth of one core at most.
             self.clock.sleep((self.clock.monotonic().saturating_sub(started) * 9).min(RETRY)).await;
             self.next_round(&mut commits, waits).await;

@@ -1,6 +1,7 @@
 //! Promotion: a pushed tag waits until its image passes the gates that hold. State: one record for each waiting tag.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use protocol::pull_gate::GateObjection;
@@ -26,6 +27,21 @@ pub const MAX_HELD_TAGS: usize = 1000;
 
 /// How long a tag waits. Its image stays, untagged.
 const LONGEST_WAIT: Duration = Duration::from_secs(30 * 86_400);
+
+/// One lock for each repository whose tags are being pushed or promoted, so that an older push never overtakes a newer
+/// one. A holder may wait for other sites.
+#[derive(Debug, Default)]
+pub(super) struct TaggingLocks(Mutex<HashMap<RepositoryName, Weak<tokio::sync::Mutex<()>>>>);
+
+impl TaggingLocks {
+    fn of(&self, repository: &RepositoryName) -> Arc<tokio::sync::Mutex<()>> {
+        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(repository).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(repository.clone(), Arc::downgrade(&lock));
+        lock
+    }
+}
 
 fn topic(scope: ScopeId, repository: &RepositoryName, tag: &Tag) -> Topic {
     Topic { scope, kind: RecordKind::HELD_TAG, key: RecordKey::tag(repository, tag) }
@@ -100,7 +116,7 @@ impl Registry {
             self.publish_with_parts(PublishManifest { tags: Vec::new(), ..publish.clone() }).await?;
             passes_now = passes(self.obstacles(at, &digest).await?);
         }
-        let _turn = self.security.tagging.lock().await;
+        let _turn = self.security.tagging.of(repository).lock_owned().await;
         let (tags, act) = (publish.tags.clone(), publish.act.clone());
         if passes_now {
             self.publish_with_parts(publish).await?;
@@ -134,14 +150,14 @@ impl Registry {
     }
 
     /// Sets the tags that were pushed at this site and whose images pass now. Returns whether any still waits.
-    pub(super) async fn promote_held_tags(&self) -> bool {
+    pub(in crate::registry) async fn promote_held_tags(&self, only: Option<&RepositoryName>) -> bool {
         let mut waiting: Vec<_> = self.directory.read(|book| {
             let scopes = book.security().projects_with_held_tags().filter(|scope| book.project_of(scope).is_some());
             let held = scopes.flat_map(|scope| book.security().held_tags(&scope).map(move |held| (scope, held)));
             held.map(|(scope, (name, held))| (scope, name.clone(), held.clone())).collect()
         });
         let (site, mut waits) = (self.mesh.name(), false);
-        waiting.retain(|(.., held)| held.site == site);
+        waiting.retain(|(_, (repository, _), held)| held.site == site && only.is_none_or(|only| only == repository));
         for (scope, (repository, tag), held) in waiting {
             ground::workers::breathe().await;
             match self.promote(scope, (&repository, &tag), &held).await {
@@ -164,7 +180,7 @@ impl Registry {
     ) -> Result<bool, ManifestError> {
         let (Some(at), Some(digest)) = (self.any_rules(scope, repository), held.digest) else { return Ok(true) };
         let found = self.obstacles(&at, &digest).await?;
-        let _turn = self.security.tagging.lock().await;
+        let _turn = self.security.tagging.of(repository).lock_owned().await;
         if self.directory.read(|book| book.security().held_tag(&scope, repository, tag) != Some(held)) {
             return Ok(false);
         }
@@ -213,6 +229,9 @@ impl Registry {
     /// [`ManifestError`].
     pub async fn explain_held(&self, permit: &ProjectPermit, held: &mut HeldTagInfo) -> Result<(), ManifestError> {
         let at = held.repository.parse().ok().and_then(|name| self.any_rules(permit.project().scope, &name));
+        if let Some((at, digest)) = at.as_ref().zip(held.digest) {
+            self.fetch_for_page(&at.repository, &[digest]).await?;
+        }
         if let Some((at, digest)) = at.zip(held.digest)
             && let Some((facts, obstacles)) = self.obstacles(&at, &digest).await?
         {
@@ -232,7 +251,7 @@ impl Registry {
         request: &Arc<str>,
     ) -> Result<(), ShelfError> {
         proven(permit, Permission::new(Resource::Tag, Verb::Delete), repository)?;
-        let (scope, _turn) = (permit.project().scope, self.security.tagging.lock().await);
+        let (scope, _turn) = (permit.project().scope, self.security.tagging.of(repository).lock_owned().await);
         let held = self.directory.read(|book| book.security().held_tag(&scope, repository, tag)?.digest);
         let act = self.act(permit.actor(), request);
         if held.is_none()

@@ -131,7 +131,7 @@ impl ManifestFacts {
     }
 
     fn is_dismissed(&self, rules: &ProjectRules, applied: &AppliedGate, finding: &Finding, now: Timestamp) -> bool {
-        if matches!(&applied.origin, GateOrigin::PreventVulnerable(ids, ends) if now < *ends && ids.contains(&finding.id))
+        if matches!(&applied.origin, GateOrigin::PreventVulnerable(ids, ends) if now < *ends && ids.contains(&finding.id.to_ascii_uppercase()))
         {
             return true;
         }

@@ -36,6 +36,6 @@ pub(super) struct SecurityState {
     hints: admit::AdmissionHints,
     /// Counts changes of facts that no commit shows.
     generation: AtomicU64,
-    /// Held while a tag that may have to wait is pushed or promoted, so that an older push never overtakes a newer one.
-    tagging: tokio::sync::Mutex<()>,
+    denied_blobs: tokio::sync::Mutex<denials::DeniedBlobs>,
+    tagging: held::TaggingLocks,
 }

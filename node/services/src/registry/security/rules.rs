@@ -166,7 +166,10 @@ fn switches(book: &DirectorySnapshot, project: &ProjectEntry) -> Vec<AppliedGate
             ..named(PREVENT_VULNERABLE)
         };
         let ends = Timestamp(ends.map_or(u64::MAX, |seconds| seconds.saturating_mul(1000)));
-        gates.push(AppliedGate { gate, origin: GateOrigin::PreventVulnerable(list.items.into_iter().collect(), ends) });
+        gates.push(AppliedGate {
+            gate,
+            origin: GateOrigin::PreventVulnerable(list.items.iter().map(|id| id.to_ascii_uppercase()).collect(), ends),
+        });
     }
     gates
 }

@@ -47,15 +47,13 @@ async fn a_dry_run_and_a_warning_tell_what_the_refusal_then_says() {
         assert!(why["allowed"] == allowed && why["steps"].as_array().unwrap().contains(&step), "{why}");
     }
 
-    for (change, reason) in [
-        (json!({ "max_age": "12h" }), "which is too old"),
-        (json!({ "max_age": "2d", "scanned_at": ["elsewhere"] }), "it has not been scanned at elsewhere"),
-    ] {
-        edge.amend(&gate, change).await;
-        assert!(edge.refusal("clean").await.contains(reason), "{reason}");
-    }
+    assert_eq!(edge.order("PUT", &gate, json!({ "scanned_at": ["nowhere"] })).await.status, 400);
+    edge.amend(&gate, json!({ "max_age": "2d", "scanned_at": [run["site"]] })).await;
+    assert_eq!(edge.refusal("clean").await, "");
+    edge.amend(&gate, json!({ "max_age": "12h" })).await;
+    assert!(edge.refusal("clean").await.contains("which is too old"));
     edge.amend(&gate, json!({ "unknown": "allow" })).await;
-    assert!(edge.get_as(&till(), "shop/app", "clean").await.header("warning").unwrap().contains("not been scanned"));
+    assert!(edge.get_as(&till(), "shop/app", "clean").await.header("warning").unwrap().contains("too old"));
 }
 
 #[tokio::test]
@@ -134,7 +132,7 @@ async fn harbors_switch_obeys_its_severity_and_its_allowlist() {
     edge.verdict("shop/app", &image.digest, Some(0)).await;
     assert!(message(&edge.get_as(&till(), "shop/app", 1).await).contains("prevent_vul"));
     for (reuse, expires_at, is_served) in [("true", 0, false), ("false", 0, true), ("false", 1000, false)] {
-        let list = json!({ "items": [{ "cve_id": "CVE-2099-1" }], "expires_at": expires_at });
+        let list = json!({ "items": [{ "cve_id": "cve-2099-1" }], "expires_at": expires_at });
         edge.amend(
             "/projects/shop",
             json!({ "metadata": { "reuse_sys_cve_allowlist": reuse }, "cve_allowlist": list }),

@@ -81,6 +81,11 @@ async fn a_refused_image_can_not_be_had_in_any_way_until_the_cause_is_gone() {
             let fake = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer], "subject": good.descriptor });
             let fake = edge.publish_json("shop/app", None, fake).await.0;
             assert_eq!(edge.refusal(fake.digest).await, "");
+            let mut tagged = fake.body.clone();
+            tagged.as_object_mut().unwrap().remove("subject");
+            edge.publish_json("shop/app", Some("fake"), tagged).await;
+            let copy = "/projects/own/repositories/fake/artifacts?from=shop/app:fake";
+            assert_eq!(edge.ask(&till(), "POST", copy, Value::Null).await.status, 403, "{cause:?}");
             let document =
                 format!("/mesh/projects/shop/repositories/app/artifacts/{}/documents/{}", fake.digest, image.layer());
             assert_eq!(edge.ask(&till(), "GET", &document, Value::Null).await.status, 403, "{cause:?}");
@@ -153,11 +158,35 @@ async fn refusals_warnings_and_denials_are_audited_and_counted() {
     assert_eq!(edge.refusal(1).await, "");
     edge.amend(&format!("/mesh/denials/{}", image.digest), json!({ "reason": "A miner" })).await;
     assert_ne!(edge.refusal(1).await, "");
+    // Its layers stay denied when it is deleted.
+    assert_eq!(edge.admin("DELETE", &format!("/v2/shop/app/manifests/{}", image.digest), "", b"").await.status, 202);
+    assert_eq!(edge.send("GET", &format!("/v2/shop/app/blobs/{}", image.layer()), &till(), b"").await.status, 403);
     let metrics = edge.app.metrics();
-    assert_eq!((metrics.pulls_warned.get(), metrics.pulls_refused.get()), (1, 1));
+    assert_eq!((metrics.pulls_warned.get(), metrics.pulls_refused.get()), (1, 2));
     edge.drain().await;
     let log = edge.order("GET", "/auditlog-exts?page_size=100", Value::Null).await.json().to_string();
     for words in ["it has not been scanned", "DENIED", "A miner", "denial"] {
         assert!(log.contains(words), "{words}: {log}");
+    }
+}
+
+#[tokio::test]
+async fn an_image_can_not_pose_as_an_attestation_and_oras_is_asked_to_log_in() {
+    let edge = shop().await;
+    edge.amend("/projects/shop", json!({ "metadata": { "public": "true" } })).await;
+    edge.trust_key(None, "ci", 1, "image").await;
+    edge.govern("gates", Some("shop"), json!({ "name": "release", "mode": "enforce", "signed": ["ci"] })).await;
+    let config = edge.descriptor("shop/app", "application/vnd.oci.image.config.v1+json", br#"{"os":"linux"}"#).await;
+    for (content, status) in [(&b"{\"_type\":\"statement\"}"[..], 200), (b"\x1f\x8b an archive", 403)] {
+        let layer = edge.descriptor("shop/app", "application/vnd.in-toto+json", content).await;
+        let body = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer] });
+        let pushed = edge.publish_json("shop/app", Some("posing"), body).await.0;
+        assert_eq!(edge.send("GET", &format!("/v2/shop/app/blobs/{}", pushed.layer()), "", b"").await.status, status);
+    }
+    edge.runnable("shop/app", Some("1"), "one").await;
+    for (headers, status) in
+        [(String::new(), 403), ("User-Agent: oras/1.3\r\n".into(), 401), (till() + "User-Agent: oras/1.3\r\n", 403)]
+    {
+        assert_eq!(edge.get_as(&headers, "shop/app", 1).await.status, status, "{headers}");
     }
 }
