@@ -255,7 +255,7 @@ impl Project {
                 };
                 session.done(&said, &json!({ "project": name, "merged": !end }))
             }
-            Self::Governed(command) => command.run_at(session, &node),
+            Self::Governed(command) => command.run_at(session, node),
             Self::Member(_) | Self::Grant(_) | Self::Quota(_) => Ok(Exit::Ok),
         }
     }

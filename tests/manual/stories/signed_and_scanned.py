@@ -48,7 +48,8 @@ def gate_at_a_cut_off_site(world: World) -> None:
     first.type("portolan findings").has("CVE-2099-0001").lacks("CVE-2099-0002")
     shop.eventually("portolan scan release/till:1.4 --show --wait")
     run = first.type("--dry-run", password=PASSWORD)
-    run.has("release/till:1.3: refused at", "shop", "not signed by ci", "the grace ends at", "1 image would be refused")
+    shown = world.page.file("would be refused (").splitlines()
+    run.has("release/till:1.3: refused at", "shop", shown[1], shown[3].split(" at 2027")[0], shown[4].split("(")[0])
 
     first.type("--mode enforce")
     first.type("why denied", code=4).has("not signed by ci")

@@ -87,17 +87,16 @@ impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
         if self.verb == "presets" {
             return self.list_presets(session);
         }
-        if self.verb == dry_run::VERB {
-            let node = session.connection()?;
-            return dry_run::run(session, node, self.project.as_deref(), &self.arguments);
-        }
         let has_user = session.global.user.is_some();
-        let outcome = session.connection().and_then(|node| self.run_at(session, &node));
+        let outcome = session.connection().and_then(|node| self.run_at(session, node));
         outcome.map_err(|failure| if has_user { self.explain_user(failure) } else { failure })
     }
 
-    pub(crate) fn run_at(&self, session: &mut Session<'_>, node: &Connection) -> Result<Exit, Failure> {
-        let items = Collection::open(node, self.spec, self.project.as_deref())?;
+    pub(crate) fn run_at(&self, session: &mut Session<'_>, node: Connection) -> Result<Exit, Failure> {
+        if self.verb == dry_run::VERB {
+            return dry_run::run(session, node, self.project.as_deref(), &self.arguments);
+        }
+        let items = Collection::open(&node, self.spec, self.project.as_deref())?;
         let name = text(&self.arguments, NAME).or(text(&self.arguments, PRESET)).unwrap_or_default();
         match self.verb.as_str() {
             "list" => session.show_list(self.commands.columns, &items.list()?),

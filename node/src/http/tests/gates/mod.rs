@@ -139,7 +139,7 @@ impl Edge {
     }
 
     /// Writes a verdict as a scanning site does. With an age in days, the image has a critical finding of that age.
-    async fn verdict(&self, repository: &str, image: &Digest, age: Option<u64>) {
+    pub(super) async fn verdict(&self, repository: &str, image: &Digest, age: Option<u64>) {
         let (registry, repository) = (&self.app.parts.registry, repository.parse::<RepositoryName>().unwrap());
         let scope = registry.directory().read_in_test(|book| book.project(&repository.project()).unwrap().scope);
         let now = registry.now();

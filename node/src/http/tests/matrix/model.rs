@@ -139,6 +139,8 @@ fn holds(actor: &Actor, permission: Permission, object: Object, in_repository: b
         Resource::Tag,
         Resource::Accessory,
         Resource::ArtifactAddition,
+        Resource::Scan,
+        Resource::Sbom,
         Resource::ArtifactLabel,
     ];
     let developer =

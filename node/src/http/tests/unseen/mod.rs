@@ -46,6 +46,11 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "getSession",
     "getSeries",
     "getNodeConfiguration",
+    "getScanAllSchedule",
+    "getLatestScanAllMetrics",
+    "getLatestScheduledScanAllMetrics",
+    "getSystemCVEAllowlist",
+    "getVerdictKey",
     // These tell of changes, not of what is there: see the tests in `live`.
     "streamEvents",
     "listChanges",
@@ -136,7 +141,6 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
                 vec![planted.map_or(1, |(_, id)| *id).to_string()]
             }
             "report_id" => vec![crate::registry::scanning::report_id(&world.digest)],
-            "execution_id" => vec!["1".to_owned()],
             "purge_id" => vec!["1".to_owned()],
             other => vec![world.id(other).to_string()],
         };

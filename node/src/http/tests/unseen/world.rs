@@ -74,6 +74,11 @@ pub(super) struct World {
     pub(super) examples: Vec<(&'static KindSpec, u64)>,
 }
 
+/// The denial of an image that was private.
+fn denial() -> String {
+    format!("/mesh/denials/{}", Digest::sha256(b"of the vault"))
+}
+
 impl World {
     pub(super) async fn new() -> Self {
         let edge = Edge::start().await;
@@ -95,6 +100,10 @@ impl World {
         let manifest = edge.admin("GET", "/v2/vault/plan/manifests/v1", "", b"").await.json();
         let blob = manifest["config"]["digest"].as_str().unwrap().parse().unwrap();
         let project = edge.order("GET", "/projects/vault", Value::Null).await.json()["project_id"].as_u64().unwrap();
+        edge.verdict("vault/plan", &digest, Some(1)).await;
+        let export =
+            edge.order("POST", "/export/cve", json!({ "projects": [project] })).await.json()["id"].as_u64().unwrap();
+        assert_eq!(edge.order("PUT", &denial(), json!({ "reason": SAID[0] })).await.status, 200);
         let about = json!({ "description": SAID[0] });
         assert_eq!(edge.order("PUT", "/projects/vault/repositories/plan", about).await.status, 200);
         let label = json!({ "name": SAID[1], "description": SAID[0], "scope": "p", "project_id": project });
@@ -140,6 +149,7 @@ impl World {
             ("grant_id", granted),
             ("robot_id", robot),
             ("registry", registry),
+            ("execution_id", export),
         ];
         let mut examples = Vec::new();
         let of_system = creatable(false).filter(|spec| matches!(spec.access, KindAccess::System(_)));
@@ -160,6 +170,7 @@ impl World {
     pub(super) async fn empty_the_vault(&self) {
         let paths = [
             "/projects/vault/repositories/plan".to_owned(),
+            denial(),
             format!("/labels/{}", self.id("label_id")),
             format!("/robots/{}", self.id("robot_id")),
             format!("/projects/vault/members/{}", self.id("mid")),
