@@ -130,7 +130,7 @@ fn objections_to_findings(
             && !(facts.is_dismissed)(finding)
     });
     let ends = |finding: &Finding| finding.first_seen.plus(Duration::from_secs(gate.grace));
-    let (mut due, mut coming): ((Option<&Finding>, u32), (Option<&Finding>, u32)) = Default::default();
+    let (mut due, mut coming) = ((None::<&Finding>, 0_u32), (None::<&Finding>, 0_u32));
     for (finding, count) in listed.map(|finding| (finding, 1)).chain(omitted.iter().map(|(one, count)| (one, *count))) {
         // Without a grace the date does not matter, so a scanner's clock that is ahead opens nothing.
         if gate.grace == 0 || ends(finding) <= now {

@@ -13,6 +13,7 @@ use crate::{Digest, RepositoryName, Tag};
 pub const TRIMMABLE: u32 = 1024;
 
 /// What is at hand of a version's value.
+#[expect(clippy::large_enum_variant, reason = "nearly every reading is a value")]
 pub(super) enum Reading {
     /// It has none: it deletes.
     Absent,

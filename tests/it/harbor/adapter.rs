@@ -45,13 +45,13 @@ impl Adapter {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, conduct) = (listener.local_addr().unwrap(), Arc::<Mutex<Conduct>>::default());
         let shared = Arc::clone(&conduct);
-        let thread = thread::spawn(move || {
+        let thread = thread::Builder::new().spawn(move || {
             for stream in listener.incoming().flatten().take_while(|_| !shared.lock().unwrap().is_stopped) {
                 // The node may hang up at any time.
                 let _ = serve(&stream, &shared);
             }
         });
-        Self { address, conduct, thread: Some(thread) }
+        Self { address, conduct, thread: Some(thread.unwrap()) }
     }
 
     pub(super) fn url(&self) -> String {

@@ -183,7 +183,9 @@ fn value<'de, A: MapAccess<'de>>(input: FieldInput, map: &mut A) -> Result<Value
         FieldInput::Period | FieldInput::Date => match map.next_value()? {
             Value::Object(date) if date.len() == 1 => date.into_iter().next().map_or(Value::Null, |(_, text)| text),
             text @ (Value::String(_) | Value::Null) => text,
-            other => other.to_string().into(),
+            other @ (Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {
+                other.to_string().into()
+            }
         },
         FieldInput::Text(_)
         | FieldInput::Word(_)

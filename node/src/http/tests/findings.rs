@@ -226,7 +226,6 @@ async fn an_export_is_its_owners_alone_and_says_what_it_omits() {
 
 #[tokio::test]
 #[ignore = "a measurement: run it with --release and --nocapture"]
-#[expect(clippy::print_stdout, reason = "it prints what it measures")]
 async fn a_hundred_thousand_findings_are_searched() {
     let edge = Edge::start().await;
     for image in 0..250_usize {

@@ -37,6 +37,12 @@ pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Referenc
         }
         super::note_refusal(call, &permit, reference, why);
     }
+    if let (Err(ManifestError::Unknown), Reference::Tag(tag)) = (&served, reference)
+        && call.registry().is_tag_held(&permit, tag)
+    {
+        let message = "this tag was pushed, and waits until its image passes the project's gates: see `portolan held`";
+        return Err(Error::absent("MANIFEST_UNKNOWN", message));
+    }
     let served = served.map_err(|error| refusal(call, error))?;
     let warnings = [&served.warning, &served.objection].map(|text| text.as_deref().and_then(warning));
     if served.objection.is_some() {

@@ -77,9 +77,12 @@ pub fn is_same_type(one: &str, other: &str) -> bool {
     plain(one) == plain(other)
 }
 
+/// The text of a JSON value, and what follows it.
+type TextAndRest<'a> = (&'a [u8], &'a [u8]);
+
 /// The text of one field of a JSON object. A large document would take ten times its size as a tree.
 fn raw_field<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
-    fn take<T: DeserializeOwned>(text: &[u8], after: u8) -> Option<(T, (&[u8], &[u8]))> {
+    fn take<T: DeserializeOwned>(text: &[u8], after: u8) -> Option<(T, TextAndRest<'_>)> {
         let text = text.trim_ascii_start().strip_prefix(&[after])?.trim_ascii_start();
         let mut values = serde_json::Deserializer::from_slice(text).into_iter();
         Some((values.next()?.ok()?, text.split_at_checked(values.byte_offset())?))

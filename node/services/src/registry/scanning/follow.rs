@@ -53,10 +53,13 @@ struct Swept {
     cache_due: Duration,
 }
 
+/// The version of the directory, and the dates of the databases.
+type ReviewedState = (u64, [Option<Timestamp>; 2]);
+
 #[derive(Default)]
 struct Follower {
-    /// The version of the directory and the dates of the databases at the last review, and when the next is due.
-    reviewed: Option<((u64, [Option<Timestamp>; 2]), Duration)>,
+    /// The state at the last review, and when the next is due.
+    reviewed: Option<(ReviewedState, Duration)>,
     duties: BTreeMap<ScopeId, ScanDuty>,
     /// The projects whose verdicts this site makes with Trivy.
     with_trivy: Vec<ScanDuty>,

@@ -9,7 +9,7 @@ use protocol::{Digest, Manifest, ManifestKind};
 use storage::store::StoreError;
 use wire::security::DeniedDigest;
 
-use super::rules::ProjectRules;
+use super::rules::{DenialReasons, ProjectRules};
 use crate::directory::{DirectoryDraft, DirectoryError};
 use crate::policy::AdminPermit;
 use crate::registry::Registry;
@@ -23,7 +23,7 @@ const MAX_BLOBS: usize = 100_000;
 #[derive(Debug, Default)]
 pub(super) struct DeniedBlobs {
     /// The denials that they were read for, and when.
-    read: Option<(Arc<HashMap<Digest, Arc<str>>>, Duration)>,
+    read: Option<(DenialReasons, Duration)>,
     images: HashMap<Digest, Digest>,
 }
 

@@ -2,6 +2,7 @@
 //! far the records were read, and the images whose signatures could not be fetched yet.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use protocol::record::value::Value;
@@ -11,6 +12,7 @@ use protocol::{Digest, RepositoryName};
 use super::facts::GuardedRepository;
 use super::rules::needs_signatures;
 use super::signatures::stored_name;
+use crate::directory::DirectorySnapshot;
 use crate::registry::attached::subject_of;
 use crate::registry::{InternalFault, ManifestError, Registry};
 
@@ -28,8 +30,8 @@ type SignedImage = (ScopeId, RepositoryName, Digest);
 
 #[derive(Default)]
 struct Progress {
-    /// The version of the book, and in it the hash of the signers of each project whose signatures are looked at.
-    signers: (u64, BTreeMap<ScopeId, [u8; 32]>),
+    /// The version of the book, and in it the mesh's and the own signers of each project whose signatures are looked at.
+    signers: (u64, BTreeMap<ScopeId, (u64, u64)>),
     /// The last record that was read, in the order of arrival.
     place: u64,
     waiting: BTreeSet<SignedImage>,
@@ -37,6 +39,17 @@ struct Progress {
     retried: Duration,
     /// Tries without success, which lengthen the pause.
     failures: u32,
+}
+
+/// A hash that changes with the trust entries of a scope. It copies nothing: it is taken of every project at each change.
+fn versions_of_signers(book: &DirectorySnapshot, scope: Option<ScopeId>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for id in book.items().ids(RecordKind::TRUST_ENTRY, scope) {
+        if let Some(Value::TrustEntry(entry)) = book.items().get(RecordKind::TRUST_ENTRY, scope, id) {
+            (id, entry.updated).hash(&mut hasher);
+        }
+    }
+    hasher.finish()
 }
 
 /// What a record means for signatures.
@@ -97,19 +110,17 @@ impl Registry {
 
     /// Starts over if a project has other signers than before.
     fn notice_signers(&self, progress: &mut Progress) {
-        let (version, scopes) = self.directory.read(|book| {
-            let projects =
-                book.projects().filter(|project| book.last() != progress.signers.0 && needs_signatures(book, project));
-            (book.last(), projects.map(|project| project.scope).collect::<Vec<_>>())
+        let changed = self.directory.read(|book| {
+            let projects = book.projects().filter(|project| needs_signatures(book, project));
+            let of_mesh = versions_of_signers(book, None);
+            let versions =
+                projects.map(|project| (project.scope, (of_mesh, versions_of_signers(book, Some(project.scope)))));
+            (book.last() != progress.signers.0).then(|| (book.last(), versions.collect::<BTreeMap<_, _>>()))
         });
-        if version == progress.signers.0 {
-            return;
-        }
-        let hash = |scope| Some((scope, self.rules_if(scope, needs_signatures)?.signers_hash));
-        let now: BTreeMap<_, _> = scopes.into_iter().filter_map(hash).collect();
+        let Some((version, now)) = changed else { return };
         let known: BTreeSet<_> = progress.signers.1.values().collect();
         // A new project with the signers of the mesh has no older records.
-        let is_new = |(scope, hash): (&ScopeId, &[u8; 32])| {
+        let is_new = |(scope, hash): (&ScopeId, &(u64, u64))| {
             progress.signers.1.get(scope).map_or(!known.contains(hash), |it| it != hash)
         };
         if now.iter().any(is_new) {

@@ -18,7 +18,7 @@ use super::facts::{GuardedRepository, ManifestFacts};
 use super::judge::{Cause, Objection, Question};
 use super::words;
 use crate::directory::DirectoryError;
-use crate::policy::{Permission, ProjectPermit, Resource, Sight, Verb};
+use crate::policy::{Permission, Permit, ProjectPermit, PullRight, Resource, Sight, Verb};
 use crate::registry::shelf::proven;
 use crate::registry::{InternalFault, ManifestError, Registry, ShelfError};
 
@@ -135,6 +135,14 @@ impl Registry {
             }
         }
         Ok(is_held)
+    }
+
+    /// Whether a tag of the permit's repository waits for an image.
+    #[must_use]
+    pub fn is_tag_held(&self, permit: &Permit<PullRight>, tag: &Tag) -> bool {
+        let is_held =
+            |scope| self.directory.read(|book| book.security().held_tag(&scope, permit.repository(), tag).is_some());
+        permit.project().is_some_and(is_held)
     }
 
     /// Whether a tag waits for this image.

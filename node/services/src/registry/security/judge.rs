@@ -206,8 +206,7 @@ impl Registry {
     ) -> Result<Vec<Objection>, ManifestError> {
         let mut first = Vec::new();
         let scans = index.gates.iter().any(|gate| at.rules.gates[*gate].gate.severity.is_some());
-        if index.children.len() > CHILDREN_AT_PULL || index.denied.is_some() || !(scans || !at.rules.denied.is_empty())
-        {
+        if index.children.len() > CHILDREN_AT_PULL || index.denied.is_some() || (!scans && at.rules.denied.is_empty()) {
             return Ok(first);
         }
         for child in &index.children {

@@ -82,6 +82,9 @@ pub(in crate::registry) const fn format_of_kind(kind: TrustKind) -> SignatureFor
     }
 }
 
+/// The denied digests of the mesh.
+pub(super) type DenialReasons = Arc<HashMap<Digest, Arc<str>>>;
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct ProjectRules {
@@ -95,7 +98,7 @@ pub(super) struct ProjectRules {
     pub(super) signers: Vec<TrustedSigner>,
     /// A hash of the signers' fingerprints, and of whether attestations are read.
     pub(super) signers_hash: [u8; 32],
-    pub(super) denied: Arc<HashMap<Digest, Arc<str>>>,
+    pub(super) denied: DenialReasons,
 }
 
 pub(super) type RulesMemo = Memo<ScopeId, Arc<ProjectRules>, { 8 << 20 }>;

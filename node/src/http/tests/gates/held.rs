@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{Edge, dev, shop, till};
+use super::{Edge, dev, message, shop, till};
 
 impl Edge {
     async fn waiting(&self) -> Vec<Value> {
@@ -83,6 +83,7 @@ async fn a_wait_ends_without_a_tag_when_it_is_dropped_or_its_tag_or_image_is_del
     for tag in ["dropped", "moved", "deleted"] {
         images.push(edge.runnable("shop/app", Some(tag), tag).await);
     }
+    assert!(message(&edge.get_as(&till(), "shop/app", "dropped").await).contains("waits until its image passes"));
     let path = "/mesh/projects/shop/repositories/app/held-tags/dropped";
     assert_eq!(
         [edge.order("DELETE", path, Value::Null).await.status, edge.order("DELETE", path, Value::Null).await.status],
