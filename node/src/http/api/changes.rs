@@ -56,7 +56,7 @@ impl ChangeShares {
 /// Runs the handler of a change in its party's turn.
 pub(super) async fn answer(call: &Call, matched: Matched, body: &mut Receiving) -> Result<Response, Error> {
     let (route, shares, party) = (matched.route, &call.app.changes, surveys::party(call));
-    if route.tag == "artifact" {
+    if matches!(route.tag, "artifact" | "scan") {
         let bytes = body.collect_short(MAX_BODY, "a request").await?;
         let (turn, own) = (shares.artifacts.take(party).await.map_err(busy)?, call.clone());
         let work = move || async move {

@@ -2,7 +2,7 @@
 //!
 //! No file is kept. It is written when it is downloaded, from the findings and the owner's rights of that moment.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -159,7 +159,13 @@ impl Registry {
             own += usize::from(export.owner == owner);
             export.owner != owner || own <= MAX_EACH
         });
-        exports.truncate(MAX_ALL);
+        if exports.len() > MAX_ALL {
+            // The project with the most gives way: one account can have many robots.
+            let mut counts = HashMap::<u32, usize>::new();
+            exports.iter().for_each(|export| *counts.entry(export.project).or_default() += 1);
+            let oldest_of_most = (0..exports.len()).max_by_key(|at| counts.get(&exports[*at].project));
+            exports.remove(oldest_of_most.unwrap_or(MAX_ALL));
+        }
         Ok(id)
     }
 
@@ -194,7 +200,8 @@ impl Registry {
         sheet.writer.write_record(COLUMNS)?;
 
         let index = self.finding_index().await.map_err(|error| ShelfError::from(InternalFault::from(error)))?;
-        let images = self.judged_images(&index, &Self::exported_findings(permit), &ImageChoice::default()).await?;
+        let images =
+            self.judged_images(&index, (&Self::exported_findings(permit), &ImageChoice::default()), None).await;
         let (mut incomplete, text) = (Vec::new(), |id| index.texts.get(id));
         for image in &images {
             if !self.meets(image, &criteria).await? {

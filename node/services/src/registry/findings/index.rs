@@ -11,6 +11,8 @@ use protocol::{Digest, RepositoryName};
 
 /// The most findings that are listed.
 const MAX_ROWS: usize = 2_000_000;
+/// The last quarter of the rows is for projects that have fewer than this.
+const SHARE_OF_ROWS: usize = 50_000;
 /// The most bytes of texts, each with what its entries in the tables take.
 const MAX_TEXT: usize = 64 << 20;
 const TEXT_OVERHEAD: usize = 64;
@@ -104,6 +106,7 @@ pub(super) struct FindingIndex {
     pub(super) projects: BTreeMap<ScopeId, ImagesOfProject>,
     pub(super) texts: Texts,
     rows: usize,
+    rows_by_project: HashMap<ScopeId, usize>,
     /// Rows that were replaced. Their texts may be unused.
     dropped: usize,
 }
@@ -120,8 +123,11 @@ impl FindingIndex {
         let image = image.entry(digest).or_default();
         let old = image.verdict.take().map_or(0, |old| old.rows.len());
         (self.rows, self.dropped, image.place) = (self.rows - old, self.dropped + old, place);
+        let own = self.rows_by_project.entry(scope).or_default();
+        *own -= old;
         let Some(verdict) = verdict else { return };
-        let has_room = self.rows + verdict.findings.len() <= MAX_ROWS && self.texts.bytes <= MAX_TEXT;
+        let most = if *own < SHARE_OF_ROWS { MAX_ROWS } else { MAX_ROWS / 4 * 3 };
+        let has_room = self.rows + verdict.findings.len() <= most && self.texts.bytes <= MAX_TEXT;
         let texts = &mut self.texts;
         let rows = verdict.findings.iter().filter(|_| has_room).map(|finding| FindingRow {
             id: texts.intern(&finding.id),
@@ -140,6 +146,7 @@ impl FindingIndex {
             indexed.counts[severity as usize] = all;
             indexed.fixable = indexed.fixable.saturating_add(with_fix);
         }
+        *own += indexed.rows.len();
         self.rows += indexed.rows.len();
         image.verdict = Some(Arc::new(indexed));
     }

@@ -1,7 +1,7 @@
 //! Searches the findings of many images. No state.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use ground::workers::breathe;
@@ -12,7 +12,7 @@ use storage::meta::CountedPage;
 use wire::findings::VulnerabilityItem;
 
 use super::follow::MAX_PARENTS;
-use super::index::{FindingIndex, FindingRow, ImagePlace, IndexedVerdict, TextId, Texts};
+use super::index::{FindingIndex, FindingRow, ImagePlace, IndexedImage, IndexedVerdict, TextId, Texts};
 use crate::directory::ProjectEntry;
 use crate::policy::{Permission, ProjectPermit, Resource, Sight, SystemPermit, Verb, VisibleRepositories};
 use crate::registry::artifacts::LIST_TAGS;
@@ -184,6 +184,30 @@ pub(super) fn item(image: &JudgedImage, row: &FindingRow, texts: &Texts) -> Vuln
     }
 }
 
+/// By repository: for each reference, the images that it stands for.
+pub(super) type NamedImages = HashMap<RepositoryName, Vec<HashSet<Digest>>>;
+
+type IndexedRepository<'a> = (&'a Arc<ProjectEntry>, &'a RepositoryName, &'a BTreeMap<Digest, IndexedImage>);
+
+/// The repositories with verdicts that the caller may see and wants.
+fn chosen_repositories<'a>(
+    index: &'a FindingIndex,
+    scope: &'a FindingScope,
+    choice: &ImageChoice<'_>,
+) -> Vec<IndexedRepository<'a>> {
+    let mut chosen = Vec::new();
+    for project in scope.projects.iter().filter(|one| choice.project.is_none_or(|id| id == one.settings.id)) {
+        for (name, images) in index.projects.get(&project.scope).into_iter().flatten() {
+            // A site of one project could write any name into a key.
+            let is_seen = name.project_str() == project.name.as_str() && scope.repositories.has(name);
+            if is_seen && choice.repository.as_ref().is_none_or(|test| test(name.as_str())) {
+                chosen.push((project, name, images));
+            }
+        }
+    }
+    chosen
+}
+
 impl Registry {
     /// All images, for those with a permission for the security hub.
     #[must_use]
@@ -220,8 +244,9 @@ impl Registry {
         part: (usize, usize),
         with_tags: bool,
     ) -> Result<CountedPage<VulnerabilityItem>, ShelfError> {
+        let named = self.images_named_by(scope, &query.images).await?;
         let index = self.finding_index().await.map_err(InternalFault::from)?;
-        let images = self.judged_images(&index, scope, &query.images).await?;
+        let images = self.judged_images(&index, (scope, &query.images), named.as_ref()).await;
         let mut found = matches(&images, &index.texts, query);
         let total = found.len() as u64;
         let shown = ordered(&mut found, (&images, &index.texts), &query.order, part).iter().map(|found| {
@@ -239,46 +264,60 @@ impl Registry {
         Ok(CountedPage { items: shown.into_iter().map(|(_, item)| item).collect(), total })
     }
 
+    /// The images that the references of a choice stand for; `None` if it has none. That parses manifests, so it is done
+    /// without the index, which every search needs.
+    pub(super) async fn images_named_by(
+        &self,
+        scope: &FindingScope,
+        choice: &ImageChoice<'_>,
+    ) -> Result<Option<NamedImages>, ShelfError> {
+        if choice.references.is_empty() {
+            return Ok(None);
+        }
+        let index = self.finding_index().await.map_err(InternalFault::from)?;
+        let names: Vec<_> =
+            chosen_repositories(&index, scope, choice).into_iter().map(|(_, name, _)| name.clone()).collect();
+        drop(index);
+        let mut named = NamedImages::new();
+        for name in names {
+            breathe().await;
+            if let Some(images) = self.named_images(&name, scope, &choice.references).await? {
+                named.insert(name, images);
+            }
+        }
+        Ok(Some(named))
+    }
+
     /// The live images with a verdict that the caller may see and wants.
     pub(super) async fn judged_images(
         &self,
         index: &FindingIndex,
-        scope: &FindingScope,
-        choice: &ImageChoice<'_>,
-    ) -> Result<Vec<JudgedImage>, ShelfError> {
+        (scope, choice): (&FindingScope, &ImageChoice<'_>),
+        named: Option<&NamedImages>,
+    ) -> Vec<JudgedImage> {
         let mut judged = Vec::new();
-        for project in scope.projects.iter().filter(|one| choice.project.is_none_or(|id| id == one.settings.id)) {
-            for (name, images) in index.projects.get(&project.scope).into_iter().flatten() {
-                // A site of one project could write any name into a key.
-                let is_seen = name.project_str() == project.name.as_str() && scope.repositories.has(name);
-                if !is_seen || choice.repository.as_ref().is_some_and(|test| !test(name.as_str())) {
-                    continue;
-                }
-                let Some(named) = self.named_images(name, scope, &choice.references).await? else { continue };
-                let (repository, proxied, cached) =
-                    (Arc::new(name.clone()), self.mirror.place(name), self.images(name));
-                let cached: std::collections::HashMap<_, _> =
-                    cached.iter().map(|one| (one.digest, one.is_listed)).collect();
-                for (digest, image) in images.iter().filter(|(digest, _)| named.iter().all(|all| all.contains(*digest)))
+        for (project, name, images) in chosen_repositories(index, scope, choice) {
+            let Some(named) = named.map_or(Some(&[][..]), |named| named.get(name).map(Vec::as_slice)) else { continue };
+            let (repository, proxied, cached) = (Arc::new(name.clone()), self.mirror.place(name), self.images(name));
+            let cached: HashMap<_, _> = cached.iter().map(|one| (one.digest, one.is_listed)).collect();
+            for (digest, image) in images.iter().filter(|(digest, _)| named.iter().all(|all| all.contains(*digest))) {
+                let in_cache = || {
+                    let stands_alone = *cached.get(digest)?;
+                    Some(ImagePlace {
+                        parents: self.mirror.naming(proxied.as_ref()?, digest, MAX_PARENTS),
+                        stands_alone,
+                    })
+                };
+                if let Some(verdict) = image.verdict.clone()
+                    && let Some(place) = image.place.clone().or_else(in_cache)
                 {
-                    let in_cache = || {
-                        let stands_alone = *cached.get(digest)?;
-                        Some(ImagePlace {
-                            parents: self.mirror.naming(proxied.as_ref()?, digest, MAX_PARENTS),
-                            stands_alone,
-                        })
-                    };
-                    if let Some(verdict) = image.verdict.clone()
-                        && let Some(place) = image.place.clone().or_else(in_cache)
-                    {
-                        let (project, repository) = (Arc::clone(project), Arc::clone(&repository));
-                        judged.push(JudgedImage { project, repository, digest: *digest, place, verdict });
-                    }
+                    let (project, repository) = (Arc::clone(project), Arc::clone(&repository));
+                    judged.push(JudgedImage { project, repository, digest: *digest, place, verdict });
                 }
-                breathe().await;
             }
+            breathe().await;
         }
-        Ok(judged)
+        judged
     }
 
     /// For each reference, the images that it stands for in a repository; `None` if one of them names nothing.

@@ -71,8 +71,9 @@ impl Registry {
         choice: &ImageChoice<'_>,
         parts: SummaryParts,
     ) -> Result<SecuritySummary, ShelfError> {
+        let named = self.images_named_by(scope, choice).await?;
         let index = self.finding_index().await.map_err(InternalFault::from)?;
-        let images = self.judged_images(&index, scope, choice).await?;
+        let images = self.judged_images(&index, (scope, choice), named.as_ref()).await;
         let mut cves = if parts.cves { worst_cves(&images, &index.texts) } else { Vec::new() };
         drop(index);
         self.describe_findings(&mut cves).await;

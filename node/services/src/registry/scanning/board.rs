@@ -15,6 +15,9 @@ use super::{ScanFailure, ScanState, ScanTarget, ScanWants};
 /// The most scans that wait: in one project, and in all. As many again may wait that somebody asked for.
 const WAITING: (usize, usize) = (2000, 10_000);
 
+/// So many scans of a project may wait although others have filled the board, up to four times its bound.
+const ALWAYS_WAITING: usize = 8;
+
 /// The most ended scans that are remembered.
 const ENDED: usize = 1000;
 
@@ -154,7 +157,7 @@ impl Board {
             Some((ScanPhase::Success | ScanPhase::Error | ScanPhase::Stopped, _)) | None => {}
         }
         let ((own, all), factor) = (self.waiting(&image.scope), 1 + usize::from(order.is_requested));
-        if own >= WAITING.0 * factor || all >= WAITING.1 * factor {
+        if own >= WAITING.0 * factor || all >= WAITING.1 * if own < ALWAYS_WAITING { 4 } else { factor } {
             self.overflowed.insert(image.scope);
             return Queued::Full;
         }

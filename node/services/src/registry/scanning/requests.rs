@@ -87,6 +87,7 @@ impl Registry {
             let digests: Vec<_> = level.iter().map(|(digest, _)| *digest).collect();
             Box::pin(self.fetch_for_page(name, &digests)).await?;
             for (digest, platform) in std::mem::take(&mut level) {
+                ground::workers::breathe().await;
                 let image = self.scan_target(permit.project().scope, name, &digest);
                 if self.seems_an_image(&image).await? {
                     found.push((image, platform));
