@@ -22,6 +22,8 @@ pub mod manifest;
 pub mod media_type;
 pub mod name;
 pub mod overlay;
+pub mod pattern;
+pub mod placement;
 pub mod presence;
 pub mod pull_gate;
 pub mod reconcile;

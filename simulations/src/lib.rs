@@ -14,6 +14,7 @@ pub mod invariants;
 pub mod machine;
 pub mod mishaps;
 pub mod network;
+pub mod placement;
 pub mod report;
 pub mod rng;
 pub mod scenario;

@@ -204,6 +204,49 @@ fn of_settings() -> Vec<Row> {
     ]
 }
 
+fn of_placement() -> Vec<Row> {
+    let ((created, updated), set) = (TIMES, |one: &str| [one.to_owned()].into());
+    let policy = PlacementPolicy {
+        id: 7,
+        name: "n".into(),
+        description: "d".into(),
+        disabled: true,
+        projects: set("p"),
+        repositories: set("r"),
+        tags: set("t"),
+        except_tags: set("e"),
+        versions: "v".into(),
+        untagged: true,
+        labels: set("l"),
+        media_types: set("m"),
+        platforms: set("o"),
+        pushed_within: 2,
+        pulled_within: 3,
+        newest: 4,
+        sites: set("s"),
+        min_copies: 5,
+        allowed_regions: set("a"),
+        mode: PlacementMode::Scheduled,
+        schedule: "c".into(),
+        windows: set("w"),
+        time_zone: "z".into(),
+        priority: -1,
+        rate: 6,
+        monthly_bytes: 8,
+        prune: true,
+        created,
+        updated,
+        unreadable: true,
+    };
+    vec![row(
+        43,
+        policy,
+        "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 03 01 'p 0d 03 01 'r 0f 03 01 't 11 03 01 'e 13 02 'v 15 01 01 \
+         17 03 01 'l 19 03 01 'm 1b 03 01 'o 1d 01 02 1f 01 03 21 01 04 23 03 01 's 25 01 05 27 03 01 'a 29 01 02 \
+         2b 02 'c 2d 03 01 'w 2f 02 'z 30 01 01 33 01 06 35 01 08 36 01 01 38 01 05 3a 02 ac 02 3d 01 01",
+    )]
+}
+
 fn of_security() -> Vec<Row> {
     let (id, (created, updated), digest) = (7, TIMES, Some(digest(Algorithm::Sha256)));
     let (name, description, set) = (|| "n".to_owned(), || "d".to_owned(), |one: &str| [one.to_owned()].into());
@@ -331,7 +374,7 @@ fn of_security() -> Vec<Row> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    [of_trust(), of_content(), of_accounts(), of_settings(), of_security()].concat()
+    [of_trust(), of_content(), of_accounts(), of_settings(), of_security(), of_placement()].concat()
 }
 
 #[test]

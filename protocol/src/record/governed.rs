@@ -6,6 +6,7 @@
 mod label;
 mod member;
 mod particulars;
+mod placement_policy;
 mod pull_gate;
 mod quota;
 mod robot;
@@ -19,6 +20,7 @@ mod user;
 pub use label::{Label, LabelAssignment, LabelAssignmentKey};
 pub use member::{Entity, Member, MemberKey};
 pub use particulars::{Particulars, ParticularsKey};
+pub use placement_policy::{PlacementMode, PlacementPolicy};
 pub use pull_gate::{ExceptedRule, GateException, GateMode, HeldTag, PullGate};
 pub use quota::Quota;
 pub use robot::{Robot, RobotRights};

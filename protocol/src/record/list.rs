@@ -232,4 +232,6 @@ kinds! {
     SCAN_EPOCH = 41, "scan-epoch", Some(GrantAction::Scan) => ScanEpoch(governed::ScanEpoch);
     /// A scanner that speaks Harbor's adapter API.
     SCANNER = 42, "scanner", Some(GrantAction::Administer) => ScannerAdapter(governed::ScannerAdapter);
+    /// Which images belong at which sites.
+    PLACEMENT = 43, "replication-policy", Some(GrantAction::Administer) => Placement(governed::PlacementPolicy);
 }

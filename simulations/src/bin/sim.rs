@@ -11,6 +11,7 @@ use simulations::event_log::EventLog;
 use simulations::fleet::charter::Safeguards;
 use simulations::fleet::scenarios::{self, Size};
 use simulations::mishaps::{MishapCounts, MishapRun};
+use simulations::placement::{Estate, EstateSize};
 use simulations::report::{Report, Verdict};
 use simulations::scenario::Scenario;
 use simulations::world::World;
@@ -55,6 +56,12 @@ enum Command {
         /// The large size.
         #[arg(long)]
         long: bool,
+        /// The seed.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+    },
+    /// Place 10,000 images at 1,000 sites by 100 policies, with churn, and print what was counted.
+    Placement {
         /// The seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
@@ -136,6 +143,19 @@ fn perform(command: Command, out: &mut impl Write) -> Result<bool, Box<dyn Error
                 out.flush()?;
             }
             Ok(good)
+        }
+        Command::Placement { seed } => {
+            let mut estate = Estate::new(EstateSize::FULL, seed)?;
+            let slowest = (0..EstateSize::FULL.sites).step_by(10).map(|site| {
+                #[expect(clippy::disallowed_methods, reason = "the real time of planning is the measured figure")]
+                let start = std::time::Instant::now();
+                std::hint::black_box(estate.plan_of(site));
+                start.elapsed()
+            });
+            writeln!(out, "slowest plan of 100 sites: {:.1?} (bar 50 ms)", slowest.max().unwrap_or_default())?;
+            let churn = estate.churn(40, EstateSize::FULL.sites);
+            writeln!(out, "{churn}")?;
+            Ok(churn.is_good())
         }
         Command::Replay { seed, scenario } => {
             let (report, log) = run(&scenario, seed)?;

@@ -109,6 +109,7 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::HELD_TAG, Reach::Unsaid("stands in the scope of its project, as tags do")),
     (RecordKind::SCAN_EPOCH, Reach::Unsaid("stands in the scope of its project")),
     (RecordKind::SCANNER, Reach::Words(&[])),
+    (RecordKind::PLACEMENT, Reach::Words(&[])),
     (RecordKind::WEBHOOK, Reach::Unsaid("no version writes it")),
     (RecordKind::LABELLED, Reach::Words(&[])),
     (RecordKind::PARTICULARS, Reach::Words(&[])),

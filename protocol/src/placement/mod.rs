@@ -1,0 +1,17 @@
+//! Which images belong at which sites: a function of the policies, the roster, the records of images and the time.
+//!
+//! Every site computes its own part and negotiates nothing. A [`PlacementRule`] is a parsed policy; a
+//! [`ProjectPlacement`] joins the rules of one project with the sites that may hold it. No state.
+
+mod project;
+mod rank;
+mod rule;
+mod sites;
+#[cfg(test)]
+mod tests;
+mod versions;
+
+pub use project::{Assignment, PlacementDecision, ProjectPlacement, Residency};
+pub use rank::CopyRank;
+pub use rule::{ImageMismatch, PlacedImage, PlacementRule, PolicySyntaxError};
+pub use sites::PlacedSite;
