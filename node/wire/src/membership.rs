@@ -23,6 +23,10 @@ pub struct InviteReq {
     /// Whether the site may delete what other sites pushed. Otherwise an authority makes such deletes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_delete: bool,
+    /// Whether the new machine replaces the lost site of this name. That site is removed from the mesh, and the
+    /// invitation gets its labels, projects and rights, which the request must therefore leave out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
     /// Hours of validity. Default: 24.
     pub hours: Option<u64>,
     /// Addresses of this node for the new machine, such as `quic:10.0.0.1:7420`. Default: `mesh.advertise`.

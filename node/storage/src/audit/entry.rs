@@ -198,6 +198,11 @@ impl AuditEvent {
                 let told = Self::done(Operation::Delete, AuditResource::Blob, format!("{repository}:{digest}"));
                 here(repository.project_str(), told)
             }
+            EventDetail::BlobsPruned { repository, manifest, bytes, policy, kept_at } => {
+                let told = Self::done(Operation::Update, AuditResource::Artifact, format!("{repository}:{manifest}"));
+                let after = serde_json::json!({ "pruned_bytes": bytes, "policy": policy, "kept_at": kept_at });
+                Self { after: bounded(after), ..here(repository.project_str(), told) }
+            }
             EventDetail::BlobQuarantined { digest } => {
                 Self::done(Operation::Quarantine, AuditResource::Blob, digest.to_string())
             }

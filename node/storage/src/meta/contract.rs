@@ -11,6 +11,7 @@ mod holds;
 mod manifests;
 mod namesakes;
 mod others;
+mod prune;
 mod random;
 mod records;
 mod shelf;

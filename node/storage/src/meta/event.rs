@@ -29,6 +29,7 @@ impl EventDetail {
             | Self::TagDeleted { repository, .. }
             | Self::ManifestDeleted { repository, .. }
             | Self::BlobUnlinked { repository, .. }
+            | Self::BlobsPruned { repository, .. }
             | Self::TagDecided { repository, .. }
             | Self::RepositoryDescribed { repository }
             | Self::RepositoryDeleted { repository, .. } => Some(repository.project()),
@@ -119,6 +120,19 @@ pub enum EventDetail {
         manifests: u64,
         /// How many tags it had.
         tags: u64,
+    },
+    /// This site dropped its copy of blobs of a manifest, which other sites keep.
+    BlobsPruned {
+        /// Where.
+        repository: RepositoryName,
+        /// The manifest, which stays.
+        manifest: Digest,
+        /// The size of the blobs.
+        bytes: u64,
+        /// The replication policy that prunes.
+        policy: String,
+        /// The sites that promised to keep them.
+        kept_at: Vec<String>,
     },
 }
 

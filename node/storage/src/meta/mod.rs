@@ -26,7 +26,8 @@ pub mod holds;
 mod intent;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
-pub mod redate;
+pub pub mod prune;
+mod redate;
 pub mod redb;
 mod remote;
 mod rows;

@@ -5,9 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::record::ScopeId;
 use protocol::record::value::ManifestValue;
 use protocol::{Digest, RepositoryName};
 
+use super::prune::{PruneBlobs, PrunedBlobs};
 use super::{Answer, Listing};
 
 /// Most changed images that are remembered one by one.
@@ -42,6 +44,13 @@ pub trait RemoteManifests {
         repository: &'a RepositoryName,
         blob: &'a Digest,
     ) -> Answer<'a, Option<RecordedBlob>>;
+
+    /// The repositories of a project that hold bytes as a blob or as a manifest, whatever the project's name means.
+    fn holders_in<'a>(&'a self, project: &'a ScopeId, digest: &'a Digest) -> Answer<'a, BTreeSet<RepositoryName>>;
+
+    /// Unlinks blobs that live manifests name, in one transaction with an event: see [`super::prune`]. Bytes that nobody
+    /// holds any more become a GC candidate that is due at once.
+    fn prune_blobs(&self, prune: PruneBlobs) -> Answer<'_, PrunedBlobs>;
 
     /// The images that gained or lost a stored part since the last call. Kept in memory, for one caller.
     fn take_image_changes(&self) -> ImageChanges;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use protocol::{Digest, Timestamp};
 
 use super::{GcMode, GcReport, Store, StoreError};
+use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 use crate::meta::{Candidate, MetaError, Verdict};
 
 /// Candidates looked at between two looks at the clock.
@@ -87,6 +88,22 @@ impl Store {
         report.held = self.on_hold().await?;
         report.coming = self.coming().await?;
         Ok(report)
+    }
+
+    /// Drops this site's copy of blobs that other sites keep; bytes that nothing else holds go to the trash. A blob stays
+    /// while a pushing client relies on having been told that it exists.
+    ///
+    /// # Errors
+    /// [`StoreError`]. Blobs that were unlinked by then are left to garbage collection.
+    pub async fn prune(&self, mut prune: PruneBlobs) -> Result<PrunedBlobs, StoreError> {
+        let now = prune.act.at;
+        prune.blobs.retain(|blob| !self.told.may_be_relied_on(blob, Timestamp(u64::MAX), Duration::ZERO, now));
+        self.make_room();
+        let pruned = self.meta().prune_blobs(prune).await?;
+        for (digest, _) in &pruned {
+            self.collect_one(&Candidate { due: now, digest: *digest, link: None }, now, None).await?;
+        }
+        Ok(pruned)
     }
 
     /// Removes for good what was in the trash for its time; in haste all of it: room is worth more than a second chance.

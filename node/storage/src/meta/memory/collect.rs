@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use protocol::{Digest, RepositoryName, Timestamp};
 
 use super::State;
+use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 use crate::meta::{Act, Candidate, EventDetail, UnlinkedBlob, Verdict, Waiting, count_waiting, is_cache_lease};
 
 impl State {
@@ -21,6 +22,24 @@ impl State {
         self.orphan(digest, due);
         self.tell(act, EventDetail::BlobUnlinked { repository: name.clone(), digest: *digest });
         UnlinkedBlob::Done
+    }
+
+    pub(super) fn prune_blobs(&mut self, prune: &PruneBlobs) -> PrunedBlobs {
+        let mut pruned = PrunedBlobs::new();
+        let Some(at) = self.named(&prune.repository).filter(|at| at.project == prune.project) else { return pruned };
+        for blob in &prune.blobs {
+            let Some(content) = self.repositories.get_mut(&at) else { break };
+            let pins = content.manifests.iter().filter(|(_, it)| it.pins.contains(blob)).map(|(by, _)| *by).collect();
+            if content.links.get(blob).is_some_and(|lease| *lease <= prune.act.at) && prune.releases(&pins) {
+                content.links.remove(blob);
+                self.orphan(blob, prune.act.at);
+                pruned.extend(self.held.get(blob).map(|held| (*blob, held.row.size)));
+            }
+        }
+        if let Some(event) = prune.event(&pruned) {
+            self.tell(&prune.act, event);
+        }
+        pruned
     }
 
     pub(super) fn judge(&self, candidate: &Candidate, now: Timestamp) -> Verdict {

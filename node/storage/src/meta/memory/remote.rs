@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::record::RecordLookup as _;
+use protocol::record::{RecordLookup as _, ScopeId};
 use protocol::record::value::{ManifestValue, Value};
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
 
 use super::{MemoryMeta, State};
+use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 use crate::meta::remote::{attached_to, recorded_size};
 use crate::meta::{
     Answer, ArtifactView, ImageChanges, LinkOf, Listing, ManifestLocation, RecordedBlob, RemoteManifests,
@@ -196,6 +197,17 @@ impl RemoteManifests for MemoryMeta {
                 Some(RecordedBlob { size: claim.root.map(|_| claim.size), manifest: Some(*manifest) })
             })
         })
+    }
+
+    fn holders_in<'a>(&'a self, project: &'a ScopeId, digest: &'a Digest) -> Answer<'a, BTreeSet<RepositoryName>> {
+        self.answer(|state| {
+            let holders = state.repositories.iter().filter(|(at, it)| at.project == *project && it.holds(digest));
+            holders.map(|(at, _)| at.repository.clone()).collect()
+        })
+    }
+
+    fn prune_blobs(&self, prune: PruneBlobs) -> Answer<'_, PrunedBlobs> {
+        self.answer(|state| state.prune_blobs(&prune))
     }
 
     fn take_image_changes(&self) -> ImageChanges {

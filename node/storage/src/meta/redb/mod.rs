@@ -17,6 +17,7 @@ mod follow;
 mod holds;
 mod intents;
 mod packing;
+mod prune;
 mod publish;
 mod reads;
 mod records;

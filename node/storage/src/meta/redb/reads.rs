@@ -224,6 +224,24 @@ impl View {
         Ok(is_there)
     }
 
+    pub(super) fn holders_in(
+        &self,
+        scope: &ScopeId,
+        digest: &Digest,
+    ) -> Result<std::collections::BTreeSet<RepositoryName>, Failure> {
+        let (holders, mut found) = (self.holders()?, std::collections::BTreeSet::new());
+        let Some(project) = self.project_number(scope)? else { return Ok(found) };
+        for kind in [Kind::Blob, Kind::Manifest] {
+            holders.scan(&tables::holders(digest, kind), None, |key, _| {
+                if key.ends_with(&project.key()) {
+                    found.extend(tables::read_by_name(key).map(|at| at.name));
+                }
+                Ok(true)
+            })?;
+        }
+        Ok(found)
+    }
+
     pub(super) fn tag_page(&self, repository: &RepositoryName, page: &Page) -> Result<Option<Listing<Tag>>, Failure> {
         let Some(at) = self.named(repository)? else { return Ok(None) };
         if !self.repositories()?.has(&at.key())? {

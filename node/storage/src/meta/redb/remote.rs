@@ -20,6 +20,7 @@ use super::failure::Failure;
 use super::records::{Library, NumberRow};
 use super::tables::{self, Kind, ProjectNumber, Rows, StoredRepository, Tables, View};
 use super::writing::Writing;
+use crate::meta::prune::{PruneBlobs, PrunedBlobs};
 use crate::meta::remote::{attached_to, recorded_size};
 use crate::meta::rows::{self, ManifestRow, TagRow};
 use crate::meta::{Answer, ImageChanges, Listing, ManifestLocation, RecordedBlob, Referrer, RemoteManifests};
@@ -442,6 +443,14 @@ impl RemoteManifests for RedbMeta {
                 Library { numbers: &view.numbers()?, records: &view.records()? }.promised(number)
             })
         })
+    }
+
+    fn holders_in<'a>(&'a self, project: &'a ScopeId, digest: &'a Digest) -> Answer<'a, BTreeSet<RepositoryName>> {
+        self.read(|view| view.holders_in(project, digest))
+    }
+
+    fn prune_blobs(&self, prune: PruneBlobs) -> Answer<'_, PrunedBlobs> {
+        self.write(move |writing| writing.prune_blobs(&prune))
     }
 
     fn take_image_changes(&self) -> ImageChanges {
