@@ -462,6 +462,7 @@ impl Node {
             secret: self.secret.clone(),
             upkeep: Arc::clone(&self.upkeep),
             store: Arc::clone(&self.store),
+            directory: Arc::clone(self.registry.directory()),
             scope: self.requests.clone(),
         }
     }
@@ -505,7 +506,8 @@ impl Node {
         self.until_stopped("log-ins of other sites", async move { following.follow().await });
         let administration = Arc::new(http::forwarded::ForwardedApi(Arc::clone(&self.app)));
         let home = Arc::new(self.registry.clone());
-        let exchanges = Arc::new(Exchanges { accounts, administration, home });
+        let keeper = Arc::new(self.registry.clone());
+        let exchanges = Arc::new(Exchanges { accounts, administration, keeper, home });
         self.site.does(&exchanges);
         exchanges
     }

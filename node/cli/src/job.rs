@@ -163,16 +163,18 @@ impl JobCommand {
     }
 }
 
-pub(super) fn started(
-    session: &mut Session<'_>,
-    node: &Connection,
-    mut job: JobInfo,
-    wait: bool,
-) -> Result<Exit, Failure> {
+pub(super) fn started(session: &mut Session<'_>, node: &Connection, job: JobInfo, wait: bool) -> Result<Exit, Failure> {
     if !wait {
         session.terminal.answer(&format!("job {} started\n", line(&job.id)), &job)?;
         return Ok(Exit::Ok);
     }
+    let job = until_ended(session, node, job)?;
+    session.terminal.answer(&job_text(&job), &job)?;
+    Ok(if job.state == JobState::Succeeded { Exit::Ok } else { Exit::Failure })
+}
+
+/// Shows the progress of a job, and returns it when it has ended.
+pub(super) fn until_ended(session: &mut Session<'_>, node: &Connection, mut job: JobInfo) -> Result<JobInfo, Failure> {
     let mut shown = String::new();
     while !job.state.has_ended() {
         let news = format!("{} {} {}", job.id, job.state.as_str(), detail(&job));
@@ -183,8 +185,7 @@ pub(super) fn started(
         node.pause(&*session.host.clock, POLL);
         job = node.get(&path(&job.id, ""))?;
     }
-    session.terminal.answer(&job_text(&job), &job)?;
-    Ok(if job.state == JobState::Succeeded { Exit::Ok } else { Exit::Failure })
+    Ok(job)
 }
 
 fn time(at: Option<u64>) -> String {

@@ -4,6 +4,7 @@ mod admission;
 mod csv;
 mod joining;
 mod overview;
+mod rebuild;
 mod removal;
 mod root;
 mod since;
@@ -13,7 +14,7 @@ use clap::Subcommand;
 use super::Session;
 use super::exit::Exit;
 use super::failure::Failure;
-use admission::{Enrol, Invite};
+use admission::{Enrol, Invite, Replace};
 pub(super) use overview::{holders, overview};
 
 #[derive(Debug, Subcommand)]
@@ -82,6 +83,16 @@ pub(super) enum Mesh {
         /// Site name.
         site: String,
     },
+    /// Replace a site whose machine or disk is lost. Removes it, and prints a token for a new machine with the same name,
+    /// labels and projects; there, run `portolan mesh rebuild TOKEN`.
+    Replace(Replace),
+    /// Rebuild a lost site on this machine: join, fetch its images from other sites, and list those that no site has.
+    /// Exits with 7 if any are missing.
+    Rebuild {
+        /// The token from `portolan mesh replace`, or - for stdin; the node must be stopped. Without a token, a running
+        /// node that has joined fetches what is still missing.
+        token: Option<String>,
+    },
     /// Remove a compromised site. Its changes stay valid only if this node received them before the compromise.
     /// Shows the effect, and asks first unless --yes is given. Repeat it with --since to correct the time.
     Revoke {
@@ -136,6 +147,8 @@ impl Mesh {
             Self::Ca => overview::ca(session),
             Self::Ping { site } => overview::ping(session, site),
             Self::Remove { site } => removal::remove(session, site),
+            Self::Replace(replace) => replace.run(session),
+            Self::Rebuild { token } => rebuild::rebuild(session, token.as_deref()),
             Self::Revoke { site, since, dry_run } => removal::revoke(session, site, since.as_deref(), *dry_run),
             Self::Suspend { site } => removal::suspend(session, site),
             Self::Leave => removal::leave(session),

@@ -35,6 +35,7 @@ pub(super) struct Means {
     pub(super) secret: NodeSecret,
     pub(super) upkeep: Arc<Upkeep>,
     pub(super) store: Arc<Store>,
+    pub(super) directory: Arc<crate::directory::Directory>,
     /// Where what it does for others runs.
     pub(super) scope: TaskScope,
 }
@@ -137,7 +138,7 @@ async fn until_taken(means: Means, listen: SocketAddr, taken: &OnceLock<Taken>) 
 impl Taken {
     /// Opens the endpoint and starts the member.
     async fn take(means: &Means, listen: SocketAddr) -> Result<Self, MeshStart> {
-        let Means { config, world, site, secret, upkeep, store, scope } = means;
+        let Means { config, world, site, secret, upkeep, store, directory, scope } = means;
         let at = mesh::endpoint::EndpointConfig {
             listen_tcp: Some(listen),
             newcomers: site.may_issue(),
@@ -154,7 +155,12 @@ impl Taken {
             names.chain(advertised(config).iter().map(ToString::to_string)).take(presence::MAX_ADDRESSES).collect();
         let upkeep = Arc::clone(upkeep);
         let condition = Arc::new(move || fields(&upkeep, &addresses));
-        let blobs = Arc::new(SiteBlobs { store: Arc::clone(store), site: Arc::clone(site), scope: scope.clone() });
+        let blobs = Arc::new(SiteBlobs {
+            store: Arc::clone(store),
+            site: Arc::clone(site),
+            directory: Arc::clone(directory),
+            scope: scope.clone(),
+        });
         // Hints of where others are: whoever has none is found by them, or finds them by what it kept itself.
         let seeds = identity::seeds(&*world.fs, &config.storage.data, &world.entropy).unwrap_or_else(|error| {
             tracing::warn!(%error, "the peer addresses saved when this site joined can't be read");

@@ -34,6 +34,26 @@ pub struct InviteReq {
     pub addresses: Vec<String>,
 }
 
+/// The result of the job `rebuild`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SiteRebuildReport {
+    /// Images that are now whole at this site.
+    pub images: u64,
+    /// Their size in bytes, as far as this run had to fetch them.
+    pub bytes: u64,
+    /// Images that policies bring later, by their schedules, windows, rates and budgets.
+    pub left_to_policies: u64,
+    /// Images that the lost site pushed and that residency keeps out of this site's region.
+    pub forbidden: u64,
+    /// Images that no other site has whole.
+    pub lost: u64,
+    /// Images that could not be fetched while a site that may have them is away.
+    pub unreachable: u64,
+    /// The first thousand of the lost and the unreachable images, each with the reason.
+    pub missing: Vec<String>,
+}
+
 /// Several sites to invite: either all are invited, or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,4 +1,4 @@
-//! Admitting sites: `mesh invite`, `enrol`, `pending`, `approve`, `deny`, `withdraw` and `label`.
+//! Admitting sites: `mesh invite`, `replace`, `enrol`, `pending`, `approve`, `deny`, `withdraw` and `label`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -65,12 +65,27 @@ pub(crate) struct Enrol {
     open: Open,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct Replace {
+    /// Name of the lost site.
+    site: String,
+    #[command(flatten)]
+    token: TokenTerms,
+}
+
 /// The options that invitations and enrolment keys share.
 #[derive(Debug, Args)]
 struct Open {
     /// Let the site delete what other sites pushed, also while offline. Without this, an authority makes such deletes.
     #[arg(long)]
     may_delete: bool,
+    #[command(flatten)]
+    token: TokenTerms,
+}
+
+/// The options of every token.
+#[derive(Debug, Args)]
+struct TokenTerms {
     /// Hours until the token expires.
     #[arg(long, value_name = "HOURS", default_value_t = 24)]
     hours: u64,
@@ -79,13 +94,34 @@ struct Open {
     addresses: Vec<SocketAddr>,
 }
 
-impl Open {
+impl TokenTerms {
     fn addresses(&self) -> Vec<String> {
         self.addresses.iter().flat_map(|at| [format!("quic:{at}"), format!("tcp:{at}")]).collect()
     }
 
     fn apply_to(&self, invite: InviteReq) -> InviteReq {
-        InviteReq { hours: Some(self.hours), addresses: self.addresses(), may_delete: self.may_delete, ..invite }
+        InviteReq { hours: Some(self.hours), addresses: self.addresses(), ..invite }
+    }
+}
+
+impl Open {
+    fn apply_to(&self, invite: InviteReq) -> InviteReq {
+        self.token.apply_to(InviteReq { may_delete: self.may_delete, ..invite })
+    }
+}
+
+impl Replace {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let site = self.site.clone();
+        session.sure(&format!(
+            "Permanently remove {site} from the mesh, and invite a new machine in its place? If the old machine was \
+             stolen, run `portolan mesh revoke` first."
+        ))?;
+        print_token(
+            session,
+            "invitations",
+            &self.token.apply_to(InviteReq { site, replace: true, ..InviteReq::default() }),
+        )
     }
 }
 
@@ -148,8 +184,8 @@ impl Enrol {
             labels: labels(&self.labels)?,
             projects: self.projects.clone(),
             may_delete: self.open.may_delete,
-            hours: Some(self.open.hours),
-            addresses: self.open.addresses(),
+            hours: Some(self.open.token.hours),
+            addresses: self.open.token.addresses(),
         };
         print_token(session, "enrolments", &request)
     }

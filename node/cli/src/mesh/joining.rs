@@ -12,12 +12,13 @@ use crate::plain::line;
 use crate::transport::API;
 use crate::words::count;
 
-pub(super) fn join(session: &mut Session<'_>, token: &str, with_data: bool) -> Result<Exit, Failure> {
+/// Takes up an invitation while the node is stopped. Returns the name of the site.
+pub(super) fn accept(session: &mut Session<'_>, token: &str, with_data: bool) -> Result<String, Failure> {
     session.local_only()?;
     let token =
         if token == "-" { read_bounded(std::io::stdin(), std::path::Path::new("-"))? } else { token.to_owned() };
     let config = session.configuration(Vec::new())?.config;
-    let (data, listen) = (config.storage.data.clone(), config.mesh.listen.clone());
+    let data = config.storage.data.clone();
     let node = Connection::local(&data)?;
     if node.ask(http::Method::GET, "/livez", Bytes::new(), SHORT).is_ok() {
         let cause = format!("a node is running on {}", data.display());
@@ -25,7 +26,13 @@ pub(super) fn join(session: &mut Session<'_>, token: &str, with_data: bool) -> R
     }
     let (join, terminal) = (&session.host.join, &mut session.terminal);
     let site = join(config, token, with_data, &mut |line| terminal.warn(line));
-    let site = site.map_err(|cause| Failure::new(Code::Refused, cause))?;
+    site.map_err(|cause| Failure::new(Code::Refused, cause))
+}
+
+pub(super) fn join(session: &mut Session<'_>, token: &str, with_data: bool) -> Result<Exit, Failure> {
+    let site = accept(session, token, with_data)?;
+    let config = session.configuration(Vec::new())?.config;
+    let (data, listen) = (config.storage.data, config.mesh.listen);
     let mut text = format!("this machine is now the site {site}\n");
     text.push_str(match &listen {
         Some(_) => "start it with portolan serve\n",

@@ -58,7 +58,7 @@ impl Fetch {
             let page = if all { meta.absent_manifests(after, PAGE) } else { meta.wanted_manifests(after, PAGE) };
             let page = page.await?;
             after = page.items.last().cloned();
-            for item in page.items {
+            for item in page.items.into_iter().filter(|(repository, _)| self.check_region(repository).is_ok()) {
                 if self.0.manifests.retry_at(&item).is_none_or(|due| due <= self.0.parts.clock.monotonic()) {
                     self.start_in_turn(item, slots).await;
                 }

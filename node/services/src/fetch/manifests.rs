@@ -100,6 +100,7 @@ impl Fetch {
     pub async fn manifest(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool, FetchError> {
         let item = (repository.clone(), *digest);
         if self.is_absent(&item).await? {
+            self.check_region(repository)?;
             let arrival = async {
                 let party = self.scope_of(repository).map_or(Party::Operator, Party::Project);
                 let turn = match self.0.manifests.running(&item) {

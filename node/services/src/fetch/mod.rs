@@ -37,6 +37,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::directory::Directory;
 use crate::mesh::Site;
+use crate::mesh::residency::{RepositoryResidency, ResidencyRefusal};
 use ground::workers::places::{WorkLimits, WorkSlots};
 use ground::workers::{LostTask, TaskScope};
 use storage::Store;
@@ -76,6 +77,9 @@ pub enum FetchError {
     /// There is no room for it, or the disk failed.
     #[error("the content can't be stored here: {0}")]
     Unkept(String),
+    /// A policy keeps it out of this site's region, so nobody was asked.
+    #[error(transparent)]
+    Forbidden(#[from] Box<ResidencyRefusal>),
 }
 
 impl From<StagingError> for FetchError {
@@ -240,6 +244,16 @@ impl Fetch {
             }
         });
         state
+    }
+
+    /// Whether the bytes of a repository may be at this site.
+    ///
+    /// # Errors
+    /// [`ResidencyRefusal`].
+    pub fn check_region(&self, repository: &RepositoryName) -> Result<(), Box<ResidencyRefusal>> {
+        let OpenFetch { directory, site, store, .. } = &self.0.parts;
+        let Some(residency) = directory.read(|book| RepositoryResidency::of(book, repository)) else { return Ok(()) };
+        site.check_residency(Some(&residency), &store.meta().author())
     }
 
     /// How many downloads are on.

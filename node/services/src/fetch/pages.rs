@@ -35,7 +35,7 @@ impl Fetch {
             return Ok(true);
         }
         let mut missing = Vec::new();
-        for item in items {
+        for item in items.into_iter().filter(|(repository, _)| self.check_region(repository).is_ok()) {
             if self.is_absent(&item).await? || self.0.manifests.running(&item).is_some() {
                 missing.push(item);
             }

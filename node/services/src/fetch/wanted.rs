@@ -77,6 +77,15 @@ impl Fetch {
         Ok(said)
     }
 
+    /// The sites that pushed a manifest.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn pushers_of(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, MetaError> {
+        let Some(scope) = self.scope_of(repository) else { return Ok(Vec::new()) };
+        Ok(self.said(scope, repository, manifest).await?.authors)
+    }
+
     /// Whether a client pushed a manifest to this site.
     ///
     /// # Errors
@@ -179,6 +188,7 @@ impl Fetch {
     /// # Errors
     /// [`FetchError`].
     pub async fn from_sites(&self, wanted: WantedContent) -> Result<DownloadReader, FetchError> {
+        self.check_region(&wanted.repository)?;
         let sources: Vec<Arc<dyn ContentSource>> = self.peers().into_iter().collect();
         self.blob(wanted, sources).await
     }

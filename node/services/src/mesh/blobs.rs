@@ -11,7 +11,9 @@ use protocol::roster::Roster as _;
 use protocol::tree::{GROUP, outboard_len};
 use protocol::{Digest, RepositoryName};
 
+use super::residency::RepositoryResidency;
 use super::site::Site;
+use crate::directory::Directory;
 use ground::workers::{TaskScope, breathe};
 use storage::Store;
 use storage::blobs::OpenBlob;
@@ -32,11 +34,45 @@ pub struct SiteBlobs {
     pub store: Arc<Store>,
     /// Who may have what.
     pub site: Arc<Site>,
+    /// The policies that keep bytes in their regions.
+    pub directory: Arc<Directory>,
     /// Where reads run that wait for the disk.
     pub scope: TaskScope,
 }
 
 impl SiteBlobs {
+    fn allows_region(&self, peer: &NodeKey, scope: ScopeId, repository: &RepositoryName) -> bool {
+        let residency = self.directory.read(|book| RepositoryResidency::in_scope(book, Some(scope), repository));
+        self.site.check_residency(residency.as_ref(), peer).is_ok()
+    }
+
+    /// Whether a repository of the project has these bytes and allows the peer's region.
+    async fn is_in_reach(&self, peer: &NodeKey, scope: ScopeId, digest: Digest) -> io::Result<bool> {
+        if !self.site.is_in(&scope, &digest).await.map_err(io::Error::other)? {
+            return Ok(false);
+        }
+        // A policy that came with the image may be stored and not yet in the directory.
+        self.directory.refresh().await.map_err(io::Error::other)?;
+        let is_confined = self.directory.read(|book| {
+            let rules = book.placement_rules();
+            rules.in_scope(None).chain(rules.in_scope(Some(scope))).any(|it| !it.policy().allowed_regions.is_empty())
+        });
+        if !is_confined {
+            return Ok(true);
+        }
+        // Any account can put a blob into very many repositories.
+        let store = Arc::clone(&self.store);
+        let holders = move || async move { store.meta().holders_in(&scope, &digest).await };
+        let holders = self.scope.drive("holders of a blob", holders).await.map_err(io::Error::other)?;
+        for repository in holders.map_err(io::Error::other)? {
+            if self.allows_region(peer, scope, &repository) {
+                return Ok(true);
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(false)
+    }
+
     /// Reads inline what is in memory, else on the blocking pool.
     async fn part(&self, open: Option<OpenBlob>, offset: u64, limit: usize) -> io::Result<Bytes> {
         let Some(OpenBlob { file, size }) = open else { return Err(io::ErrorKind::NotFound.into()) };
@@ -86,7 +122,7 @@ impl BlobRights for SiteBlobs {
     fn may_give<'a>(&'a self, peer: &'a NodeKey, scope: &'a ScopeId, digest: &'a Digest) -> PortFuture<'a, bool> {
         Box::pin(async move {
             let (roster, meta) = (self.site.records().present(), self.store.meta());
-            if roster.may_hold(peer, scope) && self.site.is_in(scope, digest).await.map_err(io::Error::other)? {
+            if roster.may_hold(peer, scope) && self.is_in_reach(peer, *scope, *digest).await? {
                 return Ok(true);
             }
             let mut holders = meta.blob_repositories(digest, MOST_REPOSITORIES).await.map_err(io::Error::other)?;
@@ -103,7 +139,7 @@ impl BlobRights for SiteBlobs {
                 }
                 let project = meta.scope(&repository.project()).await.map_err(io::Error::other)?;
                 if let Some(project) = project.filter(|project| repository_scope(project, &repository) == *scope) {
-                    return Ok(roster.may_hold(peer, &project));
+                    return Ok(roster.may_hold(peer, &project) && self.allows_region(peer, project, &repository));
                 }
             }
             breathe().await;

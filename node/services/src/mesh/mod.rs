@@ -9,6 +9,8 @@
 //! - [`accounts`]: sending password verifiers to the sites where a user may log in;
 //! - [`forward`]: forwarding administration requests to another site;
 //! - [`home`]: tags of projects that have a home;
+//! - [`residency`]: the regions in which the bytes of a repository may be;
+//! - [`keep`]: promises to keep what another site prunes;
 //! - [`root`]: requests that the root key must sign;
 //! - [`services`]: what this node does for peers beyond records.
 
@@ -21,7 +23,9 @@ pub mod enrolment;
 pub mod forward;
 pub mod home;
 pub mod invitation;
+pub mod keep;
 pub mod records;
+pub mod residency;
 pub mod root;
 pub mod roster;
 mod saved_peers;

@@ -13,6 +13,7 @@ use protocol::{Digest, presence};
 use super::accounts::{self, Accounts};
 use super::forward::{self, Administration};
 use super::home::{self, Home};
+use super::keep::{self, CopyKeeper};
 use super::site::{Site, certify, leaving, links, ping, time};
 
 /// How this node is doing, asked each second.
@@ -33,6 +34,8 @@ pub struct Exchanges {
     pub accounts: Arc<Accounts>,
     /// What answers requests that peers hand on.
     pub administration: Arc<dyn Administration>,
+    /// What promises to keep the copies that peers prune.
+    pub keeper: Arc<dyn CopyKeeper>,
     /// What commits tags that peers want.
     pub home: Arc<dyn Home>,
 }
@@ -49,6 +52,9 @@ impl Services for SiteServices {
         if let Some(more) = self.site.exchanges().filter(|_| terms == PeerTerms::Full) {
             if exchange.head == accounts::HEAD {
                 return Box::pin(async move { more.accounts.serve(peer, exchange).await });
+            }
+            if exchange.head == keep::HEAD {
+                return Box::pin(async move { keep::serve(&*more.keeper, &self.site, peer, exchange).await });
             }
             if exchange.head == forward::HEAD {
                 let caller = self.site.caller(peer);

@@ -23,6 +23,7 @@ pub mod names;
 mod outlook;
 pub mod ping;
 pub mod renewal;
+mod replacing;
 pub mod rooted;
 pub mod shown;
 pub mod time;

@@ -367,6 +367,7 @@ impl Registry {
         digest: &Digest,
     ) -> Result<Option<bytes::Bytes>, ShelfError> {
         let row = self.store.meta().blob(name, digest).await.map_err(InternalFault::from)?;
+        let row = row.filter(|_| self.check_region(name).is_ok());
         if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, digest).await.is_err() {
             return Ok(None);
         }

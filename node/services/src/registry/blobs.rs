@@ -155,6 +155,7 @@ impl Registry {
     /// # Errors
     /// [`BlobError`].
     pub async fn blob_for_push(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<Blob, BlobError> {
+        self.check_region(permit.repository())?;
         self.check_patterns(permit.repository(), digest).await?;
         Box::pin(self.fetch.try_small_blob(permit.repository(), digest, SMALL_BLOB)).await;
         let row = self.store.hold(permit.repository(), digest).await.map_err(InternalFault::from)?;

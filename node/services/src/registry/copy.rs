@@ -81,6 +81,8 @@ impl Registry {
         proven(permit, CREATE, to)?;
         self.is_own(to)?;
         proven(source.permit, PULL, source.repository)?;
+        let regions = self.check_copy_regions((Some(source.permit.project().scope), source.repository), to);
+        regions.map_err(ManifestError::from)?;
         let (from, sparse) = (source.repository, permit.project().settings.sparse);
         let root = self.resolve(from, source.reference).await?;
         if root.subject.is_some() {

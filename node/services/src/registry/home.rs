@@ -185,6 +185,10 @@ impl Home for Registry {
             if let Some(verdict) = objection(mode.as_ref(), &tagging) {
                 return verdict;
             }
+            // The home needs the bytes of what it tags.
+            if let Err(refusal) = self.check_region(&tagging.repository) {
+                return HomeVerdict::Refused(format!("{refusal} as the project's tag_home"));
+            }
             if self.is_leaving() || self.upkeep.home_tags.is_over_rate(peer, self.clock.monotonic()) {
                 return HomeVerdict::NotYet;
             }

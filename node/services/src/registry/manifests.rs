@@ -185,6 +185,7 @@ impl Registry {
         push: ManifestPush,
         request: &Arc<str>,
     ) -> Result<PushedManifest, ManifestError> {
+        self.check_region(permit.repository())?;
         let parsed = Manifest::parse(&push.body, push.media_type.as_ref())?;
         let (digest, tags) = Self::name(&push)?;
         let act = self.act(permit.actor(), request);

@@ -57,6 +57,25 @@ impl Registry {
         Ok(token.to_string())
     }
 
+    /// Removes a lost site and invites a machine in its place; the token to hand to that. Repeating it gives a new token.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub async fn replace_site(
+        &self,
+        permit: &AdminPermit,
+        asked: SiteToInvite,
+        request: &Arc<str>,
+    ) -> Result<String, MeshError> {
+        let site = asked.site.clone();
+        let (invite, lost) = Box::pin(self.mesh.replacement(asked)).await?;
+        if lost.is_some() {
+            Box::pin(self.end_site(permit, &site, SiteEndReason::Retired, request)).await?;
+        }
+        self.mesh.withdraw_invitation(&invite.site).await?;
+        self.invite(permit, invite, request).await
+    }
+
     /// Invites several sites, or none; each with its token.
     ///
     /// # Errors

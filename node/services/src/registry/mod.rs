@@ -39,11 +39,14 @@ pub mod overview;
 mod people;
 mod projects;
 mod proxied;
+mod prune;
 mod pulls;
+mod rebuild;
 mod records;
 mod referrers;
 mod remote;
 mod repeated;
+mod residency;
 mod robots;
 pub mod scanning;
 pub mod security;
@@ -176,6 +179,7 @@ pub struct Registry {
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
     pulls: Arc<PullLog>,
+    pruning: Arc<prune::PruneState>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
@@ -218,6 +222,7 @@ impl Registry {
             twins,
             scanning: Arc::default(),
             pulls: Arc::default(),
+            pruning: Arc::default(),
             security: Arc::default(),
             adapters: Arc::default(),
             findings: Arc::default(),

@@ -188,6 +188,7 @@ impl Registry {
         reference: Reference,
         job: &JobHandle,
     ) -> Result<Option<Prefetched>, BlobError> {
+        self.check_region(repository)?;
         let (meta, mut fetched) = (self.store.meta(), Prefetched::default());
         let (mut seen, mut waiting) = (BTreeSet::new(), vec![reference]);
         while let Some(reference) = waiting.pop() {

@@ -73,6 +73,8 @@ impl Registry {
         artifact_type: Option<&MediaType>,
         page: Page,
     ) -> Result<Listing<Referrer>, ManifestError> {
+        // Without their manifests the list would lack types, and a client would conclude that there is no signature.
+        self.check_region(repository)?;
         let (meta, mut remote) = (self.store.meta(), BTreeSet::new());
         if meta.remote_count().await.map_err(InternalFault::from)? > 0 {
             let limit = if artifact_type.is_some() { MAX_FILTERED } else { page.limit };

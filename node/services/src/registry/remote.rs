@@ -21,12 +21,13 @@ pub(super) fn manifests_unavailable() -> ManifestError {
 }
 
 impl Registry {
-    /// A manifest that was pushed at any site; fetched if it is not stored here.
+    /// A manifest that was pushed at any site; fetched if it is not stored here. Refused outside its regions.
     pub(super) async fn pushed_manifest(
         &self,
         name: &RepositoryName,
         reference: &Reference,
     ) -> Result<Option<StoredManifest>, ManifestError> {
+        self.check_region(name)?;
         let meta = self.store.meta();
         if let Some(found) = meta.manifest(name, reference).await.map_err(InternalFault::from)? {
             return Ok(Some(found));

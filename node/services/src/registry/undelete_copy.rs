@@ -82,6 +82,7 @@ impl Registry {
     }
 
     async fn plan_rescue(&self, place: &Namesakes<'_>, reference: Reference) -> Result<Rescue, RecordsError> {
+        self.check_copy_regions((Some(place.from), place.repository), place.repository).map_err(ManifestError::from)?;
         let (image, tag) = match &reference {
             Reference::Digest(digest) => (*digest, None),
             Reference::Tag(tag) => {

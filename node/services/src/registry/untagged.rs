@@ -89,6 +89,10 @@ impl Registry {
         stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<u64, InternalFault> {
         let (mut along, mut left, mut deleted) = (Along::new(), None, 0);
+        let Some(placed) = Box::pin(self.untagged_placed(repository)).await else {
+            tracing::warn!(%repository, "untagged manifests stay: the images that policies select can't be listed");
+            return Ok(0);
+        };
         if !dry_run {
             let orphans = self.detach_orphans(repository, (older_than, late), act, stop).await?;
             along.extend(orphans.into_iter().map(|orphan| (orphan, Timestamp(u64::MAX))));
@@ -109,7 +113,7 @@ impl Registry {
                         goes = self.is_old_enough(*pushed, left.get(digest), older_than)
                             && !late.any_between(repository, *pushed, since);
                     }
-                    goes = goes && !self.is_awaited(repository, digest);
+                    goes = goes && !placed.contains(digest) && !self.is_awaited(repository, digest);
                     goes = goes && !self.waits_for_subject(repository, digest, late).await?;
                     if goes && (dry_run || self.delete_one(repository, (digest, *pushed), &mut along, act).await?) {
                         deleted += 1;

@@ -8,6 +8,7 @@ use protocol::{Algorithm, Digest, RepositoryName};
 
 use super::{InternalFault, Registry};
 use crate::auth::Principal;
+use crate::mesh::residency::ResidencyRefusal;
 use crate::policy::{Gate, Permit, PullRight, PushRight};
 use storage::meta::MountBlob;
 use storage::store::StoreError;
@@ -35,6 +36,9 @@ pub enum UploadError {
         /// What came.
         actual: u64,
     },
+    /// A policy keeps the repository out of this site's region.
+    #[error(transparent)]
+    Forbidden(#[from] Box<ResidencyRefusal>),
     /// The staging area.
     #[error(transparent)]
     Staging(#[from] staging::StagingError),
@@ -102,6 +106,7 @@ impl Registry {
     }
 
     async fn check_project(&self, permit: &Permit<PushRight>, request: &Arc<str>) -> Result<(), UploadError> {
+        self.fetch.check_region(permit.repository())?;
         let act = self.act(permit.actor(), request);
         match self.project_for_push(&permit.repository().project(), &act).await? {
             Some(_) => Ok(()),
@@ -124,6 +129,7 @@ impl Registry {
     pub async fn open_upload(&self, permit: &Permit<PushRight>, id: &UploadId) -> Result<Writer, UploadError> {
         // Whose it is comes first: one who may not know of it is not told that it is busy.
         self.upload(permit, id).await?;
+        self.fetch.check_region(permit.repository())?;
         Ok(self.store.uploads().open(id).await?)
     }
 
@@ -185,6 +191,7 @@ impl Registry {
         self.check_project(permit, request).await?;
         if let Some(from) = from
             && let Some(from) = self.mount_source(gate, principal, digest, from).await
+            && self.check_copy_regions((from.project(), from.repository()), permit.repository()).is_ok()
         {
             Box::pin(self.fetch.try_small_blob(from.repository(), digest, super::remote::SMALL_BLOB)).await;
             let mount = MountBlob {

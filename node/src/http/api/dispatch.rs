@@ -64,6 +64,7 @@ async fn answer(Extension(matched): Extension<Matched>, mut current: CurrentRequ
     let _place = elsewhere::incoming_place(call).await?;
     elsewhere::check_suspension(call, &matched)?;
     elsewhere::check(call, &matched, body).await?;
+    super::residency::check(call, &matched)?;
     match elsewhere::by_name(call, &matched, body).await? {
         Some(response) => Ok(response),
         None => here(call, matched, body).await,

@@ -72,13 +72,22 @@ pub(super) async fn get_mesh(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn invite_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let invite = invite_of(ask.read().await?)?;
-    let token = ask.call.registry().invite(ask.administrator()?, invite, &ask.call.id).await?;
+    let asked: InviteReq = ask.read().await?;
+    let (registry, permit, replaces) = (ask.call.registry(), ask.administrator()?, asked.replace);
+    let invite = invite_of(asked)?;
+    let token = if replaces {
+        Box::pin(registry.replace_site(permit, invite, &ask.call.id)).await?
+    } else {
+        registry.invite(permit, invite, &ask.call.id).await?
+    };
     Ask::json(&JoinToken { token })
 }
 
 pub(super) async fn invite_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked = ask.read::<InviteBatchReq>().await?.sites.into_iter();
+    if asked.as_slice().iter().any(|one| one.replace) {
+        return Err(error::bad_request("a batch can't replace sites: send one invitation for each"));
+    }
     let invites = asked.map(invite_of).collect::<Result<_, _>>()?;
     let tokens = ask.call.registry().invite_all(ask.administrator()?, invites, &ask.call.id).await?;
     let invitations = tokens.into_iter().map(|(site, token)| SiteToken { site, token }).collect();

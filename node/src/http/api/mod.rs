@@ -29,6 +29,7 @@ mod projects;
 pub(crate) mod q;
 mod registries;
 #[cfg(test)]
+mod residency;
 mod rights;
 mod robots;
 pub(crate) mod route;

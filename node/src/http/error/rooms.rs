@@ -64,6 +64,7 @@ impl Error {
                 "SIZE_INVALID",
                 format!("Content-Range says {claimed} bytes and the body has {actual}: send the chunk again"),
             ),
+            UploadError::Forbidden(refusal) => FetchError::Forbidden(refusal).into(),
             UploadError::Staging(error) => error.into(),
             UploadError::Fault(fault) => fault.into(),
         }
@@ -272,6 +273,8 @@ impl From<FetchError> for Error {
                  sites` shows which sites are reachable)",
             )
             .cause(error),
+            FetchError::Forbidden(refusal) => Self::new(StatusCode::FORBIDDEN, "DENIED", refusal.to_string())
+                .detail(json!({ "policy": refusal.policy(), "allowed_regions": refusal.regions() })),
             FetchError::Unkept(_) => {
                 Self::unavailable(60, "this node can't store the content that it would have to fetch").cause(error)
             }

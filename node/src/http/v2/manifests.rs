@@ -114,6 +114,7 @@ pub(super) async fn put(
     body: &mut Receiving,
 ) -> Result<Response, Error> {
     call.permit::<PushRight>(name)?;
+    call.registry().check_region(name)?;
     let tags = call.query()?.all("tag").map(str::parse).collect::<Result<Vec<Tag>, _>>()?;
     let media_type = content_type(call)?;
     let length = call.content_length().map_or(MAX_BYTES, |length| usize::try_from(length).unwrap_or(usize::MAX));

@@ -32,6 +32,8 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
         JobKindEntry::of::<GcJob>(),
         JobKindEntry::of::<import::ImportJob>(),
         JobKindEntry::of::<prefetch::PrefetchJob>(),
+        JobKindEntry::of::<super::prune::PruneJob>(),
+        JobKindEntry::of::<super::rebuild::RebuildJob>(),
         JobKindEntry::of::<super::scanning::RematchJob>(),
         JobKindEntry::of::<super::scanning::ScanAllJob>(),
         JobKindEntry::of::<ScrubJob>(),

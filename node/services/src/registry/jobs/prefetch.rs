@@ -4,6 +4,7 @@ use ground::workers::places::{Party, WorkLimits};
 use protocol::{Reference, RepositoryName};
 use serde::{Deserialize, Serialize};
 
+use crate::fetch::FetchError;
 use crate::jobs::{JobError, JobHandle, JobKind, JobRules, JobWaitError};
 use crate::policy::ProjectPermit;
 use crate::registry::mirror::{MirrorError, Prefetched};
@@ -66,7 +67,10 @@ impl JobKind for PrefetchJob {
         use MirrorError::{Absent, NotTaken, Pinned};
         !matches!(
             error,
-            PrefetchError::NoImage | PrefetchError::Blob(BlobError::Mirror(Absent(_) | NotTaken(_) | Pinned))
+            PrefetchError::NoImage
+                | PrefetchError::Blob(
+                    BlobError::Mirror(Absent(_) | NotTaken(_) | Pinned) | BlobError::Fetch(FetchError::Forbidden(_))
+                )
         )
     }
 }

@@ -179,5 +179,6 @@ pub(super) fn failed(error: FetchError, place: &ProxiedRepository) -> MirrorErro
         FetchError::Absent => MirrorError::Absent(place.names()),
         FetchError::Unreachable(why) | FetchError::Wrong(why) => MirrorError::Broken(why),
         FetchError::Unkept(why) => MirrorError::Here(why),
+        FetchError::Forbidden(refusal) => MirrorError::Here(refusal.to_string()),
     }
 }

@@ -136,6 +136,11 @@ impl Rematch<'_> {
             };
             let old = verdicts.iter().find(|one| one.author == me).or(verdicts.first().filter(is_orphan));
             let Some(old) = old.filter(|one| one.database < made) else { continue };
+            if registry.check_region(&image.repository).is_err() {
+                // A site in an allowed region has to renew this verdict.
+                unfinished.insert(old.author);
+                continue;
+            }
             match Box::pin(self.image(duty, &image, old)).await {
                 Ok(is_confirmed) => {
                     self.report.taken_over += u64::from(is_confirmed && old.author != me);

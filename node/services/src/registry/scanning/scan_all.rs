@@ -56,7 +56,9 @@ impl JobKind for ScanAllJob {
                 if job.should_stop() {
                     return Ok(tally);
                 }
-                if registry.seems_an_image(&image).await.map_err(failure)? {
+                if registry.check_region(&image.repository).is_ok()
+                    && registry.seems_an_image(&image).await.map_err(failure)?
+                {
                     images.push(image);
                 }
             }

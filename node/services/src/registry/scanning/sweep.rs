@@ -43,7 +43,8 @@ impl Registry {
         image: &ScanTarget,
         urgency: Urgency,
     ) -> Result<Queued, ScanFailure> {
-        let Some(wants) = self.missing_of(duty, image).await.map_err(failure)? else {
+        let missing = self.missing_of(duty, image).await.map_err(failure)?;
+        let Some(wants) = missing.filter(|_| self.check_region(&image.repository).is_ok()) else {
             if self.scan_board().withdraw(image) {
                 self.scan_changed(image);
             }

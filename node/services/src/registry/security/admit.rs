@@ -325,6 +325,7 @@ impl Registry {
         permit: &Permit<PullRight>,
         blob: &Digest,
     ) -> Result<(), BlobError> {
+        self.check_region(permit.repository())?;
         let Some(at) = self.guarded(permit) else { return Ok(()) };
         let hints = &self.security.hints;
         if !at.rules.denied.contains_key(blob)

@@ -1,0 +1,134 @@
+//! Obtains promises for the unwanted blobs of a repository, and drops those that have enough. No state.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mesh::member::CandidateGround;
+use protocol::Digest;
+use protocol::identity::NodeKey;
+use protocol::roster::Roster as _;
+use storage::meta::prune::PruneBlobs;
+
+use super::PruneTally;
+use super::unwanted::UnwantedBlobs;
+use crate::jobs::JobHandle;
+use crate::mesh::keep::{KeepRequest, MAX_KEPT_BLOBS, MAX_KEPT_MANIFESTS, PROMISED_FOR};
+use crate::registry::placement::PlacementView;
+use crate::registry::{InternalFault, Registry};
+
+/// Most sites that are asked about one batch, beyond the number of copies.
+const MAX_ASKED: usize = 16;
+
+type Batch = Vec<(Digest, Vec<Digest>)>;
+
+/// Groups manifests into questions. A manifest with more blobs than a question takes is left out, and stays.
+fn batches(manifests: BTreeMap<Digest, Vec<Digest>>) -> Vec<Batch> {
+    let (mut all, mut blobs) = (Vec::<Batch>::new(), 0);
+    for one in manifests.into_iter().filter(|(_, blobs)| blobs.len() <= MAX_KEPT_BLOBS) {
+        blobs += one.1.len();
+        match all.last_mut().filter(|last| last.len() < MAX_KEPT_MANIFESTS && blobs <= MAX_KEPT_BLOBS) {
+            Some(last) => last.push(one),
+            None => {
+                blobs = one.1.len();
+                all.push(vec![one]);
+            }
+        }
+    }
+    all
+}
+
+impl Registry {
+    /// Drops what enough other sites promise to keep.
+    pub(super) async fn drop_unwanted(
+        &self,
+        view: &PlacementView,
+        mut unwanted: UnwantedBlobs,
+        job: &JobHandle,
+        tally: &mut PruneTally,
+    ) -> Result<(), InternalFault> {
+        let mut manifests = std::mem::take(&mut unwanted.manifests);
+        let (name, all) = (&unwanted.repository, manifests.len());
+        let marked = self.begin_dropping(manifests.values().flatten().copied().collect()).await?;
+        manifests.values_mut().for_each(|blobs| blobs.retain(|blob| marked.contains(blob)));
+        manifests.retain(|_, blobs| !blobs.is_empty());
+        if manifests.len() < all {
+            tally.promised += (all - manifests.len()) as u64;
+            job.log(format!("{name}: manifests kept as promised to another site: {}", all - manifests.len()));
+        }
+        // A blob that several manifests share goes with the last of them.
+        let (mut released, mut since) = (Arc::new(BTreeSet::new()), self.clock.monotonic());
+        for batch in batches(manifests) {
+            if self.clock.monotonic() > since + PROMISED_FOR / 2 {
+                (released, since) = (Arc::default(), self.clock.monotonic());
+            }
+            let keepers = self.gather_promises(view, &unwanted, &batch).await;
+            if job.should_stop() || !self.placement_rules().is_same(view.rules()) {
+                return Ok(());
+            }
+            let (kept, short): (Vec<_>, Vec<_>) =
+                batch.into_iter().zip(keepers).partition(|(_, sites)| sites.len() >= unwanted.copies);
+            for ((manifest, _), sites) in short {
+                tally.too_few_copies += 1;
+                let (given, needed) = (sites.len(), unwanted.copies);
+                job.log(format!("{name}@{manifest} stays: {given} of {needed} other sites promised to keep it"));
+            }
+            Arc::make_mut(&mut released).extend(kept.iter().map(|((manifest, _), _)| *manifest));
+            for ((manifest, blobs), kept_at) in kept {
+                let (sites, released, policy) = (kept_at.join(", "), Arc::clone(&released), unwanted.policy.clone());
+                let (repository, project, act) = (name.clone(), unwanted.scope, job.act());
+                let prune = PruneBlobs { repository, project, manifest, blobs, released, policy, kept_at, act };
+                // The marks last until the transaction has ended, whatever becomes of this job.
+                let (store, marked) = (Arc::clone(&self.store), Arc::clone(&marked));
+                let (pruned, _) = self.scope.run("prune", async move { (store.prune(prune).await, marked) }).await?;
+                let pruned = pruned?;
+                if pruned.is_empty() {
+                    job.log(format!("{name}@{manifest} frees nothing: its layers are shared, or arrived recently"));
+                    continue;
+                }
+                let bytes: u64 = pruned.iter().map(|(_, size)| size).sum();
+                (tally.pruned, tally.bytes) = (tally.pruned + 1, tally.bytes + bytes);
+                job.progress(tally.pruned, None, "manifests");
+                job.log(format!("{name}@{manifest} pruned: {bytes} bytes, kept at {sites}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// For each manifest, the names of the sites that promised to keep it.
+    async fn gather_promises(&self, view: &PlacementView, unwanted: &UnwantedBlobs, batch: &Batch) -> Vec<Vec<String>> {
+        let mut keepers = vec![Vec::new(); batch.len()];
+        for peer in self.likely_keepers(view, unwanted, batch).await {
+            let open = batch.iter().zip(&mut keepers).filter(|(_, sites)| sites.len() < unwanted.copies);
+            let (manifests, sites): (Vec<_>, Vec<_>) = open.map(|(one, sites)| (one.clone(), sites)).unzip();
+            if manifests.is_empty() {
+                break;
+            }
+            let request = KeepRequest { scope: unwanted.scope, repository: unwanted.repository.clone(), manifests };
+            for (sites, is_given) in sites.into_iter().zip(self.mesh.ask_to_keep(peer, &request).await) {
+                sites.extend(is_given.then(|| self.mesh.name_of(&peer)));
+            }
+        }
+        keepers
+    }
+
+    /// The present sites that may have the repository: first those that announce most of the batch, then authorities.
+    async fn likely_keepers(&self, view: &PlacementView, unwanted: &UnwantedBlobs, batch: &Batch) -> Vec<NodeKey> {
+        let Some(member) = self.mesh.member() else { return Vec::new() };
+        let (roster, mut hints) = (self.mesh.records().present(), BTreeMap::<NodeKey, usize>::new());
+        for (manifest, _) in batch {
+            for (peer, ground) in member.candidates(unwanted.scope, vec![*manifest]).await {
+                *hints.entry(peer).or_default() += usize::from(ground == CandidateGround::Hint);
+            }
+        }
+        let may_keep = |peer: &NodeKey| {
+            peer != view.me()
+                && roster.may_hold(peer, &unwanted.scope)
+                && self.check_region_of(peer, &unwanted.repository).is_ok()
+        };
+        let mut peers: Vec<_> = hints.keys().copied().filter(may_keep).collect();
+        peers.sort_by_cached_key(|peer| Reverse((hints.get(peer).copied(), roster.administers(peer))));
+        peers.truncate(unwanted.copies.saturating_add(MAX_ASKED));
+        peers
+    }
+}

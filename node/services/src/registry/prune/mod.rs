@@ -1,0 +1,127 @@
+//! The job `prune`: a site drops the layers of images that no replication policy wants there, once other sites have
+//! promised to keep them. Manifests and small blobs stay, and a pull fetches the rest again.
+//!
+//! State: [`PruneState`].
+
+mod dropping;
+mod promises;
+mod unwanted;
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use ground::config::{Config, Period};
+use serde::{Deserialize, Serialize};
+
+use super::{Registry, ShelfError};
+use crate::directory::PlacementRules;
+use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage};
+
+/// Between two runs, unless an administrator sets another schedule.
+const EVERY: Duration = Duration::from_secs(600);
+
+/// For how long a pull keeps an image at a site.
+const UNUSED_FOR: Duration = Duration::from_secs(24 * 3600);
+
+/// What pruning keeps in memory.
+#[derive(Debug, Default)]
+pub(super) struct PruneState {
+    ledger: tokio::sync::Mutex<promises::KeepLedger>,
+    /// The policies for which a run was last started.
+    started_for: Mutex<PlacementRules>,
+}
+
+/// The parameters of a run.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct PruneJob {
+    /// What was pulled at this site within this time stays.
+    unused_for: Option<Period>,
+}
+
+/// What a run did, counted in manifests that have layers.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct PruneTally {
+    pruned: u64,
+    bytes: u64,
+    /// Not wanted here, but too few other sites promised to keep them.
+    too_few_copies: u64,
+    /// Not wanted here, but this site has promised to keep them.
+    promised: u64,
+}
+
+fn any_prunes(rules: &PlacementRules) -> bool {
+    rules.all().any(|(_, rule)| rule.is_active() && rule.policy().prune)
+}
+
+impl JobKind for PruneJob {
+    type Host = Registry;
+    type Output = PruneTally;
+    type Error = ShelfError;
+
+    const RULES: JobRules = JobRules {
+        attempts: 1,
+        storage: JobStorage::AtStartIfRequested,
+        runs_unstored: true,
+        ..JobRules::new("prune", "Drop the layers that no replication policy wants here")
+    };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<PruneTally, ShelfError> {
+        let (mut tally, mut after) = (PruneTally::default(), None);
+        if !any_prunes(&registry.placement_rules()) {
+            job.log("no enabled replication policy has prune set");
+            return Ok(tally);
+        }
+        let unused_for = self.unused_for.map_or(UNUSED_FOR, |period| period.0);
+        loop {
+            // A run can be long, so each page has the policies of its time.
+            let view = registry.placement_view().await;
+            let page = registry.covered_repositories(&view, after.as_ref()).await?;
+            for (project, name) in &page.items {
+                if job.should_stop() {
+                    return Ok(tally);
+                }
+                match Box::pin(registry.unwanted_in(&view, project, name, unused_for)).await {
+                    Ok(Some(unwanted)) => Box::pin(registry.drop_unwanted(&view, unwanted, job, &mut tally)).await?,
+                    Ok(None) => {}
+                    Err(why @ ShelfError::TooMany { .. }) => job.log(format!("{name} is not pruned: {why}")),
+                    Err(error) => return Err(error),
+                }
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(tally);
+            }
+        }
+    }
+
+    fn was_idle(tally: &PruneTally) -> bool {
+        tally.pruned == 0
+    }
+
+    async fn default_schedule(registry: &Registry, _: &Config) -> Option<DefaultSchedule> {
+        Some(DefaultSchedule { every: EVERY, last_done: Some(registry.now()), ..DefaultSchedule::default() })
+    }
+
+    /// A run follows each change of the policies, with the parameters of the schedule.
+    async fn needed(registry: &Registry) -> Option<Self> {
+        let rules = registry.placement_rules();
+        let mut started_for = registry.pruning.started_for.lock().unwrap_or_else(PoisonError::into_inner);
+        if !any_prunes(&rules) || std::mem::replace(&mut *started_for, rules.clone()).is_same(&rules) {
+            return None;
+        }
+        let schedule = registry.upkeep.jobs().schedule(Self::RULES.name).ok().filter(|it| it.when != "off")?;
+        serde_json::from_value(schedule.parameters.into()).ok()
+    }
+
+    async fn runs_here(&self, registry: &Registry) -> bool {
+        any_prunes(&registry.placement_rules())
+    }
+}
+
+impl Registry {
+    /// Asks for a run within the next seconds, for example because the images that are wanted here have changed.
+    pub fn request_prune(&self) {
+        *self.pruning.started_for.lock().unwrap_or_else(PoisonError::into_inner) = PlacementRules::default();
+    }
+}

@@ -1,0 +1,184 @@
+//! What this site has promised to keep, and what it is about to drop. The two never overlap.
+//!
+//! That alone protects the last copy, whatever the clocks say. A site marks blobs before it asks for promises and until it
+//! has dropped them, so every promise comes from a site that marks later or never. The last site to mark gets none.
+//!
+//! State: [`KeepLedger`]. Promises are local rows; after a restart each lasts its full time again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use protocol::Digest;
+use protocol::identity::NodeKey;
+use storage::meta::MetaError;
+use tokio::sync::MutexGuard;
+
+use crate::mesh::keep::{CopyKeeper, KeepFuture, KeepRequest, PROMISED_FOR};
+use crate::registry::{InternalFault, Registry};
+
+/// What the names of the rows begin with. The peer's key and the digest follow.
+const ROWS: &str = "keep/";
+
+/// Most blobs that are promised to one peer, and to all.
+const MAX_FOR_PEER: usize = 8192;
+const MAX_FOR_ALL: usize = 16 * MAX_FOR_PEER;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct KeepLedger {
+    is_loaded: bool,
+    /// For each peer's key as text, the monotonic time at which the promise of each blob ends.
+    promised: BTreeMap<String, BTreeMap<Digest, Duration>>,
+    dropping: Vec<Weak<BTreeSet<Digest>>>,
+}
+
+/// Blobs that this site promises to nobody for as long as the value lives.
+pub(super) type DroppingBlobs = Arc<BTreeSet<Digest>>;
+
+fn row(peer: &str, blob: &Digest) -> String {
+    format!("{ROWS}{peer}/{blob}")
+}
+
+impl KeepLedger {
+    /// Marks the blobs that are not promised.
+    fn mark(&mut self, mut blobs: BTreeSet<Digest>) -> DroppingBlobs {
+        for promised in self.promised.values().flat_map(BTreeMap::keys) {
+            blobs.remove(promised);
+        }
+        let marked = Arc::new(blobs);
+        self.dropping.retain(|marks| marks.strong_count() > 0);
+        self.dropping.push(Arc::downgrade(&marked));
+        marked
+    }
+
+    /// Whether these blobs can be promised: none is marked, and there is room.
+    fn admits(&self, peer: &str, blobs: &[Digest]) -> bool {
+        let mut marks = self.dropping.iter().filter_map(Weak::upgrade);
+        let of_peer = self.promised.get(peer);
+        let new = blobs.iter().filter(|blob| of_peer.is_none_or(|known| !known.contains_key(blob))).count();
+        !marks.any(|marks| blobs.iter().any(|blob| marks.contains(blob)))
+            && of_peer.map_or(0, BTreeMap::len) + new <= MAX_FOR_PEER
+            && self.promised.values().map(BTreeMap::len).sum::<usize>() + new <= MAX_FOR_ALL
+    }
+
+    fn add(&mut self, peer: &str, blobs: &[Digest], now: Duration) {
+        self.promised.entry(peer.to_owned()).or_default().extend(blobs.iter().map(|blob| (*blob, now + PROMISED_FOR)));
+    }
+
+    /// Forgets the promises that have ended, and returns the names of their rows.
+    fn expire(&mut self, now: Duration) -> Vec<String> {
+        let mut ended = Vec::new();
+        for (peer, blobs) in &mut self.promised {
+            ended.extend(blobs.extract_if(.., |_, until| *until <= now).map(|(blob, _)| row(peer, &blob)));
+        }
+        self.promised.retain(|_, blobs| !blobs.is_empty());
+        ended
+    }
+}
+
+impl Registry {
+    /// The ledger, with the stored promises and without those that have ended.
+    async fn keep_ledger(&self) -> Result<MutexGuard<'_, KeepLedger>, MetaError> {
+        let mut ledger = self.pruning.ledger.lock().await;
+        let (meta, now) = (self.store.meta(), self.clock.monotonic());
+        if !ledger.is_loaded {
+            for (name, _) in meta.locals(ROWS.into()).await? {
+                if let Some((peer, Ok(blob))) = name.split_once('/').map(|(peer, blob)| (peer, blob.parse())) {
+                    ledger.add(peer, &[blob], now);
+                }
+            }
+            ledger.is_loaded = true;
+        }
+        let ended = ledger.expire(now);
+        if !ended.is_empty() {
+            self.store.make_room();
+            meta.put_locals(ended.into_iter().map(|name| (name, None)).collect()).await?;
+        }
+        Ok(ledger)
+    }
+
+    /// Marks those of the blobs that this site has not promised to keep.
+    pub(super) async fn begin_dropping(&self, blobs: BTreeSet<Digest>) -> Result<DroppingBlobs, MetaError> {
+        Ok(self.keep_ledger().await?.mark(blobs))
+    }
+
+    async fn give_promises(&self, peer: NodeKey, request: KeepRequest) -> Result<Vec<bool>, InternalFault> {
+        let (meta, peer, name) = (self.store.meta(), peer.to_string(), &request.repository);
+        if meta.scope(&name.project()).await? != Some(request.scope) || self.check_region(name).is_err() {
+            return Ok(vec![false; request.manifests.len()]);
+        }
+        let (mut ledger, mut given, mut rows) = (self.keep_ledger().await?, Vec::new(), Vec::new());
+        for (manifest, blobs) in &request.manifests {
+            // The marks come first: once one is gone, the store shows what was dropped under it.
+            let is_given = ledger.admits(&peer, blobs) && self.holds_pinned(&request, manifest, blobs).await?;
+            if is_given {
+                ledger.add(&peer, blobs, self.clock.monotonic());
+                rows.extend(blobs.iter().map(|blob| (row(&peer, blob), Some(Vec::new()))));
+            }
+            given.push(is_given);
+        }
+        if !rows.is_empty() {
+            meta.put_locals(rows).await?;
+        }
+        Ok(given)
+    }
+
+    /// Whether the manifest is stored and pins these blobs, so that garbage collection leaves them, and their files are here.
+    async fn holds_pinned(
+        &self,
+        request: &KeepRequest,
+        manifest: &Digest,
+        blobs: &[Digest],
+    ) -> Result<bool, InternalFault> {
+        let (meta, name) = (self.store.meta(), &request.repository);
+        ground::workers::breathe().await;
+        let pinned = meta.pinned_blobs(name, manifest).await?;
+        for blob in blobs {
+            let size = self.blob_size(name, blob).await?.filter(|_| pinned.binary_search(blob).is_ok());
+            if size.is_none() || self.store.open(blob)?.map(|file| file.size) != size {
+                return Ok(false);
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(true)
+    }
+}
+
+impl CopyKeeper for Registry {
+    fn promise(&self, peer: NodeKey, request: KeepRequest) -> KeepFuture<'_> {
+        Box::pin(async move { self.give_promises(peer, request).await.map_err(io::Error::other) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn blobs(numbers: std::ops::Range<usize>) -> Vec<Digest> {
+        numbers.map(|n| Digest::sha256(&n.to_be_bytes())).collect()
+    }
+
+    #[test]
+    fn a_blob_is_never_both_promised_and_dropped() {
+        let (mut ledger, now) = (KeepLedger::default(), Duration::from_secs(5));
+        ledger.add("shop", &blobs(0..1), now);
+        let marked = ledger.mark(blobs(0..2).into_iter().collect());
+        assert_eq!(Vec::from_iter(marked.iter().copied()), blobs(1..2));
+        assert!(ledger.admits("van", &blobs(0..1)) && !ledger.admits("van", &blobs(0..2)));
+        drop(marked);
+        assert!(ledger.admits("van", &blobs(0..2)));
+        assert!(ledger.expire(now + PROMISED_FOR / 2).is_empty());
+        assert_eq!(ledger.expire(now + PROMISED_FOR).len(), 1);
+        assert_eq!(ledger.mark(blobs(0..2).into_iter().collect()).len(), 2);
+    }
+
+    #[test]
+    fn one_peer_leaves_room_for_others() {
+        let mut ledger = KeepLedger::default();
+        ledger.add("shop", &blobs(0..MAX_FOR_PEER), Duration::ZERO);
+        let more = blobs(MAX_FOR_PEER..MAX_FOR_PEER + 1);
+        assert!(!ledger.admits("shop", &more) && ledger.admits("shop", &blobs(0..9)) && ledger.admits("van", &more));
+    }
+}

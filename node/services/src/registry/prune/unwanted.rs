@@ -1,0 +1,155 @@
+//! Which stored layers of a repository no policy wants at this site, and which images a policy selects. No state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ground::workers::breathe;
+use protocol::placement::{PlacementRule, ProjectPlacement};
+use protocol::record::ScopeId;
+use protocol::{Digest, Reference, RepositoryName, Timestamp};
+use storage::meta::{ManifestLocation, MetaError};
+
+use crate::directory::ProjectEntry;
+use crate::registry::placement::{PlacementView, RepositoryInventory};
+use crate::registry::remote::SMALL_BLOB;
+use crate::registry::{InternalFault, Registry, ShelfError};
+
+/// Manifests that are listed at once.
+const PAGE: usize = 256;
+
+/// What one repository may give up.
+#[derive(Debug)]
+pub(super) struct UnwantedBlobs {
+    pub(super) scope: ScopeId,
+    pub(super) repository: RepositoryName,
+    /// The name of the policy that prunes.
+    pub(super) policy: String,
+    /// How many other sites must promise to keep a manifest.
+    pub(super) copies: usize,
+    /// The blobs to drop, by the manifests that name them.
+    pub(super) manifests: BTreeMap<Digest, Vec<Digest>>,
+}
+
+/// The rule by which a site outside the regions gives up what it had before. The rule need not select the site.
+fn evicting<'a>(placement: &ProjectPlacement<'a>, path: &str) -> Option<&'a PlacementRule> {
+    let pruning = placement.rules_of(path).find(|rule| rule.policy().prune);
+    pruning.filter(|_| placement.rules_of(path).all(PlacementRule::is_active))
+}
+
+impl Registry {
+    /// What this site may drop of a repository if other sites keep it; `None`: nothing.
+    pub(super) async fn unwanted_in(
+        &self,
+        view: &PlacementView,
+        project: &ProjectEntry,
+        name: &RepositoryName,
+        unused_for: Duration,
+    ) -> Result<Option<UnwantedBlobs>, ShelfError> {
+        let (placement, path) = (view.for_project(project), name.path());
+        let is_forbidden = self.check_region(name).is_err();
+        let rule = if is_forbidden { evicting(&placement, path) } else { placement.pruning_at(view.me(), path) };
+        let Some(rule) = rule else { return Ok(None) };
+        // Small blobs are stored with their manifests, wherever those are.
+        let larger_than = (!is_forbidden).then_some(SMALL_BLOB);
+        let mut manifests = self.stored_blobs(name, larger_than).await.map_err(InternalFault::from)?;
+        if !is_forbidden && !manifests.is_empty() {
+            let mut needed = self.needed_parts(view, &placement, name, unused_for).await?;
+            for (manifest, blobs) in &manifests {
+                // A platform or a referrer may have been pulled by its digest alone.
+                let listed = self.store.meta().artifact(name, &Reference::Digest(*manifest)).await;
+                if self.is_recent(listed.map_err(InternalFault::from)?.and_then(|it| it.pulled), unused_for) {
+                    needed.extend(blobs);
+                }
+                tokio::task::coop::consume_budget().await;
+            }
+            manifests.values_mut().for_each(|blobs| blobs.retain(|blob| !needed.contains(blob)));
+            manifests.retain(|_, blobs| !blobs.is_empty());
+        }
+        let copies = placement.rules_of(path).map(|rule| rule.policy().min_copies as usize).fold(1, usize::max);
+        let (scope, repository, policy) = (project.scope, name.clone(), rule.policy().name.clone());
+        Ok((!manifests.is_empty()).then_some(UnwantedBlobs { scope, repository, policy, copies, manifests }))
+    }
+
+    fn is_recent(&self, pulled: Option<Timestamp>, unused_for: Duration) -> bool {
+        pulled.is_some_and(|pulled| self.now().since(pulled) < unused_for)
+    }
+
+    /// The stored manifests of a repository that have blobs here, with those blobs.
+    async fn stored_blobs(
+        &self,
+        name: &RepositoryName,
+        larger_than: Option<u64>,
+    ) -> Result<BTreeMap<Digest, Vec<Digest>>, MetaError> {
+        let (meta, mut found, mut after) = (self.store.meta(), BTreeMap::<_, Vec<_>>::new(), None);
+        loop {
+            let page = meta.manifests_in(name, ManifestLocation::Stored, after, PAGE).await?;
+            for manifest in &page.items {
+                breathe().await;
+                for blob in meta.pinned_blobs(name, manifest).await? {
+                    if self.blob_size(name, &blob).await? > larger_than {
+                        found.entry(*manifest).or_default().push(blob);
+                    }
+                    tokio::task::coop::consume_budget().await;
+                }
+            }
+            after = page.items.last().copied();
+            if !page.more {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// All parts of the images that a policy wants here or that were pulled recently, for all platforms.
+    async fn needed_parts(
+        &self,
+        view: &PlacementView,
+        placement: &ProjectPlacement<'_>,
+        name: &RepositoryName,
+        unused_for: Duration,
+    ) -> Result<BTreeSet<Digest>, ShelfError> {
+        self.note_pulls().await?;
+        let inventory = self.inventory(view.rules(), name).await?;
+        let wanted = self.rules_wanting_here(view, placement, name, &inventory).await?;
+        let (mut needed, all_platforms) = (BTreeSet::new(), BTreeSet::new());
+        for (at, image) in inventory.views.iter().enumerate() {
+            if wanted.contains_key(&at) || self.is_recent(image.pulled, unused_for) {
+                let parts = self.image_parts(name, image.digest, &all_platforms).await?.parts;
+                needed.extend(parts.iter().map(|part| part.digest));
+            }
+        }
+        Ok(needed)
+    }
+
+    /// The rules that want each image at this site, by the image's index in the inventory.
+    pub(in crate::registry) async fn rules_wanting_here<'a>(
+        &self,
+        view: &PlacementView,
+        placement: &ProjectPlacement<'a>,
+        name: &RepositoryName,
+        inventory: &RepositoryInventory,
+    ) -> Result<BTreeMap<usize, Vec<&'a PlacementRule>>, InternalFault> {
+        let last_pull = self.store.meta().repository(name).await?.and_then(|repository| repository.last_pull);
+        let (mut wanted, now) = (BTreeMap::<_, Vec<_>>::new(), self.now());
+        for assigned in placement.at_site(view.me(), name.path(), &inventory.images, now) {
+            let pulled = inventory.views.get(assigned.image).and_then(|image| image.pulled);
+            if assigned.rule.suits_pulls(pulled, last_pull, now) {
+                wanted.entry(assigned.image).or_default().push(assigned.rule);
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// The untagged images of a repository that an enabled policy selects; `None` if that can't be told now.
+    pub(in crate::registry) async fn untagged_placed(&self, name: &RepositoryName) -> Option<BTreeSet<Digest>> {
+        let rules = self.placement_rules();
+        let project = self.directory.read(|book| book.project(&name.project()).cloned());
+        let mut selecting = project.map(|project| rules.of_project(&project)).unwrap_or_default();
+        selecting.retain(|rule| rule.is_active() && rule.policy().untagged && rule.covers_repository(name.path()));
+        if selecting.is_empty() {
+            return Some(BTreeSet::new());
+        }
+        let images = self.inventory(&rules, name).await.ok()?.images;
+        let judged = selecting.iter().flat_map(|rule| images.iter().zip(rule.mismatches(&images, self.now())));
+        Some(judged.filter(|(_, mismatch)| mismatch.is_none()).map(|(image, _)| image.digest).collect())
+    }
+}

@@ -1,0 +1,179 @@
+//! The job `rebuild`: the machine that replaces a lost site fetches what that site had pushed and what policies want
+//! there, and lists what no other site has. No state: a repeated run finds what is here.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::placement::PlacementRule;
+use protocol::record::governed::PlacementMode;
+use protocol::{Digest, RepositoryName};
+use serde::{Deserialize, Serialize};
+use wire::membership::SiteRebuildReport;
+
+use super::{InternalFault, ManifestError, Page, Registry, ShelfError};
+use crate::fetch::FetchError;
+use crate::jobs::{JobHandle, JobKind, JobRules};
+
+/// Repositories that are listed at once.
+const PAGE: usize = 256;
+
+/// Most missing images that a report names.
+const MAX_NAMED: usize = 1000;
+
+/// Between two looks at whether the records have arrived.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// A run has no parameters.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RebuildJob {}
+
+/// Whether a rule lets bytes move at any time and speed. The others are left to the worker that keeps their limits.
+fn is_unlimited(rule: &PlacementRule) -> bool {
+    let policy = rule.policy();
+    policy.mode == PlacementMode::Eager && policy.windows.is_empty() && policy.rate == 0 && policy.monthly_bytes == 0
+}
+
+impl JobKind for RebuildJob {
+    type Host = Registry;
+    type Output = SiteRebuildReport;
+    type Error = ShelfError;
+
+    const RULES: JobRules = JobRules {
+        queue: 4,
+        keep: 5,
+        cancel_safe: true,
+        ..JobRules::new("rebuild", "Fetch the images of the lost site that this one replaces")
+    };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<SiteRebuildReport, ShelfError> {
+        registry.until_records_are_here(job).await?;
+        let earlier = registry.mesh.earlier_keys(&registry.mesh.name());
+        if earlier.is_empty() {
+            job.log("no removed site had this site's name, so only what policies want here is fetched");
+        }
+        let (mut run, mut after) = (Rebuild { registry, job, earlier, report: SiteRebuildReport::default() }, None);
+        loop {
+            let page = registry.store.meta().repositories(Page { after, limit: PAGE }).await;
+            let page = page.map_err(InternalFault::from)?;
+            for name in &page.items {
+                Box::pin(run.repository(name)).await?;
+            }
+            if !page.more {
+                return Ok(run.report);
+            }
+            after = page.items.last().map(ToString::to_string);
+        }
+    }
+
+    fn check_names(&self, registry: &Registry) -> Result<(), String> {
+        let has_peers = registry.mesh.member().is_some() && registry.mesh.records().trust().nodes().count() > 1;
+        has_peers.then_some(()).ok_or_else(|| {
+            "this node is connected to no mesh: run `portolan mesh replace SITE` at an authority, and here \
+             `portolan mesh rebuild TOKEN`"
+                .into()
+        })
+    }
+}
+
+impl Registry {
+    /// Waits until this site has had the same records as another.
+    async fn until_records_are_here(&self, job: &JobHandle) -> Result<(), InternalFault> {
+        let Some(member) = self.mesh.member() else { return Ok(()) };
+        while member.picture().await.is_none_or(|picture| picture.agreed.is_none()) {
+            job.progress(self.store.meta().counts().await?.manifests, None, "manifests listed, waiting for records");
+            self.clock.sleep(LOOK).await;
+        }
+        self.directory.refresh().await?;
+        Ok(())
+    }
+}
+
+/// One run.
+struct Rebuild<'a> {
+    registry: &'a Registry,
+    job: &'a JobHandle,
+    /// The keys that this site had before.
+    earlier: Vec<NodeKey>,
+    report: SiteRebuildReport,
+}
+
+impl Rebuild<'_> {
+    async fn repository(&mut self, name: &RepositoryName) -> Result<(), ShelfError> {
+        let registry = self.registry;
+        let Some(project) = registry.directory.read(|book| book.project(&name.project()).cloned()) else {
+            return Ok(());
+        };
+        let view = registry.placement_view().await;
+        let (placement, inventory) = (view.for_project(&project), registry.inventory(view.rules(), name).await?);
+        let mut wanted = registry.rules_wanting_here(&view, &placement, name, &inventory).await?;
+        for (at, image) in inventory.images.iter().enumerate() {
+            ground::workers::breathe().await;
+            let pushers = registry.fetch.pushers_of(name, &image.digest).await.map_err(InternalFault::from)?;
+            let rules = wanted.remove(&at).unwrap_or_default();
+            let platforms = if pushers.iter().any(|pusher| self.earlier.contains(pusher)) {
+                BTreeSet::new()
+            } else if let Some(rule) = rules.iter().find(|rule| is_unlimited(rule)) {
+                rule.policy().platforms.clone()
+            } else {
+                self.report.left_to_policies += u64::from(!rules.is_empty());
+                continue;
+            };
+            let tag = image.tags.first().map(|tag| format!(":{tag}")).unwrap_or_default();
+            let shown = format!("{name}{tag}@{}", image.digest);
+            match self.image(name, image.digest, &platforms).await? {
+                None => self.report.images += 1,
+                Some(FetchError::Forbidden(_)) => self.report.forbidden += 1,
+                Some(why @ FetchError::Unkept(_)) => return Err(ManifestError::from(why).into()),
+                Some(FetchError::Absent) => {
+                    self.report.lost += 1;
+                    self.note_missing(format!("{shown}: no other site has it"));
+                }
+                Some(FetchError::Unreachable(why) | FetchError::Wrong(why)) => {
+                    self.report.unreachable += 1;
+                    self.note_missing(format!("{shown}: {why}"));
+                }
+            }
+            self.job.progress(self.report.images, None, &format!("images, at {name}"));
+        }
+        Ok(())
+    }
+
+    fn note_missing(&mut self, line: String) {
+        self.job.log(&line);
+        if self.report.missing.len() < MAX_NAMED {
+            self.report.missing.push(line);
+        }
+    }
+
+    /// Fetches every part of an image that some site has. Returns why the image is not whole, if it is not.
+    async fn image(
+        &mut self,
+        name: &RepositoryName,
+        image: Digest,
+        platforms: &BTreeSet<String>,
+    ) -> Result<Option<FetchError>, ShelfError> {
+        let (fetch, mut tried, mut failure) = (&self.registry.fetch, BTreeSet::new(), None);
+        loop {
+            // A manifest that has arrived may name more parts than its record.
+            let parts = self.registry.image_parts(name, image, platforms).await?;
+            let missing: Vec<_> = parts.missing().filter(|part| tried.insert(part.digest)).copied().collect();
+            if missing.is_empty() {
+                return Ok(failure);
+            }
+            for part in missing {
+                let fetched = if part.is_manifest {
+                    Box::pin(fetch.manifest(name, &part.digest)).await.map(drop)
+                } else {
+                    Box::pin(fetch.whole_blob(name, &part.digest)).await
+                };
+                match fetched {
+                    Ok(()) => self.report.bytes += part.size,
+                    Err(FetchError::Absent) => failure = Some(FetchError::Absent),
+                    Err(why) => return Ok(Some(why)),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Keeps the content of manifests and blobs out of answers that travel through a site outside its regions. No state.
+
+use protocol::RepositoryName;
+
+use super::error;
+use super::route::{Matched, ProjectKey};
+use crate::fetch::FetchError;
+use crate::http::call::Call;
+use crate::http::error::Error;
+
+/// The operations on a repository whose answers come from records alone. Any other read may quote manifests or blobs.
+const FROM_RECORDS: [&str; 4] = ["getRepository", "listTags", "getRepositoryTagHistory", "getHolders"];
+
+/// Refuses a read that a site outside the regions has forwarded. Each site on the way asks this for the one before it.
+pub(super) fn check(call: &Call, matched: &Matched) -> Result<(), Error> {
+    let Some(through) = call.through() else { return Ok(()) };
+    let (path, operation) = (matched.param("repository_name"), matched.route.operation);
+    let quotes_content = !super::ask::changes(call.method()) && !FROM_RECORDS.contains(&operation);
+    if !quotes_content || (path.is_none() && operation != "listArtifactsOfProject") {
+        return Ok(());
+    }
+    // What the caller may not see is refused later, like anything that does not exist.
+    let key = matched.project(call.headers())?;
+    let project = call.gate().visible(&call.principal, |seen| match key? {
+        ProjectKey::Name(name) => seen.project(&name.parse().ok()?).cloned(),
+        ProjectKey::Id(id) => seen.project_by_id(u32::try_from(id).ok()?).cloned(),
+    });
+    let (Some(project), site) = (project, &through.caller.node) else { return Ok(()) };
+    match path.map(|path| format!("{}/{path}", project.name).parse::<RepositoryName>()) {
+        Some(Ok(repository)) => Ok(call.registry().check_region_of(site, &repository).map_err(FetchError::from)?),
+        None if call.registry().confines_any(site, &project) => Err(error::denied(
+            "a replication policy keeps content of this project out of the forwarding site's region: connect to this \
+             site directly",
+        )),
+        Some(Err(_)) | None => Ok(()),
+    }
+}
