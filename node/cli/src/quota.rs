@@ -9,7 +9,7 @@ use super::exit::Exit;
 use super::failure::{Code, Failure};
 use super::transport::{API, number, project, word};
 use super::words::{bytes, table};
-use ground::config::ByteSize;
+pub(super) use services::registry::governed::read_size as size;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Quotas {
@@ -91,20 +91,6 @@ pub(super) fn parse(text: &str) -> Result<i64, Failure> {
     }
     let wrong = || Failure::new(Code::Usage, format!("{text:?} is not a size")).next("10GiB, 500MB, or none");
     size(text).and_then(|size| i64::try_from(size).ok()).filter(|size| *size > 0).ok_or_else(wrong)
-}
-
-/// A number of bytes as people type it: `1500`, `10G`, `1.5 GB`.
-pub(super) fn size(text: &str) -> Option<u64> {
-    let text = text.trim();
-    let with_unit = |text: &str| text.parse::<ByteSize>().ok().map(|ByteSize(size)| size);
-    let Some((whole, rest)) = text.split_once('.') else { return text.parse().ok().or_else(|| with_unit(text)) };
-    // Three digits after the point mean thousands in some countries.
-    let divisor = match rest.bytes().take_while(u8::is_ascii_digit).count() {
-        1 => 10,
-        2 => 100,
-        _ => return None,
-    };
-    Some(with_unit(&format!("{whole}{rest}"))? / divisor)
 }
 
 /// A limit in words.

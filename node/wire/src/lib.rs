@@ -24,6 +24,7 @@ pub mod mesh;
 pub mod node;
 pub mod overview;
 pub mod people;
+pub mod placement;
 pub mod project;
 pub mod registry;
 pub mod scanners;

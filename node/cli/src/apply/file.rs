@@ -32,6 +32,7 @@ struct Settings {
     primary_auth_mode: Option<bool>,
     project_creation_restriction: Option<String>,
     read_only: Option<bool>,
+    replication_grace_seconds: Option<i64>,
     self_registration: Option<bool>,
     scanner_database: Option<String>,
     scanner_java_database: Option<String>,

@@ -53,6 +53,7 @@ fn as_shown(field: &FieldSpec, text: &str) -> Result<String, DirectoryError> {
         | FieldInput::Switch
         | FieldInput::Count
         | FieldInput::Bytes
+        | FieldInput::Rate
         | FieldInput::Permissions
         | FieldInput::Login
         | FieldInput::Secret => text.to_owned(),
@@ -90,7 +91,7 @@ fn shown(input: FieldInput, value: &Value) -> Option<Value> {
         | FieldInput::Date => json!(raw(value, "")),
         FieldInput::Set(_) => json!(value.as_array().cloned().unwrap_or_default()),
         FieldInput::Switch => json!(*value == true),
-        FieldInput::Count | FieldInput::Bytes => json!(value.as_u64().unwrap_or_default()),
+        FieldInput::Count | FieldInput::Bytes | FieldInput::Rate => json!(value.as_u64().unwrap_or_default()),
         FieldInput::Permissions => json!(words_of(value)),
         FieldInput::Login | FieldInput::Secret => return None,
     })

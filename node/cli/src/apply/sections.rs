@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 
 use super::plan::Fields;
 use crate::governed::kinds;
-use services::registry::governed::{FieldInput, KindCommands, KindSpec};
+use services::registry::governed::{FieldInput, KindCommands, KindSpec, read_rate, read_size};
+use wire::placement::TypedAmount;
 
 /// The items of each section, as written.
 pub(super) type Sections = BTreeMap<&'static KindSpec, Option<Vec<Fields>>>;
@@ -173,12 +174,24 @@ impl<'de> Visitor<'de> for ItemOf {
     }
 }
 
+/// A number of bytes, written as a number or with a unit.
+fn amount<'de, A: MapAccess<'de>>(map: &mut A, read: fn(&str) -> Option<u64>, form: &str) -> Result<Value, A::Error> {
+    let number = |amount| match amount {
+        TypedAmount::Number(number) => Ok(number),
+        TypedAmount::Text(text) => {
+            read(&text).ok_or_else(|| serde::de::Error::custom(format!("{text:?} is not {form}")))
+        }
+    };
+    Ok(json!(map.next_value::<Option<TypedAmount>>()?.map(number).transpose()?))
+}
+
 fn value<'de, A: MapAccess<'de>>(input: FieldInput, map: &mut A) -> Result<Value, A::Error> {
     Ok(match input {
         FieldInput::Set(_) | FieldInput::Permissions => json!(map.next_value::<Option<BTreeSet<String>>>()?),
         FieldInput::Switch => json!(map.next_value::<Option<bool>>()?),
         FieldInput::Count => json!(map.next_value::<Option<u32>>()?),
-        FieldInput::Bytes => json!(map.next_value::<Option<u64>>()?),
+        FieldInput::Bytes => amount(map, read_size, "a size such as 50GB")?,
+        FieldInput::Rate => amount(map, read_rate, "a rate such as 5MB/s or 20Mbit/s")?,
         // TOML hands a date without quotes over as a map of one text, and a period of 0 may be a number.
         FieldInput::Period | FieldInput::Date => match map.next_value()? {
             Value::Object(date) if date.len() == 1 => date.into_iter().next().map_or(Value::Null, |(_, text)| text),

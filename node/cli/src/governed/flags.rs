@@ -11,7 +11,7 @@ use crate::connection::unreadable;
 use crate::failure::Failure;
 use crate::security::dry_run;
 use crate::{quota, role, secret};
-use services::registry::governed::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec};
+use services::registry::governed::{FieldInput, FieldSpec, KindCommands, KindSpec, OperationSpec, read_rate};
 
 pub(super) const NAME: &str = "name";
 pub(super) const PRESET: &str = "preset";
@@ -97,6 +97,9 @@ fn flags(field: &FieldSpec) -> Vec<Arg> {
         FieldInput::Bytes => {
             flag("SIZE").value_parser(|text: &str| quota::size(text).ok_or("write a size such as 10M or 512KiB"))
         }
+        FieldInput::Rate => {
+            flag("RATE").value_parser(|text: &str| read_rate(text).ok_or("write a rate such as 5MB/s or 20Mbit/s"))
+        }
         FieldInput::RegistryUrl => flag("URL"),
         FieldInput::Permissions => flag("RESOURCE:ACTION").action(ArgAction::Append).num_args(1..),
         FieldInput::Login => {
@@ -127,7 +130,7 @@ pub(super) fn read(field: &FieldSpec, arguments: &ArgMatches, creates: bool, bod
         FieldInput::TextFile => json!(file(id).map(file_text).transpose()?),
         FieldInput::Switch => json!(arguments.get_one::<bool>(id)),
         FieldInput::Count => json!(arguments.get_one::<u32>(id)),
-        FieldInput::Bytes => json!(arguments.get_one::<u64>(id)),
+        FieldInput::Bytes | FieldInput::Rate => json!(arguments.get_one::<u64>(id)),
         FieldInput::RegistryUrl => json!(text(arguments, id).map(registry_url)),
         FieldInput::Permissions => role::pairs(&texts())?,
         FieldInput::Secret => json!(secret::given(file(id), field.key)?),

@@ -20,6 +20,7 @@ use super::entry::{GroupEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, 
 use super::labelled::Labelled;
 use super::login_at::Logins;
 use super::people::USER_ADMIN;
+use super::placement::PlacementRules;
 use super::proxied::ProxySettings;
 use super::register::{Numbered, Register};
 use super::security::SecurityEntries;
@@ -82,6 +83,7 @@ pub struct DirectorySnapshot {
     pub(super) logins: Logins,
     upstreams: Upstreams,
     security: SecurityEntries,
+    placement: PlacementRules,
     /// Counts the copies, which share their large collections. It is the last field, so it is dropped after them.
     pub(super) copies: Arc<()>,
 }
@@ -119,6 +121,7 @@ impl DirectorySnapshot {
             logins: Logins::default(),
             upstreams: Upstreams::default(),
             security: SecurityEntries::default(),
+            placement: PlacementRules::default(),
             copies: Arc::new(()),
         }
     }
@@ -193,6 +196,12 @@ impl DirectorySnapshot {
         &self.security
     }
 
+    /// The replication policies.
+    #[must_use]
+    pub const fn placement_rules(&self) -> &PlacementRules {
+        &self.placement
+    }
+
     /// Takes entries in. An account is put together once, however many of them speak of it.
     pub(super) fn take_all(&mut self, entries: impl IntoIterator<Item = TopicEntry>) {
         entries.into_iter().for_each(|entry| self.take_one(entry));
@@ -264,6 +273,10 @@ impl DirectorySnapshot {
             }
             (RecordKind::DENIAL | RecordKind::HELD_TAG | RecordKind::SCAN_EPOCH, _) => {
                 self.security.take(kind, place, &key, entry.value);
+            }
+            (RecordKind::PLACEMENT, Some(key)) => {
+                self.placement.take(place, &key, entry.value.as_ref());
+                self.take_item(kind, place, &key, entry.value);
             }
             // Misplaced records of these kinds must not use up ids.
             (RecordKind::ROLE | RecordKind::UPSTREAM, _) | (_, None) => {}

@@ -95,9 +95,22 @@ impl Fetch {
         repository: &RepositoryName,
         manifest: &Digest,
     ) -> Result<(Vec<Digest>, Vec<Digest>), MetaError> {
+        let (blobs, children) = self.recorded_contents(repository, manifest).await?;
+        Ok((blobs.into_iter().map(|(digest, _)| digest).collect(), children))
+    }
+
+    /// The same, with the length of each blob.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub async fn recorded_contents(
+        &self,
+        repository: &RepositoryName,
+        manifest: &Digest,
+    ) -> Result<(Vec<(Digest, u64)>, Vec<Digest>), MetaError> {
         let Some(scope) = self.scope_of(repository) else { return Ok(Default::default()) };
         let said = self.said(scope, repository, manifest).await?;
-        Ok((said.blobs.iter().map(|claim| claim.digest).collect(), said.children))
+        Ok((said.blobs.iter().map(|claim| (claim.digest, claim.size)).collect(), said.children))
     }
 
     /// A blob that a manifest of the repository needs and that is not here; `None` when none of them needs it, or nothing

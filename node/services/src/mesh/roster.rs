@@ -153,6 +153,12 @@ impl SiteRoster {
         &self.keys
     }
 
+    /// The grant by which a site would be let in.
+    #[must_use]
+    pub fn grant_of(&self, site: &NodeKey) -> Option<&protocol::trust::Grant> {
+        self.trust.grant(&self.sites.get(site)?.grant)
+    }
+
     /// Whether what a site says about the whole mesh counts.
     #[must_use]
     pub fn administers(&self, site: &NodeKey) -> bool {

@@ -84,11 +84,14 @@ const UNOFFERED: [&str; 3] = ["notification_enable", "scanner_skip_update_pullti
 
 const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the feature it belongs to";
 
+/// The default of the seconds for which a site may be away before others stand in for its copies.
+pub(super) const REPLICATION_GRACE: i64 = 24 * 3600;
+
 /// Minutes of a year.
 const YEAR: i64 = 365 * 24 * 60;
 
 /// All there are, by name.
-const ITEMS: [Item; 56] = [
+const ITEMS: [Item; 57] = [
     none("audit_log_forward_endpoint"),
     item("auth_mode", Default::Text("db_auth"), Range::Fixed),
     item("banner_message", Default::Text(""), Range::Text(4096)),
@@ -132,6 +135,7 @@ const ITEMS: [Item; 56] = [
     item("project_creation_restriction", Default::Text("everyone"), Range::Word(&["everyone", "adminonly"])),
     item("quota_per_project_enable", Default::Flag(true), Range::Flag),
     item(READ_ONLY, Default::Flag(false), Range::Flag),
+    item("replication_grace_seconds", Default::Number(REPLICATION_GRACE), Range::Number(1, 60 * YEAR)),
     item("robot_name_prefix", Default::Text(crate::auth::ROBOT_PREFIX), Range::Prefix),
     item("robot_token_duration", Default::Number(30), Range::Number(1, 36_500)),
     item("scanner_database", Default::Text(""), Range::Artifact),
@@ -412,13 +416,14 @@ mod tests {
     }
 
     /// Who obeys each item that can be set. Those of system.rs and the days of a robot are for clients to read.
-    const READERS: [(&str, &str); 15] = [
+    const READERS: [(&str, &str); 16] = [
         ("banner_message", include_str!("../../../src/http/api/system.rs")),
         (EVENTS_OFF, "obey_configuration"),
         ("notification_enable", "allows webhooks, of which none can be made"),
         ("project_creation_restriction", include_str!("../policy/gate.rs")),
         ("quota_per_project_enable", include_str!("governed/quota.rs")),
         (READ_ONLY, "is_read_only"),
+        ("replication_grace_seconds", include_str!("placement/view.rs")),
         ("robot_name_prefix", include_str!("../auth/authenticator.rs")),
         ("robot_token_duration", include_str!("../../../wire/src/settings.rs")),
         ("scanner_database", include_str!("scanning/built_in.rs")),

@@ -1,6 +1,6 @@
 //! Which sites hold an image whole: asked of each. No state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,21 +17,14 @@ use super::shelf::proven;
 use super::{InternalFault, Registry, ShelfError};
 use crate::mesh::some;
 use crate::policy::{AdminPermit, Permission, ProjectPermit};
-use ground::workers::breathe;
 use ground::workers::places::WorkSlot;
 
 /// How long a site may take, with the way there.
 pub(super) const ANSWER: Duration = Duration::from_secs(8);
 
-/// Most manifests looked into for one image.
-const MAX_MANIFESTS: usize = 1024;
-
-/// Most manifests and blobs of one image: more than the largest single manifest names.
-const MAX_PARTS: usize = 32_768;
-
 /// What an image is made of. Only a caller who may read the image gets one.
 #[derive(Clone, Debug)]
-pub struct ImageParts {
+pub struct ReadableImage {
     scope: ScopeId,
     digest: Digest,
     parts: Arc<[Digest]>,
@@ -86,12 +79,12 @@ impl Parts {
 
 impl Registry {
     /// The work of reading all manifests of an image. It may take long, so the caller chooses where it runs.
-    pub fn image_parts(
+    pub fn readable_image(
         &self,
         (permit, permission): (&ProjectPermit, Permission),
         name: RepositoryName,
         reference: Reference,
-    ) -> impl Future<Output = Result<ImageParts, ShelfError>> + Send + use<> {
+    ) -> impl Future<Output = Result<ReadableImage, ShelfError>> + Send + use<> {
         let (this, scope, proof) = (self.clone(), permit.project().scope, proven(permit, permission, &name));
         async move {
             proof?;
@@ -101,12 +94,12 @@ impl Registry {
             let here = this.mesh.has(&scope, &parts).await.map_err(InternalFault::from)?.into();
             // The name may have gone to another project while this waited for its turn.
             let is_same = this.store.meta().scope(&name.project()).await.map_err(InternalFault::from)? == Some(scope);
-            is_same.then_some(ImageParts { scope, digest, parts, here }).ok_or(ShelfError::UnknownArtifact)
+            is_same.then_some(ReadableImage { scope, digest, parts, here }).ok_or(ShelfError::UnknownArtifact)
         }
     }
 
     /// The sites that never get an image, because they are not for its project.
-    pub async fn sites_without_right(&self, _permit: &AdminPermit, image: &ImageParts) -> Vec<ImageHolder> {
+    pub async fn sites_without_right(&self, _permit: &AdminPermit, image: &ReadableImage) -> Vec<ImageHolder> {
         let roster = self.mesh.records().present();
         let is_excluded = |node: &NodeKey| roster.place(node).is_some() && !roster.may_hold(node, &image.scope);
         let reason = Some("this site was not invited for the project".to_owned());
@@ -123,7 +116,7 @@ impl Registry {
     ///
     /// # Errors
     /// [`ShelfError`].
-    pub async fn why_from_sites(&self, image: &ImageParts, turn: Option<WorkSlot>) -> Result<String, ShelfError> {
+    pub async fn why_from_sites(&self, image: &ReadableImage, turn: Option<WorkSlot>) -> Result<String, ShelfError> {
         let parts = &image.parts;
         let missing = image.here.iter().filter(|had| !**had).count();
         if missing == 0 {
@@ -151,9 +144,9 @@ impl Registry {
     ///
     /// # Errors
     /// [`ShelfError`].
-    pub async fn holders(&self, image: &ImageParts, turn: WorkSlot) -> Result<ImageHolders, ShelfError> {
+    pub async fn holders(&self, image: &ReadableImage, turn: WorkSlot) -> Result<ImageHolders, ShelfError> {
         let turn = Arc::new(turn);
-        let ImageParts { scope, digest, parts, here } = image.clone();
+        let ReadableImage { scope, digest, parts, here } = image.clone();
         let mut sites = vec![holder(self.mesh.name(), Some(Parts::of(&parts, &here, &digest)), None)];
         let roster = self.mesh.records().present();
         let peers = self.mesh.neighbours(|node| roster.may_hold(node, &scope)).await;
@@ -211,26 +204,6 @@ impl Registry {
             tokio::task::coop::consume_budget().await;
         }
         Ok(missing)
-    }
-
-    /// Everything an image is made of. Fetches nothing.
-    pub(super) async fn parts_of(&self, name: &RepositoryName, digest: Digest) -> Result<BTreeSet<Digest>, ShelfError> {
-        let (mut parts, mut next) = (BTreeSet::from([digest]), vec![digest]);
-        let mut looked = 0;
-        while let Some(manifest) = next.pop() {
-            looked += 1;
-            breathe().await;
-            if looked > MAX_MANIFESTS {
-                return Err(ShelfError::TooMany { what: "manifests", most: MAX_MANIFESTS });
-            }
-            let (blobs, children) = self.parts_named(name, &manifest).await?;
-            parts.extend(blobs);
-            next.extend(children.into_iter().filter(|child| parts.insert(*child)));
-            if parts.len() > MAX_PARTS {
-                return Err(ShelfError::TooMany { what: "parts", most: MAX_PARTS });
-            }
-        }
-        Ok(parts)
     }
 }
 

@@ -37,6 +37,8 @@ pub mod mirror;
 mod on_hold;
 pub mod overview;
 mod people;
+pub mod placement;
+mod platforms;
 mod projects;
 mod proxied;
 mod pulls;
@@ -175,6 +177,7 @@ pub struct Registry {
     mirror: Mirror,
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
+    unseen_sites: Arc<placement::UnseenSites>,
     pulls: Arc<PullLog>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
@@ -217,6 +220,7 @@ impl Registry {
             migration,
             twins,
             scanning: Arc::default(),
+            unseen_sites: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),
             adapters: Arc::default(),

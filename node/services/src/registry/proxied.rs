@@ -2,20 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use protocol::{Digest, Manifest, MediaType, ProjectName, Reference, RepositoryName, Tag};
+use protocol::{Digest, MediaType, ProjectName, Reference, RepositoryName, Tag};
 
 use super::blobs::{Blob, BlobError, ReadableBlob};
 use super::manifests::ManifestError;
 use super::mirror::{MirrorError, Piece, Plan, Prefetched, ProxiedRepository, Served};
-use super::{InternalFault, Listing, Page, Referrer, Registry, TagError};
+use super::{InternalFault, Listing, Page, Referrer, Registry, ShelfError, TagError};
 use crate::directory::{ProjectEntry, ProxySettings};
 use crate::fetch::FetchError;
 use crate::jobs::JobHandle;
 use crate::policy::{Permit, ProjectPermit, PullRight};
 use ground::workers::breathe;
-
-/// Most manifests of one image that are fetched ahead from other sites.
-const MAX_MANIFESTS: usize = 1000;
 
 /// A project that stands for a registry, to who names that registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -188,47 +185,45 @@ impl Registry {
         reference: Reference,
         job: &JobHandle,
     ) -> Result<Option<Prefetched>, BlobError> {
-        let (meta, mut fetched) = (self.store.meta(), Prefetched::default());
-        let (mut seen, mut waiting) = (BTreeSet::new(), vec![reference]);
-        while let Some(reference) = waiting.pop() {
-            breathe().await;
-            let absent = meta.absent_manifest(repository, &reference).await.map_err(InternalFault::from)?;
-            if let Some(digest) = absent
-                && !self.fetch.manifest(repository, &digest).await?
-            {
-                return Err(FetchError::Absent.into());
-            }
-            let Some(stored) = meta.manifest(repository, &reference).await.map_err(InternalFault::from)? else {
-                continue;
-            };
-            let kind = stored.media_type;
-            let parsed = self.fetch.parse_in_turn(repository, stored.bytes, move |it| Manifest::parse(it, Some(&kind)));
-            let Ok(manifest) = parsed.await? else { continue };
-            fetched.manifests += 1;
-            // Its signatures are here when the job ends.
-            let mut accessories = self.attached_digests(repository, &stored.digest).await?;
-            let referrers = meta.referring(repository, &stored.digest, Page { after: None, limit: MAX_MANIFESTS });
-            accessories.extend(referrers.await.map_err(InternalFault::from)?.items);
-            let accessories = accessories.into_iter().map(|digest| (repository.clone(), digest)).collect();
-            self.fetch.manifests_for_page(accessories).await?;
-            let blobs: BTreeSet<Digest> = manifest.required_blobs().map(|blob| blob.digest).collect();
-            for digest in &blobs {
-                job.progress(fetched.blobs + fetched.here, None, "blobs");
-                breathe().await;
-                let row = meta.blob(repository, digest).await.map_err(InternalFault::from)?;
-                if row.is_some_and(|row| row.quarantined.is_none()) {
-                    fetched.here += 1;
-                    continue;
+        let (meta, all) = (self.store.meta(), BTreeSet::new());
+        let listed = meta.artifact(repository, &reference).await.map_err(InternalFault::from)?;
+        let absent = meta.absent_manifest(repository, &reference).await.map_err(InternalFault::from)?;
+        let Some(digest) = listed.map(|view| view.digest).or(absent) else { return Ok(None) };
+        let (mut manifests, mut asked) = (vec![digest], BTreeSet::new());
+        let image = loop {
+            for digest in manifests {
+                if !self.fetch.manifest(repository, &digest).await? {
+                    return Err(FetchError::Absent.into());
                 }
-                let wanted = self.fetch.wanted(repository, digest).await?.ok_or(BlobError::Unknown)?;
+            }
+            let image = self.image_parts(repository, digest, &all).await.map_err(|error| {
+                if let ShelfError::Fault(fault) = error {
+                    return BlobError::from(fault);
+                }
+                FetchError::Unreachable(error.to_string()).into()
+            })?;
+            let missing = image.missing().filter(|part| part.is_manifest && !part.is_accessory);
+            manifests = missing.map(|part| part.digest).filter(|digest| asked.insert(*digest)).collect();
+            if manifests.is_empty() {
+                break image;
+            }
+        };
+        // Its signatures are here when the job ends.
+        let accessories = image.missing().filter(|part| part.is_manifest).map(|part| (repository.clone(), part.digest));
+        self.fetch.manifests_for_page(accessories.collect()).await?;
+        let mut fetched = Prefetched::default();
+        for part in image.parts.iter().filter(|part| !part.is_accessory) {
+            job.progress(fetched.blobs + fetched.here, None, "blobs");
+            breathe().await;
+            if part.is_manifest {
+                fetched.manifests += 1;
+            } else if self.blob_size(repository, &part.digest).await.map_err(InternalFault::from)?.is_some() {
+                fetched.here += 1;
+            } else {
+                let wanted = self.fetch.wanted(repository, &part.digest).await?.ok_or(BlobError::Unknown)?;
                 let follower = self.fetch.from_sites(wanted).await?;
                 fetched.bytes += follower.whole().await?.size;
                 fetched.blobs += 1;
-            }
-            for child in manifest.children() {
-                if seen.len() < MAX_MANIFESTS && seen.insert(child.digest) {
-                    waiting.push(Reference::Digest(child.digest));
-                }
             }
         }
         Ok((fetched.manifests > 0).then_some(fetched))

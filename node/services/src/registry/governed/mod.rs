@@ -6,6 +6,7 @@
 
 mod operations;
 mod spec;
+mod typed_size;
 mod typed_time;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use storage::secrets::SecretSlot;
 
 pub use operations::{GovernedError, GovernedPermit};
 pub use spec::{FieldInput, FieldSpec, ItemPreset, KindAccess, KindCommands, KindRoutes, KindSpec, OperationSpec};
+pub use typed_size::{read_rate, read_size, show_size};
 pub use typed_time::{read_date, read_period, show_date, show_period};
 
 macro_rules! kinds {
@@ -44,6 +46,7 @@ macro_rules! kinds {
 mod exception;
 mod gate;
 mod label;
+mod placement_policy;
 mod quota;
 mod role;
 mod scanner;
@@ -58,6 +61,7 @@ kinds! {
     trust_entry::TrustEntryKind,
     gate::GateKind,
     exception::ExceptionKind,
+    placement_policy::PolicyKind,
     scanner::ScannerKind,
 }
 
@@ -82,6 +86,8 @@ pub trait GovernedResource: Sized + 'static {
     const WRITES_UNCHANGED: bool = true;
     /// Whether a delete answers with the item.
     const ANSWERS_DELETE: bool = false;
+    /// Why only system administrators change the items of a project, if that is so.
+    const ADMINISTRATORS_ONLY: Option<&'static str> = None;
 
     /// What is stored. Other sites and the audit log see all of it.
     type Item: StoredItem;

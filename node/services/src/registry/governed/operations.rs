@@ -80,6 +80,16 @@ impl GovernedPermit {
         }
     }
 
+    /// Refuses a change in a project that the kind keeps for system administrators.
+    fn check_changes<K: GovernedResource>(&self, book: &DirectorySnapshot) -> Result<(), DirectoryError> {
+        match K::ADMINISTRATORS_ONLY {
+            Some(why) if self.project().is_some() && !self.is_administrator(book) => Err(DirectoryError::Refused(
+                format!("only a system administrator may change a {}, because {why}", K::SPEC.noun),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Checks the permit again before a write: rights may have changed since it was issued.
     pub(super) fn recheck(&self, book: &DirectorySnapshot) -> Result<(), DirectoryError> {
         match self {
@@ -218,6 +228,7 @@ impl Registry {
         let is_local = touches_secret && !self.directory.may_govern();
         let decide = |draft: &mut DirectoryDraft<'_>| -> Result<u32, DirectoryError> {
             permit.recheck(draft.book)?;
+            permit.check_changes::<K>(draft.book)?;
             let old = id.map(|id| existing::<K>(draft.book, scope, id)).transpose()?;
             let old = old.as_ref();
             let mut new = old.cloned().unwrap_or_default();
@@ -255,6 +266,24 @@ impl Registry {
         };
         K::after_change(self, id);
         Ok(id)
+    }
+
+    /// The item that [`Registry::save_item`] would save, after the same checks. A new one has the id 0.
+    pub(in crate::registry) fn try_item<K: GovernedResource>(
+        &self,
+        _permit: &AdminPermit,
+        scope: Option<ScopeId>,
+        id: Option<u32>,
+        change: &K::Change,
+    ) -> Result<K::Item, DirectoryError> {
+        self.directory.read(|book| {
+            let old = id.map(|id| existing::<K>(book, scope, id)).transpose()?;
+            let mut new = old.clone().unwrap_or_default();
+            K::apply(change, &mut new)?;
+            check_among_others::<K>(book, scope, old.as_ref(), &new)?;
+            let context = ItemContext { book, scope, is_administrator: true, registry: self, now: self.now() };
+            K::check(&context, old.as_ref(), &new).map(|()| new)
+        })
     }
 
     /// Adds the change of the secret to a draft. `seen` is the item for which the stored secret was opened.
@@ -304,6 +333,7 @@ impl Registry {
         }
         let decide = |draft: &mut DirectoryDraft<'_>| {
             permit.recheck(draft.book)?;
+            permit.check_changes::<K>(draft.book)?;
             let item = existing::<K>(draft.book, scope, id)?;
             if let Some(reason) = K::in_use(draft.book, &item) {
                 return Err(DirectoryError::InUse(reason));

@@ -213,6 +213,8 @@ pub enum FieldInput {
     Count,
     /// A number of bytes. The flag takes units.
     Bytes,
+    /// A number of bytes per second. The flag takes units, also of bits.
+    Rate,
     /// The address of a registry.
     RegistryUrl,
     /// A set of `RESOURCE:ACTION`.

@@ -224,7 +224,7 @@ fn hint_of(record: &Record, book: &DirectorySnapshot, trust: ScopeId) -> Option<
         RecordKind::TAG | RecordKind::UPSTREAM_TAG | RecordKind::HELD_TAG => {
             Hint::Repository(scope, body.key.as_tag()?.0)
         }
-        RecordKind::TRUST_ENTRY | RecordKind::GATE | RecordKind::GATE_EXCEPTION => {
+        RecordKind::TRUST_ENTRY | RecordKind::GATE | RecordKind::GATE_EXCEPTION | RecordKind::PLACEMENT => {
             access(Resource::Metadata, Verb::Read)
         }
         RecordKind::MANIFEST | RecordKind::VERDICT => Hint::Repository(scope, body.key.as_manifest()?.0),

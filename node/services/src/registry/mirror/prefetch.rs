@@ -3,52 +3,17 @@
 use std::collections::BTreeSet;
 
 use protocol::{Digest, Manifest, Reference};
-use serde::Deserialize;
 pub use wire::images::PrefetchReport as Prefetched;
 
 use super::blobs::{Piece, failed};
 use super::{Mirror, MirrorError, MirroredManifest, ProxiedRepository};
 use crate::jobs::JobHandle;
+use crate::registry::platforms::children_for;
 use storage::meta::StoredManifest;
 use storage::store::StoreError;
 
 /// Most manifests of one image: an index with its children and what refers to them.
 const MOST: usize = 1000;
-
-/// A child of an index, as far as it says for which machines it is.
-#[derive(Deserialize)]
-struct Child {
-    digest: Digest,
-    platform: Option<Platform>,
-}
-
-#[derive(Deserialize)]
-struct Platform {
-    #[serde(default)]
-    os: String,
-    #[serde(default)]
-    architecture: String,
-    variant: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Index {
-    #[serde(default)]
-    manifests: Vec<Child>,
-}
-
-/// The children of an index for these platforms; all without any. What is for no platform (what a builder attested) comes with
-/// all alone.
-fn wanted(index: &[u8], platforms: &[String]) -> Vec<Digest> {
-    let Ok(index) = serde_json::from_slice::<Index>(index) else { return Vec::new() };
-    let fits = |child: &Child| {
-        let Some(Platform { os, architecture, variant }) = &child.platform else { return false };
-        let plain = format!("{os}/{architecture}");
-        let full = variant.as_ref().map(|variant| format!("{plain}/{variant}"));
-        platforms.iter().any(|wanted| *wanted == plain || Some(wanted) == full.as_ref())
-    };
-    index.manifests.iter().filter(|child| platforms.is_empty() || fits(child)).map(|child| child.digest).collect()
-}
 
 impl Mirror {
     /// Fetches all of an image, whatever the project's freshness says.
@@ -81,7 +46,8 @@ impl Mirror {
             self.fetch_blobs(place, &manifest, &mut fetched, job).await?;
             let referrers = self.referrers(place, &digest).await.unwrap_or_default();
             let platforms = place.proxied.platforms.clone();
-            let children = self.0.parts.scope.run_blocking("choose platforms", move || wanted(&bytes, &platforms));
+            let children =
+                self.0.parts.scope.run_blocking("choose platforms", move || children_for(&bytes, &platforms));
             let more = children.await?.into_iter().chain(referrers.iter().map(|one| one.digest));
             for next in more {
                 if seen.len() < MOST && seen.insert(next) {
@@ -134,30 +100,5 @@ impl Mirror {
                 Ok(Prefetched { blobs: 1, bytes: blob.size, ..Prefetched::default() })
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_platforms_of_the_project_come() {
-        let child = |n: u8, platform: &str| format!(r#"{{"digest":"{}","platform":{platform}}}"#, Digest::sha256(&[n]));
-        let index = format!(
-            r#"{{"manifests":[{},{},{}]}}"#,
-            child(1, r#"{"os":"linux","architecture":"amd64"}"#),
-            child(2, r#"{"os":"linux","architecture":"arm","variant":"v7"}"#),
-            child(3, r#"{"os":"unknown","architecture":"unknown"}"#)
-        );
-        let of = |platforms: &[&str]| {
-            let platforms: Vec<String> = platforms.iter().map(|word| (*word).to_owned()).collect();
-            wanted(index.as_bytes(), &platforms)
-        };
-        let [amd, arm, none] = [1, 2, 3].map(|n| Digest::sha256(&[n]));
-        assert_eq!(of(&[]), [amd, arm, none]);
-        assert_eq!(of(&["linux/amd64"]), [amd]);
-        assert_eq!(of(&["linux/arm/v7", "linux/arm64"]), [arm]);
-        assert_eq!(of(&["linux/arm"]), [arm]);
     }
 }

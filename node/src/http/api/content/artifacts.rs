@@ -258,7 +258,7 @@ pub(in crate::http::api) async fn holders(ask: &Ask<'_>) -> Result<Response, Err
     let name = format!("{project}/{path}").parse().map_err(|_| error::not_found("project"))?;
     let (permit, reference) = (ask.permit_repository(READ_ARTIFACT, &name)?, reference(ask)?);
     let registry = ask.call.registry();
-    let image = registry.image_parts((&permit, READ_ARTIFACT), name, reference);
+    let image = registry.readable_image((&permit, READ_ARTIFACT), name, reference);
     let image = surveys::answer(ask.call, |_| async { Ok(image.await?) }).await?;
     let turn = crate::http::api::elsewhere::turn_to_ask_all(ask.call).await?;
     let mut holders = Box::pin(registry.holders(&image, turn)).await?;

@@ -59,7 +59,7 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
         None => {
             let (registry, names_sites) = (ask.call.registry(), ask.logged_in().is_ok());
             let pull = Permission::new(Resource::Repository, Verb::Pull);
-            let image = registry.image_parts((permit, pull), repository.clone(), Reference::Tag(tag.clone()));
+            let image = registry.readable_image((permit, pull), repository.clone(), Reference::Tag(tag.clone()));
             let image = surveys::answer(ask.call, |_| async { Ok(image.await?) }).await?;
             let turn =
                 if names_sites { Some(crate::http::api::elsewhere::turn_to_ask_all(ask.call).await?) } else { None };

@@ -1,0 +1,255 @@
+//! Replication policies of a project, or of the whole mesh. `registry::placement` computes what follows from them.
+
+mod checks;
+mod fields;
+
+use std::collections::BTreeSet;
+
+use protocol::record::RecordKind;
+use protocol::record::governed::{PlacementMode, PlacementPolicy, PlacementPolicy as Placement};
+use wire::placement::{PolicyInfo, PolicyReq, TypedAmount};
+
+use super::{
+    GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, assign,
+    check_repositories, from_word, invalid, read_period, read_rate, read_size, show_period, show_size, word_of,
+};
+use crate::directory::{DirectoryError, DirectorySnapshot, stored_by_id};
+use crate::policy::Resource;
+use crate::registry::Registry;
+
+/// Replication policies.
+#[derive(Debug)]
+pub struct PolicyKind;
+
+stored_by_id!(Placement, PLACEMENT);
+
+/// Sets a list. An empty text is left out, so that a command can empty the list.
+fn assign_set(set: &mut BTreeSet<String>, requested: Option<&Vec<String>>) {
+    if let Some(requested) = requested {
+        *set = requested.iter().map(|text| text.trim()).filter(|text| !text.is_empty()).map(str::to_owned).collect();
+    }
+}
+
+fn read_amount(
+    requested: Option<&TypedAmount>,
+    read: fn(&str) -> Option<u64>,
+    rule: &str,
+) -> Result<Option<u64>, DirectoryError> {
+    let amount = |amount: &TypedAmount| match amount {
+        TypedAmount::Number(number) => Ok(*number),
+        TypedAmount::Text(text) if text.trim().is_empty() => Ok(0),
+        TypedAmount::Text(text) => {
+            read(text).ok_or_else(|| invalid(format!("{rule}, or 0 for no limit, not {text:?}")))
+        }
+    };
+    requested.map(amount).transpose()
+}
+
+/// What a policy selects, where it places it, and how.
+fn summary(policy: &PlacementPolicy) -> [String; 3] {
+    let list = |set: &BTreeSet<String>| set.iter().map(String::as_str).collect::<Vec<_>>().join(",");
+    let listed = |word: &str, set: &BTreeSet<String>| (!set.is_empty()).then(|| format!("{word}{}", list(set)));
+    let period = |word: &str, seconds: u64| (seconds > 0).then(|| format!("{word} within {}", show_period(seconds)));
+    let text = |word: &str, text: &str| (!text.is_empty()).then(|| format!("{word}{text}"));
+    let join = |parts: &[Option<String>]| parts.iter().flatten().map(String::as_str).collect::<Vec<_>>().join("; ");
+    let what = join(&[
+        listed("projects ", &policy.projects),
+        listed("repositories ", &policy.repositories),
+        listed("tags ", &policy.tags),
+        listed("not tags ", &policy.except_tags),
+        text("versions ", &policy.versions),
+        policy.untagged.then(|| "also untagged".to_owned()),
+        listed("labels ", &policy.labels),
+        listed("types ", &policy.media_types),
+        listed("", &policy.platforms),
+        period("pushed", policy.pushed_within),
+        period("pulled", policy.pulled_within),
+        (policy.newest > 0).then(|| format!("newest {}", policy.newest)),
+    ]);
+    let place = join(&[
+        listed("", &policy.sites).or_else(|| (policy.min_copies == 0).then(|| "all sites".to_owned())),
+        (policy.min_copies > 0).then(|| format!("{} per region", policy.min_copies)),
+        listed("only in ", &policy.allowed_regions),
+    ]);
+    let how = join(&[
+        policy.unreadable.then(|| "unreadable for this version".to_owned()),
+        policy.disabled.then(|| "disabled".to_owned()),
+        Some(word_of(&policy.mode)),
+        text("", &policy.schedule),
+        listed("", &policy.windows),
+        text("", &policy.time_zone),
+        (policy.rate > 0).then(|| format!("{}/s", show_size(policy.rate))),
+        (policy.monthly_bytes > 0).then(|| format!("{} a month", show_size(policy.monthly_bytes))),
+        (policy.priority != 0).then(|| format!("priority {}", policy.priority)),
+        policy.prune.then(|| "prunes".to_owned()),
+    ]);
+    [if what.is_empty() { "all tagged images".to_owned() } else { what }, place, how]
+}
+
+impl PolicyKind {
+    /// A policy as the API shows it. `project` is the id of its project.
+    #[must_use]
+    pub fn info(policy: &PlacementPolicy, project: Option<u32>) -> PolicyInfo {
+        let [selects, places, moves] = summary(policy);
+        let policy = policy.clone();
+        PolicyInfo {
+            id: policy.id,
+            name: policy.name,
+            description: policy.description,
+            selects,
+            places,
+            moves,
+            disabled: policy.disabled,
+            projects: policy.projects,
+            repositories: policy.repositories,
+            tags: policy.tags,
+            except_tags: policy.except_tags,
+            versions: policy.versions,
+            untagged: policy.untagged,
+            labels: policy.labels,
+            media_types: policy.media_types,
+            platforms: policy.platforms,
+            pushed_within: show_period(policy.pushed_within),
+            pulled_within: show_period(policy.pulled_within),
+            newest: policy.newest,
+            sites: policy.sites,
+            min_copies: policy.min_copies,
+            allowed_regions: policy.allowed_regions,
+            mode: word_of(&policy.mode),
+            schedule: policy.schedule,
+            windows: policy.windows,
+            time_zone: policy.time_zone,
+            priority: policy.priority,
+            rate: policy.rate,
+            monthly_bytes: policy.monthly_bytes,
+            prune: policy.prune,
+            scope: if project.is_some() { "p" } else { "g" }.to_owned(),
+            project_id: project.unwrap_or(0),
+            creation_time: wire::time(policy.created),
+            update_time: wire::time(policy.updated),
+        }
+    }
+}
+
+impl GovernedResource for PolicyKind {
+    const SPEC: &'static KindSpec = &KindSpec {
+        record: RecordKind::PLACEMENT,
+        noun: "policy",
+        access: KindAccess::SystemOrProject(Resource::Metadata),
+        limit: 256,
+        routes: KindRoutes {
+            path: "/mesh/policies/{policy_id}",
+            tag: "placement",
+            filters: &["name"],
+            list: ("listPolicies", "List replication policies."),
+            create: Some(("createPolicy", "Create a replication policy: which images belong at which sites.")),
+            get: ("getPolicy", "Show a replication policy."),
+            update: ("updatePolicy", "Change a replication policy."),
+            delete: Some(("deletePolicy", "Delete a replication policy. Sites keep the images that it brought.")),
+        },
+        commands: Some(KindCommands {
+            word: "policy",
+            section: "policies",
+            about: "Manage replication policies",
+            columns: &[("NAME", "/name"), ("WHAT", "/selects"), ("WHERE", "/places"), ("HOW", "/moves")],
+            fields: fields::FIELDS,
+            sends_whole: false,
+            presets: None,
+            ping: None,
+        }),
+        example: r#"{"name": "example-policy", "description": "For releases", "disabled": true, "tags": ["v*"], "newest": 3}"#,
+    };
+    const SECRET: Option<SecretRules<Self>> = None;
+    const WRITES_UNCHANGED: bool = false;
+    const ADMINISTRATORS_ONLY: Option<&'static str> = Some("it spends the disks and lines of other sites");
+
+    type Item = PlacementPolicy;
+    type Create = PolicyReq;
+    type Update = PolicyReq;
+    type Change = PolicyReq;
+    type Answer = PolicyInfo;
+
+    fn apply(change: &PolicyReq, policy: &mut PlacementPolicy) -> Result<(), DirectoryError> {
+        if policy.unreadable {
+            return Err(invalid("a newer version of Portolan wrote this policy: change it at a site that runs it"));
+        }
+        assign(&mut policy.name, &change.name);
+        assign(&mut policy.description, &change.description);
+        assign(&mut policy.disabled, &change.disabled);
+        assign(&mut policy.untagged, &change.untagged);
+        assign(&mut policy.prune, &change.prune);
+        assign(&mut policy.newest, &change.newest);
+        assign(&mut policy.min_copies, &change.min_copies);
+        assign(&mut policy.priority, &change.priority);
+        assign(&mut policy.versions, &change.versions);
+        assign(&mut policy.schedule, &change.schedule);
+        assign(&mut policy.time_zone, &change.time_zone);
+        for (set, requested) in [
+            (&mut policy.projects, &change.projects),
+            (&mut policy.repositories, &change.repositories),
+            (&mut policy.tags, &change.tags),
+            (&mut policy.except_tags, &change.except_tags),
+            (&mut policy.labels, &change.labels),
+            (&mut policy.media_types, &change.media_types),
+            (&mut policy.platforms, &change.platforms),
+            (&mut policy.sites, &change.sites),
+            (&mut policy.allowed_regions, &change.allowed_regions),
+            (&mut policy.windows, &change.windows),
+        ] {
+            assign_set(set, requested.as_ref());
+        }
+        for (field, seconds, text) in [
+            ("pushed_within", &mut policy.pushed_within, &change.pushed_within),
+            ("pulled_within", &mut policy.pulled_within, &change.pulled_within),
+        ] {
+            assign(seconds, &text.as_deref().map(|text| read_period(field, text)).transpose()?);
+        }
+        let rate = read_amount(change.rate.as_ref(), read_rate, "rate must be like 5MB/s or 20Mbit/s")?;
+        let budget = read_amount(change.monthly_bytes.as_ref(), read_size, "monthly_bytes must be like 50GB or 2TiB")?;
+        assign(&mut policy.rate, &rate);
+        assign(&mut policy.monthly_bytes, &budget);
+        match (&change.mode, &change.schedule) {
+            (Some(mode), _) => policy.mode = from_word("mode", mode, "eager, on-pull or scheduled")?,
+            (None, Some(schedule)) if !schedule.is_empty() && policy.mode == PlacementMode::Eager => {
+                policy.mode = PlacementMode::Scheduled;
+            }
+            (None, _) => {}
+        }
+        if policy.mode != PlacementMode::Scheduled && change.schedule.is_none() {
+            policy.schedule.clear();
+        }
+        checks::check_policy(policy)
+    }
+
+    fn check(
+        context: &ItemContext<'_>,
+        old: Option<&PlacementPolicy>,
+        new: &PlacementPolicy,
+    ) -> Result<(), DirectoryError> {
+        new.repositories.iter().try_for_each(|pattern| check_repositories(context, pattern))?;
+        checks::check_place(context, old, new)
+    }
+
+    fn in_use(_: &DirectorySnapshot, _: &PlacementPolicy) -> Option<String> {
+        None
+    }
+
+    async fn show(_: &Registry, policy: &PlacementPolicy, project: Option<u32>) -> Result<PolicyInfo, DirectoryError> {
+        Ok(Self::info(policy, project))
+    }
+
+    fn property<'a>(policy: &'a PlacementPolicy, key: &str) -> Option<ItemProperty<'a>> {
+        Some(match key {
+            "id" => ItemProperty::Number(policy.id.into()),
+            "name" => ItemProperty::Text(&policy.name),
+            "priority" => ItemProperty::Number(policy.priority.into()),
+            "disabled" => ItemProperty::Flag(policy.disabled),
+            "creation_time" => ItemProperty::Time(policy.created),
+            _ => return None,
+        })
+    }
+
+    fn requested_scope(change: &PolicyReq) -> (Option<&str>, Option<i64>) {
+        (change.scope.as_deref(), change.project_id)
+    }
+}

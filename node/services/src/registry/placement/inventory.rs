@@ -1,0 +1,183 @@
+//! The repositories that policies cover and their images, as the inputs of [`protocol::placement`]. No state.
+//!
+//! All of it comes from records, so sites that have the same records have the same inventory, whatever they store.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use protocol::placement::{ImageMismatch, PlacedImage, PlacementRule};
+use protocol::record::ScopeId;
+use protocol::view::Topic;
+use protocol::{Digest, Reference, RepositoryName, Tag};
+
+use super::PlacementView;
+use crate::directory::{PlacementRules, ProjectEntry};
+use crate::registry::attached::subject_of;
+use crate::registry::{InternalFault, Registry, ShelfError};
+use ground::workers::breathe;
+use storage::Store;
+use storage::meta::{ArtifactOrder, ArtifactView, ListingRange, MetaError, Page, TagView};
+
+/// Most images, and most tags, of one repository.
+const MAX_IMAGES: usize = 500_000;
+
+/// A repository with more images and tags is read on the blocking pool.
+const SMALL: u64 = 256;
+
+/// Repositories that are looked at for one page.
+const PAGE: usize = 256;
+
+/// One page of the walk over the repositories that some rule is about.
+#[derive(Clone, Debug, Default)]
+pub struct CoveredRepositories {
+    /// The repositories with their projects, by name. It may be empty before the walk has ended.
+    pub items: Vec<(Arc<ProjectEntry>, RepositoryName)>,
+    /// Where the next page starts; `None` after the last.
+    pub next: Option<RepositoryName>,
+}
+
+/// The images of one repository, newest first by the time at which this site listed them.
+#[derive(Clone, Debug, Default)]
+pub struct RepositoryInventory {
+    /// The images as rules judge them.
+    pub images: Vec<PlacedImage>,
+    /// For each image, its size with all platforms and its last pull at this site.
+    pub views: Vec<ArtifactView>,
+}
+
+/// The manifest to which a tag attaches something: by cosign's convention, or as the referrers' fallback tag.
+fn attached_to(tag: &Tag) -> Option<Digest> {
+    subject_of(tag).or_else(|| format!("sha256:{}", tag.as_str().strip_prefix("sha256-")?).parse().ok())
+}
+
+impl Registry {
+    /// The next repositories that a rule of the view is about, disabled rules included.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn covered_repositories(
+        &self,
+        view: &PlacementView,
+        after: Option<&RepositoryName>,
+    ) -> Result<CoveredRepositories, InternalFault> {
+        if view.is_empty() {
+            return Ok(CoveredRepositories::default());
+        }
+        breathe().await;
+        let page = self.store.meta().repositories(Page { after: after.map(ToString::to_string), limit: PAGE }).await?;
+        let next = page.items.last().filter(|_| page.more).cloned();
+        let covered = |name: RepositoryName| {
+            let project = self.directory.read(|book| book.project(&name.project()).cloned())?;
+            let is_covered = view.rules().of_project(&project).iter().any(|rule| rule.covers_repository(name.path()));
+            is_covered.then_some((project, name))
+        };
+        Ok(CoveredRepositories { items: page.items.into_iter().filter_map(covered).collect(), next })
+    }
+
+    /// The images of a repository, for the saved policies.
+    ///
+    /// # Errors
+    /// As [`Registry::inventory`].
+    pub async fn placed_images(&self, name: &RepositoryName) -> Result<Vec<PlacedImage>, ShelfError> {
+        Ok(self.inventory(&self.placement_rules(), name).await?.images)
+    }
+
+    /// The images of a repository, also those that only other sites store; none if it does not exist. Records lack the
+    /// artifact type, so a manifest is fetched if a rule's verdict depends on it. One that can't be fetched now has
+    /// only its media type.
+    ///
+    /// # Errors
+    /// [`ShelfError::TooMany`], and faults of the store.
+    pub async fn inventory(
+        &self,
+        rules: &PlacementRules,
+        name: &RepositoryName,
+    ) -> Result<RepositoryInventory, ShelfError> {
+        let Some(project) = self.directory.read(|book| book.project(&name.project()).cloned()) else {
+            return Ok(RepositoryInventory::default());
+        };
+        let found = self.read_inventory(project.scope, name).await?;
+        let asks_for_type = |rule: &&PlacementRule| {
+            rule.is_active() && !rule.policy().media_types.is_empty() && rule.covers_repository(name.path())
+        };
+        let mut untyped = BTreeSet::new();
+        for rule in rules.of_project(&project).into_iter().filter(asks_for_type) {
+            for (view, mismatch) in found.views.iter().zip(rule.mismatches(&found.images, self.now())) {
+                if mismatch == Some(ImageMismatch::MediaType) && view.artifact_type.is_none() {
+                    untyped.insert(view.digest);
+                }
+            }
+        }
+        if untyped.is_empty() {
+            return Ok(found);
+        }
+        self.fetch_for_page(name, &Vec::from_iter(untyped)).await?;
+        self.read_inventory(project.scope, name).await
+    }
+
+    async fn read_inventory(&self, scope: ScopeId, name: &RepositoryName) -> Result<RepositoryInventory, ShelfError> {
+        let repository = self.store.meta().repository(name).await.map_err(InternalFault::from)?;
+        let Some(repository) = repository else { return Ok(RepositoryInventory::default()) };
+        if repository.artifacts.max(repository.tags) > MAX_IMAGES as u64 {
+            return Err(ShelfError::TooMany { what: "images or tags in one repository", most: MAX_IMAGES });
+        }
+        let (store, own) = (Arc::clone(&self.store), name.clone());
+        let read = move || async move { read_images(&store, scope, &own).await };
+        let found = if repository.artifacts + repository.tags <= SMALL {
+            read().await
+        } else {
+            self.scope.drive("list the images of a repository", read).await.map_err(InternalFault::from)?
+        };
+        let mut found = found.map_err(InternalFault::from)?;
+        self.directory.read(|book| {
+            let labelled: BTreeSet<_> = book.labelled().manifests(&scope, name).collect();
+            for image in found.images.iter_mut().filter(|image| labelled.contains(&image.digest)) {
+                image.labels = book.labels_on(name, &image.digest).map(|label| label.is.name.clone()).collect();
+            }
+        });
+        Ok(found)
+    }
+}
+
+/// The images of a repository without their labels. Each list is one read, so a push can't make a page skip an image.
+async fn read_images(store: &Store, scope: ScopeId, name: &RepositoryName) -> Result<RepositoryInventory, MetaError> {
+    let (meta, all) = (store.meta(), ListingRange { offset: 0, limit: 2 * MAX_IMAGES });
+    let views = meta.artifacts(name, ArtifactOrder::Newest, all).await?.map(|page| page.items).unwrap_or_default();
+    let mut tags_of = BTreeMap::<Digest, Vec<TagView>>::new();
+    for tag in meta.shown_tags(name, all).await?.into_iter().flat_map(|page| page.items) {
+        tags_of.entry(tag.digest).or_default().push(tag);
+    }
+    let mut found = RepositoryInventory::default();
+    for view in views {
+        let (mut tags, mut is_attached) = (Vec::new(), false);
+        for tag in tags_of.remove(&view.digest).unwrap_or_default() {
+            // A signature whose image is in another repository counts as an image of its own.
+            match attached_to(&tag.name).filter(|subject| *subject != view.digest) {
+                Some(subject) if meta.artifact(name, &Reference::Digest(subject)).await?.is_some() => {
+                    is_attached = true;
+                }
+                _ => tags.push(tag),
+            }
+        }
+        if is_attached && tags.is_empty() {
+            continue;
+        }
+        // The time in the image's row is that of the first record that reached this site, and differs between sites.
+        let pushed = match tags.iter().map(|tag| tag.pushed).max() {
+            Some(tagged) => tagged,
+            None => {
+                let heads = meta.heads(&Topic::manifest(scope, name, &view.digest)).await?;
+                heads.first().map_or(view.pushed, |head| head.record.time().moment())
+            }
+        };
+        found.images.push(PlacedImage {
+            digest: view.digest,
+            tags: tags.iter().map(|tag| tag.name.to_string()).collect(),
+            labels: Vec::new(),
+            types: [&view.media_type].into_iter().chain(&view.artifact_type).map(ToString::to_string).collect(),
+            pushed,
+        });
+        found.views.push(view);
+    }
+    Ok(found)
+}

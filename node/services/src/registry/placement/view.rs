@@ -1,0 +1,133 @@
+//! The rules and the roster of one moment. State: since when this node has had no news of a site.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::placement::{PlacedSite, ProjectPlacement};
+use protocol::record::RecordId;
+use protocol::roster::Roster as _;
+
+use crate::directory::{PlacementRules, ProjectEntry};
+use crate::mesh::roster::SiteRoster;
+use crate::registry::Registry;
+use crate::registry::configuration::REPLICATION_GRACE;
+
+/// The name of a node that is in no mesh.
+const LONE_SITE: &str = "local";
+
+/// The sites of which nothing was heard since this node started, each with the time at which it first missed them.
+#[derive(Debug, Default)]
+pub(in crate::registry) struct UnseenSites(Mutex<BTreeMap<NodeKey, Duration>>);
+
+/// The replication policies and the sites, as this node knows them at one moment.
+#[derive(Clone, Debug)]
+pub struct PlacementView {
+    rules: PlacementRules,
+    sites: Vec<PlacedSite>,
+    me: NodeKey,
+    /// `None` on a node that is in no mesh.
+    roster: Option<Arc<SiteRoster>>,
+}
+
+impl PlacementView {
+    /// Whether there is no policy.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// The key of this node.
+    #[must_use]
+    pub const fn me(&self) -> &NodeKey {
+        &self.me
+    }
+
+    /// The rules.
+    #[must_use]
+    pub const fn rules(&self) -> &PlacementRules {
+        &self.rules
+    }
+
+    /// The sites of the mesh, by name. This one is missing if its grant has ended.
+    #[must_use]
+    pub fn sites(&self) -> &[PlacedSite] {
+        &self.sites
+    }
+
+    /// One of them.
+    #[must_use]
+    pub fn site(&self, key: &NodeKey) -> Option<&PlacedSite> {
+        self.sites.iter().find(|site| site.key == *key)
+    }
+
+    /// The sites whose grant allows holding a project.
+    pub fn sites_for<'a>(&'a self, project: &'a ProjectEntry) -> impl Iterator<Item = &'a PlacedSite> {
+        let may_hold =
+            |site: &&PlacedSite| self.roster.as_ref().is_none_or(|roster| roster.may_hold(&site.key, &project.scope));
+        self.sites.iter().filter(may_hold)
+    }
+
+    /// The placement of a project. It costs a pass over all sites for each rule, so keep it for all repositories.
+    #[must_use]
+    pub fn for_project<'a>(&'a self, project: &'a ProjectEntry) -> ProjectPlacement<'a> {
+        ProjectPlacement::new(project.name.as_str(), self.rules.of_project(project), self.sites_for(project))
+    }
+}
+
+impl Registry {
+    /// The saved policies. Cheap: ask this before [`Registry::placement_view`] where there may be none.
+    #[must_use]
+    pub fn placement_rules(&self) -> PlacementRules {
+        self.directory.read(|book| book.placement_rules().clone())
+    }
+
+    /// The saved policies and the sites.
+    pub async fn placement_view(&self) -> PlacementView {
+        self.placement_view_of(self.placement_rules()).await
+    }
+
+    /// The same with other rules, for a dry run.
+    pub(super) async fn placement_view_of(&self, rules: PlacementRules) -> PlacementView {
+        let roster = self.mesh.records().present();
+        let me = roster.me();
+        if self.store.meta().membership().grant == RecordId::NONE {
+            let site = PlacedSite { key: me, name: LONE_SITE.to_owned(), labels: BTreeMap::new(), absent: false };
+            return PlacementView { rules, sites: vec![site], me, roster: None };
+        }
+        let counts_copies = rules.all().any(|(_, rule)| rule.policy().min_copies > 0);
+        let absent = if counts_copies { self.absent_sites(&me).await } else { BTreeSet::new() };
+        let site = |key: &NodeKey| {
+            let grant = roster.grant_of(key)?;
+            let (name, labels) = (grant.site.clone(), grant.labels.clone());
+            Some(PlacedSite { key: *key, name, labels, absent: absent.contains(key) })
+        };
+        let mut sites: Vec<_> = roster.keys().iter().filter_map(site).collect();
+        sites.sort_by(|one, other| one.name.cmp(&other.name));
+        PlacementView { rules, sites, me, roster: Some(roster) }
+    }
+
+    /// The sites that have been away for longer than the setting `replication_grace_seconds`.
+    async fn absent_sites(&self, me: &NodeKey) -> BTreeSet<NodeKey> {
+        let Some(member) = self.mesh.member() else { return BTreeSet::new() };
+        let Some(picture) = member.picture().await else { return BTreeSet::new() };
+        let seconds = self.directory.read(|book| book.configured_number("replication_grace_seconds"));
+        let grace = Duration::from_secs(seconds.unwrap_or(REPLICATION_GRACE).unsigned_abs());
+        let now = self.clock.monotonic();
+        let mut unseen = self.unseen_sites.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (before, mut absent) = (std::mem::take(&mut *unseen), BTreeSet::new());
+        for site in picture.sites.iter().filter(|site| site.key != *me && site.link.is_none() && !site.fresh) {
+            let away = match site.seen.and_then(|seen| seen.latest()) {
+                Some((ago, _)) => ago,
+                None => {
+                    let since = before.get(&site.key).copied().unwrap_or(now);
+                    unseen.insert(site.key, since);
+                    now.saturating_sub(since)
+                }
+            };
+            absent.extend((away >= grace).then_some(site.key));
+        }
+        absent
+    }
+}
