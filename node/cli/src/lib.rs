@@ -29,6 +29,7 @@ mod mesh;
 mod mirror;
 mod nearby;
 pub mod plain;
+mod policy;
 mod prefetch;
 mod project;
 mod quota;

@@ -46,10 +46,21 @@ pub(super) enum Why {
         /// PROJECT/REPOSITORY:TAG.
         image: String,
     },
+    /// Show at which sites an image belongs, by which policy and rank, why not at the others, and which sites hold it.
+    Held {
+        /// PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST.
+        image: String,
+        /// Only this site.
+        #[arg(long, value_name = "SITE")]
+        at: Option<String>,
+    },
 }
 
 impl Why {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        if let Self::Held { image, at } = self {
+            return crate::policy::why_held(session, image, at.as_deref());
+        }
         if let Self::Pull { image } = self {
             let why = session.connection()?.read::<PullExplanation>(&prefetch::path(image, "why-pull")?)?;
             session.terminal.answer(&at_pull(&why), &why)?;
@@ -63,7 +74,7 @@ impl Why {
     fn path(&self) -> String {
         let (name, principal, action) = match self {
             Self::Denied { image, principal, action } => (image, principal.as_ref(), *action),
-            Self::Pull { image } => (image, None, Act::Pull),
+            Self::Pull { image } | Self::Held { image, .. } => (image, None, Act::Pull),
         };
         let action = match action {
             Act::Pull => "pull",

@@ -81,7 +81,7 @@ pub struct PolicyReq {
 }
 
 /// A replication policy. Its fields are described in `PolicyReq`.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyInfo {
     pub id: u32,
     pub name: String,
@@ -214,7 +214,7 @@ pub struct PlacementMatrix {
     pub sites: Vec<MatrixSite>,
     /// How many sites the selector matches, of which `sites` are those from `site_offset` on.
     pub total_sites: u64,
-    /// The images that a policy selects, by repository and digest.
+    /// The images that a policy selects, by repository and then the last pushed first.
     pub images: Vec<MatrixImage>,
     /// The value of `after` for the next page; null after the last.
     pub next: Option<String>,
@@ -289,7 +289,7 @@ pub struct PlacementReason {
 }
 
 /// One version of a policy.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyVersion {
     /// Its number among the versions that had this name, from 1.
     pub version: u64,

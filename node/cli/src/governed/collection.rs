@@ -65,7 +65,12 @@ impl<'a> Collection<'a> {
         number(&self.find(name)?, "/id")
     }
 
-    pub(crate) fn create(&self, name: &str, mut body: Value) -> Result<(), Failure> {
+    pub(crate) fn create(&self, name: &str, body: Value) -> Result<(), Failure> {
+        self.node.send(&self.path, &self.new_item(name, body))
+    }
+
+    /// The request that creates an item here with these fields.
+    pub(crate) fn new_item(&self, name: &str, mut body: Value) -> Value {
         body["name"] = json!(name);
         if let Some((scope, project)) = self.scope {
             body["scope"] = json!(scope);
@@ -73,7 +78,7 @@ impl<'a> Collection<'a> {
                 body["project_id"] = json!(id);
             }
         }
-        self.node.send(&self.path, &body)
+        body
     }
 
     /// Changes the given fields and leaves the others.

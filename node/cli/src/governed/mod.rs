@@ -6,12 +6,14 @@ mod flags;
 mod tests;
 
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand};
+use protocol::record::RecordKind;
 use serde_json::{Value, json};
 
 use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::policy::PolicyCommand;
 use crate::security::dry_run;
 use flags::{NAME, PRESET, PROJECT, RENAME, text};
 use services::registry::governed::{FieldInput, GOVERNED_KINDS, ItemPreset, KindCommands, KindSpec};
@@ -97,6 +99,13 @@ impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
             return dry_run::run(session, node, self.project.as_deref(), &self.arguments);
         }
         let items = Collection::open(&node, self.spec, self.project.as_deref())?;
+        if self.spec.record == RecordKind::PLACEMENT {
+            let (project, arguments) = (self.project.as_deref(), &self.arguments);
+            let command = PolicyCommand { node: &node, policies: &items, project, arguments };
+            if let Some(exit) = command.run(session, &self.verb, || self.body())? {
+                return Ok(exit);
+            }
+        }
         let name = text(&self.arguments, NAME).or(text(&self.arguments, PRESET)).unwrap_or_default();
         match self.verb.as_str() {
             "list" => session.show_list(self.commands.columns, &items.list()?),

@@ -1,6 +1,6 @@
 //! The replication policies, parsed once when their records arrive. Copies of the book share them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol::RepositoryName;
@@ -16,43 +16,61 @@ use super::{DirectorySnapshot, ProjectEntry};
 /// The rules of a deleted project stay with its scope: they apply again if it is undeleted, and never to a new project
 /// of the same name.
 #[derive(Clone, Debug, Default)]
-pub struct PlacementRules(Arc<BTreeMap<(Option<ScopeId>, u32), Arc<PlacementRule>>>);
+pub struct PlacementRules {
+    rules: Arc<BTreeMap<PolicyKey, Arc<PlacementRule>>>,
+    /// The policies that were deleted, for their history.
+    deleted: Arc<BTreeSet<PolicyKey>>,
+}
+
+/// The scope and the id of a policy.
+type PolicyKey = (Option<ScopeId>, u32);
 
 impl PlacementRules {
     /// Takes in the value that is in force under a key. A value that claims another id than its key is ignored.
     pub(super) fn take(&mut self, scope: Option<ScopeId>, key: &str, value: Option<&Value>) {
         let Some(id) = key.parse::<u32>().ok().filter(|id| id.to_string() == key) else { return };
         match value {
-            Some(Value::Placement(policy)) if policy.id == id => self.set(scope, policy),
-            _ => drop(Arc::make_mut(&mut self.0).remove(&(scope, id))),
+            Some(Value::Placement(policy)) if policy.id == id => {
+                self.set(scope, policy);
+                Arc::make_mut(&mut self.deleted).remove(&(scope, id));
+            }
+            _ => {
+                Arc::make_mut(&mut self.rules).remove(&(scope, id));
+                Arc::make_mut(&mut self.deleted).insert((scope, id));
+            }
         }
     }
 
     /// Adds a policy to this copy, or replaces the one with its id.
     pub fn set(&mut self, scope: Option<ScopeId>, policy: &PlacementPolicy) {
-        Arc::make_mut(&mut self.0).insert((scope, policy.id), Arc::new(PlacementRule::of_record(policy)));
+        Arc::make_mut(&mut self.rules).insert((scope, policy.id), Arc::new(PlacementRule::of_record(policy)));
     }
 
     /// Whether there is no policy.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.rules.is_empty()
     }
 
     /// Whether no policy has changed between this copy and another.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        Arc::ptr_eq(&self.rules, &other.rules)
     }
 
     /// All rules with their scopes, also those of deleted projects.
     pub fn all(&self) -> impl Iterator<Item = (Option<ScopeId>, &PlacementRule)> {
-        self.0.iter().map(|((scope, _), rule)| (*scope, &**rule))
+        self.rules.iter().map(|((scope, _), rule)| (*scope, &**rule))
     }
 
     /// The rules that are stored in one scope, by id.
     pub fn in_scope(&self, scope: Option<ScopeId>) -> impl Iterator<Item = &PlacementRule> {
-        self.0.range((scope, 0)..=(scope, u32::MAX)).map(|(_, rule)| &**rule)
+        self.rules.range((scope, 0)..=(scope, u32::MAX)).map(|(_, rule)| &**rule)
+    }
+
+    /// The ids of the deleted policies of one scope.
+    pub fn deleted_in(&self, scope: Option<ScopeId>) -> impl Iterator<Item = u32> {
+        self.deleted.range((scope, 0)..=(scope, u32::MAX)).map(|(_, id)| *id)
     }
 
     /// The rules that apply to a project: those of the mesh that cover it, then its own. A proxy cache has none.

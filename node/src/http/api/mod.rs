@@ -25,6 +25,7 @@ pub(crate) mod openapi;
 pub(crate) mod paged;
 pub(crate) mod paths;
 mod people;
+mod placement;
 mod projects;
 pub(crate) mod q;
 mod registries;

@@ -66,6 +66,7 @@ pub(crate) fn all() -> &'static [Route] {
             overview::ROUTES,
             inspect::ROUTES,
             super::security::ROUTES,
+            super::placement::ROUTES,
             &governed::routes(),
         ]
         .concat()

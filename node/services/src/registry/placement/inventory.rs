@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use protocol::identity::NodeKey;
 use protocol::placement::{ImageMismatch, PlacedImage, PlacementRule};
 use protocol::record::ScopeId;
 use protocol::view::Topic;
@@ -46,7 +47,7 @@ pub struct RepositoryInventory {
 }
 
 /// The manifest to which a tag attaches something: by cosign's convention, or as the referrers' fallback tag.
-fn attached_to(tag: &Tag) -> Option<Digest> {
+pub(super) fn attached_to(tag: &Tag) -> Option<Digest> {
     subject_of(tag).or_else(|| format!("sha256:{}", tag.as_str().strip_prefix("sha256-")?).parse().ok())
 }
 
@@ -113,6 +114,16 @@ impl Registry {
         }
         self.fetch_for_page(name, &Vec::from_iter(untyped)).await?;
         self.read_inventory(project.scope, name).await
+    }
+
+    /// The sites at which clients pushed a manifest.
+    pub(super) async fn pushed_by(
+        &self,
+        (scope, name): (ScopeId, &RepositoryName),
+        digest: &Digest,
+    ) -> Result<BTreeSet<NodeKey>, InternalFault> {
+        let heads = self.store.meta().heads(&Topic::manifest(scope, name, digest)).await?;
+        Ok(heads.iter().filter(|head| head.value.is_some()).map(|head| head.record.author()).collect())
     }
 
     async fn read_inventory(&self, scope: ScopeId, name: &RepositoryName) -> Result<RepositoryInventory, ShelfError> {

@@ -1,11 +1,21 @@
 //! Replication policies at this node: the inputs of [`protocol::placement`], and the answers that explain its result.
 //! The policies themselves are a governed kind.
 
+mod history;
 mod inventory;
+mod ledger;
+mod matrix;
 mod parts;
+mod plan;
 mod view;
+mod warnings;
+mod why;
 
 pub use inventory::{CoveredRepositories, RepositoryInventory};
+pub use matrix::MatrixQuery;
 pub use parts::{ImagePart, ImageParts};
 pub use view::PlacementView;
 pub(super) use view::UnseenSites;
+
+/// Most tags of an image that an answer names.
+const SHOWN_TAGS: usize = 10;

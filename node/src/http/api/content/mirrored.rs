@@ -13,18 +13,25 @@ use crate::registry::ManifestError;
 
 /// The image a query names, in the project of the path.
 fn image(ask: &Ask<'_>, permit: &ProjectPermit) -> Result<(RepositoryName, Reference), Error> {
+    let (repository, reference) = image_in_query(ask)?;
+    if repository.project() != *permit.name() {
+        return Err(wrong("it is in another project"));
+    }
+    Ok((repository, reference))
+}
+
+fn wrong(what: &str) -> Error {
+    error::bad_request(format!("image must be PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST: {what}"))
+}
+
+/// The image that the parameter `image` names, in any project.
+pub(in crate::http::api) fn image_in_query(ask: &Ask<'_>) -> Result<(RepositoryName, Reference), Error> {
     let query = ask.call.query()?;
     let text = query.one("image")?.unwrap_or_default();
     let named = text.split_once('@').or_else(|| text.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')));
     let (name, reference) = named.unwrap_or((text, "latest"));
-    let wrong = |what: &str| {
-        error::bad_request(format!("image must be PROJECT/REPOSITORY:TAG or PROJECT/REPOSITORY@DIGEST: {what}"))
-    };
     let repository: RepositoryName = name.parse().map_err(|_| wrong("the name is invalid"))?;
     let reference = reference.parse().map_err(|_| wrong("the tag or digest is invalid"))?;
-    if repository.project() != *permit.name() {
-        return Err(wrong("it is in another project"));
-    }
     Ok((repository, reference))
 }
 

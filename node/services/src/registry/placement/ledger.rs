@@ -1,0 +1,179 @@
+//! The parts of many images, each part once, and which sites hold them. It lives for one answer.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName};
+use tokio::sync::mpsc;
+use wire::placement::HeldState;
+
+use super::ImagePart;
+use crate::registry::holders::{ANSWER, has_parts};
+use crate::registry::{InternalFault, Registry, ShelfError};
+use ground::workers::aside::wait_aside;
+
+/// Most other sites that are asked for one answer, and most digests in all questions together.
+const MAX_SITES_ASKED: usize = 256;
+const MAX_DIGESTS_ASKED: usize = 1_000_000;
+
+/// The number of a part in a ledger.
+pub(super) type PartId = u32;
+
+/// The parts that a site holds, among those that it was asked about.
+pub(super) type HeldParts = BTreeSet<PartId>;
+
+/// See the module. A part that two projects share has two numbers, because sites answer for one project at a time.
+#[derive(Debug, Default)]
+pub(super) struct PartLedger {
+    parts: Vec<(ScopeId, ImagePart)>,
+    ids: HashMap<(ScopeId, Digest), PartId>,
+    /// The images of which all platforms were counted, because their index is not here.
+    pub(super) estimated: BTreeSet<Digest>,
+}
+
+impl PartLedger {
+    /// Adds an image, and returns its parts.
+    pub(super) async fn add(
+        &mut self,
+        registry: &Registry,
+        (scope, name): (ScopeId, &RepositoryName),
+        digest: Digest,
+        platforms: &BTreeSet<String>,
+    ) -> Result<Vec<PartId>, ShelfError> {
+        let mut image = registry.image_parts(name, digest, platforms).await?;
+        if !platforms.is_empty() && !image.is_known() {
+            let all = registry.image_parts(name, digest, &BTreeSet::new()).await?;
+            let is_unread = image.parts.first().is_some_and(|manifest| !manifest.is_here);
+            if is_unread && all.parts.len() > image.parts.len() {
+                self.estimated.insert(digest);
+                image = all;
+            }
+        }
+        let number = |part: ImagePart| {
+            *self.ids.entry((scope, part.digest)).or_insert_with(|| {
+                self.parts.push((scope, part));
+                PartId::try_from(self.parts.len() - 1).unwrap_or(PartId::MAX)
+            })
+        };
+        Ok(image.parts.into_iter().map(number).collect())
+    }
+
+    /// How many parts it has.
+    pub(super) fn len(&self) -> usize {
+        self.parts.len()
+    }
+
+    fn part(&self, id: PartId) -> Option<&ImagePart> {
+        self.parts.get(id as usize).map(|(_, part)| part)
+    }
+
+    /// Whether a part is a layer or a configuration.
+    pub(super) fn is_blob(&self, id: PartId) -> bool {
+        self.part(id).is_some_and(|part| !part.is_manifest)
+    }
+
+    /// The bytes of these parts.
+    pub(super) fn bytes(&self, ids: impl IntoIterator<Item = PartId>) -> u64 {
+        ids.into_iter().filter_map(|id| self.part(id)).fold(0, |sum, part| sum.saturating_add(part.size))
+    }
+
+    /// The parts of several images, each once.
+    pub(super) fn union<'a>(&self, images: impl IntoIterator<Item = &'a Vec<PartId>>) -> Vec<PartId> {
+        let mut is_in = vec![false; self.parts.len()];
+        let mut is_new = |id: PartId| is_in.get_mut(id as usize).is_some_and(|is_in| !std::mem::replace(is_in, true));
+        images.into_iter().flatten().copied().filter(|id| is_new(*id)).collect()
+    }
+
+    /// How much of an image a site holds, by its answer.
+    pub(super) fn state(&self, image: &[PartId], held: Option<&HeldParts>) -> HeldState {
+        let is_own_blob = |id: &&PartId| self.part(**id).is_some_and(|part| !part.is_manifest && !part.is_accessory);
+        match held {
+            None => HeldState::Away,
+            Some(held) if image.iter().all(|id| held.contains(id)) => HeldState::Whole,
+            Some(held) if image.iter().filter(is_own_blob).any(|id| held.contains(id)) => HeldState::Partly,
+            Some(_) => HeldState::Lacks,
+        }
+    }
+
+    fn by_scope(&self, ids: &[PartId]) -> BTreeMap<ScopeId, (Vec<PartId>, Vec<Digest>)> {
+        let mut by_scope = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+        for (id, (scope, part)) in ids.iter().filter_map(|id| Some((*id, self.parts.get(*id as usize)?))) {
+            let (ids, digests) = by_scope.entry(*scope).or_default();
+            ids.push(id);
+            digests.push(part.digest);
+        }
+        by_scope
+    }
+
+    /// Asks sites which parts they hold, all at once. `question` gives the parts for a site, which must be of projects
+    /// that it may hold. A site is missing from the result if it is lost, is late, or comes after the bounds.
+    pub(super) async fn ask(
+        &self,
+        registry: &Registry,
+        sites: Vec<NodeKey>,
+        question: impl Fn(&NodeKey) -> Vec<PartId>,
+    ) -> Result<BTreeMap<NodeKey, HeldParts>, InternalFault> {
+        let (me, mut held) = (registry.store.meta().author(), BTreeMap::new());
+        let (answers, mut answered) = mpsc::channel(MAX_SITES_ASKED);
+        if let Some(member) = registry.mesh.member() {
+            let seen = member.picture().await.map(|picture| picture.sites).unwrap_or_default();
+            let lost: BTreeSet<_> =
+                seen.iter().filter(|site| site.is_lost && site.link.is_none()).map(|site| site.key).collect();
+            let mut room = MAX_DIGESTS_ASKED;
+            for site in sites.iter().copied().filter(|site| *site != me && !lost.contains(site)).take(MAX_SITES_ASKED) {
+                let ids = question(&site);
+                let Some(left) = room.checked_sub(ids.len()) else { break };
+                room = left;
+                let (member, answers, asked) = (Arc::clone(member), answers.clone(), self.by_scope(&ids));
+                let late = registry.clock.sleep(ANSWER);
+                registry.scope.spawn("ask a site for its parts", async move {
+                    let answer = async {
+                        let mut held = HeldParts::new();
+                        for (scope, (ids, digests)) in asked {
+                            held.extend(those_held(ids, has_parts(&member, site, scope, &digests).await?));
+                        }
+                        Some(held)
+                    };
+                    let held = tokio::select! {
+                        held = answer => held,
+                        () = late => None,
+                    };
+                    if let Some(held) = held {
+                        let _ = answers.send((site, held)).await;
+                    }
+                });
+            }
+        }
+        drop(answers);
+        if sites.contains(&me) {
+            let mut here = HeldParts::new();
+            for (scope, (ids, digests)) in self.by_scope(&question(&me)) {
+                here.extend(those_held(ids, registry.mesh.has(&scope, &digests).await?));
+            }
+            held.insert(me, here);
+        }
+        // If too many lists are waiting already, the other sites count as away.
+        let _ = wait_aside(async {
+            while let Some((site, parts)) = answered.recv().await {
+                held.insert(site, parts);
+            }
+        })
+        .await;
+        Ok(held)
+    }
+}
+
+fn those_held(ids: Vec<PartId>, answer: Vec<bool>) -> impl Iterator<Item = PartId> {
+    ids.into_iter().zip(answer).filter_map(|(id, is_held)| is_held.then_some(id))
+}
+
+/// The platforms that several rules want together; none means all.
+pub(super) fn platforms_of<'a>(each: impl IntoIterator<Item = &'a BTreeSet<String>>) -> BTreeSet<String> {
+    let each: Vec<_> = each.into_iter().collect();
+    if each.iter().any(|platforms| platforms.is_empty()) {
+        return BTreeSet::new();
+    }
+    each.into_iter().flatten().cloned().collect()
+}

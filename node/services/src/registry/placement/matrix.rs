@@ -1,0 +1,212 @@
+//! The matrix of images and sites: which image is wanted where, and which is held. No state.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::identity::NodeKey;
+use protocol::placement::{PlacedSite, PlacementRule};
+use protocol::record::governed::PlacementPolicy;
+use protocol::{Digest, RepositoryName, Timestamp};
+use wire::placement::{HeldState, MatrixCell, MatrixImage, MatrixSite, PlacementMatrix};
+
+use super::ledger::{PartId, PartLedger, platforms_of};
+use super::{PlacementView, SHOWN_TAGS};
+use crate::directory::{DirectoryError, ProjectEntry};
+use crate::policy::AdminPermit;
+use crate::registry::{Registry, ShelfError};
+
+/// Rows of a page: by default, and at most.
+const ROWS: usize = 25;
+const MAX_ROWS: usize = 100;
+
+/// Columns of a page.
+const COLUMNS: usize = 50;
+
+/// Which part of the matrix is asked for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MatrixQuery<'a> {
+    /// The name of a project.
+    pub project: Option<&'a str>,
+    /// A part of the repository's name.
+    pub repository: Option<&'a str>,
+    /// The id of a policy that selects the images.
+    pub policy: Option<u32>,
+    /// A selector of sites.
+    pub site: Option<&'a str>,
+    /// How many of the selected sites are left out.
+    pub site_offset: usize,
+    /// The `next` of the page before.
+    pub after: Option<&'a str>,
+    /// The most rows.
+    pub limit: Option<usize>,
+}
+
+/// The place of an image among the rows of its repository.
+type RowOrder = (Reverse<Timestamp>, Digest);
+
+fn read_cursor(text: &str) -> Option<(RepositoryName, RowOrder)> {
+    let (name, rest) = text.split_once('@')?;
+    let (pushed, digest) = rest.split_once('@')?;
+    Some((name.parse().ok()?, (Reverse(Timestamp(pushed.parse().ok()?)), digest.parse().ok()?)))
+}
+
+struct MatrixPage<'a> {
+    view: &'a PlacementView,
+    query: MatrixQuery<'a>,
+    sites: Vec<&'a PlacedSite>,
+    ledger: PartLedger,
+    /// Each row with the parts of each cell; none where the site may not hold the project.
+    rows: Vec<(MatrixImage, Vec<Option<Vec<PartId>>>)>,
+    /// The cursor after the last row.
+    last: Option<String>,
+}
+
+impl MatrixPage<'_> {
+    /// Adds the images of a repository that follow `after`. Returns whether some did not fit.
+    async fn add(
+        &mut self,
+        registry: &Registry,
+        (project, name): (&ProjectEntry, &RepositoryName),
+        after: Option<RowOrder>,
+    ) -> Result<bool, ShelfError> {
+        let MatrixQuery { policy, limit, .. } = self.query;
+        let (path, now, view) = (name.path(), registry.now(), self.view);
+        let counts = |rule: &&PlacementRule| {
+            rule.is_active() && rule.covers_repository(path) && policy.is_none_or(|id| id == rule.policy().id)
+        };
+        let rules: Vec<_> = view.rules().of_project(project).into_iter().filter(counts).collect();
+        if rules.is_empty()
+            || self.query.project.is_some_and(|only| only != project.name.as_str())
+            || self.query.repository.is_some_and(|part| !name.as_str().contains(part))
+        {
+            return Ok(false);
+        }
+        let images = registry.inventory(view.rules(), name).await?.images;
+        let mut selected = BTreeMap::new();
+        for rule in rules {
+            for ((at, image), mismatch) in images.iter().enumerate().zip(rule.mismatches(&images, now)) {
+                let order = (Reverse(image.pushed), image.digest);
+                if mismatch.is_none() && after.is_none_or(|after| order > after) {
+                    selected.insert(order, (at, image));
+                }
+            }
+        }
+        let room = limit.unwrap_or(ROWS).clamp(1, MAX_ROWS) - self.rows.len();
+        let shown: Vec<_> = selected.values().copied().take(room).collect();
+        let placement = view.for_project(project);
+        let mut wanting = BTreeMap::<(usize, NodeKey), Vec<&PlacementRule>>::new();
+        let rows: BTreeSet<_> = shown.iter().map(|(at, _)| *at).collect();
+        placement.everywhere(path, &images, now, |one| {
+            if rows.contains(&one.image) {
+                wanting.entry((one.image, one.site.key)).or_default().push(one.rule);
+            }
+        });
+        if placement.rules_of(path).any(|rule| !rule.policy().platforms.is_empty()) {
+            let digests: Vec<_> = shown.iter().map(|(_, image)| image.digest).collect();
+            registry.fetch_for_page(name, &digests).await?;
+        }
+        let invited: BTreeSet<_> = view.sites_for(project).map(|site| site.key).collect();
+        let residency = placement.residency(path);
+        for (at, image) in shown {
+            let (mut forms, mut cells, mut parts) = (BTreeMap::new(), Vec::new(), Vec::new());
+            for site in &self.sites {
+                let rules = wanting.remove(&(at, site.key)).unwrap_or_default();
+                let platforms = platforms_of(rules.iter().map(|rule| &rule.policy().platforms));
+                if !forms.contains_key(&platforms) {
+                    let form = self.ledger.add(registry, (project.scope, name), image.digest, &platforms).await?;
+                    forms.insert(platforms.clone(), form);
+                }
+                parts.push(forms.get(&platforms).filter(|_| invited.contains(&site.key)).cloned());
+                cells.push(MatrixCell {
+                    wanted_by: rules.iter().map(|rule| rule.policy().name.clone()).collect(),
+                    depends_on_pulls: !rules.is_empty() && rules.iter().all(|rule| rule.depends_on_pulls()),
+                    forbidden: !invited.contains(&site.key) || residency.forbidding(site.region()).is_some(),
+                    held: HeldState::Lacks,
+                });
+            }
+            let row = MatrixImage {
+                repository: name.to_string(),
+                digest: image.digest.to_string(),
+                tags: image.tags.iter().take(SHOWN_TAGS).cloned().collect(),
+                bytes: self.ledger.bytes(self.ledger.union(forms.values())),
+                cells,
+            };
+            self.rows.push((row, parts));
+            self.last = Some(format!("{name}@{}@{}", image.pushed.0, image.digest));
+        }
+        Ok(selected.len() > room)
+    }
+
+    /// Fills the page. Returns whether there are more rows.
+    async fn fill(&mut self, registry: &Registry) -> Result<bool, ShelfError> {
+        let mut after = None;
+        if let Some(cursor) = self.query.after {
+            let wrong = || DirectoryError::Invalid("after must be the next of an earlier page".into());
+            let (name, order) = read_cursor(cursor).ok_or_else(wrong)?;
+            if let Some(project) = registry.directory.read(|book| book.project(&name.project()).cloned())
+                && Box::pin(self.add(registry, (&project, &name), Some(order))).await?
+            {
+                return Ok(true);
+            }
+            after = Some(name);
+        }
+        loop {
+            let page = registry.covered_repositories(self.view, after.as_ref()).await?;
+            for (project, name) in &page.items {
+                if Box::pin(self.add(registry, (project, name), None)).await? {
+                    return Ok(true);
+                }
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(false);
+            }
+        }
+    }
+}
+
+impl Registry {
+    /// A page of the images that policies select, with a page of the sites. Each of those sites is asked what it holds.
+    ///
+    /// # Errors
+    /// [`ShelfError::Directory`] for a selector or a cursor that can't be read.
+    pub async fn placement_matrix(
+        &self,
+        _permit: &AdminPermit,
+        query: MatrixQuery<'_>,
+    ) -> Result<PlacementMatrix, ShelfError> {
+        let view = self.placement_view().await;
+        let selector =
+            PlacementPolicy { sites: query.site.into_iter().map(str::to_owned).collect(), ..Default::default() };
+        let selector = PlacementRule::parse(&selector).map_err(|error| DirectoryError::Invalid(error.to_string()))?;
+        let selected: Vec<_> = view.sites().iter().filter(|site| selector.selects_site(site)).collect();
+        let sites = selected.iter().copied().skip(query.site_offset).take(COLUMNS).collect();
+        let mut page =
+            MatrixPage { view: &view, query, sites, ledger: PartLedger::default(), rows: Vec::new(), last: None };
+        let has_more = page.fill(self).await?;
+        let MatrixPage { sites, ledger, rows, last, .. } = page;
+        let question = |key: &NodeKey| {
+            let column = sites.iter().position(|site| site.key == *key);
+            ledger.union(rows.iter().filter_map(|(_, parts)| parts.get(column?)?.as_ref()))
+        };
+        let held = ledger.ask(self, sites.iter().map(|site| site.key).collect(), question).await?;
+        let mut images = Vec::new();
+        for (mut row, parts) in rows {
+            for ((cell, parts), site) in row.cells.iter_mut().zip(parts).zip(&sites) {
+                cell.held = parts.map_or(HeldState::Lacks, |parts| ledger.state(&parts, held.get(&site.key)));
+            }
+            images.push(row);
+        }
+        let column = |site: &&PlacedSite| MatrixSite {
+            site: site.name.clone(),
+            region: site.region().to_owned(),
+            labels: site.labels.clone(),
+        };
+        Ok(PlacementMatrix {
+            sites: sites.iter().map(column).collect(),
+            total_sites: selected.len() as u64,
+            images,
+            next: last.filter(|_| has_more),
+        })
+    }
+}

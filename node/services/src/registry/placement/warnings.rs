@@ -1,0 +1,197 @@
+//! What is probably not meant in a plan, in sentences. It lives for one answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::RepositoryName;
+use protocol::pattern::matches;
+use protocol::placement::{PlacedImage, PlacedSite, PlacementRule, Residency};
+use protocol::record::ScopeId;
+use protocol::record::governed::{Label, PlacementPolicy};
+use wire::placement::{PlannedSite, PolicyPlan};
+
+use super::PlacementView;
+use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem};
+use crate::mesh::some;
+use crate::registry::governed::show_size;
+use crate::registry::{InternalFault, Registry};
+
+/// Most warnings of one plan.
+const MAX_WARNINGS: usize = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct PlanWarnings {
+    sentences: Vec<String>,
+    /// For each policy that places an image, the projects of those images.
+    selected: BTreeMap<u32, BTreeMap<ScopeId, ProjectEntry>>,
+    /// For each site outside the allowed regions, the repositories to which it pushed.
+    pushed_outside: BTreeMap<String, BTreeSet<String>>,
+    /// The repositories whose policies allow no region in common.
+    nowhere: BTreeSet<String>,
+}
+
+fn names<'a>(sites: impl Iterator<Item = &'a PlacedSite>) -> String {
+    some(sites.map(|site| site.name.as_str()))
+}
+
+/// What a policy names that does not exist, or should not be named.
+fn unknown_names(book: &DirectorySnapshot, project: Option<&ProjectEntry>, policy: &PlacementPolicy) -> Vec<String> {
+    let mut found = Vec::new();
+    for pattern in &policy.projects {
+        let mut matching = book.projects().filter(|one| one.proxied.is_none() && matches(pattern, one.name.as_str()));
+        match matching.next() {
+            None => found.push(format!("no project matches {pattern:?}; proxy caches do not count")),
+            Some(one) if one.name.as_str() == pattern && !one.settings.public => found.push(format!(
+                "it names the private project {pattern}, and every site and account can read it: move it into the project"
+            )),
+            Some(_) => {}
+        }
+    }
+    if !policy.labels.is_empty() {
+        let projects = book.projects().filter(|one| project.is_none_or(|own| own.scope == one.scope));
+        let scopes = projects.map(|one| Some(one.scope)).chain([None]);
+        let known: BTreeSet<_> = scopes.flat_map(|scope| Label::all(book, scope)).map(|label| label.name).collect();
+        found.extend(policy.labels.difference(&known).map(|label| format!("there is no label {label:?}")));
+    }
+    found
+}
+
+/// What is wrong with the sites and regions of a rule.
+fn about_sites(sites: &[PlacedSite], rule: &PlacementRule) -> Vec<String> {
+    let (policy, mut found) = (rule.policy(), Vec::new());
+    for selector in &policy.sites {
+        let alone =
+            PlacementRule::of_record(&PlacementPolicy { sites: [selector.clone()].into(), ..Default::default() });
+        if !sites.iter().any(|site| alone.selects_site(site)) {
+            found.push(format!("no site matches {selector:?}: see `portolan mesh sites`"));
+        }
+    }
+    let allowed = &policy.allowed_regions;
+    for region in allowed.iter().filter(|region| !sites.iter().any(|site| site.region() == *region)) {
+        found.push(format!("no site has the label region={region}: see `portolan mesh sites`"));
+    }
+    let is_allowed = |site: &&PlacedSite| allowed.is_empty() || allowed.contains(site.region());
+    let unlabelled = names(sites.iter().filter(|site| site.region().is_empty() && !is_allowed(site)));
+    if !unlabelled.is_empty() {
+        found.push(format!("sites without the label region can't fetch its repositories: {unlabelled}"));
+    }
+    let excluded = names(sites.iter().filter(|site| rule.selects_site(site) && !is_allowed(site)));
+    if !policy.sites.is_empty() && !excluded.is_empty() {
+        found.push(format!("selected sites outside its allowed regions get nothing: {excluded}"));
+    }
+    let mut regions = BTreeMap::<&str, u32>::new();
+    for site in sites.iter().filter(is_allowed).filter(|site| rule.selects_site(site)) {
+        *regions.entry(site.region()).or_default() += 1;
+    }
+    for (region, count) in regions.into_iter().filter(|(_, count)| *count < policy.min_copies) {
+        let place = if region.is_empty() { "without a region".to_owned() } else { format!("in the region {region}") };
+        found.push(format!("min_copies is {}, but the number of its sites {place} is {count}", policy.min_copies));
+    }
+    found
+}
+
+impl PlanWarnings {
+    pub(super) fn add(&mut self, sentence: String) {
+        self.sentences.push(sentence);
+    }
+
+    /// Notes that a rule places an image of a project.
+    pub(super) fn note_selected(&mut self, rule: &PlacementRule, project: &ProjectEntry) {
+        self.selected.entry(rule.policy().id).or_default().entry(project.scope).or_insert_with(|| project.clone());
+    }
+
+    /// Looks for images of a repository that were pushed where their bytes may not be.
+    pub(super) async fn check_pushes(
+        &mut self,
+        registry: &Registry,
+        view: &PlacementView,
+        (scope, name): (ScopeId, &RepositoryName),
+        residency: &Residency<'_>,
+        images: &[PlacedImage],
+    ) -> Result<(), InternalFault> {
+        let Some(regions) = residency.regions() else { return Ok(()) };
+        if regions.is_empty() {
+            self.nowhere.insert(name.to_string());
+        }
+        let mut authors = BTreeSet::new();
+        for image in images {
+            authors.extend(registry.pushed_by((scope, name), &image.digest).await?);
+            tokio::task::coop::consume_budget().await;
+        }
+        for site in authors.iter().filter_map(|key| view.site(key)).filter(|site| !regions.contains(site.region())) {
+            self.pushed_outside.entry(site.name.clone()).or_default().insert(name.to_string());
+        }
+        Ok(())
+    }
+
+    /// Checks a rule after the search. `project` is the one that it is stored in.
+    pub(super) fn check_rule(
+        &mut self,
+        registry: &Registry,
+        view: &PlacementView,
+        project: Option<&ProjectEntry>,
+        rule: &PlacementRule,
+        is_truncated: bool,
+    ) {
+        let policy = rule.policy();
+        let mut found = registry.directory.read(|book| unknown_names(book, project, policy));
+        found.extend(about_sites(view.sites(), rule));
+        let projects = self.selected.remove(&policy.id).unwrap_or_default();
+        if policy.unreadable {
+            found.push("this version of Portolan can't read it, so this site fetches nothing for it".to_owned());
+        } else if policy.disabled {
+            found.push("it is disabled, and left out of this plan".to_owned());
+        } else if projects.is_empty() && !is_truncated {
+            found.push("it places no image at present".to_owned());
+        }
+        for project in projects.values().chain(project.filter(|_| projects.is_empty())) {
+            let invited: BTreeSet<_> = view.sites_for(project).map(|site| site.key).collect();
+            let others =
+                names(view.sites().iter().filter(|site| rule.selects_site(site) && !invited.contains(&site.key)));
+            if !policy.sites.is_empty() && !others.is_empty() {
+                found.push(format!("sites that were not invited for {} get nothing of it: {others}", project.name));
+            }
+        }
+        self.sentences.extend(found.into_iter().map(|sentence| format!("{}: {sentence}", policy.name)));
+    }
+
+    /// Compares what the sites have to fetch for a policy with its budget.
+    pub(super) fn check_budget(&mut self, policy: &PlacementPolicy, sites: &[PlannedSite]) {
+        let is_over = |site: &&PlannedSite| site.missing_bytes.is_some_and(|bytes| bytes > policy.monthly_bytes);
+        let over = some(sites.iter().filter(is_over).map(|site| site.site.as_str()));
+        if policy.monthly_bytes > 0 && !over.is_empty() {
+            let (name, budget) = (&policy.name, show_size(policy.monthly_bytes));
+            self.add(format!("{name}: more than its budget of {budget} a month has to move to {over}"));
+        }
+    }
+
+    /// All warnings, those about the whole plan first. `estimated` is the number of images of unknown platforms.
+    pub(super) fn finish(self, registry: &Registry, plan: &PolicyPlan, estimated: usize, offline: bool) -> Vec<String> {
+        let meta = registry.store.meta();
+        let older = some(meta.trust().levels(meta.author()).held_back_by().iter().map(String::as_str));
+        let silent = some(plan.sites.iter().filter(|site| site.missing_bytes.is_none()).map(|site| site.site.as_str()));
+        let nowhere = some(self.nowhere.iter().map(String::as_str));
+        let general = [
+            plan.truncated.then(|| "there are too many images for one plan: the figures cover only a part".to_owned()),
+            (!older.is_empty()).then(|| {
+                format!(
+                    "sites that run an older version follow no policy, and keep no residency: {older}. Upgrade them"
+                )
+            }),
+            (!nowhere.is_empty())
+                .then(|| format!("the policies of {nowhere} allow no region in common, so no site can fetch them")),
+            (!silent.is_empty() && !offline).then(|| format!("it is not known what these sites hold: {silent}")),
+            (estimated > 0).then(|| {
+                format!("images counted with all their platforms, because this site lacks their index: {estimated}")
+            }),
+        ];
+        let outside = self.pushed_outside.iter().map(|(site, repositories)| {
+            let repositories = some(repositories.iter().map(String::as_str));
+            format!("{site} is outside the allowed regions, and images of {repositories} were pushed there")
+        });
+        let mut all: Vec<_> = general.into_iter().flatten().chain(outside).chain(self.sentences).collect();
+        let more = all.len().saturating_sub(MAX_WARNINGS);
+        all.truncate(MAX_WARNINGS);
+        all.extend((more > 0).then(|| format!("{more} more warnings are left out: plan one policy at a time")));
+        all
+    }
+}

@@ -1,0 +1,162 @@
+//! Why an image belongs at some sites and not at others, in words. No state.
+
+use std::collections::BTreeMap;
+
+use protocol::identity::NodeKey;
+use protocol::placement::{CopyRank, ImageMismatch, PlacedImage, PlacedSite, PlacementDecision, PlacementRule};
+use protocol::record::governed::PlacementMode;
+use protocol::{Reference, RepositoryName};
+use wire::placement::{HeldState, PlacementReason, WhyHeld, WhyHeldAt};
+
+use super::SHOWN_TAGS;
+use super::inventory::attached_to;
+use super::ledger::{PartLedger, platforms_of};
+use crate::directory::DirectoryError;
+use crate::policy::AdminPermit;
+use crate::registry::governed::show_period;
+use crate::registry::{InternalFault, Registry, ShelfError};
+
+/// Most steps from a manifest up to the image that it belongs to.
+const MAX_DEPTH: usize = 8;
+
+fn mismatch_in_words(rule: &PlacementRule, mismatch: ImageMismatch) -> String {
+    let policy = rule.policy();
+    match mismatch {
+        ImageMismatch::Untagged => "the image has no tag".to_owned(),
+        ImageMismatch::Tags => "no tag of the image is selected".to_owned(),
+        ImageMismatch::Labels => "the image lacks a label that the policy requires".to_owned(),
+        ImageMismatch::MediaType => "the image is of another type".to_owned(),
+        ImageMismatch::TooOld => format!("the image was not pushed within {}", show_period(policy.pushed_within)),
+        ImageMismatch::NotNewest => format!("the image is not among the newest {}", policy.newest),
+    }
+}
+
+fn rank_in_words(rule: &PlacementRule, site: &PlacedSite, rank: CopyRank) -> String {
+    let region = if site.region().is_empty() { "without a region".to_owned() } else { format!("in {}", site.region()) };
+    format!("rank {} of {} {region}, min_copies {}", rank.position, rank.of, rule.policy().min_copies)
+}
+
+/// What a rule says of an image at a site; `None` for a rule of other repositories.
+fn reason(rule: &PlacementRule, site: &PlacedSite, decision: PlacementDecision<'_>) -> Option<PlacementReason> {
+    let policy = rule.policy();
+    let (wanted, rank, reason) = match decision {
+        PlacementDecision::OtherRepository => return None,
+        PlacementDecision::Wanted(Some(rank)) => {
+            let stands_in =
+                if rank.position > policy.min_copies as usize { ", in place of an absent site" } else { "" };
+            (true, Some(rank), format!("{}{stands_in}", rank_in_words(rule, site, rank)))
+        }
+        PlacementDecision::Wanted(None) if policy.mode == PlacementMode::OnPull => {
+            (true, None, "once the image has been pulled there".to_owned())
+        }
+        PlacementDecision::Wanted(None) if rule.depends_on_pulls() => {
+            (true, None, format!("if the repository was pulled there within {}", show_period(policy.pulled_within)))
+        }
+        PlacementDecision::Wanted(None) => (true, None, "the image and the site are selected".to_owned()),
+        PlacementDecision::RankedOut(rank) => (false, Some(rank), rank_in_words(rule, site, rank)),
+        PlacementDecision::Inactive if policy.unreadable => (false, None, "this version can't read it".to_owned()),
+        PlacementDecision::Inactive => (false, None, "the policy is disabled".to_owned()),
+        PlacementDecision::OtherImage(mismatch) => (false, None, mismatch_in_words(rule, mismatch)),
+        PlacementDecision::MayNotHold => (false, None, "the site was not invited for the project".to_owned()),
+        PlacementDecision::OtherSite => (false, None, "the site is not selected".to_owned()),
+        PlacementDecision::RegionForbidden(by) => {
+            let regions = by.policy().allowed_regions.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+            (false, None, format!("{} keeps the repository in {regions}", by.policy().name))
+        }
+    };
+    Some(PlacementReason { policy: policy.name.clone(), wanted, rank: rank.map(|rank| rank.position as u64), reason })
+}
+
+impl Registry {
+    /// What the policies say of an image at one site or at all, and whether the sites hold it. For a platform's manifest
+    /// or a signature, the answer is about the image that it belongs to.
+    ///
+    /// # Errors
+    /// [`ShelfError::UnknownArtifact`]; [`ShelfError::Directory`] for an unknown site, or a proxy cache.
+    pub async fn why_held(
+        &self,
+        _permit: &AdminPermit,
+        (name, reference): (&RepositoryName, &Reference),
+        at: Option<&str>,
+    ) -> Result<WhyHeld, ShelfError> {
+        let project = self.directory.read(|book| book.project(&name.project()).cloned());
+        let project = project.ok_or(DirectoryError::Absent("project"))?;
+        if project.proxied.is_some() {
+            let why = "no policy applies to a proxy cache: see `portolan why pull`";
+            return Err(DirectoryError::Invalid(why.into()).into());
+        }
+        let view = self.placement_view().await;
+        let sites: Vec<_> = view.sites().iter().filter(|site| at.is_none_or(|name| site.name == name)).collect();
+        if sites.is_empty() {
+            return Err(DirectoryError::Absent("site").into());
+        }
+        let images = self.inventory(view.rules(), name).await?.images;
+        let (index, image) = self.image_above(name, reference, &images).await?.ok_or(ShelfError::UnknownArtifact)?;
+        let (placement, place, now) = (view.for_project(&project), (project.scope, name), self.now());
+        let (pushers, mut ledger) = (self.pushed_by(place, &image.digest).await?, PartLedger::default());
+        if placement.rules_of(name.path()).any(|rule| !rule.policy().platforms.is_empty()) {
+            self.fetch_for_page(name, &[image.digest]).await?;
+        }
+        // Only `newest` compares an image with the others.
+        let is_compared = placement.rules_of(name.path()).any(|rule| rule.policy().newest > 0);
+        let (judged, index) = if is_compared { (images.as_slice(), index) } else { (std::slice::from_ref(image), 0) };
+        let (mut forms, mut parts_at, mut shown) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        for site in &sites {
+            let decisions = placement.explain(&site.key, name.path(), judged, index, now);
+            let wanting = decisions.iter().filter(|(_, decision)| matches!(decision, PlacementDecision::Wanted(_)));
+            let platforms = platforms_of(wanting.map(|(rule, _)| &rule.policy().platforms));
+            let mut reasons: Vec<_> = decisions.into_iter().filter_map(|(rule, is)| reason(rule, site, is)).collect();
+            reasons.sort_by_key(|reason| !reason.wanted);
+            if !forms.contains_key(&platforms) {
+                forms.insert(platforms.clone(), ledger.add(self, place, image.digest, &platforms).await?);
+            }
+            parts_at.insert(site.key, forms.get(&platforms).cloned().unwrap_or_default());
+            shown.push(WhyHeldAt {
+                site: site.name.clone(),
+                region: site.region().to_owned(),
+                wanted: reasons.iter().any(|reason| reason.wanted),
+                held: HeldState::Lacks,
+                pushed_here: pushers.contains(&site.key),
+                reasons,
+            });
+            ground::workers::breathe().await;
+        }
+        // Where not all sites can be asked, those that should hold the image come first.
+        let invited: Vec<NodeKey> = view.sites_for(&project).map(|site| site.key).collect();
+        let mut asked: Vec<_> = sites.iter().zip(&shown).map(|(site, shown)| (!shown.wanted, site.key)).collect();
+        asked.sort_unstable();
+        let asked = asked.into_iter().map(|(_, key)| key).filter(|key| invited.contains(key)).collect();
+        let parts = |site: &NodeKey| parts_at.get(site).cloned().unwrap_or_default();
+        let held = ledger.ask(self, asked, parts).await?;
+        for (site, shown) in sites.iter().zip(&mut shown).filter(|(site, _)| invited.contains(&site.key)) {
+            shown.held = ledger.state(&parts(&site.key), held.get(&site.key));
+        }
+        Ok(WhyHeld {
+            repository: name.to_string(),
+            digest: image.digest.to_string(),
+            tags: image.tags.iter().take(SHOWN_TAGS).cloned().collect(),
+            allowed_regions: placement.residency(name.path()).regions(),
+            sites: shown,
+        })
+    }
+
+    /// The image that a reference names, or that the manifest it names belongs to, with its index.
+    async fn image_above<'a>(
+        &self,
+        name: &RepositoryName,
+        reference: &Reference,
+        images: &'a [PlacedImage],
+    ) -> Result<Option<(usize, &'a PlacedImage)>, InternalFault> {
+        let (meta, mut reference) = (self.store.meta(), reference.clone());
+        for _ in 0..MAX_DEPTH {
+            let Some(view) = meta.artifact(name, &reference).await? else { break };
+            if let Some(found) = images.iter().enumerate().find(|(_, image)| image.digest == view.digest) {
+                return Ok(Some(found));
+            }
+            let attached = meta.tags_of(name, &view.digest, 1).await?.first().and_then(|tag| attached_to(&tag.name));
+            let Some(above) = view.subject.or(attached).or(meta.named_by(name, &view.digest).await?) else { break };
+            reference = Reference::Digest(above);
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,69 @@
+//! What follows from replication policies: plans, the matrix of images and sites, explanations, and history.
+//! All of it names sites and private projects, so it is for system administrators.
+
+use std::str::FromStr;
+
+use wire::placement::{PlacementMatrix, PolicyPlan, PolicyPlanReq, PolicyVersion, WhyHeld};
+
+use super::ask::Ask;
+use super::paged::Page;
+use super::route::Need::Administrator;
+use super::route::{NO_PROJECT, Names, Param, Route, get, of, post, routes};
+use super::{content, error};
+use crate::http::error::Error;
+use crate::http::{Response, surveys};
+use crate::registry::placement::MatrixQuery;
+
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "planPolicies" => Box::pin(plan(ask)).await,
+        post("/mesh/placement/plan", "placement", Administrator, "The images, sites and bytes of all policies, of one, or of one that is not saved. Changes nothing.")
+            .takes(of::<PolicyPlanReq>, NO_PROJECT).gives(of::<PolicyPlan>);
+    "getPlacementMatrix" => Box::pin(matrix(ask)).await,
+        get("/mesh/placement/matrix", "placement", Administrator, "Which image is wanted and held at which site: at most 100 images and 50 sites. `site` is a selector, `repository` a part of a name, `policy` an id.")
+            .with(&[Param::text("project", Names::Project), Param::text("repository", Names::Image), Param::number("policy", Names::Nothing), Param::text("site", Names::Nothing), Param::number("site_offset", Names::Nothing), Param::text("after", Names::Nothing), Param::number("limit", Names::Nothing)])
+            .gives(of::<PlacementMatrix>).surveys();
+    "whyHeld" => Box::pin(why_held(ask)).await,
+        get("/mesh/placement/why", "placement", Administrator, "What each policy says of an image at each site, and whether the site holds it.")
+            .with(&[Param::needed("image", Names::Image), Param::text("site", Names::Nothing)]).gives(of::<WhyHeld>).surveys();
+    "listPolicyVersions" => Box::pin(history(ask)).await,
+        get("/mesh/placement/history", "placement", Administrator, "The versions of a policy of a project or of the mesh, also of a deleted one, the newest first.")
+            .with(&[Param::needed("policy_name", Names::Nothing), Param::text("project", Names::Project)]).pages(of::<PolicyVersion>);
+};
+
+async fn plan(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let request: PolicyPlanReq = ask.read().await?;
+    let plan = Box::pin(ask.call.registry().plan_policies(ask.administrator()?, &request)?);
+    Ask::json(&surveys::answer(ask.call, |_| async { Ok(plan.await?) }).await?)
+}
+
+fn number<T: FromStr>(name: &str, text: Option<&str>) -> Result<Option<T>, Error> {
+    text.map(str::parse).transpose().map_err(|_| error::unprocessable(format!("{name} in query must be a number")))
+}
+
+async fn matrix(ask: &Ask<'_>) -> Result<Response, Error> {
+    let query = ask.call.query()?;
+    let given = |name| Ok::<_, Error>(query.one(name)?.filter(|text| !text.is_empty()));
+    let query = MatrixQuery {
+        project: given("project")?,
+        repository: given("repository")?,
+        policy: number("policy", given("policy")?)?,
+        site: given("site")?,
+        site_offset: number("site_offset", given("site_offset")?)?.unwrap_or(0),
+        after: given("after")?,
+        limit: number("limit", given("limit")?)?,
+    };
+    Ask::json(&ask.call.registry().placement_matrix(ask.administrator()?, query).await?)
+}
+
+async fn why_held(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (query, (name, reference)) = (ask.call.query()?, content::mirrored::image_in_query(ask)?);
+    let site = query.one("site")?.filter(|site| !site.is_empty());
+    Ask::json(&ask.call.registry().why_held(ask.administrator()?, (&name, &reference), site).await?)
+}
+
+async fn history(ask: &Ask<'_>) -> Result<Response, Error> {
+    let query = ask.call.query()?;
+    let (project, name) = (query.one("project")?.filter(|name| !name.is_empty()), query.one("policy_name")?);
+    let versions = ask.call.registry().policy_history(ask.administrator()?, project, name.unwrap_or_default()).await?;
+    Page::read(&query)?.of(versions).respond(&ask.call.head.uri)
+}
