@@ -178,9 +178,7 @@ impl<'de> Visitor<'de> for ItemOf {
 fn amount<'de, A: MapAccess<'de>>(map: &mut A, read: fn(&str) -> Option<u64>, form: &str) -> Result<Value, A::Error> {
     let number = |amount| match amount {
         TypedAmount::Number(number) => Ok(number),
-        TypedAmount::Text(text) => {
-            read(&text).ok_or_else(|| serde::de::Error::custom(format!("{text:?} is not {form}")))
-        }
+        TypedAmount::Text(text) => read(&text).ok_or_else(|| Error::custom(format!("{text:?} is not {form}"))),
     };
     Ok(json!(map.next_value::<Option<TypedAmount>>()?.map(number).transpose()?))
 }
