@@ -34,6 +34,7 @@ pub(super) fn rebuild(session: &mut Session<'_>, token: Option<&str>) -> Result<
     let mut config = session.configuration(Vec::new())?.config;
     // The progress would drown in the node's log.
     config.log.filter = "error".into();
+    crate::terminal::reserve_stdout();
     let (node, serve) = (Connection::local(&config.storage.data)?, Arc::clone(&session.host.serve));
     let report = std::thread::scope(|threads| {
         let serving = threads.spawn(move || serve(config));

@@ -37,6 +37,8 @@ pub mod mirror;
 mod on_hold;
 pub mod overview;
 mod people;
+pub mod placement;
+mod platforms;
 mod projects;
 mod proxied;
 mod prune;
@@ -178,6 +180,7 @@ pub struct Registry {
     mirror: Mirror,
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
+    unseen_sites: Arc<placement::UnseenSites>,
     pulls: Arc<PullLog>,
     pruning: Arc<prune::PruneState>,
     adapters: Arc<scanning::adapter::AdapterState>,
@@ -221,6 +224,7 @@ impl Registry {
             migration,
             twins,
             scanning: Arc::default(),
+            unseen_sites: Arc::default(),
             pulls: Arc::default(),
             pruning: Arc::default(),
             security: Arc::default(),

@@ -26,8 +26,8 @@ pub mod holds;
 mod intent;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
-pub pub mod prune;
-mod redate;
+pub mod prune;
+pub mod redate;
 pub mod redb;
 mod remote;
 mod rows;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::record::{RecordLookup as _, ScopeId};
 use protocol::record::value::{ManifestValue, Value};
+use protocol::record::{RecordLookup as _, ScopeId};
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
 
