@@ -11,6 +11,8 @@ mod on_demand;
 mod outcomes;
 mod overview;
 mod privacy;
+pub(crate) mod prune;
+mod rebuild;
 mod rollback;
 mod sites;
 mod stolen;

@@ -35,7 +35,7 @@ pub(super) struct Means {
     pub(super) secret: NodeSecret,
     pub(super) upkeep: Arc<Upkeep>,
     pub(super) store: Arc<Store>,
-    pub(super) directory: Arc<crate::directory::Directory>,
+    pub(super) directory: Arc<Directory>,
     /// Where what it does for others runs.
     pub(super) scope: TaskScope,
 }

@@ -1,5 +1,6 @@
 //! Real sites on real networks: bad lines, NAT, no UDP, partitions, kills; each site in a network of its own.
 
+mod residency;
 mod schedules;
 mod sites;
 mod versions;

@@ -1,0 +1,158 @@
+//! Pruning on real nodes: bytes go only where another site has promised to keep them.
+
+use serde_json::json;
+use tests::image::digest_of;
+use tests::push::PushedImage;
+
+use super::*;
+
+const APP: &str = "library/app";
+
+/// Whether the node has a file with these bytes.
+pub(crate) fn stores(node: &TestNode, bytes: &[u8]) -> bool {
+    let digest = digest_of(bytes);
+    let hex = digest.trim_start_matches("sha256:");
+    node.data().join("blobs/sha256").join(&hex[..2]).join(hex).exists()
+}
+
+/// Pushes an image with a layer of this size for each seed.
+pub(crate) fn push_layers(node: &TestNode, name: &str, seeds: &[&str], size: usize) -> PushedImage {
+    let (web, (repository, tag)) = (node.admin(), name.split_once(':').unwrap());
+    let config = json!({ "os": "linux", "history": [{ "created_by": name }] }).to_string().into_bytes();
+    let layers: Vec<Vec<u8>> = seeds.iter().map(|seed| seed.bytes().cycle().take(size).collect()).collect();
+    for blob in layers.iter().chain([&config]) {
+        push::blob(&web, repository, blob);
+    }
+    let manifest = push::image_manifest(&config, &Vec::from_iter(layers.iter().map(Vec::as_slice)));
+    let manifest = manifest.to_string().into_bytes();
+    push::manifest(&web, repository, tag, &manifest).expect(201);
+    PushedImage { digest: digest_of(&manifest), manifest, config, layers }
+}
+
+/// Pulls an image, as soon as the node can, and waits until it is stored.
+pub(crate) fn pull(node: &TestNode, repository: &str, image: &PushedImage) {
+    let blobs = image.layers.iter().chain([&image.config]).map(|blob| ("blobs", blob));
+    for (kind, bytes) in [("manifests", &image.manifest)].into_iter().chain(blobs) {
+        let path = format!("/v2/{repository}/{kind}/{}", digest_of(bytes));
+        wait::until(&path, SOON, || (node.admin().get(&path).body == *bytes).then_some(()));
+    }
+    node.await_kept();
+}
+
+/// Runs a command that is given as one line.
+pub(crate) fn run(node: &TestNode, command: &str) -> Value {
+    said(node, &Vec::from_iter(command.split(' ').chain(["--yes"])))
+}
+
+/// Waits until both have the same records.
+pub(crate) fn in_step(one: &TestNode, other: &TestNode) {
+    let records = |node| run(node, "mesh status")["fingerprint"].clone();
+    wait::until("the same records", SOON, || (records(one) == records(other)).then_some(()));
+}
+
+/// Prunes whatever was pulled, and returns the job's result.
+pub(crate) fn prune(node: &TestNode) -> Value {
+    run(node, "job run prune --set unused_for=0s --wait")["result"].clone()
+}
+
+fn two_sites() -> (TestNode, TestNode) {
+    let brief = |mut setup: Setup| {
+        setup.config.push_str("[gc]\nexists_lease = \"1ms\"\n");
+        setup
+    };
+    let hub = TestNode::with(brief(setup(None)));
+    let mut shop = TestNode::with(brief(setup(Some(invite(&hub, "shop", &["--authority"])))));
+    shop.setup_mut().environment.clear();
+    until_administered(&shop);
+    in_step(&hub, &shop);
+    (hub, shop)
+}
+
+/// Creates a policy that wants only the tags `keep*` at a site, and prunes the rest there.
+fn lean(node: &TestNode, name: &str) {
+    let site = run(node, "mesh status")["site"].as_str().unwrap().to_owned();
+    let arguments = ["policy", "create", name, "--to", &site, "--tag", "keep*", "--prune"];
+    wait::until("a mesh that takes policies", SOON, || node.cli(&arguments).succeeded().then_some(()));
+}
+
+#[test]
+fn a_site_prunes_what_another_keeps_and_that_one_keeps_its_promise_through_a_crash() {
+    let (mut hub, shop) = two_sites();
+    let kept = push_layers(&hub, "library/app:keep", &["base", "kept"], 100_000);
+    let old = push_layers(&hub, "library/app:old", &["base", "old"], 100_000);
+    let only = push_layers(&shop, "library/app:only", &["only here"], 100_000);
+    pull(&shop, APP, &kept);
+    pull(&shop, APP, &old);
+    lean(&shop, "lean-shop");
+    in_step(&hub, &shop);
+    let used = |node: &TestNode| node.admin().get("/api/v2.0/projects/library/summary").json()["quota"]["used"].clone();
+    let before = used(&shop);
+    assert!(before["storage"].as_u64() > Some(400_000), "{before}");
+
+    assert_eq!(run(&shop, "job run prune --wait")["result"]["pruned"], 0, "what was pulled today stays");
+    assert_eq!(prune(&shop), json!({ "pruned": 1, "bytes": 100_000, "too_few_copies": 1, "promised": 0 }));
+    assert!(!stores(&shop, &old.layers[1]));
+    assert!(kept.layers.iter().chain(&only.layers).all(|layer| stores(&shop, layer)));
+    assert_eq!((used(&shop), used(&hub)), (before.clone(), before));
+    assert_eq!(tags(&shop, APP), ["keep", "old", "only"]);
+    assert_eq!(run(&shop, "mesh image library/app:old")["incomplete"], json!(["shop"]));
+    wait::until("the audit event", SOON, || {
+        let log = shop.cli(&["audit", "list", "--output", "json"]).stdout();
+        log.contains("pruned_bytes").then_some(())
+    });
+    pull(&shop, APP, &old);
+
+    // The shop has the image again and would promise to keep it, but the hub's own promise comes first.
+    hub.kill9();
+    hub.restart();
+    lean(&hub, "lean-hub");
+    assert_eq!(prune(&hub), json!({ "pruned": 0, "bytes": 0, "too_few_copies": 0, "promised": 1 }));
+    assert!(stores(&hub, &old.layers[1]));
+}
+
+#[test]
+fn two_sites_with_opposite_policies_never_both_drop_an_image() {
+    let (mut hub, mut shop) = two_sites();
+    let image = push_layers(&hub, "library/app:1", &["the image"], 100_000);
+    pull(&hub, APP, &image);
+    pull(&shop, APP, &image);
+
+    // Each believes that the other is the one that keeps it.
+    shop.stop();
+    lean(&hub, "lean-hub");
+    assert_eq!(prune(&hub)["too_few_copies"], 1);
+    hub.stop();
+    shop.restart();
+    lean(&shop, "lean-shop");
+    assert_eq!(prune(&shop)["too_few_copies"], 1);
+    hub.restart();
+    in_step(&hub, &shop);
+
+    let copies_after_a_race = || {
+        std::thread::scope(|threads| {
+            threads.spawn(|| prune(&hub));
+            prune(&shop);
+        });
+        [&hub, &shop].into_iter().filter(|node| stores(node, &image.layers[0])).count()
+    };
+    assert_eq!(wait::until("one of them to prune", SOON, || Some(copies_after_a_race()).filter(|left| *left < 2)), 1);
+    assert_eq!(copies_after_a_race(), 1);
+    pull(&hub, APP, &image);
+    pull(&shop, APP, &image);
+}
+
+#[test]
+fn untagged_images_that_a_policy_selects_are_not_deleted() {
+    let node = TestNode::with(Setup { config: "[gc]\nblob_lease = \"1s\"\n".into(), ..Setup::default() });
+    let untagged = ["library/app", "library/other"].map(|repository| {
+        let first = push::image(&node.admin(), repository, "1", "first");
+        push::image(&node.admin(), repository, "1", "second");
+        format!("/v2/{repository}/manifests/{}", first.digest)
+    });
+    run(&node, "policy create all-builds --repository app --untagged");
+    wait::until("the other image to go", SOON, || {
+        run(&node, "job run delete-untagged --set older_than=1ms --wait");
+        (node.admin().get(&untagged[1]).status == 404).then_some(())
+    });
+    node.admin().get(&untagged[0]).expect(200);
+}
