@@ -16,6 +16,8 @@ const MAX_NAMES: usize = 32;
 const MAX_PACKAGES: usize = 256;
 /// Longer names of vulnerabilities and packages are not dismissed.
 const MAX_NAME: usize = 256;
+/// Dismissals past this many bytes are left out. Each alias repeats the packages, so they can far exceed the document.
+const MAX_DISMISSED: usize = 256 << 10;
 
 /// A vulnerability that does not affect an image, or is fixed in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,7 +98,12 @@ pub fn vex_dismissals(predicate: &Value, subject: &Digest) -> Vec<VexDismissal> 
         let packages = standings.get(first)?.dismissed().filter(|_| is_name(name))?;
         Some(VexDismissal { vulnerability: (*name).to_owned(), packages })
     };
-    first_names.iter().filter_map(dismissal).collect()
+    let mut bytes = 0;
+    let fits = |one: &VexDismissal| {
+        bytes += one.vulnerability.len() + one.packages.iter().map(|name| name.len() + 8).sum::<usize>();
+        bytes <= MAX_DISMISSED
+    };
+    first_names.iter().filter_map(dismissal).take_while(fits).collect()
 }
 
 fn is_name(name: &str) -> bool {

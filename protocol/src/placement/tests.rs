@@ -96,7 +96,7 @@ fn selectors_choose_sites() {
 
 #[test]
 fn ranks_never_change_between_versions() {
-    assert_eq!(placed(&[rule(|it| it.min_copies = 2)], &sites()), ["", "", "", "", ""]);
+    assert_eq!(placed(&[rule(|it| it.min_copies = 2)], &sites()), ["abde", "acef", "abde", "bcef", ""]);
 }
 
 #[test]

@@ -86,6 +86,8 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
         });
         pull(&shop, tag);
     }
+    let scans = shop.web().get("/api/v2.0/mesh/projects/library/repositories/app/artifacts/bad/scans");
+    assert_eq!(scans.expect(200).json()[0]["verdict"]["site"], "", "anonymous callers learn no names of sites");
     let bad_blobs = pull(&shop, "bad");
     until(&shop, "unsigned", 200, "not signed by ci");
     let refused: Vec<Value> = wait::until("a dry run without missing scans", SOON, || {
@@ -114,7 +116,7 @@ fn a_site_without_scanner_and_uplink_enforces_what_was_signed_and_scanned_elsewh
     until(&shop, "good", 403, "CVE-2099-0003");
 
     gate(&["edit", "release", "--scanned-at", "ci"]);
-    until(&shop, "old", 403, "it has not been scanned at ci");
+    until(&shop, "old", 403, "it has not been scanned at a site that the gate names");
     gate(&["edit", "release", "--scanned-at", ""]);
     until(&shop, "old", 200, "");
 

@@ -13,7 +13,7 @@ use ground::workers::places::Party;
 use storage::meta::MetaError;
 
 /// A manifest of this size is not parsed on the threads that serve pulls: any HEAD of a missing layer would stall them.
-const LARGE: usize = 256 << 10;
+const LARGE: usize = 32 << 10;
 
 /// What the records say of a manifest.
 #[derive(Clone, Debug, Default)]

@@ -113,3 +113,12 @@ fn later_statements_override_earlier_ones() {
         assert_eq!(dismissed(&statements), expected, "{:?}", &statements[..statements.len().min(3)]);
     }
 }
+
+#[test]
+fn aliases_do_not_multiply_a_small_document() {
+    let packages: Vec<_> = (0..256).map(|n| format!("pkg:npm/{n:0200}@1")).collect();
+    let mut statement = says("fixed", &parts(&packages.iter().map(String::as_str).collect::<Vec<_>>()));
+    statement["vulnerability"] =
+        json!({ "name": "CVE-1", "aliases": (0..31).map(|n| format!("A-{n}")).collect::<Vec<_>>() });
+    assert!((1..=256 << 10).contains(&dismissed(&[statement]).len()));
+}

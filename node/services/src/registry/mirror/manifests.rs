@@ -61,7 +61,7 @@ impl From<StoredManifest> for Served {
 }
 
 /// What a manifest is when only its bytes are known: those of OCI need not say so themselves.
-fn read(bytes: &[u8]) -> Option<Manifest> {
+pub(in crate::registry) fn read(bytes: &[u8]) -> Option<Manifest> {
     let kinds = [None, Some(ManifestKind::Image.media_type()), Some(ManifestKind::Index.media_type())];
     kinds.iter().find_map(|kind| Manifest::parse(bytes, kind.as_ref()).ok())
 }

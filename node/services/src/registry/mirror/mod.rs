@@ -41,6 +41,8 @@ use protocol::record::{ScopeId, governed};
 use protocol::seam::{Clock, Entropy, FileSystem};
 use protocol::{Digest, ProjectName, Reference, RepositoryName, Tag, Timestamp};
 
+pub(super) use manifests::read as read_untyped_manifest;
+
 use super::governed::UpstreamLogin;
 use crate::directory::{Directory, Freshness, ProxySettings, UpstreamEntry};
 use crate::fetch::Fetch;

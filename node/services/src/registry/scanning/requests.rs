@@ -46,10 +46,15 @@ pub enum ScanRefusal {
     Job(#[from] JobError),
 }
 
-fn summary(one: &SiteVerdict) -> VerdictSummary {
+/// The site of a verdict, for callers who have logged in.
+fn site_shown<'a>(one: &'a SiteVerdict, permit: &ProjectPermit) -> Option<&'a str> {
+    Some(one.site.as_str()).filter(|_| permit.holder() != crate::auth::PrincipalKind::Anonymous)
+}
+
+fn summary(one: &SiteVerdict, permit: &ProjectPermit) -> VerdictSummary {
     let (verdict, counts) = (&one.verdict, one.verdict.counts());
     VerdictSummary {
-        site: one.site.clone(),
+        site: site_shown(one, permit).unwrap_or_default().to_owned(),
         scanner: format!("{} {}", verdict.scanner, verdict.scanner_version),
         changed: time(verdict.scanned),
         database: time(one.database),
@@ -195,7 +200,7 @@ impl Registry {
                 end_time: shown(state.map_or(scanned, |state| state.ended)),
                 error: state.and_then(|state| state.error.clone()),
                 retry_time: shown(state.and_then(|state| state.retry)),
-                verdict: verdict.map(summary),
+                verdict: verdict.map(|one| summary(one, permit)),
             });
         }
         Ok(scans)
@@ -222,7 +227,10 @@ impl Registry {
         let verdicts = self.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalFault::from)?;
         let line = |one: &SiteVerdict| JobLogLine {
             at: one.verdict.scanned.0,
-            text: format!("scanned at {}; only the site that scans has the log, and not after a restart", one.site),
+            text: format!(
+                "scanned at {}; only the site that scans has the log, and not after a restart",
+                site_shown(one, permit).unwrap_or("a site of this mesh")
+            ),
         };
         Ok(verdicts.first().map(|one| vec![line(one)]))
     }

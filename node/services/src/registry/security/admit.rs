@@ -8,7 +8,7 @@ use std::time::Duration;
 use protocol::pull_gate::GateObjection;
 use protocol::record::ScopeId;
 use protocol::record::governed::{GateMode, PullGate};
-use protocol::{Digest, Reference, RepositoryName};
+use protocol::{Digest, RepositoryName};
 use storage::meta::StoredManifest;
 use wire::security::{PullObjection, PullOutcome};
 
@@ -19,7 +19,7 @@ use super::memo::Memo;
 use super::words;
 use crate::auth::PrincipalKind;
 use crate::fetch::FetchError;
-use crate::policy::{AccessTarget, Explanation, Permission, Permit, PullRight, Resource, Step, Verb, rights};
+use crate::policy::{AccessTarget, Permission, Permit, PullRight, Resource, Verb, rights};
 use crate::registry::mirror::{MirroredManifest, Served};
 use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Registry};
 
@@ -27,7 +27,10 @@ use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Reg
 const MAX_NAMING: usize = 256;
 
 /// The longest that a pull waits for signatures that are elsewhere.
-const EVIDENCE_WAIT: Duration = Duration::from_secs(20);
+pub(super) const EVIDENCE_WAIT: Duration = Duration::from_secs(20);
+
+/// The same where they could only spare it a warning.
+const WARNING_WAIT: Duration = Duration::from_secs(1);
 
 /// Why an image is not served.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -70,14 +73,14 @@ pub(super) struct AdmissionHints {
 
 /// What a caller reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+pub(super) enum Part {
     Manifest,
     Layers,
 }
 
 /// How far gates bind a caller. A denial binds everybody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+pub(super) enum Standing {
     Puller,
     /// It must read a manifest to sign it, and could push anything else there anyway.
     Pusher,
@@ -85,7 +88,7 @@ enum Standing {
 }
 
 impl Standing {
-    fn is_bound(self, at: &GuardedRepository, objection: &Objection, part: Part) -> bool {
+    pub(super) fn is_bound(self, at: &GuardedRepository, objection: &Objection, part: Part) -> bool {
         objection.refuses
             && objection.gate(&at.rules).is_none_or(|applied| match self {
                 Self::Puller => true,
@@ -96,12 +99,12 @@ impl Standing {
 }
 
 impl Registry {
-    fn guarded(&self, permit: &Permit<PullRight>) -> Option<GuardedRepository> {
+    pub(super) fn guarded(&self, permit: &Permit<PullRight>) -> Option<GuardedRepository> {
         let rules = self.guarding_rules(permit.project()?)?;
         Some(GuardedRepository::new(rules, permit.repository(), self.proxied_for(permit)))
     }
 
-    fn standing(&self, at: &GuardedRepository, holder: PrincipalKind) -> Standing {
+    pub(super) fn standing(&self, at: &GuardedRepository, holder: PrincipalKind) -> Standing {
         const PUSH: Permission = Permission::new(Resource::Repository, Verb::Push);
         let may_push = |book: &_| rights::allows(book, holder, PUSH, AccessTarget::Repository(&at.repository));
         match holder {
@@ -160,54 +163,6 @@ impl Registry {
         self.decide(&at, stored, (standing, Part::Layers), (facts, objections)).await.map(drop)
     }
 
-    /// Adds what gates and denials say to the explanation of a pull that the account's rights allow.
-    ///
-    /// # Errors
-    /// [`InternalFault`].
-    pub async fn explain_gates(
-        &self,
-        permit: &Permit<PullRight>,
-        reference: &Reference,
-        why: &mut Explanation,
-    ) -> Result<(), InternalFault> {
-        let Some((at, account)) = self.guarded(permit).zip(why.account).filter(|_| why.allowed) else { return Ok(()) };
-        let mut step = |rule, outcome| why.steps.push(Step { rule, outcome });
-        let (facts, objections) = match self.examine(&at, permit, reference).await {
-            Ok(found) => found,
-            Err(ManifestError::Fault(fault)) => return Err(fault),
-            Err(other) => {
-                step("gates", format!("not checked: {other}"));
-                return Ok(());
-            }
-        };
-        let (standing, mut is_refused) = (self.standing(&at, account), false);
-        for objection in objections.iter().take(10) {
-            let told = words::objection(&at, &facts, objection, self.clock.now());
-            let (rule, is_bound) = (
-                if objection.refuses { "refused" } else { "warning" },
-                standing.is_bound(&at, objection, Part::Layers),
-            );
-            step(if objection.refuses && !is_bound { "exempt" } else { rule }, words::sentence(&told));
-            if is_bound {
-                step("advice", told.advice);
-            } else if objection.refuses {
-                step(
-                    "advice",
-                    "this account may push or scan here; one that may only pull is refused (try --as)".into(),
-                );
-            }
-            is_refused |= is_bound;
-        }
-        if objections.is_empty() {
-            step("gates", "the image passes".into());
-        }
-        if is_refused {
-            why.allowed = false;
-            why.steps.iter_mut().filter(|step| step.rule == "allowed").for_each(|step| step.rule = "rights");
-        }
-        Ok(())
-    }
-
     /// Gives missing signatures and verdicts their chance, then refuses or returns a warning.
     async fn decide(
         &self,
@@ -219,7 +174,9 @@ impl Registry {
         let (mut commits, mut has_fetched) = (self.store.meta().commits(), false);
         while facts.denied.is_none() && !objections.is_empty() {
             if !std::mem::replace(&mut has_fetched, true) {
-                self.try_evidence(at, &facts).await;
+                // Only a pull fetches the signatures of an upstream; those of other sites come by themselves.
+                let wait = if at.is_enforced() || at.proxy.is_some() { EVIDENCE_WAIT } else { WARNING_WAIT };
+                self.try_evidence(at, &facts, wait).await;
             } else if let Some(left) = self.ask_for_verdicts(at, &objections).filter(|_| standing == Standing::Puller) {
                 tokio::select! {
                     _ = commits.changed() => {}
@@ -250,7 +207,7 @@ impl Registry {
     }
 
     /// Fetches the signatures that are not here yet. Mostly they came ahead of the pull, and nothing is to do.
-    pub(super) async fn try_evidence(&self, at: &GuardedRepository, facts: &ManifestFacts) {
+    pub(super) async fn try_evidence(&self, at: &GuardedRepository, facts: &ManifestFacts, wait: Duration) {
         let bring = async {
             if let Some(place) = &at.proxy {
                 for subject in &facts.digests {
@@ -265,7 +222,7 @@ impl Registry {
         if is_missing || (at.proxy.is_some() && at.rules.reads_signatures()) {
             tokio::select! {
                 () = Box::pin(bring) => {}
-                () = self.clock.sleep(EVIDENCE_WAIT) => {}
+                () = self.clock.sleep(wait) => {}
             }
         }
     }

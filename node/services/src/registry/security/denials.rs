@@ -4,16 +4,16 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::Digest;
 use protocol::manifest::MAX_BYTES;
-use protocol::{Digest, Manifest, ManifestKind};
-use storage::store::StoreError;
 use wire::security::DeniedDigest;
 
 use super::rules::{DenialReasons, ProjectRules};
 use crate::directory::{DirectoryDraft, DirectoryError};
 use crate::policy::AdminPermit;
-use crate::registry::Registry;
+use crate::registry::mirror::read_untyped_manifest;
 use crate::registry::projects::still_administers;
+use crate::registry::{InternalFault, ManifestError, Registry};
 
 /// How long the blobs of denied images are believed, and how many are kept.
 const KEPT: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ impl Registry {
         &self,
         rules: &ProjectRules,
         blob: &Digest,
-    ) -> Result<Option<Digest>, StoreError> {
+    ) -> Result<Option<Digest>, ManifestError> {
         if rules.denied.is_empty() {
             return Ok(None);
         }
@@ -51,8 +51,9 @@ impl Registry {
                 let Some(bytes) = self.store.read_whole(&digest, MAX_BYTES as u64, &self.scope).await? else {
                     continue;
                 };
-                let kinds = [None, Some(ManifestKind::Image.media_type()), Some(ManifestKind::Index.media_type())];
-                if let Some(manifest) = kinds.iter().find_map(|kind| Manifest::parse(&bytes, kind.as_ref()).ok()) {
+                let parse = move || read_untyped_manifest(&bytes);
+                let parsed = self.scope.run_blocking("parse a denied manifest", parse).await;
+                if let Some(manifest) = parsed.map_err(InternalFault::from)? {
                     images.extend(manifest.blobs().map(|blob| (blob.digest, denied)));
                     left.extend(manifest.children().iter().map(|child| (child.digest, denied)));
                 }

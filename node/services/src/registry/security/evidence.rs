@@ -19,6 +19,9 @@ use crate::registry::{BlobError, InternalFault, ManifestError, ReadableBlob, Reg
 const MAX_REFERRERS: usize = 1000;
 const MAX_ENVELOPES: usize = 256;
 
+/// The most memory that the checks of one image take. Referrers past it are not looked at.
+const MAX_WEIGHT: usize = 4 << 20;
+
 /// The most referrers of one image that are fetched from an upstream.
 const MAX_FROM_UPSTREAM: usize = 32;
 
@@ -53,15 +56,17 @@ impl Registry {
         at: &GuardedRepository,
         subject: &Digest,
     ) -> Result<Vec<Attachment>, ManifestError> {
-        let (mut found, mut envelopes) = (Vec::new(), 0);
+        let (mut found, mut envelopes, mut weight) = (Vec::new(), 0, 0);
         for manifest in self.attachment_digests(at, subject).await? {
+            ground::workers::breathe().await;
             let checked = self.checked_manifest(at, &manifest, subject).await?;
             let count = checked.as_ref().map_or(1, |checked| checked.envelopes.len());
+            weight += checked.as_ref().map_or(0, |checked| checked.weight);
             if count > 0 {
                 found.push(Attachment { manifest, subject: *subject, checked });
             }
             envelopes += count;
-            if envelopes >= MAX_ENVELOPES {
+            if envelopes >= MAX_ENVELOPES || weight >= MAX_WEIGHT {
                 break;
             }
         }
@@ -78,9 +83,9 @@ impl Registry {
         let missing: Vec<_> = missing.map(|attachment| attachment.manifest).collect();
         self.fetch_for_page(&at.repository, &missing).await?;
         for digest in &missing {
-            let Some(manifest) = self.manifest_here(&at.repository, digest).await? else { continue };
-            for layer in envelopes_to_read(&manifest, &at.rules) {
-                self.fetch.try_small_blob(&at.repository, &layer.digest, layer.size).await;
+            for (envelope, size) in self.needed_envelopes(at, digest).await?.unwrap_or_default().iter() {
+                ground::workers::breathe().await;
+                self.fetch.try_small_blob(&at.repository, envelope, *size).await;
             }
         }
         Ok(())

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use protocol::record::governed::GateMode;
 use protocol::{Digest, Manifest, RepositoryName};
 use storage::meta::StoredManifest;
 
@@ -49,6 +50,11 @@ impl GuardedRepository {
         let gates = self.rules.gates.iter().map(|applied| &applied.gate.repositories).enumerate();
         gates.filter(|(_, patterns)| patterns.is_empty() || patterns.iter().any(|it| self.meets(it))).map(|(at, _)| at)
     }
+
+    /// Whether one of them can refuse a pull.
+    pub(super) fn is_enforced(&self) -> bool {
+        self.gates().any(|gate| self.rules.gates[gate].gate.mode == GateMode::Enforce)
+    }
 }
 
 /// Commits, the version of the book, and the generation of facts that no commit shows.
@@ -82,7 +88,8 @@ impl ManifestFacts {
     fn weight(&self) -> usize {
         let digests = self.digests.len() + self.blobs.len() + self.children.len() + 4 * self.attachments.len();
         let findings = self.verdicts.iter().map(|one| one.verdict.findings.len()).sum::<usize>();
-        1024 + digests * size_of::<Digest>() + findings * 256 + self.exceptions.len() * 8
+        let checks = self.attachments.iter().flat_map(|one| &one.checked).map(|one| one.weight).sum::<usize>();
+        1024 + checks + digests * size_of::<Digest>() + findings * 256 + self.exceptions.len() * 8
     }
 }
 

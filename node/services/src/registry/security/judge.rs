@@ -72,19 +72,20 @@ impl Objection {
 }
 
 impl ManifestFacts {
-    /// The valid statements about it, each with its signer and its subject.
+    /// The statements about it, each with its subject and the signers for whom it is valid.
     fn statements<'a>(
         &'a self,
         rules: &'a ProjectRules,
         now: Timestamp,
-    ) -> impl Iterator<Item = (&'a TrustedSigner, &'a Statement, &'a Digest)> {
+    ) -> impl Iterator<Item = (impl Iterator<Item = &'a TrustedSigner>, &'a Statement, &'a Digest)> {
         self.attachments.iter().flat_map(move |attachment| {
             let envelopes = attachment.checked.iter().flat_map(|checked| &checked.envelopes);
-            envelopes.flat_map(|envelope| &envelope.checks).filter_map(move |(signer, check)| match check {
-                Check::Valid { statement, until, .. } if until.is_none_or(|until| now < until) => {
-                    Some((rules.signers.get(*signer)?, statement, &attachment.subject))
-                }
-                Check::Valid { .. } | Check::Rejected(_) => None,
+            envelopes.filter_map(move |envelope| {
+                let signers = envelope.checks.iter().filter_map(move |(signer, check)| match check {
+                    Check::Valid { until, .. } if until.is_none_or(|until| now < until) => rules.signers.get(*signer),
+                    Check::Valid { .. } | Check::Rejected(_) => None,
+                });
+                Some((signers, envelope.statement.as_ref()?, &attachment.subject))
             })
         })
     }
@@ -102,8 +103,9 @@ impl ManifestFacts {
             let is_attached = checked.flat_map(|checked| &checked.envelopes).any(|it| Some(it.format) == format);
             return (is_attached, is_attached);
         }
-        let is_signed = self.statements(rules, now).any(|(signer, statement, _)| {
-            matches!(statement, Statement::Signature) && applied.trusts(signer, TrustPurpose::Image) && is_named(signer)
+        let is_signed = self.statements(rules, now).any(|(mut signers, statement, _)| {
+            matches!(statement, Statement::Signature)
+                && signers.any(|it| applied.trusts(it, TrustPurpose::Image) && is_named(it))
         });
         (is_signed, false)
     }
@@ -117,31 +119,27 @@ impl ManifestFacts {
         if let Some(own) = self.verdicts.iter().find(|one| sites.is_empty() || sites.contains(&one.site)) {
             return ScanKnowledge::Known(&own.verdict, own.database);
         }
-        let attested = self.statements(rules, now).filter_map(|(signer, statement, subject)| match statement {
+        let attested = self.statements(rules, now).filter_map(|(mut signers, statement, subject)| {
+            let Statement::Verdict(verdict) = statement else { return None };
             // A scan of an index is that of one platform.
-            Statement::Verdict(verdict)
-                if applied.trusts(signer, TrustPurpose::Verdict) && *subject == self.digests[0] =>
-            {
-                Some(verdict)
-            }
-            Statement::Verdict(_) | Statement::Signature | Statement::Vex(_) | Statement::Other(_) => None,
+            (*subject == self.digests[0] && signers.any(|it| applied.trusts(it, TrustPurpose::Verdict)))
+                .then_some(verdict)
         });
         let newest = attested.max_by_key(|verdict| verdict.scanned);
         newest.map_or(ScanKnowledge::Unknown, |verdict| ScanKnowledge::Known(verdict, verdict.database))
     }
 
     fn is_dismissed(&self, rules: &ProjectRules, applied: &AppliedGate, finding: &Finding, now: Timestamp) -> bool {
-        if matches!(&applied.origin, GateOrigin::PreventVulnerable(ids, ends) if now < *ends && ids.contains(&finding.id.to_ascii_uppercase()))
-        {
+        let id = finding.id.to_ascii_uppercase();
+        if matches!(&applied.origin, GateOrigin::PreventVulnerable(ids, ends) if now < *ends && ids.contains(&id)) {
             return true;
         }
-        self.statements(rules, now).any(|(signer, statement, _)| {
-            let Statement::Vex(dismissals) = statement else { return false };
-            applied.trusts(signer, TrustPurpose::Vex)
-                && dismissals.iter().any(|it| {
-                    it.vulnerability.eq_ignore_ascii_case(&finding.id)
-                        && (it.packages.is_empty() || it.packages.contains(&finding.package))
-                })
+        self.statements(rules, now).any(|(mut signers, statement, _)| {
+            let Statement::Vex(all) = statement else { return false };
+            let first = all.partition_point(|it| it.vulnerability < id);
+            let mut of_it = all.iter().skip(first).take_while(|it| it.vulnerability == id);
+            of_it.any(|it| it.packages.is_empty() || it.packages.contains(&finding.package))
+                && signers.any(|it| applied.trusts(it, TrustPurpose::Vex))
         })
     }
 

@@ -7,6 +7,7 @@ mod admit;
 pub mod content;
 mod denials;
 mod evidence;
+mod explain;
 mod facts;
 mod follow;
 mod held;

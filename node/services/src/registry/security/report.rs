@@ -5,6 +5,7 @@ use protocol::{Digest, Reference, RepositoryName};
 use storage::meta::{ArtifactOrder, ListingRange, Page};
 use wire::security::{DryRunImage, GateDryRun, ImageAdmission, PullObjection, PullOutcome};
 
+use super::admit::EVIDENCE_WAIT;
 use super::content::ContentClass;
 use super::facts::{GuardedRepository, ManifestFacts};
 use super::judge::{Objection, Question};
@@ -56,7 +57,7 @@ impl Registry {
         let stored = Box::pin(self.manifest_to_inspect(permit, reference)).await?;
         let read = || Box::pin(self.read_facts(at, &stored.digest, Some(&stored), true));
         let facts = read().await?.ok_or(ManifestError::Unknown)?;
-        self.try_evidence(at, &facts).await;
+        self.try_evidence(at, &facts, EVIDENCE_WAIT).await;
         self.fetch_for_page(&at.repository, &facts.children).await?;
         let facts = read().await?.ok_or(ManifestError::Unknown)?;
         let objections = self.judge(at, &facts, Question::Whole).await?;
@@ -206,7 +207,7 @@ impl Registry {
             // Signatures of cached images are fetched only for a gate that is on, so this site may never have asked.
             if !only_here || at.proxy.is_some() {
                 self.fetch_for_page(&at.repository, &facts.children).await?;
-                self.try_evidence(at, &facts).await;
+                self.try_evidence(at, &facts, EVIDENCE_WAIT).await;
             }
             let Some(facts) = self.facts(at, &digest, None).await? else { continue };
             run.checked += 1;

@@ -1,18 +1,21 @@
 //! Checks the envelopes of one manifest against a project's signers, once. The outcome is kept in memory and, for pushed
 //! content, on disk, until the signers change.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ground::workers::places::{Party, WorkLimits, WorkSlots};
 use protocol::record::ScopeId;
 use protocol::record::governed::{ScanVerdict, TrustEntry};
 use protocol::{Descriptor, Digest, Manifest, Timestamp};
 use serde::{Deserialize, Serialize};
-use signatures::{Claim, Envelope, Rejection, RejectionKind, SignatureFormat, Signer, VexDismissal};
+use signatures::{Claim, Envelope, Rejection, RejectionKind, SignatureFormat, Signer, Verified, VexDismissal};
 
 use super::facts::GuardedRepository;
 use super::memo::Memo;
 use super::rules::{ProjectRules, TrustedSigner, format_of_kind};
+use crate::fetch::FetchError;
 use crate::registry::{InternalFault, ManifestError, Registry};
 
 /// The most envelopes of one manifest that are read. cosign appends, so these are the last ones.
@@ -20,6 +23,12 @@ const MAX_ENVELOPES: usize = 64;
 
 /// Larger envelopes are attestations.
 const MAX_SIGNATURE: u64 = 64 << 10;
+
+/// The most bytes of scan results and VEX statements that are kept of one manifest; later ones count for nothing.
+const MAX_STATED: usize = 512 << 10;
+
+/// Larger outcomes stay in memory only: a small manifest can name large envelopes that its project has already paid for.
+const MAX_STORED: usize = 128 << 10;
 
 /// How long a rejection for a date is believed: the clock may have been wrong.
 const DATE_REJECTION: Duration = Duration::from_secs(600);
@@ -29,6 +38,7 @@ const DATE_REJECTION: Duration = Duration::from_secs(600);
 pub(super) enum Statement {
     Signature,
     Verdict(Arc<ScanVerdict>),
+    /// In the order of their vulnerabilities, which are in upper case.
     Vex(Vec<VexDismissal>),
     /// An attestation with this type of predicate.
     Other(String),
@@ -37,13 +47,15 @@ pub(super) enum Statement {
 /// What one signer's entry makes of one envelope.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Check {
-    Valid { statement: Statement, signed_by: String, until: Option<Timestamp> },
+    Valid { signed_by: String, until: Option<Timestamp> },
     Rejected(Rejection),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct CheckedEnvelope {
     pub(super) format: SignatureFormat,
+    /// What it states, if a check is valid.
+    pub(super) statement: Option<Statement>,
     /// By the position of the signer in the rules: the valid checks, or else the most telling rejection.
     pub(super) checks: Vec<(usize, Check)>,
 }
@@ -53,6 +65,9 @@ pub(super) struct CheckedManifest {
     signers_hash: [u8; 32],
     checked: Timestamp,
     pub(super) envelopes: Vec<CheckedEnvelope>,
+    /// About how many bytes of memory it takes.
+    #[serde(skip)]
+    pub(super) weight: usize,
 }
 
 impl CheckedManifest {
@@ -70,13 +85,19 @@ pub(super) struct SignatureMemos {
     checked: Memo<(ScopeId, Digest, Digest), Arc<CheckedManifest>, { 8 << 20 }>,
     /// By fingerprint. `None`: the entry can't be read.
     signers: Memo<[u8; 32], Option<Arc<Signer>>, 256>,
-    /// One envelope at a time.
-    turn: Arc<tokio::sync::Semaphore>,
+    /// By project, manifest and hash of the signers: the envelopes to read, with their sizes. A manifest whose envelopes are
+    /// missing is asked about at every pull.
+    needed: Memo<(ScopeId, Digest, [u8; 32]), NeededEnvelopes, { 2 << 20 }>,
+    /// Turns to verify, by project.
+    turns: WorkSlots,
 }
+
+type NeededEnvelopes = Arc<[(Digest, u64)]>;
 
 impl Default for SignatureMemos {
     fn default() -> Self {
-        Self { checked: Memo::default(), signers: Memo::default(), turn: Arc::new(tokio::sync::Semaphore::new(1)) }
+        let turns = WorkSlots::new(WorkLimits::for_pulls(2, 1));
+        Self { checked: Memo::default(), signers: Memo::default(), needed: Memo::default(), turns }
     }
 }
 
@@ -104,7 +125,10 @@ pub(super) fn envelopes_to_read<'m>(manifest: &'m Manifest, rules: &ProjectRules
 fn statement(claim: Claim, subject: &Digest) -> Statement {
     let Claim::Attestation { predicate_type, predicate } = claim else { return Statement::Signature };
     if signatures::is_vex_predicate(&predicate_type) {
-        return Statement::Vex(signatures::vex_dismissals(&predicate, subject));
+        let mut dismissals = signatures::vex_dismissals(&predicate, subject);
+        dismissals.iter_mut().for_each(|one| one.vulnerability.make_ascii_uppercase());
+        dismissals.sort_unstable_by(|one, other| one.vulnerability.cmp(&other.vulnerability));
+        return Statement::Vex(dismissals);
     }
     let report = signatures::is_verdict_predicate(&predicate_type).then(|| scanners::attested_findings(&predicate));
     let Some(report) = report.flatten() else { return Statement::Other(predicate_type.chars().take(200).collect()) };
@@ -118,29 +142,26 @@ fn statement(claim: Claim, subject: &Digest) -> Statement {
     Statement::Verdict(Arc::new(verdict.with_findings(report.verdict_findings(Timestamp(0)), None)))
 }
 
-fn check(
-    envelope: &Envelope<'_>,
-    subject: &Digest,
-    signers: &[(usize, Arc<Signer>)],
-    now: Timestamp,
-) -> Vec<(usize, Check)> {
-    let (mut valid, mut closest) = (Vec::new(), None::<(usize, Rejection)>);
-    for (at, signer) in signers {
-        match signatures::verify(envelope, subject, signer, now) {
-            Ok(verified) => {
-                let (statement, signed_by) = (statement(verified.claim, subject), verified.signed_by);
-                valid.push((*at, Check::Valid { statement, signed_by, until: verified.valid_until }));
+impl CheckedEnvelope {
+    /// Adds the outcome for the signer at a position in the rules.
+    fn add(&mut self, signer: usize, outcome: Result<Verified, Rejection>, subject: &Digest) {
+        match outcome {
+            Ok(Verified { claim, signed_by, valid_until }) => {
+                if self.statement.is_none() {
+                    self.statement = Some(statement(claim, subject));
+                    self.checks.clear();
+                }
+                self.checks.push((signer, Check::Valid { signed_by, until: valid_until }));
             }
-            Err(why) if closest.as_ref().is_none_or(|(_, closest)| closest.kind < why.kind) => {
-                closest = Some((*at, why))
+            Err(why) => {
+                let is_closer =
+                    |(_, check): &(usize, Check)| matches!(check, Check::Rejected(it) if it.kind < why.kind);
+                if self.checks.iter().all(is_closer) {
+                    self.checks = vec![(signer, Check::Rejected(why))];
+                }
             }
-            Err(_) => {}
         }
     }
-    if valid.is_empty() {
-        valid.extend(closest.map(|(at, why)| (at, Check::Rejected(why))));
-    }
-    valid
 }
 
 impl Registry {
@@ -171,15 +192,16 @@ impl Registry {
         }
         let (meta, name) = (self.store.meta(), format!("{}{subject}", stored_name(rules.scope, digest)));
         let stored = meta.local(name.clone()).await.map_err(InternalFault::from)?.unwrap_or_default();
-        let (checked, size) = match postcard::from_bytes::<CheckedManifest>(&stored) {
+        let (mut checked, size) = match postcard::from_bytes::<CheckedManifest>(&stored) {
             Ok(checked) if checked.holds(rules, now) => (checked, stored.len()),
             Ok(_) | Err(_) => {
                 let Some(envelopes) = self.check_envelopes(at, digest, subject).await? else { return Ok(None) };
-                let checked = CheckedManifest { signers_hash: rules.signers_hash, checked: now, envelopes };
+                let checked = CheckedManifest { signers_hash: rules.signers_hash, checked: now, envelopes, weight: 0 };
                 let bytes = postcard::to_stdvec(&checked).unwrap_or_default();
                 let size = bytes.len();
                 // No record tells when a cached signature is gone, so nothing would remove its row.
                 if at.proxy.is_none()
+                    && size <= MAX_STORED
                     && checked.envelopes.iter().any(|envelope| !envelope.checks.is_empty())
                     && let Err(why) = meta.put_locals(vec![(name, Some(bytes))]).await
                 {
@@ -188,9 +210,27 @@ impl Registry {
                 (checked, size)
             }
         };
+        checked.weight = 256 + 4 * size;
         let checked = Arc::new(checked);
-        memo.put(key, Arc::clone(&checked), 256 + 4 * size);
+        memo.put(key, Arc::clone(&checked), checked.weight);
         Ok(Some(checked))
+    }
+
+    /// The envelopes of a manifest that are read, with their sizes; `None` if it is not at this site.
+    pub(super) async fn needed_envelopes(
+        &self,
+        at: &GuardedRepository,
+        digest: &Digest,
+    ) -> Result<Option<NeededEnvelopes>, ManifestError> {
+        let (memo, key) = (&self.security.signatures.needed, (at.rules.scope, *digest, at.rules.signers_hash));
+        if let Some(known) = memo.get(&key) {
+            return Ok(Some(known));
+        }
+        let Some(manifest) = self.manifest_here(&at.repository, digest).await? else { return Ok(None) };
+        let read = envelopes_to_read(&manifest, &at.rules);
+        let needed: NeededEnvelopes = read.iter().map(|layer| (layer.digest, layer.size)).collect();
+        memo.put(key, Arc::clone(&needed), 256 + size_of_val(&*needed));
+        Ok(Some(needed))
     }
 
     async fn check_envelopes(
@@ -199,37 +239,65 @@ impl Registry {
         digest: &Digest,
         subject: &Digest,
     ) -> Result<Option<Vec<CheckedEnvelope>>, ManifestError> {
-        let Some(manifest) = self.manifest_here(&at.repository, digest).await? else { return Ok(None) };
-        let (names, mut envelopes) = (self.names_of(&at.repository), Vec::new());
-        for layer in envelopes_to_read(&manifest, &at.rules) {
-            if !self.is_stored(&names, &layer.digest).await? {
+        let Some(needed) = self.needed_envelopes(at, digest).await? else { return Ok(None) };
+        let names = self.names_of(&at.repository);
+        for (envelope, _) in needed.iter() {
+            if !self.is_stored(&names, envelope).await? {
                 return Ok(None);
             }
         }
+        let Some(manifest) = self.manifest_here(&at.repository, digest).await? else { return Ok(None) };
+        let (mut envelopes, mut attestations, mut stated) = (Vec::new(), BTreeSet::new(), 0);
         for (layer, format, is_read) in envelopes_of(&manifest, &at.rules) {
-            let mut checks = Vec::new();
-            if is_read {
-                let turn = Arc::clone(&self.security.signatures.turn).acquire_owned().await.ok();
-                let bytes = self.store.read_whole(&layer.digest, layer.size, &self.scope).await?;
-                let Some(bytes) = bytes else { return Ok(None) };
-                let (registry, rules, layer, subject) = (self.clone(), Arc::clone(&at.rules), layer.clone(), *subject);
-                let work = move || {
-                    let _turn = turn;
-                    let signers =
-                        rules.signers.iter().enumerate().filter(|(_, it)| format_of_kind(it.entry.kind) == format);
-                    let signers: Vec<_> =
-                        signers.filter_map(|(at, it)| Some((at, registry.parsed_signer(it)?))).collect();
-                    let envelope = Envelope {
-                        media_type: layer.media_type.as_str(),
-                        annotations: &layer.annotations,
-                        bytes: &bytes,
-                    };
-                    check(&envelope, &subject, &signers, registry.clock.now())
-                };
-                checks = self.scope.run_blocking("verify a signature", work).await.map_err(InternalFault::from)?;
+            // cosign's signatures of one payload differ only in their annotations.
+            if layer.size > MAX_SIGNATURE && !attestations.insert(layer.digest) {
+                continue;
             }
-            envelopes.push(CheckedEnvelope { format, checks });
+            let signers = at.rules.signers.iter().enumerate();
+            let signers = signers.filter(|(_, it)| is_read && format_of_kind(it.entry.kind) == format);
+            let signers: Vec<_> = signers.map(|(at, _)| at).collect();
+            let mut checked = CheckedEnvelope { format, statement: None, checks: Vec::new() };
+            // Each key hashes a large envelope anew, so other projects get a turn after each signer.
+            for some in signers.chunks(if layer.size > MAX_SIGNATURE { 1 } else { 8 }) {
+                let Some(more) = self.check_in_turn(at, layer, *subject, some.to_vec(), checked).await? else {
+                    return Ok(None);
+                };
+                checked = more;
+            }
+            if let Some(large @ (Statement::Verdict(_) | Statement::Vex(_))) = &mut checked.statement {
+                stated += postcard::to_stdvec(large).map_or(0, |bytes| bytes.len());
+                if stated > MAX_STATED {
+                    *large = Statement::Other("one too many for its manifest".into());
+                }
+            }
+            envelopes.push(checked);
         }
         Ok(Some(envelopes))
+    }
+
+    /// Adds the checks of some signers; `None` if the envelope is gone.
+    async fn check_in_turn(
+        &self,
+        at: &GuardedRepository,
+        layer: &Descriptor,
+        subject: Digest,
+        signers: Vec<usize>,
+        mut checked: CheckedEnvelope,
+    ) -> Result<Option<CheckedEnvelope>, ManifestError> {
+        let turn = self.security.signatures.turns.take(Party::Project(at.rules.scope)).await;
+        let turn = turn.map_err(|full| FetchError::Unreachable(full.to_string()))?;
+        let Some(bytes) = self.store.read_whole(&layer.digest, layer.size, &self.scope).await? else { return Ok(None) };
+        let (registry, rules, layer) = (self.clone(), Arc::clone(&at.rules), layer.clone());
+        let work = move || {
+            let (_turn, media_type) = (turn, layer.media_type.as_str());
+            let envelope = Envelope { media_type, annotations: &layer.annotations, bytes: &bytes };
+            for at in signers {
+                if let Some(signer) = rules.signers.get(at).and_then(|signer| registry.parsed_signer(signer)) {
+                    checked.add(at, signatures::verify(&envelope, &subject, &signer, registry.clock.now()), &subject);
+                }
+            }
+            checked
+        };
+        Ok(Some(self.scope.run_blocking("verify a signature", work).await.map_err(InternalFault::from)?))
     }
 }

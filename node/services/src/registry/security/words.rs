@@ -55,8 +55,8 @@ fn envelope_words(
             Check::Valid { until: Some(until), .. } if *until <= now => {
                 (SignatureStatus::Rejected, format!("it expired at {}", moment(*until)))
             }
-            Check::Valid { statement, signed_by, .. } => {
-                let (status, purpose, what) = match statement {
+            Check::Valid { signed_by, .. } => {
+                let (status, purpose, what) = match envelope.statement.as_ref()? {
                     Statement::Signature => {
                         (SignatureStatus::Valid, Some(TrustPurpose::Image), "signature of an image")
                     }
@@ -188,10 +188,10 @@ pub(super) fn objection(
         }
         Cause::Gate(_, GateObjection::Unscanned) => {
             let advice = format!("scan it (portolan scan {}@{image}), or {}", at.repository, except_image("unscanned"));
-            let sites = applied.map(|applied| &applied.gate.scanned_at).filter(|sites| !sites.is_empty());
-            let place =
-                sites.map(|sites| format!(" at {}", sites.iter().map(String::as_str).collect::<Vec<_>>().join(" or ")));
-            ("unscanned", format!("it has not been scanned{}", place.unwrap_or_default()), advice)
+            // Anonymous callers read this too, and do not learn the names of sites.
+            let is_narrowed = applied.is_some_and(|applied| !applied.gate.scanned_at.is_empty());
+            let place = if is_narrowed { " at a site that the gate names in scanned_at" } else { "" };
+            ("unscanned", format!("it has not been scanned{place}"), advice)
         }
         Cause::Gate(_, GateObjection::Outdated(database)) => {
             let message =

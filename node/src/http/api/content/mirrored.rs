@@ -54,7 +54,7 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
         return Err(error::bad_request("the content of a digest never changes: ask about a tag"));
     };
     let why = ask.call.registry().why_pull(permit, &repository, &tag).await?;
-    let then = match &why.plan {
+    let mut then = match &why.plan {
         Some(plan) => with_failures(ask, plan.then, &why.failures),
         None => {
             let (registry, names_sites) = (ask.call.registry(), ask.logged_in().is_ok());
@@ -66,6 +66,9 @@ pub(in crate::http::api) async fn why(ask: &Ask<'_>) -> Result<Response, Error> 
             Box::pin(registry.why_from_sites(&image, turn)).await?
         }
     };
+    if ask.call.registry().has_enforced_gate(permit.project().scope, &repository) {
+        then.push_str(&format!("; a gate may refuse it: see `portolan why denied {repository}:{tag}`"));
+    }
     let upstreams: Vec<_> =
         why.upstreams.iter().map(|(name, rests)| PullUpstream { name: name.clone(), left_alone: *rests }).collect();
     let known = why.plan.as_ref().and_then(|plan| plan.known);

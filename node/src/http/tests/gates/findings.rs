@@ -31,7 +31,13 @@ async fn a_dry_run_and_a_warning_tell_what_the_refusal_then_says() {
         "the gate clean objects to this image: it has CVE-2099-1 (critical) in openssl 3.1.4, fixed in 3.1.5";
     edge.amend(&gate, json!({ "mode": "warn" })).await;
     assert!(edge.get_as(&till(), "shop/app", "old").await.header("warning").unwrap().contains(objection));
+    let names_gates = async || {
+        let why = edge.order("GET", "/mesh/projects/shop/why-pull?image=shop/app:old", Value::Null).await.json();
+        why["then"].as_str().unwrap().contains("portolan why denied shop/app:old")
+    };
+    assert!(!names_gates().await);
     edge.amend(&gate, json!({ "mode": "enforce" })).await;
+    assert!(names_gates().await);
     let refusal = edge.refusal("old").await;
     assert!(
         refusal.starts_with(objection) && refusal.contains("an administrator of shop can make an exception"),
@@ -140,4 +146,30 @@ async fn harbors_switch_obeys_its_severity_and_its_allowlist() {
         .await;
         assert_eq!(edge.refusal(1).await.is_empty(), is_served, "{reuse} {expires_at}");
     }
+}
+
+#[tokio::test]
+async fn a_manifest_that_repeats_a_large_statement_leaves_little_behind() {
+    let edge = shop().await;
+    for name in ["a", "b", "c"] {
+        edge.trust_key(Some("shop"), name, 1, "vex").await;
+    }
+    edge.govern("gates", Some("shop"), json!({ "name": "clean", "mode": "enforce", "severity": "high" })).await;
+    let image = edge.runnable("shop/app", Some("1"), "one").await;
+    edge.verdict("shop/app", &image.digest, Some(1)).await;
+    let packages: Vec<_> = (0..100).map(|n| json!({ "@id": format!("pkg:npm/{n:0200}@1") })).collect();
+    let product = json!({ "@id": format!("pkg:oci/app@{}", image.digest), "subcomponents": packages });
+    let aliases: Vec<_> = (0..31).map(|n| format!("GHSA-{n}")).collect();
+    let wide =
+        json!({ "vulnerability": { "name": "GHSA", "aliases": aliases }, "status": "fixed", "products": [product] });
+    let vex = json!({ "statements": [{ "vulnerability": "cve-2099-1", "status": "fixed" }, wide] });
+    let vex = TestKey::from_seed(1).attest(&image.digest, "https://openvex.dev/ns", &vex);
+    let mut body = edge.attach_bundle("shop/app", &edge.runnable("shop/app", None, "other").await, &vex).await.body;
+    (body["layers"], body["subject"]) = (json!(vec![body["layers"][0].clone(); 8]), image.descriptor.clone());
+    edge.publish_json("shop/app", None, body).await;
+    let admission =
+        edge.order("GET", "/mesh/projects/shop/repositories/app/artifacts/1/admission", Value::Null).await.json();
+    let is_kept = |one: &&Value| one["detail"].as_str().unwrap().contains("VEX statement");
+    let kept = admission["signatures"].as_array().unwrap().iter().filter(is_kept).count();
+    assert!((1..=2).contains(&kept), "{admission}");
 }

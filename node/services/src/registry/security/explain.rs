@@ -1,0 +1,68 @@
+//! What gates and denials add to `why denied` and `why pull`. No state.
+
+use protocol::record::ScopeId;
+use protocol::{Reference, RepositoryName};
+
+use super::admit::Part;
+use super::facts::GuardedRepository;
+use super::words;
+use crate::policy::{Explanation, Permit, PullRight, Step};
+use crate::registry::{InternalFault, ManifestError, Registry};
+
+impl Registry {
+    /// Whether an enforced gate applies to a repository.
+    #[must_use]
+    pub fn has_enforced_gate(&self, scope: ScopeId, repository: &RepositoryName) -> bool {
+        let at =
+            self.guarding_rules(scope).map(|it| GuardedRepository::new(it, repository, self.mirror.place(repository)));
+        at.is_some_and(|at| at.is_enforced())
+    }
+
+    /// Adds what gates and denials say to the explanation of a pull that the account's rights allow.
+    ///
+    /// # Errors
+    /// [`InternalFault`].
+    pub async fn explain_gates(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+        why: &mut Explanation,
+    ) -> Result<(), InternalFault> {
+        let Some((at, account)) = self.guarded(permit).zip(why.account).filter(|_| why.allowed) else { return Ok(()) };
+        let mut step = |rule, outcome| why.steps.push(Step { rule, outcome });
+        let (facts, objections) = match self.examine(&at, permit, reference).await {
+            Ok(found) => found,
+            Err(ManifestError::Fault(fault)) => return Err(fault),
+            Err(other) => {
+                step("gates", format!("not checked: {other}"));
+                return Ok(());
+            }
+        };
+        let (standing, mut is_refused) = (self.standing(&at, account), false);
+        for objection in objections.iter().take(10) {
+            let told = words::objection(&at, &facts, objection, self.clock.now());
+            let (rule, is_bound) = (
+                if objection.refuses { "refused" } else { "warning" },
+                standing.is_bound(&at, objection, Part::Layers),
+            );
+            step(if objection.refuses && !is_bound { "exempt" } else { rule }, words::sentence(&told));
+            if is_bound {
+                step("advice", told.advice);
+            } else if objection.refuses {
+                step(
+                    "advice",
+                    "this account may push or scan here; one that may only pull is refused (try --as)".into(),
+                );
+            }
+            is_refused |= is_bound;
+        }
+        if objections.is_empty() {
+            step("gates", "the image passes".into());
+        }
+        if is_refused {
+            why.allowed = false;
+            why.steps.iter_mut().filter(|step| step.rule == "allowed").for_each(|step| step.rule = "rights");
+        }
+        Ok(())
+    }
+}
