@@ -188,6 +188,15 @@ impl Room {
         })
     }
 
+    /// Bytes that replication may fill and still leave a margin for uploads; unlimited when the file system does not say.
+    #[must_use]
+    pub fn spare(&self) -> u64 {
+        self.look(false).map_or(u64::MAX, |space| {
+            let (mark, margin) = self.mark(space);
+            space.available.saturating_sub(mark.saturating_add(margin))
+        })
+    }
+
     /// What has to be left for uploads to be taken, and how much above that is little.
     fn mark(&self, space: Space) -> (u64, u64) {
         let limits = &self.0.limits;

@@ -47,6 +47,8 @@ pub enum ChangeTopic {
     Mesh,
     /// Jobs, their logs and schedules.
     Jobs,
+    /// The progress of replication policies at this site.
+    Replication,
     /// The audit log.
     Audit,
     /// The node's status and series.

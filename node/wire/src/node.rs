@@ -8,11 +8,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::deleted::HoldTotals;
+use crate::replication_status::ReplicationTrouble;
 use crate::scanning::ScanningStatus;
 
 // How the ailments begin that a site tells others. Other versions read them, so they stay as they are.
 pub(crate) const READ_ONLY: &str = "read-only: ";
 pub(crate) const REFUSES_UPLOADS: &str = "refuses uploads: ";
+pub(crate) const REPLICATION: &str = "replication lags: ";
 pub(crate) const LAST_RUN: &str = "the last ";
 
 /// The status of a node.
@@ -56,6 +58,9 @@ pub struct NodeStatus {
     pub unscanned: u64,
     #[serde(default)]
     pub scanning: ScanningStatus,
+    /// Replication policies that fail or lag at this site.
+    #[serde(default)]
+    pub replication: Vec<ReplicationTrouble>,
     /// A reverse proxy that does not report whether clients use HTTPS.
     pub silent_proxy: Option<IpAddr>,
 }
@@ -75,6 +80,7 @@ impl NodeStatus {
         }));
         faults
             .extend(self.gc.as_ref().and_then(|run| Some(NodeFault::GcFailed(run.ended, run.outcome.as_ref().err()?))));
+        faults.extend(self.replication.iter().map(NodeFault::Replication));
         faults
     }
 
@@ -88,6 +94,7 @@ impl NodeStatus {
             }
             NodeFault::ScrubFailed(..) => Some(format!("{LAST_RUN}scrub failed")),
             NodeFault::GcFailed(..) => Some(format!("{LAST_RUN}garbage collection failed")),
+            NodeFault::Replication(trouble) => Some(format!("{REPLICATION}{}", trouble.state.words())),
             NodeFault::OutOfMesh(_) | NodeFault::DuplicateId(_) | NodeFault::MadeTwice(_) => None,
         })
     }
@@ -104,6 +111,7 @@ pub enum NodeFault<'a> {
     Damage(Timestamp, &'a ScrubReport),
     ScrubFailed(Timestamp, &'a str),
     GcFailed(Timestamp, &'a str),
+    Replication(&'a ReplicationTrouble),
 }
 
 impl fmt::Display for NodeFault<'_> {
@@ -121,6 +129,10 @@ impl fmt::Display for NodeFault<'_> {
             }
             Self::ScrubFailed(_, error) => write!(f, "the last scrub failed: {error}"),
             Self::GcFailed(_, error) => write!(f, "the last garbage collection failed: {error}"),
+            Self::Replication(ReplicationTrouble { policy, missing, state, .. }) => {
+                let images = if *missing == 1 { "image" } else { "images" };
+                write!(f, "lacks {missing} {images} of the policy {policy}: {}", state.words())
+            }
         }
     }
 }

@@ -81,6 +81,8 @@ pub enum ProblemKind {
     Damage,
     /// The last run of a job failed.
     JobFailed,
+    /// A replication policy fails or lags at this site.
+    Replication,
     /// An upstream registry fails.
     UpstreamUnhealthy,
     /// An upstream registry limits this site's requests.

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::https::CertificateStatus;
-use super::node::{LAST_RUN, READ_ONLY, REFUSES_UPLOADS};
+use super::node::{LAST_RUN, READ_ONLY, REFUSES_UPLOADS, REPLICATION};
 
 /// The mesh as this site sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -195,7 +195,7 @@ impl SiteReport {
 
     /// Whether the last error comes from [`NodeStatus::ailment`](super::node::NodeStatus::ailment).
     pub fn repeats_node_status(&self) -> bool {
-        [READ_ONLY, REFUSES_UPLOADS, LAST_RUN].iter().any(|start| self.last_error.starts_with(start))
+        [READ_ONLY, REFUSES_UPLOADS, LAST_RUN, REPLICATION].iter().any(|start| self.last_error.starts_with(start))
     }
 }
 

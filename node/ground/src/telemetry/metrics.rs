@@ -179,6 +179,8 @@ pub struct Metrics {
     pub pulls_refused: Counter,
     /// Manifests that were served although a gate objects.
     pub pulls_warned: Counter,
+    /// The progress of replication policies.
+    pub replication: super::ReplicationLevels,
     gc_runs: Counter,
     gc_freed: Counter,
     gc_freed_bytes: Counter,
@@ -252,6 +254,7 @@ impl Metrics {
             manifests_served: Counter::default(),
             pulls_refused: Counter::default(),
             pulls_warned: Counter::default(),
+            replication: super::ReplicationLevels::default(),
             gc_runs: Counter::default(),
             gc_freed: Counter::default(),
             gc_freed_bytes: Counter::default(),
@@ -268,6 +271,7 @@ impl Metrics {
         metrics.register_upkeep();
         metrics.register_store();
         metrics.mesh.register(&mut metrics.registry);
+        metrics.replication.register(&mut metrics.registry);
         metrics.register_proxy();
         metrics
     }

@@ -6,7 +6,7 @@ use protocol::record::ScopeId;
 use protocol::roster::Roster as _;
 
 use super::background::is_authority;
-use super::{Fetch, SourceGround, SourceReply, TransferTrail, WantedContent};
+use super::{DownloadPace, Fetch, SourceGround, SourceReply, TransferTrail, WantedContent};
 
 /// Most sites asked for one blob.
 pub(super) const ASKED: usize = 16;
@@ -37,6 +37,7 @@ impl Fetch {
         member: &MeshMember,
         wanted: &WantedContent,
         scope: ScopeId,
+        pace: Option<&dyn DownloadPace>,
         trail: &TransferTrail,
     ) -> Vec<NodeKey> {
         let known = member.candidates(scope, wanted.image.into_iter().chain([wanted.digest]).collect()).await;
@@ -58,6 +59,9 @@ impl Fetch {
         // Hints name a few thousand images of each site at most, and none of which a site has only the manifest.
         let hinted = if wanted.image == Some(wanted.digest) { 1 } else { HINTED };
         put_forward(&mut candidates, hinted, keepers.clone());
+        if let Some(pace) = pace {
+            self.put_region_first(&mut candidates, pace.preferred());
+        }
         for peer in keepers.iter().filter(|peer| pushers.contains(peer) && !candidates.contains(peer)) {
             consider(peer, SourceReply::Away);
         }
@@ -71,6 +75,17 @@ impl Fetch {
             }
         }
         asked
+    }
+
+    /// For a download that can wait: the preferred site, then some of this region, then the others in their order.
+    fn put_region_first(&self, candidates: &mut Vec<NodeKey>, preferred: Option<NodeKey>) {
+        let roster = self.0.parts.site.records().present();
+        let region = |site: &NodeKey| roster.place(site).map(|place| place.region);
+        let own = region(&self.0.parts.store.meta().author());
+        let near: Vec<NodeKey> = candidates.iter().copied().filter(|peer| region(peer) == own).take(HINTED).collect();
+        candidates.retain(|peer| Some(*peer) != preferred);
+        candidates.sort_by_key(|peer| !near.contains(peer));
+        candidates.splice(..0, preferred);
     }
 
     /// The sites that pushed an image, and the authorities.

@@ -12,6 +12,7 @@ use protocol::tree::GROUP;
 use tokio::sync::{mpsc, watch};
 use wire::inspect::TransferKind;
 
+use super::paced::CurrentPace;
 use super::source::{ContentSource, ContentStream, Pieces, SourceError, WantedContent};
 use super::{FetchBasis, FetchError, Inner, TransferSubject, TransferTrail};
 use ground::workers::places::Party;
@@ -77,16 +78,20 @@ impl Inner {
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
         tell: &watch::Sender<State>,
+        mut pace: watch::Receiver<CurrentPace>,
     ) {
         let trail = self.transfers.begin(TransferSubject::of(wanted, TransferKind::Blob));
         sources.iter().for_each(|source| source.announce(&trail));
-        let outcome = self.bring(wanted, sources, tell, &trail).await;
+        let outcome = self.bring(wanted, sources, tell, &mut pace, &trail).await;
         let state = match trail.ended(outcome) {
             Ok(blob) => State::Here(blob),
             Err(why) => {
-                tracing::warn!(digest = %wanted.digest, repository = %wanted.repository, %why,
-                    "a blob could not be fetched");
-                self.downloads().remove(&(wanted.ground.clone(), wanted.digest));
+                // Replication reports its own failures, and a pause is none.
+                if pace.borrow().is_none() {
+                    tracing::warn!(digest = %wanted.digest, repository = %wanted.repository, %why,
+                        "a blob could not be fetched");
+                }
+                self.gives_up(wanted, tell, None);
                 match &*tell.borrow() {
                     State::Verified(blob) => State::Unkept(blob.clone(), why),
                     State::Waiting | State::Coming { .. } | State::Here(_) | State::Unkept(..) | State::Failed(_) => {
@@ -103,6 +108,7 @@ impl Inner {
         wanted: &WantedContent,
         sources: &[Arc<dyn ContentSource>],
         tell: &watch::Sender<State>,
+        pace: &mut watch::Receiver<CurrentPace>,
         trail: &TransferTrail,
     ) -> Result<OpenBlob, FetchError> {
         let party = sources.iter().find_map(|source| source.party()).or(wanted.project.map(Party::Project));
@@ -115,7 +121,10 @@ impl Inner {
         }
         let mut desk = self.desk(wanted).await?;
         trail.resumes_at(desk.writer.info().offset);
-        if let Err(why) = self.fill(&mut desk, wanted, sources, tell, trail).await {
+        while let Err(why) = self.fill(&mut desk, wanted, sources, tell, trail).await {
+            if !self.gives_up(wanted, tell, Some(pace)) {
+                continue;
+            }
             let id = desk.writer.info().id.clone();
             drop(desk);
             if let Err(error) = self.parts.store.uploads().cancel_empty(&id).await {

@@ -15,6 +15,7 @@ use protocol::{Digest, Manifest, MediaType, Reference, RepositoryName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use wire::inspect::TransferKind;
 
+use super::paced::Throttle;
 use super::source::{ContentSource, ContentStream, SourceError, WantedContent};
 use super::{BEGINS, Fetch, FetchBasis, FetchError, TransferSubject, TransferTrail};
 use storage::meta::PublishManifest;
@@ -151,7 +152,7 @@ impl Fetch {
         drop(state);
         self.0.parts.scope.spawn("manifest of another site", async move {
             let work = async {
-                let stored = Box::pin(fetch.download_manifest(&item)).await?;
+                let stored = Box::pin(fetch.download_manifest(&item, Throttle::default())).await?;
                 if let Some(manifest) = &stored {
                     tell.send_replace(Some(Ok(true)));
                     Box::pin(fetch.small_blobs(&item.0, manifest)).await;
@@ -173,12 +174,18 @@ impl Fetch {
     }
 
     /// The manifest, if this call stored it.
-    async fn download_manifest(&self, item: &Item) -> Result<Option<Manifest>, FetchError> {
+    pub(super) async fn download_manifest(
+        &self,
+        item: &Item,
+        throttle: Throttle,
+    ) -> Result<Option<Manifest>, FetchError> {
         if !self.is_absent(item).await? {
             return Ok(None);
         }
         let (repository, digest) = item;
-        let (Some(scope), Some(peers)) = (self.scope_of(repository), self.peers()) else { return Ok(None) };
+        let (Some(scope), Some(peers)) = (self.scope_of(repository), self.throttled_peers(throttle)) else {
+            return Ok(None);
+        };
         let said = self.said(scope, repository, digest).await?;
         if !said.has_record {
             return Ok(None);

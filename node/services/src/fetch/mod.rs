@@ -4,7 +4,7 @@
 //! and to every [`DownloadReader`], each at its own pace. Once the digest is verified, the blob is linked into every
 //! repository that asked for it. A [`ContentSource`] supplies the bytes: other sites (`peers`) or upstream registries
 //! (`proxy`). Manifests are small and are fetched whole (`manifests`): for a pull, for a list (`pages`), or unasked
-//! (`background`). `holdings` tells other sites which images are stored here, and `transfers` remembers where recent
+//! (`background`). Replication downloads at a pace (`paced`). `holdings` tells other sites which images are stored here, and `transfers` remembers where recent
 //! downloads came from.
 //!
 //! State: [`Fetch`] owns the table of running downloads. After a crash, the next download of a digest resumes its
@@ -16,6 +16,7 @@ mod download;
 mod follower;
 mod holdings;
 mod manifests;
+mod paced;
 mod pages;
 mod peers;
 mod source;
@@ -44,6 +45,7 @@ use storage::store::StoreError;
 use storage::uploads::StagingError;
 
 pub use follower::DownloadReader;
+pub use paced::DownloadPace;
 pub use source::{ContentSource, ContentStream, FetchBasis, Pieces, SourceError, SourceFuture, WantedContent};
 pub use trail::{SourceGround, SourceReply, TransferRecord, TransferSubject};
 pub use transfers::{MAX_TRANSFERS, TransferTrail};
@@ -149,6 +151,9 @@ struct Running {
     state: watch::Receiver<download::State>,
     /// Who is to have the blob once it is here.
     repositories: BTreeSet<Whose>,
+    pace: watch::Sender<paced::CurrentPace>,
+    /// Whether paced downloads leave the link to it while it has no pace.
+    is_large_from_site: bool,
 }
 
 impl Fetch {
@@ -209,7 +214,7 @@ impl Fetch {
         // Of another site it is soon known whether it has it, and then a refusal says more than a body that ends too early.
         let size = wanted.size.filter(|_| matches!(wanted.ground, FetchBasis::Upstream(_)));
         let clock = &self.0.parts.clock;
-        let state = self.join(wanted, sources);
+        let state = self.join(wanted, sources, watch::Sender::new(None));
         let (early, late) = (clock.sleep(EARLY), clock.sleep(begins));
         tokio::select! {
             biased;
@@ -220,22 +225,34 @@ impl Fetch {
         }
     }
 
-    fn join(&self, wanted: WantedContent, sources: Vec<Arc<dyn ContentSource>>) -> watch::Receiver<download::State> {
+    fn join(
+        &self,
+        wanted: WantedContent,
+        sources: Vec<Arc<dyn ContentSource>>,
+        pace: watch::Sender<paced::CurrentPace>,
+    ) -> watch::Receiver<download::State> {
         let key = (wanted.ground.clone(), wanted.digest);
         let mut downloads = self.0.downloads();
         // One whose task was lost has nobody to end it.
         if let Some(running) = downloads.get_mut(&key).filter(|running| running.state.has_changed().is_ok()) {
             running.repositories.insert((wanted.repository, wanted.project));
+            let joining = pace.borrow().clone();
+            if paced::outranks(&joining, &running.pace.borrow()) {
+                running.pace.send_replace(joining);
+            }
             return running.state.clone();
         }
         let (tell, state) = watch::channel(download::State::Waiting);
         let repositories = [(wanted.repository.clone(), wanted.project)].into();
-        downloads.insert(key, Running { state: state.clone(), repositories });
+        let is_large_from_site = !matches!(wanted.ground, FetchBasis::Upstream(_))
+            && wanted.size.is_none_or(|size| size > protocol::tree::GROUP as u64);
+        let paces = pace.subscribe();
+        downloads.insert(key, Running { state: state.clone(), repositories, pace, is_large_from_site });
         drop(downloads);
         let inner = Arc::clone(&self.0);
         self.0.parts.scope.spawn("fetch of a blob", async move {
             tokio::select! {
-                () = inner.download(&wanted, &sources, &tell) => {}
+                () = inner.download(&wanted, &sources, &tell, paces) => {}
                 () = inner.parts.scope.stopping() => {}
             }
         });

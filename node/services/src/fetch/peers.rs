@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ground::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
-use mesh::exchange::{self, MAX_RANGE, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream};
+use mesh::exchange::{self, PeerBlobAnswer, PeerBlobError, PeerBlobRequest, PeerBlobStream};
 use mesh::link::Link;
 use mesh::member::{MeshMember, SitePresence};
 use protocol::RepositoryName;
@@ -22,6 +22,7 @@ use protocol::tree::GROUP;
 use tokio::sync::mpsc;
 
 use super::candidates::ASKED;
+use super::paced::{AllowedRange, CurrentPace, Throttle};
 use super::source::{ContentSource, ContentStream, Pieces, SourceError, SourceFuture, WantedContent};
 use super::{Fetch, FetchBasis, SourceReply, TransferTrail};
 use crate::mesh::blobs::repository_scope;
@@ -29,6 +30,9 @@ use crate::mesh::some;
 
 /// How long one site is waited for before the next is asked as well.
 const HEDGE: Duration = Duration::from_millis(400);
+
+/// The same for a paced download. Two sites that both answer would spend its budget twice.
+const PACED_HEDGE: Duration = Duration::from_secs(2);
 
 /// How long the way to a site may take, with an introduction: one that is there is reached by then.
 const REACH: Duration = Duration::from_secs(6);
@@ -91,6 +95,7 @@ pub(super) struct Peers {
     member: Arc<MeshMember>,
     /// Who gave bytes of the download at hand.
     gave: Mutex<Vec<NodeKey>>,
+    throttle: Throttle,
 }
 
 /// A site that has it.
@@ -119,8 +124,13 @@ impl Fetch {
 
     /// Other sites, when this one takes part in a mesh.
     pub(super) fn peers(&self) -> Option<Arc<dyn ContentSource>> {
+        self.throttled_peers(Throttle::default())
+    }
+
+    /// The same for a download that may have a pace.
+    pub(super) fn throttled_peers(&self, throttle: Throttle) -> Option<Arc<dyn ContentSource>> {
         let member = Arc::clone(self.0.parts.site.member()?);
-        Some(Arc::new(Peers { fetch: self.clone(), member, gave: Mutex::default() }))
+        Some(Arc::new(Peers { fetch: self.clone(), member, gave: Mutex::default(), throttle }))
     }
 }
 
@@ -133,18 +143,19 @@ impl Peers {
         &self,
         wanted: &WantedContent,
         (scope, asked_as): (ScopeId, ScopeId),
-        from: u64,
+        (offset, range): (u64, &AllowedRange),
         trail: &TransferTrail,
     ) -> Result<Found, SourceError> {
-        let candidates = self.fetch.sites_to_ask(&self.member, wanted, scope, trail).await;
+        let candidates = self.fetch.sites_to_ask(&self.member, wanted, scope, range.pace.as_deref(), trail).await;
+        let is_paced = range.pace.is_some();
         let name = |peer: &NodeKey| self.fetch.0.parts.site.name_of(peer);
         let request = PeerBlobRequest {
             scope: asked_as,
             digest: wanted.digest,
             size: wanted.size,
             root: wanted.root,
-            offset: from - from % GROUP as u64,
-            length: MAX_RANGE,
+            offset,
+            length: range.length,
         };
         let (asked, mut next) = (candidates.len(), candidates.into_iter());
         let (tell, mut told) = mpsc::channel(ASKED);
@@ -155,7 +166,7 @@ impl Peers {
             if let Some(peer) = next.next() {
                 waiting += 1;
                 trail.replied(&name(&peer), SourceReply::Pending);
-                self.ask_one(peer, scope, request.clone(), tell.clone());
+                self.ask_one(peer, (!is_paced).then_some(scope), request.clone(), tell.clone());
             } else if waiting == 0 {
                 break;
             }
@@ -169,7 +180,7 @@ impl Peers {
                         Err(SourceError::Unreachable(why) | SourceError::Broken(why)) => unreachable = Some(why),
                     }
                 }
-                () = self.clock().sleep(HEDGE), if next.len() > 0 => {}
+                () = self.clock().sleep(if is_paced { PACED_HEDGE } else { HEDGE }), if next.len() > 0 => {}
                 () = &mut late => {
                     unreachable = Some("the sites that may have it do not answer".into());
                     break;
@@ -187,11 +198,11 @@ impl Peers {
         })
     }
 
-    /// Asks one site, for as long as anybody waits.
+    /// Asks one site, for as long as anybody waits. Paced downloads are few and mostly rest: they use no `project`'s share.
     fn ask_one(
         &self,
         peer: NodeKey,
-        project: ScopeId,
+        project: Option<ScopeId>,
         request: PeerBlobRequest,
         tell: mpsc::Sender<(NodeKey, Result<Found, SourceError>)>,
     ) {
@@ -207,7 +218,10 @@ impl Peers {
                     reached.map_err(|why| SourceError::Unreachable(format!("{} can't be reached: {why}", name())))
                 };
                 let first = link().await?;
-                let place = fetch.0.link_shares.take(peer, project, request.size).await?;
+                let place = match project {
+                    Some(project) => fetch.0.link_shares.take(peer, project, request.size).await?,
+                    None => None,
+                };
                 // A peer that was killed leaves links which look alive for a while.
                 let outcome = tokio::select! {
                     outcome = fetch.ask(&first, request.clone()) => Some(outcome),
@@ -273,19 +287,24 @@ impl ContentSource for Peers {
                 FetchBasis::Repository(project, name) => (*project, repository_scope(project, name)),
                 FetchBasis::Upstream(_) => return Err(SourceError::Absent("the mesh".into())),
             };
-            let Found { place, peer, link, incoming } = self.look_for(wanted, (project, scope), from, trail).await?;
+            let at = from - from % GROUP as u64;
+            let range = self.throttle.allow(&self.fetch, wanted.size.map(|size| size.saturating_sub(at))).await?;
+            let Found { place, peer, link, incoming } =
+                self.look_for(wanted, (project, scope), (at, &range), trail).await?;
             tracing::debug!(?peer, digest = %wanted.digest, from, "a blob comes from another site");
             self.gave.lock().unwrap_or_else(PoisonError::into_inner).push(peer);
-            let (size, root, at) = (incoming.size(), incoming.root(), from - from % GROUP as u64);
+            let (size, root) = (incoming.size(), incoming.root());
             let request = PeerBlobRequest {
                 scope,
                 digest: wanted.digest,
                 size: Some(size),
                 root: Some(root),
                 offset: at,
-                length: MAX_RANGE,
+                length: range.length,
             };
-            let pieces = FromPeer { fetch: self.fetch.clone(), link, request, incoming, _place: place };
+            let (throttle, charged) = (self.throttle.clone(), range.spend());
+            let pieces =
+                FromPeer { fetch: self.fetch.clone(), link, request, incoming, throttle, charged, _place: place };
             Ok(ContentStream { size, at, pieces: Box::new(pieces) })
         })
     }
@@ -306,6 +325,9 @@ struct FromPeer {
     link: Link,
     request: PeerBlobRequest,
     incoming: Box<PeerBlobStream>,
+    throttle: Throttle,
+    /// The pace that allowed the present range.
+    charged: CurrentPace,
     _place: Option<WorkSlot>,
 }
 
@@ -314,19 +336,31 @@ impl Pieces for FromPeer {
         Box::pin(async move {
             let size = self.incoming.size();
             loop {
-                match self.incoming.next().await {
+                let piece = tokio::select! {
+                    biased;
+                    why = self.throttle.halted() => return Err(why),
+                    piece = self.incoming.next() => piece,
+                };
+                match piece {
                     Ok(Some(piece)) => {
+                        if let Some(pace) = &self.charged {
+                            let bytes = piece.bytes.len() as u64;
+                            pace.arrived(&self.request.digest, piece.at + bytes, bytes);
+                        }
                         self.fetch.0.received_from_sites.fetch_add(piece.bytes.len() as u64, Ordering::Relaxed);
                         return Ok(Some(piece.bytes));
                     }
                     Ok(None) => {}
                     Err(fault) => return Err(self.fetch.failed(self.link.peer(), &fault)),
                 }
-                self.request.offset += MAX_RANGE;
+                self.request.offset += self.request.length;
                 if self.request.offset >= size {
                     return Ok(None);
                 }
+                let range = self.throttle.allow(&self.fetch, Some(size - self.request.offset)).await?;
+                self.request.length = range.length;
                 self.incoming = self.fetch.ask(&self.link, self.request.clone()).await?;
+                self.charged = range.spend();
             }
         })
     }

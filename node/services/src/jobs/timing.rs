@@ -84,6 +84,20 @@ impl JobTiming {
         matches!(self, Self::Cron(text) if next_match(text, now).is_none())
     }
 
+    /// The first time of a cron text after `at`.
+    #[must_use]
+    pub fn cron_after(&self, at: Timestamp) -> Option<Timestamp> {
+        let Self::Cron(text) = self else { return None };
+        next_match(text, at)
+    }
+
+    /// The last time of a cron text up to `at`.
+    #[must_use]
+    pub fn cron_up_to(&self, at: Timestamp) -> Option<Timestamp> {
+        let Self::Cron(text) = self else { return None };
+        parse_cron(text)?.find_previous_occurrence(&Utc::of(at)?, true).ok()?.timestamp()
+    }
+
     /// Brings `due` forward if the clock was set back after it was calculated.
     pub(super) fn corrected(&self, due: Due, clock: &dyn Clock) -> Due {
         if let Due::At(planned) = due
@@ -150,14 +164,22 @@ fn parse_cron(text: &str) -> Option<Cron> {
 }
 
 fn next_match(text: &str, after: Timestamp) -> Option<Timestamp> {
-    let after = Utc(OffsetDateTime::from_unix_timestamp(i64::try_from(after.as_secs()).ok()?).ok()?);
-    let Utc(next) = parse_cron(text)?.find_next_occurrence(&after, false).ok()?;
-    Some(Timestamp(u64::try_from(next.unix_timestamp()).ok()? * 1000))
+    parse_cron(text)?.find_next_occurrence(&Utc::of(after)?, false).ok()?.timestamp()
 }
 
 /// Lets `croner` calculate with the `time` crate.
 #[derive(Clone)]
 struct Utc(OffsetDateTime);
+
+impl Utc {
+    fn of(at: Timestamp) -> Option<Self> {
+        OffsetDateTime::from_unix_timestamp(i64::try_from(at.as_secs()).ok()?).ok().map(Self)
+    }
+
+    fn timestamp(&self) -> Option<Timestamp> {
+        Some(Timestamp(u64::try_from(self.0.unix_timestamp()).ok()? * 1000))
+    }
+}
 
 impl CronDateTime for Utc {
     fn to_civil(&self) -> CivilDateTime {

@@ -59,6 +59,8 @@ pub struct Upkeep {
     /// Each party's share of the prefetch jobs.
     pub(super) prefetches: WorkSlots,
     pub(super) home_tags: super::home::HomeShares,
+    /// The replication policies that fail or lag here.
+    pub(super) replication: tokio::sync::watch::Sender<Vec<wire::replication_status::ReplicationTrouble>>,
     /// Set when the jobs are opened.
     /// Weak, because the metrics read their gauges from this value.
     pub(super) metrics: OnceLock<std::sync::Weak<Metrics>>,
@@ -79,6 +81,7 @@ impl Upkeep {
             jobs,
             prefetches,
             home_tags,
+            replication: Default::default(),
             metrics: OnceLock::new(),
         })
     }
@@ -141,6 +144,7 @@ impl Upkeep {
             deleted_unseen: Vec::new(),
             unscanned: 0,
             scanning: wire::scanning::ScanningStatus::default(),
+            replication: self.replication.borrow().clone(),
             silent_proxy: None,
         })
     }

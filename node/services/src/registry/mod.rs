@@ -8,6 +8,7 @@ mod artifacts;
 mod attached;
 mod audit;
 mod blobs;
+pub mod bringing;
 mod cached;
 mod callers;
 pub mod chart;

@@ -30,6 +30,7 @@ pub fn healthy() -> Status {
         deleted_unseen: Vec::new(),
         unscanned: 0,
         scanning: wire::scanning::ScanningStatus::default(),
+        replication: Vec::new(),
         silent_proxy: None,
     }
 }

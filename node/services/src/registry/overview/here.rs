@@ -57,6 +57,14 @@ fn fault(fault: NodeFault<'_>, site: &str) -> Option<Problem> {
         }
         NodeFault::ScrubFailed(ended, error) => failed("scrub", ended, error).command("portolan job list scrub"),
         NodeFault::GcFailed(ended, error) => failed("garbage collection", ended, error).command("portolan job list gc"),
+        NodeFault::Replication(trouble) => {
+            let advice = "The site keeps trying. Its status names the images and what they wait for.";
+            Problem::new(Kind::Replication, Warning, format!("{site} {fault}."), advice)
+                .about(&trouble.policy)
+                .since(trouble.since)
+                .because(&trouble.last_error)
+                .command_for("portolan policy status", &trouble.policy)
+        }
     })
 }
 

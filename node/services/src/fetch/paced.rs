@@ -1,0 +1,190 @@
+//! Downloads that nobody waits for, at a pace: each range of bytes is requested only once a [`DownloadPace`] allows it, so
+//! the pace binds the bytes on the link. A caller without a pace who joins such a download lifts the pace at once.
+//!
+//! State: the pace of each running download, in the table of downloads.
+
+use std::fmt::Debug;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mesh::exchange::MAX_RANGE;
+use protocol::identity::NodeKey;
+use protocol::tree::GROUP;
+use protocol::{Digest, RepositoryName};
+use tokio::sync::watch;
+
+use super::source::{SourceError, SourceFuture, WantedContent};
+use super::{DownloadReader, Fetch, FetchError, Inner, download};
+
+/// While clients wait for downloads from other sites, a paced download rests this many times before each range.
+const RESTS: usize = 20;
+const REST: Duration = Duration::from_millis(100);
+
+/// Decides when the bytes of a download may move.
+pub trait DownloadPace: Debug + Send + Sync + 'static {
+    /// Of two paces that want one blob, the greater one applies.
+    fn rank(&self) -> (i32, u64);
+
+    /// Waits until some of the `left` bytes may be requested, and charges them: all, or whole groups. An error pauses the
+    /// download. It may be dropped while it waits.
+    fn allow(&self, left: u64) -> SourceFuture<'_, u64>;
+
+    /// Returns bytes that were allowed and that no site began to send.
+    fn give_back(&self, bytes: u64);
+
+    /// Notes that `bytes` arrived, and that the content is now here up to `offset`.
+    fn arrived(&self, digest: &Digest, offset: u64, bytes: u64);
+
+    /// Returns the reason when even a range that is under way must end.
+    fn halted(&self) -> Pin<Box<dyn Future<Output = String> + Send + '_>>;
+
+    /// The site to ask first.
+    fn preferred(&self) -> Option<NodeKey>;
+}
+
+/// The pace of a download; `None`: full speed.
+pub(super) type CurrentPace = Option<Arc<dyn DownloadPace>>;
+
+/// Whether the pace of a caller who joins a download replaces the one that it has.
+pub(super) fn outranks(joining: &CurrentPace, current: &CurrentPace) -> bool {
+    current.as_ref().is_some_and(|current| joining.as_ref().is_none_or(|joining| joining.rank() > current.rank()))
+}
+
+/// Bytes that may be requested. Unless they are spent, they go back to the pace.
+pub(super) struct AllowedRange {
+    pub(super) length: u64,
+    pub(super) pace: CurrentPace,
+}
+
+impl AllowedRange {
+    /// A site has begun to send them.
+    pub(super) fn spend(mut self) -> CurrentPace {
+        self.pace.take()
+    }
+}
+
+impl Drop for AllowedRange {
+    fn drop(&mut self) {
+        if let Some(pace) = &self.pace {
+            pace.give_back(self.length);
+        }
+    }
+}
+
+/// Follows the pace of one download. The default is full speed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Throttle(Option<watch::Receiver<CurrentPace>>);
+
+impl Throttle {
+    pub(super) const fn following(pace: watch::Receiver<CurrentPace>) -> Self {
+        Self(Some(pace))
+    }
+
+    /// Waits until the next range may be requested. Content of unknown length is charged by whole ranges.
+    pub(super) async fn allow(&self, fetch: &Fetch, left: Option<u64>) -> Result<AllowedRange, SourceError> {
+        let mut paces = self.0.clone();
+        while let Some(paces) = &mut paces {
+            let Some(pace) = paces.borrow_and_update().clone() else { break };
+            let allowed = async {
+                for _ in 0..RESTS {
+                    if left.is_some_and(|left| left <= GROUP as u64) || !fetch.0.has_waiting_clients() {
+                        break;
+                    }
+                    fetch.0.parts.clock.sleep(REST).await;
+                }
+                pace.allow(left.unwrap_or(MAX_RANGE).clamp(1, MAX_RANGE)).await
+            };
+            let length = tokio::select! {
+                biased;
+                Ok(()) = paces.changed() => continue,
+                length = allowed => length?,
+            };
+            return Ok(AllowedRange { length, pace: Some(pace) });
+        }
+        Ok(AllowedRange { length: MAX_RANGE, pace: None })
+    }
+
+    /// Returns when the present pace ends the download in the middle of a range.
+    pub(super) async fn halted(&self) -> SourceError {
+        let mut paces = self.0.clone();
+        while let Some(paces) = &mut paces {
+            let Some(pace) = paces.borrow_and_update().clone() else { break };
+            tokio::select! {
+                biased;
+                Ok(()) = paces.changed() => {}
+                why = pace.halted() => return SourceError::Unreachable(why),
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+impl Inner {
+    /// Whether a large blob is coming from another site at full speed.
+    fn has_waiting_clients(&self) -> bool {
+        self.downloads().values().any(|running| running.is_large_from_site && running.pace.borrow().is_none())
+    }
+
+    /// Takes a failed download out of the table, unless somebody with another pace has joined it meanwhile.
+    pub(super) fn gives_up(
+        &self,
+        wanted: &WantedContent,
+        tell: &watch::Sender<download::State>,
+        pace: Option<&mut watch::Receiver<CurrentPace>>,
+    ) -> bool {
+        let (key, mut downloads) = ((wanted.ground.clone(), wanted.digest), self.downloads());
+        if pace.is_some_and(|pace| pace.borrow_and_update().has_changed()) {
+            return false;
+        }
+        // The next download of the digest may have begun already.
+        if downloads.get(&key).is_some_and(|running| running.state.same_channel(&tell.subscribe())) {
+            downloads.remove(&key);
+        }
+        true
+    }
+}
+
+impl Fetch {
+    /// Fetches a blob of an image from other sites at a pace, unless the repository has it undamaged.
+    ///
+    /// # Errors
+    /// [`FetchError`], also when the pace pauses the download. What has arrived stays for the next call.
+    pub async fn paced_blob(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        pace: Arc<dyn DownloadPace>,
+    ) -> Result<(), FetchError> {
+        if self.0.parts.store.meta().blob(repository, digest).await?.is_some_and(|row| row.quarantined.is_none()) {
+            return Ok(());
+        }
+        let wanted = self.wanted(repository, digest).await?.ok_or(FetchError::Absent)?;
+        let pace = watch::Sender::new(Some(pace));
+        let sources = self.throttled_peers(Throttle::following(pace.subscribe())).into_iter().collect();
+        DownloadReader::begin(self.join(wanted, sources, pace)).await?.whole().await.map(drop)
+    }
+
+    /// Fetches a manifest at a pace, without its small blobs, unless it is stored here.
+    ///
+    /// # Errors
+    /// [`FetchError`].
+    pub async fn paced_manifest(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        pace: Arc<dyn DownloadPace>,
+    ) -> Result<(), FetchError> {
+        let throttle = Throttle::following(watch::channel(Some(pace)).1);
+        Box::pin(self.download_manifest(&(repository.clone(), *digest), throttle)).await.map(drop)
+    }
+
+    /// The sites at which a manifest was pushed.
+    ///
+    /// # Errors
+    /// [`FetchError::Unkept`] when the store can't be read.
+    pub async fn pushers(&self, repository: &RepositoryName, manifest: &Digest) -> Result<Vec<NodeKey>, FetchError> {
+        let Some(scope) = self.scope_of(repository) else { return Ok(Vec::new()) };
+        Ok(self.said(scope, repository, manifest).await?.authors)
+    }
+}

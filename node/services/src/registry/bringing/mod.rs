@@ -1,0 +1,5 @@
+//! Brings the images that replication policies want at this site.
+
+mod windows;
+
+pub use windows::Windows;
