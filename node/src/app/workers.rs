@@ -72,6 +72,8 @@ impl Node {
         self.until_stopped("signatures", async move { registry.follow_signatures().await });
         let registry = self.registry.clone();
         self.until_stopped("held tags", async move { registry.follow_held_tags().await });
+        let registry = self.registry.clone();
+        self.until_stopped("replication policies", async move { registry.follow_placement().await });
         let (site, names) = (Arc::clone(&self.site), config.mesh.names());
         self.until_stopped("names of sites", async move { site.follow_names(&RealNetwork, &names).await });
         let site = Arc::clone(&self.site);

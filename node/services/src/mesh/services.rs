@@ -18,6 +18,15 @@ use super::site::{Site, certify, leaving, links, ping, time};
 /// How this node is doing, asked each second.
 pub type Condition = Arc<dyn Fn() -> presence::PresenceFields + Send + Sync>;
 
+/// The head of the exchange about the progress of replication policies.
+pub const PLACEMENT_HEAD: &[u8] = b"placement/1";
+
+/// Tells peers how far this site is with the replication policies.
+pub trait PlacementReports: fmt::Debug + Send + Sync + 'static {
+    /// Answers one exchange.
+    fn serve(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()>;
+}
+
 /// See the module.
 pub struct SiteServices {
     /// The site.
@@ -31,6 +40,8 @@ pub struct SiteServices {
 pub struct Exchanges {
     /// Who may log in where.
     pub accounts: Arc<Accounts>,
+    /// What reports on replication policies.
+    pub placement: Arc<dyn PlacementReports>,
     /// What answers requests that peers hand on.
     pub administration: Arc<dyn Administration>,
     /// What commits tags that peers want.
@@ -49,6 +60,9 @@ impl Services for SiteServices {
         if let Some(more) = self.site.exchanges().filter(|_| terms == PeerTerms::Full) {
             if exchange.head == accounts::HEAD {
                 return Box::pin(async move { more.accounts.serve(peer, exchange).await });
+            }
+            if exchange.head == PLACEMENT_HEAD {
+                return Box::pin(async move { more.placement.serve(peer, exchange).await });
             }
             if exchange.head == forward::HEAD {
                 let caller = self.site.caller(peer);

@@ -177,6 +177,7 @@ pub struct Registry {
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
     pulls: Arc<PullLog>,
+    bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
@@ -220,6 +221,7 @@ impl Registry {
             scanning: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),
+            bringing: Arc::default(),
             adapters: Arc::default(),
             findings: Arc::default(),
             unpacking: Arc::new(tokio::sync::Semaphore::new(chart::AT_ONCE)),
@@ -237,7 +239,8 @@ impl Registry {
     /// # Errors
     /// [`InternalFault`]; what could not be noted is tried again with the next.
     pub async fn note_pulls(&self) -> Result<(), InternalFault> {
-        Ok(self.pulls.flush(self.store.meta()).await?)
+        self.notice_pulls(self.pulls.flush(self.store.meta()).await?);
+        Ok(())
     }
 
     /// Now.

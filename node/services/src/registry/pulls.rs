@@ -4,7 +4,7 @@
 //! are pulled between two batches than there is room for, the counts of the rest are lost, too, and the
 //! log tells how many.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
@@ -54,11 +54,11 @@ impl PullLog {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// Notes what was counted. What could not be noted is counted again.
+    /// Notes what was counted, and returns the repositories. What could not be noted is counted again.
     ///
     /// # Errors
     /// [`MetaError`] of the first batch that failed.
-    pub(super) async fn flush(&self, meta: &dyn MetaStore) -> Result<(), MetaError> {
+    pub(super) async fn flush(&self, meta: &dyn MetaStore) -> Result<BTreeSet<RepositoryName>, MetaError> {
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
             tracing::warn!(dropped, "some pulls were not counted: too many different manifests were pulled at once");
@@ -67,6 +67,7 @@ impl PullLog {
         let pulled =
             |((repository, digest, tag), (count, last))| ManifestPulls { repository, digest, tag, count, last };
         let mut waiting: Vec<ManifestPulls> = counted.into_iter().map(pulled).collect();
+        let repositories = waiting.iter().map(|pulls| pulls.repository.clone()).collect();
         while !waiting.is_empty() {
             let batch = waiting.split_off(waiting.len().saturating_sub(BATCH));
             if let Err(error) = meta.note_pulls(batch.clone()).await {
@@ -76,7 +77,7 @@ impl PullLog {
                 return Err(error);
             }
         }
-        Ok(())
+        Ok(repositories)
     }
 }
 

@@ -64,6 +64,7 @@ pub(crate) fn all() -> &'static [Route] {
             super::scanning::ROUTES,
             live::ROUTES,
             overview::ROUTES,
+            super::replication_status::ROUTES,
             inspect::ROUTES,
             super::security::ROUTES,
             &governed::routes(),

@@ -1,5 +1,82 @@
-//! Brings the images that replication policies want at this site.
+//! Brings the images that replication policies want at this site, and reports how far every site is.
+//!
+//! One task follows records, policies and the roster (`follow`), and compares wanted with held for each repository that
+//! changed (`compare`). The result is on the `board`. While a policy has work, a job (`run`) takes images from the board and
+//! fetches them (`image`), within the policy's `windows` and its rate and budget (`meter`). `status` reports on this site,
+//! and `sites` asks the others.
+//!
+//! Only the month's bytes and the last start by hand are stored. All else is worked out again after a restart.
 
+mod board;
+mod changes;
+mod compare;
+mod follow;
+mod image;
+mod meter;
+mod run;
+mod sites;
+mod status;
 mod windows;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use protocol::{Digest, RepositoryName};
+use tokio::sync::{Notify, watch};
+
+use super::Registry;
+pub(super) use run::ReplicateJob;
+pub use sites::StatusQuery;
 pub use windows::Windows;
+
+/// The scope of a policy (`None`: the whole mesh) and its id.
+type PolicyKey = (Option<ScopeId>, u32);
+
+/// How long a caller waits for the comparison to take in the latest changes.
+const CATCH_UP: Duration = Duration::from_secs(2);
+
+/// The state of this module in one registry.
+#[derive(Debug, Default)]
+pub(super) struct BringingState {
+    board: Mutex<board::Board>,
+    /// How many bytes of unfinished blobs are here.
+    partial: Mutex<BTreeMap<Digest, u64>>,
+    /// Repositories that were pulled since the last comparison.
+    pulled: Mutex<BTreeSet<RepositoryName>>,
+    wake: Notify,
+    /// Requests to catch up: how many were made, and how many are done.
+    asked: AtomicU64,
+    answered: watch::Sender<u64>,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Registry {
+    fn board(&self) -> MutexGuard<'_, board::Board> {
+        locked(&self.bringing.board)
+    }
+
+    /// Waits until the board shows all that was committed before this call; `false` if that takes too long.
+    async fn catch_up(&self) -> bool {
+        let ticket = self.bringing.asked.fetch_add(1, Ordering::AcqRel) + 1;
+        let mut answered = self.bringing.answered.subscribe();
+        self.bringing.wake.notify_one();
+        tokio::select! {
+            done = async { answered.wait_for(|done| *done >= ticket).await.is_ok() } => done,
+            () = self.clock.sleep(CATCH_UP) => false,
+        }
+    }
+
+    /// Has the repositories compared again whose pulls were just stored.
+    pub(super) fn notice_pulls(&self, repositories: BTreeSet<RepositoryName>) {
+        if !repositories.is_empty() && self.placement_rules().all().any(|(_, rule)| rule.depends_on_pulls()) {
+            locked(&self.bringing.pulled).extend(repositories);
+            self.bringing.wake.notify_one();
+        }
+    }
+}

@@ -33,6 +33,7 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
         JobKindEntry::of::<import::ImportJob>(),
         JobKindEntry::of::<prefetch::PrefetchJob>(),
         JobKindEntry::of::<super::scanning::RematchJob>(),
+        JobKindEntry::of::<super::bringing::ReplicateJob>(),
         JobKindEntry::of::<super::scanning::ScanAllJob>(),
         JobKindEntry::of::<ScrubJob>(),
         JobKindEntry::of::<snapshot::SnapshotJob>(),

@@ -14,6 +14,7 @@ use super::problem::{Problem, counted};
 use crate::jobs::JobKind as _;
 use crate::mesh::ConflictSummary;
 use crate::proxy::{UpstreamError, UpstreamStatistics};
+use crate::registry::bringing::ReplicateJob;
 use crate::registry::jobs::{GcJob, ScrubJob};
 
 /// How long the failure of a job is shown that somebody started by hand. No later run may come to replace it.
@@ -22,7 +23,7 @@ const MANUAL_FAILURE: Duration = Duration::from_secs(24 * 3600);
 /// The kinds of job whose last run failed. `jobs` has the newest first.
 pub(super) fn failed_jobs(jobs: &[JobInfo], status: &NodeStatus, now: Timestamp) -> Vec<Problem> {
     // The node's status knows these better: it also counts runs that left no job.
-    let by_status = [(GcJob::RULES.name, status.gc.is_some()), (ScrubJob::RULES.name, status.scrub.is_some())];
+    let by_status = [(GcJob::RULES.name, status.gc.is_some()), (ScrubJob::RULES.name, status.scrub.is_some()), (ReplicateJob::RULES.name, true)];
     let mut seen: BTreeSet<&str> =
         by_status.into_iter().filter_map(|(kind, has_run)| has_run.then_some(kind)).collect();
     let last = jobs.iter().filter(|job| job.state.has_ended() && seen.insert(&job.kind));

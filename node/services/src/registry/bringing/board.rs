@@ -1,0 +1,291 @@
+//! What each policy wants at this site, what is missing, and which image is fetched next. No I/O.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::record::governed::{PlacementMode, PlacementPolicy};
+use protocol::{Digest, ProjectName, RepositoryName, Timestamp};
+use wire::replication_status::ReplicationState as State;
+
+use super::PolicyKey;
+use super::meter::PolicyMeter;
+
+/// Images that are fetched at once for the policies of one priority. Each policy may have one in any case.
+const AT_ONCE: usize = 3;
+
+/// The same for all policies.
+const MAX_RUNNING: usize = 24;
+
+/// The pause after an image's first failure. It doubles with each further one.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(120);
+
+/// Between two looks at a full disk.
+const DISK_PAUSE: Duration = Duration::from_secs(10);
+
+/// How long an image waits for another site of the region: this, plus the time for the policy's backlog at the assumed speed.
+const REGION_WAIT: Duration = Duration::from_secs(15);
+const LONGEST_REGION_WAIT: Duration = Duration::from_secs(600);
+const ASSUMED_SPEED: u64 = 2 << 20;
+
+/// The attempts to fetch one image.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Attempts {
+    pub(super) is_running: bool,
+    first: Option<Duration>,
+    failures: u32,
+    pub(super) next: Duration,
+    /// What the last one ran into.
+    pub(super) obstacle: Option<State>,
+    pub(super) error: Option<(Timestamp, String)>,
+}
+
+/// An image that is wanted and not whole.
+#[derive(Clone, Debug)]
+pub(super) struct Missing {
+    pub(super) tag: Option<String>,
+    pub(super) pushed: Timestamp,
+    /// Without the parts that another image of the repository counts.
+    pub(super) bytes: u64,
+    pub(super) since: Timestamp,
+    /// The other site of this region that fetches it first.
+    pub(super) leader: Option<NodeKey>,
+    pub(super) attempts: Attempts,
+}
+
+/// What one policy wants of one repository.
+#[derive(Clone, Debug)]
+pub(super) struct Share {
+    pub(super) scope: ScopeId,
+    /// Equal at two sites that know the same images and policies of the repository.
+    pub(super) fingerprint: u64,
+    /// The number of the comparison that made it.
+    pub(super) serial: u64,
+    pub(super) held: BTreeSet<Digest>,
+    pub(super) missing: BTreeMap<Digest, Missing>,
+    /// Why the repository could not be compared.
+    pub(super) error: Option<String>,
+}
+
+/// One policy at this site.
+#[derive(Debug)]
+pub(super) struct PolicyWork {
+    pub(super) project: Option<ProjectName>,
+    pub(super) meter: Arc<PolicyMeter>,
+    pub(super) shares: BTreeMap<RepositoryName, Share>,
+    /// Why nothing may move, and until when.
+    pub(super) barrier: Option<(State, Option<Timestamp>)>,
+    /// Images that were pushed later wait for the schedule.
+    due_up_to: Timestamp,
+    pub(super) stopped_until: Timestamp,
+    pub(super) running: usize,
+    pub(super) jobs: usize,
+    /// When a job was last ordered that has not begun.
+    pub(super) ordered: Option<Duration>,
+    last_attempt_failed: bool,
+}
+
+/// An image that a job has taken.
+#[derive(Clone, Debug)]
+pub(super) struct Claim {
+    pub(super) repository: RepositoryName,
+    pub(super) digest: Digest,
+    pub(super) tag: Option<String>,
+    pub(super) leader: Option<NodeKey>,
+    pub(super) waits_for_leader: bool,
+    pub(super) is_retry: bool,
+    serial: u64,
+}
+
+/// How an attempt ended.
+#[derive(Clone, Debug)]
+pub(super) enum Outcome {
+    Whole,
+    /// The policy may not move bytes now.
+    Paused,
+    DiskFull,
+    WaitsForRegion,
+    Failed(State, String),
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Board {
+    pub(super) policies: BTreeMap<PolicyKey, PolicyWork>,
+    /// Counts comparisons of repositories.
+    pub(super) serial: u64,
+    /// Shares with a lower serial were made before the last change of policies or sites.
+    pub(super) valid_from: u64,
+    /// Whether some repositories have not been compared since that change.
+    pub(super) is_stale: bool,
+    /// Equal at two sites that know the same sites and labels.
+    pub(super) roster_fingerprint: u64,
+}
+
+impl PolicyWork {
+    pub(super) fn new(meter: Arc<PolicyMeter>) -> Self {
+        Self {
+            project: None,
+            meter,
+            shares: BTreeMap::new(),
+            barrier: None,
+            due_up_to: Timestamp(0),
+            stopped_until: Timestamp(0),
+            running: 0,
+            jobs: 0,
+            ordered: None,
+            last_attempt_failed: false,
+        }
+    }
+
+    pub(super) fn policy(&self) -> Arc<PlacementPolicy> {
+        self.meter.policy()
+    }
+
+    /// Works out what the time means for the policy.
+    pub(super) fn refresh(&mut self, now: Timestamp) {
+        let stopped = (now < self.stopped_until).then_some((State::Stopped, Some(self.stopped_until)));
+        let before = std::mem::replace(&mut self.barrier, self.meter.barrier(now).or(stopped));
+        if before.is_some() && self.barrier.is_none() {
+            self.retry_now();
+            self.attempts().for_each(|attempts| attempts.first = None);
+        }
+        let is_scheduled = self.policy().mode == PlacementMode::Scheduled;
+        self.due_up_to = if is_scheduled { self.meter.last_start(now) } else { Timestamp(u64::MAX) };
+    }
+
+    /// Ends the pauses after failures.
+    pub(super) fn retry_now(&mut self) {
+        self.attempts().for_each(|attempts| attempts.next = Duration::ZERO);
+    }
+
+    fn attempts(&mut self) -> impl Iterator<Item = &mut Attempts> {
+        self.shares.values_mut().flat_map(|share| share.missing.values_mut()).map(|image| &mut image.attempts)
+    }
+
+    pub(super) fn is_due(&self, image: &Missing) -> bool {
+        image.pushed <= self.due_up_to
+    }
+
+    /// The missing images that do not wait for the schedule, in shares from a serial on.
+    pub(super) fn due(&self, from: u64) -> impl Iterator<Item = (&RepositoryName, &Digest, &Missing)> {
+        let shares = self.shares.iter().filter(move |(_, share)| share.serial >= from);
+        let all = shares.flat_map(|(name, share)| share.missing.iter().map(move |(at, image)| (name, at, image)));
+        all.filter(|(_, _, image)| self.is_due(image))
+    }
+
+    /// Whether policies of a lower priority leave the link to it. One that has a rate leaves room itself.
+    fn needs_the_link(&self, from: u64) -> bool {
+        let is_untried = |(_, _, image): (_, _, &Missing)| image.attempts.obstacle.is_none();
+        self.barrier.is_none()
+            && self.policy().rate == 0
+            && (self.running > 0 && self.meter.is_moving() || !self.last_attempt_failed && self.due(from).any(is_untried))
+    }
+}
+
+impl Board {
+    /// Takes in a comparison. What is known of earlier attempts stays.
+    pub(super) fn replace(&mut self, repository: &RepositoryName, mut shares: BTreeMap<PolicyKey, Share>) {
+        self.serial += 1;
+        for (key, work) in &mut self.policies {
+            let before = work.shares.remove(repository);
+            let Some(mut share) = shares.remove(key) else { continue };
+            share.serial = self.serial;
+            for (digest, earlier) in before.into_iter().flat_map(|before| before.missing) {
+                if let Some(image) = share.missing.get_mut(&digest) {
+                    (image.since, image.attempts) = (earlier.since, earlier.attempts);
+                }
+            }
+            work.shares.insert(repository.clone(), share);
+        }
+    }
+
+    pub(super) fn is_outranked(&self, work: &PolicyWork) -> bool {
+        let priority = work.policy().priority;
+        self.policies.values().any(|other| other.policy().priority > priority && other.needs_the_link(self.valid_from))
+    }
+
+    /// Whether a job of this policy would find an image to try.
+    pub(super) fn has_work(&self, work: &PolicyWork, now: Duration) -> bool {
+        work.barrier.is_none() && work.due(self.valid_from).any(|(_, _, image)| image.attempts.next <= now)
+    }
+
+    /// Whether images are left that have neither failed nor found the disk full.
+    pub(super) fn has_prospects(&self, key: &PolicyKey) -> bool {
+        let is_hopeful = |image: &Missing| matches!(image.attempts.obstacle, None | Some(State::WaitingForRegion));
+        let work = self.policies.get(key).filter(|work| work.barrier.is_none());
+        work.is_some_and(|work| work.due(0).any(|(_, _, image)| is_hopeful(image)))
+    }
+
+    pub(super) fn still_wants(&self, key: &PolicyKey, claim: &Claim) -> bool {
+        let share = self.policies.get(key).and_then(|work| work.shares.get(&claim.repository));
+        share.is_some_and(|share| share.missing.contains_key(&claim.digest) || share.held.contains(&claim.digest))
+    }
+
+    fn has_place(&self, work: &PolicyWork) -> bool {
+        let policy = work.policy();
+        let running = |counts: &dyn Fn(&PlacementPolicy) -> bool| -> usize {
+            self.policies.values().filter(|other| counts(&other.policy())).map(|other| other.running).sum()
+        };
+        let has_share = policy.rate == 0 && running(&|it| it.priority == policy.priority && it.rate == 0) < AT_ONCE;
+        (work.running == 0 || has_share) && running(&|it| it.priority >= policy.priority) < MAX_RUNNING
+    }
+
+    /// Takes the next image: the newest of those that have met no obstacle, or else the one that has waited longest for
+    /// its next attempt. Images that failed before are taken only with `may_retry`.
+    pub(super) fn claim(&mut self, key: &PolicyKey, may_retry: bool, now: Duration) -> Option<Claim> {
+        let work = self.policies.get(key).filter(|work| work.barrier.is_none() && self.has_place(work))?;
+        let is_ready = |it: &Attempts| !it.is_running && it.next <= now && (may_retry || it.failures == 0);
+        let ready = work.due(self.valid_from).filter(|(_, _, image)| is_ready(&image.attempts));
+        let (repository, digest, _) = ready.min_by_key(|(_, _, image)| {
+            (image.attempts.obstacle.is_some().then_some(image.attempts.next), Reverse(image.pushed))
+        })?;
+        let (repository, digest) = (repository.clone(), *digest);
+        let backlog = work.due(0).fold(0_u64, |sum, (_, _, image)| sum.saturating_add(image.bytes));
+        let speed = Some(work.policy().rate).filter(|rate| *rate > 0).unwrap_or(u64::MAX).min(ASSUMED_SPEED);
+        let patience = REGION_WAIT.saturating_add(Duration::from_secs(backlog / speed)).min(LONGEST_REGION_WAIT);
+        let work = self.policies.get_mut(key)?;
+        let share = work.shares.get_mut(&repository)?;
+        let Missing { tag, leader, attempts, .. } = share.missing.get_mut(&digest)?;
+        attempts.is_running = true;
+        work.running += 1;
+        let waits_for_leader = now < *attempts.first.get_or_insert(now) + patience;
+        let (tag, leader, is_retry, serial) = (tag.clone(), *leader, attempts.failures > 0, share.serial);
+        Some(Claim { repository, digest, tag, leader, waits_for_leader, is_retry, serial })
+    }
+
+    /// Notes how an attempt ended.
+    pub(super) fn settle(&mut self, key: &PolicyKey, claim: &Claim, outcome: Outcome, now: Duration, at: Timestamp) {
+        let Some(work) = self.policies.get_mut(key) else { return };
+        work.running = work.running.saturating_sub(1);
+        work.last_attempt_failed = matches!(outcome, Outcome::Failed(..));
+        let Some(share) = work.shares.get_mut(&claim.repository) else { return };
+        let Some(Missing { attempts, .. }) = share.missing.get_mut(&claim.digest) else { return };
+        attempts.is_running = false;
+        let pause;
+        (attempts.obstacle, pause) = match outcome {
+            Outcome::Whole if share.serial == claim.serial => {
+                share.missing.remove(&claim.digest);
+                share.held.insert(claim.digest);
+                return;
+            }
+            // A later comparison may have seen a signature that this attempt did not.
+            Outcome::Whole => (None, Duration::ZERO),
+            Outcome::Paused => (None, FIRST_PAUSE),
+            Outcome::DiskFull => (Some(State::DiskFull), DISK_PAUSE),
+            Outcome::WaitsForRegion => {
+                let waited = now.saturating_sub(attempts.first.unwrap_or(now));
+                (Some(State::WaitingForRegion), (waited / 4).clamp(FIRST_PAUSE / 4, REGION_WAIT))
+            }
+            Outcome::Failed(state, error) => {
+                (attempts.failures, attempts.error) = (attempts.failures.saturating_add(1), Some((at, error)));
+                (Some(state), FIRST_PAUSE.saturating_mul(1 << (attempts.failures - 1).min(10)).min(LONGEST_PAUSE))
+            }
+        };
+        attempts.next = now + pause;
+    }
+}

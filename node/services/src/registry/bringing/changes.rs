@@ -1,0 +1,126 @@
+//! Which repositories, and which of their manifests, new records are about. State: how far the records were read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::record::governed::LabelAssignmentKey;
+use protocol::record::{RecordId, RecordKind, StoredRecord};
+use protocol::{Digest, Reference, RepositoryName, Tag};
+use storage::meta::MetaError;
+
+use crate::registry::Registry;
+
+/// Records read at once.
+const PAGE: usize = 256;
+
+/// Most changed manifests of a repository that are followed one by one, and most records that wait for their value.
+const MAX_TRACKED: usize = 1024;
+
+/// The images of a repository that count as held and are looked at again.
+#[derive(Clone, Debug)]
+pub(super) enum Recheck {
+    /// Those that these manifests are part of.
+    Parts(BTreeSet<Digest>),
+    All,
+}
+
+impl Default for Recheck {
+    fn default() -> Self {
+        Self::Parts(BTreeSet::new())
+    }
+}
+
+impl Recheck {
+    pub(super) fn includes(&self, image: &Digest) -> bool {
+        match self {
+            Self::Parts(parts) => parts.contains(image),
+            Self::All => true,
+        }
+    }
+
+    fn add(&mut self, manifest: Option<Digest>) {
+        if let Self::Parts(parts) = self {
+            parts.extend(manifest);
+            if parts.len() > MAX_TRACKED {
+                *self = Self::All;
+            }
+        }
+    }
+}
+
+/// What has changed and is not compared yet.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    /// The last record that was read, in the order of arrival.
+    pub(super) place: u64,
+    pub(super) repositories: BTreeMap<RepositoryName, Recheck>,
+    /// Whether any repository may have changed.
+    pub(super) everywhere: bool,
+    /// Records whose value has not arrived. The store does not tell of them again.
+    pub(super) late: Vec<RecordId>,
+}
+
+/// The manifest to which a tag such as `sha256-<hex>.sig` attaches something.
+fn attached_to(tag: &Tag) -> Option<Digest> {
+    format!("sha256:{}", tag.as_str().strip_prefix("sha256-")?.get(..64)?).parse().ok()
+}
+
+impl Changes {
+    fn note(&mut self, held: &StoredRecord) {
+        let Some(body) = held.record.body() else { return };
+        let about = match body.kind {
+            RecordKind::TAG => body.key.as_tag().map(|(repository, tag)| (repository, attached_to(&tag))),
+            RecordKind::MANIFEST => body.key.as_manifest().map(|(repository, digest)| (repository, Some(digest))),
+            RecordKind::LABELLED => LabelAssignmentKey::read(&body.key).map(|key| (key.repository, None)),
+            kind => {
+                self.everywhere |= matches!(kind, RecordKind::LABEL | RecordKind::PROJECT);
+                None
+            }
+        };
+        let Some((repository, manifest)) = about else { return };
+        if held.value.is_none() && held.record.value().is_some() && self.late.len() < MAX_TRACKED {
+            self.late.push(held.record.id());
+        }
+        self.repositories.entry(repository).or_default().add(manifest);
+    }
+}
+
+impl Registry {
+    /// Reads the records that have arrived.
+    pub(super) async fn read_changes(&self, changes: &mut Changes) -> Result<(), MetaError> {
+        let meta = self.store.meta();
+        if !changes.late.is_empty() {
+            for held in meta.held_records(changes.late.clone()).await?.iter().filter(|held| held.value.is_some()) {
+                changes.late.retain(|id| *id != held.record.id());
+                changes.note(held);
+            }
+        }
+        loop {
+            let (records, place) = meta.kept(changes.place, PAGE).await?;
+            records.iter().for_each(|held| changes.note(held));
+            changes.place = place;
+            if records.is_empty() {
+                return Ok(());
+            }
+            ground::workers::breathe().await;
+        }
+    }
+
+    /// Adds the manifests that the changed ones belong to: their indexes and their subjects, and so on upwards.
+    pub(super) async fn with_owners(&self, name: &RepositoryName, mut recheck: Recheck) -> Result<Recheck, MetaError> {
+        let Recheck::Parts(parts) = &recheck else { return Ok(recheck) };
+        let (meta, mut next) = (self.store.meta(), Vec::from_iter(parts.iter().copied()));
+        while let Some(digest) = next.pop() {
+            let mut owners = meta.parents_of(name, &digest, MAX_TRACKED + 1).await?;
+            owners.extend(meta.artifact(name, &Reference::Digest(digest)).await?.and_then(|view| view.subject));
+            owners.extend(meta.tags_of(name, &digest, MAX_TRACKED).await?.iter().filter_map(|it| attached_to(&it.name)));
+            for owner in owners {
+                if !recheck.includes(&owner) {
+                    recheck.add(Some(owner));
+                    next.push(owner);
+                }
+            }
+            ground::workers::breathe().await;
+        }
+        Ok(recheck)
+    }
+}

@@ -1,0 +1,146 @@
+//! Compares what the policies want of one repository with what this site holds. No state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::identity::NodeKey;
+use protocol::placement::{PlacedImage, PlacedSite, PlacementRule, ProjectPlacement};
+use protocol::{Digest, RepositoryName};
+use serde_json::json;
+
+use super::board::{Attempts, Missing, Share};
+use super::changes::Recheck;
+use super::{PolicyKey, locked};
+use crate::directory::ProjectEntry;
+use crate::registry::placement::PlacementView;
+use crate::registry::{InternalFault, Registry, ShelfError};
+
+/// A hash that is the same in all versions.
+pub(super) fn fingerprint(value: &serde_json::Value) -> u64 {
+    blake3::hash(value.to_string().as_bytes()).as_bytes().first_chunk().map_or(0, |word| u64::from_le_bytes(*word))
+}
+
+/// The rules that are about one repository, and their shares as they are filled.
+type Shares<'a> = Vec<(PolicyKey, &'a PlacementRule, Share)>;
+
+/// For each image, the site of this region that fetches it first under a rule. The order of the sites depends on the
+/// repository alone, so that layers which its images share come through the same site.
+fn leaders(
+    placement: &ProjectPlacement<'_>,
+    rule: &PlacementRule,
+    name: &RepositoryName,
+    (images, now): (&[PlacedImage], protocol::Timestamp),
+) -> BTreeMap<Digest, (u64, NodeKey)> {
+    let (mut order, mut leaders) = (BTreeMap::new(), BTreeMap::new());
+    placement.everywhere(name.path(), images, now, |to| {
+        if let Some(image) = images.get(to.image).filter(|_| std::ptr::eq(to.rule, rule) && !to.site.absent) {
+            let rank = *order.entry(to.site.key).or_insert_with(|| fingerprint(&json!([to.site.name, name])));
+            let leader = leaders.entry(image.digest).or_insert((rank, to.site.key));
+            *leader = (*leader).min((rank, to.site.key));
+        }
+    });
+    leaders
+}
+
+impl Registry {
+    /// Compares a repository and puts the result on the board. An error of it shows in the status of its policies.
+    pub(super) async fn compare(&self, view: &PlacementView, name: &RepositoryName, recheck: Recheck) {
+        let mut shares = Shares::new();
+        if let Some(project) = self.directory.read(|book| book.project(&name.project()).cloned()) {
+            let scope = project.scope;
+            for rule in view.rules().of_project(&project).into_iter().filter(|it| it.covers_repository(name.path())) {
+                let is_own = view.rules().in_scope(Some(scope)).any(|own| std::ptr::eq(own, rule));
+                let (held, missing) = Default::default();
+                let share = Share { scope, fingerprint: 0, serial: 0, held, missing, error: None };
+                shares.push(((is_own.then_some(scope), rule.policy().id), rule, share));
+            }
+            if !shares.is_empty()
+                && let Err(error) = Box::pin(self.fill_shares(view, &project, name, recheck, &mut shares)).await
+            {
+                tracing::warn!(repository = %name, %error, "a repository could not be compared with its policies");
+                shares.iter_mut().for_each(|(_, _, share)| share.error = Some(format!("{name}: {error}")));
+            }
+        }
+        self.board().replace(name, shares.into_iter().map(|(key, _, share)| (key, share)).collect());
+    }
+
+    async fn fill_shares(
+        &self,
+        view: &PlacementView,
+        project: &ProjectEntry,
+        name: &RepositoryName,
+        recheck: Recheck,
+        shares: &mut Shares<'_>,
+    ) -> Result<(), ShelfError> {
+        let Some(repository) = self.store.meta().repository(name).await.map_err(InternalFault::from)? else {
+            return Ok(());
+        };
+        let (inventory, now) = (self.inventory(view.rules(), name).await?, self.now());
+        let images = &inventory.images;
+        if images.is_empty() {
+            return Ok(());
+        }
+        let versions: Vec<_> = shares.iter().map(|(_, rule, _)| rule.policy().updated).collect();
+        let mut hash = fingerprint(&json!([name, repository.manifests, repository.tags, versions]));
+        for image in images {
+            hash ^= fingerprint(&json!([name, image.digest, image.tags, BTreeSet::from_iter(&image.labels)]));
+            tokio::task::coop::consume_budget().await;
+        }
+        // Ranks are by region, so the other regions do not matter here.
+        let region = view.site(view.me()).map(PlacedSite::region);
+        let near = view.sites_for(project).filter(|site| Some(site.region()) == region);
+        let rules: Vec<&PlacementRule> = shares.iter().map(|(_, rule, _)| *rule).collect();
+        let placement = ProjectPlacement::new(project.name.as_str(), rules, near);
+        let assigned = placement.at_site(view.me(), name.path(), images, now);
+        let recheck = self.with_owners(name, recheck).await.map_err(InternalFault::from)?;
+        for (key, rule, share) in shares {
+            share.fingerprint = hash;
+            let known = {
+                let board = self.board();
+                let before = board.policies.get(key).and_then(|work| work.shares.get(name));
+                before.filter(|before| before.scope == share.scope).map(|it| it.held.clone()).unwrap_or_default()
+            };
+            let mut counted = BTreeSet::new();
+            for at in assigned.iter().filter(|to| std::ptr::eq(to.rule, *rule)).map(|to| to.image) {
+                let Some((image, shown)) = images.get(at).zip(inventory.views.get(at)) else { continue };
+                if !rule.suits_pulls(shown.pulled, repository.last_pull, now) {
+                    continue;
+                }
+                let is_known = known.contains(&image.digest) && !recheck.includes(&image.digest);
+                let bytes = if is_known { None } else { self.missing_bytes(name, image, rule, &mut counted).await };
+                if let Some(bytes) = bytes {
+                    let (tag, pushed, attempts) = (image.tags.first().cloned(), image.pushed, Attempts::default());
+                    share.missing.insert(image.digest, Missing { tag, pushed, bytes, since: now, leader: None, attempts });
+                } else {
+                    share.held.insert(image.digest);
+                }
+            }
+            if !share.missing.is_empty() && !rule.depends_on_pulls() {
+                let leaders = leaders(&placement, rule, name, (images, now));
+                for (digest, image) in &mut share.missing {
+                    image.leader = leaders.get(digest).map(|(_, site)| *site).filter(|site| site != view.me());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The bytes that an image lacks, without the parts in `counted`; `None` if it is whole. One whose parts can't be
+    /// listed counts as missing: the attempt to fetch it reports the error.
+    async fn missing_bytes(
+        &self,
+        name: &RepositoryName,
+        image: &PlacedImage,
+        rule: &PlacementRule,
+        counted: &mut BTreeSet<Digest>,
+    ) -> Option<u64> {
+        let Ok(parts) = self.image_parts(name, image.digest, &rule.policy().platforms).await else { return Some(0) };
+        let uncounted = parts.missing().filter(|part| counted.insert(part.digest));
+        (!parts.is_whole()).then(|| self.bytes_to_go(uncounted.map(|part| (part.digest, part.size))))
+    }
+
+    /// The sum of the sizes, less what paused downloads have brought.
+    pub(super) fn bytes_to_go(&self, parts: impl Iterator<Item = (Digest, u64)>) -> u64 {
+        let partial = locked(&self.bringing.partial);
+        parts.map(|(digest, size)| size.saturating_sub(*partial.get(&digest).unwrap_or(&0))).fold(0, u64::saturating_add)
+    }
+}

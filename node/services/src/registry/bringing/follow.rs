@@ -1,0 +1,283 @@
+//! The task that keeps the board current and starts jobs. State: the inputs of the last comparison, and what is left to
+//! compare. On a node without policies it reads nothing from the store.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::{RepositoryName, Timestamp};
+use serde_json::json;
+
+use super::board::PolicyWork;
+use super::changes::{Changes, Recheck};
+use super::compare::fingerprint;
+use super::meter::PolicyMeter;
+use super::status::Published;
+use super::{ReplicateJob, locked};
+use crate::mesh::roster::SiteRoster;
+use crate::registry::jobs::ScrubJob;
+use crate::registry::placement::PlacementView;
+use crate::registry::{InternalFault, Registry};
+
+/// The least and the longest time between two rounds.
+const PAUSE: Duration = Duration::from_millis(100);
+const TICK: Duration = Duration::from_secs(1);
+
+/// How long a round works on a pass before it looks for new records again.
+const SLICE: Duration = Duration::from_millis(300);
+
+/// Between two passes that check every part of every wanted image.
+const FULL_PASS: Duration = Duration::from_secs(300);
+
+/// Between two looks at the missing images, which a pull or an import may have brought.
+const MISSING_PASS: Duration = Duration::from_secs(5);
+
+/// A pass that nothing calls for rests this many times as long as the last one took.
+const REST: u32 = 10;
+
+/// The least time between two attempts that a new link causes, and between two orders of one job.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// A walk over repositories, in slices.
+#[derive(Debug, Default)]
+struct Pass {
+    queue: VecDeque<RepositoryName>,
+    /// Where the list of all repositories goes on; `None` at its end.
+    cursor: Option<Option<RepositoryName>>,
+    /// For a pass over all repositories: the serial of its first comparison.
+    first_serial: Option<u64>,
+    /// Whether images that count as held are checked too.
+    is_thorough: bool,
+    began: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Follower {
+    inputs: Option<(PlacementView, Arc<SiteRoster>)>,
+    changes: Changes,
+    pass: Option<Pass>,
+    next_full_pass: Duration,
+    /// When the missing images were last looked at, and how long that took.
+    missing_pass: (Duration, Duration),
+    last_scrub: Option<Timestamp>,
+    /// The sites that were there, each with whether it had a link, and when they were looked at.
+    reachable: (BTreeSet<(NodeKey, bool)>, Duration),
+    published: Published,
+}
+
+impl Registry {
+    /// Keeps wanted and held equal, for as long as the node runs.
+    pub async fn follow_placement(&self) {
+        let (mut commits, mut follower) = (self.store.meta().commits(), Follower::default());
+        loop {
+            commits.mark_unchanged();
+            let ticket = self.bringing.asked.load(Ordering::Acquire);
+            let is_asked = ticket > *self.bringing.answered.borrow();
+            match Box::pin(self.round(&mut follower, is_asked)).await {
+                Ok(true) => drop(self.bringing.answered.send_replace(ticket)),
+                Ok(false) => {}
+                Err(error) => {
+                    tracing::warn!(%error, "replication policies could not be evaluated; this is tried again");
+                    self.clock.sleep(MISSING_PASS).await;
+                }
+            }
+            let has_policies = follower.inputs.is_some();
+            if has_policies {
+                self.start_jobs().await;
+                self.clock.sleep(PAUSE).await;
+            }
+            self.publish(&mut follower.published);
+            if follower.pass.is_none() && follower.changes.repositories.is_empty() {
+                tokio::select! {
+                    Ok(()) = commits.changed(), if has_policies => {}
+                    () = self.bringing.wake.notified() => {}
+                    () = self.clock.sleep(TICK) => {}
+                }
+            }
+        }
+    }
+
+    /// Returns whether the board shows all that was committed before the round.
+    async fn round(&self, follower: &mut Follower, is_asked: bool) -> Result<bool, InternalFault> {
+        if is_asked {
+            self.directory.refresh().await?;
+        }
+        let rules = self.placement_rules();
+        if rules.is_empty() {
+            if follower.inputs.is_some() {
+                *follower = Follower { published: std::mem::take(&mut follower.published), ..Follower::default() };
+                self.board().policies.clear();
+            }
+            return Ok(true);
+        }
+        if follower.inputs.is_none() {
+            follower.changes.place = self.last_place().await?;
+        }
+        if is_asked && rules.all().any(|(_, rule)| rule.depends_on_pulls()) {
+            self.note_pulls().await?;
+        }
+        self.read_changes(&mut follower.changes).await?;
+        self.directory.refresh().await?;
+        let view = self.notice_inputs(follower).await?;
+        for name in std::mem::take(&mut *locked(&self.bringing.pulled)) {
+            follower.changes.repositories.entry(name).or_default();
+        }
+        for (name, recheck) in std::mem::take(&mut follower.changes.repositories) {
+            self.compare(&view, &name, recheck).await;
+            self.start_jobs().await;
+        }
+        self.plan_routine_pass(follower, is_asked);
+        self.work_on_pass(follower, &view).await?;
+        self.notice_links(follower).await;
+        Ok(!self.board().is_stale)
+    }
+
+    /// Starts over if policies, projects or sites have changed, or a scrub has ended.
+    async fn notice_inputs(&self, follower: &mut Follower) -> Result<PlacementView, InternalFault> {
+        let roster = self.mesh.records().present();
+        let view = self.placement_view().await;
+        let scrub = self.upkeep.jobs().latest::<ScrubJob>().map(|(ended, _)| ended);
+        let is_same = follower.inputs.as_ref().is_some_and(|(before, known)| {
+            before.rules().is_same(view.rules()) && before.sites() == view.sites() && Arc::ptr_eq(known, &roster)
+        });
+        if is_same && !follower.changes.everywhere && scrub == follower.last_scrub {
+            return Ok(view);
+        }
+        let has_edits = self.take_policies(&view).await?;
+        let is_thorough =
+            has_edits || scrub != follower.last_scrub || follower.pass.as_ref().is_some_and(|pass| pass.is_thorough);
+        let sites: Vec<_> = view.sites().iter().map(|site| (&site.name, &site.labels)).collect();
+        let mut board = self.board();
+        (board.valid_from, board.is_stale) = (board.serial + 1, true);
+        board.roster_fingerprint = fingerprint(&json!(sites));
+        let (first_serial, began) = (Some(board.valid_from), self.clock.monotonic());
+        follower.pass = Some(Pass { cursor: Some(None), first_serial, is_thorough, began, ..Pass::default() });
+        (follower.inputs, follower.last_scrub) = (Some((view.clone(), roster)), scrub);
+        follower.changes.everywhere = false;
+        Ok(view)
+    }
+
+    /// Puts the policies of the view on the board. Returns whether one of them is new or changed.
+    async fn take_policies(&self, view: &PlacementView) -> Result<bool, InternalFault> {
+        let (mut alive, mut has_edits) = (BTreeSet::new(), false);
+        for (scope, rule) in view.rules().all() {
+            let name = |scope| self.directory.read(|book| Some(book.project_of(&scope)?.name.clone()));
+            let (key, project) = ((scope, rule.policy().id), scope.and_then(name));
+            if scope.is_some() && project.is_none() {
+                continue;
+            }
+            alive.insert(key);
+            if !self.board().policies.contains_key(&key) {
+                let meter = PolicyMeter::open(&self.store, key, rule.policy(), Arc::clone(&self.clock)).await?;
+                let mut board = self.board();
+                board.policies.insert(key, PolicyWork::new(Arc::new(meter)));
+                (board.is_stale, has_edits) = (true, true);
+            }
+            let mut board = self.board();
+            let Some(work) = board.policies.get_mut(&key) else { continue };
+            work.project = project;
+            let is_edited = work.meter.set_policy(rule.policy());
+            work.refresh(self.now());
+            if is_edited {
+                work.stopped_until = Timestamp(0);
+                work.retry_now();
+                (board.valid_from, board.is_stale, has_edits) = (board.serial + 1, true, true);
+            }
+        }
+        self.board().policies.retain(|key, _| alive.contains(key));
+        Ok(has_edits)
+    }
+
+    fn plan_routine_pass(&self, follower: &mut Follower, is_asked: bool) {
+        let (now, (ended, took)) = (self.clock.monotonic(), follower.missing_pass);
+        if follower.pass.is_some() {
+            return;
+        }
+        let board = self.board();
+        if now >= follower.next_full_pass {
+            let first_serial = Some(board.serial + 1);
+            follower.changes.late.clear();
+            follower.pass = Some(Pass { cursor: Some(None), first_serial, is_thorough: true, began: now, ..Pass::default() });
+        } else if now >= ended + took * REST && (is_asked || now >= ended + MISSING_PASS) {
+            let shares = board.policies.values().flat_map(|work| &work.shares);
+            let open = shares.filter(|(_, share)| !share.missing.is_empty() || share.error.is_some());
+            let queue = open.map(|(name, _)| name).collect::<BTreeSet<_>>().into_iter().cloned().collect();
+            follower.pass = Some(Pass { queue, began: now, ..Pass::default() });
+        }
+    }
+
+    async fn work_on_pass(&self, follower: &mut Follower, view: &PlacementView) -> Result<(), InternalFault> {
+        let Some(pass) = &mut follower.pass else { return Ok(()) };
+        let until = self.clock.monotonic() + SLICE;
+        while self.clock.monotonic() < until {
+            if let Some(name) = pass.queue.pop_front() {
+                self.compare(view, &name, if pass.is_thorough { Recheck::All } else { Recheck::default() }).await;
+            } else if let Some(after) = &pass.cursor {
+                let page = self.covered_repositories(view, after.as_ref()).await?;
+                pass.queue.extend(page.items.into_iter().map(|(_, name)| name));
+                pass.cursor = page.next.map(Some);
+            } else {
+                self.end_pass(follower);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn end_pass(&self, follower: &mut Follower) {
+        let Some(pass) = follower.pass.take() else { return };
+        let now = self.clock.monotonic();
+        let took = now.saturating_sub(pass.began);
+        let Some(first_serial) = pass.first_serial else {
+            follower.missing_pass = (now, took);
+            return;
+        };
+        if pass.is_thorough {
+            follower.next_full_pass = now + FULL_PASS.max(took * REST);
+        }
+        // Every covered repository has now been compared with the present policies and sites.
+        let mut board = self.board();
+        board.is_stale = false;
+        for work in board.policies.values_mut() {
+            work.shares.retain(|_, share| share.serial >= first_serial);
+        }
+        if board.policies.values().flat_map(|work| work.shares.values()).all(|share| share.missing.is_empty()) {
+            locked(&self.bringing.partial).clear();
+        }
+    }
+
+    /// Ends the pauses after failures when a site comes back.
+    async fn notice_links(&self, follower: &mut Follower) {
+        let now = self.clock.monotonic();
+        let Some(member) = self.mesh.member().filter(|_| now >= follower.reachable.1 + AGAIN) else { return };
+        let sites = member.picture().await.into_iter().flat_map(|picture| picture.sites);
+        let there = sites.flat_map(|site| [site.fresh.then_some((site.key, false)), site.link.map(|_| (site.key, true))]);
+        let there: BTreeSet<_> = there.flatten().collect();
+        if !there.is_subset(&follower.reachable.0) {
+            self.board().policies.values_mut().for_each(PolicyWork::retry_now);
+        }
+        follower.reachable = (there, now);
+    }
+
+    /// Starts a job for each policy that has work and no job.
+    async fn start_jobs(&self) {
+        let (now, mut jobs) = (self.clock.monotonic(), Vec::new());
+        {
+            let mut board = self.board();
+            board.policies.values_mut().for_each(|work| work.refresh(self.now()));
+            let is_idle = |work: &PolicyWork| work.jobs == 0 && work.ordered.is_none_or(|at| now >= at + AGAIN);
+            let ready = board.policies.iter().filter(|(_, work)| is_idle(work) && board.has_work(work, now));
+            for key in ready.map(|(key, _)| *key).collect::<Vec<_>>() {
+                if let Some(work) = board.policies.get_mut(&key) {
+                    work.ordered = Some(now);
+                    jobs.push(ReplicateJob::of(work));
+                }
+            }
+        }
+        for job in jobs {
+            self.upkeep.jobs().start_needed(self, &job).await;
+        }
+    }
+}

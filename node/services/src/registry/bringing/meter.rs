@@ -1,0 +1,319 @@
+//! The rate and the monthly budget of one policy at this site.
+//!
+//! State: the month's bytes, stored as a local value. Under a budget the stored number is raised before bytes are requested,
+//! so a crash never forgets any; it counts at most half a percent of the budget that was not used.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use protocol::Timestamp;
+use protocol::record::governed::PlacementPolicy;
+use protocol::seam::Clock;
+use serde::{Deserialize, Serialize};
+use storage::Store;
+use storage::meta::MetaError;
+use wire::replication_status::ReplicationState as State;
+
+use super::{PolicyKey, Windows, locked};
+
+/// Ranges begin at multiples of this.
+const GROUP: u64 = protocol::tree::GROUP as u64;
+
+/// The longest range. Policies of a higher priority and pulls get the link between two ranges.
+const MAX_RANGE: u64 = 4 << 20;
+
+/// The part of a budget that one range may take, and by which the stored number runs ahead.
+const STEPS: u64 = 200;
+
+/// Most bytes between two writes of the number.
+const MAX_STEP: u64 = 64 << 20;
+
+/// Time that a rate makes up for after a delay.
+const SLACK: Duration = Duration::from_millis(250);
+
+/// Bytes count as moving for this long after the last arrived.
+const MOVING: Duration = Duration::from_secs(2);
+
+/// The speed is measured over one to two such periods.
+const SPEED_PERIOD: Duration = Duration::from_secs(15);
+
+/// What is stored.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+struct Ledger {
+    /// When the policy was created: its id may be used again.
+    created: Timestamp,
+    month: i32,
+    bytes: u64,
+    /// The last start by hand: the version of the policy, and the time.
+    started: Option<(Timestamp, Timestamp)>,
+}
+
+#[derive(Debug)]
+struct Readings {
+    policy: Arc<PlacementPolicy>,
+    /// `None` if they can't be read.
+    windows: Option<Windows>,
+    ledger: Ledger,
+    /// The bytes that the store has.
+    stored: u64,
+    /// The size of the last range that did not fit into the budget.
+    refused: u64,
+    /// When the last range was allowed, and its size.
+    last_range: (Duration, u64),
+    /// When bytes last arrived, and how many have since the node started.
+    arrived: Option<(Duration, u64)>,
+    /// Two earlier values of that.
+    samples: [(Duration, u64); 2],
+}
+
+/// The answer to a request for bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Allowance {
+    /// So many are charged and may be requested.
+    Bytes(u64),
+    /// Ask again after this time.
+    Wait(Duration),
+    /// Ask again after [`PolicyMeter::save`] with so many bytes ahead.
+    Save(u64),
+    BudgetUsed,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct PolicyMeter {
+    name: String,
+    readings: Mutex<Readings>,
+    saving: tokio::sync::Mutex<()>,
+    clock: Arc<dyn Clock>,
+}
+
+fn stored_name((scope, id): PolicyKey) -> String {
+    format!("placement.used.{}.{id}", scope.map_or_else(|| "mesh".to_owned(), |scope| scope.to_string()))
+}
+
+impl Readings {
+    /// A clock that is set back does not renew the budget.
+    fn turn_month(&mut self, now: Timestamp) {
+        let Some(month) = self.windows.as_ref().map(|windows| windows.month(now)) else { return };
+        if month > self.ledger.month {
+            (self.ledger.bytes, self.stored) = (0, 0);
+        }
+        if month > self.ledger.month || month + 1 < self.ledger.month {
+            self.ledger.month = month;
+        }
+    }
+
+    fn left(&self) -> u64 {
+        if self.policy.monthly_bytes == 0 { u64::MAX } else { self.policy.monthly_bytes.saturating_sub(self.ledger.bytes) }
+    }
+}
+
+impl PolicyMeter {
+    fn new(key: PolicyKey, policy: &PlacementPolicy, stored: Option<Ledger>, clock: Arc<dyn Clock>) -> Self {
+        let fresh = Ledger { created: policy.created, ..Ledger::default() };
+        let ledger = stored.filter(|ledger| ledger.created == policy.created).unwrap_or(fresh);
+        let readings = Readings {
+            policy: Arc::new(policy.clone()),
+            windows: Windows::parse(policy).ok(),
+            ledger,
+            stored: ledger.bytes,
+            refused: 0,
+            last_range: Default::default(),
+            arrived: None,
+            samples: Default::default(),
+        };
+        Self { name: stored_name(key), readings: Mutex::new(readings), saving: Default::default(), clock }
+    }
+
+    /// The meter of a policy, with what the store has of it.
+    pub(super) async fn open(
+        store: &Store,
+        key: PolicyKey,
+        policy: &PlacementPolicy,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, MetaError> {
+        let stored = store.meta().local(stored_name(key)).await?;
+        Ok(Self::new(key, policy, stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()), clock))
+    }
+
+    pub(super) fn policy(&self) -> Arc<PlacementPolicy> {
+        Arc::clone(&locked(&self.readings).policy)
+    }
+
+    /// Takes in the present version of the policy. Returns whether it is another.
+    pub(super) fn set_policy(&self, policy: &PlacementPolicy) -> bool {
+        let mut readings = locked(&self.readings);
+        let is_other = *readings.policy != *policy;
+        if readings.ledger.created != policy.created {
+            (readings.ledger, readings.stored) = (Ledger { created: policy.created, ..Ledger::default() }, 0);
+        }
+        if is_other {
+            (readings.policy, readings.windows) = (Arc::new(policy.clone()), Windows::parse(policy).ok());
+        }
+        is_other
+    }
+
+    /// Why no bytes may move now, and until when.
+    pub(super) fn barrier(&self, now: Timestamp) -> Option<(State, Option<Timestamp>)> {
+        let mut readings = locked(&self.readings);
+        readings.turn_month(now);
+        match &readings.windows {
+            _ if readings.policy.disabled => Some((State::Disabled, None)),
+            Some(windows) if !readings.policy.unreadable => {
+                if readings.left() < readings.refused.max(1) {
+                    Some((State::BudgetUsed, windows.next_month(now)))
+                } else {
+                    (!windows.is_open_at(now)).then(|| (State::WaitingForWindow, windows.next_opening(now)))
+                }
+            }
+            Some(_) | None => Some((State::Unreadable, None)),
+        }
+    }
+
+    /// The last start of this version of the policy, by its schedule or by hand; zero if there was none.
+    pub(super) fn last_start(&self, now: Timestamp) -> Timestamp {
+        let Readings { policy, windows, ledger, .. } = &*locked(&self.readings);
+        let scheduled = windows.as_ref().and_then(|windows| windows.last_start(now)).filter(|at| *at >= policy.updated);
+        let by_hand = ledger.started.filter(|(version, _)| *version == policy.updated).map(|(_, at)| at);
+        scheduled.max(by_hand).unwrap_or_default()
+    }
+
+    pub(super) fn next_start(&self, now: Timestamp) -> Option<Timestamp> {
+        locked(&self.readings).windows.as_ref()?.next_start(now)
+    }
+
+    /// Notes a start by hand. It lasts over a restart once it is saved.
+    pub(super) fn start(&self, at: Timestamp) {
+        let mut readings = locked(&self.readings);
+        readings.ledger.started = Some((readings.policy.updated, at));
+    }
+
+    /// Asks for the next range of content that has `left` bytes to go.
+    pub(super) fn allow(&self, left: u64) -> Allowance {
+        let (mut readings, now) = (locked(&self.readings), self.clock.monotonic());
+        readings.turn_month(self.clock.now());
+        let (rate, budget) = (readings.policy.rate, readings.policy.monthly_bytes);
+        let step = if budget == 0 { MAX_STEP } else { (budget / STEPS).min(MAX_STEP) };
+        let longest = step.min(if rate == 0 { MAX_RANGE } else { rate / 2 }).clamp(GROUP, MAX_RANGE).min(readings.left());
+        let size = if left <= longest { left } else { longest - longest % GROUP };
+        if size == 0 {
+            readings.refused = left.min(GROUP);
+            return Allowance::BudgetUsed;
+        }
+        let (last, last_size) = readings.last_range;
+        let free_at = last + Duration::from_micros((last_size * 1_000_000).checked_div(rate).unwrap_or(0));
+        if free_at > now {
+            return Allowance::Wait(free_at - now);
+        }
+        let bytes = readings.ledger.bytes.saturating_add(size);
+        if budget > 0 && bytes > readings.stored {
+            return Allowance::Save(size.max(step).min(readings.left()));
+        } else if budget == 0 && readings.ledger.bytes > readings.stored.saturating_add(step) {
+            return Allowance::Save(0);
+        }
+        (readings.ledger.bytes, readings.last_range) = (bytes, (free_at.max(now.saturating_sub(SLACK)), size));
+        Allowance::Bytes(size)
+    }
+
+    /// Takes back bytes that were allowed and not sent.
+    pub(super) fn give_back(&self, bytes: u64) {
+        let mut readings = locked(&self.readings);
+        readings.ledger.bytes = readings.ledger.bytes.saturating_sub(bytes);
+        readings.last_range.1 = readings.last_range.1.saturating_sub(bytes);
+    }
+
+    /// Whether the store has another number than the true one.
+    pub(super) fn is_unsaved(&self) -> bool {
+        let readings = locked(&self.readings);
+        readings.stored != readings.ledger.bytes
+    }
+
+    /// Stores the month's bytes, and so many more.
+    pub(super) async fn save(&self, store: &Store, ahead: u64) -> Result<(), MetaError> {
+        let _turn = self.saving.lock().await;
+        let ledger = {
+            let mut readings = locked(&self.readings);
+            let bytes = readings.ledger.bytes.saturating_add(ahead);
+            readings.stored = readings.stored.min(bytes);
+            Ledger { bytes, ..readings.ledger }
+        };
+        let row = serde_json::to_vec(&ledger).map_err(|error| MetaError::Engine(error.to_string()))?;
+        store.meta().put_locals(vec![(self.name.clone(), Some(row))]).await?;
+        let mut readings = locked(&self.readings);
+        if readings.ledger.month == ledger.month {
+            readings.stored = ledger.bytes;
+        }
+        Ok(())
+    }
+
+    pub(super) fn month_bytes(&self) -> u64 {
+        locked(&self.readings).ledger.bytes
+    }
+
+    /// Counts bytes for the speed.
+    pub(super) fn arrived(&self, bytes: u64) {
+        let (mut readings, now) = (locked(&self.readings), self.clock.monotonic());
+        let total = readings.arrived.map_or(0, |(_, total)| total) + bytes;
+        if readings.arrived.is_none_or(|(last, _)| now > last + SPEED_PERIOD) {
+            readings.samples = [(now, total); 2];
+        } else if now > readings.samples[1].0 + SPEED_PERIOD {
+            readings.samples = [readings.samples[1], (now, total)];
+        }
+        readings.arrived = Some((now, total));
+    }
+
+    pub(super) fn is_moving(&self) -> bool {
+        locked(&self.readings).arrived.is_some_and(|(last, _)| self.clock.monotonic() < last + MOVING)
+    }
+
+    /// Bytes per second, lately; `None` while that is not known.
+    pub(super) fn speed(&self) -> Option<u64> {
+        let (readings, now) = (locked(&self.readings), self.clock.monotonic());
+        let rate = Some(readings.policy.rate).filter(|rate| *rate > 0);
+        let (since, before) = readings.samples[0];
+        let millis = u64::try_from(now.saturating_sub(since).as_millis()).ok().filter(|millis| *millis >= 1000);
+        let arrived = readings.arrived.filter(|(last, _)| now < *last + SPEED_PERIOD);
+        let measured = arrived.zip(millis).map(|((_, total), millis)| (total - before).saturating_mul(1000) / millis);
+        measured.filter(|speed| *speed > 0).into_iter().chain(rate).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ground::world::stepped::Stepped;
+
+    use super::*;
+
+    /// Takes all that the meter allows within a time. Returns the bytes, and the number that a crash would have left.
+    fn drain(meter: &PolicyMeter, clock: &Stepped, time: Duration) -> (u64, u64) {
+        let (until, mut taken) = (clock.monotonic() + time, 0);
+        while clock.monotonic() < until {
+            match meter.allow(1 << 40) {
+                Allowance::Bytes(bytes) => taken += bytes,
+                Allowance::Wait(wait) => clock.advance(wait.max(Duration::from_millis(1))),
+                Allowance::Save(ahead) => {
+                    let mut readings = locked(&meter.readings);
+                    readings.stored = readings.ledger.bytes + ahead;
+                }
+                Allowance::BudgetUsed => break,
+            }
+        }
+        (taken, locked(&meter.readings).stored)
+    }
+
+    #[test]
+    fn rate_and_budget_are_kept_and_the_next_month_starts_anew() {
+        let clock = Arc::new(Stepped::default());
+        let policy = PlacementPolicy { rate: 1_000_000, monthly_bytes: 500_000_000, ..PlacementPolicy::default() };
+        let meter = PolicyMeter::new((None, 1), &policy, None, Arc::<Stepped>::clone(&clock));
+        let (first, stored) = drain(&meter, &clock, Duration::from_secs(100));
+        assert!((99_000_000..=101_000_000).contains(&first), "{first}");
+        assert!((first..=first + policy.monthly_bytes / STEPS).contains(&stored), "{stored}");
+        let all = first + drain(&meter, &clock, Duration::from_secs(1000)).0;
+        assert!((policy.monthly_bytes - GROUP..=policy.monthly_bytes).contains(&all), "{all}");
+        let Some((State::BudgetUsed, Some(until))) = meter.barrier(clock.now()) else { panic!("no barrier") };
+        let last_month = Timestamp(clock.now().0 - 30 * 86_400_000);
+        assert!(meter.barrier(last_month).is_some() && meter.barrier(clock.now()).is_some());
+        assert_eq!((meter.barrier(until), meter.month_bytes()), (None, 0));
+    }
+}

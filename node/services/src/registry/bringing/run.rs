@@ -1,0 +1,252 @@
+//! The job `replicate`: fetches the missing images of one policy. The node starts it whenever a policy has work.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::{Digest, RepositoryName, Timestamp};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+use wire::jobs::JobTrigger;
+use wire::replication_status::ReplicationState as State;
+
+use super::PolicyKey;
+use super::board::{Claim, Outcome, PolicyWork};
+use super::image::ImagePace;
+use super::meter::PolicyMeter;
+use crate::jobs::{JobHandle, JobKind, JobRules, JobStorage};
+use crate::registry::Registry;
+
+/// How often a job looks at its windows and at other policies.
+const TICK: Duration = Duration::from_millis(250);
+
+/// How long a policy rests at a site after its job was stopped.
+const STOPPED: Duration = Duration::from_secs(3600);
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::registry) struct ReplicateJob {
+    policy: String,
+    project: Option<String>,
+    /// Two sites that were disconnected may have given one name to two policies.
+    id: Option<u32>,
+}
+
+/// What a job did.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(in crate::registry) struct Replicated {
+    images: u64,
+    bytes: u64,
+}
+
+impl ReplicateJob {
+    pub(super) fn of(work: &PolicyWork) -> Self {
+        let policy = work.policy();
+        Self { policy: policy.name.clone(), project: work.project.as_ref().map(ToString::to_string), id: Some(policy.id) }
+    }
+
+    fn key(&self, registry: &Registry) -> Result<PolicyKey, String> {
+        let is_meant = |key: &PolicyKey| self.id.is_none_or(|id| id == key.1);
+        let named = registry.policies_named(Some(&self.policy), self.project.as_deref());
+        let found = named.into_iter().find(|(key, project, _)| is_meant(key) && *project == self.project);
+        found.map(|(key, ..)| key).ok_or_else(|| {
+            format!("there is no policy {:?}; a policy of a project also needs the parameter project", self.policy)
+        })
+    }
+}
+
+impl JobKind for ReplicateJob {
+    type Host = Registry;
+    type Output = Replicated;
+    type Error = String;
+
+    // The node starts it again by itself, also after a crash.
+    const RULES: JobRules = JobRules {
+        at_once: 256,
+        queue: 256,
+        keep: 200,
+        attempts: 1,
+        storage: JobStorage::AtEnd,
+        runs_unstored: true,
+        ..JobRules::new("replicate", "Fetch the images that a replication policy wants at this site")
+    };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Replicated, String> {
+        let is_requested = job.info().trigger != JobTrigger::Condition;
+        let key = match self.key(registry) {
+            Ok(key) => key,
+            Err(why) if is_requested => return Err(why),
+            Err(_) => return Ok(Replicated::default()),
+        };
+        if is_requested {
+            registry.catch_up().await;
+            registry.start_policy(&key, registry.now()).await;
+        }
+        let Some(mut run) = Run::begin(registry, key, job) else { return Ok(Replicated::default()) };
+        run.work().await;
+        if run.meter.is_unsaved() {
+            run.meter.save(&registry.store, 0).await.map_err(|error| error.to_string())?;
+        }
+        match run.failures.values().next() {
+            Some(error) => Err(format!("{} not fetched, and tried again later; {error}", run.failures.len())),
+            None => Ok(run.done),
+        }
+    }
+
+    fn check_names(&self, registry: &Registry) -> Result<(), String> {
+        self.key(registry).map(drop)
+    }
+
+    fn was_idle(done: &Replicated) -> bool {
+        done.bytes == 0
+    }
+}
+
+/// One job while it runs.
+struct Run<'a> {
+    registry: &'a Registry,
+    key: PolicyKey,
+    job: &'a JobHandle,
+    meter: Arc<PolicyMeter>,
+    running: Vec<(Claim, Arc<ImagePace>)>,
+    done: Replicated,
+    /// The images that failed for the first time in this job. Later attempts that bring nothing leave no job behind.
+    failures: BTreeMap<(RepositoryName, Digest), String>,
+    shown: (u64, u64),
+}
+
+impl Drop for Run<'_> {
+    fn drop(&mut self) {
+        let (now, at, mut board) = (self.registry.clock.monotonic(), self.registry.now(), self.registry.board());
+        for (claim, pace) in &self.running {
+            pace.halt("its job has ended");
+            board.settle(&self.key, claim, Outcome::Paused, now, at);
+        }
+        if let Some(work) = board.policies.get_mut(&self.key) {
+            work.jobs = work.jobs.saturating_sub(1);
+        }
+    }
+}
+
+impl<'a> Run<'a> {
+    fn begin(registry: &'a Registry, key: PolicyKey, job: &'a JobHandle) -> Option<Self> {
+        let mut board = registry.board();
+        let work = board.policies.get_mut(&key)?;
+        (work.jobs, work.ordered) = (work.jobs + 1, None);
+        let (running, done, failures, shown) = Default::default();
+        Some(Self { registry, key, job, meter: Arc::clone(&work.meter), running, done, failures, shown })
+    }
+
+    async fn work(&mut self) {
+        let (tell, mut ended) = mpsc::channel(1);
+        while self.steer(&tell) {
+            tokio::select! {
+                Some((pace, outcome)) = ended.recv() => self.settle(&pace, outcome),
+                () = self.registry.clock.sleep(TICK) => {}
+            }
+        }
+        self.done.bytes += self.running.iter().map(|(_, pace)| pace.bytes.load(Ordering::Relaxed)).sum::<u64>();
+    }
+
+    /// Starts, rests and halts images. Returns whether the job goes on.
+    fn steer(&mut self, tell: &mpsc::Sender<(Arc<ImagePace>, Outcome)>) -> bool {
+        let Self { registry, key, job, .. } = *self;
+        let (now, must_stop, mut board) = (registry.clock.monotonic(), job.should_stop(), registry.board());
+        let Some(work) = board.policies.get_mut(&key) else {
+            job.log("the policy was deleted");
+            return false;
+        };
+        if must_stop {
+            work.stopped_until = registry.now().plus(STOPPED);
+            return false;
+        }
+        work.refresh(registry.now());
+        let barrier = work.barrier.map(|(state, _)| state);
+        let left = work.due(0).count() as u64;
+        let is_outranked = board.policies.get(&key).is_some_and(|work| board.is_outranked(work));
+        for (claim, pace) in &self.running {
+            pace.rests.store(is_outranked && barrier.is_none(), Ordering::Relaxed);
+            // Ranges that the budget has paid for are not cut off.
+            if let Some(barrier) = barrier.filter(|barrier| *barrier != State::BudgetUsed) {
+                pace.halt(barrier.words());
+            } else if !board.still_wants(&key, claim) {
+                pace.halt("the image is no longer wanted here");
+            }
+        }
+        // Images that failed before take one place at most.
+        while !is_outranked
+            && let Some(claim) = board.claim(&key, self.running.iter().all(|(claim, _)| !claim.is_retry), now)
+        {
+            let pace = ImagePace::new(registry.clone(), Arc::clone(&self.meter));
+            self.running.push((claim.clone(), Arc::clone(&pace)));
+            registry.scope.spawn("replication of an image", attempt(registry.clone(), claim, pace, tell.clone()));
+        }
+        let progress = (self.done.images, self.done.images + left);
+        if std::mem::replace(&mut self.shown, progress) != progress {
+            job.progress(progress.0, Some(progress.1), "images");
+        }
+        let awaits_turn = is_outranked && board.policies.get(&key).is_some_and(|work| board.has_work(work, now));
+        let goes_on = !self.running.is_empty() || awaits_turn || board.has_prospects(&key);
+        if let Some(barrier) = barrier.filter(|_| !goes_on && left > 0) {
+            job.log(format!("paused with {left} to go: {}", barrier.words()));
+        }
+        goes_on
+    }
+
+    fn settle(&mut self, pace: &Arc<ImagePace>, outcome: Outcome) {
+        let Some(at) = self.running.iter().position(|(_, running)| Arc::ptr_eq(running, pace)) else { return };
+        let ((claim, _), bytes) = (self.running.swap_remove(at), pace.bytes.load(Ordering::Relaxed));
+        let tag = claim.tag.as_ref().map(|tag| format!(":{tag}")).unwrap_or_default();
+        let (image, item) = (format!("{}{tag}@{}", claim.repository, claim.digest), (claim.repository.clone(), claim.digest));
+        self.done.bytes += bytes;
+        match &outcome {
+            Outcome::Whole => {
+                self.failures.remove(&item);
+                if bytes > 0 {
+                    self.done.images += 1;
+                    self.job.log(format!("{image}: complete, {bytes} bytes fetched"));
+                }
+            }
+            Outcome::Failed(_, error) if !claim.is_retry || bytes > 0 => {
+                self.job.log(format!("{image}: {error}"));
+                self.failures.insert(item, format!("{image}: {error}"));
+            }
+            Outcome::Paused | Outcome::DiskFull if bytes > 0 => self.job.log(format!("{image}: paused after {bytes} bytes")),
+            Outcome::Failed(..) | Outcome::Paused | Outcome::DiskFull | Outcome::WaitsForRegion => {}
+        }
+        self.registry.board().settle(&self.key, &claim, outcome, self.registry.clock.monotonic(), self.registry.now());
+    }
+}
+
+/// Reports an outcome whatever happens, also after a panic.
+async fn attempt(registry: Registry, claim: Claim, pace: Arc<ImagePace>, tell: mpsc::Sender<(Arc<ImagePace>, Outcome)>) {
+    let (scope, own) = (registry.scope.clone(), Arc::clone(&pace));
+    let work = async move {
+        tokio::select! {
+            outcome = Box::pin(registry.bring_image(&claim, &own)) => outcome,
+            () = registry.scope.stopping() => Outcome::Paused,
+        }
+    };
+    let outcome = scope.run("replication of an image", work).await;
+    drop(tell.send((pace, outcome.unwrap_or_else(|lost| Outcome::Failed(State::Failing, lost.to_string())))).await);
+}
+
+impl Registry {
+    /// Makes the images due that were pushed up to `at`, and ends the pauses after failures and after a stop.
+    pub(super) async fn start_policy(&self, key: &PolicyKey, at: Timestamp) {
+        let meter = {
+            let mut board = self.board();
+            let Some(work) = board.policies.get_mut(key) else { return };
+            work.meter.start(at);
+            work.stopped_until = Timestamp(0);
+            work.retry_now();
+            work.refresh(self.now());
+            Arc::clone(&work.meter)
+        };
+        self.bringing.wake.notify_one();
+        if let Err(error) = meter.save(&self.store, 0).await {
+            tracing::warn!(%error, "the start of a policy could not be stored: a restart ends this run");
+        }
+    }
+}

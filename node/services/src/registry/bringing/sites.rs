@@ -1,0 +1,317 @@
+//! The progress of policies at all sites. Each site is asked, and only when somebody looks. No state.
+//!
+//! A site answers only about scopes that the asking site may hold. With each policy it sends a fingerprint of what it knows,
+//! so an answer that predates a push or an edit is recognised.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ground::workers::places::WorkSlot;
+use mesh::link::{Exchange, StreamError};
+use mesh::ports::PortFuture;
+use protocol::Timestamp;
+use protocol::identity::NodeKey;
+use protocol::placement::{PlacedSite, PlacementRule};
+use protocol::record::ScopeId;
+use protocol::roster::Roster as _;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use storage::audit::{AuditEvent, AuditResource};
+use storage::meta::Operation;
+use tokio::sync::mpsc;
+use wire::replication_status::{PolicyAtSite, PolicyStatus, ReplicationState as State, ReplicationStatus};
+
+use super::status::MAX_LAGGING;
+use super::{PolicyKey, locked};
+use crate::mesh::services::{PLACEMENT_HEAD, PlacementReports};
+use crate::policy::AdminPermit;
+use crate::registry::Registry;
+
+/// Sites that are asked at once.
+const AT_ONCE: usize = 32;
+
+/// How long one site may take, with the way there.
+const ANSWER: Duration = Duration::from_secs(6);
+
+/// After this time no further site is asked.
+const ROUND: Duration = Duration::from_secs(10);
+
+/// Most policies in one question, and most bytes of a question and of the report on one policy.
+const MAX_POLICIES: usize = 1024;
+const MAX_QUESTION: usize = 240 * 1024;
+const MAX_REPORT: usize = 16 * 1024;
+
+/// How often, and how far apart, a site looks for a policy that it is to start and has not received yet.
+const LOOKS: usize = 15;
+const LOOK: Duration = Duration::from_millis(200);
+
+/// Which policies a status is about, and who is asked.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StatusQuery<'a> {
+    /// Only policies of this name.
+    pub policy: Option<&'a str>,
+    /// Only the policies of this project.
+    pub project: Option<&'a str>,
+    /// Whether metered sites are asked too.
+    pub metered: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Question {
+    /// Each with the time of its version.
+    policies: Vec<(PolicyKey, Timestamp)>,
+    /// Start them, with the images that were pushed up to this time.
+    start: Option<Timestamp>,
+}
+
+/// One frame of an answer. There is one for each policy of the question, in their order.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Report {
+    /// `None` if the site does not know the policy, or has not evaluated its latest changes.
+    basis: Option<u64>,
+    figures: PolicyAtSite,
+}
+
+/// The reports of a site, or why there are none.
+type Answer = Result<BTreeMap<PolicyKey, Report>, State>;
+
+impl Registry {
+    /// The policies with this name and project, each with the name of its project.
+    pub(super) fn policies_named(
+        &self,
+        name: Option<&str>,
+        project: Option<&str>,
+    ) -> Vec<(PolicyKey, Option<String>, PlacementRule)> {
+        self.directory.read(|book| {
+            let all = book.placement_rules().all().filter(|(_, rule)| name.is_none_or(|it| it == rule.policy().name));
+            let found = all.filter_map(|(scope, rule)| {
+                let of = scope.and_then(|scope| book.project_of(&scope)).map(|project| project.name.to_string());
+                let is_meant = scope.is_some() == of.is_some() && (project.is_none() || project == of.as_deref());
+                is_meant.then(|| ((scope, rule.policy().id), of, rule.clone()))
+            });
+            found.collect()
+        })
+    }
+
+    /// How far the sites are; `None` if the query names a policy that does not exist. `turn` is held until all have answered.
+    pub async fn replication_status(
+        &self,
+        _permit: &AdminPermit,
+        query: StatusQuery<'_>,
+        turn: WorkSlot,
+    ) -> Option<ReplicationStatus> {
+        let policies = self.policies_named(query.policy, query.project);
+        if query.policy.is_some() && policies.is_empty() {
+            return None;
+        }
+        Some(Box::pin(self.ask_sites(policies, None, query.metered, turn)).await)
+    }
+
+    /// Starts a policy at its sites now: at all that answer if this site is an authority, else here. `None`: no such policy.
+    pub async fn run_policy(
+        &self,
+        permit: &AdminPermit,
+        (name, project): (&str, Option<&str>),
+        request: &Arc<str>,
+        turn: WorkSlot,
+    ) -> Option<ReplicationStatus> {
+        let mut policies = self.policies_named(Some(name), project);
+        policies.retain(|(_, of, _)| of.as_deref() == project);
+        policies.first()?;
+        let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, "job/replicate".to_owned());
+        let details = json!({ "action": "run", "parameters": { "policy": name, "project": project } });
+        self.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
+        Some(Box::pin(self.ask_sites(policies, Some(self.now()), true, turn)).await)
+    }
+
+    async fn ask_sites(
+        &self,
+        mut policies: Vec<(PolicyKey, Option<String>, PlacementRule)>,
+        start: Option<Timestamp>,
+        metered: bool,
+        turn: WorkSlot,
+    ) -> ReplicationStatus {
+        policies.sort_by(|one, other| (&one.1, &one.2.policy().name).cmp(&(&other.1, &other.2.policy().name)));
+        let (view, roster) = (self.placement_view().await, self.mesh.records().present());
+        let me = *view.me();
+        let may_hold = |site: &NodeKey, scope: &ScopeId| *site == me || roster.may_hold(site, scope);
+        let selects = |site: &PlacedSite, (scope, _): &PolicyKey, rule: &PlacementRule| {
+            rule.selects_site(site) && scope.is_none_or(|scope| may_hold(&site.key, &scope))
+        };
+        let (mut answers, mut questions) = (BTreeMap::<NodeKey, Answer>::new(), VecDeque::new());
+        let shown = self.mesh.shown().await.sites;
+        let shown: BTreeMap<NodeKey, _> = shown.iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
+        let is_caught_up = self.catch_up().await;
+        for site in view.sites() {
+            let own = policies.iter().filter(|(key, _, rule)| selects(site, key, rule));
+            let question = Question { policies: own.map(|(key, _, it)| (*key, it.policy().updated)).collect(), start };
+            match shown.get(&site.key) {
+                _ if question.policies.is_empty() => {}
+                _ if site.key == me => {
+                    self.start_as_asked(&question).await;
+                    let reports = self.reports(&question, is_caught_up, &|_| true);
+                    answers.insert(me, Ok(question.policies.iter().map(|(key, _)| *key).zip(reports).collect()));
+                }
+                Some(seen) if !seen.may_answer() => drop(answers.insert(site.key, Err(State::Away))),
+                Some(seen) if seen.metered && !metered => drop(answers.insert(site.key, Err(State::NotAsked))),
+                Some(_) | None => questions.push_back((site.key, question)),
+            }
+        }
+        let bases = self.bases(&policies, &questions, &may_hold);
+        answers.extend(self.ask_all(questions, turn).await);
+        let status = |(key, project, rule): (PolicyKey, Option<String>, PlacementRule)| {
+            let row = |site: &PlacedSite| {
+                let figures = match answers.get(&site.key).map(|answer| answer.as_ref().map(|all| all.get(&key))) {
+                    Some(Ok(Some(Report { basis, figures }))) => {
+                        let agrees = site.key == me || basis.as_ref() == bases.get(&(site.key, key));
+                        let current = is_caught_up && basis.is_some() && agrees;
+                        let is_doubtful = !current && figures.state == State::Complete;
+                        let state = if is_doubtful { State::CatchingUp } else { figures.state };
+                        PolicyAtSite { current, state, ..figures.clone() }
+                    }
+                    Some(Err(state)) => PolicyAtSite { state: *state, ..PolicyAtSite::default() },
+                    Some(Ok(None)) | None => PolicyAtSite::default(),
+                };
+                PolicyAtSite { site: site.name.clone(), region: site.region().to_owned(), ..figures }
+            };
+            let (policy, sites) = (rule.policy(), view.sites().iter().filter(|site| selects(site, &key, &rule)));
+            let monthly_bytes = Some(policy.monthly_bytes).filter(|bytes| *bytes > 0);
+            PolicyStatus { id: policy.id, name: policy.name.clone(), project, monthly_bytes, sites: sites.map(row).collect() }
+        };
+        ReplicationStatus { policies: policies.into_iter().map(status).collect() }
+    }
+
+    /// The fingerprints that the asked sites have if they know what this site knows. Sites with the same scopes share them.
+    fn bases(
+        &self,
+        policies: &[(PolicyKey, Option<String>, PlacementRule)],
+        questions: &VecDeque<(NodeKey, Question)>,
+        may_hold: &dyn Fn(&NodeKey, &ScopeId) -> bool,
+    ) -> BTreeMap<(NodeKey, PolicyKey), u64> {
+        let (board, mut bases) = (self.board(), BTreeMap::new());
+        for (key, work) in policies.iter().filter_map(|(key, ..)| board.policies.get_key_value(key)) {
+            let scopes: BTreeSet<ScopeId> = work.shares.values().map(|share| share.scope).collect();
+            let mut known = BTreeMap::<BTreeSet<ScopeId>, u64>::new();
+            for (site, _) in questions {
+                let shared = known.entry(scopes.iter().copied().filter(|scope| may_hold(site, scope)).collect());
+                let basis = shared.or_insert_with_key(|shared| board.basis(work, &|scope| shared.contains(scope)));
+                bases.insert((*site, *key), *basis);
+            }
+        }
+        bases
+    }
+
+    async fn ask_all(&self, questions: VecDeque<(NodeKey, Question)>, turn: WorkSlot) -> Vec<(NodeKey, Answer)> {
+        let (tell, mut told) = mpsc::channel(AT_ONCE);
+        let (tasks, until) = (questions.len().min(AT_ONCE), self.clock.monotonic() + ROUND);
+        let shared = Arc::new((Mutex::new(questions), turn));
+        for _ in 0..tasks {
+            let (this, shared, tell) = (self.clone(), Arc::clone(&shared), tell.clone());
+            self.scope.spawn("status of replication", async move {
+                let next = || locked(&shared.0).pop_front().filter(|_| this.clock.monotonic() < until);
+                while let Some((site, question)) = next() {
+                    let answer = tokio::select! {
+                        answer = Box::pin(this.ask_site(site, &question)) => answer,
+                        () = this.clock.sleep(ANSWER) => Err(State::Silent),
+                    };
+                    if tell.send((site, answer)).await.is_err() {
+                        return;
+                    }
+                }
+            });
+        }
+        drop(tell);
+        let mut answers = Vec::new();
+        while let Some(answer) = told.recv().await {
+            answers.push(answer);
+        }
+        answers
+    }
+
+    async fn ask_site(&self, site: NodeKey, question: &Question) -> Answer {
+        // A site drops a stream whose head it does not know.
+        let broken = |error| if error == StreamError::Reset { State::OldVersion } else { State::Silent };
+        let (member, mut reports) = (self.mesh.member().ok_or(State::Silent)?, BTreeMap::new());
+        for policies in question.policies.chunks(MAX_POLICIES) {
+            let (mut send, mut recv) = member.open(site, PLACEMENT_HEAD).await.map_err(|_| State::Silent)?;
+            recv.allow((policies.len() * (MAX_REPORT + 16)) as u64);
+            let text = json!(Question { policies: policies.to_vec(), start: question.start }).to_string();
+            send.send(text.into()).await.map_err(broken)?;
+            send.finish().await.map_err(broken)?;
+            for (key, _) in policies {
+                let frame = recv.next_within(MAX_REPORT).await.map_err(broken)?.ok_or(State::OldVersion)?;
+                let mut report: Report = serde_json::from_slice(&frame).map_err(|_| State::Silent)?;
+                report.figures.lagging.truncate(MAX_LAGGING);
+                report.figures.held = report.figures.held.min(report.figures.wanted);
+                reports.insert(*key, report);
+            }
+        }
+        Ok(reports)
+    }
+
+    async fn start_as_asked(&self, question: &Question) {
+        let Some(at) = question.start else { return };
+        let knows = |(key, version): &(PolicyKey, Timestamp)| {
+            self.board().policies.get(key).is_some_and(|work| work.policy().updated >= *version)
+        };
+        for _ in 0..LOOKS {
+            if question.policies.iter().all(knows) {
+                break;
+            }
+            self.bringing.wake.notify_one();
+            self.clock.sleep(LOOK).await;
+        }
+        for (key, _) in &question.policies {
+            self.start_policy(key, at).await;
+        }
+    }
+
+    /// A policy in a scope that may not be shown is reported like one that is unknown.
+    fn reports(&self, question: &Question, is_caught_up: bool, is_shown: &dyn Fn(&ScopeId) -> bool) -> Vec<Report> {
+        let (board, times) = (self.board(), (self.clock.monotonic(), self.now()));
+        let report = |(key, _): &(PolicyKey, Timestamp)| {
+            match board.policies.get(key).filter(|_| key.0.as_ref().is_none_or(is_shown)) {
+                Some(work) => Report {
+                    basis: (is_caught_up && !board.is_stale).then(|| board.basis(work, is_shown)),
+                    figures: board.figures(work, is_shown, times),
+                },
+                None => Report { basis: None, figures: PolicyAtSite { state: State::CatchingUp, ..Default::default() } },
+            }
+        };
+        question.policies.iter().map(report).collect()
+    }
+
+    async fn answer_site(&self, peer: NodeKey, Exchange { mut send, mut recv, .. }: Exchange) -> io::Result<()> {
+        recv.allow(2 * MAX_QUESTION as u64);
+        let frame = tokio::select! {
+            frame = recv.next_within(MAX_QUESTION) => frame.map_err(io::Error::other)?,
+            () = self.clock.sleep(ANSWER) => None,
+        };
+        let question = frame.and_then(|frame| serde_json::from_slice::<Question>(&frame).ok());
+        let is_sound = |it: &Question| {
+            let keys: BTreeSet<_> = it.policies.iter().map(|(key, _)| key).collect();
+            keys.len() == it.policies.len() && keys.len() <= MAX_POLICIES
+        };
+        let question = question.filter(is_sound).ok_or(io::ErrorKind::InvalidData)?;
+        let roster = self.mesh.records().present();
+        let is_shown = |scope: &ScopeId| roster.may_hold(&peer, scope);
+        if roster.administers(&peer) {
+            let own = question.policies.iter().filter(|(key, _)| key.0.as_ref().is_none_or(is_shown));
+            self.start_as_asked(&Question { policies: own.copied().collect(), start: question.start }).await;
+        }
+        let is_caught_up = self.catch_up().await;
+        let reports = self.reports(&question, is_caught_up, &is_shown);
+        for report in reports {
+            send.send(json!(report).to_string().into()).await.map_err(io::Error::other)?;
+        }
+        send.finish().await.map_err(io::Error::other)
+    }
+}
+
+impl PlacementReports for Registry {
+    fn serve(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()> {
+        Box::pin(self.answer_site(peer, exchange))
+    }
+}

@@ -1,0 +1,174 @@
+//! How far this site is with each policy: for the status, the metrics, the list of problems and the live stream.
+
+use std::time::Duration;
+
+use protocol::Timestamp;
+use protocol::record::ScopeId;
+use protocol::record::governed::PlacementMode;
+use serde_json::json;
+use wire::live::ChangeTopic;
+use wire::replication_status::{LaggingImage, PolicyAtSite, ReplicationState as State, ReplicationTrouble};
+
+use super::board::{Board, Missing, PolicyWork};
+use super::compare::fingerprint;
+use crate::registry::Registry;
+
+/// Missing images that a status names.
+pub(super) const MAX_LAGGING: usize = 5;
+
+/// Most bytes of an error in a status.
+const MAX_ERROR: usize = 400;
+
+/// A policy is a problem when an image that fails, or one that should come at once, has been missing for this many seconds.
+const FAILING: u64 = 60;
+const LAGGING: u64 = 3600;
+
+/// Most policies in the list of problems.
+const MAX_TROUBLES: usize = 20;
+
+/// Between two updates of the metrics.
+const PERIOD: Duration = Duration::from_millis(900);
+
+/// When the figures were last published, and those that listeners are told about.
+#[derive(Debug, Default)]
+pub(super) struct Published {
+    at: Duration,
+    figures: Vec<(State, u64, u64, u64)>,
+}
+
+fn shortened(text: &str) -> String {
+    text[..text.floor_char_boundary(MAX_ERROR)].to_owned()
+}
+
+impl Board {
+    /// Equal at two sites that know the same about a policy, within the scopes that both may hold.
+    pub(super) fn basis(&self, work: &PolicyWork, is_shared: &dyn Fn(&ScopeId) -> bool) -> u64 {
+        let shares = work.shares.values().filter(|share| is_shared(&share.scope));
+        let policy = fingerprint(&json!(*work.policy()));
+        shares.fold(policy ^ self.roster_fingerprint, |hash, share| hash ^ share.fingerprint)
+    }
+
+    /// The figures of a policy within the scopes that may be shown. The site's name and `current` are left empty.
+    pub(super) fn figures(
+        &self,
+        work: &PolicyWork,
+        is_shown: &dyn Fn(&ScopeId) -> bool,
+        (now, at): (Duration, Timestamp),
+    ) -> PolicyAtSite {
+        let shares = || work.shares.iter().filter(|(_, share)| is_shown(&share.scope));
+        let mut missing: Vec<_> = shares()
+            .flat_map(|(name, share)| share.missing.iter().map(move |(digest, image)| (name, digest, image)))
+            .collect();
+        let images = || missing.iter().map(|(_, _, image)| *image);
+        let held: u64 = shares().map(|(_, share)| share.held.len() as u64).sum();
+        let unread = shares().find_map(|(_, share)| share.error.as_deref());
+        let (state, until) = match work.barrier {
+            Some((state @ (State::Disabled | State::Unreadable), _)) => (state, None),
+            _ if self.is_stale => (State::CatchingUp, None),
+            _ if missing.is_empty() => (if unread.is_some() { State::Failing } else { State::Complete }, None),
+            _ if !images().any(|image| work.is_due(image)) => (State::WaitingForSchedule, work.meter.next_start(at)),
+            Some(barrier) => barrier,
+            None => self.activity(work, images().filter(|image| work.is_due(image)), (now, at)),
+        };
+        let pending_bytes = images().map(|image| image.bytes).fold(0, u64::saturating_add);
+        let last_error = images().filter_map(|image| image.attempts.error.as_ref()).max().map(|(_, error)| &**error);
+        let lag = |image: &Missing| at.since(image.since).as_secs();
+        let (wanted, lag_seconds) = (held + missing.len() as u64, images().map(lag).max().unwrap_or(0));
+        if missing.len() > MAX_LAGGING {
+            missing.select_nth_unstable_by_key(MAX_LAGGING, |(_, _, it)| (it.attempts.error.is_none(), it.since));
+            missing.truncate(MAX_LAGGING);
+        }
+        missing.sort_by_key(|(_, _, image)| (image.attempts.error.is_none(), image.since));
+        let lagging = missing.into_iter().map(|(repository, digest, image)| LaggingImage {
+            repository: repository.clone(),
+            tag: image.tag.clone(),
+            digest: *digest,
+            pending_bytes: image.bytes,
+            lag_seconds: lag(image),
+            error: image.attempts.error.as_ref().map(|(_, error)| shortened(error)),
+        });
+        PolicyAtSite {
+            state,
+            until,
+            wanted,
+            held,
+            pending_bytes,
+            lag_seconds,
+            eta_seconds: work.meter.speed().filter(|_| state == State::Copying).map(|it| pending_bytes.div_ceil(it)),
+            month_bytes: work.meter.month_bytes(),
+            last_error: unread.or(last_error).map(shortened),
+            lagging: lagging.collect(),
+            ..PolicyAtSite::default()
+        }
+    }
+
+    /// What happens to the due images of a policy that may move bytes.
+    fn activity<'a>(
+        &self,
+        work: &PolicyWork,
+        due: impl Iterator<Item = &'a Missing>,
+        (now, at): (Duration, Timestamp),
+    ) -> (State, Option<Timestamp>) {
+        let is_moving = work.meter.is_moving();
+        let obstacle = |it: &Missing| it.attempts.obstacle.filter(|_| !(it.attempts.is_running && is_moving));
+        match due.map(|image| (obstacle(image), image.attempts.next)).min() {
+            Some((Some(State::WaitingForRegion), _)) => (State::WaitingForRegion, None),
+            Some((Some(obstacle), next)) => (obstacle, next.checked_sub(now).map(|wait| at.plus(wait))),
+            Some((None, _)) | None if self.is_outranked(work) => (State::Queued, None),
+            Some((None, _)) | None => (State::Copying, None),
+        }
+    }
+}
+
+fn trouble(work: &PolicyWork, figures: &PolicyAtSite, at: Timestamp) -> Option<ReplicationTrouble> {
+    let (policy, missing) = (work.policy(), figures.wanted - figures.held);
+    let fails = figures.lagging.iter().any(|image| image.error.is_some() && image.lag_seconds >= FAILING);
+    let is_prompt = policy.windows.is_empty() && policy.mode != PlacementMode::Scheduled;
+    let is_trouble = matches!(figures.state, State::BudgetUsed | State::DiskFull | State::Unreadable)
+        || figures.state == State::Failing && missing == 0
+        || fails
+        || is_prompt && figures.lag_seconds >= LAGGING;
+    is_trouble.then(|| ReplicationTrouble {
+        policy: policy.name.clone(),
+        project: work.project.as_ref().map(ToString::to_string),
+        state: figures.state,
+        missing,
+        since: work.shares.values().flat_map(|share| share.missing.values()).map(|it| it.since).min().unwrap_or(at),
+        last_error: figures.last_error.clone(),
+    })
+}
+
+impl Registry {
+    /// Updates the metrics and the problems, and tells listeners if something has changed.
+    pub(super) fn publish(&self, published: &mut Published) {
+        let (now, at, board) = (self.clock.monotonic(), self.now(), self.board());
+        if now < published.at + PERIOD || board.is_stale && !board.policies.is_empty() {
+            return;
+        }
+        let all: Vec<_> = board.policies.values().map(|it| (it, board.figures(it, &|_| true, (now, at)))).collect();
+        let troubles: Vec<_> = all.iter().filter_map(|(work, figures)| trouble(work, figures, at)).collect();
+        if let Some(metrics) = self.upkeep.metrics.get().and_then(std::sync::Weak::upgrade) {
+            let (levels, sites) = (&metrics.replication, || all.iter().map(|(_, figures)| figures));
+            let percent = |(work, figures): &(&PolicyWork, PolicyAtSite)| {
+                let used = figures.month_bytes.saturating_mul(100).checked_div(work.policy().monthly_bytes);
+                if figures.state == State::BudgetUsed { Some(100) } else { used }
+            };
+            levels.wanted.set(sites().map(|it| it.wanted).sum());
+            levels.held.set(sites().map(|it| it.held).sum());
+            levels.pending_bytes.set(sites().map(|it| it.pending_bytes).fold(0, u64::saturating_add));
+            levels.lag.set(sites().map(|it| it.lag_seconds).max().unwrap_or(0));
+            levels.troubled.set(troubles.len() as u64);
+            levels.budget_used.set(all.iter().filter_map(percent).max().unwrap_or(0));
+        }
+        let figures: Vec<_> = all.iter().map(|(_, it)| (it.state, it.wanted, it.held, it.pending_bytes)).collect();
+        drop(board);
+        let count = troubles.len().min(MAX_TROUBLES);
+        if self.upkeep.replication.send_replace(troubles.into_iter().take(count).collect()).len() != count {
+            self.announce(ChangeTopic::Node);
+        }
+        if figures != published.figures {
+            self.announce(ChangeTopic::Replication);
+        }
+        *published = Published { at: now, figures };
+    }
+}

@@ -1,0 +1,40 @@
+//! How far the sites are with the replication policies, and their start by hand. No state.
+
+use wire::replication_status::ReplicationStatus;
+
+use super::ask::Ask;
+use super::route::Need::Administrator;
+use super::route::{Names, Param, Route, get, of, post, routes};
+use super::{elsewhere, error};
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::registry::bringing::StatusQuery;
+
+#[rustfmt::skip]
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "getReplicationStatus" => status(ask).await,
+        get("/mesh/replication-status", "placement", Administrator, "Asks the sites how far they are with the replication policies. Metered sites are asked only with `metered`.")
+            .with(&[Param::text("policy", Names::Nothing), Param::text("project", Names::Project), Param::flag("metered")]).gives(of::<ReplicationStatus>);
+    "runPolicy" => run(ask).await,
+        post("/mesh/replication-runs", "placement", Administrator, "Starts a replication policy now at the sites that answer. Its windows and its budget still apply.")
+            .with(&[Param::needed("policy", Names::Nothing), Param::text("project", Names::Project)]).gives(of::<ReplicationStatus>);
+};
+
+fn unknown() -> Error {
+    Error::absent("NOT_FOUND", "there is no such policy")
+}
+
+async fn status(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (registry, permit, query) = (ask.call.registry(), ask.administrator()?, ask.call.query()?);
+    let query = StatusQuery { policy: query.one("policy")?, project: query.one("project")?, metered: ask.flag("metered")?.unwrap_or(false) };
+    let turn = elsewhere::turn_to_ask_all(ask.call).await?;
+    Ask::json(&registry.replication_status(permit, query, turn).await.ok_or_else(unknown)?)
+}
+
+async fn run(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (registry, permit, query) = (ask.call.registry(), ask.administrator()?, ask.call.query()?);
+    let policy = query.one("policy")?.ok_or_else(|| error::bad_request("the parameter policy is required"))?;
+    let named = (policy, query.one("project")?);
+    let turn = elsewhere::turn_to_ask_all(ask.call).await?;
+    Ask::json(&registry.run_policy(permit, named, &ask.call.id, turn).await.ok_or_else(unknown)?)
+}
