@@ -290,7 +290,7 @@ mod tests {
         while clock.monotonic() < until {
             match meter.allow(1 << 40) {
                 Allowance::Bytes(bytes) => taken += bytes,
-                Allowance::Wait(wait) => clock.advance(wait.max(Duration::from_millis(1))),
+                Allowance::Wait(wait) => clock.step(wait.max(Duration::from_millis(1))),
                 Allowance::Save(ahead) => {
                     let mut readings = locked(&meter.readings);
                     readings.stored = readings.ledger.bytes + ahead;
