@@ -38,6 +38,8 @@ pub mod mirror;
 mod on_hold;
 pub mod overview;
 mod people;
+pub mod placement;
+mod platforms;
 mod projects;
 mod proxied;
 mod pulls;
@@ -176,6 +178,7 @@ pub struct Registry {
     mirror: Mirror,
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
+    unseen_sites: Arc<placement::UnseenSites>,
     pulls: Arc<PullLog>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
@@ -219,6 +222,7 @@ impl Registry {
             migration,
             twins,
             scanning: Arc::default(),
+            unseen_sites: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),
             bringing: Arc::default(),

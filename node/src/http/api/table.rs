@@ -67,6 +67,7 @@ pub(crate) fn all() -> &'static [Route] {
             super::replication_status::ROUTES,
             inspect::ROUTES,
             super::security::ROUTES,
+            super::placement::ROUTES,
             &governed::routes(),
         ]
         .concat()
