@@ -30,6 +30,7 @@ mod mirror;
 mod nearby;
 pub mod plain;
 mod policy;
+mod policy_status;
 mod prefetch;
 mod project;
 mod quota;

@@ -53,7 +53,9 @@ pub(crate) fn commands() -> [Command; 2] {
             .arg(name().help("Only this policy"))
             .args(waiting.clone()),
         Command::new(RUN)
-            .about("Start a policy now, ahead of its schedule or its next attempt. Its windows and its budget still apply")
+            .about(
+                "Start a policy now, ahead of its schedule or its next attempt. Its windows and its budget still apply",
+            )
             .arg(name().required(true).help("Name of the policy"))
             .args(waiting),
     ]
@@ -85,8 +87,11 @@ pub(crate) fn run(
             _ => Err(node.refusal(&answer)),
         }
     };
-    let status = || ask(Method::GET, format!("replication-status?{}", [&query[..], &["metered=true".into()]].concat().join("&")));
-    let started = (verb == RUN).then(|| ask(Method::POST, format!("replication-runs?{}", query.join("&")))).transpose()?;
+    let status = || {
+        ask(Method::GET, format!("replication-status?{}", [&query[..], &["metered=true".into()]].concat().join("&")))
+    };
+    let started =
+        (verb == RUN).then(|| ask(Method::POST, format!("replication-runs?{}", query.join("&")))).transpose()?;
     if arguments.get_flag(WAIT) {
         return wait(session, node, arguments.get_one::<Period>(TIMEOUT).map_or(Duration::ZERO, |it| it.0), &status);
     }

@@ -41,8 +41,11 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
         (spec.record == RecordKind::GATE).then(dry_run::command),
     ];
     let command = Command::new(word).about(commands.about).subcommands(verbs.into_iter().flatten());
-    let command =
-        if spec.record == RecordKind::PLACEMENT { crate::policy::extend(command, in_project) } else { command };
+    let command = if spec.record == RecordKind::PLACEMENT {
+        crate::policy::extend(command, in_project).subcommands(crate::policy_status::commands())
+    } else {
+        command
+    };
     let command = command.subcommand_required(true).arg_required_else_help(true);
     if in_project {
         command.arg(Arg::new(PROJECT).value_name("PROJECT").required(true).help("Name of the project"))

@@ -98,6 +98,9 @@ impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
         if self.verb == dry_run::VERB {
             return dry_run::run(session, node, self.project.as_deref(), &self.arguments);
         }
+        if crate::policy_status::has(&self.verb) {
+            return crate::policy_status::run(session, &node, (&self.verb, self.project.as_deref()), &self.arguments);
+        }
         let items = Collection::open(&node, self.spec, self.project.as_deref())?;
         if self.spec.record == RecordKind::PLACEMENT {
             let (project, arguments) = (self.project.as_deref(), &self.arguments);

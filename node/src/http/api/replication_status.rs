@@ -26,7 +26,11 @@ fn unknown() -> Error {
 
 async fn status(ask: &Ask<'_>) -> Result<Response, Error> {
     let (registry, permit, query) = (ask.call.registry(), ask.administrator()?, ask.call.query()?);
-    let query = StatusQuery { policy: query.one("policy")?, project: query.one("project")?, metered: ask.flag("metered")?.unwrap_or(false) };
+    let query = StatusQuery {
+        policy: query.one("policy")?,
+        project: query.one("project")?,
+        metered: super::node::flag(&query, "metered")?,
+    };
     let turn = elsewhere::turn_to_ask_all(ask.call).await?;
     Ask::json(&registry.replication_status(permit, query, turn).await.ok_or_else(unknown)?)
 }

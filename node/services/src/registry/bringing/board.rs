@@ -183,7 +183,8 @@ impl PolicyWork {
         let is_untried = |(_, _, image): (_, _, &Missing)| image.attempts.obstacle.is_none();
         self.barrier.is_none()
             && self.policy().rate == 0
-            && (self.running > 0 && self.meter.is_moving() || !self.last_attempt_failed && self.due(from).any(is_untried))
+            && (self.running > 0 && self.meter.is_moving()
+                || !self.last_attempt_failed && self.due(from).any(is_untried))
     }
 }
 

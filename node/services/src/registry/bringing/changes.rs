@@ -112,7 +112,8 @@ impl Registry {
         while let Some(digest) = next.pop() {
             let mut owners = meta.parents_of(name, &digest, MAX_TRACKED + 1).await?;
             owners.extend(meta.artifact(name, &Reference::Digest(digest)).await?.and_then(|view| view.subject));
-            owners.extend(meta.tags_of(name, &digest, MAX_TRACKED).await?.iter().filter_map(|it| attached_to(&it.name)));
+            owners
+                .extend(meta.tags_of(name, &digest, MAX_TRACKED).await?.iter().filter_map(|it| attached_to(&it.name)));
             for owner in owners {
                 if !recheck.includes(&owner) {
                     recheck.add(Some(owner));

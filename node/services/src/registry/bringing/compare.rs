@@ -109,7 +109,9 @@ impl Registry {
                 let bytes = if is_known { None } else { self.missing_bytes(name, image, rule, &mut counted).await };
                 if let Some(bytes) = bytes {
                     let (tag, pushed, attempts) = (image.tags.first().cloned(), image.pushed, Attempts::default());
-                    share.missing.insert(image.digest, Missing { tag, pushed, bytes, since: now, leader: None, attempts });
+                    share
+                        .missing
+                        .insert(image.digest, Missing { tag, pushed, bytes, since: now, leader: None, attempts });
                 } else {
                     share.held.insert(image.digest);
                 }
@@ -141,6 +143,8 @@ impl Registry {
     /// The sum of the sizes, less what paused downloads have brought.
     pub(super) fn bytes_to_go(&self, parts: impl Iterator<Item = (Digest, u64)>) -> u64 {
         let partial = locked(&self.bringing.partial);
-        parts.map(|(digest, size)| size.saturating_sub(*partial.get(&digest).unwrap_or(&0))).fold(0, u64::saturating_add)
+        parts
+            .map(|(digest, size)| size.saturating_sub(*partial.get(&digest).unwrap_or(&0)))
+            .fold(0, u64::saturating_add)
     }
 }

@@ -199,7 +199,8 @@ impl Registry {
         if now >= follower.next_full_pass {
             let first_serial = Some(board.serial + 1);
             follower.changes.late.clear();
-            follower.pass = Some(Pass { cursor: Some(None), first_serial, is_thorough: true, began: now, ..Pass::default() });
+            follower.pass =
+                Some(Pass { cursor: Some(None), first_serial, is_thorough: true, began: now, ..Pass::default() });
         } else if now >= ended + took * REST && (is_asked || now >= ended + MISSING_PASS) {
             let shares = board.policies.values().flat_map(|work| &work.shares);
             let open = shares.filter(|(_, share)| !share.missing.is_empty() || share.error.is_some());
@@ -253,7 +254,8 @@ impl Registry {
         let now = self.clock.monotonic();
         let Some(member) = self.mesh.member().filter(|_| now >= follower.reachable.1 + AGAIN) else { return };
         let sites = member.picture().await.into_iter().flat_map(|picture| picture.sites);
-        let there = sites.flat_map(|site| [site.fresh.then_some((site.key, false)), site.link.map(|_| (site.key, true))]);
+        let there =
+            sites.flat_map(|site| [site.fresh.then_some((site.key, false)), site.link.map(|_| (site.key, true))]);
         let there: BTreeSet<_> = there.flatten().collect();
         if !there.is_subset(&follower.reachable.0) {
             self.board().policies.values_mut().for_each(PolicyWork::retry_now);

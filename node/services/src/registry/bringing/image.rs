@@ -130,10 +130,11 @@ impl Registry {
     pub(super) async fn bring_image(&self, claim: &Claim, pace: &Arc<ImagePace>) -> Outcome {
         let (policy, mut error) = (pace.meter.policy(), None);
         for round in 0..ROUNDS {
-            let missing: Vec<ImagePart> = match self.image_parts(&claim.repository, claim.digest, &policy.platforms).await {
-                Ok(parts) => parts.missing().copied().collect(),
-                Err(error) => return Outcome::Failed(State::Failing, error.to_string()),
-            };
+            let missing: Vec<ImagePart> =
+                match self.image_parts(&claim.repository, claim.digest, &policy.platforms).await {
+                    Ok(parts) => parts.missing().copied().collect(),
+                    Err(error) => return Outcome::Failed(State::Failing, error.to_string()),
+                };
             if missing.is_empty() {
                 return Outcome::Whole;
             } else if self.bytes_to_go(missing.iter().map(|it| (it.digest, it.size))) > self.upkeep.parts.room.spare() {
@@ -161,7 +162,12 @@ impl Registry {
     }
 
     /// Fetches parts from the queue until it is empty or one fails.
-    async fn fetch_parts(&self, claim: &Claim, parts: &Mutex<VecDeque<ImagePart>>, pace: &Arc<ImagePace>) -> Option<FetchError> {
+    async fn fetch_parts(
+        &self,
+        claim: &Claim,
+        parts: &Mutex<VecDeque<ImagePart>>,
+        pace: &Arc<ImagePace>,
+    ) -> Option<FetchError> {
         loop {
             let ImagePart { digest, is_manifest, .. } = locked(parts).pop_front()?;
             let pace: Arc<dyn DownloadPace> = Arc::<ImagePace>::clone(pace);
@@ -191,7 +197,8 @@ impl Registry {
         if pushers.iter().any(|site| region(site) == region(&leader)) {
             return false;
         }
-        let is_lost = |picture: mesh::member::MeshSnapshot| picture.sites.iter().any(|it| it.key == leader && it.is_lost);
+        let is_lost =
+            |picture: mesh::member::MeshSnapshot| picture.sites.iter().any(|it| it.key == leader && it.is_lost);
         if member.picture().await.is_none_or(is_lost) {
             return false;
         }

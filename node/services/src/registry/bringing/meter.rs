@@ -104,7 +104,11 @@ impl Readings {
     }
 
     fn left(&self) -> u64 {
-        if self.policy.monthly_bytes == 0 { u64::MAX } else { self.policy.monthly_bytes.saturating_sub(self.ledger.bytes) }
+        if self.policy.monthly_bytes == 0 {
+            u64::MAX
+        } else {
+            self.policy.monthly_bytes.saturating_sub(self.ledger.bytes)
+        }
     }
 }
 
@@ -194,7 +198,8 @@ impl PolicyMeter {
         readings.turn_month(self.clock.now());
         let (rate, budget) = (readings.policy.rate, readings.policy.monthly_bytes);
         let step = if budget == 0 { MAX_STEP } else { (budget / STEPS).min(MAX_STEP) };
-        let longest = step.min(if rate == 0 { MAX_RANGE } else { rate / 2 }).clamp(GROUP, MAX_RANGE).min(readings.left());
+        let longest =
+            step.min(if rate == 0 { MAX_RANGE } else { rate / 2 }).clamp(GROUP, MAX_RANGE).min(readings.left());
         let size = if left <= longest { left } else { longest - longest % GROUP };
         if size == 0 {
             readings.refused = left.min(GROUP);

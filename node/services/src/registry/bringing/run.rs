@@ -43,7 +43,11 @@ pub(in crate::registry) struct Replicated {
 impl ReplicateJob {
     pub(super) fn of(work: &PolicyWork) -> Self {
         let policy = work.policy();
-        Self { policy: policy.name.clone(), project: work.project.as_ref().map(ToString::to_string), id: Some(policy.id) }
+        Self {
+            policy: policy.name.clone(),
+            project: work.project.as_ref().map(ToString::to_string),
+            id: Some(policy.id),
+        }
     }
 
     fn key(&self, registry: &Registry) -> Result<PolicyKey, String> {
@@ -198,7 +202,8 @@ impl<'a> Run<'a> {
         let Some(at) = self.running.iter().position(|(_, running)| Arc::ptr_eq(running, pace)) else { return };
         let ((claim, _), bytes) = (self.running.swap_remove(at), pace.bytes.load(Ordering::Relaxed));
         let tag = claim.tag.as_ref().map(|tag| format!(":{tag}")).unwrap_or_default();
-        let (image, item) = (format!("{}{tag}@{}", claim.repository, claim.digest), (claim.repository.clone(), claim.digest));
+        let (image, item) =
+            (format!("{}{tag}@{}", claim.repository, claim.digest), (claim.repository.clone(), claim.digest));
         self.done.bytes += bytes;
         match &outcome {
             Outcome::Whole => {
@@ -212,7 +217,9 @@ impl<'a> Run<'a> {
                 self.job.log(format!("{image}: {error}"));
                 self.failures.insert(item, format!("{image}: {error}"));
             }
-            Outcome::Paused | Outcome::DiskFull if bytes > 0 => self.job.log(format!("{image}: paused after {bytes} bytes")),
+            Outcome::Paused | Outcome::DiskFull if bytes > 0 => {
+                self.job.log(format!("{image}: paused after {bytes} bytes"))
+            }
             Outcome::Failed(..) | Outcome::Paused | Outcome::DiskFull | Outcome::WaitsForRegion => {}
         }
         self.registry.board().settle(&self.key, &claim, outcome, self.registry.clock.monotonic(), self.registry.now());
@@ -220,7 +227,12 @@ impl<'a> Run<'a> {
 }
 
 /// Reports an outcome whatever happens, also after a panic.
-async fn attempt(registry: Registry, claim: Claim, pace: Arc<ImagePace>, tell: mpsc::Sender<(Arc<ImagePace>, Outcome)>) {
+async fn attempt(
+    registry: Registry,
+    claim: Claim,
+    pace: Arc<ImagePace>,
+    tell: mpsc::Sender<(Arc<ImagePace>, Outcome)>,
+) {
     let (scope, own) = (registry.scope.clone(), Arc::clone(&pace));
     let work = async move {
         tokio::select! {

@@ -142,7 +142,8 @@ impl Registry {
         };
         let (mut answers, mut questions) = (BTreeMap::<NodeKey, Answer>::new(), VecDeque::new());
         let shown = self.mesh.shown().await.sites;
-        let shown: BTreeMap<NodeKey, _> = shown.iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
+        let shown: BTreeMap<NodeKey, _> =
+            shown.iter().filter_map(|site| Some((site.node.parse().ok()?, site))).collect();
         let is_caught_up = self.catch_up().await;
         for site in view.sites() {
             let own = policies.iter().filter(|(key, _, rule)| selects(site, key, rule));
@@ -178,7 +179,13 @@ impl Registry {
             };
             let (policy, sites) = (rule.policy(), view.sites().iter().filter(|site| selects(site, &key, &rule)));
             let monthly_bytes = Some(policy.monthly_bytes).filter(|bytes| *bytes > 0);
-            PolicyStatus { id: policy.id, name: policy.name.clone(), project, monthly_bytes, sites: sites.map(row).collect() }
+            PolicyStatus {
+                id: policy.id,
+                name: policy.name.clone(),
+                project,
+                monthly_bytes,
+                sites: sites.map(row).collect(),
+            }
         };
         ReplicationStatus { policies: policies.into_iter().map(status).collect() }
     }
@@ -271,14 +278,16 @@ impl Registry {
     /// A policy in a scope that may not be shown is reported like one that is unknown.
     fn reports(&self, question: &Question, is_caught_up: bool, is_shown: &dyn Fn(&ScopeId) -> bool) -> Vec<Report> {
         let (board, times) = (self.board(), (self.clock.monotonic(), self.now()));
-        let report = |(key, _): &(PolicyKey, Timestamp)| {
-            match board.policies.get(key).filter(|_| key.0.as_ref().is_none_or(is_shown)) {
-                Some(work) => Report {
-                    basis: (is_caught_up && !board.is_stale).then(|| board.basis(work, is_shown)),
-                    figures: board.figures(work, is_shown, times),
-                },
-                None => Report { basis: None, figures: PolicyAtSite { state: State::CatchingUp, ..Default::default() } },
-            }
+        let report = |(key, _): &(PolicyKey, Timestamp)| match board
+            .policies
+            .get(key)
+            .filter(|_| key.0.as_ref().is_none_or(is_shown))
+        {
+            Some(work) => Report {
+                basis: (is_caught_up && !board.is_stale).then(|| board.basis(work, is_shown)),
+                figures: board.figures(work, is_shown, times),
+            },
+            None => Report { basis: None, figures: PolicyAtSite { state: State::CatchingUp, ..Default::default() } },
         };
         question.policies.iter().map(report).collect()
     }

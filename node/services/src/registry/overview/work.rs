@@ -23,7 +23,11 @@ const MANUAL_FAILURE: Duration = Duration::from_secs(24 * 3600);
 /// The kinds of job whose last run failed. `jobs` has the newest first.
 pub(super) fn failed_jobs(jobs: &[JobInfo], status: &NodeStatus, now: Timestamp) -> Vec<Problem> {
     // The node's status knows these better: it also counts runs that left no job.
-    let by_status = [(GcJob::RULES.name, status.gc.is_some()), (ScrubJob::RULES.name, status.scrub.is_some()), (ReplicateJob::RULES.name, true)];
+    let by_status = [
+        (GcJob::RULES.name, status.gc.is_some()),
+        (ScrubJob::RULES.name, status.scrub.is_some()),
+        (ReplicateJob::RULES.name, true),
+    ];
     let mut seen: BTreeSet<&str> =
         by_status.into_iter().filter_map(|(kind, has_run)| has_run.then_some(kind)).collect();
     let last = jobs.iter().filter(|job| job.state.has_ended() && seen.insert(&job.kind));
