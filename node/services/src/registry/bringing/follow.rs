@@ -88,7 +88,7 @@ impl Registry {
                 self.start_jobs().await;
                 self.clock.sleep(PAUSE).await;
             }
-            self.publish(&mut follower.published);
+            self.publish_figures(&mut follower.published);
             if follower.pass.is_none() && follower.changes.repositories.is_empty() {
                 tokio::select! {
                     Ok(()) = commits.changed(), if has_policies => {}

@@ -140,7 +140,7 @@ fn trouble(work: &PolicyWork, figures: &PolicyAtSite, at: Timestamp) -> Option<R
 
 impl Registry {
     /// Updates the metrics and the problems, and tells listeners if something has changed.
-    pub(super) fn publish(&self, published: &mut Published) {
+    pub(super) fn publish_figures(&self, published: &mut Published) {
         let (now, at, board) = (self.clock.monotonic(), self.now(), self.board());
         if now < published.at + PERIOD || board.is_stale && !board.policies.is_empty() {
             return;
