@@ -8,6 +8,7 @@ mod artifacts;
 mod attached;
 mod audit;
 mod blobs;
+pub mod bringing;
 mod cached;
 mod callers;
 pub mod chart;
@@ -37,6 +38,8 @@ pub mod mirror;
 mod on_hold;
 pub mod overview;
 mod people;
+pub mod placement;
+mod platforms;
 mod projects;
 mod proxied;
 mod pulls;
@@ -175,7 +178,9 @@ pub struct Registry {
     mirror: Mirror,
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
+    unseen_sites: Arc<placement::UnseenSites>,
     pulls: Arc<PullLog>,
+    bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
@@ -217,8 +222,10 @@ impl Registry {
             migration,
             twins,
             scanning: Arc::default(),
+            unseen_sites: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),
+            bringing: Arc::default(),
             adapters: Arc::default(),
             findings: Arc::default(),
             unpacking: Arc::new(tokio::sync::Semaphore::new(chart::AT_ONCE)),
@@ -236,7 +243,8 @@ impl Registry {
     /// # Errors
     /// [`InternalFault`]; what could not be noted is tried again with the next.
     pub async fn note_pulls(&self) -> Result<(), InternalFault> {
-        Ok(self.pulls.flush(self.store.meta()).await?)
+        self.notice_pulls(self.pulls.flush(self.store.meta()).await?);
+        Ok(())
     }
 
     /// Now.

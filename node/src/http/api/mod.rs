@@ -25,9 +25,11 @@ pub(crate) mod openapi;
 pub(crate) mod paged;
 pub(crate) mod paths;
 mod people;
+mod placement;
 mod projects;
 pub(crate) mod q;
 mod registries;
+mod replication_status;
 #[cfg(test)]
 mod rights;
 mod robots;

@@ -64,8 +64,10 @@ pub(crate) fn all() -> &'static [Route] {
             super::scanning::ROUTES,
             live::ROUTES,
             overview::ROUTES,
+            super::replication_status::ROUTES,
             inspect::ROUTES,
             super::security::ROUTES,
+            super::placement::ROUTES,
             &governed::routes(),
         ]
         .concat()
