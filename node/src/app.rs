@@ -507,7 +507,8 @@ impl Node {
         let administration = Arc::new(http::forwarded::ForwardedApi(Arc::clone(&self.app)));
         let home = Arc::new(self.registry.clone());
         let keeper = Arc::new(self.registry.clone());
-        let exchanges = Arc::new(Exchanges { accounts, administration, keeper, home });
+        let exchanges =
+            Arc::new(Exchanges { accounts, placement: Arc::new(self.registry.clone()), administration, keeper, home });
         self.site.does(&exchanges);
         exchanges
     }

@@ -17,7 +17,11 @@ const LAYER: usize = 2_000_000;
 #[track_caller]
 fn is_refused(way: &str, answer: &Answer) {
     let text = answer.text();
-    assert!(answer.status == 403 && text.contains("eu-only") && text.contains("region eu"), "{way}: {} {text}", answer.status);
+    assert!(
+        answer.status == 403 && text.contains("eu-only") && text.contains("region eu"),
+        "{way}: {} {text}",
+        answer.status
+    );
 }
 
 #[test]
@@ -29,7 +33,8 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     let host = || network.host(Shape::delayed(0));
     // The first site has no region. As an authority it would fetch every manifest.
     let far = Site::first(host());
-    let [paris, lyon] = ["paris", "lyon"].map(|name| Site::joined(&far, name, host(), &["--authority", "--label", "region=eu"]));
+    let [paris, lyon] =
+        ["paris", "lyon"].map(|name| Site::joined(&far, name, host(), &["--authority", "--label", "region=eu"]));
     until_administered(&paris.node);
     until_administered(&lyon.node);
     let before = push_layers(&far.node, "library/eu-app:before", &["pushed before the policy"], 1000);
@@ -77,7 +82,9 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     is_refused("copy inside", &inside.send("POST", &format!("{API}/free/artifacts?from={APP}:1"), &[], b""));
     inside.send("POST", &format!("{API}/eu-copy/artifacts?from={APP}:1"), &[], b"").expect(201);
     for (to, status) in [("free", 202), ("eu-mount", 201)] {
-        inside.send("POST", &format!("/v2/library/{to}/blobs/uploads/?mount={layer}&from={APP}"), &[], b"").expect(status);
+        inside
+            .send("POST", &format!("/v2/library/{to}/blobs/uploads/?mount={layer}&from={APP}"), &[], b"")
+            .expect(status);
     }
 
     // Lists come from records, and other repositories travel as before.

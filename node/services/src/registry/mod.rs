@@ -8,6 +8,7 @@ mod artifacts;
 mod attached;
 mod audit;
 mod blobs;
+pub mod bringing;
 mod cached;
 mod callers;
 pub mod chart;
@@ -183,6 +184,7 @@ pub struct Registry {
     unseen_sites: Arc<placement::UnseenSites>,
     pulls: Arc<PullLog>,
     pruning: Arc<prune::PruneState>,
+    bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
@@ -228,6 +230,7 @@ impl Registry {
             pulls: Arc::default(),
             pruning: Arc::default(),
             security: Arc::default(),
+            bringing: Arc::default(),
             adapters: Arc::default(),
             findings: Arc::default(),
             unpacking: Arc::new(tokio::sync::Semaphore::new(chart::AT_ONCE)),
@@ -245,7 +248,8 @@ impl Registry {
     /// # Errors
     /// [`InternalFault`]; what could not be noted is tried again with the next.
     pub async fn note_pulls(&self) -> Result<(), InternalFault> {
-        Ok(self.pulls.flush(self.store.meta()).await?)
+        self.notice_pulls(self.pulls.flush(self.store.meta()).await?);
+        Ok(())
     }
 
     /// Now.

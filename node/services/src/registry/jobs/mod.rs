@@ -35,6 +35,7 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
         JobKindEntry::of::<super::prune::PruneJob>(),
         JobKindEntry::of::<super::rebuild::RebuildJob>(),
         JobKindEntry::of::<super::scanning::RematchJob>(),
+        JobKindEntry::of::<super::bringing::ReplicateJob>(),
         JobKindEntry::of::<super::scanning::ScanAllJob>(),
         JobKindEntry::of::<ScrubJob>(),
         JobKindEntry::of::<snapshot::SnapshotJob>(),
