@@ -30,8 +30,8 @@ mod projects;
 pub(crate) mod q;
 mod registries;
 mod replication_status;
-#[cfg(test)]
 mod residency;
+#[cfg(test)]
 mod rights;
 mod robots;
 pub(crate) mod route;
