@@ -89,6 +89,10 @@ impl JobKind for ReplicateJob {
         }
         let Some(mut run) = Run::begin(registry, key, job) else { return Ok(Replicated::default()) };
         run.work().await;
+        if run.done.images > 0 {
+            // A new image may have taken the place of an old one.
+            registry.request_prune();
+        }
         if run.meter.is_unsaved() {
             run.meter.save(&registry.store, 0).await.map_err(|error| error.to_string())?;
         }

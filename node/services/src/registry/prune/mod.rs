@@ -121,7 +121,7 @@ impl JobKind for PruneJob {
 
 impl Registry {
     /// Asks for a run within the next seconds, for example because the images that are wanted here have changed.
-    pub fn request_prune(&self) {
+    pub(super) fn request_prune(&self) {
         *self.pruning.started_for.lock().unwrap_or_else(PoisonError::into_inner) = PlacementRules::default();
     }
 }
