@@ -10,6 +10,7 @@ mod migration;
 mod on_demand;
 mod outcomes;
 mod overview;
+mod policies;
 mod privacy;
 mod rollback;
 mod sites;

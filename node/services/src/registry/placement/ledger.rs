@@ -11,6 +11,7 @@ use wire::placement::HeldState;
 
 use super::ImagePart;
 use crate::registry::holders::{ANSWER, has_parts};
+use crate::registry::remote::SMALL_BLOB;
 use crate::registry::{InternalFault, Registry, ShelfError};
 use ground::workers::aside::wait_aside;
 
@@ -69,9 +70,9 @@ impl PartLedger {
         self.parts.get(id as usize).map(|(_, part)| part)
     }
 
-    /// Whether a part is a layer or a configuration.
-    pub(super) fn is_blob(&self, id: PartId) -> bool {
-        self.part(id).is_some_and(|part| !part.is_manifest)
+    /// Whether a part is a blob that neither comes with its manifest nor stays with it after a prune.
+    pub(super) fn is_large_blob(&self, id: PartId) -> bool {
+        self.part(id).is_some_and(|part| !part.is_manifest && part.size > SMALL_BLOB)
     }
 
     /// The bytes of these parts.
@@ -88,7 +89,8 @@ impl PartLedger {
 
     /// How much of an image a site holds, by its answer.
     pub(super) fn state(&self, image: &[PartId], held: Option<&HeldParts>) -> HeldState {
-        let is_own_blob = |id: &&PartId| self.part(**id).is_some_and(|part| !part.is_manifest && !part.is_accessory);
+        let is_own_blob =
+            |id: &&PartId| self.part(**id).is_some_and(|part| !part.is_accessory) && self.is_large_blob(**id);
         match held {
             None => HeldState::Away,
             Some(held) if image.iter().all(|id| held.contains(id)) => HeldState::Whole,

@@ -290,7 +290,7 @@ impl<'a> Planner<'a> {
         let unwanted = self.unwanted_at(share);
         if !share.prunes.is_empty() {
             let kept = BTreeSet::from_iter(ledger.union(self.wanted_at(share).map(|form| &form.parts)));
-            let is_dropped = |id: &PartId| ledger.is_blob(*id) && held.contains(id) && !kept.contains(id);
+            let is_dropped = |id: &PartId| ledger.is_large_blob(*id) && held.contains(id) && !kept.contains(id);
             let dropped = ledger.union(unwanted.iter().map(|form| &form.parts)).into_iter().filter(is_dropped);
             shown.pruned_bytes = Some(ledger.bytes(dropped));
             shown.pruned_images =

@@ -112,7 +112,7 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("site" | "ldap_group_dn", _) => text(&["vault"]),
         ("kind", _) => text(&["import"]),
         ("after", _) => text(&["vault"]),
-        ("policy_name", _) => text(&[world::SAID[5]]),
+        ("policy_name", _) => text(&[SAID[5]]),
         ("policy" | "site_offset", _) => text(&["1"]),
         ("gate", _) => text(&["example-gate"]),
         ("range", _) => text(&["hour"]),

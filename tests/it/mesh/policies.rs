@@ -1,0 +1,252 @@
+//! Replication policies as administrators see them: refusals, files, history, plans and explanations. Nothing here waits
+//! for an image to move.
+
+use serde_json::json;
+use tests::image::digest_of;
+use tests::web::Web;
+
+use super::*;
+
+const APP: &str = "library/app";
+
+/// A schedule that does not start during a test.
+const NEVER: &str = "--schedule|0 0 29 2 *";
+
+/// Arguments that are separated by `|`.
+fn words(line: &str) -> Vec<&str> {
+    line.split('|').collect()
+}
+
+fn ask(node: &TestNode, line: &str) -> Value {
+    said(node, &words(line))
+}
+
+fn refused(node: &TestNode, line: &str, because: &str) {
+    let outcome = node.cli(&words(line));
+    assert!(!outcome.succeeded() && outcome.everything().contains(because), "{line}: {outcome:?}");
+}
+
+fn column(rows: &Value, field: &str) -> Value {
+    rows.as_array().unwrap().iter().map(|row| row[field].clone()).collect()
+}
+
+fn layer(seed: &str) -> Vec<u8> {
+    seed.bytes().cycle().take(100_000).collect()
+}
+
+/// Pushes an image of the layer `base` and a layer of its own, under a tag or by digest. Returns its manifest, and its
+/// bytes without `base`.
+fn push_image(web: &Web, tag: Option<&str>, seed: &str, change: impl Fn(&mut Value)) -> (Vec<u8>, u64) {
+    let (config, base, own) = (json!({ "seed": seed }).to_string().into_bytes(), layer("base"), layer(seed));
+    for blob in [&config, &base, &own] {
+        push::blob(web, APP, blob);
+    }
+    let mut manifest = push::image_manifest(&config, &[&base, &own]);
+    change(&mut manifest);
+    let manifest = manifest.to_string().into_bytes();
+    push::manifest(web, APP, tag.unwrap_or(&digest_of(&manifest)), &manifest).expect(201);
+    let bytes = manifest.len() + config.len() + own.len();
+    (manifest, bytes as u64)
+}
+
+const BASE: u64 = 100_000;
+
+#[test]
+fn a_policy_is_checked_applied_and_rolled_back_by_system_administrators() {
+    let node = TestNode::plain();
+    ask(&node, "project|create|vault");
+    ask(&node, "upstream|create|far|--url|http://127.0.0.1:9");
+    ask(&node, "project|create|cache|--upstream|far");
+    for (flags, because) in [
+        ("--versions|newest", "must be a range"),
+        ("--to|hq,shop", "repeat the flag"),
+        ("--to|region==eu", "names or labels"),
+        ("--platform|linux/x86_64", "linux/amd64"),
+        ("--tag|v[0-9]", "only wildcard"),
+        ("--repository|app:v1", "without project and tag"),
+        ("--rate|5", "add a unit"),
+        ("--pushed-within|14", "such as 14d"),
+        ("--priority|1001", "from 0 to 1000"),
+        ("--min-copies|2|--mode|on-pull", "use two policies"),
+        ("--min-copies|2|--pulled-within|1d", "use two policies"),
+        ("--mode|scheduled", "needs a schedule"),
+        ("--mode|eager|--schedule|0 2 * * *", "needs the mode scheduled"),
+        ("--window|nights", "nights"),
+        ("--time-zone|Mars/Olympus", "Mars/Olympus"),
+        ("--in-project|vault", "portolan project policy vault create"),
+        ("--in-project|cache", "portolan prefetch"),
+    ] {
+        refused(&node, &format!("policy|create|bad|{flags}"), because);
+    }
+    refused(&node, "policy|create|bad|--rate|5|--dry-run", "add a unit");
+    refused(&node, "project|policy|cache|create|bad", "portolan prefetch");
+    refused(&node, "project|policy|vault|create|bad|--in-project|library", "only for mesh-wide");
+
+    let file = node.data().join("../policies.yaml").display().to_string();
+    let text = "projects:\n  - name: vault\n    policies:\n      - { name: keep, tags: ['v*'], rate: 20Mbit/s, \
+                monthly_bytes: 1.5GB, pushed_within: 48h, mode: On-Pull }\n";
+    std::fs::write(&file, text).unwrap();
+    said(&node, &["apply", "-f", &file, "--yes"]);
+    let again = said(&node, &["apply", "-f", &file, "--dry-run"]);
+    assert!(again["plan"].as_array().unwrap().iter().all(|step| step["act"] == "leave"), "{again}");
+    let of_vault = |line: &str| ask(&node, &format!("project|policy|vault|{line}"));
+    let first = of_vault("show|keep");
+    assert_eq!(first["moves"], "on-pull; 2500kB/s; 1500MB a month");
+
+    // The project's administrator reads it, and changes nothing.
+    let password = ask(&node, "user|create|owner|--generate")["password"].as_str().unwrap().to_owned();
+    ask(&node, "project|member|add|vault|owner|--role|projectAdmin");
+    let (owner, path) = (node.web().signed_in("owner", &password), format!("/api/v2.0/mesh/policies/{}", first["id"]));
+    owner.get(&path).expect(200);
+    let new = json!({ "name": "mine", "scope": "p", "project_id": first["project_id"] });
+    assert!(owner.post_json("/api/v2.0/mesh/policies", &new).expect(403).text().contains("system administrator"));
+    owner.send("PUT", &path, &[("Content-Type", "application/json")], br#"{"prune":true}"#).expect(403);
+    owner.send("DELETE", &path, &[], b"").expect(403);
+
+    of_vault("edit|keep|--tag||--newest|2|--dry-run");
+    of_vault("edit|keep|--tag||--newest|3");
+    let history = of_vault("history|keep");
+    assert_eq!(column(&history, "action"), json!(["changed", "created"]), "a dry run is no version");
+    let changes =
+        json!([{ "field": "newest", "before": "", "after": "3" }, { "field": "tags", "before": "v*", "after": "" }]);
+    assert_eq!(history[0]["changes"], changes);
+    of_vault("rollback|keep");
+    assert_eq!(of_vault("show|keep")["selects"], first["selects"]);
+    of_vault("delete|keep|--yes");
+    refused(&node, "project|policy|vault|rollback|keep|4", "is a deletion");
+    of_vault("rollback|keep|2");
+    assert_eq!(of_vault("show|keep")["newest"], 3);
+    let history = of_vault("history|keep");
+    assert_eq!(column(&history, "action"), json!(["created", "deleted", "changed", "changed", "created"]));
+    assert_eq!(column(&history, "current"), json!([true, false, false, false, false]));
+
+    // It goes with its project and returns with it. Another project of that name has nothing of it.
+    ask(&node, "project|delete|vault|--yes");
+    assert_eq!(ask(&node, "policy|plan")["policies"], json!([]));
+    ask(&node, "project|undelete|vault");
+    assert_eq!(ask(&node, "policy|plan")["policies"], json!(["keep"]));
+    ask(&node, "project|delete|vault|--yes");
+    ask(&node, "project|create|vault");
+    assert_eq!(of_vault("list"), json!([]));
+    refused(&node, "project|policy|vault|history|keep", "policy");
+}
+
+#[test]
+fn a_dry_run_counts_whole_images_and_shared_layers_once() {
+    let node = TestNode::plain();
+    let web = node.admin();
+    let (one, one_bytes) = push_image(&web, Some("v1.0.0"), "one", |_| {});
+    let (_, untagged_bytes) = push_image(&web, None, "untagged", |_| {});
+    let (_, chart_bytes) =
+        push_image(&web, Some("chart"), "chart", |it| it["artifactType"] = json!("application/x.helm"));
+    let [(amd, amd_bytes), (arm, arm_bytes)] = ["amd", "arm"].map(|seed| push_image(&web, None, seed, |_| {}));
+    let mut index = push::index(&[&amd, &arm]);
+    for (at, architecture) in ["amd64", "arm64"].into_iter().enumerate() {
+        index["manifests"][at]["platform"] = json!({ "os": "linux", "architecture": architecture });
+    }
+    let index = index.to_string().into_bytes();
+    push::manifest(&web, APP, "v2.0.0", &index).expect(201);
+    let (_, sbom_bytes) = push_image(&web, None, "sbom", |it| it["subject"] = push::descriptor(push::MANIFEST, &amd));
+    let signature = format!("{}.sig", digest_of(&one).replace(':', "-"));
+    let (_, signature_bytes) = push_image(&web, Some(&signature), "signature", |_| {});
+    ask(&node, "label|create|stable");
+    let label = json!({ "id": ask(&node, "label|show|stable")["id"] });
+    web.post_json("/api/v2.0/projects/library/repositories/app/artifacts/v1.0.0/labels", &label).expect(200);
+
+    let first = one_bytes + signature_bytes;
+    let only_arm = index.len() as u64 + arm_bytes;
+    let second = only_arm + amd_bytes + sbom_bytes;
+    for (flags, images, bytes) in [
+        ("--repository|**", 3, first + second + chart_bytes),
+        ("--untagged", 4, first + second + chart_bytes + untagged_bytes),
+        ("--versions|<2", 1, first),
+        ("--label|stable", 1, first),
+        ("--tag|v*|--newest|1", 1, second),
+        ("--tag|v2*|--platform|linux/arm64", 1, only_arm),
+        ("--media-type|**helm", 1, chart_bytes),
+    ] {
+        let plan = ask(&node, &format!("policy|create|try|--dry-run|{flags}"));
+        assert_eq!([&plan["images"], &plan["bytes"], &plan["missing_bytes"]], [images, bytes + BASE, 0], "{flags}");
+        assert_eq!(plan["warnings"], json!([]), "{flags}");
+    }
+    let pruning = ask(&node, "policy|create|try|--dry-run|--tag|v*|--prune");
+    let site = &pruning["sites"][0];
+    assert_eq!([&site["pruned_images"], &site["pruned_bytes"]], [2, 200_000], "{pruning}");
+    assert_eq!(ask(&node, "policy|list"), json!([]));
+
+    ask(&node, "policy|create|latest|--tag|v*|--newest|1");
+    let why = |image: &str| ask(&node, &format!("why|held|{APP}{image}"));
+    assert_eq!(why(":v1.0.0")["sites"][0]["reasons"][0]["reason"], "the image is not among the newest 1");
+    assert_eq!(why(&format!(":{signature}"))["digest"], digest_of(&one));
+    let child = why(&format!("@{}", digest_of(&arm)));
+    assert_eq!((&child["tags"], &child["sites"][0]["wanted"]), (&json!(["v2.0.0"]), &json!(true)));
+}
+
+#[test]
+fn every_site_plans_and_explains_alike_also_without_the_manifests() {
+    let hq = TestNode::with(setup(None));
+    let join = |name: &str, region: &str| {
+        let mut joining = setup(Some(invite(&hq, name, &["--label", &format!("region={region}")])));
+        joining.config.push_str("manifests = \"used\"\n");
+        TestNode::with(joining)
+    };
+    let mut north = [join("north-1", "north"), join("north-2", "north")];
+    for node in north.iter().chain([&hq]) {
+        knows_three(node);
+        wait::until("level 2", SOON, || (ask(node, "mesh|status")["level"] == 2).then_some(()));
+    }
+    let images = ["v1", "v2", "v3"].map(|tag| push_image(&hq.admin(), Some(tag), tag, |_| {}));
+    let all = BASE + images.iter().map(|(_, bytes)| bytes).sum::<u64>();
+    for node in &north {
+        wait::until("the tags", SOON, || (tags(node, APP).len() == 3).then_some(()));
+    }
+    ask(&north[0], "prefetch|library/app:v1");
+
+    let dry_run = format!("policy|create|north|--to|region=north|{NEVER}|--dry-run");
+    let plan = ask(&hq, &dry_run);
+    assert_eq!(column(&plan["sites"], "bytes"), json!([all, all]));
+    assert_eq!(column(&plan["sites"], "missing_images"), json!([2, 3]));
+    assert_eq!(column(&plan["sites"], "missing_bytes"), json!([all - BASE - images[0].1, all]));
+    assert_eq!(ask(&north[1], &dry_run)["sites"], plan["sites"], "from records alone");
+
+    let doubtful = "--to|region=north|--to|depot|--min-copies|3|--allowed-region|north|--allowed-region|nroth";
+    let warnings =
+        ask(&hq, &format!("policy|create|odd|--dry-run|--monthly-bytes|100kB|{doubtful}"))["warnings"].to_string();
+    for expected in
+        ["no site matches \\\"depot", "region=nroth", "region north is 2", "were pushed there", "its budget"]
+    {
+        assert!(warnings.contains(expected), "{expected}: {warnings}");
+    }
+
+    ask(&hq, &format!("policy|create|one|--to|region=north|--min-copies|1|{NEVER}"));
+    let why = |node: &TestNode| ask(node, "why|held|library/app:v2")["sites"].clone();
+    let explained = why(&hq);
+    let ranks: Vec<_> = (0..2).map(|at| explained[at]["reasons"][0]["rank"].as_u64().unwrap()).collect();
+    assert_eq!(column(&explained, "wanted"), json!([ranks[0] == 1, ranks[1] == 1, false]));
+    assert_eq!((ranks[0] + ranks[1], column(&explained, "held")), (3, json!(["partly", "lacks", "whole"])));
+    for node in &north {
+        wait::until("the same explanation", SOON, || (why(node) == explained).then_some(()));
+    }
+
+    let matrix = |after: &str| {
+        hq.admin().get(&format!("/api/v2.0/mesh/placement/matrix?limit=2&after={after}")).expect(200).json()
+    };
+    let page = matrix("");
+    assert_eq!(column(&page["images"], "tags"), json!([["v3"], ["v2"]]));
+    assert_eq!(column(&page["images"][1]["cells"], "held"), column(&explained, "held"));
+    assert_eq!(page["images"][1]["cells"][usize::from(ranks[1] == 1)]["wanted_by"], json!(["one"]));
+    let last = matrix(page["next"].as_str().unwrap());
+    assert_eq!((column(&last["images"], "tags"), &last["next"]), (json!([["v1"]]), &Value::Null));
+
+    // The second in rank stands in for a site that stays away.
+    ask(&hq, "settings|set|replication_grace_seconds=1");
+    north[usize::from(ranks[1] == 1)].stop();
+    let second = usize::from(ranks[1] == 2);
+    let at_second = format!("why|held|library/app:v2|--at|north-{}", second + 1);
+    wait::until("a stand-in", SOON, || {
+        ask(&north[second], &at_second)["sites"][0]["reasons"]
+            .to_string()
+            .contains("in place of an absent")
+            .then_some(())
+    });
+}

@@ -1,0 +1,68 @@
+"""Policies take a mesh from two sites to residency and budgets, by command and by file."""
+
+from kit import images, nodes
+from kit.machine import Machine
+from kit.process import until
+from kit.world import World, story
+
+# Larger than the blobs that come with a manifest and are never pruned.
+SIZE = 200_000
+
+
+def held(asked: Machine, image: str, site: str) -> str:
+    return str(asked.json(f"portolan why held {image} --at {site} -o json")["sites"][0]["held"])
+
+
+def until_held(asked: Machine, image: str, site: str, state: str) -> None:
+    until(f"{image} to be {state} at {site}", lambda: held(asked, image, site) == state)
+
+
+@story("docs/how-to/replication.md")
+def replication(world: World) -> None:
+    first = nodes.first_site(world)
+    first.run("portolan project create shop --public")
+    till = [images.push(first, f"shop/till:v{number}", size=SIZE) for number in (1, 2, 3)]
+    store = nodes.join(first, world.machine("store-1"))
+    first.eventually("portolan mesh status -o json | grep '\"level\": *2'")
+    first.type("label FIRST", fill={"FIRST": first.json("portolan mesh status -o json")["site"]})
+    first.type("label store-1")
+
+    first.type("tier=store --dry-run").has("shop/till:v3").lacks("shop/till:v1").has("nothing was saved")
+    assert held(first, "shop/till:v3", "store-1") == "lacks"
+    first.type("create releases --to")
+    first.type("status releases --wait").has("2/2")
+    first.type("why held shop/till:v1").has("not among the newest 2")
+    first.run("systemctl stop portolan")
+    images.pull(store, "shop/till:v3", till[2], credentials=None)
+    nodes.serve(first, f'[mesh]\nlisten = "{first.address}:7420"\n')
+    nodes.linked(first, "store-1")
+
+    first.type("--rate 20Mbit/s")
+    first.type("portolan policy status").has("shop/releases")
+    first.type("history releases").has("monthly_bytes 50GB")
+    first.type("rollback releases")
+    assert first.json("portolan project policy shop show releases -o json")["windows"] == []
+
+    images.push(first, "shop/till:v4", size=SIZE)
+    until_held(first, "shop/till:v4", "store-1", "whole")
+    first.type("--prune --dry-run")
+    assert held(first, "shop/till:v2", "store-1") == "whole"
+    first.type("--prune=true")
+    until_held(first, "shop/till:v2", "store-1", "lacks")
+
+    depot = nodes.join(first, world.machine("depot-us"), "--label region=us")
+    first.type("create two-copies")
+    first.type("portolan policy plan").has("in the region us is 1")
+    until_held(first, "shop/till:v1", "depot-us", "whole")
+
+    first.type("create eu-only")
+    payroll = images.push(first, "shop/payroll/app:v1", size=SIZE)
+    first.type("--at depot-us").has("eu-only keeps the repository in eu")
+    until_held(first, "shop/payroll/app:v1", "store-1", "whole")
+    depot.eventually(f"curl -fsS {nodes.LOCAL}/v2/shop/payroll/app/tags/list | grep v1")
+    depot.run(f"curl -fsS {nodes.LOCAL}/v2/shop/payroll/app/blobs/{payroll.id}", code=nodes.REFUSED)
+
+    first.write("policies.yaml", world.page.file("min_copies"))
+    first.type("policies.yaml --dry-run").has("monthly_bytes")
+    first.type("policies.yaml --yes")
+    assert first.json("portolan policy show two-copies -o json")["monthly_bytes"] == 200_000_000_000
