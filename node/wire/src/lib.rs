@@ -27,6 +27,7 @@ pub mod people;
 pub mod placement;
 pub mod project;
 pub mod registry;
+pub mod replication_status;
 pub mod scanners;
 pub mod scanning;
 pub mod security;
