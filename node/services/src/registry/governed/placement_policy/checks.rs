@@ -6,6 +6,7 @@ use protocol::placement::PlacementRule;
 use protocol::record::governed::{PlacementMode, PlacementPolicy};
 
 use crate::directory::{DirectoryError, Wording};
+use crate::registry::bringing::Windows;
 use crate::registry::governed::{ItemContext, check_short_name, invalid};
 
 /// Most entries of one list, and of the list of sites.
@@ -154,7 +155,7 @@ pub(super) fn check_policy(policy: &PlacementPolicy) -> Result<(), DirectoryErro
         return Err(invalid(format!("the lists of a policy may have {MAX_TEXT} bytes together: split the policy")));
     }
     PlacementRule::parse(policy).map_err(|error| invalid(error.to_string()))?;
-    broken_rule(policy).map_or(Ok(()), |rule| Err(invalid(rule)))
+    broken_rule(policy).map_or_else(|| Windows::parse(policy).map(drop), Err).map_err(invalid)
 }
 
 /// Checks a policy against the project that it is in, or the projects that it names.
