@@ -72,7 +72,7 @@ impl MatrixPage<'_> {
         let MatrixQuery { policy, limit, .. } = self.query;
         let (path, now, view) = (name.path(), registry.now(), self.view);
         let counts = |rule: &&PlacementRule| {
-            rule.is_active() && rule.covers_repository(path) && policy.is_none_or(|id| id == rule.policy().id)
+            !rule.policy().unreadable && rule.covers_repository(path) && policy.is_none_or(|id| id == rule.policy().id)
         };
         let rules: Vec<_> = view.rules().of_project(project).into_iter().filter(counts).collect();
         if rules.is_empty()
@@ -166,7 +166,8 @@ impl MatrixPage<'_> {
 }
 
 impl Registry {
-    /// A page of the images that policies select, with a page of the sites. Each of those sites is asked what it holds.
+    /// A page of the images that policies select, disabled ones too, with a page of the sites. Each of those sites is
+    /// asked what it holds.
     ///
     /// # Errors
     /// [`ShelfError::Directory`] for a selector or a cursor that can't be read.
