@@ -38,7 +38,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::identity::{NodeKey, NodeSecret};
-use protocol::record::{MeshId, RecordId, ScopeId};
+use protocol::record::{MeshId, RecordId, ScopeId, StoredRecord};
 use protocol::seam::{Clock, Entropy};
 use protocol::{Digest, presence};
 use tokio::sync::{OnceCell, mpsc, oneshot};
@@ -49,7 +49,7 @@ use crate::exchange::BlobServer;
 use crate::guard::Guards;
 use crate::hello::{AdmittedPeer, HelloError};
 use crate::link::{Lane, Link, LinkFigures, LinkTransport};
-use crate::ports::{RecordInfo, RecordStore, Services};
+use crate::ports::{IntakeOutcome, RecordInfo, RecordStore, Services};
 use crate::tasks::Tasks;
 pub use absence::{FailedDial, PeerAbsence};
 use actor::Actor;
@@ -295,6 +295,7 @@ pub struct MeshMember {
     tasks: Tasks,
     links: Arc<Mutex<Links>>,
     dials: Mutex<BTreeMap<NodeKey, Arc<Dialling>>>,
+    usage: usage::AuthorUsage,
 }
 
 /// Blob links kept for later use, and when each was used last.
@@ -322,6 +323,7 @@ impl MeshMember {
             tasks.spawn("sites of this LAN", beacon.run(speaker, events.clone()));
         }
         let actor = Actor::open(parts, guards, tasks.clone(), events.clone()).await?;
+        let usage = actor.usage.clone();
         tasks.spawn("member of the mesh", actor.run(queue));
         let (door, arrivals) = (Arc::clone(&network), events.clone());
         tasks.spawn("arrivals of peers", async move {
@@ -341,7 +343,7 @@ impl MeshMember {
                 links.retain(|_, (link, used)| link.end().is_none() && now.saturating_sub(*used) < LINK_STAYS);
             }
         });
-        Ok(Arc::new(Self { commands: events, network, clock, tasks, links, dials: Mutex::default() }))
+        Ok(Arc::new(Self { commands: events, network, clock, tasks, links, dials: Mutex::default(), usage }))
     }
 
     /// Leaves: peers are told, and nothing is sent or taken any more.
@@ -403,6 +405,39 @@ impl MeshMember {
     /// This site has an image, complete or in progress; `None`: not any more.
     pub async fn hold(&self, scope: ScopeId, image: Digest, holding: Option<protocol::holdings::HoldingState>) {
         drop(self.commands.send(Event::Command(Command::Hold(scope, image, holding))).await);
+    }
+
+    /// Stores verified records that came without a connection, within their authors' limits. Those past a limit are
+    /// returned among the strangers. Neighbours hear of the others as of any new record in the store.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn take_carried(
+        &self,
+        store: &dyn RecordStore,
+        mut rest: Vec<StoredRecord>,
+    ) -> io::Result<IntakeOutcome> {
+        let mut outcome = IntakeOutcome::default();
+        // A second look: the first may have stored a grant that makes room, or met duplicates.
+        for _ in 0..2 {
+            let roster = store.roster();
+            let admitted: Vec<StoredRecord>;
+            let offered = rest.iter().map(|held| (roster.me(), RecordInfo::of(held)));
+            let mut fits = self.usage.admit(offered, &*roster, self.clock.monotonic()).into_iter();
+            (admitted, rest) = rest.into_iter().partition(|_| fits.next() == Some(true));
+            if admitted.is_empty() {
+                break;
+            }
+            let infos: BTreeMap<_, _> = admitted.iter().map(|held| (held.record.id(), RecordInfo::of(held))).collect();
+            let IntakeOutcome { taken, strangers } = store.take_in(admitted).await?;
+            // The actor counts this site's own records.
+            let new = taken.iter().filter_map(|id| infos.get(id)).filter(|info| info.author != roster.me());
+            new.for_each(|info| self.usage.count(info, false));
+            outcome.taken.extend(taken);
+            outcome.strangers.extend(strangers);
+        }
+        outcome.strangers.extend(rest.iter().map(|held| held.record.id()));
+        Ok(outcome)
     }
 
     /// Whether a record has come here.

@@ -67,7 +67,10 @@ impl Backup {
         let report = match &stream {
             Some(stream) => take(&mut BufWriter::new(stream)),
             // A link stays, and the file that it leads to is replaced.
-            None => replace_file(&fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone()), take),
+            None => {
+                let path = fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone());
+                replace_file(&path, |source| BackupError::File { path: path.clone(), source }, take)
+            }
         }?;
         let text = summary(&report) + "It holds keys and private images: keep it as safe as the node.\n";
         match stream {
@@ -96,16 +99,16 @@ impl Backup {
 }
 
 /// Writes a file that only its owner can read, and gives it its name when it is complete and durable.
-fn replace_file(
+pub(super) fn replace_file<T, E>(
     path: &Path,
-    write: impl FnOnce(&mut dyn Write) -> Result<BackupReport, BackupError>,
-) -> Result<BackupReport, BackupError> {
+    failed: impl Fn(io::Error) -> E + Copy,
+    write: impl FnOnce(&mut dyn Write) -> Result<T, E>,
+) -> Result<T, E> {
     let part = path.with_added_extension("part");
-    let failed = |source| BackupError::File { path: path.to_owned(), source };
-    // One that nobody holds a lock on is left of a back-up that was interrupted.
+    // One that nobody holds a lock on is left of a command that was interrupted.
     if let Ok(earlier) = File::open(&part) {
         if matches!(earlier.try_lock(), Err(fs::TryLockError::WouldBlock)) {
-            return Err(failed(io::Error::other("another back-up is writing this file")));
+            return Err(failed(io::Error::other("another command is writing this file")));
         }
         fs::remove_file(&part).map_err(failed)?;
     }

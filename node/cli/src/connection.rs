@@ -12,6 +12,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use protocol::seam::Clock;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::sync::mpsc;
 use wire::Received;
 use wire::errors::ErrorBody;
 use wire::people::RobotsLeft;
@@ -307,6 +308,29 @@ impl Connection {
         self.http.request(&self.to, request, bounds).await.map_err(|error| self.no_answer(&error))
     }
 
+    /// Posts a body of any length, piece by piece. The answer goes to `answer` in the same way, or is returned.
+    ///
+    /// # Errors
+    /// [`Failure`], also for an answer that is no success.
+    pub(super) async fn stream(
+        &self,
+        path: &str,
+        media_type: &str,
+        body: mpsc::Receiver<Bytes>,
+        answer: Option<mpsc::Sender<Bytes>>,
+    ) -> Result<Bytes, Failure> {
+        let mut request = Request::post(path).header(CONTENT_TYPE, media_type);
+        if let Some(authorization) = &self.authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let request = request.body(body).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
+        let bounds = OutboundLimits { connect: CONNECT, total: LONG, body: MAX_ANSWER };
+        let response = self.http.stream(&self.to, request, answer, bounds).await;
+        let response = response.map_err(|error| self.no_answer(&error))?;
+        let answer = Answer { status: response.status(), body: response.into_body() };
+        if answer.status.is_success() { Ok(answer.body) } else { Err(self.refusal(&answer)) }
+    }
+
     fn no_answer(&self, error: &OutboundError) -> Failure {
         if let Destination::Socket(socket) = &self.to
             && let Some(waits) = socket.parent().and_then(waiting)
@@ -407,7 +431,7 @@ fn said(body: &[u8]) -> Option<String> {
     if said.is_empty() { None } else { Some(said.join("; ")) }
 }
 
-fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).map_err(|error| {
         let next = "portolan version, here and on the node: they may differ";
         Failure::new(Code::Unexpected, format!("this version can't read the node's answer: {error}")).next(next)

@@ -7,6 +7,7 @@
 mod apply;
 mod audit;
 mod backup;
+mod bundle;
 mod certificate;
 mod completions;
 mod config;
@@ -188,6 +189,9 @@ enum Command {
     Backup(backup::Backup),
     /// Restore a data directory from a back-up, and verify every byte.
     Restore(backup::Restore),
+    /// Carry records and images to sites without a connection, in signed files.
+    #[command(subcommand)]
+    Bundle(bundle::Bundle),
     /// Manage projects.
     #[command(subcommand)]
     Project(project::Project),
@@ -382,6 +386,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::RebuildIndex => maintenance::rebuild_index(session),
         Command::Backup(backup) => backup.run(session),
         Command::Restore(restore) => restore.run(session),
+        Command::Bundle(bundle) => bundle.run(session),
         Command::Project(project) => project.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
         Command::Scan(scan) => scan.run(session),

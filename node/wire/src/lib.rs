@@ -8,6 +8,7 @@
     reason = "comments on fields become descriptions in the OpenAPI document; most fields need none"
 )]
 
+pub mod bundle;
 mod client;
 pub mod content;
 pub mod deleted;

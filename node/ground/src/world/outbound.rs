@@ -3,18 +3,21 @@
 //! One request is one connection: who calls out here (the command line, now and then) has no use for a pool. Everything
 //! is bounded: the time to connect, the time for the whole answer, and its size. State: none but the trusted roots.
 
+use std::convert::Infallible;
 use std::fmt::Debug;
 use std::future::Future;
 use std::io;
 use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::HOST;
 use http::{HeaderValue, Request, Response};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use hyper::body::{Body, Frame};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, RootCertStore};
@@ -22,6 +25,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
 
 use super::given::believing;
@@ -88,6 +92,41 @@ pub trait OutboundHttp: Debug + Send + Sync + 'static {
     /// # Errors
     /// [`OutboundError`]; whether the other side acted on the request is then not known.
     fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, bounds: OutboundLimits) -> Answered<'a>;
+
+    /// The same for bodies of any length. The body of a successful answer goes to `pieces` if that is given. By default
+    /// both bodies pass through memory whole.
+    ///
+    /// # Errors
+    /// As [`OutboundHttp::request`].
+    fn stream<'a>(
+        &'a self,
+        to: &'a Destination,
+        request: Request<mpsc::Receiver<Bytes>>,
+        pieces: Option<mpsc::Sender<Bytes>>,
+        bounds: OutboundLimits,
+    ) -> Answered<'a> {
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let body = ChannelBody(body).collect().await.unwrap_or_default().to_bytes();
+            let mut answer = self.request(to, Request::from_parts(head, body), bounds).await?;
+            if let Some(pieces) = pieces.filter(|_| answer.status().is_success()) {
+                drop(pieces.send(std::mem::take(answer.body_mut())).await);
+            }
+            Ok(answer)
+        })
+    }
+}
+
+/// The body of a request, piece by piece.
+struct ChannelBody(mpsc::Receiver<Bytes>);
+
+impl Body for ChannelBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        self.0.poll_recv(cx).map(|piece| piece.map(|bytes| Ok(Frame::data(bytes))))
+    }
 }
 
 /// Whose certificates are believed.
@@ -171,7 +210,8 @@ impl HttpClient {
     async fn exchange(
         &self,
         to: &Destination,
-        mut request: Request<Bytes>,
+        mut request: Request<impl Body<Data = Bytes, Error = Infallible> + 'static>,
+        pieces: Option<mpsc::Sender<Bytes>>,
         bounds: OutboundLimits,
     ) -> Result<Response<Bytes>, OutboundError> {
         let connecting = tokio::time::timeout(bounds.connect, self.connect(to));
@@ -182,7 +222,15 @@ impl HttpClient {
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         let mut connection = pin!(connection);
         let mut answer = pin!(async {
-            let response = sender.send_request(request.map(Full::new)).await.map_err(broken)?;
+            let response = sender.send_request(request).await.map_err(broken)?;
+            if let Some(pieces) = pieces.filter(|_| response.status().is_success()) {
+                let (head, mut body) = response.into_parts();
+                while let Some(frame) = body.frame().await {
+                    let piece = frame.map_err(broken)?.into_data().unwrap_or_default();
+                    pieces.send(piece).await.map_err(|closed| OutboundError::Broken(Box::new(closed)))?;
+                }
+                return Ok(Response::from_parts(head, Bytes::new()));
+            }
             whole(response, bounds.body).await
         });
         // No task of its own drives the connection: it is driven while the answer is waited for, and ends with it.
@@ -196,7 +244,20 @@ impl HttpClient {
 impl OutboundHttp for HttpClient {
     fn request<'a>(&'a self, to: &'a Destination, request: Request<Bytes>, bounds: OutboundLimits) -> Answered<'a> {
         Box::pin(async move {
-            let exchange = Box::pin(self.exchange(to, request, bounds));
+            let exchange = Box::pin(self.exchange(to, request.map(Full::new), None, bounds));
+            tokio::time::timeout(bounds.total, exchange).await.unwrap_or(Err(OutboundError::Late(bounds.total)))
+        })
+    }
+
+    fn stream<'a>(
+        &'a self,
+        to: &'a Destination,
+        request: Request<mpsc::Receiver<Bytes>>,
+        pieces: Option<mpsc::Sender<Bytes>>,
+        bounds: OutboundLimits,
+    ) -> Answered<'a> {
+        Box::pin(async move {
+            let exchange = Box::pin(self.exchange(to, request.map(ChannelBody), pieces, bounds));
             tokio::time::timeout(bounds.total, exchange).await.unwrap_or(Err(OutboundError::Late(bounds.total)))
         })
     }

@@ -63,6 +63,12 @@ impl SiteRecords {
         Arc::clone(&self.roster.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// The roster after all that has been committed; [`SiteRecords::present`] follows a moment later.
+    pub async fn refreshed(&self) -> Arc<SiteRoster> {
+        self.renew(false).await;
+        self.present()
+    }
+
     /// Follows the store for as long as it is polled: makes the roster anew when trust or the projects changed, then
     /// tells of the commit. Grants begin and lapse with time, so now and then it looks without a commit.
     pub async fn follow(&self) {

@@ -8,6 +8,7 @@ mod artifacts;
 mod attached;
 mod audit;
 mod blobs;
+pub mod bundle;
 mod cached;
 mod callers;
 pub mod chart;
@@ -178,6 +179,7 @@ pub struct Registry {
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
     unseen_sites: Arc<placement::UnseenSites>,
+    bundles: Arc<bundle::BundleState>,
     pulls: Arc<PullLog>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
@@ -221,6 +223,7 @@ impl Registry {
             twins,
             scanning: Arc::default(),
             unseen_sites: Arc::default(),
+            bundles: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),
             adapters: Arc::default(),

@@ -6,6 +6,7 @@
 
 mod ask;
 mod audit;
+mod bundle;
 pub(in crate::http) mod changes;
 mod content;
 pub(in crate::http) mod deletes;

@@ -359,6 +359,9 @@ pub trait MetaStore:
     /// Who signs what is said here.
     fn author(&self) -> NodeKey;
 
+    /// Signs a statement with this node's key. The context keeps one kind of statement from passing for another.
+    fn sign(&self, context: &'static str, statement: &[u8]) -> protocol::identity::Signature;
+
     /// What seals the secrets this node has to know again.
     fn sealer(&self) -> Sealer;
 

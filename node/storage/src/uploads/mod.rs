@@ -78,8 +78,11 @@ impl StagedBlob {
         self.tree.as_deref()
     }
 
-    /// Opens the bytes: for an engine that keeps them elsewhere than on this disk.
-    pub(crate) fn open(&self) -> io::Result<Arc<dyn File>> {
+    /// Opens the bytes for reading.
+    ///
+    /// # Errors
+    /// What the disk says.
+    pub fn open(&self) -> io::Result<Arc<dyn File>> {
         self.claim.home.fs.open(&self.path, Access::Read)
     }
 
@@ -249,6 +252,16 @@ impl Uploads {
         if let Some(forgotten) = given_up {
             self.discard("give up forgotten upload", forgotten).await?;
         }
+        Ok(Writer::new(claim, record))
+    }
+
+    /// As [`Uploads::begin_once`], outside the limits on sessions: for a caller that stages many blobs, and bounds them.
+    ///
+    /// # Errors
+    /// [`StagingError::Full`], [`StagingError::ReadOnly`].
+    pub fn begin_unlisted(&self, algorithm: protocol::digest::Algorithm) -> Result<Writer, StagingError> {
+        self.0.check_room()?;
+        let (claim, record) = self.0.loose(algorithm)?;
         Ok(Writer::new(claim, record))
     }
 

@@ -247,6 +247,17 @@ impl Site {
         Ok(renew::answer(exchange, admission).await?)
     }
 
+    /// Renews the grant of a site that can't ask for it, if it is due and this site may.
+    ///
+    /// # Errors
+    /// [`MeshError`].
+    pub(crate) async fn renew_unasked(&self, site: NodeKey) -> Result<(), MeshError> {
+        if let Some(present) = self.records.trust().lasting(&site) {
+            self.renewed(site, &present).await?;
+        }
+        Ok(())
+    }
+
     async fn renewed(&self, peer: NodeKey, present: &RecordId) -> Result<Option<Admission>, MeshError> {
         let Ok(own) = self.issues() else { return Ok(None) };
         let _turn = self.turn.lock().await;

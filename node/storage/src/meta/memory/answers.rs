@@ -462,6 +462,10 @@ impl MetaStore for MemoryMeta {
         self.state().author.key()
     }
 
+    fn sign(&self, context: &'static str, statement: &[u8]) -> protocol::identity::Signature {
+        self.state().author.secret().sign(&blake3::derive_key(context, statement))
+    }
+
     fn sealer(&self) -> Sealer {
         Sealer::of(self.state().author.secret())
     }

@@ -616,6 +616,10 @@ impl MetaStore for RedbMeta {
         self.shared.author.key()
     }
 
+    fn sign(&self, context: &'static str, statement: &[u8]) -> protocol::identity::Signature {
+        self.shared.author.secret().sign(&blake3::derive_key(context, statement))
+    }
+
     fn sealer(&self) -> Sealer {
         Sealer::of(self.shared.author.secret())
     }

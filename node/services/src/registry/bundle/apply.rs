@@ -1,0 +1,189 @@
+//! Stores a verified bundle: records, then blobs, then manifests, and last the ledger. Every step can be repeated, so
+//! an import that was interrupted is completed by the next. No state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesh::ports::RecordStore as _;
+use protocol::record::{ScopeId, StoredRecord, Timeliness};
+use protocol::roster::Roster as _;
+use protocol::{Digest, Reference, RepositoryName};
+use wire::bundle::BundleReport;
+
+use super::format::MAX_RECORD_FILE;
+use super::import::{Received, open_records};
+use super::ledger::Ledger;
+use super::{BundleError, bounded, open_staged};
+use crate::registry::Registry;
+use storage::meta::{Act, PublishManifest};
+
+/// Records that are stored in one transaction.
+const BATCH: usize = 1024;
+
+/// A repository, and the scope of its project.
+type Place = (RepositoryName, ScopeId);
+
+/// What an import did not take.
+#[derive(Debug, Default)]
+struct LeftOut {
+    /// Records: from the future, of other projects, and of authors that are unknown or at their limit.
+    early: u64,
+    foreign: u64,
+    unadmitted: u64,
+    /// Repositories, with the reason.
+    repositories: BTreeMap<RepositoryName, String>,
+}
+
+impl LeftOut {
+    fn problems(self) -> Vec<String> {
+        let records = [
+            (self.early, "they are dated ahead of this site's clock. Check the clocks, and import the bundle again"),
+            (self.foreign, "this site's grant does not include their projects"),
+            (self.unadmitted, "their authors are unknown or at their record limit; see `portolan mesh status`"),
+        ];
+        let records = records.into_iter().filter(|(count, _)| *count > 0);
+        let records = records.map(|(count, why)| format!("{count} of the records are left out: {why}"));
+        records.chain(self.repositories.iter().map(|(name, why)| format!("{name} is left out: {why}"))).collect()
+    }
+}
+
+impl Registry {
+    pub(super) async fn apply_bundle(&self, mut received: Received, act: Act) -> Result<BundleReport, BundleError> {
+        let (mut left, statement) = (LeftOut::default(), received.statement.clone());
+        received.new.records = 0;
+        for file in &received.records {
+            let records = open_records(&self.read_piece(open_staged(file)?, 0, MAX_RECORD_FILE).await?)?;
+            received.new.records += self.take_records(records, &mut left).await?;
+        }
+        let incomplete = self.take_content(&mut received, &act, &mut left).await?;
+        let (mut problems, mut notes, mark) = (left.problems(), Vec::new(), received.mark());
+        let (meta, _ledgers) = (self.store.meta(), self.bundles.unconfirmed.lock().await);
+        let mut ledger = Ledger::load(meta, &statement.exporter.key).await?;
+        if statement.receiver.is_some() {
+            if statement.incremental && statement.sequence > ledger.heard.0.saturating_add(1) {
+                notes.push(format!("bundle {} has not been imported here: import it too", statement.sequence - 1));
+            }
+            ledger.note_stated(&statement, received.stock);
+        }
+        // A bundle of which something was left out may be imported again.
+        if problems.is_empty() {
+            ledger.note_imported(mark);
+        }
+        ledger.save(meta, &statement.exporter.key).await?;
+        problems.extend(incomplete.iter().map(|name| {
+            format!(
+                "an image of {name} lacks layers that an earlier bundle carries: import that, or one made with --full"
+            )
+        }));
+        Ok(BundleReport { new: Some(received.new), problems: bounded(problems), notes, ..received.report })
+    }
+
+    /// Stores the records that this site would take from a peer; returns how many were new.
+    async fn take_records(&self, records: Vec<StoredRecord>, left: &mut LeftOut) -> Result<u64, BundleError> {
+        let (store, now, count) = (self.mesh.records(), self.now(), records.len());
+        let trust = ScopeId::trust(store.trust().mesh());
+        let mut rest = records;
+        rest.retain(|held| Timeliness::of(held.record.time(), now) == Timeliness::Due);
+        left.early += (count - rest.len()) as u64;
+        let mut new = 0;
+        // Grants decide which projects this site takes, and the record of a project gives its scope a name.
+        for round in 0..3 {
+            let roster = store.present();
+            let taken: Vec<StoredRecord>;
+            (taken, rest) = rest.into_iter().partition(|held| match round {
+                0 => held.record.scope() == trust,
+                _ => roster.takes(held) == Some(true),
+            });
+            // A grant may follow a record that its site wrote, so records about trust are not split.
+            for batch in taken.chunks(if round == 0 { usize::MAX } else { BATCH }) {
+                let outcome = match self.mesh.member() {
+                    Some(member) => member.take_carried(&**store, batch.to_vec()).await?,
+                    None => store.take_in(batch.to_vec()).await?,
+                };
+                new += outcome.taken.len() as u64;
+                left.unadmitted += outcome.strangers.len() as u64;
+            }
+        }
+        left.foreign += rest.len() as u64;
+        Ok(new)
+    }
+
+    /// Stores blobs and manifests where records name them. Returns the repositories in which one still lacks a blob.
+    async fn take_content(
+        &self,
+        received: &mut Received,
+        act: &Act,
+        left: &mut LeftOut,
+    ) -> Result<BTreeSet<RepositoryName>, BundleError> {
+        let statement = received.statement.clone();
+        let (mut manifests, mut blobs) = (Vec::new(), BTreeMap::<Digest, BTreeSet<Place>>::new());
+        for part in &statement.manifests {
+            let mut places = Vec::new();
+            for name in &part.repositories {
+                match self.place_for(name, &part.digest).await? {
+                    Ok(scope) => places.push((name.clone(), scope)),
+                    Err(why) => drop(left.repositories.insert(name.clone(), why)),
+                }
+            }
+            let (_, manifest) = self.manifest_of(received, part).await?;
+            for blob in
+                manifest.blobs().filter(|blob| !places.is_empty() && received.content.contains_key(&blob.digest))
+            {
+                blobs.entry(blob.digest).or_default().extend(places.iter().cloned());
+            }
+            manifests.push((part, places));
+        }
+        received.new.blobs = 0;
+        for (digest, places) in blobs {
+            let (mut staged, mut is_new) = (received.content.remove(&digest), false);
+            for (name, scope) in &places {
+                is_new |= self.store.meta().blob(name, &digest).await?.is_none_or(|row| row.quarantined.is_some());
+                match staged.take() {
+                    Some(staged) => self.store.commit_fetched(staged, (name, Some(*scope)), act.clone()).await?,
+                    None => self.store.link_held((name, Some(*scope)), &digest, act.clone()).await?,
+                };
+            }
+            received.new.blobs += u64::from(is_new);
+        }
+        let mut incomplete = BTreeSet::new();
+        received.new.manifests = 0;
+        for (part, places) in manifests.into_iter().filter(|(_, places)| !places.is_empty()) {
+            let ((bytes, manifest), mut is_new) = (self.manifest_of(received, part).await?, false);
+            for (name, scope) in places {
+                if self.store.meta().absent_manifest(&name, &Reference::Digest(part.digest)).await?.is_some() {
+                    let new = PublishManifest::of(
+                        &name,
+                        part.digest,
+                        &manifest,
+                        bytes.clone(),
+                        self.store.due(),
+                        act.clone(),
+                    );
+                    is_new |= self.store.receive(PublishManifest { project: Some(scope), sparse: true, ..new }).await?;
+                }
+                if !self.has_all_blobs(&name, &part.digest).await? {
+                    incomplete.insert(name);
+                }
+            }
+            received.new.manifests += u64::from(is_new);
+        }
+        Ok(incomplete)
+    }
+
+    /// The scope in which a repository takes a manifest and its blobs, or why it does not.
+    async fn place_for(&self, name: &RepositoryName, digest: &Digest) -> Result<Result<ScopeId, String>, BundleError> {
+        let (meta, roster) = (self.store.meta(), self.mesh.records().present());
+        let scope = meta.scope(&name.project()).await?.filter(|scope| roster.may_hold(&roster.me(), scope));
+        let (Some(scope), Some(here)) = (scope, roster.place(&roster.me())) else {
+            return Ok(Err("its project is deleted, or this site's grant does not include it".into()));
+        };
+        let forbidding =
+            self.directory.read(|book| Some(book.residency(name).forbidding(&here.region)?.policy().name.clone()));
+        if let Some(policy) = forbidding {
+            return Ok(Err(format!("the policy {policy:?} keeps it out of this site's region")));
+        }
+        // The blobs of a deleted image stay as long as an upload would: a bundle that is still to come may rely on them.
+        let is_recorded = meta.artifact(name, &Reference::Digest(*digest)).await?.is_some()
+            || meta.deleted_manifest(name, digest).await?.is_some();
+        Ok(if is_recorded { Ok(scope) } else { Err("no valid record names one of its manifests".into()) })
+    }
+}

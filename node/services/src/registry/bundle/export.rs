@@ -1,0 +1,297 @@
+//! Plans, signs and streams a bundle, and notes it as sent once its file is confirmed. State: [`Unconfirmed`].
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::broadcast::EncodedRecord;
+use protocol::canonical;
+use protocol::identity::NodeKey;
+use protocol::record::{MeshId, RecordId, ScopeId};
+use protocol::roster::Roster as _;
+use wire::bundle::{BundleExportReq, BundleReport};
+
+use super::format::{self, BLOCK, Entry, EntryKind, MAX_LIST, MAX_RECORDS, NamedKey, Part, Statement, padding};
+use super::ledger::{Ledger, Sent};
+use super::stock::mark;
+use super::{BundleError, bounded, open_staged};
+use crate::mesh::roster::SiteRoster;
+use crate::policy::AdminPermit;
+use crate::registry::Registry;
+use storage::blobs::OpenBlob;
+use storage::meta::Operation;
+use storage::uploads::StagedBlob;
+
+/// Bytes that are read from the disk at once.
+const PIECE: u64 = 512 << 10;
+
+/// A file of records is closed once it has this many bytes. The last batch adds at most 2.2 MiB.
+const RECORD_FILE: usize = 4 << 20;
+const RECORD_BATCH: usize = 32;
+
+/// Exports that can wait for their confirmation.
+const MAX_UNCONFIRMED: usize = 64;
+
+/// An export, with the names of its request resolved.
+#[derive(Debug)]
+pub(super) struct Order {
+    pub(super) request: BundleExportReq,
+    pub(super) is_dry_run: bool,
+    pub(super) mesh: MeshId,
+    pub(super) receiver: Option<NamedKey>,
+    /// The receiver's region.
+    pub(super) region: String,
+    pub(super) ledger: Ledger,
+    roster: Arc<SiteRoster>,
+}
+
+impl Order {
+    /// Whether there is a receiver, and it may hold this scope.
+    pub(super) fn may_hold(&self, scope: &ScopeId) -> bool {
+        self.receiver.as_ref().is_some_and(|receiver| self.roster.may_hold(&receiver.key, scope))
+    }
+}
+
+/// What changes in a ledger when the file of an export is confirmed.
+#[derive(Debug)]
+pub(super) struct Unconfirmed {
+    report: BundleReport,
+    /// The receiver; this site itself for bundles without one.
+    site: NodeKey,
+    starts_over: bool,
+    sent: Sent,
+    alive: BTreeSet<u64>,
+}
+
+/// The bytes of a bundle. Records wait in staged files; manifests and blobs are read from the store.
+#[derive(Debug)]
+pub struct BundleStream {
+    registry: Registry,
+    length: u64,
+    ready: VecDeque<Bytes>,
+    entries: VecDeque<Entry>,
+    records: VecDeque<StagedBlob>,
+    inventory: Bytes,
+    index: Bytes,
+    /// The file that is being read, and the place in it.
+    reading: Option<(OpenBlob, u64)>,
+    /// The zeros that are due before the next header; `None` after the end.
+    padding: Option<usize>,
+}
+
+impl BundleStream {
+    /// The length of the whole file.
+    #[must_use]
+    pub const fn length(&self) -> u64 {
+        self.length
+    }
+
+    /// The next bytes; `None` at the end.
+    ///
+    /// # Errors
+    /// [`BundleError`]: a blob can't be read, or was collected meanwhile.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, BundleError> {
+        if let Some(bytes) = self.ready.pop_front() {
+            return Ok(Some(bytes));
+        }
+        if let Some((blob, at)) = self.reading.take().filter(|(blob, at)| *at < blob.size) {
+            let piece = self.registry.read_piece(blob.clone(), at, PIECE).await?;
+            self.reading = Some((blob, at + piece.len() as u64));
+            return Ok(Some(piece));
+        }
+        let Some(zeros) = self.padding.take() else { return Ok(None) };
+        let Some(entry) = self.entries.pop_front() else { return Ok(Some(vec![0; zeros + 2 * BLOCK].into())) };
+        let blob = match entry.kind {
+            EntryKind::Records(number) => self.records.get(number).map(open_staged).transpose()?,
+            EntryKind::Manifest | EntryKind::Blob => self.registry.store.open(&entry.part.digest)?,
+            EntryKind::Inventory | EntryKind::Index => {
+                self.ready
+                    .push_back(if entry.kind == EntryKind::Index { &self.index } else { &self.inventory }.clone());
+                None
+            }
+        };
+        if self.ready.is_empty() {
+            let gone = || BundleError::Absent(format!("{} was deleted during the export", entry.part.digest));
+            self.reading = Some((blob.filter(|blob| blob.size == entry.part.size).ok_or_else(gone)?, 0));
+        }
+        self.padding = Some(padding(entry.part.size));
+        Ok(Some([vec![0; zeros], entry.header()].concat().into()))
+    }
+}
+
+impl Registry {
+    /// What a bundle would hold. Fetches manifests that only other sites have, and changes nothing else.
+    ///
+    /// # Errors
+    /// [`BundleError`].
+    pub async fn plan_bundle(&self, _: &AdminPermit, request: BundleExportReq) -> Result<BundleReport, BundleError> {
+        Ok(self.prepare_aside(request, true).await?.1.report)
+    }
+
+    /// Exports a bundle. Later bundles leave its content out only after [`Registry::confirm_bundle`].
+    ///
+    /// # Errors
+    /// [`BundleError`].
+    pub async fn export_bundle(
+        &self,
+        permit: &AdminPermit,
+        request: BundleExportReq,
+        id: &Arc<str>,
+    ) -> Result<BundleStream, BundleError> {
+        let (stream, export) = self.prepare_aside(request, false).await?;
+        self.note_bundle((permit.actor(), id), Operation::Create, &export.report);
+        let mut unconfirmed = self.bundles.unconfirmed.lock().await;
+        if unconfirmed.len() >= MAX_UNCONFIRMED {
+            unconfirmed.pop_front();
+        }
+        unconfirmed.push_back(export);
+        Ok(stream)
+    }
+
+    /// Notes that the file of an export was stored completely.
+    ///
+    /// # Errors
+    /// [`BundleError::Absent`] if no such export waits, and faults of the store.
+    pub async fn confirm_bundle(&self, _: &AdminPermit, id: &str) -> Result<BundleReport, BundleError> {
+        let mut unconfirmed = self.bundles.unconfirmed.lock().await;
+        let at = unconfirmed.iter().position(|export| export.report.id == id);
+        let Some(Unconfirmed { report, site, starts_over, sent, alive }) = at.and_then(|at| unconfirmed.remove(at))
+        else {
+            let why =
+                "no export with this id waits for confirmation: the file is valid, and the next bundle repeats it";
+            return Err(BundleError::Absent(why.into()));
+        };
+        let mut ledger = Ledger::load(self.store.meta(), &site).await?;
+        if starts_over {
+            ledger.start_over();
+        }
+        ledger.note_sent(sent, &alive);
+        ledger.save(self.store.meta(), &site).await?;
+        Ok(report)
+    }
+
+    async fn prepare_aside(
+        &self,
+        request: BundleExportReq,
+        is_dry_run: bool,
+    ) -> Result<(BundleStream, Unconfirmed), BundleError> {
+        let registry = self.clone();
+        let work = move || async move {
+            let order = Box::pin(registry.order(request, is_dry_run)).await?;
+            Box::pin(registry.prepare(&order)).await
+        };
+        self.scope.drive("plan a bundle", work).await?
+    }
+
+    async fn order(&self, request: BundleExportReq, is_dry_run: bool) -> Result<Order, BundleError> {
+        if request.site.is_none() && request.policies.is_empty() && request.images.is_empty() {
+            return Err(BundleError::Invalid("say what to export: a site, policies or images".into()));
+        }
+        let (meta, trust) = (self.store.meta(), self.store.meta().trust());
+        let key = request.site.as_ref().map(|site| self.mesh.node_of(&trust, site)).transpose()?;
+        if key == Some(meta.author()) {
+            return Err(BundleError::Invalid("that is this site: name the site that will import the bundle".into()));
+        }
+        if let Some(key) = key.filter(|_| !is_dry_run) {
+            self.mesh.renew_unasked(key).await?;
+        }
+        let roster = self.mesh.records().refreshed().await;
+        let (mut receiver, mut region) = (None, String::new());
+        if let Some((key, asked)) = key.zip(request.site.as_ref()) {
+            let (Some(site), Some(place)) = (roster.site_name(&key), roster.place(&key)) else {
+                return Err(BundleError::Invalid(if trust.lasting(&key).is_some() {
+                    format!(
+                        "the grant of {asked} has lapsed: an export at an authority renews it, but a dry run does not"
+                    )
+                } else {
+                    format!("{asked} was revoked or removed from the mesh, and gets no bundles")
+                }));
+            };
+            (receiver, region) = (Some(NamedKey { site: site.to_owned(), key }), place.region.to_string());
+        }
+        let mut ledger = Ledger::load(meta, &key.unwrap_or_else(|| meta.author())).await?;
+        if request.full {
+            ledger.start_over();
+        }
+        Ok(Order { request, is_dry_run, mesh: *trust.mesh(), receiver, region, ledger, roster })
+    }
+
+    async fn prepare(&self, order: &Order) -> Result<(BundleStream, Unconfirmed), BundleError> {
+        let meta = self.store.meta();
+        let mut content = self.choose_content(order).await?;
+        let mut chosen = self.choose_records(order, &content).await?;
+        let (records, staged) = self.pack_records(&chosen.ids, order.is_dry_run).await?;
+        chosen.stock.imported = order.receiver.as_ref().map_or(0, |_| order.ledger.heard.0);
+        chosen.stock.manifests = std::mem::take(&mut content.whole);
+        let (inventory, index) = (canonical::encode(&chosen.stock), content.index());
+        let blobs = content.blobs.iter().filter(|(digest, _)| !content.manifests.contains_key(*digest));
+        let statement = Statement {
+            format: format::FORMAT,
+            mesh: order.mesh.to_string(),
+            exporter: NamedKey { site: self.mesh.name(), key: meta.author() },
+            receiver: order.receiver.clone(),
+            sequence: order.ledger.exported.saturating_add(1),
+            incremental: order.receiver.is_some() && !order.ledger.sent.is_empty(),
+            created: self.now().0,
+            image_count: content.images,
+            record_count: chosen.ids.len() as u64,
+            records,
+            inventory: Part::of(&inventory),
+            index: Part::of(&index),
+            manifests: content.manifests.values().cloned().collect(),
+            blobs: blobs.map(|(digest, size)| Part { digest: *digest, size: *size }).collect(),
+        };
+        let text = serde_json::to_vec(&statement).map_err(std::io::Error::other)?;
+        let fits =
+            if text.len() as u64 > MAX_LIST { Err("its statement is too long".into()) } else { statement.check() };
+        fits.map_err(|why| BundleError::Invalid(format!("the bundle is too large ({why}): export fewer images")))?;
+        if content.selected == 0 && content.problems.is_empty() {
+            content.notes.insert("no policy selects an image for this bundle, so it holds only records".into());
+        }
+        if chosen.has_more {
+            content.problems.push(format!("a bundle holds at most {MAX_RECORDS} records: export another for the rest"));
+        }
+        let (problems, notes) = (bounded(content.problems), bounded(content.notes.into_iter().collect()));
+        let report = BundleReport { problems, notes, ..statement.report(&text) };
+        let mut sent = Sent { sequence: statement.sequence, ..Sent::default() };
+        if order.receiver.is_some() {
+            (sent.records, sent.manifests) = (chosen.ids.iter().map(|id| mark(&id.0)).collect(), content.sent);
+        }
+        let stream = BundleStream {
+            registry: self.clone(),
+            length: report.bytes,
+            ready: [format::head(&meta.sign(format::CONTEXT, &text).0, &text).into()].into(),
+            entries: statement.entries().collect(),
+            records: staged,
+            inventory: inventory.into(),
+            index: index.into(),
+            reading: None,
+            padding: Some(0),
+        };
+        let site = order.receiver.as_ref().map_or_else(|| meta.author(), |receiver| receiver.key);
+        Ok((stream, Unconfirmed { report, site, starts_over: order.request.full, sent, alive: content.alive }))
+    }
+
+    /// Writes records into files, which a dry run only measures.
+    async fn pack_records(
+        &self,
+        ids: &[RecordId],
+        is_dry_run: bool,
+    ) -> Result<(Vec<Part>, VecDeque<StagedBlob>), BundleError> {
+        let (mut parts, mut staged, mut file) = (Vec::new(), VecDeque::new(), Vec::new());
+        let mut batches = ids.chunks(RECORD_BATCH).peekable();
+        while let Some(batch) = batches.next() {
+            for held in self.store.meta().held_records(batch.to_vec()).await? {
+                file.extend(canonical::encode(&EncodedRecord::of(&held)));
+            }
+            if file.len() >= RECORD_FILE || batches.peek().is_none() {
+                let (part, bytes) = (Part::of(&file), std::mem::take(&mut file));
+                if !is_dry_run {
+                    staged.push_back(self.store.uploads().stage(bytes.into(), &part.digest).await?);
+                }
+                parts.push(part);
+            }
+        }
+        Ok((parts, staged))
+    }
+}

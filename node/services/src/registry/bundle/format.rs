@@ -1,0 +1,273 @@
+//! The file: a tar of an OCI image layout, with a signed statement that names every other entry by its digest. The
+//! statement fixes every byte of the file, so a reader compares tar headers and never interprets them. No state.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use protocol::identity::NodeKey;
+use protocol::{Digest, MediaType, RepositoryName};
+use serde::{Deserialize, Serialize};
+use wire::bundle::{BundleCounts, BundleReport};
+
+/// The version of the format.
+pub(super) const FORMAT: u32 = 1;
+
+/// What the exporter's signature is derived for.
+pub(super) const CONTEXT: &str = "portolan bundle statement 1";
+
+pub(super) const LAYOUT: (&str, &[u8]) = ("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#);
+pub(super) const SIGNATURE: &str = "portolan/statement.sig";
+pub(super) const STATEMENT: &str = "portolan/statement.json";
+
+/// The unit of a tar. Two empty blocks end it.
+pub(super) const BLOCK: usize = 512;
+
+/// Most manifests and blobs of one bundle.
+pub(super) const MAX_PARTS: usize = 200_000;
+/// Most records of one bundle.
+pub(super) const MAX_RECORDS: usize = 2_000_000;
+/// Most bytes of the statement, the inventory and the index, each.
+pub(super) const MAX_LIST: u64 = 64 << 20;
+/// Most bytes of one file of records, and most such files.
+pub(super) const MAX_RECORD_FILE: u64 = 8 << 20;
+const MAX_RECORD_FILES: usize = 4096;
+const MAX_BLOB: u64 = 1 << 44;
+const MAX_SITE_NAME: usize = 255;
+
+/// Why a file is not imported.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BundleRefusal {
+    /// It does not begin like a bundle.
+    #[error(
+        "the file is not a bundle as `portolan bundle export` wrote it. Unpack it if it was compressed; for other OCI \
+         layouts use `portolan import oci-layout`"
+    )]
+    NotABundle,
+    /// A later version wrote it.
+    #[error("the bundle has format {0}, which this version can't read: upgrade this site")]
+    Newer(u32),
+    /// It ends early.
+    #[error("the bundle is truncated after {0} bytes: copy it again")]
+    Truncated(u64),
+    /// A part is not what the statement says.
+    #[error("the bundle is damaged ({0}): copy it again")]
+    Damaged(String),
+    /// The signature does not fit.
+    #[error("the bundle's signature is invalid: its statement was changed, or signed with another key")]
+    Signature,
+    /// The exporter signed something that no export writes.
+    #[error("the bundle is malformed: {0}")]
+    Malformed(String),
+    /// Of another mesh.
+    #[error("the bundle comes from another mesh. To take only its images, use `portolan import oci-layout`")]
+    OtherMesh,
+    /// For another site.
+    #[error("the bundle is for the site {0:?}, and this node does not have that site's key: import it there")]
+    OtherReceiver(String),
+    /// The exporter never had a grant.
+    #[error("the bundle is signed by a key that belongs to no site of this mesh")]
+    Stranger,
+    /// The exporter's grant was ended.
+    #[error("the bundle comes from the site {0:?}, which was revoked or removed from the mesh")]
+    Revoked(String),
+    /// This site's own grant has lapsed, and the bundle has no new one.
+    #[error("this site's grant has lapsed: import a bundle that an authority exported for it, which renews the grant")]
+    Lapsed,
+    /// It was imported before.
+    #[error("this bundle (number {0}) was already imported here")]
+    Replayed(u64),
+}
+
+/// A file of the bundle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Part {
+    pub(super) digest: Digest,
+    pub(super) size: u64,
+}
+
+impl Part {
+    pub(super) fn of(bytes: &[u8]) -> Self {
+        Self { digest: Digest::sha256(bytes), size: bytes.len() as u64 }
+    }
+}
+
+/// A manifest, and the repositories that it is for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ManifestPart {
+    pub(super) digest: Digest,
+    pub(super) size: u64,
+    pub(super) media_type: MediaType,
+    pub(super) repositories: BTreeSet<RepositoryName>,
+}
+
+/// The exporter or the receiver. Only the key is trusted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct NamedKey {
+    pub(super) site: String,
+    #[serde(with = "key_as_text")]
+    pub(super) key: NodeKey,
+}
+
+mod key_as_text {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::NodeKey;
+
+    pub(super) fn serialize<S: Serializer>(key: &NodeKey, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(key)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeKey, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+    }
+}
+
+/// What the exporter signs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Statement {
+    pub(super) format: u32,
+    pub(super) mesh: String,
+    pub(super) exporter: NamedKey,
+    pub(super) receiver: Option<NamedKey>,
+    pub(super) sequence: u64,
+    /// Whether it leaves out the content of earlier bundles.
+    pub(super) incremental: bool,
+    /// Milliseconds since 1970.
+    pub(super) created: u64,
+    pub(super) image_count: u64,
+    pub(super) record_count: u64,
+    pub(super) records: Vec<Part>,
+    pub(super) inventory: Part,
+    pub(super) index: Part,
+    pub(super) manifests: Vec<ManifestPart>,
+    pub(super) blobs: Vec<Part>,
+}
+
+/// What an entry holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EntryKind {
+    /// The file of records with this number.
+    Records(usize),
+    Inventory,
+    Index,
+    Manifest,
+    Blob,
+}
+
+/// An entry of the tar after the statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) kind: EntryKind,
+    pub(super) part: Part,
+}
+
+impl Entry {
+    pub(super) fn path(&self) -> String {
+        let digest = &self.part.digest;
+        match self.kind {
+            EntryKind::Records(number) => format!("portolan/records/{number}"),
+            EntryKind::Inventory => "portolan/inventory".into(),
+            EntryKind::Index => "index.json".into(),
+            EntryKind::Manifest | EntryKind::Blob => format!("blobs/{}/{}", digest.algorithm().as_str(), digest.hex()),
+        }
+    }
+
+    pub(super) fn header(&self) -> Vec<u8> {
+        header(&self.path(), self.part.size)
+    }
+
+    pub(super) fn damaged(&self) -> BundleRefusal {
+        BundleRefusal::Damaged(format!("{} does not match its digest", self.path()))
+    }
+}
+
+impl Statement {
+    /// The entries that follow the statement, in their order.
+    pub(super) fn entries(&self) -> impl Iterator<Item = Entry> {
+        let records = self.records.iter().enumerate().map(|(number, part)| (EntryKind::Records(number), *part));
+        let lists = [(EntryKind::Inventory, self.inventory), (EntryKind::Index, self.index)];
+        let manifests =
+            self.manifests.iter().map(|it| (EntryKind::Manifest, Part { digest: it.digest, size: it.size }));
+        let blobs = self.blobs.iter().map(|part| (EntryKind::Blob, *part));
+        records.chain(lists).chain(manifests).chain(blobs).map(|(kind, part)| Entry { kind, part })
+    }
+
+    /// Checks the bounds on counts and sizes.
+    pub(super) fn check(&self) -> Result<(), String> {
+        if self.manifests.len() + self.blobs.len() > MAX_PARTS {
+            return Err(format!("it has more than {MAX_PARTS} manifests and blobs"));
+        }
+        if self.records.len() > MAX_RECORD_FILES || self.record_count > MAX_RECORDS as u64 {
+            return Err("it has too many records".into());
+        }
+        if self.receiver.iter().chain([&self.exporter]).any(|named| named.site.len() > MAX_SITE_NAME) {
+            return Err("the name of a site is too long".into());
+        }
+        let mut seen = BTreeSet::new();
+        for entry in self.entries() {
+            let (most, is_content) = match entry.kind {
+                EntryKind::Records(_) => (MAX_RECORD_FILE, false),
+                EntryKind::Inventory | EntryKind::Index => (MAX_LIST, false),
+                EntryKind::Manifest => (protocol::manifest::MAX_BYTES as u64, true),
+                EntryKind::Blob => (MAX_BLOB, true),
+            };
+            if entry.part.size > most {
+                return Err(format!("{} has more than {most} bytes", entry.path()));
+            }
+            if is_content && !seen.insert(entry.part.digest) {
+                return Err(format!("it lists {} twice", entry.path()));
+            }
+        }
+        Ok(())
+    }
+
+    /// What the statement, which was read from `text`, says of its bundle.
+    pub(super) fn report(&self, text: &[u8]) -> BundleReport {
+        let length = |header: usize, size: u64| header as u64 + size + padding(size) as u64;
+        let entries: u64 = self.entries().map(|entry| length(entry.header().len(), entry.part.size)).sum();
+        let (manifests, blobs) = (self.manifests.len() as u64, self.blobs.len() as u64);
+        BundleReport {
+            id: Digest::sha256(text).to_string(),
+            exporter: self.exporter.site.clone(),
+            receiver: self.receiver.as_ref().map(|named| named.site.clone()),
+            sequence: self.sequence,
+            created: wire::Time::at(Duration::from_millis(self.created)),
+            // Two blocks each for the layout's marker, the signature and the end.
+            bytes: length(7 * BLOCK, text.len() as u64) + entries,
+            images: self.image_count,
+            contents: BundleCounts { records: self.record_count, manifests, blobs },
+            ..BundleReport::default()
+        }
+    }
+}
+
+/// The tar header of a file. A path of more than 100 bytes takes three blocks.
+pub(super) fn header(path: &str, size: u64) -> Vec<u8> {
+    let mut header = tar::Header::new_gnu();
+    header.set_entry_type(tar::EntryType::Regular);
+    header.set_mode(0o644);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(0);
+    header.set_size(size);
+    let mut builder = tar::Builder::new(Vec::new());
+    // It fails only for paths that leave the archive, and all paths here are made from constants and digests.
+    drop(builder.append_data(&mut header, path, std::io::empty()));
+    std::mem::take(builder.get_mut())
+}
+
+/// The zeros that fill the last block of a file.
+pub(super) const fn padding(size: u64) -> usize {
+    (size.wrapping_neg() % BLOCK as u64) as usize
+}
+
+/// The beginning of a bundle, up to the end of its statement.
+pub(super) fn head(signature: &[u8; 64], statement: &[u8]) -> Vec<u8> {
+    let mut head = Vec::new();
+    for (path, content) in [LAYOUT, (SIGNATURE, signature), (STATEMENT, statement)] {
+        head.extend(header(path, content.len() as u64));
+        head.extend_from_slice(content);
+        head.resize(head.len() + padding(content.len() as u64), 0);
+    }
+    head
+}

@@ -1,0 +1,389 @@
+//! Chooses the manifests and blobs of a bundle. No state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::pattern::matches;
+use protocol::placement::{PlacedImage, PlacementRule};
+use protocol::record::{RecordKey, ScopeId};
+use protocol::{Digest, Reference, RepositoryName};
+use serde_json::{Value, json};
+
+use super::BundleError;
+use super::export::Order;
+use super::format::{MAX_PARTS, ManifestPart};
+use super::stock::manifest_mark;
+use crate::directory::ProjectEntry;
+use crate::fetch::FetchError;
+use crate::registry::placement::{ImagePart, ImageParts, PlacementView};
+use crate::registry::{Page, Registry};
+use ground::workers::breathe;
+use storage::meta::ManifestLocation;
+
+/// Repositories that are read at once.
+const PAGE: usize = 256;
+
+/// Most tags of one manifest that the layout's index names.
+const MAX_TAGS: usize = 10_000;
+
+/// Indexes within indexes whose manifests are fetched one level after the other.
+const MAX_DEPTH: usize = 8;
+
+/// After so many fetches in a row that reached no site, the export stops trying.
+const MAX_UNREACHABLE: u32 = 8;
+
+/// The images to export from one repository, each with its platforms; none means all.
+type Wanted = BTreeMap<Digest, BTreeSet<String>>;
+
+/// A manifest that the layout's index may name, and the parts that the bundle must hold for that.
+#[derive(Debug)]
+struct Listed {
+    descriptors: Vec<Value>,
+    parts: Vec<Digest>,
+}
+
+/// The content of a bundle.
+#[derive(Debug, Default)]
+pub(super) struct Content {
+    pub(super) manifests: BTreeMap<Digest, ManifestPart>,
+    pub(super) blobs: BTreeMap<Digest, u64>,
+    pub(super) images: u64,
+    /// The projects of those images.
+    pub(super) scopes: BTreeSet<ScopeId>,
+    /// The keys of the records that describe them: manifests, verdicts and tags.
+    pub(super) keys: BTreeSet<(ScopeId, RecordKey)>,
+    /// Marks of manifests: those in the bundle; those that are alive, and those stored whole, in the receiver's projects.
+    pub(super) sent: BTreeSet<u64>,
+    pub(super) alive: BTreeSet<u64>,
+    pub(super) whole: BTreeSet<u64>,
+    /// Images that were selected, whether or not the receiver has them.
+    pub(super) selected: u64,
+    pub(super) problems: Vec<String>,
+    pub(super) notes: BTreeSet<String>,
+    listed: Vec<Listed>,
+    unreachable: u32,
+}
+
+impl Content {
+    pub(super) fn has(&self, digest: &Digest) -> bool {
+        self.manifests.contains_key(digest) || self.blobs.contains_key(digest)
+    }
+
+    /// The layout's `index.json`. It names only images that are whole in this bundle, since other tools fail on the rest.
+    pub(super) fn index(&self) -> Vec<u8> {
+        let whole = self.listed.iter().filter(|listed| listed.parts.iter().all(|digest| self.has(digest)));
+        let mut seen = BTreeSet::new();
+        let manifests: Vec<_> =
+            whole.flat_map(|listed| &listed.descriptors).filter(|one| seen.insert(one.to_string())).collect();
+        let index = json!({ "schemaVersion": 2, "mediaType": protocol::media_type::OCI_INDEX, "manifests": manifests });
+        index.to_string().into_bytes()
+    }
+}
+
+/// Splits `REPOSITORY`, `REPOSITORY:TAG` or `REPOSITORY[:TAG]@DIGEST` into repository, tag and digest.
+fn split(image: &str) -> (&str, Option<&str>, Option<&str>) {
+    let (named, digest) = image.split_once('@').map_or((image, None), |(named, digest)| (named, Some(digest)));
+    match named.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
+        Some((repository, tag)) => (repository, Some(tag), digest),
+        None => (named, None, digest),
+    }
+}
+
+fn is_called(rule: &PlacementRule, project: &ProjectEntry, name: &str) -> bool {
+    let own = name.strip_prefix(project.name.as_str()).and_then(|rest| rest.strip_prefix('/'));
+    [Some(name), own].into_iter().flatten().any(|name| name.eq_ignore_ascii_case(&rule.policy().name))
+}
+
+fn want(wanted: &mut Wanted, image: Digest, platforms: &BTreeSet<String>) {
+    let known = wanted.entry(image).or_insert_with(|| platforms.clone());
+    if platforms.is_empty() || known.is_empty() {
+        known.clear();
+    } else {
+        known.extend(platforms.iter().cloned());
+    }
+}
+
+impl Registry {
+    /// Goes through all repositories, for the images to export and for what this site has.
+    pub(super) async fn choose_content(&self, order: &Order) -> Result<Content, BundleError> {
+        let (view, mut content) = (self.placement_view().await, Content::default());
+        self.check_policies(order, &view)?;
+        let (mut after, mut unmatched) = (None, order.request.images.iter().collect::<BTreeSet<_>>());
+        loop {
+            let page = self.store.meta().repositories(Page { after, limit: PAGE }).await?;
+            for name in &page.items {
+                breathe().await;
+                let project = self.directory.read(|book| book.project(&name.project()).cloned());
+                let Some(project) = project.filter(|project| project.proxied.is_none()) else { continue };
+                let wanted = self.wanted_images(order, &view, (&project, name), &mut unmatched).await?;
+                let has_there = self.take_stock(order, (&project, name), !wanted.is_empty(), &mut content).await?;
+                if wanted.is_empty() || !self.may_leave(order, (&project, name), &mut content) {
+                    continue;
+                }
+                for (image, platforms) in &wanted {
+                    content.selected += 1;
+                    let image = Image { scope: project.scope, name, digest: *image, platforms, has_there: &has_there };
+                    Box::pin(self.add_image(order, &image, &mut content)).await?;
+                }
+            }
+            after = page.items.last().filter(|_| page.more).map(ToString::to_string);
+            if after.is_none() {
+                break;
+            }
+        }
+        match unmatched.first() {
+            Some(image) => Err(BundleError::Absent(format!(
+                "no image matches {image:?}: name it as PROJECT/REPOSITORY:TAG, without the registry's host. Images of \
+                 proxy caches can't be exported"
+            ))),
+            None => Ok(content),
+        }
+    }
+
+    fn check_policies(&self, order: &Order, view: &PlacementView) -> Result<(), BundleError> {
+        for name in &order.request.policies {
+            let active: Vec<bool> = self.directory.read(|book| {
+                let rules =
+                    book.projects().flat_map(|it| view.rules().of_project(it).into_iter().map(move |r| (r, it)));
+                rules.filter(|(rule, it)| is_called(rule, it, name)).map(|(rule, _)| rule.is_active()).collect()
+            });
+            if active.is_empty() {
+                let why = format!("no project has a replication policy called {name:?}: see `portolan policy list`");
+                return Err(BundleError::Absent(why));
+            }
+            if !active.contains(&true) {
+                return Err(BundleError::Invalid(format!("the policy {name:?} is disabled: enable it first")));
+            }
+        }
+        Ok(())
+    }
+
+    async fn wanted_images(
+        &self,
+        order: &Order,
+        view: &PlacementView,
+        (project, name): (&ProjectEntry, &RepositoryName),
+        unmatched: &mut BTreeSet<&String>,
+    ) -> Result<Wanted, BundleError> {
+        let (request, mut wanted) = (&order.request, Wanted::new());
+        let is_asked = |rule: &PlacementRule| {
+            if request.policies.is_empty() && request.images.is_empty() {
+                // Only the receiver knows what was pulled there.
+                return !rule.depends_on_pulls();
+            }
+            request.policies.iter().any(|policy| is_called(rule, project, policy))
+        };
+        let mut rules = view.rules().of_project(project);
+        rules.retain(|rule| rule.is_active() && rule.covers_repository(name.path()) && is_asked(rule));
+        let named: Vec<_> = request.images.iter().filter(|image| matches(split(image).0, name.as_str())).collect();
+        if rules.is_empty() && named.is_empty() {
+            return Ok(wanted);
+        }
+        let images = self.placed_images(name).await?;
+        if let Some(receiver) = &order.receiver {
+            let assigned = view.for_project(project).at_site(&receiver.key, name.path(), &images, self.now());
+            for one in assigned.iter().filter(|one| is_asked(one.rule)) {
+                want(&mut wanted, images[one.image].digest, &one.rule.policy().platforms);
+            }
+        } else {
+            for rule in rules {
+                let selected = images.iter().zip(rule.mismatches(&images, self.now())).filter(|(_, not)| not.is_none());
+                selected.for_each(|(image, _)| want(&mut wanted, image.digest, &rule.policy().platforms));
+            }
+        }
+        for image in named {
+            for digest in self.images_named(name, image, &images).await? {
+                unmatched.remove(image);
+                want(&mut wanted, digest, &BTreeSet::new());
+            }
+        }
+        Ok(wanted)
+    }
+
+    async fn images_named(
+        &self,
+        name: &RepositoryName,
+        image: &str,
+        images: &[PlacedImage],
+    ) -> Result<Vec<Digest>, BundleError> {
+        let (_, tag, digest) = split(image);
+        if let Some(digest) = digest {
+            let digest = digest.parse().map_err(|why| BundleError::Invalid(format!("{image:?}: {why}")))?;
+            let found = self.store.meta().artifact(name, &Reference::Digest(digest)).await?;
+            return Ok(found.into_iter().map(|view| view.digest).collect());
+        }
+        let is_meant = |it: &&PlacedImage| tag.is_none_or(|pattern| it.tags.iter().any(|tag| matches(pattern, tag)));
+        Ok(images.iter().filter(is_meant).map(|it| it.digest).collect())
+    }
+
+    /// Whether the bytes of a repository may go into this bundle. Says why if they may not.
+    fn may_leave(&self, order: &Order, (project, name): (&ProjectEntry, &RepositoryName), into: &mut Content) -> bool {
+        let Some(receiver) = &order.receiver else {
+            if self.directory.read(|book| book.residency(name).regions().is_some()) {
+                into.notes.insert(format!("a policy restricts {name} to some regions: keep this file within them"));
+            }
+            return true;
+        };
+        let why = if order.may_hold(&project.scope) {
+            let forbidding =
+                self.directory.read(|book| Some(book.residency(name).forbidding(&order.region)?.policy().name.clone()));
+            forbidding.map(|policy| format!("the policy {policy:?} keeps it out of the region of {}", receiver.site))
+        } else {
+            Some(format!("the grant of {} does not include its project", receiver.site))
+        };
+        into.problems.extend(why.iter().map(|why| format!("{name} is left out: {why}")));
+        why.is_none()
+    }
+
+    /// Notes the manifests of a repository that the receiver may hold. If `with_blobs`, returns the blobs it has there.
+    async fn take_stock(
+        &self,
+        order: &Order,
+        (project, name): (&ProjectEntry, &RepositoryName),
+        with_blobs: bool,
+        into: &mut Content,
+    ) -> Result<BTreeSet<Digest>, BundleError> {
+        let (meta, mut has_there) = (self.store.meta(), BTreeSet::new());
+        if !order.may_hold(&project.scope) {
+            return Ok(has_there);
+        }
+        for location in [ManifestLocation::Stored, ManifestLocation::Remote] {
+            let mut after = None;
+            loop {
+                let page = meta.manifests_in(name, location, after, PAGE).await?;
+                for digest in &page.items {
+                    let mark = manifest_mark(&project.scope, name, digest);
+                    into.alive.insert(mark);
+                    if with_blobs && order.ledger.has_manifest(mark) {
+                        has_there.extend(self.parts_named(name, digest).await?.0);
+                    }
+                    if location == ManifestLocation::Stored && self.has_all_blobs(name, digest).await? {
+                        into.whole.insert(mark);
+                    }
+                }
+                breathe().await;
+                after = page.items.last().copied().filter(|_| page.more);
+                if after.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(has_there)
+    }
+
+    /// Whether a repository has all blobs of a manifest that it stores.
+    pub(super) async fn has_all_blobs(&self, name: &RepositoryName, manifest: &Digest) -> Result<bool, BundleError> {
+        for blob in self.store.meta().pinned_blobs(name, manifest).await? {
+            if self.store.meta().blob(name, &blob).await?.is_none_or(|row| row.quarantined.is_some()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds the parts of an image that the receiver lacks: all of them, or none.
+    async fn add_image(&self, order: &Order, image: &Image<'_>, into: &mut Content) -> Result<(), BundleError> {
+        let (meta, Image { scope, name, .. }) = (self.store.meta(), *image);
+        let Some(found) = self.gather(order, image, into).await? else { return Ok(()) };
+        if !found.parts.iter().any(|part| image.is_lacking(order, part)) {
+            return Ok(());
+        }
+        let mut descriptors = Vec::new();
+        for part in &found.parts {
+            let (digest, size, is_lacking) = (part.digest, part.size, image.is_lacking(order, part));
+            if !part.is_manifest {
+                into.blobs.extend(is_lacking.then_some((digest, size)));
+                continue;
+            }
+            let Some(view) = meta.artifact(name, &Reference::Digest(digest)).await? else { continue };
+            let tags = meta.tags_of(name, &digest, MAX_TAGS).await?;
+            into.keys.insert((scope, RecordKey::manifest(name, &digest)));
+            into.keys.extend(tags.iter().map(|tag| (scope, RecordKey::tag(name, &tag.name))));
+            let plain = json!({ "mediaType": view.media_type, "digest": digest, "size": size });
+            if tags.is_empty() && (digest == image.digest || view.subject.is_some()) {
+                descriptors.push(plain.clone());
+            }
+            for tag in tags {
+                let (mut named, whole) = (plain.clone(), format!("{name}:{}", tag.name));
+                named["annotations"] =
+                    json!({ "org.opencontainers.image.ref.name": whole, "io.containerd.image.name": whole });
+                descriptors.push(named);
+            }
+            if is_lacking {
+                let new = ManifestPart { digest, size, media_type: view.media_type, repositories: BTreeSet::new() };
+                into.manifests.entry(digest).or_insert(new).repositories.insert(name.clone());
+                into.sent.insert(manifest_mark(&scope, name, &digest));
+            }
+        }
+        into.listed.push(Listed { descriptors, parts: found.parts.iter().map(|part| part.digest).collect() });
+        into.scopes.insert(scope);
+        into.images += 1;
+        if into.manifests.len() + into.blobs.len() > MAX_PARTS {
+            let why = format!("a bundle holds at most {MAX_PARTS} manifests and blobs: export fewer images at a time");
+            return Err(BundleError::Invalid(why));
+        }
+        Ok(())
+    }
+
+    /// The parts of an image, after fetching those that both the receiver and this site lack; `None` if that fails.
+    /// A dry run fetches only manifests.
+    async fn gather(
+        &self,
+        order: &Order,
+        image: &Image<'_>,
+        into: &mut Content,
+    ) -> Result<Option<ImageParts>, BundleError> {
+        let mut why = FetchError::Absent;
+        'fetching: for _ in 0..MAX_DEPTH {
+            let found = self.image_parts(image.name, image.digest, image.platforms).await?;
+            let is_needed = |part: &&ImagePart| {
+                // Only its bytes tell which children of an index are for which platform.
+                (part.is_manifest && !image.platforms.is_empty())
+                    || (image.is_lacking(order, part) && (part.is_manifest || !order.is_dry_run))
+            };
+            let missing: Vec<ImagePart> = found.missing().filter(is_needed).copied().collect();
+            if missing.is_empty() {
+                return Ok(Some(found));
+            }
+            for part in missing {
+                if into.unreachable >= MAX_UNREACHABLE {
+                    why = FetchError::Unreachable("other sites do not answer".into());
+                    break 'fetching;
+                }
+                let fetched = if part.is_manifest {
+                    self.fetch.manifest(image.name, &part.digest).await.map(drop)
+                } else {
+                    self.fetch.whole_blob(image.name, &part.digest).await
+                };
+                into.unreachable =
+                    if matches!(fetched, Err(FetchError::Unreachable(_))) { into.unreachable + 1 } else { 0 };
+                if let Err(error) = fetched {
+                    why = error;
+                    break 'fetching;
+                }
+            }
+        }
+        into.problems.push(format!("{}@{} is left out: {why}", image.name, image.digest));
+        Ok(None)
+    }
+}
+
+/// An image to export.
+#[derive(Clone, Copy)]
+struct Image<'a> {
+    scope: ScopeId,
+    name: &'a RepositoryName,
+    digest: Digest,
+    platforms: &'a BTreeSet<String>,
+    /// The blobs that the receiver has in this repository.
+    has_there: &'a BTreeSet<Digest>,
+}
+
+impl Image<'_> {
+    fn is_lacking(&self, order: &Order, part: &ImagePart) -> bool {
+        if part.is_manifest {
+            !order.ledger.has_manifest(manifest_mark(&self.scope, self.name, &part.digest))
+        } else {
+            !self.has_there.contains(&part.digest)
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! What this site remembers of its exchange of bundles with one other site. State: one local value for each site.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use protocol::identity::NodeKey;
+use serde::{Deserialize, Serialize};
+
+use super::format::Statement;
+use super::stock::Stock;
+use storage::meta::{MetaError, MetaStore};
+
+/// Sent bundles that are told apart; older ones are merged.
+const MAX_SENT: usize = 32;
+
+/// Imported bundles that are remembered. Importing an older one again is accepted, and changes no record.
+const MAX_IMPORTED: usize = 4096;
+
+/// The marks of what one or more bundles carried.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Sent {
+    /// The last of those bundles.
+    pub(super) sequence: u64,
+    pub(super) records: BTreeSet<u64>,
+    pub(super) manifests: BTreeSet<u64>,
+}
+
+/// See the module.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Ledger {
+    /// The sequence of the last bundle for that site.
+    pub(super) exported: u64,
+    /// Bundles for that site that its statement does not account for, oldest first.
+    pub(super) sent: VecDeque<Sent>,
+    /// What that site had, by its newest bundle.
+    pub(super) stated: Stock,
+    /// The highest sequence and the latest time of its bundles for this site.
+    pub(super) heard: (u64, u64),
+    /// The marks of its bundles that were imported completely.
+    pub(super) imported: VecDeque<u64>,
+}
+
+fn name(site: &NodeKey) -> String {
+    format!("bundle-ledger.{site}")
+}
+
+impl Ledger {
+    /// The ledger for a site. One that this version can't read counts as empty, which only makes the next bundle larger.
+    pub(super) async fn load(meta: &dyn MetaStore, site: &NodeKey) -> Result<Self, MetaError> {
+        Ok(meta.local(name(site)).await?.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
+    }
+
+    pub(super) async fn save(&self, meta: &dyn MetaStore, site: &NodeKey) -> Result<(), MetaError> {
+        meta.put_locals(vec![(name(site), Some(protocol::canonical::encode(self)))]).await
+    }
+
+    /// Assumes that the site has nothing.
+    pub(super) fn start_over(&mut self) {
+        self.sent.clear();
+        self.stated = Stock::default();
+    }
+
+    pub(super) fn was_sent(&self, record: u64) -> bool {
+        self.sent.iter().any(|sent| sent.records.contains(&record))
+    }
+
+    /// Whether the site has a manifest with its blobs, or will have once it has imported what was sent.
+    pub(super) fn has_manifest(&self, mark: u64) -> bool {
+        self.stated.manifests.contains(&mark) || self.sent.iter().any(|sent| sent.manifests.contains(&mark))
+    }
+
+    /// Notes a bundle for the site. Manifests that are not `alive` are forgotten: the site will drop them too, and needs
+    /// them again if they are pushed again.
+    pub(super) fn note_sent(&mut self, sent: Sent, alive: &BTreeSet<u64>) {
+        let known = self.sent.iter_mut().map(|sent| &mut sent.manifests).chain([&mut self.stated.manifests]);
+        known.for_each(|marks| marks.retain(|mark| alive.contains(mark)));
+        self.exported = self.exported.max(sent.sequence);
+        self.sent.push_back(sent);
+        if self.sent.len() > MAX_SENT
+            && let Some(mut oldest) = self.sent.pop_front()
+            && let Some(next) = self.sent.front_mut()
+        {
+            next.records.append(&mut oldest.records);
+            next.manifests.append(&mut oldest.manifests);
+        }
+    }
+
+    /// Notes what the site says it has, unless a newer statement is known. That replaces the guess for all bundles up to
+    /// the last that it imported, so the content of a lost one is sent again.
+    pub(super) fn note_stated(&mut self, statement: &Statement, stock: Stock) {
+        // A site that was restored from a back-up uses numbers again, and a clock can go back; both at once is rare.
+        if statement.sequence > self.heard.0 || statement.created > self.heard.1 {
+            self.sent.retain(|sent| sent.sequence > stock.imported);
+            self.exported = self.exported.max(stock.imported);
+            self.stated = stock;
+        }
+        self.heard = (self.heard.0.max(statement.sequence), self.heard.1.max(statement.created));
+    }
+
+    pub(super) fn note_imported(&mut self, bundle: u64) {
+        if self.imported.len() >= MAX_IMPORTED {
+            self.imported.pop_front();
+        }
+        self.imported.push_back(bundle);
+    }
+}

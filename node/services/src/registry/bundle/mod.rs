@@ -1,0 +1,129 @@
+//! Bundles: signed files that carry records and images to sites without a connection.
+//!
+//! `format` and `reader` define the file. An export chooses `images` and `records`, leaving out what the `ledger` says
+//! the receiver has. An `import` stages and verifies the whole file, and only then does `apply` store it.
+//!
+//! State: [`BundleState`], and one ledger for each other site in the local values of the store.
+
+mod apply;
+mod export;
+mod format;
+mod images;
+mod import;
+mod ledger;
+mod reader;
+mod records;
+mod stock;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde_json::json;
+use wire::bundle::BundleReport;
+
+use super::{InternalFault, Registry, ShelfError};
+use crate::auth::Actor;
+use crate::mesh::MeshError;
+use ground::workers::LostTask;
+use storage::audit::{AuditEvent, AuditResource};
+use storage::blobs::OpenBlob;
+use storage::meta::{MetaError, Operation};
+use storage::store::StoreError;
+use storage::uploads::{StagedBlob, StagingError};
+
+pub use export::BundleStream;
+pub use format::BundleRefusal;
+pub use import::BundleImport;
+pub use reader::BundleCheck;
+
+/// Most problems that a report lists one by one.
+const MAX_PROBLEMS: usize = 100;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct BundleState {
+    /// Exports whose file has not been confirmed yet, oldest first. The lock also guards changes of ledgers.
+    unconfirmed: tokio::sync::Mutex<VecDeque<export::Unconfirmed>>,
+    /// Held while a verified bundle is stored.
+    applying: tokio::sync::Mutex<()>,
+}
+
+/// Why a bundle was not exported or imported.
+#[derive(Debug, thiserror::Error)]
+pub enum BundleError {
+    /// The request can't be met as it is.
+    #[error("{0}")]
+    Invalid(String),
+    /// Something that the request names does not exist.
+    #[error("{0}")]
+    Absent(String),
+    /// The file is refused.
+    #[error("{0}. Nothing was imported")]
+    Refused(#[from] BundleRefusal),
+    /// The site, or its grant.
+    #[error(transparent)]
+    Mesh(#[from] MeshError),
+    /// The list of images.
+    #[error(transparent)]
+    Shelf(#[from] ShelfError),
+    /// Not the caller's fault.
+    #[error(transparent)]
+    Fault(#[from] InternalFault),
+}
+
+macro_rules! faults {
+    ($($error:ty => $fault:expr,)+) => {
+        $(impl From<$error> for BundleError {
+            fn from(error: $error) -> Self {
+                Self::Fault($fault(error))
+            }
+        })+
+    };
+}
+
+faults! {
+    MetaError => InternalFault::from,
+    StoreError => InternalFault::from,
+    LostTask => InternalFault::from,
+    StagingError => |error| InternalFault::Store(StoreError::Uploads(error)),
+    std::io::Error => |error| InternalFault::Store(StoreError::Uploads(StagingError::Io(error))),
+}
+
+/// Cuts a list of problems to its bound, and says how many more there are.
+fn bounded(mut problems: Vec<String>) -> Vec<String> {
+    if problems.len() > MAX_PROBLEMS {
+        let more = problems.split_off(MAX_PROBLEMS).len();
+        problems.push(format!("and {more} more"));
+    }
+    problems
+}
+
+fn open_staged(staged: &StagedBlob) -> Result<OpenBlob, BundleError> {
+    Ok(OpenBlob { file: staged.open()?, size: staged.size() })
+}
+
+impl Registry {
+    /// Reads at most `most` bytes of a file from `at`, on the blocking pool.
+    async fn read_piece(&self, blob: OpenBlob, at: u64, most: u64) -> Result<Bytes, BundleError> {
+        let read = self.scope.run_blocking("read a part of a bundle", move || {
+            let mut piece = vec![0; usize::try_from(blob.size.saturating_sub(at).min(most)).unwrap_or_default()];
+            if blob.file.read_full_at(&mut piece, at)? < piece.len() {
+                return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof));
+            }
+            Ok(piece)
+        });
+        Ok(read.await??.into())
+    }
+
+    /// Writes an export (`Create`) or an import (`Update`) to the audit log.
+    fn note_bundle(&self, (actor, request): (&Actor, &Arc<str>), operation: Operation, report: &BundleReport) {
+        let BundleReport { id, exporter, receiver, sequence, bytes, images, contents, new, .. } = report;
+        let name = format!("bundle {sequence} from {exporter} for {}", receiver.as_deref().unwrap_or("any site"));
+        let after = json!({ "id": id, "bytes": bytes, "images": images, "contents": contents, "new": new });
+        let told = AuditEvent { after: Some(after), ..AuditEvent::done(operation, AuditResource::Site, name) };
+        self.note(actor, request, told);
+    }
+}

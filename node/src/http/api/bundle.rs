@@ -1,0 +1,132 @@
+//! Export and import of bundles, streamed. No state.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, StatusCode};
+use http_body::{Frame, SizeHint};
+use tokio::sync::mpsc;
+use wire::bundle::{BundleExportReq, BundleReport, BundleWrittenReq};
+
+use super::ask::{Ask, refused_by_system};
+use super::error;
+use super::route::Need::Administrator;
+use super::route::{NO_PROJECT, Param, Route, of, post, routes};
+use crate::http::Response;
+use crate::http::body::Body;
+use crate::http::error::Error;
+use crate::registry::bundle::{BundleError, BundleRefusal};
+
+#[rustfmt::skip]
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "planBundle" => plan(ask).await,
+        post("/mesh/bundles/plan", "mesh", Administrator, "What a bundle would hold, and its size.")
+            .takes(of::<BundleExportReq>, &["images/*"]).gives(of::<BundleReport>);
+    "exportBundle" => export(ask).await,
+        post("/mesh/bundles/export", "mesh", Administrator, "A signed bundle of records and images, as a tar.")
+            .takes(of::<BundleExportReq>, &["images/*"]).file();
+    "confirmBundle" => confirm(ask).await,
+        post("/mesh/bundles/written", "mesh", Administrator, "Confirms that a bundle was stored, so that later ones leave its content out.")
+            .takes(of::<BundleWrittenReq>, NO_PROJECT).gives(of::<BundleReport>);
+    "importBundle" => Box::pin(import(ask)).await,
+        post("/mesh/bundles/import", "mesh", Administrator, "Verifies and imports the bundle that is the body of the request.")
+            .with(&[Param::flag("dry_run")]).gives(of::<BundleReport>);
+};
+
+/// Sites exchange only small, whole answers.
+fn check_direct(ask: &Ask<'_>) -> Result<(), Error> {
+    match ask.call.through() {
+        Some(_) => Err(error::bad_request("bundles can't pass through another site: connect to this site directly")),
+        None => Ok(()),
+    }
+}
+
+async fn plan(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    check_direct(ask)?;
+    let request = ask.read().await?;
+    Ask::json(&ask.call.registry().plan_bundle(ask.administrator()?, request).await?)
+}
+
+async fn confirm(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    check_direct(ask)?;
+    let BundleWrittenReq { id } = ask.read().await?;
+    Ask::json(&ask.call.registry().confirm_bundle(ask.administrator()?, &id).await?)
+}
+
+async fn export(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    check_direct(ask)?;
+    let (request, call) = (ask.read().await?, ask.call);
+    let mut stream = call.registry().export_bundle(ask.administrator()?, request, &call.id).await?;
+    let ((sender, pieces), left, scope) = (mpsc::channel(2), stream.length(), call.app.parts.scope.clone());
+    call.app.parts.scope.spawn("export of a bundle", async move {
+        let send = async {
+            while let Some(piece) = stream.next().await.transpose() {
+                let is_last = piece.is_err();
+                if sender.send(piece).await.is_err() || is_last {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            () = send => {}
+            () = scope.stopping() => {}
+        }
+    });
+    let mut response = Response::new(Body::routed(axum::body::Body::new(BundleBody { pieces, left })));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    Ok(response)
+}
+
+async fn import(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    check_direct(ask)?;
+    let call = ask.call;
+    let is_dry_run = call.query()?.one("dry_run")?.map_or(Some(false), super::q::flag);
+    let is_dry_run = is_dry_run.ok_or_else(|| error::unprocessable("dry_run must be true or false"))?;
+    let mut import = call.registry().import_bundle(ask.administrator()?, is_dry_run, &call.id);
+    while let Some(piece) = ask.body.next().await? {
+        import.feed(piece).await?;
+    }
+    // The caller may have lost its rights during the upload.
+    let permit =
+        call.gate().permit_administration(&call.principal).map_err(|denied| refused_by_system(call, denied))?;
+    Ask::json(&import.finish(&permit).await?)
+}
+
+/// An error ends the connection, so no client takes a short file for a whole one.
+struct BundleBody {
+    pieces: mpsc::Receiver<Result<Bytes, BundleError>>,
+    left: u64,
+}
+
+impl http_body::Body for BundleBody {
+    type Data = Bytes;
+    type Error = BundleError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BundleError>>> {
+        let piece = std::task::ready!(self.pieces.poll_recv(cx));
+        if let Some(Ok(bytes)) = &piece {
+            self.left = self.left.saturating_sub(bytes.len() as u64);
+        }
+        Poll::Ready(piece.map(|piece| piece.map(Frame::data)))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.left)
+    }
+}
+
+impl From<BundleError> for Error {
+    fn from(error: BundleError) -> Self {
+        match error {
+            BundleError::Invalid(why) => error::bad_request(why),
+            BundleError::Absent(why) => Self::absent("NOT_FOUND", why),
+            BundleError::Refused(BundleRefusal::Replayed(_)) => error::conflict(error.to_string()),
+            BundleError::Refused(_) => Self::new(StatusCode::BAD_REQUEST, "BUNDLE_REFUSED", error.to_string()),
+            BundleError::Mesh(error) => error.into(),
+            BundleError::Shelf(error) => error.into(),
+            BundleError::Fault(error) => error.into(),
+        }
+    }
+}
