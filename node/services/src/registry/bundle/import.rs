@@ -72,7 +72,7 @@ impl Drop for BundleImport {
         if let Some(received) = self.received.take() {
             let scope = self.registry.scope.clone();
             self.registry.scope.spawn("end of an import", async move {
-                drop(scope.run_blocking("remove staged files", move || drop(received)).await);
+                let _ = scope.run_blocking("remove staged files", move || drop(received)).await;
             });
         }
     }

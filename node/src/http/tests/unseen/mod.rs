@@ -167,6 +167,7 @@ fn body(route: &Route, world: &World) -> Value {
         "CreateRobot" => json!({ "name": "x", "level": "project", "duration": 1, "permissions": permissions }),
         "UpdateRobot" => json!({ "permissions": permissions }),
         "exportScanData" => json!({ "projects": [project] }),
+        "planBundle" | "exportBundle" => json!({ "images": ["vault/plan:v1"] }),
         "setTag" => json!({ "digest": world.digest }),
         "addLabel" => json!({ "id": world.id("label_id") }),
         "setGroupMembers" => json!({ "usernames": ["stranger"] }),
