@@ -8,6 +8,7 @@ mod artifacts;
 mod attached;
 mod audit;
 mod blobs;
+pub mod bringing;
 pub mod bundle;
 mod cached;
 mod callers;
@@ -181,6 +182,7 @@ pub struct Registry {
     unseen_sites: Arc<placement::UnseenSites>,
     bundles: Arc<bundle::BundleState>,
     pulls: Arc<PullLog>,
+    bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
@@ -226,6 +228,7 @@ impl Registry {
             bundles: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),
+            bringing: Arc::default(),
             adapters: Arc::default(),
             findings: Arc::default(),
             unpacking: Arc::new(tokio::sync::Semaphore::new(chart::AT_ONCE)),
@@ -243,7 +246,8 @@ impl Registry {
     /// # Errors
     /// [`InternalFault`]; what could not be noted is tried again with the next.
     pub async fn note_pulls(&self) -> Result<(), InternalFault> {
-        Ok(self.pulls.flush(self.store.meta()).await?)
+        self.notice_pulls(self.pulls.flush(self.store.meta()).await?);
+        Ok(())
     }
 
     /// Now.

@@ -30,6 +30,7 @@ mod placement;
 mod projects;
 pub(crate) mod q;
 mod registries;
+mod replication_status;
 #[cfg(test)]
 mod rights;
 mod robots;
