@@ -97,7 +97,7 @@ fn a_site_prunes_what_another_keeps_and_that_one_keeps_its_promise_through_a_cra
     assert_eq!(tags(&shop, APP), ["keep", "old", "only"]);
     assert_eq!(run(&shop, "mesh image library/app:old")["incomplete"], json!(["shop"]));
     wait::until("the audit event", SOON, || {
-        let log = shop.cli(&["audit", "list", "--output", "json"]).stdout();
+        let log = shop.cli(&["audit", "export"]).stdout();
         log.contains("pruned_bytes").then_some(())
     });
     pull(&shop, APP, &old);

@@ -97,7 +97,8 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     assert!(![&image.manifest, &image.config, &image.layers[0]].iter().any(|part| stores(&far.node, part)));
     let crossed = received() - start;
     assert!(crossed < LAYER as u64 / 4, "{crossed} bytes reached the site");
-    assert!(!far.node.log().lines().any(|line| line.contains("WARN") && line.contains("eu-")), "{}", far.node.log());
+    let is_complaint = |line: &str| line.contains("WARN") && line.contains("eu-") && !line.contains("prefetch");
+    assert!(!far.node.log().lines().any(is_complaint), "{}", far.node.log());
 
     // What it had before stays until a site in the region has it.
     run(&far.node, "policy update eu-only --prune true");

@@ -159,6 +159,7 @@ impl Fetch {
         if self.0.parts.store.meta().blob(repository, digest).await?.is_some_and(|row| row.quarantined.is_none()) {
             return Ok(());
         }
+        self.check_region(repository)?;
         let wanted = self.wanted(repository, digest).await?.ok_or(FetchError::Absent)?;
         let pace = watch::Sender::new(Some(pace));
         let sources = self.throttled_peers(Throttle::following(pace.subscribe())).into_iter().collect();

@@ -121,7 +121,9 @@ fn failed(error: &FetchError) -> Outcome {
     match error {
         FetchError::Absent => Outcome::Failed(State::NoSource, "no site has all its parts; push it again".into()),
         FetchError::Unreachable(why) => Outcome::Failed(State::NoSource, why.clone()),
-        FetchError::Wrong(_) | FetchError::Unkept(_) | FetchError::Forbidden(_) => Outcome::Failed(State::Failing, error.to_string()),
+        FetchError::Wrong(_) | FetchError::Unkept(_) | FetchError::Forbidden(_) => {
+            Outcome::Failed(State::Failing, error.to_string())
+        }
     }
 }
 
