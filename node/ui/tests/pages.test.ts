@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import { expect, open, settled, test } from './kit';
 import { violations } from './kit/axe';
 import { crawl, ROUTES } from './kit/crawl';
-import { addSecurity, makeSample } from './kit/sample';
+import { addReplication, addSecurity, makeSample } from './kit/sample';
 
 const MARKUP = `<img src=x id=planted><b onclick=alert(1)>"'</td><script id=planted>alert(1)</script>{{7*7}}`;
 
@@ -28,6 +28,7 @@ test('every page opens by its address, is accessible, fits a phone, and shows ma
 }) => {
   test.slow();
   const sample = await makeSample(nodes, MARKUP);
+  await addReplication(sample, MARKUP);
   await addSecurity(sample, MARKUP);
   const { office } = sample;
 
@@ -71,6 +72,8 @@ test('dialogs and the sign-in form are accessible', async ({ page, sample }) => 
     ['/mesh', 'Invite a site'],
     ['/mesh/sites/shop-hamburg', 'Revoke'],
     ['/upstreams', 'Add an upstream'],
+    ['/replication', 'New policy'],
+    ['/replication?tab=outside', 'New rule'],
     ['/security?tab=signers', 'Add a signer'],
     ['/security?tab=scanners', 'Add a scanner'],
     ['/projects/shop?tab=gates', 'New exception'],

@@ -1,4 +1,5 @@
 // A small company: three sites, an upstream, people and images. Every page has something to show in it.
+import { expect } from '@playwright/test';
 import { attach, pull, pushImage, pushIndex, type Image } from './images';
 import type { Nodes } from './mesh';
 import { DATABASE, makeSigner, pushDatabase, pushScannable, scanned, WITH_TRIVY } from './security';
@@ -185,4 +186,21 @@ async function pushImages(site: Site, say: (ordinary: string) => string) {
     mediaType: 'application/vnd.dev.sigstore.bundle.v0.3+json',
     verificationMaterial: { publicKey: { hint: say('release-key') } },
   });
+}
+
+/** Adds replication policies and a rule for an outside registry, each with something to show. Not for the shared sample. */
+export async function addReplication({ office }: Sample, text?: string) {
+  const { project_id } = await office.api('GET', '/projects/shop');
+  const description = text ?? 'Releases for the tills';
+  const own = { scope: 'p', project_id, description };
+  const create = (policy: object) => office.api('POST', '/mesh/policies', policy);
+  await expect.poll(async () => (await office.api('GET', '/mesh/sites')).level).toBe(2);
+  await create({ name: 'releases', repositories: ['till'], sites: ['region=north'], monthly_bytes: '50GB', ...own });
+  await create({ name: 'tools', repositories: ['tools/**'], monthly_bytes: '1MB', ...own });
+  await create({ name: 'two-copies', projects: ['library'], min_copies: 2, description, scope: 'g' });
+  await office.run('project', 'policy', 'shop', 'edit', 'releases', '--rate', '20Mbit/s');
+  await office.run('project', 'policy', 'shop', 'status', 'releases', '--wait');
+  const rule = { from: 'public-hub', repositories: 'library/nginx', dest_namespace: 'library', description };
+  await office.api('POST', '/replication/policies', { name: 'base-images', ...rule });
+  await office.run('replication', 'run', 'base-images', '--wait');
 }

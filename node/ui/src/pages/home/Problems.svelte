@@ -23,6 +23,7 @@
     conflicts: [t.places.conflicts, link('/conflicts')],
     pending_joins: [t.places.joining, link('/mesh', { tab: 'joining' })],
     unseen_pushes: [t.places.deleted, link('/deleted')],
+    replication: [t.places.replication, link('/replication', { tab: 'lagging' })],
     job_failed: [t.places.jobs, link('/jobs')],
     upstream_unhealthy: [t.places.upstreams, link('/upstreams')],
     upstream_limited: [t.places.upstreams, link('/upstreams')],

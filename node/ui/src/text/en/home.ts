@@ -16,6 +16,7 @@ export default {
     joining: 'the waiting machines',
     deleted: 'what was deleted',
     jobs: 'the jobs',
+    replication: 'what lags',
     upstreams: 'the upstreams',
     storage: 'the storage',
   },

@@ -8,6 +8,7 @@ export default {
   deleted: 'Deleted',
   labels: 'Labels',
   sites: 'Sites',
+  replication: 'Replication',
   downloads: 'Downloads',
   users: 'Users and groups',
   robots: 'Robots',

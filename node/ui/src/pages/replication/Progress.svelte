@@ -1,0 +1,78 @@
+<!-- How far each site is with some policies, the worst first. -->
+<script lang="ts">
+  import type { Api } from '@/api/client';
+  import { messageOf } from '@/frame/feedback.svelte';
+  import { bytes, count, duration } from '@/frame/format';
+  import { artifactLink, siteLink } from '@/frame/links';
+  import { changedLink } from '@/frame/router.svelte';
+  import { Empty, LocalTable, Meter, Status, Time } from '@/parts';
+  import common from '@text/frame';
+  import words from '@text/replication';
+  import { shortened } from '../security/security';
+  import { badness, hasFigures, imageName, policyLink, STATE_TONES } from './policies';
+
+  /** With `onlyLagging`, each row names its policy. */
+  let { policies, onlyLagging = false }: { policies: Api['PolicyStatus'][]; onlyLagging?: boolean } = $props();
+
+  const t = words.progress;
+  const rows = $derived(
+    policies
+      .flatMap((policy) => policy.sites.map((at) => ({ policy, at: at as Required<Api['PolicyAtSite']> })))
+      .filter(({ at }) => !onlyLagging || !['complete', 'disabled'].includes(at.state))
+      .sort((one, other) => badness(one.at.state) - badness(other.at.state)),
+  );
+</script>
+
+<LocalTable
+  label={t.title}
+  name="sites"
+  columns={[words.site, ...(onlyLagging ? [words.policy] : []), words.state, t.held, t.lag, t.budget]}
+  {rows}
+>
+  {#snippet row({ policy, at })}
+    <td>
+      <a href={siteLink(at.site)}>{at.site}</a>
+      {#if at.region}<div class="muted small">{at.region}</div>{/if}
+    </td>
+    {#if onlyLagging}
+      <td>
+        <a href={policyLink(policy.id)}>{policy.name}</a>
+        <div class="muted small">{policy.project ?? words.allProjects}</div>
+      </td>
+    {/if}
+    <td>
+      <Status tone={STATE_TONES[at.state]}>{words.states[at.state]}</Status>
+      {#if at.until}<div class="muted small">{t.continues} <Time at={at.until} /></div>{/if}
+      {#if at.eta_seconds}<div class="muted small">{t.eta(duration(at.eta_seconds))}</div>{/if}
+      {#if at.last_error}<div class="small">{shortened(messageOf(at.last_error))}</div>{/if}
+      {#if at.lagging.length}
+        <div class="row tight small">
+          <span class="muted">{t.missing}</span>
+          {#each at.lagging.slice(0, 3) as { repository, tag, digest }, index (index)}
+            <a href={artifactLink(repository, digest)}>{imageName(repository, tag, digest)}</a>
+          {/each}
+        </div>
+      {/if}
+      {#if at.state === 'not_asked'}<div class="small"><a href={changedLink({ metered: 1 })}>{t.askMetered}</a></div>{/if}
+    </td>
+    <td>
+      {#if hasFigures(at)}
+        <Meter value={at.held} max={at.wanted} warns={false} text={words.of(count(at.held), count(at.wanted))} />
+        {#if at.pending_bytes}<div class="muted small">{words.policies.pending} {bytes(at.pending_bytes)}</div>{/if}
+      {:else}{common.none}{/if}
+    </td>
+    <td class="nowrap">{at.lag_seconds ? duration(at.lag_seconds) : common.none}</td>
+    <td>
+      {#if !hasFigures(at)}
+        {common.none}
+      {:else if policy.monthly_bytes}
+        <Meter
+          value={at.month_bytes}
+          max={policy.monthly_bytes}
+          text={words.of(bytes(at.month_bytes), bytes(policy.monthly_bytes))}
+        />
+      {:else}{bytes(at.month_bytes)}{/if}
+    </td>
+  {/snippet}
+  {#snippet empty()}<Empty text={onlyLagging ? t.nothing : words.policies.noSites} />{/snippet}
+</LocalTable>

@@ -1,0 +1,26 @@
+<!-- Replication in the whole mesh. -->
+<script lang="ts">
+  import { Page, Tabs } from '@/parts';
+  import menu from '@text/menu';
+  import t from '@text/replication';
+  import Lagging from './Lagging.svelte';
+  import Matrix from './Matrix.svelte';
+  import OutsideRules from './OutsideRules.svelte';
+  import Policies from './Policies.svelte';
+</script>
+
+<Page title={menu.replication} lead={t.lead}>
+  <Tabs tabs={t.tabs}>
+    {#snippet children(tab)}
+      {#if tab === 'lagging'}
+        <Lagging />
+      {:else if tab === 'images'}
+        <Matrix />
+      {:else if tab === 'outside'}
+        <OutsideRules />
+      {:else}
+        <Policies />
+      {/if}
+    {/snippet}
+  </Tabs>
+</Page>

@@ -1,0 +1,14 @@
+import Repeat from '@lucide/svelte/icons/repeat';
+import type { PageRoute } from '@/frame/pages';
+import t from '@text/menu';
+
+export default [
+  {
+    path: '/replication',
+    audience: 'admin',
+    load: () => import('./Replication.svelte'),
+    menu: { label: t.replication, icon: Repeat, group: 'mesh', order: 1.5 },
+  },
+  { path: '/replication/policies/:id', audience: 'admin', load: () => import('./Policy.svelte'), under: '/replication' },
+  { path: '/replication/rules/:id', audience: 'admin', load: () => import('./OutsideRule.svelte'), under: '/replication' },
+] satisfies PageRoute[];
