@@ -2,16 +2,24 @@
 import { expect, open, test } from './kit';
 import { pushImage } from './kit/images';
 
-test('a policy is previewed, saved, watched, given a budget and residency, and rolled back', async ({ page, nodes }) => {
+test('a policy is previewed, saved, watched, given a budget and residency, and rolled back', async ({
+  page,
+  nodes,
+}) => {
   const office = await nodes.first();
   await office.api('POST', '/projects', { project_name: 'shop' });
   await pushImage(office, 'shop/till:v1', { steps: [['ADD till /', 200_000]] });
-  await office.run('mesh', 'label', office.name, 'region=eu');
   const store = await nodes.join(office, 'store-1', { labels: { region: 'eu', tier: 'store' } });
   await nodes.join(office, 'depot-us', { labels: { region: 'us' } });
   await expect.poll(async () => (await office.api('GET', '/mesh/sites')).level).toBe(2);
   const dialog = page.getByRole('dialog');
   const press = (name: string) => dialog.getByRole('button', { name, exact: true }).click();
+
+  await open(page, office, `/mesh/sites/${office.name}`);
+  await page.getByRole('button', { name: /labels/i }).click();
+  await dialog.getByRole('textbox').fill('region=eu');
+  await press('Save');
+  await expect(dialog).toHaveCount(0);
 
   await open(page, office, '/replication');
   await page.getByRole('button', { name: 'New policy' }).click();
@@ -27,6 +35,7 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await expect(dialog.getByRole('status')).toContainText(/1 image .* at 1 site/);
   expect((await office.api('GET', '/mesh/replication-status')).policies).toEqual([]);
   await press('Save');
+  await expect(dialog).toHaveCount(0);
   await expect(page.getByRole('row', { name: /releases/ })).toContainText(/Complete\s*1 of 1/, { timeout: 60_000 });
 
   // A change after the preview needs a new one.
@@ -38,6 +47,7 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await dialog.getByLabel('Monthly budget for each site').fill('1MB');
   await press('Preview');
   await press('Save');
+  await expect(dialog).toHaveCount(0);
   await expect(page.getByRole('row', { name: /store-1/ })).toContainText(/of 977/, { timeout: 60_000 });
   await expect.poll(() => store.run('project', 'policy', 'shop', 'show', 'releases')).toMatch(/1000000|1 ?MB/);
   await pushImage(office, 'shop/till:v2', { steps: [['ADD larger /', 3_000_000]] });
@@ -47,7 +57,10 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
     timeout: 60_000,
   });
   await page.getByRole('link', { name: 'Images and sites' }).click();
-  await page.getByRole('row', { name: /till:v1/ }).getByRole('button', { name: 'Not allowed' }).click();
+  await page
+    .getByRole('row', { name: /till:v1/ })
+    .getByRole('button', { name: 'Not allowed' })
+    .click();
   await expect(dialog).toContainText(/at depot-us.*releases/s);
   await press('Close');
 
@@ -55,6 +68,7 @@ test('a policy is previewed, saved, watched, given a budget and residency, and r
   await page.getByRole('link', { name: 'releases' }).click();
   await page.getByRole('button', { name: 'Roll back to version 1' }).click();
   await press('Roll back');
+  await expect(dialog).toHaveCount(0);
   await expect(page.getByRole('row', { name: /store-1/ })).toContainText(/Complete\s*2 of 2/, { timeout: 60_000 });
 });
 

@@ -32,7 +32,7 @@ export async function send(request: Request): Promise<Response> {
   const changes = !['GET', 'HEAD'].includes(request.method);
   request.headers.set('X-Requested-With', 'portolan-console');
   // A project may be called "2024".
-  request.headers.set('X-Is-Resource-Name', 'true');
+  if (!request.headers.has('X-Is-Resource-Name')) request.headers.set('X-Is-Resource-Name', 'true');
   if (changes) request.headers.set(CSRF, csrfToken);
   const response = await fetch(request).catch(() => {
     throw new ApiError(0, changes ? t.noAnswerToChange : t.noAnswer);

@@ -54,9 +54,11 @@
     {#if site?.authority}<Badge>{t.authority}</Badge>{/if}
   {/snippet}
   {#snippet actions()}
+    {#if site && site.standing !== 'ended' && (!site.here || site.authority)}
+      <button onclick={() => (labels = labelWords(site.labels).join(' '))}>{t.editLabels}</button>
+    {/if}
     {#if site && !site.here}
       {#if site.standing !== 'ended'}
-        <button onclick={() => (labels = labelWords(site.labels).join(' '))}>{t.editLabels}</button>
         <button onclick={retire}>{t.retire}</button>
         {#if site.authority && site.standing === 'in'}<button class="danger" onclick={suspend}>{t.suspend}</button>{/if}
       {/if}

@@ -74,7 +74,9 @@
               {const tone = $derived(TONES[kind])}
               <td>
                 <button class="cell" aria-haspopup="dialog" onclick={() => (asked = { image, site })}>
-                  {#if tone}<Status {tone}>{t.cells[kind]}</Status>{:else}<span class="muted">{t.cells[kind]}</span>{/if}
+                  {#if tone}<Status {tone}>{t.cells[kind]}</Status>{:else}<span class="muted">
+                      {t.cells[kind]}
+                    </span>{/if}
                 </button>
               </td>
             {/each}

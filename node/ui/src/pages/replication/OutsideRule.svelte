@@ -27,7 +27,10 @@
 
   const load = ({ page, page_size }: PageQuery) =>
     paged(
-      api.GET('/replication/executions', { params: { query: { page, page_size, policy_id: Number(id) } }, ...at(site) }),
+      api.GET('/replication/executions', {
+        params: { query: { page, page_size, policy_id: Number(id) } },
+        ...at(site),
+      }),
     );
 
   const start = (dry_run: boolean) =>
@@ -50,7 +53,11 @@
     });
 </script>
 
-<Page title={found.data?.name ?? t.rule} lead={found.data?.description} trail={[{ label: menu.replication, href: list }]}>
+<Page
+  title={found.data?.name ?? t.rule}
+  lead={found.data?.description}
+  trail={[{ label: menu.replication, href: list }]}
+>
   {#snippet badges()}
     {#if found.data?.enabled === false}<Badge>{words.policies.disabled}</Badge>{/if}
   {/snippet}

@@ -18,7 +18,11 @@
   {#snippet actions()}<button class="primary" onclick={() => (isCreating = true)}>{t.create}</button>{/snippet}
   <Load from={rules}>
     {#snippet children(rows)}
-      <LocalTable label={words.tabs.outside} columns={[words.name, t.direction, t.repositories, t.when, t.runsAt]} {rows}>
+      <LocalTable
+        label={words.tabs.outside}
+        columns={[words.name, t.direction, t.repositories, t.when, t.runsAt]}
+        {rows}
+      >
         {#snippet row(rule)}
           <td>
             <a href={link(`/replication/rules/${rule.id}`)}>{rule.name}</a>

@@ -37,7 +37,9 @@
             {#if project}<a href={projectLink(project)}>{project}</a>{:else}{t.allProjects}{/if}
           </td>
           <td>
-            <Status tone={worst ? STATE_TONES[worst] : 'warning'}>{worst ? t.states[worst] : t.policies.noSites}</Status>
+            <Status tone={worst ? STATE_TONES[worst] : 'warning'}>
+              {worst ? t.states[worst] : t.policies.noSites}
+            </Status>
           </td>
           <td class="end">
             {t.of(count(sites.filter(({ state }) => state === 'complete').length), count(sites.length))}

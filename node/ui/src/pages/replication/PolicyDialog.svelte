@@ -18,7 +18,15 @@
   const t = words.form;
   const old = untrack(() => policy);
   const initial = formOf(old);
-  const FILTERS = ['except_tags', 'versions', 'labels', 'media_types', 'platforms', 'pushed_within', 'pulled_within'] as const;
+  const FILTERS = [
+    'except_tags',
+    'versions',
+    'labels',
+    'media_types',
+    'platforms',
+    'pushed_within',
+    'pulled_within',
+  ] as const;
   const form = $state({ ...initial });
   let project = $state('');
   let previewed = $state.raw<{ typed: string; plan: Api['PolicyPlan'] }>();
@@ -50,8 +58,12 @@
   }
 </script>
 
-{#snippet fields(...names: TextField[])}
-  {#each names as name (name)}<Field label={t.fields[name][0]} hint={t.fields[name][1]} bind:value={form[name]} />{/each}
+{#snippet fields(names: readonly TextField[])}
+  {#each names as name (name)}<Field
+      label={t.fields[name][0]}
+      hint={t.fields[name][1]}
+      bind:value={form[name]}
+    />{/each}
 {/snippet}
 
 <Dialog title={old ? words.edit(old.name) : words.policies.create} wide {onclose}>
@@ -63,26 +75,26 @@
     </div>
     <h3>{t.what}</h3>
     <div class="pairs">
-      {#if isMeshWide}{@render fields('projects')}{/if}
-      {@render fields('repositories', 'tags', 'newest')}
+      {#if isMeshWide}{@render fields(['projects'])}{/if}
+      {@render fields(['repositories', 'tags', 'newest'])}
     </div>
     <details open={initial.untagged || FILTERS.some((name) => initial[name])}>
       <summary>{t.more}</summary>
       <div class="pairs">
-        {@render fields(...FILTERS)}
+        {@render fields(FILTERS)}
         <Check label={t.untagged} bind:checked={form.untagged} />
       </div>
     </details>
     <h3>{t.where}</h3>
     <div class="pairs">
-      {@render fields('sites', 'min_copies', 'allowed_regions')}
+      {@render fields(['sites', 'min_copies', 'allowed_regions'])}
       <Check label={t.prune} hint={t.pruneHint} bind:checked={form.prune} />
     </div>
     <h3>{t.how}</h3>
     <div class="pairs">
       <Select label={t.mode} options={optionsOf(t.modes)} bind:value={form.mode} />
-      {#if form.mode === 'scheduled'}{@render fields('schedule')}{/if}
-      {@render fields('priority', 'windows', 'time_zone', 'rate', 'monthly_bytes')}
+      {#if form.mode === 'scheduled'}{@render fields(['schedule'])}{/if}
+      {@render fields(['priority', 'windows', 'time_zone', 'rate', 'monthly_bytes'])}
       <Check label={t.disabled} hint={t.disabledHint} bind:checked={form.disabled} />
     </div>
     {#if plan}<Plan {plan} />{/if}

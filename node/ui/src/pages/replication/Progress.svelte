@@ -53,7 +53,9 @@
           {/each}
         </div>
       {/if}
-      {#if at.state === 'not_asked'}<div class="small"><a href={changedLink({ metered: 1 })}>{t.askMetered}</a></div>{/if}
+      {#if at.state === 'not_asked'}<div class="small">
+          <a href={changedLink({ metered: 1 })}>{t.askMetered}</a>
+        </div>{/if}
     </td>
     <td>
       {#if hasFigures(at)}

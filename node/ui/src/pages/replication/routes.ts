@@ -9,6 +9,16 @@ export default [
     load: () => import('./Replication.svelte'),
     menu: { label: t.replication, icon: Repeat, group: 'mesh', order: 1.5 },
   },
-  { path: '/replication/policies/:id', audience: 'admin', load: () => import('./Policy.svelte'), under: '/replication' },
-  { path: '/replication/rules/:id', audience: 'admin', load: () => import('./OutsideRule.svelte'), under: '/replication' },
+  {
+    path: '/replication/policies/:id',
+    audience: 'admin',
+    load: () => import('./Policy.svelte'),
+    under: '/replication',
+  },
+  {
+    path: '/replication/rules/:id',
+    audience: 'admin',
+    load: () => import('./OutsideRule.svelte'),
+    under: '/replication',
+  },
 ] satisfies PageRoute[];

@@ -61,7 +61,7 @@ export default {
     budget: 'This month',
     continues: 'Continues',
     eta: (time: string) => `About ${time} left`,
-    missing: 'Missing, such as',
+    missing: 'Lacks',
     nothing: 'Every site that answers holds what the policies want there.',
     askMetered: 'Ask metered sites too',
   },
@@ -87,7 +87,10 @@ export default {
       pulled_within: ['Repository pulled at the site within', 'Such as 30d.'],
       sites: ['Sites', 'Names or labels, such as hq or region=eu&tier=store. Empty: all.'],
       min_copies: ['Copies in each region', 'Empty: one at every selected site.'],
-      allowed_regions: ['Allowed regions', 'Sites elsewhere get no bytes of these repositories, and refuse their pulls.'],
+      allowed_regions: [
+        'Allowed regions',
+        'Sites elsewhere get no bytes of these repositories, and refuse their pulls.',
+      ],
       schedule: ['Schedule', 'Six cron fields, such as 0 0 2 * * *.'],
       windows: ['Windows', 'Such as Mon-Fri 22:00-06:00. Separate several with semicolons.'],
       time_zone: ['Time zone', 'Such as Europe/Berlin. Empty: UTC.'],
@@ -125,7 +128,8 @@ export default {
     changes: 'Changes',
     actions: { created: 'Created', changed: 'Changed', deleted: 'Deleted' },
     by: (actor: string, site: string) => `${actor} at ${site}`,
-    change: (field: string, before: string, after: string) => `${field}: ${before || 'default'} → ${after || 'default'}`,
+    change: (field: string, before: string, after: string) =>
+      `${field}: ${before || 'default'} → ${after || 'default'}`,
     rollBack: 'Roll back',
     rollBackTo: (version: number) => `Roll back to version ${version}`,
     rollBackText: 'That version becomes the newest, at all sites. The history keeps the present one.',
@@ -177,7 +181,7 @@ export default {
   matrix: {
     repository: 'Repository',
     sites: 'Sites',
-    sitesHint: 'A name or a label, such as region=eu',
+    sitesHint: 'hq or region=eu',
     filter: 'Filter',
     none: 'No policy selects an image here.',
     cells: {
