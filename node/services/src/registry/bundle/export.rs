@@ -141,6 +141,8 @@ impl Registry {
         let (stream, export) = self.prepare_aside(request, false).await?;
         self.note_bundle((permit.actor(), id), Operation::Create, &export.report);
         let mut unconfirmed = self.bundles.unconfirmed.lock().await;
+        // An earlier export for this receiver was interrupted.
+        unconfirmed.retain(|earlier| earlier.site != export.site || export.report.receiver.is_none());
         if unconfirmed.len() >= MAX_UNCONFIRMED {
             unconfirmed.pop_front();
         }
@@ -247,6 +249,9 @@ impl Registry {
         fits.map_err(|why| BundleError::Invalid(format!("the bundle is too large ({why}): export fewer images")))?;
         if content.selected == 0 && content.problems.is_empty() {
             content.notes.insert("no policy selects an image for this bundle, so it holds only records".into());
+        }
+        if statement.incremental {
+            content.notes.insert("it leaves out what earlier bundles carry; if one of them is lost, use --full".into());
         }
         if chosen.has_more {
             content.problems.push(format!("a bundle holds at most {MAX_RECORDS} records: export another for the rest"));

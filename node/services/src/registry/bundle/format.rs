@@ -33,6 +33,8 @@ pub(super) const MAX_RECORD_FILE: u64 = 8 << 20;
 const MAX_RECORD_FILES: usize = 4096;
 const MAX_BLOB: u64 = 1 << 44;
 const MAX_SITE_NAME: usize = 255;
+/// The end of the year 9999, in milliseconds.
+const LATEST: u64 = 253_402_300_799_000;
 
 /// Why a file is not imported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -202,6 +204,9 @@ impl Statement {
         }
         if self.receiver.iter().chain([&self.exporter]).any(|named| named.site.len() > MAX_SITE_NAME) {
             return Err("the name of a site is too long".into());
+        }
+        if self.created > LATEST {
+            return Err("its date is beyond the calendar".into());
         }
         let mut seen = BTreeSet::new();
         for entry in self.entries() {
