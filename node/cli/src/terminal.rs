@@ -35,8 +35,20 @@ pub enum Tone {
 
 /// Says something to whoever started the node: stdout, outside of any command's answer.
 pub fn say(text: &str) {
+    if STDOUT_IS_TAKEN.load(std::sync::atomic::Ordering::Relaxed) {
+        let _ = io::stderr().write_all(text.as_bytes());
+        return;
+    }
     // A closed stdout is no reason not to serve.
     let _ = io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush());
+}
+
+/// Whether a node runs inside a command that prints a result of its own.
+static STDOUT_IS_TAKEN: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+
+/// Sends what a node in this process says to stderr, so that stdout has only the command's result.
+pub(crate) fn reserve_stdout() {
+    STDOUT_IS_TAKEN.store(true, std::sync::atomic::Ordering::Relaxed);
 }
 
 /// Whoever called.

@@ -185,6 +185,7 @@ impl Registry {
         reference: Reference,
         job: &JobHandle,
     ) -> Result<Option<Prefetched>, BlobError> {
+        self.check_region(repository)?;
         let (meta, all) = (self.store.meta(), BTreeSet::new());
         let listed = meta.artifact(repository, &reference).await.map_err(InternalFault::from)?;
         let absent = meta.absent_manifest(repository, &reference).await.map_err(InternalFault::from)?;
