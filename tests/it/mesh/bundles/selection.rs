@@ -59,7 +59,7 @@ fn a_bundle_keeps_back_other_projects_and_bytes_of_other_regions() {
     assert_eq!(report["receiver"], json!(null));
     assert!(contains(&any, b"vaultproject") && !contains(&any, b"shop-music") && !contains(&any, b"till"));
     let problems = import_partly(&shop, &any)["problems"].to_string();
-    assert!(problems.contains("out of this site's region") && problems.contains("does not include"), "{problems}");
+    assert!(problems.contains("in the region north") && problems.contains("does not include"), "{problems}");
     assert!(!has_project(&shop, "vaultproject"));
     for layer in [&secret.layers[0], &resident.layers[0]] {
         let hex = &digest_of(layer)[7..];

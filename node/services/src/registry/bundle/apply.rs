@@ -173,13 +173,11 @@ impl Registry {
     async fn place_for(&self, name: &RepositoryName, digest: &Digest) -> Result<Result<ScopeId, String>, BundleError> {
         let (meta, roster) = (self.store.meta(), self.mesh.records().present());
         let scope = meta.scope(&name.project()).await?.filter(|scope| roster.may_hold(&roster.me(), scope));
-        let (Some(scope), Some(here)) = (scope, roster.place(&roster.me())) else {
+        let Some(scope) = scope else {
             return Ok(Err("its project is deleted, or this site's grant does not include it".into()));
         };
-        let forbidding =
-            self.directory.read(|book| Some(book.residency(name).forbidding(&here.region)?.policy().name.clone()));
-        if let Some(policy) = forbidding {
-            return Ok(Err(format!("the policy {policy:?} keeps it out of this site's region")));
+        if let Err(refusal) = self.check_region_of(&roster.me(), name) {
+            return Ok(Err(refusal.to_string()));
         }
         // The blobs of a deleted image stay as long as an upload would: a bundle that is still to come may rely on them.
         let is_recorded = meta.artifact(name, &Reference::Digest(*digest)).await?.is_some()

@@ -39,8 +39,6 @@ pub(super) struct Order {
     pub(super) is_dry_run: bool,
     pub(super) mesh: MeshId,
     pub(super) receiver: Option<NamedKey>,
-    /// The receiver's region.
-    pub(super) region: String,
     pub(super) ledger: Ledger,
     roster: Arc<SiteRoster>,
 }
@@ -198,9 +196,9 @@ impl Registry {
             self.mesh.renew_unasked(key).await?;
         }
         let roster = self.mesh.records().refreshed().await;
-        let (mut receiver, mut region) = (None, String::new());
+        let mut receiver = None;
         if let Some((key, asked)) = key.zip(request.site.as_ref()) {
-            let (Some(site), Some(place)) = (roster.site_name(&key), roster.place(&key)) else {
+            let Some(site) = roster.site_name(&key) else {
                 return Err(BundleError::Invalid(if trust.lasting(&key).is_some() {
                     format!(
                         "the grant of {asked} has lapsed: an export at an authority renews it, but a dry run does not"
@@ -209,13 +207,13 @@ impl Registry {
                     format!("{asked} was revoked or removed from the mesh, and gets no bundles")
                 }));
             };
-            (receiver, region) = (Some(NamedKey { site: site.to_owned(), key }), place.region.to_string());
+            receiver = Some(NamedKey { site: site.to_owned(), key });
         }
         let mut ledger = Ledger::load(meta, &key.unwrap_or_else(|| meta.author())).await?;
         if request.full {
             ledger.start_over();
         }
-        Ok(Order { request, is_dry_run, mesh: *trust.mesh(), receiver, region, ledger, roster })
+        Ok(Order { request, is_dry_run, mesh: *trust.mesh(), receiver, ledger, roster })
     }
 
     async fn prepare(&self, order: &Order) -> Result<(BundleStream, Unconfirmed), BundleError> {

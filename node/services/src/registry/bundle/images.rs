@@ -218,15 +218,13 @@ impl Registry {
     /// Whether the bytes of a repository may go into this bundle. Says why if they may not.
     fn may_leave(&self, order: &Order, (project, name): (&ProjectEntry, &RepositoryName), into: &mut Content) -> bool {
         let Some(receiver) = &order.receiver else {
-            if self.directory.read(|book| book.residency(name).regions().is_some()) {
+            if self.residency_of(name).is_some() {
                 into.notes.insert(format!("a policy restricts {name} to some regions: keep this file within them"));
             }
             return true;
         };
         let why = if order.may_hold(&project.scope) {
-            let forbidding =
-                self.directory.read(|book| Some(book.residency(name).forbidding(&order.region)?.policy().name.clone()));
-            forbidding.map(|policy| format!("the policy {policy:?} keeps it out of the region of {}", receiver.site))
+            self.check_region_of(&receiver.key, name).err().map(|refusal| refusal.to_string())
         } else {
             Some(format!("the grant of {} does not include its project", receiver.site))
         };
