@@ -73,10 +73,18 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
         is_refused(target, &outside.send("GET", target, &[("Portolan-Site", "paris")], b""));
     }
 
-    // The giving site refuses too: here the asking one has no reason to hold back.
+    // The giving sites refuse too: asked all the same, they do not even admit to having it.
+    assert_eq!(run(&far.node, "mesh image library/eu-app:1")["complete"], json!([]));
+    assert_eq!(run(&paris.node, "mesh image library/eu-app:1")["complete"], json!(["lyon", "paris"]));
+
+    // A manifest in a free repository that only names the digests gets nothing, inside or outside.
     let bait = push::image_manifest(&image.config, &[&image.layers[0]]);
     push::manifest(&outside, "library/bait", "1", format!("{bait} ").as_bytes()).expect(201);
-    assert_ne!(outside.get(&format!("/v2/library/bait/blobs/{layer}")).status, 200);
+    paris.has_tags("library/bait", &["1"]);
+    inside.get("/v2/library/bait/manifests/1").expect(200);
+    for web in [&inside, &outside] {
+        assert_ne!(web.get(&format!("/v2/library/bait/blobs/{layer}")).status, 200);
+    }
 
     // Inside the region, bytes enter no repository that could take them out.
     is_refused("copy inside", &inside.send("POST", &format!("{API}/free/artifacts?from={APP}:1"), &[], b""));

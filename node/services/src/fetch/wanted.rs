@@ -162,9 +162,14 @@ impl Fetch {
         claims.retain(|claim| claim.digest == *digest);
         let root = claims.iter().find_map(|claim| claim.root);
         let size = size.or(claims.first().map(|claim| claim.size));
-        let is_public =
-            self.0.parts.directory.read(|book| book.project_of(&scope).is_some_and(|it| it.settings.public));
-        let ground = if root.is_some() || is_public {
+        // Under residency, naming a digest must not move a blob from a confined repository into another.
+        let is_open = self.0.parts.directory.read(|book| {
+            book.project_of(&scope).is_some_and(|project| {
+                let rules = book.placement_rules().of_project(project);
+                project.settings.public && rules.iter().all(|rule| rule.policy().allowed_regions.is_empty())
+            })
+        });
+        let ground = if root.is_some() || is_open {
             FetchBasis::Project(scope)
         } else {
             FetchBasis::Repository(scope, repository.clone())

@@ -30,6 +30,8 @@ pub struct ReadableImage {
     parts: Arc<[Digest]>,
     /// For each part, whether this site has it.
     here: Arc<[bool]>,
+    /// Why this site may not have it, if so.
+    forbidden: Option<String>,
 }
 
 /// What a site says of the parts of an image: how many there are, how many it has, and whether the manifest is among them.
@@ -94,7 +96,10 @@ impl Registry {
             let here = this.mesh.has(&scope, &parts).await.map_err(InternalFault::from)?.into();
             // The name may have gone to another project while this waited for its turn.
             let is_same = this.store.meta().scope(&name.project()).await.map_err(InternalFault::from)? == Some(scope);
-            is_same.then_some(ReadableImage { scope, digest, parts, here }).ok_or(ShelfError::UnknownArtifact)
+            let forbidden = this.check_region(&name).err().map(|refusal| refusal.to_string());
+            is_same
+                .then_some(ReadableImage { scope, digest, parts, here, forbidden })
+                .ok_or(ShelfError::UnknownArtifact)
         }
     }
 
@@ -117,6 +122,9 @@ impl Registry {
     /// # Errors
     /// [`ShelfError`].
     pub async fn why_from_sites(&self, image: &ReadableImage, turn: Option<WorkSlot>) -> Result<String, ShelfError> {
+        if let Some(refusal) = &image.forbidden {
+            return Ok(format!("the pull is refused: {refusal}"));
+        }
         let parts = &image.parts;
         let missing = image.here.iter().filter(|had| !**had).count();
         if missing == 0 {
@@ -146,7 +154,7 @@ impl Registry {
     /// [`ShelfError`].
     pub async fn holders(&self, image: &ReadableImage, turn: WorkSlot) -> Result<ImageHolders, ShelfError> {
         let turn = Arc::new(turn);
-        let ReadableImage { scope, digest, parts, here } = image.clone();
+        let ReadableImage { scope, digest, parts, here, forbidden } = image.clone();
         let mut sites = vec![holder(self.mesh.name(), Some(Parts::of(&parts, &here, &digest)), None)];
         let roster = self.mesh.records().present();
         let peers = self.mesh.neighbours(|node| roster.may_hold(node, &scope)).await;
@@ -177,6 +185,11 @@ impl Registry {
         drop(answers);
         while let Some((peer, has)) = answered.recv().await {
             sites.push(holder(self.mesh.name_of(&peer), has, seen.get(&peer).copied()));
+        }
+        if let Some(refusal) = forbidden {
+            for site in sites.iter_mut().filter(|site| site.state == "lacks") {
+                site.reason = Some(format!("or it does not tell: {refusal}"));
+            }
         }
         sites.sort_unstable_by(|a, b| a.site.cmp(&b.site));
         let named = |is: &dyn Fn(&str) -> bool| {

@@ -63,6 +63,12 @@ impl Registry {
             } else if !is_for_site(&image) {
                 let project = image.repository.project();
                 Some((MissingState::NotForSite, format!("The site was not invited for the project {project}.")))
+            } else if let Err(refusal) = self.check_region_of(&node, &image.repository) {
+                Some((MissingState::NotForSite, sentence(&refusal.to_string())))
+            } else if self.check_region(&image.repository).is_err() {
+                let reason =
+                    "Residency keeps this repository from the site that asks, so the other site does not tell.";
+                Some((MissingState::Unknown, reason.into()))
             } else if let Some(held) = &held {
                 by_its_answer(image, held, out_of_sync)
             } else if claimed.get(index) == Some(&true) || self.was_pushed_at(image, &site).await? {
