@@ -266,6 +266,8 @@ pub struct RootActionReq {
     pub since: Option<Timestamp>,
     /// For `revoke`: change nothing, and answer with `effect` and an empty request.
     pub preview: Option<bool>,
+    /// For `renew`: labels to set. An empty value removes one.
+    pub labels: Option<BTreeMap<String, String>>,
 }
 
 /// The actions that need the root key.

@@ -250,3 +250,36 @@ fn every_site_plans_and_explains_alike_also_without_the_manifests() {
             .then_some(())
     });
 }
+
+#[test]
+fn the_first_site_gets_a_region_by_the_root_key() {
+    let mut hq = TestNode::with(setup(None));
+    let shop = TestNode::with(setup(Some(invite(&hq, "shop", &["--authority"]))));
+    let name = ask(&hq, "mesh|status")["site"].as_str().unwrap().to_owned();
+    let until_in = |region: &str| {
+        wait::until(region, SOON, || (site(&shop, &name)?["labels"]["region"] == region).then_some(()));
+    };
+    ask(&hq, &format!("mesh|label|{name}|region=eu"));
+    until_in("eu");
+    refused(&shop, &format!("mesh|label|{name}|region=us"), "root request renew");
+
+    let path = |file: &str| hq.data().join("..").join(file).display().to_string();
+    let [key, phrase, request, signed] = ["root.key", "phrase", "request", "signed"].map(path);
+    std::fs::write(&phrase, "a long enough passphrase").unwrap();
+    ask(&hq, &format!("mesh|root|export|{key}|--passphrase-file|{phrase}"));
+    refused(&hq, &format!("mesh|label|{name}|region=us"), "root request renew");
+    let run = |line: String| hq.cli(&words(&line)).expect_success();
+    let asked = run(format!("mesh|root|request|renew|{name}|--label|region=us"));
+    std::fs::write(&request, asked.stdout()).unwrap();
+    let signing = run(format!("mesh|root|sign|{request}|--key|{key}|--passphrase-file|{phrase}|--yes"));
+    std::fs::write(&signed, signing.stdout()).unwrap();
+    assert!(run(format!("mesh|root|apply|{signed}")).stdout().contains("labelled region=us"));
+    until_in("us");
+
+    // The sites that it admitted under its earlier grants stay in.
+    hq.stop();
+    hq.restart();
+    ask(&hq, "mesh|label|shop|region=us");
+    push::image(&hq.admin(), APP, "1", "after");
+    wait::until("the tag", SOON, || (tags(&shop, APP) == ["1"]).then_some(()));
+}

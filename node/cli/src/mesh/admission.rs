@@ -89,7 +89,7 @@ impl Open {
     }
 }
 
-fn labels(given: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+pub(super) fn labels(given: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let parse = |label: &String| match label.split_once('=') {
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
         None => Err(Failure::new(Code::Usage, format!("{label:?} is not a label")).next("--label NAME=VALUE")),

@@ -41,6 +41,9 @@ pub(crate) enum Root {
         act: Act,
         /// The site that the action applies to.
         site: String,
+        /// For renew: a label to set, such as region=north. An empty value removes it. Can be repeated.
+        #[arg(long = "label", value_name = "NAME=VALUE")]
+        labels: Vec<String>,
         /// For revoke: when the site was compromised, as for `portolan mesh revoke`.
         #[arg(long, value_name = "TIME")]
         since: Option<String>,
@@ -97,9 +100,10 @@ impl Root {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         match self {
             Self::Export { file, passphrase_file } => export(session, file, passphrase_file.as_deref()),
-            Self::Request { act, site, since, dry_run } => {
+            Self::Request { act, site, labels, since, dry_run } => {
                 let (since, preview) = (super::since::read(session, since.as_deref())?, dry_run.then_some(true));
-                let request = RootActionReq { act: act.action(), site: site.clone(), since, preview };
+                let labels = Some(super::admission::labels(labels)?).filter(|labels| !labels.is_empty());
+                let request = RootActionReq { act: act.action(), site: site.clone(), since, preview, labels };
                 let path = format!("{API}/mesh/root/requests");
                 let answer = session.connection()?.call::<RootSigningRequest>(&path, &request, LONG)?;
                 match &answer.effect {

@@ -149,8 +149,10 @@ fn line(kind: RecordKind, value: &[u8]) -> String {
     match Value::read(kind, value) {
         Ok(Value::Grant(grant)) => {
             let rights: Vec<String> = grant.rights.iter().map(|right| format!("{:?}", right.action)).collect();
+            let labels: Vec<String> = grant.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            let labels = if labels.is_empty() { String::new() } else { format!(", labelled {}", labels.join(", ")) };
             format!(
-                "site {} ({}) is admitted until {} with the rights {}",
+                "site {} ({}) is admitted until {} with the rights {}{labels}",
                 grant.site,
                 fingerprint(&grant.node),
                 day(grant.not_after),

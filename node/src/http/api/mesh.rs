@@ -149,8 +149,11 @@ pub(super) async fn leave_mesh(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn ask_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let RootActionReq { act, site, since, preview } = ask.read().await?;
+    let RootActionReq { act, site, since, preview, labels } = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
+    if labels.is_some() && act != RootAction::Renew {
+        return Err(error::bad_request("only renew takes labels"));
+    }
     let mut answer = RootSigningRequest::default();
     if act == RootAction::Revoke {
         answer.effect = Some(call.registry().outlook(permit, &site, since, VerdictSigner::Root).await?);
@@ -163,7 +166,7 @@ pub(super) async fn ask_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
         };
     }
     let act = match act {
-        RootAction::Renew => RootAct::Renew,
+        RootAction::Renew => labels.map_or(RootAct::Renew, RootAct::Label),
         RootAction::Authority => RootAct::Authority,
         RootAction::Retire => RootAct::Retire,
         RootAction::Revoke => RootAct::Revoke { since },

@@ -2,7 +2,7 @@
 
 use protocol::Timestamp;
 use protocol::identity::NodeKey;
-use protocol::record::{MAX_PREV, RecordId, RecordKey, RecordKind, ValueLayout as _};
+use protocol::record::{Incarnation, MAX_PREV, RecordId, RecordKey, RecordKind, ValueLayout as _};
 use protocol::trust::{
     Grant, IdBlock, MeshTrust, Revocation, RevocationVerdict, RightExtent, RootStatement, Suspension, Target,
     VerdictOrder, VerdictTerms,
@@ -10,16 +10,18 @@ use protocol::trust::{
 
 use super::ending::VerdictSigner;
 use super::ids::{AUTHORITY_BLOCKS, free_ids};
-use super::renewal::check_readable;
+use super::renewal::{Labels, changed_labels, check_readable};
 use super::{MeshError, Site};
 use crate::mesh::root::{self, SignedRootStatements, UnsignedRootStatements};
 use storage::meta::Act;
 
 /// What the root is asked to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RootAct {
     /// Give a site that has its grant from the root the next one.
     Renew,
+    /// The same, with these changes of its labels.
+    Label(Labels),
     /// Make a site an authority that stands beside the first.
     Authority,
     /// Take a site out: what it wrote stands.
@@ -58,6 +60,7 @@ impl Site {
                     if what == RootAct::Renew { grant.renewed(grant.ids, at) } else { authority(&trust, grant, at)? };
                 vec![RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node).await?)]
             }
+            RootAct::Label(changes) => vec![self.labelled_grant(&trust, site, node, changes).await?.0],
             RootAct::Retire => {
                 let retired = Revocation::new(Target::Node(node), RevocationVerdict::Retired { farewell: None });
                 vec![self.ends(node, &retired).await?]
@@ -68,6 +71,43 @@ impl Site {
             RootAct::Reinstate => vec![lifting(node, self.heads(RecordKind::SUSPENSION, &node).await?)],
         };
         Ok(UnsignedRootStatements { root, at, words })
+    }
+
+    /// The next grant of a site that has its grant from the root, with changed labels; and those labels.
+    async fn labelled_grant(
+        &self,
+        trust: &MeshTrust,
+        site: &str,
+        node: NodeKey,
+        changes: Labels,
+    ) -> Result<(RootStatement, Labels), MeshError> {
+        let last = trust.lasting(&node).ok_or_else(|| MeshError::NoSite(site.into()))?;
+        let grant = trust.grant(&last).filter(|_| trust.path(&last).len() == 1).ok_or_else(|| {
+            MeshError::Invalid(format!("{site:?} has its grant from an authority: use `portolan mesh label`"))
+        })?;
+        check_readable(trust, &last)?;
+        let next = Grant { labels: changed_labels(grant, changes)?, ..grant.renewed(grant.ids, self.clock.now()) };
+        Ok((RootStatement::grant(&next, self.heads(RecordKind::GRANT, &node).await?), next.labels))
+    }
+
+    /// Changes the labels of a site that has its grant from the root. Only that site can, and only while the root key
+    /// is on its machine, as with the renewal of its grant.
+    pub(super) async fn label_by_root(&self, site: &str, node: NodeKey, changes: Labels) -> Result<Labels, MeshError> {
+        let turn = self.turn.lock().await;
+        let (trust, is_own) = (self.records.trust(), node == self.store.meta().author());
+        let Some(root) = self.papers.root()?.filter(|root| is_own && root.key() == *trust.root()) else {
+            return Err(MeshError::NotBelow(format!(
+                "its grant is signed by the root key: use the root key (`portolan mesh root request renew {site} \
+                 --label NAME=VALUE`)"
+            )));
+        };
+        let (statement, labels) = self.labelled_grant(&trust, site, node, changes).await?;
+        let signed = statement.by_root(&root, Incarnation(self.random()), self.clock.now());
+        let signed = signed.map_err(|error| MeshError::Invalid(error.to_string()))?;
+        self.store.meta().take_in(vec![signed], self.store.due()).await?;
+        drop(turn);
+        self.see_to_grant().await?;
+        Ok(labels)
     }
 
     /// Writes the lists of the root's verdict, and returns what the root has to sign.
