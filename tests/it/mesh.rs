@@ -12,6 +12,8 @@ mod outcomes;
 mod overview;
 mod policies;
 mod privacy;
+pub(crate) mod prune;
+mod rebuild;
 mod rollback;
 mod sites;
 mod stolen;

@@ -31,6 +31,7 @@ mod projects;
 pub(crate) mod q;
 mod registries;
 mod replication_status;
+mod residency;
 #[cfg(test)]
 mod rights;
 mod robots;
