@@ -109,7 +109,7 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
     assert!(!far.node.log().lines().any(is_complaint), "{}", far.node.log());
 
     // What it had before stays until a site in the region has it.
-    run(&far.node, "policy update eu-only --prune true");
+    run(&far.node, "policy edit eu-only --prune true");
     assert!(prune(&far.node)["too_few_copies"].as_u64() > Some(0) || stores(&lyon.node, &before.layers[0]));
     pull(&paris.node, APP, &before);
     wait::until("the earlier layer to go", SOON, || {
