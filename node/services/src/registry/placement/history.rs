@@ -35,6 +35,7 @@ fn fields_in_words(policy: &PlacementPolicy) -> BTreeMap<&'static str, String> {
         let value = &shown[key];
         let text = match (key, value.as_u64(), value.as_array()) {
             _ if *value == 0 || *value == "0" || *value == false => String::new(),
+            ("mode", _, _) if *value == "eager" => String::new(),
             ("rate", Some(bytes), _) => format!("{}/s", show_size(bytes)),
             ("monthly_bytes", Some(bytes), _) => show_size(bytes),
             (_, _, Some(list)) => list.iter().filter_map(serde_json::Value::as_str).collect::<Vec<_>>().join(", "),
