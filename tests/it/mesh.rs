@@ -1,5 +1,6 @@
 //! Sites that know and trust each other: real nodes over loopback, joined by invitation.
 
+mod bringing;
 mod clocks;
 mod console;
 mod deletes;

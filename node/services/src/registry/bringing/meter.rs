@@ -39,7 +39,7 @@ const SPEED_PERIOD: Duration = Duration::from_secs(15);
 
 /// What is stored.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-struct Ledger {
+pub(super) struct Ledger {
     /// When the policy was created: its id may be used again.
     created: Timestamp,
     month: i32,
@@ -113,7 +113,7 @@ impl Readings {
 }
 
 impl PolicyMeter {
-    fn new(key: PolicyKey, policy: &PlacementPolicy, stored: Option<Ledger>, clock: Arc<dyn Clock>) -> Self {
+    pub(super) fn new(key: PolicyKey, policy: &PlacementPolicy, stored: Option<Ledger>, clock: Arc<dyn Clock>) -> Self {
         let fresh = Ledger { created: policy.created, ..Ledger::default() };
         let ledger = stored.filter(|ledger| ledger.created == policy.created).unwrap_or(fresh);
         let readings = Readings {
