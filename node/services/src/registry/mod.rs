@@ -9,6 +9,7 @@ mod attached;
 mod audit;
 mod blobs;
 pub mod bringing;
+pub mod bundle;
 mod cached;
 mod callers;
 pub mod chart;
@@ -42,11 +43,14 @@ pub mod placement;
 mod platforms;
 mod projects;
 mod proxied;
+mod prune;
 mod pulls;
+mod rebuild;
 mod records;
 mod referrers;
 mod remote;
 mod repeated;
+mod residency;
 mod robots;
 pub mod scanning;
 pub mod security;
@@ -179,7 +183,9 @@ pub struct Registry {
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
     unseen_sites: Arc<placement::UnseenSites>,
+    bundles: Arc<bundle::BundleState>,
     pulls: Arc<PullLog>,
+    pruning: Arc<prune::PruneState>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
@@ -223,7 +229,9 @@ impl Registry {
             twins,
             scanning: Arc::default(),
             unseen_sites: Arc::default(),
+            bundles: Arc::default(),
             pulls: Arc::default(),
+            pruning: Arc::default(),
             security: Arc::default(),
             bringing: Arc::default(),
             adapters: Arc::default(),

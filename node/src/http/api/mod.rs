@@ -6,6 +6,7 @@
 
 mod ask;
 mod audit;
+mod bundle;
 pub(in crate::http) mod changes;
 mod content;
 pub(in crate::http) mod deletes;
@@ -30,6 +31,7 @@ mod projects;
 pub(crate) mod q;
 mod registries;
 mod replication_status;
+mod residency;
 #[cfg(test)]
 mod rights;
 mod robots;

@@ -17,6 +17,7 @@ mod follow;
 mod holds;
 mod intents;
 mod packing;
+mod prune;
 mod publish;
 mod reads;
 mod records;
@@ -614,6 +615,10 @@ impl MetaStore for RedbMeta {
 
     fn author(&self) -> NodeKey {
         self.shared.author.key()
+    }
+
+    fn sign(&self, context: &'static str, statement: &[u8]) -> protocol::identity::Signature {
+        self.shared.author.secret().sign(&blake3::derive_key(context, statement))
     }
 
     fn sealer(&self) -> Sealer {
