@@ -39,10 +39,9 @@ fn each_region_keeps_two_copies_through_changes_of_its_sites() {
     for image in &images {
         let downloads = ["us-1", "us-2", "us-3"].into_iter().flat_map(|name| transfers(&sites[name], &image.layers[0]));
         let sources: Vec<_> = downloads.filter_map(|one| Some(one["origin"]["name"].as_str()?.to_owned())).collect();
-        // A site that takes long to answer is passed over, so on a loaded machine a layer may cross twice.
-        println!("a layer came to us from {sources:?}");
-        assert_eq!(sources.len(), 2);
+        assert_eq!(sources.len(), 2, "{sources:?}");
     }
+    // A site that takes long to answer is passed over, so on a loaded machine some layers may cross twice.
     let from_near = |name: &str| {
         let mut all = images.iter().flat_map(|image| transfers(&sites[name], &image.layers[0]));
         all.any(|one| one["origin"]["name"].as_str().is_some_and(|source| source.starts_with("us-")))
@@ -68,4 +67,17 @@ fn each_region_keeps_two_copies_through_changes_of_its_sites() {
     run(&hub, "mesh revoke us-3 --yes");
     wait::until("the revocation", SOON, || settled(&hub, POLICY).iter().all(|row| row["site"] != "us-3").then_some(()));
     timed("revoked", &sites, &images);
+
+    // The next in rank stand in for a site that stays away.
+    run(&hub, "settings set replication_grace_seconds=1");
+    let busiest = settled(&hub, POLICY).into_iter().filter(|row| row["region"] == "eu" && row["site"] != "eu-1");
+    let gone = busiest.max_by_key(|row| row["wanted"].as_u64()).unwrap()["site"].as_str().unwrap().to_owned();
+    sites.get_mut(&*gone).unwrap().stop();
+    let rows = wait::until("the stand-ins", SOON, || {
+        let mut rows = settled(&hub, POLICY);
+        rows.retain(|row| row["state"] != "away");
+        let held: u64 = rows.iter().filter_map(|row| row["held"].as_u64()).sum();
+        (held == 4 * images.len() as u64 && rows.iter().all(|row| row["site"] != gone)).then_some(rows)
+    });
+    check(&rows, &sites, &images);
 }

@@ -62,7 +62,9 @@ fn an_image_that_nobody_has_blocks_no_other_and_private_names_stay_private() {
     let web = hub.admin();
     push::project(&web, "shop", false);
     push::project(&web, "secret", false);
-    let till = join(&hub, "till", &["--project", "shop"]);
+    let mut cramped = setup(Some(invite(&hub, "till", &["--project", "shop"])));
+    cramped.environment.push(("PORTOLAN__STORAGE__KEEP_FREE".into(), "1PiB".into()));
+    let mut till = TestNode::with(cramped);
     let (older, lost) = (image(&web, "shop/app", "older", 200_000), image(&web, "shop/app", "lost", 200_000));
     let hidden = image(&web, "secret/plans", "hidden", 200_000);
     for image in [&lost, &hidden] {
@@ -70,10 +72,15 @@ fn an_image_that_nobody_has_blocks_no_other_and_private_names_stay_private() {
     }
     hub.cli(&["scrub"]);
     run(&hub, "policy create all");
+    assert_eq!(until_state(&hub, "all", "till", "disk_full")["month_bytes"], 0);
+    till.stop();
+    till.setup_mut().environment.pop();
+    till.restart();
     let row = until_row(&hub, "all", "till", |row| row["state"] == "no_source" && row["held"] == 1);
     assert!(row["wanted"] == 2 && row["lagging"][0]["tag"] == "lost" && row["last_error"].is_string(), "{row}");
     assert!(stores(&till, &older));
-    assert!(until_state(&hub, "all", "hub", "no_source").to_string().contains("secret/plans"));
+    let name = run(&hub, "policy status")["policies"][0]["sites"][0]["site"].as_str().unwrap().to_owned();
+    assert!(until_state(&hub, "all", &name, "no_source").to_string().contains("secret/plans"));
     let seen = wait::until("the answer of the hub", SOON, || {
         let seen = run(&till, "policy status");
         (seen["policies"][0]["sites"][0]["current"] == true).then_some(seen)

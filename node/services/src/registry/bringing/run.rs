@@ -97,7 +97,9 @@ impl JobKind for ReplicateJob {
             run.meter.save(&registry.store, 0).await.map_err(|error| error.to_string())?;
         }
         match run.failures.values().next() {
-            Some(error) => Err(format!("{} not fetched, and tried again later; {error}", run.failures.len())),
+            Some(error) => {
+                Err(format!("images that are tried again later: {}; the first is {error}", run.failures.len()))
+            }
             None => Ok(run.done),
         }
     }
