@@ -148,7 +148,9 @@ fn title(policy: &PolicyStatus) -> String {
 
 fn row(policy: &PolicyStatus, site: &PolicyAtSite) -> Vec<String> {
     let seconds = |seconds| period(Duration::from_secs(seconds));
-    let until = site.until.map(|until| format!(", until {}", moment(until))).unwrap_or_default();
+    let is_retried = matches!(site.state, State::DiskFull | State::NoSource | State::Failing);
+    let word = if is_retried { "next attempt at" } else { "until" };
+    let until = site.until.map(|until| format!(", {word} {}", moment(until))).unwrap_or_default();
     let mut row = vec![title(policy), site.site.clone(), site.region.clone()];
     if matches!(site.state, State::Away | State::OldVersion | State::NotAsked | State::Silent) {
         row.resize(8, String::new());

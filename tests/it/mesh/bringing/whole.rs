@@ -63,7 +63,7 @@ fn an_image_that_nobody_has_blocks_no_other_and_private_names_stay_private() {
     push::project(&web, "shop", false);
     push::project(&web, "secret", false);
     let mut cramped = setup(Some(invite(&hub, "till", &["--project", "shop"])));
-    cramped.environment.push(("PORTOLAN__STORAGE__KEEP_FREE".into(), "1PiB".into()));
+    cramped.environment.push(("PORTOLAN__STORAGE__REFUSE_UPLOADS_AT".into(), "1".into()));
     let mut till = TestNode::with(cramped);
     let (older, lost) = (image(&web, "shop/app", "older", 200_000), image(&web, "shop/app", "lost", 200_000));
     let hidden = image(&web, "secret/plans", "hidden", 200_000);
