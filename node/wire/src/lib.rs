@@ -26,6 +26,7 @@ pub mod overview;
 pub mod people;
 pub mod project;
 pub mod registry;
+pub mod replication;
 pub mod scanners;
 pub mod scanning;
 pub mod security;

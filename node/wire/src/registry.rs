@@ -223,6 +223,8 @@ pub struct RegistryInfo {
     pub description: String,
     pub supported_resource_filters: Vec<FilterStyle>,
     pub supported_triggers: Vec<String>,
+    /// Whether a rule may upload blobs to it in several requests.
+    pub supported_copy_by_chunk: bool,
 }
 
 /// By what copies from a registry can be narrowed.

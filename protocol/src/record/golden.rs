@@ -247,6 +247,37 @@ fn of_placement() -> Vec<Row> {
     )]
 }
 
+fn of_outside() -> Vec<Row> {
+    let (created, updated) = TIMES;
+    let rule = ReplicationRule {
+        id: 7,
+        name: "n".into(),
+        description: "d".into(),
+        disabled: true,
+        upstream: 2,
+        pulls: true,
+        site: "s".into(),
+        filters: vec![RuleFilter { kind: RuleFilterKind::Tag, values: vec!["v".into()], excludes: Some(true) }],
+        trigger: RuleTrigger::EventBased,
+        cron: "c".into(),
+        namespace: "m".into(),
+        replaced: -1,
+        overrides: true,
+        deletes: true,
+        speed: 3,
+        in_chunks: true,
+        single_active: true,
+        created,
+        updated,
+    };
+    vec![row(
+        44,
+        rule,
+        "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 01 02 0d 01 01 0f 02 's 11 07 01 01 01 'v 01 01 13 01 02 15 02 'c \
+         17 02 'm 19 01 01 1a 01 01 1c 01 01 1f 01 06 20 01 01 22 01 01 24 01 05 26 02 ac 02",
+    )]
+}
+
 fn of_security() -> Vec<Row> {
     let (id, (created, updated), digest) = (7, TIMES, Some(digest(Algorithm::Sha256)));
     let (name, description, set) = (|| "n".to_owned(), || "d".to_owned(), |one: &str| [one.to_owned()].into());
@@ -374,7 +405,7 @@ fn of_security() -> Vec<Row> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    [of_trust(), of_content(), of_accounts(), of_settings(), of_security(), of_placement()].concat()
+    [of_trust(), of_content(), of_accounts(), of_settings(), of_security(), of_placement(), of_outside()].concat()
 }
 
 #[test]

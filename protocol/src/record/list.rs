@@ -234,4 +234,6 @@ kinds! {
     SCANNER = 42, "scanner", Some(GrantAction::Administer) => ScannerAdapter(governed::ScannerAdapter);
     /// Which images belong at which sites.
     PLACEMENT = 43, "replication-policy", Some(GrantAction::Administer) => Placement(governed::PlacementPolicy);
+    /// A rule that copies images to or from an outside registry, in [`super::ScopeId::personal`].
+    REPLICATION_RULE = 44, "replication-rule", Some(GrantAction::Administer) => ReplicationRule(governed::ReplicationRule);
 }

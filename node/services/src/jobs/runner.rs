@@ -45,12 +45,26 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     /// # Errors
     /// [`JobError`]; there is no job then.
     pub async fn start(self: &Arc<Self>, host: &H, request: JobRequest, act: Act) -> Result<JobInfo, JobError> {
+        self.start_by(host, request, JobTrigger::Manual, act).await
+    }
+
+    /// Like [`Jobs::start`], for a kind that has schedules or conditions of its own.
+    ///
+    /// # Errors
+    /// [`JobError`]; there is no job then.
+    pub async fn start_by(
+        self: &Arc<Self>,
+        host: &H,
+        request: JobRequest,
+        trigger: JobTrigger,
+        act: Act,
+    ) -> Result<JobInfo, JobError> {
         let (this, host) = (Arc::clone(self), host.clone());
         let start = async move {
             let kind = this.kind(&request.kind)?;
             kind.rules.expect_external(request.external)?;
             (kind.check)(&request.parameters)?;
-            let job = this.admit(kind.rules, request.parameters, JobTrigger::Manual, act)?;
+            let job = this.admit(kind.rules, request.parameters, trigger, act)?;
             let info = job.info();
             if let Err(error) = this.save().await
                 && !kind.rules.runs_unstored

@@ -78,6 +78,12 @@ impl JobTiming {
         }
     }
 
+    /// The first time after `last` that a cron text matches.
+    #[must_use]
+    pub fn first_match_after(&self, last: Timestamp) -> Option<Timestamp> {
+        if let Self::Cron(text) = self { next_match(text, last) } else { None }
+    }
+
     /// Whether this is a cron text that matches no time after `now`, such as 31 February.
     #[must_use]
     pub fn never_matches(&self, now: Timestamp) -> bool {

@@ -63,7 +63,7 @@ impl Inner {
         }
     }
 
-    fn may_ask(&self, party: Party) -> Result<(), UpstreamError> {
+    pub(super) fn may_ask(&self, party: Party) -> Result<(), UpstreamError> {
         let now = self.seams.clock.monotonic();
         let open = self.health.lock().unwrap_or_else(PoisonError::into_inner).ask(now, party);
         let host = || self.terms.origin.host().into();
@@ -74,7 +74,7 @@ impl Inner {
     }
 
     /// What an error says about the upstream's health.
-    fn note(&self, party: Party, error: &UpstreamError) {
+    pub(super) fn note(&self, party: Party, error: &UpstreamError) {
         let now = self.seams.clock.monotonic();
         let mut health = self.health.lock().unwrap_or_else(PoisonError::into_inner);
         match error {
@@ -140,7 +140,7 @@ impl Inner {
     }
 
     /// The name as the upstream has it.
-    fn remote(&self, repository: &RemoteName) -> String {
+    pub(super) fn remote(&self, repository: &RemoteName) -> String {
         if self.terms.library && repository.is_short() {
             format!("library/{repository}")
         } else {
@@ -237,7 +237,7 @@ impl Inner {
     }
 
     /// Whether an answer is one to the question, rather than a refusal to answer.
-    fn judge(&self, answer: &Answer) -> Result<(), UpstreamError> {
+    pub(super) fn judge(&self, answer: &Answer) -> Result<(), UpstreamError> {
         if let Some(allowance) = Allowance::read(&answer.head.headers) {
             *self.allowance.lock().unwrap_or_else(PoisonError::into_inner) = Some(allowance);
         }

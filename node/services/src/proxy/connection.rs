@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use http_body_util::Full;
 use hyper::body::{Body as _, Frame, Incoming};
 use hyper::client::conn::http1::{self, Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 
 use super::dial::Stream;
 use super::guard::{Guard, Guards};
+use super::outgoing::Outgoing;
 
 /// Most bytes of one connection that wait in memory to be read.
 const BUFFER: usize = 128 * 1024;
@@ -22,11 +22,11 @@ const BUFFER: usize = 128 * 1024;
 const HEAD: usize = 32 * 1024;
 const HEADERS: usize = 100;
 
-type Driver = Pin<Box<http1::Connection<TokioIo<Box<dyn Stream>>, Full<Bytes>>>>;
+type Driver = Pin<Box<http1::Connection<TokioIo<Box<dyn Stream>>, Outgoing>>>;
 
 /// A connection, idle or in use.
 pub(super) struct Connection {
-    sender: SendRequest<Full<Bytes>>,
+    sender: SendRequest<Outgoing>,
     // None once the connection has ended.
     driver: Option<Driver>,
     /// When it was last used.
@@ -64,7 +64,7 @@ impl Connection {
     }
 
     /// Sends a request and waits for the head of its answer.
-    pub(super) async fn send(&mut self, request: Request<Full<Bytes>>) -> hyper::Result<Response<Incoming>> {
+    pub(super) async fn send(&mut self, request: Request<Outgoing>) -> hyper::Result<Response<Incoming>> {
         let mut answer = Box::pin(self.sender.send_request(request));
         poll_fn(|cx| {
             if let Poll::Ready(answer) = answer.as_mut().poll(cx) {

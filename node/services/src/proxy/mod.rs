@@ -1,4 +1,4 @@
-//! Registries outside the mesh: [`UpstreamClient`] asks one of them for manifests, blobs and lists.
+//! Registries outside the mesh: [`UpstreamClient`] asks one of them for manifests, blobs and lists, and pushes to it.
 //!
 //! Responses are untrusted. Manifests are checked against their digest here; blobs are checked by `fetch`, which sees
 //! all their bytes. Every wait has a timeout and every response a size limit. Nothing is kept on disk: connections,
@@ -16,6 +16,7 @@ mod dial;
 mod error;
 mod exchange;
 mod guard;
+mod harbor_api;
 mod health;
 mod helper;
 #[cfg(test)]
@@ -23,11 +24,13 @@ pub(crate) mod hostile;
 mod keyring;
 mod manifests;
 mod name;
+mod outgoing;
 mod pace;
 mod ping;
 mod place;
 mod pool;
 mod preset;
+mod push;
 mod referrers;
 #[cfg(test)]
 pub(crate) mod stage;
@@ -37,6 +40,7 @@ mod tls;
 mod tokens;
 mod turns;
 mod within;
+mod writing;
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -56,11 +60,13 @@ pub use name::RemoteName;
 pub use pace::UpstreamThrottle;
 pub use place::{RemoteOrigin, RemoteOriginError};
 pub use preset::{PresetError, RegistryVendor};
+pub use push::{REPLICATED_FROM, RemoteChange, RemoteUpload, UploadSource};
 pub use tags::Page;
 pub use terms::{
     ClientCertificate, Limits, Login, OutboundProxy, Trust, UpstreamCredentials, UpstreamSecret, UpstreamTerms,
     UpstreamTimeouts,
 };
+pub use writing::UpstreamWriteError;
 
 use dial::Dial;
 use ground::workers::TaskScope;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, response};
-use http_body_util::Full;
 use hyper::body::{Body as _, Incoming};
 use protocol::seam::Clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -18,6 +17,7 @@ use super::connection::Connection;
 use super::dial::{Dial, hostile};
 use super::error::{Stage, UpstreamError, UpstreamViolation};
 use super::guard::{Guard, Guards};
+use super::outgoing::Outgoing;
 use super::place::{RemoteOrigin, RemoteUrl};
 use super::terms::{Limits, UpstreamTimeouts};
 use super::within::within;
@@ -142,6 +142,23 @@ impl Pool {
         Ok(self.begun(to, turn, connection, answer))
     }
 
+    /// Sends a request with a streamed body. It can't be repeated, so it gets a new connection. The caller sets the timeouts.
+    pub(super) async fn send_streamed(
+        self: &Arc<Self>,
+        to: &RemoteUrl,
+        question: &Question,
+        body: Outgoing,
+    ) -> Result<Answer, UpstreamError> {
+        let turn = self.turn(to, question.size).await?;
+        let request = request(to, question)?.map(|_| body);
+        let broken = |error| UpstreamError::Broken { host: to.origin.host().into(), source: Arc::new(error) };
+        let mut connection =
+            Connection::open(self.dial.connect(&to.origin).await?, self.guards).await.map_err(broken)?;
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        let answer = connection.send(request).await.map_err(broken)?;
+        Ok(self.begun(to, turn, connection, answer))
+    }
+
     /// Waits for one of the connections. Few wait here: parties have taken turns before (`turns`).
     async fn turn(&self, to: &RemoteUrl, size: Size) -> Result<OwnedSemaphorePermit, UpstreamError> {
         let (turns, limit) = match size {
@@ -173,11 +190,11 @@ impl Pool {
         &self,
         to: &RemoteUrl,
         connection: &mut Connection,
-        request: Request<Full<Bytes>>,
+        request: Request<Bytes>,
         limit: Duration,
     ) -> Result<hyper::Result<http::Response<Incoming>>, UpstreamError> {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        let sent = Box::pin(connection.send(request));
+        let sent = Box::pin(connection.send(request.map(Outgoing::whole)));
         if self.guards.has(Guard::Answer) {
             within(&*self.clock, &to.origin, Stage::Answer, limit, sent).await
         } else {
@@ -247,9 +264,9 @@ async fn sweep(pool: Weak<Pool>, scope: TaskScope) {
     }
 }
 
-fn request(to: &RemoteUrl, question: &Question) -> Result<Request<Full<Bytes>>, UpstreamError> {
+fn request(to: &RemoteUrl, question: &Question) -> Result<Request<Bytes>, UpstreamError> {
     let unspeakable = |_| hostile(&to.origin, UpstreamViolation::Redirect);
-    let mut request = Request::new(Full::new(question.body.clone()));
+    let mut request = Request::new(question.body.clone());
     *request.method_mut() = question.method.clone();
     *request.uri_mut() = to.path.parse().map_err(unspeakable)?;
     *request.headers_mut() = question.headers.clone();

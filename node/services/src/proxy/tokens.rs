@@ -198,6 +198,11 @@ impl Tokens {
         if is_home { self.challenged(headers) } else { Ok(Challenge::read(headers).is_some()) }
     }
 
+    /// The name and password for the registry itself, as a header.
+    pub(super) async fn password(&self) -> Result<Option<HeaderValue>, UpstreamError> {
+        Ok(self.keyring.login(&self.origin, false).await?.as_ref().and_then(basic))
+    }
+
     /// Whether this node is nobody at this registry.
     pub(super) async fn is_anonymous(&self) -> Result<bool, UpstreamError> {
         Ok(self.keyring.login(&self.origin, false).await?.is_none())
@@ -291,7 +296,8 @@ impl Tokens {
             let mut place = realm.clone();
             let mut next = if place.path.contains('?') { '&' } else { '?' };
             // An empty scope is none, and some services refuse it.
-            for (name, value) in [("service", service), ("scope", Some(scope).filter(|scope| !scope.is_empty()))] {
+            let scopes = scope.split(' ').map(|scope| ("scope", Some(scope).filter(|scope| !scope.is_empty())));
+            for (name, value) in std::iter::once(("service", service)).chain(scopes) {
                 if let Some(value) = value {
                     place.path.push(next);
                     place.path.push_str(name);

@@ -110,6 +110,7 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::SCAN_EPOCH, Reach::Unsaid("stands in the scope of its project")),
     (RecordKind::SCANNER, Reach::Words(&[])),
     (RecordKind::PLACEMENT, Reach::Words(&[])),
+    (RecordKind::REPLICATION_RULE, Reach::Words(&[])),
     (RecordKind::WEBHOOK, Reach::Unsaid("no version writes it")),
     (RecordKind::LABELLED, Reach::Words(&[])),
     (RecordKind::PARTICULARS, Reach::Words(&[])),

@@ -1,0 +1,124 @@
+//! What only Harbor's own API tells or does: repositories, labels, and new projects. No state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderValue, Method};
+use protocol::Digest;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use super::UpstreamClient;
+use super::dial::hostile;
+use super::error::{UpstreamError, UpstreamViolation};
+use super::name::RemoteName;
+use super::place::RemoteUrl;
+use super::pool::{Answer, Question};
+use super::writing::{UpstreamWriteError, bare, refusal};
+
+/// Items of a page, which is the most that Harbor gives; and the most pages and bytes of a page.
+const PAGE: usize = 100;
+const MAX_PAGES: usize = 2_000;
+const MAX_PAGE: u64 = 16 << 20;
+
+#[derive(Deserialize)]
+struct Named {
+    name: String,
+}
+
+#[derive(Deserialize)]
+struct Labelled {
+    digest: Digest,
+    labels: Option<Vec<Named>>,
+}
+
+impl UpstreamClient {
+    /// The API takes the login itself, not a token. No redirect is followed.
+    async fn ask_harbor(&self, path: &str, mut question: Question) -> Result<Answer, UpstreamError> {
+        let inner = &*self.0;
+        inner.may_ask(self.1)?;
+        inner.keep_pace(self.1).await?;
+        question.headers.extend(inner.tokens.password().await?.map(|shown| (AUTHORIZATION, shown)));
+        question.headers.insert("x-is-resource-name", HeaderValue::from_static("true"));
+        let place = RemoteUrl::new(inner.terms.origin.clone(), format!("/api/v2.0{path}"));
+        let answer = Box::pin(inner.pool.ask(&place, &question)).await.and_then(|answer| self.unless_failing(answer));
+        self.note_outcome(answer.as_ref().err());
+        answer
+    }
+
+    /// All pages of a list. `path` ends with `?` or `&`.
+    async fn harbor_list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, UpstreamWriteError> {
+        let (origin, mut all) = (&self.0.terms.origin, Vec::new());
+        for page in 1..=MAX_PAGES {
+            let answer = self.ask_harbor(&format!("{path}page={page}&page_size={PAGE}"), bare(Method::GET)).await?;
+            if answer.status() != 200 {
+                return Err(refusal(answer).await);
+            }
+            let items = serde_json::from_slice::<Option<Vec<T>>>(&answer.whole(MAX_PAGE).await?);
+            let items = items.map_err(|_| hostile(origin, UpstreamViolation::Unreadable("list")))?.unwrap_or_default();
+            let is_last = items.len() < PAGE;
+            all.extend(items);
+            if is_last {
+                return Ok(all);
+            }
+        }
+        Err(hostile(origin, UpstreamViolation::Pages).into())
+    }
+
+    /// The names of the projects that the login sees.
+    ///
+    /// # Errors
+    /// [`UpstreamWriteError`].
+    pub async fn harbor_projects(&self) -> Result<BTreeSet<RemoteName>, UpstreamWriteError> {
+        self.harbor_names("/projects?with_detail=false&").await
+    }
+
+    /// The repositories of a project, with the project in their names.
+    ///
+    /// # Errors
+    /// [`UpstreamWriteError`].
+    pub async fn harbor_repositories(&self, project: &RemoteName) -> Result<BTreeSet<RemoteName>, UpstreamWriteError> {
+        self.harbor_names(&format!("/projects/{project}/repositories?")).await
+    }
+
+    async fn harbor_names(&self, path: &str) -> Result<BTreeSet<RemoteName>, UpstreamWriteError> {
+        Ok(self.harbor_list::<Named>(path).await?.into_iter().filter_map(|item| item.name.parse().ok()).collect())
+    }
+
+    /// The labels of the artifacts of a repository.
+    ///
+    /// # Errors
+    /// [`UpstreamWriteError`].
+    pub async fn harbor_labels(
+        &self,
+        repository: &RemoteName,
+    ) -> Result<BTreeMap<Digest, Vec<String>>, UpstreamWriteError> {
+        let Some((project, below)) = repository.as_str().split_once('/') else { return Ok(BTreeMap::new()) };
+        let below = below.replace('/', "%252F");
+        let path = format!("/projects/{project}/repositories/{below}/artifacts?with_label=true&with_tag=false&");
+        let names = |one: Labelled| (one.digest, one.labels.into_iter().flatten().map(|label| label.name).collect());
+        Ok(self.harbor_list::<Labelled>(&path).await?.into_iter().map(names).collect())
+    }
+
+    /// Creates the project of a repository as a private one, if it is missing. Returns whether it did. A refusal is no
+    /// error: a login may push to a project that it can't see.
+    ///
+    /// # Errors
+    /// [`UpstreamError`].
+    pub async fn ensure_harbor_project(&self, repository: &RemoteName) -> Result<bool, UpstreamError> {
+        let Some((project, _)) = repository.as_str().split_once('/') else { return Ok(false) };
+        let answer = self.ask_harbor(&format!("/projects?project_name={project}"), bare(Method::HEAD)).await?;
+        let is_missing = answer.status() == 404;
+        answer.leave().await;
+        if !is_missing {
+            return Ok(false);
+        }
+        let body = serde_json::json!({ "project_name": project, "metadata": { "public": "false" } });
+        let mut question = Question { body: body.to_string().into(), ..bare(Method::POST) };
+        question.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let answer = self.ask_harbor("/projects", question).await?;
+        let is_made = answer.status() == 201;
+        answer.leave().await;
+        Ok(is_made)
+    }
+}

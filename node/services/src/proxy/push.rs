@@ -1,0 +1,303 @@
+//! Pushes to an upstream and deletes there: blob uploads in one or several requests, mounts, and manifests. No state.
+
+use std::fmt;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use protocol::{Digest, MediaType, Reference};
+
+use super::UpstreamClient;
+use super::error::{Stage, UpstreamError, UpstreamViolation};
+use super::name::RemoteName;
+use super::outgoing::Outgoing;
+use super::place::{RemoteUrl, encode};
+use super::pool::{Answer, Question, Size};
+use super::terms::UpstreamTimeouts;
+use super::within::within;
+use super::writing::{UpstreamWriteError, bare, location, refusal};
+
+/// Names the registry where a change was first made. A Portolan refuses its own changes when they come back.
+pub const REPLICATED_FROM: HeaderName = HeaderName::from_static("portolan-replicated-from");
+
+/// The status of that refusal: 508 Loop Detected would count as an outage.
+const CAME_BACK: u16 = 412;
+
+const PUSH: &str = "pull,push";
+const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream");
+
+/// An unfinished upload at an upstream.
+#[derive(Clone, Debug)]
+pub struct RemoteUpload {
+    place: RemoteUrl,
+    scope: String,
+    /// How many bytes the upstream has.
+    pub offset: u64,
+    /// The smallest chunk that the upstream takes.
+    pub least_chunk: u64,
+}
+
+impl RemoteUpload {
+    /// Its address, for [`UpstreamClient::resume_upload`]. It may be signed, so it belongs in no log.
+    #[must_use]
+    pub fn address(&self) -> String {
+        format!("{}{}", self.place.origin, self.place.path)
+    }
+}
+
+/// The bytes of an upload.
+pub trait UploadSource: Send {
+    /// Why it has no more bytes.
+    type Error: From<UpstreamWriteError> + Send;
+
+    /// At least one and at most `most` bytes from `offset` on.
+    fn piece(&mut self, offset: u64, most: u64) -> impl Future<Output = Result<Bytes, Self::Error>> + Send;
+}
+
+/// What an upstream did with a manifest or a delete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemoteChange {
+    /// It is done.
+    Done,
+    /// It is done, and the manifest is listed by the referrers API.
+    DoneAndListed,
+    /// Nothing: the change was first made there.
+    CameFromThere,
+}
+
+fn header(text: impl fmt::Display) -> Option<HeaderValue> {
+    HeaderValue::try_from(text.to_string()).ok()
+}
+
+/// A request without a body. Some servers insist on the length.
+fn empty(method: Method) -> Question {
+    Question { headers: HeaderMap::from_iter([(CONTENT_LENGTH, HeaderValue::from(0))]), ..bare(method) }
+}
+
+impl UpstreamClient {
+    /// Whether a repository has a blob, asked as a client that is about to push.
+    ///
+    /// # Errors
+    /// [`UpstreamError`].
+    pub async fn has_blob(&self, repository: &RemoteName, digest: &Digest) -> Result<bool, UpstreamError> {
+        let place = self.below(repository, &format!("blobs/{digest}"));
+        let (answer, _) = self.write(&self.scope(repository, PUSH), place, &bare(Method::HEAD)).await?;
+        let status = answer.status();
+        answer.leave().await;
+        Ok(status.is_success() || status.is_redirection())
+    }
+
+    /// Begins an upload, or mounts the blob from another repository. `None`: it was mounted.
+    ///
+    /// # Errors
+    /// [`UpstreamWriteError`].
+    pub async fn begin_upload(
+        &self,
+        repository: &RemoteName,
+        mount: Option<(&Digest, &RemoteName)>,
+    ) -> Result<Option<RemoteUpload>, UpstreamWriteError> {
+        let scope = self.scope(repository, PUSH);
+        let (mut path, mut wanted) = ("blobs/uploads/".to_owned(), scope.clone());
+        if let Some((digest, from)) = mount {
+            path = format!("{path}?mount={digest}&from=");
+            encode(&mut path, &self.0.remote(from));
+            wanted = format!("{scope} {}", self.scope(from, "pull"));
+        }
+        let (answer, at) = self.write(&wanted, self.below(repository, &path), &empty(Method::POST)).await?;
+        let upload = match answer.status().as_u16() {
+            201 if mount.is_some() => None,
+            202 => {
+                let place = location(&answer, &at)?.ok_or_else(|| answer.fault(UpstreamViolation::Redirect))?;
+                let least = answer.header("oci-chunk-min-length")?.and_then(|text| text.parse().ok());
+                Some(RemoteUpload { place, scope, offset: 0, least_chunk: least.unwrap_or(0) })
+            }
+            _ => return Err(refusal(answer).await),
+        };
+        answer.leave().await;
+        Ok(upload)
+    }
+
+    /// Asks how far an earlier upload has come. `None`: it can't be continued.
+    ///
+    /// # Errors
+    /// [`UpstreamError`], if asking again later may help.
+    pub async fn resume_upload(
+        &self,
+        repository: &RemoteName,
+        address: &str,
+    ) -> Result<Option<RemoteUpload>, UpstreamError> {
+        let Some(place) = RemoteUrl::parse(address) else { return Ok(None) };
+        let scope = self.scope(repository, PUSH);
+        let (answer, at) = match self.write(&scope, place, &bare(Method::GET)).await {
+            Ok(answered) => answered,
+            Err(UpstreamError::Failing { status: 500, .. } | UpstreamError::Hostile { .. }) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let range = answer.header(RANGE.as_str()).ok().flatten().filter(|_| answer.status().is_success());
+        let last = range.and_then(|range| range.trim_start_matches("bytes=").strip_prefix("0-")?.parse::<u64>().ok());
+        let place = location(&answer, &at).ok().flatten().unwrap_or(at);
+        answer.leave().await;
+        // `0-0` is what registries say of an empty upload too.
+        let offset = last.filter(|last| *last > 0).and_then(|last| last.checked_add(1));
+        Ok(offset.map(|offset| RemoteUpload { place, scope, offset, least_chunk: 0 }))
+    }
+
+    /// Sends the next `length` bytes of an upload in one request, as the source gives them. `is_whole`: they are the whole
+    /// blob, which is sent without `Content-Range`, because some registries take no chunks.
+    ///
+    /// # Errors
+    /// Those of the source, and [`UpstreamWriteError`].
+    pub async fn send_part<S: UploadSource>(
+        &self,
+        upload: &mut RemoteUpload,
+        (length, is_whole): (u64, bool),
+        source: &mut S,
+    ) -> Result<(), S::Error> {
+        let (inner, end) = (&*self.0, upload.offset + length);
+        let failed = |error: UpstreamError| S::Error::from(error.into());
+        inner.may_ask(self.1).map_err(failed)?;
+        let _turn = Box::pin(inner.turn(self.1, Size::Large)).await.map_err(failed)?;
+        inner.keep_pace(self.1).await.map_err(failed)?;
+        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, OCTETS)]);
+        let range = header(format_args!("{}-{}", upload.offset, end.saturating_sub(1))).filter(|_| !is_whole);
+        headers.extend(range.map(|range| (CONTENT_RANGE, range)));
+        let shown = Box::pin(self.shown_at(&upload.place, &upload.scope)).await.map_err(failed)?;
+        headers.extend(shown.map(|shown| (AUTHORIZATION, shown)));
+        let question = Question { method: Method::PATCH, headers, body: Bytes::new(), size: Size::Large };
+        let answer = Box::pin(self.stream(&upload.place, &question, upload.offset..end, source)).await?;
+        let answer = answer.and_then(|answer| self.unless_failing(answer));
+        self.note_outcome(answer.as_ref().err());
+        let answer = answer.map_err(failed)?;
+        if !answer.status().is_success() {
+            return Err(refusal(answer).await.into());
+        }
+        if let Some(next) = location(&answer, &upload.place).map_err(failed)? {
+            upload.place = next;
+        }
+        upload.offset = end;
+        answer.leave().await;
+        Ok(())
+    }
+
+    /// The outer error is the source's.
+    async fn stream<S: UploadSource>(
+        &self,
+        place: &RemoteUrl,
+        question: &Question,
+        range: std::ops::Range<u64>,
+        source: &mut S,
+    ) -> Result<Result<Answer, UpstreamError>, S::Error> {
+        let (inner, clock) = (&*self.0, &*self.0.seams.clock);
+        let (sender, body) = Outgoing::streamed(range.end - range.start);
+        // The first pieces also wait for a connection, and the last ones for the buffers of a thin line.
+        let patience = UpstreamTimeouts::FIRST;
+        let feed = async {
+            let mut at = range.start;
+            while at < range.end {
+                let piece = source.piece(at, range.end - at).await?;
+                at += piece.len() as u64;
+                let pause = self.take_bytes(piece.len() as u64);
+                if !pause.is_zero() {
+                    clock.sleep(pause).await;
+                }
+                match within(clock, &place.origin, Stage::Body, patience, sender.send(piece)).await {
+                    Ok(Ok(())) => {}
+                    // The request has ended, and its outcome says why.
+                    Ok(Err(_)) => break,
+                    Err(late) => return Ok(late),
+                }
+            }
+            clock.sleep(patience).await;
+            Ok::<_, S::Error>(super::pool::late(&place.origin, Stage::Answer, patience))
+        };
+        tokio::select! {
+            answer = inner.pool.send_streamed(place, question, body) => Ok(answer),
+            late = feed => late.map(Err),
+        }
+    }
+
+    fn take_bytes(&self, count: u64) -> std::time::Duration {
+        let now = self.0.seams.clock.monotonic();
+        self.0.bytes.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take(now, count)
+    }
+
+    /// Ends an upload with its last bytes, which may be none.
+    ///
+    /// # Errors
+    /// [`UpstreamWriteError`].
+    pub async fn finish_upload(
+        &self,
+        upload: RemoteUpload,
+        digest: &Digest,
+        rest: Bytes,
+    ) -> Result<(), UpstreamWriteError> {
+        let RemoteUpload { mut place, scope, .. } = upload;
+        place.path.push_str(if place.path.contains('?') { "&digest=" } else { "?digest=" });
+        encode(&mut place.path, &digest.to_string());
+        self.0.seams.clock.sleep(self.take_bytes(rest.len() as u64)).await;
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, OCTETS), (CONTENT_LENGTH, HeaderValue::from(rest.len()))]);
+        let question = Question { method: Method::PUT, headers, body: rest, size: Size::Large };
+        let (answer, _) = self.write(&scope, place, &question).await?;
+        if !answer.status().is_success() {
+            return Err(refusal(answer).await);
+        }
+        answer.leave().await;
+        Ok(())
+    }
+
+    /// Pushes a manifest. `origin`: the registry where this change was first made.
+    ///
+    /// # Errors
+    /// [`UpstreamWriteError`], also if the upstream stored it under another digest.
+    pub async fn put_manifest(
+        &self,
+        (repository, reference): (&RemoteName, &Reference),
+        (media_type, bytes): (&MediaType, Bytes),
+        origin: &str,
+    ) -> Result<RemoteChange, UpstreamWriteError> {
+        let mut question = Question { body: bytes, ..bare(Method::PUT) };
+        question.headers.extend(header(media_type.as_str()).map(|said| (CONTENT_TYPE, said)));
+        question.headers.extend(header(origin).map(|origin| (REPLICATED_FROM, origin)));
+        let place = self.below(repository, &format!("manifests/{reference}"));
+        let (answer, _) = self.write(&self.scope(repository, PUSH), place, &question).await?;
+        if let Some(found) = answer.header("docker-content-digest")?.and_then(|text| text.parse::<Digest>().ok()) {
+            let expected = Digest::of(found.algorithm(), &question.body);
+            if answer.status().is_success() && found != expected {
+                return Err(answer.fault(UpstreamViolation::Digest { expected, found }).into());
+            }
+        }
+        changed(answer).await
+    }
+
+    /// Deletes a manifest, or a tag where the upstream can do that. One that is not there counts as deleted.
+    ///
+    /// # Errors
+    /// [`UpstreamWriteError`].
+    pub async fn delete_manifest(
+        &self,
+        (repository, reference): (&RemoteName, &Reference),
+        origin: &str,
+    ) -> Result<RemoteChange, UpstreamWriteError> {
+        let mut question = bare(Method::DELETE);
+        question.headers.extend(header(origin).map(|origin| (REPLICATED_FROM, origin)));
+        let place = self.below(repository, &format!("manifests/{reference}"));
+        let (answer, _) = self.write(&self.scope(repository, "pull,delete"), place, &question).await?;
+        if answer.status() == 404 {
+            answer.leave().await;
+            return Ok(RemoteChange::Done);
+        }
+        changed(answer).await
+    }
+}
+
+async fn changed(answer: Answer) -> Result<RemoteChange, UpstreamWriteError> {
+    let has = |name: &str| answer.head.headers.contains_key(name);
+    let change = match answer.status().as_u16() {
+        200..300 if has("oci-subject") => RemoteChange::DoneAndListed,
+        200..300 => RemoteChange::Done,
+        CAME_BACK if has(REPLICATED_FROM.as_str()) => RemoteChange::CameFromThere,
+        _ => return Err(refusal(answer).await),
+    };
+    answer.leave().await;
+    Ok(change)
+}

@@ -1,0 +1,159 @@
+//! Requests that change an upstream: tokens with the right to write, redirects, and refusals in the registry's words.
+//! The login and its tokens go to the upstream's own origin only. Nothing is repeated here: the caller knows what is safe
+//! to repeat.
+
+use std::sync::PoisonError;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, LOCATION};
+use http::{HeaderMap, HeaderValue, Method};
+use serde_json::Value;
+
+use super::UpstreamClient;
+use super::error::{UpstreamError, UpstreamViolation};
+use super::name::RemoteName;
+use super::place::RemoteUrl;
+use super::pool::{Answer, Question, Size};
+
+/// The most bytes of a refusal that are read, and the most characters of it that are kept.
+const MAX_REFUSAL: u64 = 64 * 1024;
+const MAX_REASON: usize = 300;
+
+/// Why an upstream was not changed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum UpstreamWriteError {
+    /// It gave no usable answer.
+    #[error(transparent)]
+    Upstream(#[from] UpstreamError),
+    /// It said no.
+    #[error("{host} refuses ({status}): {reason}")]
+    Refused {
+        /// Who.
+        host: String,
+        /// The status of its answer.
+        status: u16,
+        /// Its reason, as one short line.
+        reason: String,
+    },
+}
+
+/// A request without headers or body.
+pub(super) fn bare(method: Method) -> Question {
+    Question { method, headers: HeaderMap::new(), body: Bytes::new(), size: Size::Small }
+}
+
+/// The error for an answer with an unexpected status.
+pub(super) async fn refusal(answer: Answer) -> UpstreamWriteError {
+    let (host, status) = (answer.origin().host().to_owned(), answer.status());
+    let body = answer.whole(MAX_REFUSAL).await.unwrap_or_default();
+    let said: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let usual = match status.as_u16() {
+        401 | 403 => "check the upstream's login at this site, and that it may write there",
+        _ => status.canonical_reason().unwrap_or("no reason given"),
+    };
+    let said = said.pointer("/errors/0/message").and_then(Value::as_str).filter(|_| status != 401);
+    let reason = said.unwrap_or(usual).chars().take(MAX_REASON).filter(|c| !c.is_control()).collect();
+    UpstreamWriteError::Refused { host, status: status.as_u16(), reason }
+}
+
+/// Where the `Location` of an answer leads, under the rules for redirects. It may be the same place again.
+pub(super) fn location(answer: &Answer, from: &RemoteUrl) -> Result<Option<RemoteUrl>, UpstreamError> {
+    let Some(location) = answer.header(LOCATION.as_str())? else { return Ok(None) };
+    let next = from.follow(location).map_err(|fault| answer.fault(fault))?;
+    if from.origin.is_secure() && !next.origin.is_secure() {
+        return Err(answer.fault(UpstreamViolation::Downgrade));
+    }
+    if next.climbs() {
+        return Err(answer.fault(UpstreamViolation::Traversal));
+    }
+    Ok(Some(next))
+}
+
+impl UpstreamClient {
+    /// The place of a path below a repository.
+    pub(super) fn below(&self, repository: &RemoteName, path: &str) -> RemoteUrl {
+        RemoteUrl::new(self.0.terms.origin.clone(), format!("/v2/{}/{path}", self.0.remote(repository)))
+    }
+
+    /// The scope of a token for these actions.
+    pub(super) fn scope(&self, repository: &RemoteName, actions: &str) -> String {
+        format!("repository:{}:{actions}", self.0.remote(repository))
+    }
+
+    /// What to show at a place: nothing, unless it is the upstream itself.
+    pub(super) async fn shown_at(&self, place: &RemoteUrl, scope: &str) -> Result<Option<HeaderValue>, UpstreamError> {
+        if place.origin != self.0.terms.origin {
+            return Ok(None);
+        }
+        self.0.tokens.authorization(&self.0.pool, scope, None).await
+    }
+
+    /// Sends a request whose body is in memory. Returns the answer and the place that gave it. A refusal is an answer.
+    pub(super) async fn write(
+        &self,
+        scope: &str,
+        place: RemoteUrl,
+        question: &Question,
+    ) -> Result<(Answer, RemoteUrl), UpstreamError> {
+        self.0.may_ask(self.1)?;
+        let _turn = Box::pin(self.0.turn(self.1, question.size)).await?;
+        let outcome = Box::pin(self.follow_write(scope, place, question)).await;
+        self.note_outcome(outcome.as_ref().err());
+        outcome
+    }
+
+    async fn follow_write(
+        &self,
+        scope: &str,
+        mut place: RemoteUrl,
+        question: &Question,
+    ) -> Result<(Answer, RemoteUrl), UpstreamError> {
+        let inner = &*self.0;
+        let mut shown = self.shown_at(&place, scope).await?;
+        let (mut trail, mut was_challenged) = (Vec::new(), false);
+        loop {
+            inner.keep_pace(self.1).await?;
+            let mut sent = question.clone();
+            sent.headers.extend(shown.clone().map(|shown| (AUTHORIZATION, shown)));
+            let answer = inner.pool.ask(&place, &sent).await?;
+            let is_home = place.origin == inner.terms.origin && trail.iter().all(|at: &RemoteUrl| at.origin == place.origin);
+            match answer.status().as_u16() {
+                401 if is_home && !was_challenged && inner.tokens.challenged(&answer.head.headers)? => {
+                    was_challenged = true;
+                    // The token service may need this connection's turn.
+                    answer.leave().await;
+                    shown = inner.tokens.authorization(&inner.pool, scope, shown.as_ref()).await?;
+                }
+                301 | 302 | 307 | 308 if question.method != Method::HEAD || is_redirect_within(&answer, &place) => {
+                    let next = inner.redirected(&answer, &place, &trail)?;
+                    answer.leave().await;
+                    shown = shown.filter(|_| next.origin == place.origin);
+                    trail.push(std::mem::replace(&mut place, next));
+                }
+                _ => return self.unless_failing(answer).map(|answer| (answer, place)),
+            }
+        }
+    }
+
+    /// Turns 429 and the server's own errors into errors. A 401 or 403 stays an answer, because its body says why.
+    pub(super) fn unless_failing(&self, answer: Answer) -> Result<Answer, UpstreamError> {
+        if !matches!(answer.status().as_u16(), 401 | 403) {
+            self.0.judge(&answer)?;
+        }
+        Ok(answer)
+    }
+
+    /// Counts the end of a request for the upstream's health.
+    pub(super) fn note_outcome(&self, error: Option<&UpstreamError>) {
+        match error {
+            Some(error) => self.0.note(self.1, error),
+            None => self.0.health.lock().unwrap_or_else(PoisonError::into_inner).answered(),
+        }
+        *self.0.last_error.lock().unwrap_or_else(PoisonError::into_inner) = error.cloned();
+    }
+}
+
+/// Whether a redirect stays at the registry. One to its storage answers a `HEAD` already: the blob is there.
+fn is_redirect_within(answer: &Answer, place: &RemoteUrl) -> bool {
+    location(answer, place).is_ok_and(|next| next.is_some_and(|next| next.origin == place.origin))
+}

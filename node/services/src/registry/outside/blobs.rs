@@ -1,0 +1,261 @@
+//! Copies one blob, unless the destination has it or can mount it. A transfer that broke off goes on where it stopped, as
+//! far as the other registry allows. State: the addresses of unfinished uploads, in the ledger.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol::{Descriptor, Digest, RepositoryName};
+use storage::meta::MountBlob;
+use storage::uploads::{NewUpload, StagingError};
+
+use super::error::TransferError;
+use super::ledger::{StoredUpload, UPLOADS, row};
+use super::run::locked;
+use super::together::Locked;
+use super::transfer::{Attempt, Transfer};
+use crate::policy::{Permit, PushRight};
+use crate::proxy::{RemoteName, RemoteUpload, UploadSource};
+use crate::registry::{BlobError, InternalFault, ReadableBlob, UploadError};
+
+/// Bytes read from the disk at once. A blob up to this size is uploaded in one request.
+const PIECE: u64 = 256 * 1024;
+
+/// The size of a chunk, for rules that upload in chunks. It is Harbor's.
+const CHUNK: u64 = 10 << 20;
+
+/// Bytes of a download that a crash can lose.
+const SAVED_EVERY: u64 = 1 << 20;
+
+/// How many repositories that hold a blob are considered for a mount, and how many are asked at the other registry.
+const HOLDERS: usize = 256;
+const MOUNTS_TRIED: usize = 8;
+
+/// A blob of this registry on its way out.
+struct Outbound<'a> {
+    of: &'a Transfer<'a>,
+    blob: ReadableBlob,
+}
+
+impl UploadSource for Outbound<'_> {
+    type Error = TransferError;
+
+    async fn piece(&mut self, offset: u64, most: u64) -> Result<Bytes, TransferError> {
+        let run = self.of.run;
+        let (file, end) = match &mut self.blob {
+            ReadableBlob::Here(open) | ReadableBlob::Cached(open) => (Some(Arc::clone(&open.file)), open.size),
+            ReadableBlob::Coming(reader) => {
+                let end = reader.beyond(offset).await?;
+                (reader.file().cloned(), end)
+            }
+        };
+        // At a low speed the pieces are small, so that the other side never waits long.
+        let paced = u64::try_from(run.rule.speed).ok().filter(|speed| *speed > 0).map_or(PIECE, |speed| speed * 256);
+        let length = end.saturating_sub(offset).min(most).min(paced).min(PIECE);
+        let read = move || {
+            let mut bytes = vec![0; usize::try_from(length).unwrap_or_default()];
+            let filled = file.map_or(Ok(0), |file| file.read_full_at(&mut bytes, offset))?;
+            if filled == 0 || filled < bytes.len() { Err(std::io::ErrorKind::UnexpectedEof.into()) } else { Ok(bytes) }
+        };
+        let bytes: std::io::Result<Vec<u8>> =
+            run.registry.scope.run_blocking("read a blob for a rule", read).await.map_err(InternalFault::from)?;
+        let bytes = bytes.map_err(|error| TransferError::Lasting(format!("a blob can't be read: {error}")))?;
+        run.keep_speed(length).await;
+        locked(self.of.task).bytes += length;
+        Ok(bytes.into())
+    }
+}
+
+impl Attempt<'_> {
+    pub(super) async fn copy_blob(&self, blob: &Descriptor) -> Result<(), TransferError> {
+        let (of, digest) = (self.of, &blob.digest);
+        let _alone = self.lock(Locked::Content, *digest).await;
+        let _turn = of.run.blob_turns.acquire().await.map_err(TransferError::lasting)?;
+        if of.run.order.dry_run {
+            let is_there = if of.run.rule.pulls {
+                of.run.registry.store.meta().blob(&of.here, digest).await?.is_some()
+            } else {
+                self.client.has_blob(&of.there, digest).await?
+            };
+            if !is_there && locked(&of.counted).insert(*digest) {
+                let mut task = locked(of.task);
+                task.bytes = task.bytes.saturating_add(blob.size);
+            }
+            return Ok(());
+        }
+        if of.run.rule.pulls { Box::pin(self.pull_blob(blob)).await } else { Box::pin(self.push_blob(blob)).await }
+    }
+
+    async fn push_blob(&self, Descriptor { digest, size, .. }: &Descriptor) -> Result<(), TransferError> {
+        let (of, registry) = (self.of, self.of.run.registry);
+        if self.client.has_blob(&of.there, digest).await? {
+            return Ok(());
+        }
+        let note = format!("{UPLOADS}{}.{}@{digest}", origin_key(of), of.there);
+        let stored = if *size > PIECE { registry.outside_value::<StoredUpload>(note.clone()).await? } else { None };
+        let resumed = match stored {
+            Some(stored) => self.client.resume_upload(&of.there, &stored.address).await?,
+            None => None,
+        };
+        let mut upload = match resumed.filter(|upload| upload.offset <= *size) {
+            Some(upload) => {
+                of.note(&format!("{digest}: going on at byte {} of {size}", upload.offset));
+                upload
+            }
+            None => match Box::pin(self.mount_or_begin(digest)).await? {
+                Some(upload) => upload,
+                None => return Ok(()),
+            },
+        };
+        let is_resumed = upload.offset > 0;
+        let mut source = Outbound { of, blob: Box::pin(registry.read_blob(&of.permit(&of.here), digest)).await? };
+        if *size <= PIECE {
+            let mut whole = Vec::new();
+            while (whole.len() as u64) < *size {
+                whole.extend_from_slice(&source.piece(whole.len() as u64, *size - whole.len() as u64).await?);
+            }
+            return Ok(self.client.finish_upload(upload, digest, whole.into()).await?);
+        }
+        let outcome = match Box::pin(self.send_rest(&mut upload, *size, &mut source, &note)).await {
+            Ok(()) => self.client.finish_upload(upload, digest, Bytes::new()).await.map_err(TransferError::from),
+            Err(error) => Err(error),
+        };
+        if !outcome.as_ref().is_err_and(TransferError::is_passing) {
+            registry.store.meta().put_locals(vec![(note, None)]).await?;
+        }
+        match outcome {
+            // The upload is lost, or its token has expired on the way. The next try begins a new one.
+            Err(TransferError::Declined(status, why)) if is_resumed || matches!(status, 401 | 404 | 416) => {
+                Err(TransferError::Passing(why))
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn send_rest(
+        &self,
+        upload: &mut RemoteUpload,
+        size: u64,
+        source: &mut Outbound<'_>,
+        note: &str,
+    ) -> Result<(), TransferError> {
+        let (run, mut noted) = (self.of.run, String::new());
+        let most = if run.rule.in_chunks { CHUNK.max(upload.least_chunk) } else { size };
+        loop {
+            if noted != upload.address() {
+                noted = upload.address();
+                let stored = StoredUpload { address: noted.clone(), at: run.registry.now() };
+                run.registry.store.meta().put_locals(vec![row(note.to_owned(), &stored)]).await?;
+            }
+            let length = (size - upload.offset).min(most);
+            if length == 0 {
+                return Ok(());
+            }
+            self.client.send_part(upload, (length, length == size), source).await?;
+        }
+    }
+
+    /// Mounts the blob from another repository that the rule writes (`None`), or begins an upload.
+    async fn mount_or_begin(&self, digest: &Digest) -> Result<Option<RemoteUpload>, TransferError> {
+        let (of, selection) = (self.of, &self.of.run.selection);
+        let holders = of.run.registry.store.meta().blob_repositories(digest, HOLDERS).await?;
+        let others = holders.iter().filter(|name| **name != of.here && selection.takes_repository(name.as_str()));
+        let mut others: Vec<RemoteName> = others.filter_map(|name| selection.destination(name.as_str()).parse().ok()).collect();
+        // Tasks run in the order of names, so the first ones are the likeliest to have it.
+        others.truncate(MOUNTS_TRIED);
+        for from in &others {
+            if self.client.has_blob(from, digest).await.unwrap_or(false) {
+                match self.client.begin_upload(&of.there, Some((digest, from))).await.map_err(TransferError::from) {
+                    Err(error) if !error.is_passing() => break,
+                    outcome => return outcome,
+                }
+            }
+        }
+        Ok(self.client.begin_upload(&of.there, None).await?)
+    }
+
+    async fn pull_blob(&self, Descriptor { digest, size, .. }: &Descriptor) -> Result<(), TransferError> {
+        let (of, registry) = (self.of, self.of.run.registry);
+        let permit = of.permit::<PushRight>(&of.here);
+        match registry.blob_for_push(&permit, digest).await {
+            Ok(_) => return Ok(()),
+            Err(BlobError::Unknown | BlobError::Damaged) => {}
+            Err(error) => return Err(error.into()),
+        }
+        if self.mount_here(&permit, digest).await? {
+            return Ok(());
+        }
+        // No account can have this name, so no client can write to the session.
+        let principal: Arc<str> = format!("replication:{}:{digest}", origin_key(of)).into();
+        let begin = NewUpload { principal, repository: of.here.clone(), algorithm: digest.algorithm() };
+        let uploads = registry.store.uploads();
+        let mut writer = uploads.take_up(begin).await?.saved_every(SAVED_EVERY);
+        let (id, mut at) = (writer.info().id, writer.info().offset);
+        if at > 0 {
+            of.note(&format!("{digest}: going on at byte {at} of {size}"));
+        }
+        let filled: Result<(), TransferError> = async {
+            if at >= *size {
+                return Ok(());
+            }
+            let stream = Box::pin(self.client.blob(&of.there, digest, Some(*size), at)).await?;
+            let mut stream = stream.ok_or_else(|| TransferError::Lasting(format!("the source lacks the blob {digest}")))?;
+            if stream.size() != *size {
+                return Err(TransferError::Lasting(format!("{digest} has {} bytes, not {size}", stream.size())));
+            }
+            let mut position = stream.offset();
+            while let Some(mut bytes) = stream.next().await? {
+                let length = bytes.len() as u64;
+                locked(of.task).bytes += length;
+                // A registry without ranges sends what is here already.
+                let known = usize::try_from(at.saturating_sub(position).min(length)).unwrap_or_default();
+                position += length;
+                at = at.max(position);
+                match writer.append(bytes.split_off(known)).await {
+                    Err(StagingError::Unknown) => return Err(TransferError::Passing("a partial download was lost".into())),
+                    appended => appended?,
+                }
+                of.run.keep_speed(length).await;
+            }
+            Ok(())
+        }
+        .await;
+        if let Err(error) = filled {
+            let is_worth_keeping = writer.checkpoint().await.is_ok_and(|session| session.offset > 0);
+            if !(is_worth_keeping && error.is_passing()) {
+                let _ = uploads.cancel(&id).await;
+            }
+            return Err(error);
+        }
+        let finished = registry.finish_upload(&permit, writer, *digest, &of.request()).await;
+        if matches!(finished, Err(UploadError::Staging(StagingError::DigestMismatch { .. }))) {
+            let _ = uploads.cancel(&id).await;
+        }
+        Ok(finished.map(drop)?)
+    }
+
+    /// Only from repositories of the same project that this execution writes too: a manifest from outside must not gain a
+    /// blob of any other repository by naming its digest.
+    async fn mount_here(&self, permit: &Permit<PushRight>, digest: &Digest) -> Result<bool, TransferError> {
+        let (of, registry) = (self.of, self.of.run.registry);
+        let holders = registry.store.meta().blob_repositories(digest, HOLDERS).await?;
+        let is_sibling = |name: &RepositoryName| {
+            *name != of.here && name.project_str() == of.here.project_str() && of.run.destinations.contains(name.as_str())
+        };
+        let Some(from) = holders.into_iter().find(is_sibling) else { return Ok(false) };
+        let mount = MountBlob {
+            from,
+            from_project: permit.project(),
+            to: of.here.clone(),
+            to_project: permit.project(),
+            digest: *digest,
+            lease: registry.store.lease_end(),
+            act: registry.act(permit.actor(), &of.request()),
+        };
+        Ok(registry.store.meta().mount_blob(mount).await?.is_some())
+    }
+}
+
+/// Names the other registry by its address, so that no unfinished transfer goes on at another one.
+fn origin_key(of: &Transfer<'_>) -> String {
+    super::origin::of_upstream(&of.run.upstream)
+}

@@ -1,0 +1,100 @@
+//! Why something was not copied, and whether trying again may help. No state.
+
+use std::time::Duration;
+
+use storage::meta::MetaError;
+use storage::uploads::StagingError;
+
+use crate::fetch::FetchError;
+use crate::proxy::{UpstreamError, UpstreamWriteError};
+use crate::registry::{BlobError, InternalFault, ManifestError, TagError, UploadError};
+
+#[derive(Debug, thiserror::Error)]
+pub(in crate::registry) enum TransferError {
+    /// The other registry gave no usable answer.
+    #[error(transparent)]
+    Upstream(#[from] UpstreamError),
+    /// The other registry said no, with this status.
+    #[error("{1}")]
+    Declined(u16, String),
+    /// It may be over in a moment.
+    #[error("{0}")]
+    Passing(String),
+    /// Something has to change first.
+    #[error("{0}")]
+    Lasting(String),
+    /// The destination is where this change was first made.
+    #[error("this change came from there")]
+    CameFromThere,
+}
+
+impl TransferError {
+    pub(super) fn lasting(why: impl std::fmt::Display) -> Self {
+        Self::Lasting(why.to_string())
+    }
+
+    pub(super) const fn is_passing(&self) -> bool {
+        match self {
+            Self::Upstream(error) => error.is_passing(),
+            Self::Passing(_) => true,
+            Self::Declined(..) | Self::Lasting(_) | Self::CameFromThere => false,
+        }
+    }
+
+    /// Whether the other registry takes no request at all, so that no other task would fare better.
+    pub(super) const fn is_outage(&self) -> bool {
+        matches!(
+            self,
+            Self::Upstream(
+                UpstreamError::Unreachable { .. } | UpstreamError::Resting { .. } | UpstreamError::Limited { .. }
+            )
+        )
+    }
+
+    pub(super) const fn retry_after(&self) -> Option<Duration> {
+        if let Self::Upstream(error) = self { error.retry_after() } else { None }
+    }
+}
+
+impl From<UpstreamWriteError> for TransferError {
+    fn from(error: UpstreamWriteError) -> Self {
+        match error {
+            UpstreamWriteError::Upstream(error) => Self::Upstream(error),
+            UpstreamWriteError::Refused { status, .. } => Self::Declined(status, error.to_string()),
+        }
+    }
+}
+
+impl From<FetchError> for TransferError {
+    fn from(error: FetchError) -> Self {
+        if matches!(error, FetchError::Unreachable(_)) { Self::Passing(error.to_string()) } else { Self::lasting(error) }
+    }
+}
+
+impl From<ManifestError> for TransferError {
+    fn from(error: ManifestError) -> Self {
+        if let ManifestError::Fetch(error) = error {
+            return error.into();
+        }
+        let is_passing = matches!(error, ManifestError::HomeAway(_));
+        if is_passing { Self::Passing(error.to_string()) } else { Self::lasting(error) }
+    }
+}
+
+impl From<BlobError> for TransferError {
+    fn from(error: BlobError) -> Self {
+        if let BlobError::Fetch(error) = error { error.into() } else { Self::lasting(error) }
+    }
+}
+
+macro_rules! lasting {
+    ($($error:ty),+) => {
+        $(impl From<$error> for TransferError {
+            fn from(error: $error) -> Self {
+                Self::lasting(error)
+            }
+        })+
+    };
+}
+
+lasting!(InternalFault, MetaError, StagingError, TagError, UploadError);

@@ -1,0 +1,149 @@
+//! What arriving records mean for an event-based rule. They come from this site and from all others. No state.
+
+use std::collections::BTreeSet;
+
+use protocol::record::governed::{LabelAssignmentKey, ReplicationRule};
+use protocol::record::value::Value;
+use protocol::record::{RecordKey, RecordKind, StoredRecord};
+use protocol::{Digest, Reference, RepositoryName};
+use storage::meta::MetaError;
+
+use super::ledger::Change;
+use super::origin;
+use super::selection::RuleSelection;
+use crate::registry::Registry;
+use crate::registry::attached::subject_of;
+
+/// Records read at once.
+pub(super) const PAGE: usize = 256;
+
+/// How many of the newest records are searched for a rule's own.
+const MAX_SEARCHED: u64 = 200_000;
+
+/// The most manifests that are followed from a referrer to the tags it belongs to, and the most tags of each.
+const MAX_CLIMBED: usize = 256;
+const MAX_TAGS: usize = 1000;
+
+/// An event-based rule, ready to judge records.
+pub(super) struct Watcher<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) rule: &'a ReplicationRule,
+    pub(super) selection: RuleSelection,
+    /// The origin of what was pulled from the rule's own upstream.
+    pub(super) upstream: Option<String>,
+}
+
+/// What records call for.
+#[derive(Default)]
+pub(super) struct News {
+    pub(super) changes: BTreeSet<Change>,
+    /// Repositories with a new verdict, after which a gate may let an image out.
+    pub(super) judged: BTreeSet<String>,
+}
+
+impl Watcher<'_> {
+    pub(super) async fn read(&self, held: &StoredRecord, news: &mut News) -> Result<(), MetaError> {
+        let Some(body) = held.record.body() else { return Ok(()) };
+        let named = match body.kind {
+            RecordKind::TAG => body.key.as_tag().map(|(name, tag)| (name, Reference::Tag(tag))),
+            RecordKind::MANIFEST | RecordKind::VERDICT => {
+                body.key.as_manifest().map(|(name, digest)| (name, Reference::Digest(digest)))
+            }
+            RecordKind::LABELLED if self.selection.needs_labels() => {
+                LabelAssignmentKey::read(&body.key).map(|key| (key.repository, Reference::Digest(key.digest)))
+            }
+            _ => None,
+        };
+        let Some((name, reference)) = named else { return Ok(()) };
+        let first = origin::of_actor(&body.actor);
+        if !self.selection.takes_repository(name.as_str())
+            || (first.is_some() && first == self.upstream)
+            || self.registry.mirror.place(&name).is_some()
+        {
+            return Ok(());
+        }
+        let present = self.registry.store.meta().artifact(&name, &reference).await?;
+        let mut change = Change { repository: name.to_string(), reference: reference.to_string(), origin: None };
+        match (reference, present) {
+            _ if body.kind == RecordKind::VERDICT => drop(news.judged.insert(change.repository)),
+            (Reference::Digest(digest), Some(_)) => self.add_tags_above(&name, digest, news).await?,
+            (Reference::Digest(_), None) => {
+                if self.rule.deletes && self.selection.takes_whole_repositories() && is_deleted_manifest(held) {
+                    change.origin = first;
+                    news.changes.insert(change);
+                }
+            }
+            (Reference::Tag(tag), Some(view)) => match subject_of(&tag) {
+                Some(subject) => self.add_tags_above(&name, subject, news).await?,
+                None if self.selection.takes_tag(&tag) && self.takes_labels(&name, &view.digest) => {
+                    news.changes.insert(change);
+                }
+                None => {}
+            },
+            (Reference::Tag(tag), None) => {
+                if self.rule.deletes && (self.selection.takes_tag(&tag) || subject_of(&tag).is_some()) {
+                    news.changes.insert(change);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn takes_labels(&self, name: &RepositoryName, digest: &Digest) -> bool {
+        !self.selection.needs_labels() || self.selection.takes_labels(&self.registry.label_names(name, digest))
+    }
+
+    /// Adds the selected tags that a manifest is copied with: its own, and those of its indexes and subjects.
+    async fn add_tags_above(&self, name: &RepositoryName, start: Digest, news: &mut News) -> Result<(), MetaError> {
+        let (meta, mut open, mut seen) = (self.registry.store.meta(), vec![start], BTreeSet::new());
+        while let Some(digest) = open.pop() {
+            if seen.len() >= MAX_CLIMBED || !seen.insert(digest) {
+                continue;
+            }
+            for tag in meta.tags_of(name, &digest, MAX_TAGS).await? {
+                open.extend(subject_of(&tag.name));
+                if self.selection.takes_tag(&tag.name) && self.takes_labels(name, &digest) {
+                    news.changes.insert(Change { repository: name.to_string(), reference: tag.name.to_string(), origin: None });
+                }
+            }
+            open.extend(meta.parents_of(name, &digest, MAX_CLIMBED).await?);
+            open.extend(meta.artifact(name, &Reference::Digest(digest)).await?.and_then(|view| view.subject));
+        }
+        Ok(())
+    }
+}
+
+fn is_deleted_manifest(held: &StoredRecord) -> bool {
+    let value = held.value.as_deref().and_then(|bytes| Value::read(RecordKind::MANIFEST, bytes).ok());
+    held.record.body().is_some_and(|body| body.kind == RecordKind::MANIFEST)
+        && (held.record.value().is_none() || matches!(value, Some(Value::Pushed(pushed)) if pushed.withdrawn))
+}
+
+impl Registry {
+    pub(super) fn label_names(&self, name: &RepositoryName, digest: &Digest) -> Vec<String> {
+        self.directory.read(|book| book.labels_on(name, digest).map(|label| label.is.name.clone()).collect())
+    }
+
+    /// The place from which a rule follows the records: just before its own newest one, so that it misses no push that was
+    /// made after it was saved.
+    pub(super) async fn place_of_rule(&self, id: u32) -> Result<u64, MetaError> {
+        let meta = self.store.meta();
+        let (mut low, mut last) = (0, u64::MAX);
+        while low < last {
+            let middle = low + (last - low) / 2;
+            if meta.kept(middle, 1).await?.0.is_empty() { last = middle } else { low = middle + 1 }
+        }
+        let (key, mut from) = (RecordKey::named(&id.to_string()), last);
+        let is_own = |held: &StoredRecord| {
+            held.record.body().is_some_and(|body| body.kind == RecordKind::REPLICATION_RULE && body.key == key)
+        };
+        while from > last.saturating_sub(MAX_SEARCHED) {
+            from = from.saturating_sub(PAGE as u64);
+            if let Some(index) = meta.kept(from, PAGE).await?.0.iter().rposition(is_own) {
+                return Ok(meta.kept(from, index + 1).await?.1);
+            }
+            ground::workers::breathe().await;
+        }
+        Ok(last)
+    }
+}

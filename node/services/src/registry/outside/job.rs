@@ -1,0 +1,58 @@
+//! The job `replication`: one execution of a rule.
+
+use protocol::record::governed::RuleTrigger;
+use serde::{Deserialize, Serialize};
+use wire::jobs::JobInfo;
+
+use super::error::TransferError;
+use super::run::Run;
+use crate::jobs::{JobHandle, JobKind, JobRules};
+use crate::registry::Registry;
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::registry) struct ReplicationJob {
+    /// The id of the rule.
+    pub(super) rule: u32,
+    #[serde(default)]
+    pub(super) trigger: RuleTrigger,
+    #[serde(default)]
+    pub(super) dry_run: bool,
+}
+
+/// What an execution did.
+#[derive(Serialize)]
+pub(in crate::registry) struct Replicated {
+    pub(super) repositories: u64,
+    pub(super) bytes: u64,
+}
+
+impl ReplicationJob {
+    pub(super) fn of(job: &JobInfo) -> Option<Self> {
+        serde_json::from_value(job.parameters.clone().into()).ok()
+    }
+}
+
+impl JobKind for ReplicationJob {
+    type Host = Registry;
+    type Output = Replicated;
+    type Error = TransferError;
+
+    // It tries again by itself, for each image. An execution that waits for its registry keeps its turn, so there are many.
+    const RULES: JobRules = JobRules {
+        at_once: 64,
+        queue: 2048,
+        keep: 500,
+        attempts: 1,
+        cancel_safe: true,
+        ..JobRules::new("replication", "Copy images to or from an outside registry, by a rule")
+    };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<Replicated, TransferError> {
+        Box::pin(Run::open(registry, job, *self).await?.execute()).await
+    }
+
+    fn check_names(&self, registry: &Registry) -> Result<(), String> {
+        registry.runnable_rule(self.rule, self.dry_run).map(drop).map_err(|why| why.to_string())
+    }
+}

@@ -1,0 +1,164 @@
+//! The tasks of executions, with their logs, as local values. An execution that starts again goes on from them.
+
+use std::collections::BTreeMap;
+
+use protocol::Timestamp;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use storage::meta::MetaError;
+use wire::replication::ReplicationStatus;
+
+use super::job::ReplicationJob;
+use crate::jobs::JobKind;
+use crate::registry::Registry;
+
+const TALLIES: &str = "outside.tally.";
+
+/// Where unfinished uploads to other registries are noted.
+pub(super) const UPLOADS: &str = "outside.upload.";
+const UPLOAD_KEPT: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 3600);
+
+/// The most tasks of one execution, and of all ended executions together. Older executions keep only their counts.
+pub(super) const MAX_TASKS: usize = 100_000;
+
+/// A log keeps this many of its newest lines, each of at most so many characters.
+const LOG_LINES: usize = 200;
+const LINE_LENGTH: usize = 600;
+
+pub(super) type Row = (String, Option<Vec<u8>>);
+
+/// A tag that was set or deleted here, or a manifest that was deleted.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Change {
+    pub(super) repository: String,
+    /// The tag or the digest.
+    pub(super) reference: String,
+    /// Where a manifest was first deleted. The history of a tag tells that by itself.
+    pub(super) origin: Option<String>,
+}
+
+/// The work on one repository.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct StoredTask {
+    pub(super) id: u64,
+    pub(super) source: String,
+    pub(super) destination: String,
+    /// What is left to do after events; `None`: the whole repository is compared.
+    pub(super) changes: Option<Vec<Change>>,
+    pub(super) only_deletes: bool,
+    pub(super) status: ReplicationStatus,
+    pub(super) started: Option<Timestamp>,
+    pub(super) ended: Option<Timestamp>,
+    pub(super) error: String,
+    pub(super) bytes: u64,
+    pub(super) log: Vec<(Timestamp, String)>,
+    pub(super) dropped: u64,
+}
+
+impl StoredTask {
+    pub(super) fn note(&mut self, at: Timestamp, text: &str) {
+        if self.log.len() >= LOG_LINES {
+            self.log.remove(0);
+            self.dropped += 1;
+        }
+        self.log.push((at, text.chars().take(LINE_LENGTH).map(|c| if c.is_control() { ' ' } else { c }).collect()));
+    }
+
+    pub(super) fn row(&self, execution: u64) -> Row {
+        row(task_name(execution, self.id), self)
+    }
+}
+
+/// The counts of an execution. It exists once the tasks are planned, or the execution has had to wait.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Tally {
+    pub(super) is_planned: bool,
+    pub(super) total: u64,
+    pub(super) succeeded: u64,
+    pub(super) failed: u64,
+    pub(super) bytes: u64,
+    /// What it waits for.
+    pub(super) waits: String,
+    pub(super) first_error: String,
+    are_tasks_dropped: bool,
+}
+
+impl Tally {
+    pub(super) fn row(&self, execution: u64) -> Row {
+        row(format!("{TALLIES}{execution}"), self)
+    }
+}
+
+/// An upload to another registry that can be continued.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredUpload {
+    pub(super) address: String,
+    pub(super) at: Timestamp,
+}
+
+pub(super) fn row(name: String, value: &impl Serialize) -> Row {
+    (name, serde_json::to_vec(value).ok())
+}
+
+fn tasks_prefix(execution: u64) -> String {
+    format!("outside.task.{execution}.")
+}
+
+fn task_name(execution: u64, id: u64) -> String {
+    format!("{}{id:07}", tasks_prefix(execution))
+}
+
+impl Registry {
+    pub(super) async fn outside_value<T: DeserializeOwned>(&self, name: String) -> Result<Option<T>, MetaError> {
+        Ok(self.store.meta().local(name).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+
+    /// The values whose names are a prefix and a number.
+    pub(super) async fn outside_values<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<u64, T>, MetaError> {
+        let rows = self.store.meta().locals(prefix.to_owned()).await?;
+        let read = |(name, bytes): (String, Vec<u8>)| Some((name.parse().ok()?, serde_json::from_slice(&bytes).ok()?));
+        Ok(rows.into_iter().filter_map(read).collect())
+    }
+
+    pub(super) async fn tallies(&self) -> Result<BTreeMap<u64, Tally>, MetaError> {
+        self.outside_values(TALLIES).await
+    }
+
+    pub(super) async fn tally(&self, execution: u64) -> Result<Tally, MetaError> {
+        Ok(self.outside_value(format!("{TALLIES}{execution}")).await?.unwrap_or_default())
+    }
+
+    pub(super) async fn stored_tasks(&self, execution: u64) -> Result<Vec<StoredTask>, MetaError> {
+        Ok(self.outside_values(&tasks_prefix(execution)).await?.into_values().collect())
+    }
+
+    pub(super) async fn stored_task(&self, execution: u64, id: u64) -> Result<Option<StoredTask>, MetaError> {
+        self.outside_value(task_name(execution, id)).await
+    }
+
+    /// Removes what belongs to forgotten jobs, the tasks beyond [`MAX_TASKS`], and notes of abandoned uploads.
+    pub(super) async fn prune_ledger(&self) -> Result<(), MetaError> {
+        let (mut rows, mut kept) = (Vec::<Row>::new(), 0);
+        for (execution, mut tally) in self.tallies().await?.into_iter().rev() {
+            let job = self.upkeep.jobs().get(&ReplicationJob::RULES.id(execution)).ok();
+            kept += tally.total;
+            let is_surplus = kept > MAX_TASKS as u64 && !tally.are_tasks_dropped;
+            if job.as_ref().is_some_and(|job| !job.state.has_ended() || !is_surplus) {
+                continue;
+            }
+            rows.extend((1..=tally.total).map(|id| (task_name(execution, id), None)));
+            tally.are_tasks_dropped = true;
+            let (name, value) = tally.row(execution);
+            rows.push((name, value.filter(|_| job.is_some())));
+        }
+        for (name, bytes) in self.store.meta().locals(UPLOADS.to_owned()).await? {
+            let upload = serde_json::from_slice::<StoredUpload>(&bytes).ok();
+            if upload.is_none_or(|upload| self.now().since(upload.at) > UPLOAD_KEPT) {
+                rows.push((format!("{UPLOADS}{name}"), None));
+            }
+        }
+        if rows.is_empty() { Ok(()) } else { self.store.meta().put_locals(rows).await }
+    }
+}

@@ -1,0 +1,72 @@
+//! Keeps registries that replicate to each other from undoing each other's changes. No state.
+//!
+//! A change that a rule makes names the registry where it was first made. The name travels in a header and stays in the
+//! actor of the change's record. A rule hands it on, and a Portolan refuses a change that bears its own name: it has had
+//! that change, and may have a newer one.
+
+use protocol::record::governed::Upstream;
+
+use crate::auth::Actor;
+use crate::policy::{Permit, RepositoryRight};
+use crate::registry::Registry;
+
+const MARK: &str = " (replicated from ";
+const LENGTH: usize = 12;
+
+/// A longer name gets no mark, so that it still fits into a record.
+const MAX_MARKED: usize = 160;
+
+/// A replicated change was first made in this mesh.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("this change was first made here and has come back by replication; nothing was changed")]
+pub struct ChangeCameBack;
+
+fn name_of(identity: &[u8]) -> String {
+    let hash = blake3::Hash::from(blake3::derive_key("portolan replication origin 1", identity));
+    hash.to_hex().chars().take(LENGTH).collect()
+}
+
+fn is_name(text: &str) -> bool {
+    text.len() == LENGTH && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// The name under which an upstream's changes are written here.
+pub(super) fn of_upstream(upstream: &Upstream) -> String {
+    name_of(upstream.url.as_bytes())
+}
+
+/// Where the change of this actor was first made; `None`: in this mesh.
+pub(super) fn of_actor(actor: &str) -> Option<String> {
+    let (_, rest) = actor.rsplit_once(MARK)?;
+    rest.split_once(')').map(|(name, _)| name).filter(|name| is_name(name)).map(str::to_owned)
+}
+
+pub(super) fn marked(actor: &Actor, origin: &str) -> Actor {
+    if actor.name.len() > MAX_MARKED {
+        return actor.clone();
+    }
+    Actor { name: format!("{}{MARK}{origin})", actor.name).into(), via: actor.via }
+}
+
+impl Registry {
+    pub(super) fn own_origin(&self) -> String {
+        name_of(&self.directory.read(|book| book.mesh_wide()).0)
+    }
+
+    /// The permit for a change that another registry's rule sends with this origin. A text that is no origin is ignored.
+    ///
+    /// # Errors
+    /// [`ChangeCameBack`].
+    pub fn replicated<R: RepositoryRight>(
+        &self,
+        permit: Permit<R>,
+        origin: Option<&str>,
+    ) -> Result<Permit<R>, ChangeCameBack> {
+        let Some(origin) = origin.filter(|origin| is_name(origin)) else { return Ok(permit) };
+        if origin == self.own_origin() {
+            return Err(ChangeCameBack);
+        }
+        let actor = marked(permit.actor(), origin);
+        Ok(permit.shown_as(actor))
+    }
+}

@@ -1,0 +1,213 @@
+//! One execution while it runs: its tasks side by side, its bandwidth, and its pauses after errors.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ground::workers::places::Party;
+use protocol::record::governed::{ReplicationRule, RuleTrigger};
+use tokio::sync::Semaphore;
+use wire::replication::ReplicationStatus;
+
+use super::error::TransferError;
+use super::job::{Replicated, ReplicationJob};
+use super::ledger::{StoredTask, Tally};
+use super::selection::RuleSelection;
+use super::together::{Work, side_by_side};
+use super::transfer::Transfer;
+use crate::directory::UpstreamEntry;
+use crate::jobs::JobHandle;
+use crate::proxy::{UpstreamClient, UpstreamThrottle};
+use crate::registry::Registry;
+
+/// Repositories, and blobs, that one execution copies at the same time.
+const TASKS_AT_ONCE: usize = 4;
+pub(super) const BLOBS_AT_ONCE: usize = 6;
+
+/// How often one step is tried. The pauses double from one second.
+const TRIES: u32 = 7;
+const LONGEST_PAUSE: Duration = Duration::from_secs(16);
+
+pub(super) struct Run<'a> {
+    pub(super) registry: &'a Registry,
+    pub(super) job: &'a JobHandle,
+    pub(super) order: ReplicationJob,
+    pub(super) rule: ReplicationRule,
+    pub(super) upstream: UpstreamEntry,
+    pub(super) selection: RuleSelection,
+    pub(super) blob_turns: Semaphore,
+    /// The repositories that its tasks write.
+    pub(super) destinations: BTreeSet<String>,
+    number: u64,
+    throttle: Mutex<UpstreamThrottle>,
+    /// Locked while it is stored, so that an older count never follows a newer one.
+    tally: tokio::sync::Mutex<Tally>,
+    is_waiting: AtomicBool,
+    /// Why all that is left fails at once.
+    given_up: Mutex<Option<String>>,
+}
+
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl<'a> Run<'a> {
+    pub(super) async fn open(
+        registry: &'a Registry,
+        job: &'a JobHandle,
+        order: ReplicationJob,
+    ) -> Result<Self, TransferError> {
+        let (rule, upstream) = registry.runnable_rule(order.rule, order.dry_run).map_err(TransferError::lasting)?;
+        let (number, selection) = (job.info().number, RuleSelection::of(&rule).map_err(TransferError::Lasting)?);
+        registry.prune_ledger().await?;
+        let rate = u64::try_from(rule.speed).unwrap_or(0) * 1024;
+        Ok(Self {
+            tally: registry.tally(number).await?.into(),
+            throttle: UpstreamThrottle::new(rate, Duration::from_secs(1)).into(),
+            blob_turns: Semaphore::new(BLOBS_AT_ONCE),
+            destinations: BTreeSet::new(),
+            is_waiting: true.into(),
+            given_up: Mutex::default(),
+            registry,
+            job,
+            order,
+            rule,
+            upstream,
+            selection,
+            number,
+        })
+    }
+
+    pub(super) async fn execute(mut self) -> Result<Replicated, TransferError> {
+        let tasks = self.tasks().await?;
+        self.destinations = tasks.iter().map(|task| task.destination.clone()).collect();
+        let (this, mut work) = (&self, Vec::<Work<'_, Result<(), TransferError>>>::new());
+        for task in tasks {
+            if !task.status.has_ended() {
+                work.push(Box::pin(async move { Box::pin(this.do_task(task)).await }));
+            }
+        }
+        side_by_side(TASKS_AT_ONCE, work).await?;
+        let Tally { total, failed, bytes, first_error, .. } = self.tally.lock().await.clone();
+        if failed > 0 {
+            return Err(TransferError::Lasting(format!("{failed} of {total} tasks failed; the first: {first_error}")));
+        }
+        Ok(Replicated { repositories: total, bytes })
+    }
+
+    /// The stored tasks, or new ones.
+    async fn tasks(&self) -> Result<Vec<StoredTask>, TransferError> {
+        if self.tally.lock().await.is_planned {
+            return Ok(self.registry.stored_tasks(self.number).await?);
+        }
+        let mut tries = 0;
+        let tasks = loop {
+            match Box::pin(self.plan()).await {
+                Ok(tasks) => break tasks,
+                Err(error) => self.pause_after(error, &mut tries).await?,
+            }
+        };
+        let mut tally = self.tally.lock().await;
+        (tally.is_planned, tally.total) = (true, tasks.len() as u64);
+        let mut rows = vec![tally.row(self.number)];
+        rows.extend(tasks.iter().map(|task| task.row(self.number)));
+        self.registry.store.meta().put_locals(rows).await?;
+        self.job.log(format!("rule {}: repositories to compare: {}", self.rule.name, tasks.len()));
+        Ok(tasks)
+    }
+
+    /// Fails only if the task can't be stored.
+    async fn do_task(&self, mut task: StoredTask) -> Result<(), TransferError> {
+        let now = self.registry.now();
+        let verb = if task.started.is_some() { "going on after a restart" } else { "started" };
+        task.note(now, &format!("{verb}: {} -> {}", task.source, task.destination));
+        (task.status, task.started) = (ReplicationStatus::InProgress, task.started.or(Some(now)));
+        self.save_task(&task).await?;
+        let task = Mutex::new(task);
+        let outcome = match Transfer::open(self, &task) {
+            Ok(transfer) => Box::pin(transfer.all()).await,
+            Err(error) => Err(error),
+        };
+        let (mut task, now) = (task.into_inner().unwrap_or_else(PoisonError::into_inner), self.registry.now());
+        let mut tally = self.tally.lock().await;
+        if let Err(error) = outcome {
+            (task.status, task.error) = (ReplicationStatus::Failed, error.to_string());
+            task.note(now, &format!("failed: {error}"));
+            tally.failed += 1;
+            if tally.first_error.is_empty() {
+                tally.first_error = format!("{}: {error}", task.source);
+            }
+        } else {
+            task.status = ReplicationStatus::Succeed;
+            task.note(now, &format!("done; bytes of blobs: {}", task.bytes));
+            tally.succeeded += 1;
+        }
+        task.ended = Some(now);
+        tally.bytes += task.bytes;
+        self.job.progress(tally.succeeded + tally.failed, Some(tally.total), "repositories");
+        Ok(self.registry.store.meta().put_locals(vec![task.row(self.number), tally.row(self.number)]).await?)
+    }
+
+    pub(super) async fn save_task(&self, task: &StoredTask) -> Result<(), TransferError> {
+        Ok(self.registry.store.meta().put_locals(vec![task.row(self.number)]).await?)
+    }
+
+    /// The client of the upstream with its present login. Fails once the rule no longer says what this execution does.
+    pub(super) async fn client(&self) -> Result<UpstreamClient, TransferError> {
+        if let Some(why) = locked(&self.given_up).clone() {
+            return Err(TransferError::Lasting(why));
+        }
+        let now = self.registry.runnable_rule(self.rule.id, self.order.dry_run);
+        let (rule, upstream) = now.map_err(TransferError::lasting)?;
+        let was = &self.rule;
+        let is_same = (rule.upstream, rule.pulls, &rule.filters, &rule.namespace, rule.replaced, &upstream.url)
+            == (was.upstream, was.pulls, &was.filters, &was.namespace, was.replaced, &self.upstream.url);
+        if !is_same || (was.overrides && !rule.overrides) || (was.deletes && !rule.deletes) {
+            return Err(TransferError::lasting("the rule or its upstream was changed during this execution"));
+        }
+        Ok(self.registry.mirror.client(&upstream, Party::Operator).await?)
+    }
+
+    /// Waits before the next try, or returns the error. After events it waits for as long as the other registry is down.
+    pub(super) async fn pause_after(&self, error: TransferError, tries: &mut u32) -> Result<(), TransferError> {
+        let keeps_waiting = error.is_outage() && self.order.trigger == RuleTrigger::EventBased;
+        *tries = if keeps_waiting { (*tries + 1).min(TRIES - 2) } else { *tries + 1 };
+        if !error.is_passing() || *tries >= TRIES {
+            if error.is_outage() {
+                *locked(&self.given_up) = Some(error.to_string());
+            }
+            return Err(error);
+        }
+        let usual = Duration::from_secs(1 << (*tries - 1)).min(LONGEST_PAUSE);
+        self.is_waiting.store(true, Ordering::Relaxed);
+        self.show_waiting(format!("waiting: {error}")).await?;
+        self.registry.clock.sleep(error.retry_after().map_or(usual, |asked| asked.max(Duration::from_secs(1)))).await;
+        Ok(())
+    }
+
+    /// Notes that something has worked.
+    pub(super) async fn goes_on(&self) -> Result<(), TransferError> {
+        if self.is_waiting.swap(false, Ordering::Relaxed) { self.show_waiting(String::new()).await } else { Ok(()) }
+    }
+
+    async fn show_waiting(&self, text: String) -> Result<(), TransferError> {
+        let mut tally = self.tally.lock().await;
+        if tally.waits == text {
+            return Ok(());
+        }
+        if !text.is_empty() {
+            self.job.log(&text);
+        }
+        tally.waits = text;
+        Ok(self.registry.store.meta().put_locals(vec![tally.row(self.number)]).await?)
+    }
+
+    /// Waits until the rule's speed allows so many bytes.
+    pub(super) async fn keep_speed(&self, bytes: u64) {
+        let pause = locked(&self.throttle).take(self.registry.clock.monotonic(), bytes);
+        if !pause.is_zero() {
+            self.registry.clock.sleep(pause).await;
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! What a rule selects, and what it is called at the destination. No state.
+
+use protocol::Tag;
+use protocol::record::governed::{ReplicationRule, RuleFilterKind};
+
+use super::pattern::Doublestar;
+
+/// The filters of a rule, read.
+#[derive(Clone, Debug, Default)]
+pub(in crate::registry) struct RuleSelection {
+    names: Vec<Doublestar>,
+    /// Each with whether it excludes.
+    tags: Vec<(Doublestar, bool)>,
+    labels: Vec<(Vec<String>, bool)>,
+    namespace: String,
+    replaced: i32,
+}
+
+impl RuleSelection {
+    /// Reads the filters. An empty one selects everything. The error says what is wrong.
+    pub(in crate::registry) fn of(rule: &ReplicationRule) -> Result<Self, String> {
+        let mut read = Self { namespace: rule.namespace.clone(), replaced: rule.replaced, ..Self::default() };
+        for filter in &rule.filters {
+            let Some(first) = filter.values.first().filter(|first| !first.is_empty()) else { continue };
+            let excludes = filter.excludes == Some(true);
+            let pattern = |of| Doublestar::parse(first).map_err(|why| format!("the pattern of {of} is wrong: {why}"));
+            match filter.kind {
+                RuleFilterKind::Name if first.contains(|c: char| c.is_ascii_uppercase()) => {
+                    return Err("the pattern of repositories is wrong: their names are in lower case".into());
+                }
+                RuleFilterKind::Name => read.names.push(pattern("repositories")?),
+                RuleFilterKind::Tag => read.tags.push((pattern("tags")?, excludes)),
+                RuleFilterKind::Label => read.labels.push((filter.values.clone(), excludes)),
+                RuleFilterKind::Resource => {}
+            }
+        }
+        Ok(read)
+    }
+
+    pub(super) fn takes_repository(&self, name: &str) -> bool {
+        self.names.iter().all(|pattern| pattern.matches(name))
+    }
+
+    pub(super) fn takes_tag(&self, tag: &Tag) -> bool {
+        !is_attachment(tag) && self.tags.iter().all(|(pattern, excludes)| pattern.matches(tag.as_str()) != *excludes)
+    }
+
+    /// As in Harbor, a filter of labels matches an artifact that has all of them.
+    pub(super) fn takes_labels(&self, has: &[String]) -> bool {
+        self.labels.iter().all(|(labels, excludes)| labels.iter().all(|label| has.contains(label)) != *excludes)
+    }
+
+    /// Whether it looks at labels.
+    pub(in crate::registry) fn needs_labels(&self) -> bool {
+        !self.labels.is_empty()
+    }
+
+    /// Whether it takes every image of the repositories it selects.
+    pub(super) fn takes_whole_repositories(&self) -> bool {
+        let is_any = |(pattern, excludes): &(Doublestar, bool)| !excludes && pattern.matches_any_tag();
+        self.labels.is_empty() && self.tags.iter().all(is_any)
+    }
+
+    /// The repositories, if a filter names them without wildcards.
+    pub(super) fn exact_repositories(&self) -> Option<Vec<&str>> {
+        self.names.iter().find_map(Doublestar::exact)
+    }
+
+    /// Their projects, if a filter names those without wildcards.
+    pub(super) fn exact_projects(&self) -> Option<Vec<&str>> {
+        self.names.iter().find_map(Doublestar::exact_projects)
+    }
+
+    /// The tags, if a filter names them without wildcards.
+    pub(super) fn exact_tags(&self) -> Option<Vec<&str>> {
+        self.tags.iter().filter(|(_, excludes)| !excludes).find_map(|(pattern, _)| pattern.exact())
+    }
+
+    /// The name of a repository at the destination. Its last component is never replaced.
+    pub(super) fn destination(&self, source: &str) -> String {
+        if self.namespace.is_empty() {
+            return source.to_owned();
+        }
+        let replaced = usize::try_from(self.replaced).unwrap_or(usize::MAX);
+        let kept = source.splitn(replaced.saturating_add(1), '/').last().unwrap_or(source);
+        format!("{}/{kept}", self.namespace)
+    }
+}
+
+/// Whether a tag only attaches something to a digest: cosign's tags, and the one that stands in for the referrers API.
+/// What they name is copied with its subject.
+fn is_attachment(tag: &Tag) -> bool {
+    let is_hash = |hex: &str| hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let hash = tag.as_str().strip_prefix("sha256-").or_else(|| tag.as_str().strip_prefix("sha512-"));
+    hash.is_some_and(is_hash) || crate::registry::attached::subject_of(tag).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_namespace_replaces_leading_components() {
+        for (namespace, replaced, expected) in
+            [("", 1, "a/b/c"), ("n", 0, "n/a/b/c"), ("n/m", 1, "n/m/b/c"), ("n", -1, "n/c"), ("n", 3, "n/c")]
+        {
+            let selection = RuleSelection { namespace: namespace.into(), replaced, ..RuleSelection::default() };
+            assert_eq!(selection.destination("a/b/c"), expected);
+        }
+    }
+}

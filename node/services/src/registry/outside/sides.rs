@@ -1,0 +1,296 @@
+//! Tags, manifests and referrers at the source and the destination, whichever of them is this registry. No state.
+//!
+//! This registry is read as a client without rights would read it, so gates and denials apply. It is written by the
+//! ordinary push path, so quotas, audit and held tags apply.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::media_type::OCI_INDEX;
+use protocol::{Digest, MediaType, Reference, RepositoryName, Tag};
+use serde_json::{Value, json};
+use storage::meta::{ActorOrigin, Page, StoredManifest};
+use tokio::sync::OwnedMutexGuard;
+
+use super::error::TransferError;
+use super::origin;
+use super::plan::PAGE;
+use super::together::Locked;
+use super::transfer::{Attempt, Transfer, parsed};
+use crate::auth::Actor;
+use crate::directory::DirectoryError;
+use crate::policy::{Gate, Permit, RepositoryRight};
+use crate::proxy::{ManifestAnswer, RemoteChange, UpstreamError};
+use crate::registry::mirror::MirroredManifest;
+use crate::registry::{ManifestPush, NewProject};
+
+/// The most tags of one repository.
+const MAX_TAGS: usize = 200_000;
+
+impl Transfer<'_> {
+    pub(super) fn permit<R: RepositoryRight>(&self, repository: &RepositoryName) -> Permit<R> {
+        let run = self.run;
+        let actor = Actor { name: format!("replication rule {}", run.rule.id).into(), via: ActorOrigin::default() };
+        let actor = origin::marked(&actor, &origin::of_upstream(&run.upstream));
+        Gate::new(Arc::clone(&run.registry.directory)).permit_of_rule(actor, repository)
+    }
+
+    pub(super) fn request(&self) -> Arc<str> {
+        self.run.job.info().id.into()
+    }
+
+    /// Refuses a repository that no rule may copy. It is asked again before each image.
+    pub(super) fn check_repository(&self) -> Result<(), TransferError> {
+        let (registry, here) = (self.run.registry, &self.here);
+        if registry.mirror.place(here).is_some() {
+            return Err(TransferError::Lasting(format!("{} is a proxy project: rules do not use it", here.project())));
+        }
+        Ok(())
+    }
+
+    /// The labels of an artifact at the source.
+    pub(super) fn labels_of(&self, digest: &Digest) -> Vec<String> {
+        if self.run.rule.pulls {
+            return self.labels.get().and_then(|labels| labels.get(digest)).cloned().unwrap_or_default();
+        }
+        self.run.registry.label_names(&self.here, digest)
+    }
+}
+
+impl Attempt<'_> {
+    pub(super) async fn lock(&self, what: Locked, digest: Digest) -> OwnedMutexGuard<()> {
+        let run = self.of.run;
+        run.registry.outside.busy.hold(((!run.rule.pulls).then_some(run.upstream.id), what, digest)).await
+    }
+
+    /// The tags that the rule selects, before its labels are looked at.
+    pub(super) async fn source_tags(&self) -> Result<BTreeSet<Tag>, TransferError> {
+        let (of, selection) = (self.of, &self.of.run.selection);
+        if of.run.rule.pulls && selection.needs_labels() {
+            let labels = self.client.harbor_labels(&of.there).await?;
+            of.labels.get_or_init(|| labels);
+        }
+        let exact = selection.exact_tags();
+        let exact: Option<BTreeSet<Tag>> = exact.map(|tags| tags.into_iter().filter_map(|tag| tag.parse().ok()).collect());
+        let mut tags = match exact.filter(|_| of.run.rule.pulls) {
+            Some(tags) => tags,
+            None => {
+                let listed = self.list_tags().await?;
+                of.listed.get_or_init(|| listed).clone()
+            }
+        };
+        tags.retain(|tag| selection.takes_tag(tag));
+        Ok(tags)
+    }
+
+    async fn list_tags(&self) -> Result<BTreeSet<Tag>, TransferError> {
+        let (of, mut tags) = (self.of, BTreeSet::<Tag>::new());
+        loop {
+            let (page, more) = if of.run.rule.pulls {
+                let page = self.client.tags(&of.there, tags.last(), 10 * PAGE).await?;
+                if page.is_none() && of.run.selection.exact_repositories().is_some() {
+                    return Err(TransferError::Lasting(format!("{} has no such repository", of.run.upstream.name)));
+                }
+                page.map(|page| (page.tags, page.more)).unwrap_or_default()
+            } else {
+                let page = Page { after: tags.last().map(ToString::to_string), limit: PAGE };
+                let page = of.run.registry.store.meta().tags(&of.here, page).await?;
+                page.map(|page| (page.items, page.more)).unwrap_or_default()
+            };
+            let before = tags.len();
+            tags.extend(page);
+            if tags.len() > MAX_TAGS {
+                return Err(TransferError::Lasting(format!("it has more than {MAX_TAGS} tags: name those to copy")));
+            }
+            if !more || tags.len() == before {
+                return Ok(tags);
+            }
+        }
+    }
+
+    /// Creates the destination's project as a private one, here or at a Harbor.
+    pub(super) async fn ensure_project(&self) -> Result<(), TransferError> {
+        let (of, registry, project) = (self.of, self.of.run.registry, self.of.here.project());
+        if !of.run.rule.pulls {
+            if of.run.upstream.kind == "harbor" && self.client.ensure_harbor_project(&of.there).await? {
+                of.note("created the project there, as a private one");
+            }
+            return Ok(());
+        }
+        if registry.directory.read(|book| book.project(&project).is_some()) {
+            return Ok(());
+        }
+        let act = registry.act(of.permit::<crate::policy::PushRight>(&of.here).actor(), &of.request());
+        match registry.make_project(&act, NewProject::named(project.clone()), None).await {
+            Ok(_) => of.note(&format!("created the project {project}, as a private one")),
+            Err(DirectoryError::Exists(_)) => {}
+            Err(DirectoryError::NotHere) => {
+                return Err(TransferError::Lasting(format!("this site can't create projects: create {project} first")));
+            }
+            Err(error) => return Err(TransferError::lasting(error)),
+        }
+        Ok(())
+    }
+
+    pub(super) async fn digest_here(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
+        Ok(self.of.run.registry.store.meta().artifact(&self.of.here, reference).await?.map(|view| view.digest))
+    }
+
+    async fn digest_there(&self, reference: &Reference) -> Result<Option<Digest>, UpstreamError> {
+        Ok(Box::pin(self.client.head(&self.of.there, reference)).await?.map(|described| described.digest))
+    }
+
+    pub(super) async fn at_source(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
+        if self.of.run.rule.pulls { Ok(self.digest_there(reference).await?) } else { self.digest_here(reference).await }
+    }
+
+    pub(super) async fn at_destination(&self, reference: &Reference) -> Result<Option<Digest>, TransferError> {
+        if self.of.run.rule.pulls {
+            return self.digest_here(reference).await;
+        }
+        match self.digest_there(reference).await {
+            // Many registries refuse a repository that does not exist yet. Then they refuse its list of tags too.
+            Err(UpstreamError::Denied { .. }) if self.is_unreadable().await => Ok(None),
+            found => Ok(found?),
+        }
+    }
+
+    async fn is_unreadable(&self) -> bool {
+        matches!(self.client.tags(&self.of.there, None, 1).await, Ok(None) | Err(UpstreamError::Denied { .. }))
+    }
+
+    pub(super) async fn manifest_there(&self, reference: &Reference) -> Result<Option<StoredManifest>, TransferError> {
+        Ok(match Box::pin(self.client.manifest(&self.of.there, reference, None)).await? {
+            ManifestAnswer::Here(it) => Some(StoredManifest { digest: it.digest, media_type: it.media_type, bytes: it.bytes }),
+            ManifestAnswer::Absent | ManifestAnswer::NotModified => None,
+        })
+    }
+
+    pub(super) async fn source_manifest(&self, digest: Digest) -> Result<StoredManifest, TransferError> {
+        let (of, reference) = (self.of, Reference::Digest(digest));
+        let found = if !of.run.rule.pulls {
+            match of.run.registry.read_manifest(&of.permit(&of.here), &reference, false).await?.found {
+                MirroredManifest::Here(stored) => Some(stored),
+                MirroredManifest::Described { .. } => None,
+            }
+        } else if let Some(stored) = of.run.registry.store.meta().manifest(&of.here, &reference).await? {
+            Some(stored)
+        } else {
+            self.manifest_there(&reference).await?
+        };
+        found.ok_or_else(|| TransferError::Lasting(format!("the source lacks the manifest {digest}")))
+    }
+
+    /// By what this registry knows, because some registries count every manifest that is read.
+    pub(super) async fn children_of(&self, digest: Digest) -> Result<Vec<Digest>, TransferError> {
+        if self.digest_here(&Reference::Digest(digest)).await?.is_some() {
+            return Ok(self.of.run.registry.parts_named(&self.of.here, &digest).await?.1);
+        }
+        Ok(parsed(&self.source_manifest(digest).await?)?.children().iter().map(|child| child.digest).collect())
+    }
+
+    async fn referrers_here(&self, subject: &Digest) -> Result<Vec<Digest>, TransferError> {
+        let page = Page { after: None, limit: protocol::manifest::MAX_DESCRIPTORS };
+        let listing = self.of.run.registry.store.meta().referring(&self.of.here, subject, page).await?;
+        if listing.more {
+            return Err(TransferError::Lasting(format!("{subject} has more than {} referrers", listing.items.len())));
+        }
+        Ok(listing.items)
+    }
+
+    async fn referrers_there(&self, subject: &Digest) -> Result<Vec<Digest>, TransferError> {
+        match Box::pin(self.client.referrers(&self.of.there, subject, None)).await {
+            Err(UpstreamError::Denied { .. }) if self.of.run.order.dry_run => Ok(Vec::new()),
+            listed => Ok(listed?.into_iter().map(|referrer| referrer.digest).collect()),
+        }
+    }
+
+    pub(super) async fn source_referrers(&self, subject: &Digest) -> Result<Vec<Digest>, TransferError> {
+        if !self.of.run.rule.pulls {
+            return self.referrers_here(subject).await;
+        }
+        let mut alive = Vec::new();
+        for digest in self.referrers_there(subject).await? {
+            // A referrers tag may still list a manifest that was deleted.
+            let reference = Reference::Digest(digest);
+            if self.digest_here(&reference).await?.is_some() || self.digest_there(&reference).await?.is_some() {
+                alive.push(digest);
+            }
+        }
+        Ok(alive)
+    }
+
+    pub(super) async fn destination_referrers(&self, subject: &Digest) -> Result<BTreeSet<Digest>, TransferError> {
+        let listed =
+            if self.of.run.rule.pulls { self.referrers_here(subject).await } else { self.referrers_there(subject).await };
+        Ok(listed?.into_iter().collect())
+    }
+
+    /// Returns whether the destination lists the manifest among the referrers of its subject by itself.
+    pub(super) async fn put_manifest(
+        &self,
+        manifest: &StoredManifest,
+        reference: &Reference,
+        origin: &str,
+    ) -> Result<bool, TransferError> {
+        let of = self.of;
+        if of.run.order.dry_run {
+            return Ok(true);
+        }
+        if of.run.rule.pulls {
+            let tags = if let Reference::Tag(tag) = reference { vec![tag.clone()] } else { Vec::new() };
+            let (media_type, body) = (Some(manifest.media_type.clone()), manifest.bytes.clone());
+            let push = ManifestPush { reference: Reference::Digest(manifest.digest), tags, media_type, body };
+            if of.run.registry.push_manifest(&of.permit(&of.here), push, &of.request()).await?.is_held {
+                of.note(&format!("{reference}: the tag is held until the image passes the project's gates"));
+            }
+            return Ok(true);
+        }
+        let content = (&manifest.media_type, manifest.bytes.clone());
+        match self.client.put_manifest((&of.there, reference), content, origin).await? {
+            RemoteChange::Done => Ok(false),
+            RemoteChange::DoneAndListed => Ok(true),
+            RemoteChange::CameFromThere => Err(TransferError::CameFromThere),
+        }
+    }
+
+    /// Enters a referrer in the tag that stands in for the referrers API, or (`None`) takes it out.
+    pub(super) async fn change_referrers_tag(
+        &self,
+        subject: &Digest,
+        digest: Digest,
+        referrer: Option<&StoredManifest>,
+    ) -> Result<(), TransferError> {
+        let hash: String = subject.hex().chars().take(64).collect();
+        let tag = Reference::Tag(format!("{}-{hash}", subject.algorithm()).parse().map_err(TransferError::lasting)?);
+        let stored = self.manifest_there(&tag).await?.filter(|index| index.digest != *subject);
+        let index: Value = stored.and_then(|index| serde_json::from_slice(&index.bytes).ok()).unwrap_or_default();
+        let mut entries = index["manifests"].as_array().cloned().unwrap_or_default();
+        let before = entries.len();
+        entries.retain(|entry| entry["digest"] != digest.to_string());
+        if let Some(referrer) = referrer {
+            let parts = parsed(referrer)?;
+            let entry = protocol::Descriptor {
+                media_type: referrer.media_type.clone(),
+                digest,
+                size: referrer.bytes.len() as u64,
+                artifact_type: parts.artifact_type().cloned(),
+                annotations: parts.annotations().clone(),
+            };
+            entries.push(json!(entry));
+        } else if entries.len() == before {
+            return Ok(());
+        }
+        self.put_index(&tag, &json!({ "manifests": entries })).await.map(drop)
+    }
+
+    /// Pushes an index of our own making with these members, and returns its digest.
+    pub(super) async fn put_index(&self, tag: &Reference, members: &Value) -> Result<Digest, TransferError> {
+        let mut index = members.clone();
+        (index["schemaVersion"], index["mediaType"]) = (json!(2), json!(OCI_INDEX));
+        let (bytes, origin) = (bytes::Bytes::from(index.to_string()), self.origin_to_send(None)?);
+        let media_type: MediaType = OCI_INDEX.parse().map_err(TransferError::lasting)?;
+        self.client.put_manifest((&self.of.there, tag), (&media_type, bytes.clone()), &origin).await?;
+        Ok(Digest::sha256(&bytes))
+    }
+}

@@ -1,0 +1,343 @@
+//! One task: compares the tags of a repository on both sides, and copies each image with its children, referrers and
+//! cosign tags. Whatever the destination has already is left alone, so a task can start again at any point.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
+
+use protocol::record::governed::RuleTrigger;
+use protocol::{Digest, Manifest, Reference, RepositoryName, Tag};
+use storage::meta::{StoredManifest, TagVersion};
+
+use super::error::TransferError;
+use super::ledger::{Change, StoredTask};
+use super::origin;
+use super::run::{BLOBS_AT_ONCE, Run, locked};
+use super::together::{Locked, Work, side_by_side};
+use crate::proxy::{RemoteName, UpstreamClient};
+use crate::registry::attached::SUFFIXES;
+
+/// Tags of one repository that are copied at the same time.
+const TAGS_AT_ONCE: usize = 4;
+
+/// How deep indexes and referrers may nest, and how many manifests may belong to one tag.
+const MAX_DEPTH: usize = 16;
+const MAX_MANIFESTS: usize = 50_000;
+
+/// How many versions of a tag are compared with the other side.
+const HISTORY: usize = 100;
+
+/// How often the log of a running task is stored.
+const SAVE_EVERY: Duration = Duration::from_secs(2);
+
+pub(super) struct Transfer<'a> {
+    pub(super) run: &'a Run<'a>,
+    /// The repository in this registry, and in the other one.
+    pub(super) here: RepositoryName,
+    pub(super) there: RemoteName,
+    pub(super) task: &'a Mutex<StoredTask>,
+    /// All tags of the source, if they were listed.
+    pub(super) listed: OnceLock<BTreeSet<Tag>>,
+    /// The labels at a Harbor that is pulled from.
+    pub(super) labels: OnceLock<BTreeMap<Digest, Vec<String>>>,
+    /// What a dry run has counted.
+    pub(super) counted: Mutex<BTreeSet<Digest>>,
+    failures: Mutex<Vec<String>>,
+    saved: Mutex<Duration>,
+}
+
+/// One try at one tag.
+pub(super) struct Attempt<'a> {
+    pub(super) of: &'a Transfer<'a>,
+    pub(super) client: UpstreamClient,
+    /// The manifests whose attachments were compared, and how many manifests were read.
+    seen: Mutex<(BTreeSet<Digest>, usize)>,
+}
+
+pub(super) fn parsed(manifest: &StoredManifest) -> Result<Manifest, TransferError> {
+    Manifest::parse(&manifest.bytes, Some(&manifest.media_type)).map_err(TransferError::lasting)
+}
+
+impl<'a> Transfer<'a> {
+    pub(super) fn open(run: &'a Run<'a>, task: &'a Mutex<StoredTask>) -> Result<Self, TransferError> {
+        let (source, destination) = {
+            let task = locked(task);
+            (task.source.clone(), task.destination.clone())
+        };
+        let (here, there) = if run.rule.pulls { (destination, source) } else { (source, destination) };
+        let wrong = |name: &str, why: &dyn std::fmt::Display| {
+            TransferError::Lasting(format!("{name} can't be the name of a repository ({why}): check the rule's namespace"))
+        };
+        if !here.contains('/') {
+            return Err(wrong(&here, &"it has no project"));
+        }
+        Ok(Self {
+            here: here.parse().map_err(|why: protocol::name::NameError| wrong(&here, &why))?,
+            there: there.parse().map_err(|why: protocol::name::NameError| wrong(&there, &why))?,
+            saved: run.registry.clock.monotonic().into(),
+            listed: OnceLock::new(),
+            labels: OnceLock::new(),
+            counted: Mutex::default(),
+            failures: Mutex::default(),
+            run,
+            task,
+        })
+    }
+
+    pub(super) fn note(&self, text: &str) {
+        locked(self.task).note(self.run.registry.now(), text);
+    }
+
+    /// Does the task. One image that fails does not hold up the others.
+    pub(super) async fn all(&self) -> Result<(), TransferError> {
+        let mut tries = 0;
+        let changes = loop {
+            match Box::pin(self.prepare()).await {
+                Ok(changes) => break changes,
+                Err(error) => self.run.pause_after(error, &mut tries).await?,
+            }
+        };
+        // Manifests are deleted last: a tag may have to move away from one first.
+        for are_digests in [false, true] {
+            let mut work = Vec::<Work<'_, Result<(), TransferError>>>::new();
+            for change in &changes {
+                if change.reference.contains(':') == are_digests {
+                    work.push(Box::pin(async move { Box::pin(self.settle(change)).await }));
+                }
+            }
+            side_by_side(TAGS_AT_ONCE, work).await?;
+        }
+        match locked(&self.failures).as_slice() {
+            [] => Ok(()),
+            [only] => Err(TransferError::lasting(only)),
+            [first, more @ ..] => Err(TransferError::Lasting(format!("{first} (and {} more)", more.len()))),
+        }
+    }
+
+    async fn attempt(&self) -> Result<Attempt<'_>, TransferError> {
+        self.check_repository()?;
+        Ok(Attempt { of: self, client: self.run.client().await?, seen: Mutex::default() })
+    }
+
+    /// What is to be compared. Makes the destination's project if there is anything.
+    async fn prepare(&self) -> Result<Vec<Change>, TransferError> {
+        let attempt = self.attempt().await?;
+        let (changes, repository, only_deletes) = {
+            let task = locked(self.task);
+            (task.changes.clone(), task.source.clone(), task.only_deletes)
+        };
+        let changes = match changes {
+            Some(changes) => changes,
+            None => {
+                let change = |tag: Tag| Change { repository: repository.clone(), reference: tag.to_string(), origin: None };
+                attempt.source_tags().await?.into_iter().map(change).collect()
+            }
+        };
+        if !changes.is_empty() && !only_deletes && !self.run.order.dry_run {
+            attempt.ensure_project().await?;
+        }
+        Ok(changes)
+    }
+
+    /// Makes one tag or deleted manifest the same on both sides. Fails only if the log can't be stored.
+    async fn settle(&self, change: &Change) -> Result<(), TransferError> {
+        let (mut tries, name) = (0, &change.reference);
+        let outcome = loop {
+            let error = match Box::pin(self.try_once(change)).await {
+                Ok(()) => break self.run.goes_on().await,
+                Err(TransferError::CameFromThere) => {
+                    self.note(&format!("{name}: skipped, because this change came from there"));
+                    break Ok(());
+                }
+                Err(error) => error,
+            };
+            if error.is_passing() {
+                self.note(&format!("{name}: {error}"));
+                self.save_now_and_then().await?;
+            }
+            if let Err(error) = self.run.pause_after(error, &mut tries).await {
+                break Err(error);
+            }
+        };
+        if let Err(error) = outcome {
+            self.note(&format!("{name}: not copied: {error}"));
+            locked(&self.failures).push(format!("{name}: {error}"));
+        } else if let Some(left) = &mut locked(self.task).changes {
+            left.retain(|other| other != change);
+        }
+        self.save_now_and_then().await
+    }
+
+    async fn save_now_and_then(&self) -> Result<(), TransferError> {
+        let now = self.run.registry.clock.monotonic();
+        if now.saturating_sub(*locked(&self.saved)) < SAVE_EVERY {
+            return Ok(());
+        }
+        *locked(&self.saved) = now;
+        let task = locked(self.task).clone();
+        self.run.save_task(&task).await
+    }
+
+    async fn try_once(&self, change: &Change) -> Result<(), TransferError> {
+        let attempt = self.attempt().await?;
+        let tag = match change.reference.parse::<Reference>().map_err(TransferError::lasting)? {
+            Reference::Tag(tag) => tag,
+            Reference::Digest(digest) => return attempt.delete_manifest(digest, change.origin.as_deref()).await,
+        };
+        let Some(digest) = attempt.at_source(&Reference::Tag(tag.clone())).await? else {
+            if self.run.order.trigger == RuleTrigger::EventBased {
+                return attempt.delete_tag(&tag).await;
+            }
+            self.note(&format!("{tag}: the source has no such tag"));
+            return Ok(());
+        };
+        if !self.run.selection.takes_labels(&self.labels_of(&digest)) {
+            return Ok(());
+        }
+        attempt.copy_tag(&tag, digest, 0).await
+    }
+}
+
+impl Attempt<'_> {
+    /// The versions of a tag in this registry, the newest first.
+    pub(super) async fn history(&self, tag: &Tag) -> Result<Vec<TagVersion>, TransferError> {
+        Ok(self.of.run.registry.store.meta().tag_history(&self.of.here, tag, HISTORY).await?)
+    }
+
+    /// The origin to send with a change that was first made at `first`. A manual execution copies whatever is here, so
+    /// it can restore the other side.
+    pub(super) fn origin_to_send(&self, first: Option<&str>) -> Result<String, TransferError> {
+        let run = self.of.run;
+        match first.filter(|_| run.order.trigger != RuleTrigger::Manual) {
+            Some(first) if first == origin::of_upstream(&run.upstream) => Err(TransferError::CameFromThere),
+            Some(first) => Ok(first.to_owned()),
+            None => Ok(run.registry.own_origin()),
+        }
+    }
+
+    /// Whether a scheduled pull would bring back an earlier version of a tag, while a push rule is about to send the
+    /// newer one to the same upstream.
+    fn would_undo(&self, history: &[TagVersion], digest: Digest) -> bool {
+        let run = self.of.run;
+        let [newest, earlier @ ..] = history else { return false };
+        run.order.trigger != RuleTrigger::Manual
+            && origin::of_actor(&newest.actor) != Some(origin::of_upstream(&run.upstream))
+            && earlier.iter().any(|version| version.digest == Some(digest))
+            && run.registry.is_pushed_to(&self.of.here, run.upstream.id, &self.of.there)
+    }
+
+    fn copy_tag<'s>(&'s self, tag: &'s Tag, digest: Digest, depth: usize) -> Work<'s, Result<(), TransferError>> {
+        Box::pin(async move {
+            let (of, reference) = (self.of, Reference::Tag(tag.clone()));
+            let present = self.at_destination(&reference).await?;
+            if present != Some(digest) {
+                if let Some(other) = present.filter(|_| !of.run.rule.overrides) {
+                    of.note(&format!("{tag}: kept as {other} at the destination, because override is off"));
+                    return Ok(());
+                }
+                let history = self.history(tag).await?;
+                if of.run.rule.pulls && self.would_undo(&history, digest) {
+                    of.note(&format!("{tag}: kept, because it was changed here after it was {digest}"));
+                    return Ok(());
+                }
+                let first = history.first().filter(|_| !of.run.rule.pulls).and_then(|it| origin::of_actor(&it.actor));
+                self.copy_manifest(digest, &reference, &self.origin_to_send(first.as_deref())?, depth).await?;
+                of.note(&format!("{tag}: {} {digest}", self.verb()));
+            }
+            self.copy_attachments(digest, depth).await
+        })
+    }
+
+    fn verb(&self) -> &'static str {
+        if self.of.run.order.dry_run { "would copy" } else { "copied" }
+    }
+
+    fn count(&self, depth: usize) -> Result<(), TransferError> {
+        let mut seen = locked(&self.seen);
+        seen.1 += 1;
+        if depth > MAX_DEPTH || seen.1 > MAX_MANIFESTS {
+            let limits = format!("more than {MAX_MANIFESTS} manifests, or more than {MAX_DEPTH} levels of them");
+            return Err(TransferError::Lasting(format!("with its children and referrers the image has {limits}")));
+        }
+        Ok(())
+    }
+
+    /// Copies all that a manifest names, then the manifest. Returns it if it has to be entered in a referrers tag.
+    async fn copy_manifest(
+        &self,
+        digest: Digest,
+        reference: &Reference,
+        origin: &str,
+        depth: usize,
+    ) -> Result<Option<StoredManifest>, TransferError> {
+        self.count(depth)?;
+        let manifest = Box::pin(self.source_manifest(digest)).await?;
+        let (parts, mut work) = (parsed(&manifest)?, Vec::<Work<'_, Result<(), TransferError>>>::new());
+        for child in parts.children() {
+            work.push(self.copy_child(child.digest, origin, depth + 1));
+        }
+        for blob in parts.required_blobs() {
+            work.push(Box::pin(async move { Box::pin(self.copy_blob(blob)).await }));
+        }
+        side_by_side(BLOBS_AT_ONCE, work).await?;
+        let is_listed = Box::pin(self.put_manifest(&manifest, reference, origin)).await?;
+        Ok((!is_listed).then_some(manifest))
+    }
+
+    fn copy_child<'s>(&'s self, digest: Digest, origin: &'s str, depth: usize) -> Work<'s, Result<(), TransferError>> {
+        Box::pin(async move {
+            let (_alone, reference) = (self.lock(Locked::Content, digest).await, Reference::Digest(digest));
+            if self.at_destination(&reference).await?.is_none() {
+                Box::pin(self.copy_manifest(digest, &reference, origin, depth)).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Copies what speaks about a manifest or its children, and what speaks about that.
+    fn copy_attachments(&self, subject: Digest, depth: usize) -> Work<'_, Result<(), TransferError>> {
+        Box::pin(async move {
+            if !locked(&self.seen).0.insert(subject) {
+                return Ok(());
+            }
+            self.count(depth)?;
+            let referrers = Box::pin(self.source_referrers(&subject)).await?;
+            if !referrers.is_empty() {
+                Box::pin(self.copy_referrers(subject, &referrers, depth + 1)).await?;
+            }
+            for suffix in SUFFIXES {
+                let Ok(tag) = format!("{}{suffix}", subject.to_string().replace(':', "-")).parse::<Tag>() else { continue };
+                if self.of.listed.get().is_none_or(|listed| listed.contains(&tag))
+                    && let Some(digest) = self.at_source(&Reference::Tag(tag.clone())).await?
+                {
+                    match self.copy_tag(&tag, digest, depth + 1).await {
+                        Ok(()) | Err(TransferError::CameFromThere) => {}
+                        Err(error) => return Err(error),
+                    }
+                }
+            }
+            let children = Box::pin(self.children_of(subject)).await?;
+            let mut work = Vec::new();
+            for digest in referrers.into_iter().chain(children) {
+                work.push(self.copy_attachments(digest, depth + 1));
+            }
+            side_by_side(TAGS_AT_ONCE, work).await
+        })
+    }
+
+    async fn copy_referrers(&self, subject: Digest, referrers: &[Digest], depth: usize) -> Result<(), TransferError> {
+        // Two tags of one image must not both change the list of its referrers.
+        let _alone = self.lock(Locked::ReferrersTag, subject).await;
+        let (present, origin) = (self.destination_referrers(&subject).await?, self.origin_to_send(None)?);
+        for digest in referrers {
+            if !present.contains(digest) {
+                let reference = Reference::Digest(*digest);
+                if let Some(unlisted) = Box::pin(self.copy_manifest(*digest, &reference, &origin, depth)).await? {
+                    Box::pin(self.change_referrers_tag(&subject, *digest, Some(&unlisted))).await?;
+                }
+                self.of.note(&format!("{} {digest}, which refers to {subject}", self.verb()));
+            }
+        }
+        Ok(())
+    }
+}
