@@ -2165,6 +2165,372 @@ paths:
           $ref: '#/responses/404'
         '500':
           $ref: '#/responses/500'
+  /replication/policies:
+    get:
+      summary: List replication policies
+      description: List replication policies
+      tags:
+      - replication
+      operationId: listReplicationPolicies
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - name: name
+        in: query
+        type: string
+        required: false
+        description: Deprecated, use "query" instead. The policy name.
+      responses:
+        '200':
+          description: Success
+          headers:
+            X-Total-Count:
+              description: The total count of the resources
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/ReplicationPolicy'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    post:
+      summary: Create a replication policy
+      description: Create a replication policy
+      tags:
+      - replication
+      operationId: createReplicationPolicy
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: policy
+        in: body
+        description: The replication policy
+        required: true
+        schema:
+          $ref: '#/definitions/ReplicationPolicy'
+      responses:
+        '201':
+          $ref: '#/responses/201'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '409':
+          $ref: '#/responses/409'
+        '500':
+          $ref: '#/responses/500'
+  /replication/policies/{id}:
+    get:
+      summary: Get the specific replication policy
+      description: Get the specific replication policy
+      tags:
+      - replication
+      operationId: getReplicationPolicy
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Policy ID
+      responses:
+        '200':
+          description: Success
+          schema:
+            $ref: '#/definitions/ReplicationPolicy'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    delete:
+      summary: Delete the specific replication policy
+      description: Delete the specific replication policy
+      tags:
+      - replication
+      operationId: deleteReplicationPolicy
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: Replication policy ID
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '412':
+          $ref: '#/responses/412'
+        '500':
+          $ref: '#/responses/500'
+    put:
+      summary: Update the replication policy
+      description: Update the replication policy
+      tags:
+      - replication
+      operationId: updateReplicationPolicy
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        required: true
+        description: The policy ID
+      - name: policy
+        in: body
+        description: The replication policy
+        required: true
+        schema:
+          $ref: '#/definitions/ReplicationPolicy'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '409':
+          $ref: '#/responses/409'
+        '500':
+          $ref: '#/responses/500'
+  /replication/executions:
+    get:
+      summary: List replication executions
+      description: List replication executions
+      tags:
+      - replication
+      operationId: listReplicationExecutions
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/sort'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - name: policy_id
+        in: query
+        type: integer
+        required: false
+        description: The ID of the policy that the executions belong to.
+      - name: status
+        in: query
+        type: string
+        required: false
+        description: The execution status.
+      - name: trigger
+        in: query
+        type: string
+        required: false
+        description: The trigger mode.
+      responses:
+        '200':
+          description: Success
+          headers:
+            X-Total-Count:
+              description: The total count of the resources
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/ReplicationExecution'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    post:
+      summary: Start one replication execution
+      description: Start one replication execution according to the policy
+      tags:
+      - replication
+      operationId: startReplication
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: execution
+        in: body
+        description: The ID of policy that the execution belongs to
+        required: true
+        schema:
+          $ref: '#/definitions/StartReplicationExecution'
+      responses:
+        '201':
+          $ref: '#/responses/201'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /replication/executions/{id}:
+    get:
+      summary: Get the specific replication execution
+      description: Get the replication execution specified by ID
+      tags:
+      - replication
+      operationId: getReplicationExecution
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        description: The ID of the execution.
+        required: true
+      responses:
+        '200':
+          description: Success
+          schema:
+            $ref: '#/definitions/ReplicationExecution'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+    put:
+      summary: Stop the specific replication execution
+      description: Stop the replication execution specified by ID
+      tags:
+      - replication
+      operationId: stopReplication
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        description: The ID of the execution.
+        required: true
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /replication/executions/{id}/tasks:
+    get:
+      summary: List replication tasks for a specific execution
+      description: List replication tasks for a specific execution
+      tags:
+      - replication
+      operationId: listReplicationTasks
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/sort'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        description: The ID of the execution that the tasks belongs to.
+        required: true
+      - name: status
+        in: query
+        type: string
+        required: false
+        description: The task status.
+      - name: resource_type
+        in: query
+        type: string
+        required: false
+        description: The resource type.
+      responses:
+        '200':
+          description: Success
+          headers:
+            X-Total-Count:
+              description: The total count of the resources
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/ReplicationTask'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /replication/executions/{id}/tasks/{task_id}/log:
+    get:
+      summary: Get the log of the specific replication task
+      description: Get the log of the specific replication task
+      tags:
+      - replication
+      operationId: getReplicationLog
+      produces:
+      - text/plain
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: id
+        in: path
+        type: integer
+        format: int64
+        description: The ID of the execution that the tasks belongs to.
+        required: true
+      - name: task_id
+        in: path
+        type: integer
+        format: int64
+        description: The ID of the task.
+        required: true
+      responses:
+        '200':
+          description: Success
+          headers:
+            Content-Type:
+              description: The content type of response body
+              type: string
+          schema:
+            type: string
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
   /replication/adapters:
     get:
       summary: List registry adapters
@@ -4188,6 +4554,103 @@ definitions:
       cve_id:
         type: string
         description: The ID of the CVE, such as "CVE-2019-10164"
+  ReplicationPolicy:
+    type: object
+    properties:
+      id:
+        type: integer
+        format: int64
+        description: The policy ID.
+      name:
+        type: string
+        description: The policy name.
+      description:
+        type: string
+        description: The description of the policy.
+      src_registry:
+        description: The source registry.
+        $ref: '#/definitions/Registry'
+      dest_registry:
+        description: The destination registry.
+        $ref: '#/definitions/Registry'
+      dest_namespace:
+        type: string
+        description: The destination namespace.
+      dest_namespace_replace_count:
+        type: integer
+        format: int8
+        description: 'Specify how many path components will be replaced by the provided destination namespace.
+
+          The default value is -1 in which case the legacy mode will be applied.'
+        x-isnullable: true
+      trigger:
+        $ref: '#/definitions/ReplicationTrigger'
+      filters:
+        type: array
+        description: The replication policy filter array.
+        items:
+          $ref: '#/definitions/ReplicationFilter'
+      replicate_deletion:
+        type: boolean
+        description: Whether to replicate the deletion operation.
+      deletion:
+        type: boolean
+        description: Deprecated, use "replicate_deletion" instead. Whether to replicate the deletion operation.
+      override:
+        type: boolean
+        description: Whether to override the resources on the destination registry.
+      enabled:
+        type: boolean
+        description: Whether the policy is enabled or not.
+      creation_time:
+        type: string
+        format: date-time
+        description: The create time of the policy.
+      update_time:
+        type: string
+        format: date-time
+        description: The update time of the policy.
+      speed:
+        type: integer
+        format: int32
+        description: speed limit for each task
+        x-isnullable: true
+      copy_by_chunk:
+        type: boolean
+        description: Whether to enable copy by chunk.
+        x-isnullable: true
+      single_active_replication:
+        type: boolean
+        description: 'Whether to skip execution until the previous active execution finishes,
+
+          avoiding the execution of the same replication rules multiple times in parallel.'
+        x-isnullable: true
+  ReplicationTrigger:
+    type: object
+    properties:
+      type:
+        type: string
+        description: The replication policy trigger type. The valid values are manual, event_based and scheduled.
+      trigger_settings:
+        $ref: '#/definitions/ReplicationTriggerSettings'
+  ReplicationTriggerSettings:
+    type: object
+    properties:
+      cron:
+        type: string
+        description: The cron string for scheduled trigger
+  ReplicationFilter:
+    type: object
+    properties:
+      type:
+        type: string
+        description: The replication policy filter type.
+      value:
+        description: The value of replication policy filter. For name, tag, and resource filters, this should be a string.
+          For label filters, this should be an array of strings.
+      decoration:
+        type: string
+        description: matches or excludes the result
   RegistryCredential:
     type: object
     properties:
@@ -4369,6 +4832,97 @@ definitions:
     additionalProperties:
       type: integer
       format: int64
+  ReplicationExecution:
+    type: object
+    description: The replication execution
+    properties:
+      id:
+        type: integer
+        description: The ID of the execution
+      policy_id:
+        type: integer
+        description: The ID if the policy that the execution belongs to
+      status:
+        type: string
+        description: The status of the execution
+      trigger:
+        type: string
+        description: The trigger mode
+      start_time:
+        type: string
+        format: date-time
+        description: The start time
+      end_time:
+        type: string
+        format: date-time
+        description: The end time
+      status_text:
+        type: string
+        x-omitempty: false
+        description: The status text
+      total:
+        type: integer
+        x-omitempty: false
+        description: The total count of all executions
+      failed:
+        type: integer
+        x-omitempty: false
+        description: The count of failed executions
+      succeed:
+        type: integer
+        x-omitempty: false
+        description: The count of succeed executions
+      in_progress:
+        type: integer
+        x-omitempty: false
+        description: The count of in_progress executions
+      stopped:
+        type: integer
+        x-omitempty: false
+        description: The count of stopped executions
+  StartReplicationExecution:
+    type: object
+    properties:
+      policy_id:
+        type: integer
+        format: int64
+        description: The ID of policy that the execution belongs to.
+  ReplicationTask:
+    type: object
+    description: The replication task
+    properties:
+      id:
+        type: integer
+        description: The ID of the task
+      execution_id:
+        type: integer
+        description: The ID of the execution that the task belongs to
+      status:
+        type: string
+        description: The status of the task
+      job_id:
+        type: string
+        description: The ID of the underlying job that the task related to
+      operation:
+        type: string
+        description: The operation of the task
+      resource_type:
+        type: string
+        description: The type of the resource that the task operates
+      src_resource:
+        type: string
+        description: The source resource that the task operates
+      dst_resource:
+        type: string
+        description: The destination resource that the task operates
+      start_time:
+        type: string
+        format: date-time
+        description: The start time of the task
+      end_time:
+        type: string
+        format: date-time
+        description: The end time of the task
   Robot:
     type: object
     properties:

@@ -29,6 +29,7 @@ mod mesh_accounts;
 mod names;
 mod net;
 mod operation;
+mod outside;
 mod peers;
 mod proxy;
 mod released;

@@ -35,6 +35,7 @@ mod quota;
 mod readable;
 mod record;
 pub mod reference;
+mod replication;
 mod robot;
 mod role;
 mod scan;

@@ -8,6 +8,7 @@ _REASONS = [
     (400, "a list's q that can't be read; other lists say so", (
         "GET /quotas",
         "GET /registries",
+        "GET /replication/policies",
         "GET /system/purgeaudit",
         "GET /usergroups",
         "GET /users",
@@ -24,6 +25,12 @@ _REASONS = [
         "POST /projects/{project_name_or_id}/members",
         "GET /projects/{project_name}/logs",
         "GET /projects/{project_name}/auditlog-exts",
+    )),
+    (400, "a sort that can't be read", ("GET /replication/executions", "GET /replication/executions/{id}/tasks")),
+    (404, "there is no such rule or execution; Harbor's own server answers so too", (
+        "GET /replication/policies/{id}",
+        "POST /replication/executions",
+        "GET /replication/executions/{id}/tasks",
     )),
     (404, "there is no such group", ("DELETE /usergroups/{group_id}",)),
     (404, "there is no such user", ("PUT /users/{user_id}/password",)),
@@ -59,6 +66,15 @@ _REASONS = [
         "GET /registries/{id}",
         "PUT /registries/{id}",
         "GET /registries/{id}/info",
+        "GET /replication/executions",
+        "GET /replication/executions/{id}",
+        "PUT /replication/executions/{id}",
+        "GET /replication/executions/{id}/tasks",
+        "GET /replication/executions/{id}/tasks/{task_id}/log",
+        "GET /replication/policies",
+        "DELETE /replication/policies/{id}",
+        "GET /replication/policies/{id}",
+        "PUT /replication/policies/{id}",
         "GET /repositories",
         "GET /robots",
         "DELETE /robots/{robot_id}",
@@ -91,7 +107,7 @@ STATUSES = {
 }
 
 # Operations whose good answer is no JSON, as the description then says of their errors too; Harbor's own errors are JSON.
-ERRORS_AS_JSON = {"getCert", "getPurgeJobLog"}
+ERRORS_AS_JSON = {"getCert", "getPurgeJobLog", "getReplicationLog"}
 
 # Operations that are not called, because what they may do would end the run.
 LEFT_OUT = {

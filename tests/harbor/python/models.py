@@ -17,6 +17,11 @@ from harborapi.models import (
     ProjectMetadata,
     ProjectReq,
     QuotaUpdateReq,
+    Registry,
+    RegistryCredential,
+    ReplicationFilter,
+    ReplicationPolicy,
+    ReplicationTrigger,
     Repository,
     ResourceList,
     RobotCreate,
@@ -477,6 +482,39 @@ async def run(walk):
         await api.create_purge_job_schedule(plan("Weekly", "0 0 0 * * 0"))
         same("type", (await api.get_purge_job_schedule()).schedule.type.value, "Weekly")
         await api.update_purge_job_schedule(plan("None", ""))
+
+    @step
+    async def replication_policy():
+        # The server is its own outside registry.
+        login = RegistryCredential(type="basic", access_key=os.environ["HARBOR_USER"], access_secret=os.environ["HARBOR_PASSWORD"])
+        there = number(await api.create_registry(Registry(name="py-there", type="harbor", url=os.environ["HARBOR_URL"], credential=login)))
+        same("the triggers", (await api.get_registry_info(there)).supported_triggers, ["manual", "scheduled"])
+        filters = [ReplicationFilter(type="name", value=f"{PROJECT}/**"), ReplicationFilter(type="tag", value=TAG, decoration="matches")]
+        policy = ReplicationPolicy(
+            name="py-out", dest_registry=await api.get_registry(there), dest_namespace="py-out", dest_namespace_replace_count=1,
+            filters=filters, trigger=ReplicationTrigger(type="manual"), enabled=True,
+        )
+        made["policy"] = number(await api.create_replication_policy(policy))
+        policy = await api.get_replication_policy(made["policy"])
+        policy.override = True
+        await api.update_replication_policy(made["policy"], policy)
+        [policy] = await api.get_replication_policies(name="py-out")
+        same("what was set", (policy.override, policy.filters, policy.dest_registry.id), (True, filters, there))
+
+    @step
+    async def replication_execution():
+        execution = number(await api.start_replication(made["policy"]))
+        async with asyncio.timeout(60):
+            while (await api.get_replication(execution)).status == "InProgress":
+                await asyncio.sleep(0.05)
+        [ended] = await api.get_replications(policy_id=made["policy"], trigger="manual")
+        same("the outcome", (ended.status, ended.total, ended.succeed, ended.status_text), ("Succeed", 1, 1, ""))
+        [task] = await api.get_replication_tasks(execution, status="Succeed")
+        same("the log names the image", IMAGE in await api.get_replication_task_log(execution, task.id), True)
+        same("the copy", (await api.get_artifact("py-out", REPOSITORY, TAG)).digest, IMAGE)
+        await api.stop_replication(execution)
+        await api.delete_replication_policy(made["policy"])
+        await refuses(refused.NotFound, api.get_replication_policy(made["policy"]))
 
     @step
     async def repository_delete():

@@ -8,29 +8,29 @@ use tests::{
 };
 
 /// A request below `/api/v2.0`; [`Value::Null`] is no body.
-pub(super) fn api(web: &Web, method: &str, path: &str, body: &Value) -> Answer {
+pub(crate) fn api(web: &Web, method: &str, path: &str, body: &Value) -> Answer {
     let body = if body.is_null() { String::new() } else { body.to_string() };
     web.send(method, &format!("/api/v2.0{path}"), &[("Content-Type", "application/json")], body.as_bytes())
 }
 
 #[track_caller]
-pub(super) fn read(web: &Web, path: &str) -> Value {
+pub(crate) fn read(web: &Web, path: &str) -> Value {
     web.get(&format!("/api/v2.0{path}")).expect(200).json()
 }
 
 /// Makes something; gives back its path below `/api/v2.0`.
 #[track_caller]
-pub(super) fn create(web: &Web, path: &str, body: &Value) -> String {
+pub(crate) fn create(web: &Web, path: &str, body: &Value) -> String {
     api(web, "POST", path, body).expect(201).header("location").replace("/api/v2.0", "")
 }
 
 /// One text field of each item of a list; an absent list is empty.
-pub(super) fn each(list: &Value, field: &str) -> Vec<String> {
+pub(crate) fn each(list: &Value, field: &str) -> Vec<String> {
     list.as_array().into_iter().flatten().map(|item| item[field].as_str().unwrap().to_owned()).collect()
 }
 
 /// A system robot with permissions (`resource:action`, spaces between them) in projects, logged in.
-pub(super) fn robot(admin: &Web, name: &str, rights: &[(&str, &str)]) -> Web {
+pub(crate) fn robot(admin: &Web, name: &str, rights: &[(&str, &str)]) -> Web {
     let permissions = rights.iter().map(|(project, held)| {
         let pairs = held.split(' ').map(|one| one.split_once(':').unwrap());
         let access: Vec<_> = pairs.map(|(resource, action)| json!({"resource": resource, "action": action})).collect();
@@ -43,12 +43,12 @@ pub(super) fn robot(admin: &Web, name: &str, rights: &[(&str, &str)]) -> Web {
 }
 
 /// The tag under which cosign attaches something to a manifest.
-pub(super) fn attaching(subject: &str, suffix: &str) -> String {
+pub(crate) fn attaching(subject: &str, suffix: &str) -> String {
     format!("{}.{suffix}", subject.replace(':', "-"))
 }
 
 /// Attaches something in the form that cosign 2 gives it; gives back its digest.
-pub(super) fn attach(web: &Web, repository: &str, subject: &str, suffix: &str) -> String {
+pub(crate) fn attach(web: &Web, repository: &str, subject: &str, suffix: &str) -> String {
     let payload = format!("{suffix} of {repository}@{subject}").into_bytes();
     push::blob(web, repository, b"{}");
     push::blob(web, repository, &payload);
@@ -61,7 +61,7 @@ pub(super) fn attach(web: &Web, repository: &str, subject: &str, suffix: &str) -
 
 /// The digest that a reference names, if it names one.
 #[track_caller]
-pub(super) fn named(web: &Web, repository: &str, reference: &str) -> Option<String> {
+pub(crate) fn named(web: &Web, repository: &str, reference: &str) -> Option<String> {
     let answer = web.send("HEAD", &format!("/v2/{repository}/manifests/{reference}"), &[], b"");
     (answer.status != 404).then(|| answer.expect(200).header("docker-content-digest").to_owned())
 }

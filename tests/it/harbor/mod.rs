@@ -5,7 +5,7 @@
 mod adapter;
 mod content;
 mod goclient;
-mod kit;
+pub(crate) mod kit;
 mod python;
 mod replication;
 mod requests;

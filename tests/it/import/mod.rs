@@ -18,7 +18,7 @@ use tests::push;
 use tests::web::Web;
 
 /// Pushes an artifact about a manifest, as its type says; gives its bytes.
-fn about(web: &Web, repository: &str, subject: &[u8], kind: &str) -> Vec<u8> {
+pub(crate) fn about(web: &Web, repository: &str, subject: &[u8], kind: &str) -> Vec<u8> {
     push::blob(web, repository, b"{}");
     push::blob(web, repository, kind.as_bytes());
     let mut manifest = push::image_manifest(b"{}", &[kind.as_bytes()]);
@@ -47,7 +47,7 @@ fn import(node: &TestNode, arguments: &[&str]) -> (Option<i32>, Value) {
 
 /// Fails unless a repository has this manifest, and all it names, byte by byte.
 #[track_caller]
-fn assert_whole(web: &Web, repository: &str, reference: &str, manifest: &[u8]) {
+pub(crate) fn assert_whole(web: &Web, repository: &str, reference: &str, manifest: &[u8]) {
     let here = web.get(&format!("/v2/{repository}/manifests/{reference}")).expect(200);
     assert!(here.body == manifest, "{repository}:{reference} has other bytes");
     let parsed = here.json();

@@ -41,6 +41,8 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
         (spec.record == RecordKind::GATE).then(dry_run::command),
     ];
     let command = Command::new(word).about(commands.about).subcommands(verbs.into_iter().flatten());
+    let executions = (spec.record == RecordKind::REPLICATION_RULE).then(crate::replication::ExecutionCommand::commands);
+    let command = command.subcommands(executions.into_iter().flatten());
     let command = command.subcommand_required(true).arg_required_else_help(true);
     if in_project {
         command.arg(Arg::new(PROJECT).value_name("PROJECT").required(true).help("Name of the project"))

@@ -12,6 +12,7 @@ use crate::Session;
 use crate::connection::Connection;
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
+use crate::replication::ExecutionCommand;
 use crate::security::dry_run;
 use flags::{NAME, PRESET, PROJECT, RENAME, text};
 use services::registry::governed::{FieldInput, GOVERNED_KINDS, ItemPreset, KindCommands, KindSpec};
@@ -49,6 +50,7 @@ pub(crate) struct KindCommand<const IN_PROJECT: bool> {
     project: Option<String>,
     verb: String,
     arguments: ArgMatches,
+    execution: Option<ExecutionCommand>,
 }
 
 impl<const IN_PROJECT: bool> Subcommand for KindCommand<IN_PROJECT> {
@@ -71,7 +73,9 @@ impl<const IN_PROJECT: bool> FromArgMatches for KindCommand<IN_PROJECT> {
             let (spec, commands) = kinds(IN_PROJECT).find(|(_, commands)| commands.word == word)?;
             let (verb, arguments) = matches.subcommand()?;
             let project = text(matches, PROJECT).map(str::to_owned);
-            Some(Self { spec, commands, project, verb: verb.to_owned(), arguments: arguments.clone() })
+            let has_executions = spec.record == protocol::record::RecordKind::REPLICATION_RULE;
+            let execution = has_executions.then(|| ExecutionCommand::of(matches)).flatten();
+            Some(Self { spec, commands, project, verb: verb.to_owned(), arguments: arguments.clone(), execution })
         });
         parsed.ok_or_else(|| clap::Error::new(clap::error::ErrorKind::MissingSubcommand))
     }
@@ -95,6 +99,9 @@ impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
     pub(crate) fn run_at(&self, session: &mut Session<'_>, node: Connection) -> Result<Exit, Failure> {
         if self.verb == dry_run::VERB {
             return dry_run::run(session, node, self.project.as_deref(), &self.arguments);
+        }
+        if let Some(command) = &self.execution {
+            return command.run(session, node);
         }
         let items = Collection::open(&node, self.spec, self.project.as_deref())?;
         let name = text(&self.arguments, NAME).or(text(&self.arguments, PRESET)).unwrap_or_default();

@@ -39,7 +39,7 @@ pub trait StoredItem: Clone + Default + PartialEq + Send + Sync + 'static {
     fn record(&self) -> (RecordKey, Value);
 
     /// The scope of its record, if that is not the scope it is listed in.
-    fn record_scope(&self) -> Option<ScopeId> {
+    fn record_scope(&self, _book: &DirectorySnapshot) -> Option<ScopeId> {
         None
     }
 
@@ -206,7 +206,7 @@ impl DirectoryDraft<'_> {
         before: Option<serde_json::Value>,
         after: Option<serde_json::Value>,
     ) -> ScopeId {
-        let scope = item.record_scope().or(scope).unwrap_or_else(|| self.book.mesh_wide());
+        let scope = item.record_scope(self.book).or(scope).unwrap_or_else(|| self.book.mesh_wide());
         let project = self.book.project_of(&scope).map(|project| &project.name);
         let kind = GovernedKind::of(T::KIND);
         self.tell(&Told { kind, name: item.name(), project, before: before.as_ref(), after: after.as_ref() });

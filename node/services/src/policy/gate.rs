@@ -7,7 +7,7 @@ use protocol::{ProjectName, RepositoryName};
 use super::permission::{Permission, Resource, Verb};
 use super::rights::{self, AccessTarget};
 use super::{AdminPermit, CatalogPermit, CreateProject, Permit, ProjectPermit, RepositoryRight, Sight, SystemPermit};
-use crate::auth::{Principal, PrincipalKind, RepositoryAction, TokenScope};
+use crate::auth::{Actor, Principal, PrincipalKind, RepositoryAction, TokenScope};
 use crate::directory::{Directory, ProjectEntry};
 
 /// Why there is no permit.
@@ -75,6 +75,14 @@ impl Gate {
             return Ok(Permit { holder: PrincipalKind::Operator, is_for_scanner: true, ..permit });
         }
         Err(denied(principal))
+    }
+
+    /// The permit of a replication rule, whose author had rights in all projects. Its holder is nobody, so no gate makes
+    /// the exceptions for it that pushers and scanners get.
+    pub(crate) fn permit_of_rule<R: RepositoryRight>(&self, actor: Actor, repository: &RepositoryName) -> Permit<R> {
+        let project = self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
+        let (holder, repository) = (PrincipalKind::Anonymous, repository.clone());
+        Permit { actor, holder, repository, project, is_for_scanner: false, right: std::marker::PhantomData }
     }
 
     /// Whether the account behind `principal` has the right, whatever credential was shown. The token service asks

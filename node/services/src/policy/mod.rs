@@ -71,6 +71,11 @@ impl<R: RepositoryRight> Permit<R> {
         Self { actor, holder, repository: repository.clone(), project, is_for_scanner: false, right: PhantomData }
     }
 
+    /// The same permit, with another name in records and the audit log.
+    pub(crate) fn shown_as(self, actor: Actor) -> Self {
+        Self { actor, ..self }
+    }
+
     /// Whether a scanner holds it by its pass. Its holder is then the operator.
     #[must_use]
     pub const fn is_for_scanner(&self) -> bool {
@@ -170,6 +175,13 @@ pub struct SystemPermit {
 }
 
 impl SystemPermit {
+    /// Whether its holder may also pull from every project there is or will be, and with `writes` push to it.
+    #[must_use]
+    pub fn covers_all_projects(&self, book: &DirectorySnapshot, writes: bool) -> bool {
+        let may = |action| rights::may_hand_on(book, self.holder, permission_of(action), rights::EVERYWHERE);
+        may(RepositoryAction::Pull) && (!writes || may(RepositoryAction::Push))
+    }
+
     /// The account that holds it.
     #[must_use]
     pub const fn holder(&self) -> PrincipalKind {

@@ -116,7 +116,8 @@ impl UpstreamClient {
             let mut sent = question.clone();
             sent.headers.extend(shown.clone().map(|shown| (AUTHORIZATION, shown)));
             let answer = inner.pool.ask(&place, &sent).await?;
-            let is_home = place.origin == inner.terms.origin && trail.iter().all(|at: &RemoteUrl| at.origin == place.origin);
+            let is_home =
+                place.origin == inner.terms.origin && trail.iter().all(|at: &RemoteUrl| at.origin == place.origin);
             match answer.status().as_u16() {
                 401 if is_home && !was_challenged && inner.tokens.challenged(&answer.head.headers)? => {
                     was_challenged = true;

@@ -13,7 +13,7 @@ use storage::meta::{Act, ArtifactOrder, ArtifactView, CountedPage, DeletedTag, L
 
 const PREFIX: &str = "sha256-";
 const SIGNATURE: &str = ".sig";
-const SUFFIXES: [&str; 3] = [SIGNATURE, ".att", ".sbom"];
+pub(super) const SUFFIXES: [&str; 3] = [SIGNATURE, ".att", ".sbom"];
 
 /// Tags read at once.
 const PAGE: usize = 64;

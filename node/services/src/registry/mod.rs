@@ -35,6 +35,7 @@ pub mod metadata;
 pub mod migration;
 pub mod mirror;
 mod on_hold;
+pub mod outside;
 pub mod overview;
 mod people;
 mod projects;
@@ -179,6 +180,7 @@ pub struct Registry {
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
+    outside: Arc<outside::OutsideState>,
     security: Arc<security::SecurityState>,
     scanning: Arc<scanning::ScanningState>,
     unpacking: Arc<tokio::sync::Semaphore>,
@@ -219,6 +221,7 @@ impl Registry {
             scanning: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),
+            outside: Arc::default(),
             adapters: Arc::default(),
             findings: Arc::default(),
             unpacking: Arc::new(tokio::sync::Semaphore::new(chart::AT_ONCE)),

@@ -28,6 +28,7 @@ mod people;
 mod projects;
 pub(crate) mod q;
 mod registries;
+mod replication;
 #[cfg(test)]
 mod rights;
 mod robots;

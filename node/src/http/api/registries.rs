@@ -4,7 +4,7 @@ use super::ask::Ask;
 use super::error;
 use super::governed::item_permit;
 use super::model::registry::{
-    RegistryEndpoint, RegistryInfo, RegistryPing, RegistryProviderEndpointPattern, RegistryProviderInfo,
+    FilterStyle, RegistryEndpoint, RegistryInfo, RegistryPing, RegistryProviderEndpointPattern, RegistryProviderInfo,
     RegistryProviderInfos,
 };
 use crate::directory::{KINDS, PRESETS};
@@ -29,12 +29,34 @@ pub(super) async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
     Ok(Ask::done())
 }
 
-/// Content is pulled on demand, so there are no replication filters or triggers.
+/// What a rule that pulls from the registry can have. The id 0 is this registry, as the source of a push rule.
 pub(super) fn info(ask: &Ask<'_>) -> Result<Response, Error> {
+    if ask.matched.param("id") == Some("0") {
+        return Ask::json(&source_info("harbor", "This registry", &["manual", "scheduled", "event_based"]));
+    }
     let (id, permit) = item_permit(ask, UpstreamKind::SPEC, Verb::Read)?;
     let registry = ask.call.registry().item::<UpstreamKind>(&permit, id)?;
     let about = KINDS.iter().find(|(kind, _)| *kind == registry.kind).map_or("", |(_, about)| about);
-    Ask::json(&RegistryInfo { kind: registry.kind.clone(), description: about.into(), ..RegistryInfo::default() })
+    Ask::json(&source_info(&registry.kind, about, &["manual", "scheduled"]))
+}
+
+fn source_info(kind: &str, about: &str, triggers: &[&str]) -> RegistryInfo {
+    let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
+    let filter = |kind: &str, style: &str, values: &[&str]| FilterStyle {
+        kind: kind.into(),
+        style: style.into(),
+        values: words(values),
+    };
+    let mut filters = vec![filter("name", "input", &[]), filter("tag", "input", &[])];
+    filters.extend((kind == "harbor").then(|| filter("label", "list", &[])));
+    filters.push(filter("resource", "radio", &["image", "artifact"]));
+    RegistryInfo {
+        kind: kind.into(),
+        description: about.into(),
+        supported_resource_filters: filters,
+        supported_triggers: words(triggers),
+        supported_copy_by_chunk: true,
+    }
 }
 
 /// The public registries, by the kind they are of.

@@ -59,6 +59,7 @@ pub(crate) fn all() -> &'static [Route] {
         [
             LISTED,
             super::findings::ROUTES,
+            super::replication::ROUTES,
             super::scanners::ROUTES,
             jobs::ROUTES,
             super::scanning::ROUTES,

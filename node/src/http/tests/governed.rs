@@ -54,6 +54,11 @@ impl Edge {
     /// The same, with the path of the list given.
     pub(super) async fn plant_at(&self, path: &str, spec: &KindSpec, project: Option<u64>) -> u64 {
         let body = example(spec, project);
+        if spec.record == RecordKind::REPLICATION_RULE {
+            // Its own upstream, so that the example of that kind can still be deleted.
+            let upstream = json!({ "name": body["to"], "type": "harbor", "url": "https://target.example" });
+            self.order("POST", "/registries", upstream).await;
+        }
         match self.items(path, project).await.iter().find(|item| item["name"] == body["name"]) {
             Some(item) => item["id"].as_u64().unwrap(),
             None => number(&self.order("POST", path, body).await),
@@ -91,6 +96,12 @@ fn the_fields_of_commands_are_those_of_requests_and_answers() {
             request.as_object().unwrap().iter().filter(|(_, schema)| !schema.to_string().contains("deprecated"));
         let mut keys: Vec<_> = obeyed.map(|(key, _)| key.as_str()).collect();
         keys.retain(|key| !["id", "name", "scope", "project_id"].contains(key));
+        if spec.record == RecordKind::REPLICATION_RULE {
+            // Harbor's forms of what the short fields say.
+            let long =
+                ["src_registry", "dest_registry", "filters", "trigger", "dest_namespace_replace_count", "deletion"];
+            keys.retain(|key| !long.contains(key));
+        }
         fields.sort_unstable();
         keys.sort_unstable();
         assert_eq!(fields, keys, "{}", spec.noun);

@@ -137,7 +137,7 @@ pub(super) async fn put(
 
 async fn publish(call: &Call, name: &RepositoryName, push: registry::ManifestPush) -> Result<Response, Error> {
     // A client that sends slowly may have lost the right meanwhile, or the project.
-    let permit = call.permit::<PushRight>(name)?;
+    let permit = call.registry().replicated(call.permit::<PushRight>(name)?, origin(call))?;
     let pushed = call.registry().push_manifest(&permit, push, &call.id).await?;
     Ok(created(name, &pushed))
 }
@@ -162,6 +162,11 @@ fn created(name: &RepositoryName, pushed: &PushedManifest) -> Response {
     response
 }
 
+/// Where the change was first made, if another registry's replication rule sends it.
+fn origin(call: &Call) -> Option<&str> {
+    call.headers().get(services::proxy::REPLICATED_FROM)?.to_str().ok()
+}
+
 fn content_type(call: &Call) -> Result<Option<MediaType>, Error> {
     let Some(header) = call.headers().get(CONTENT_TYPE) else { return Ok(None) };
     let parsed = header.to_str().ok().map(MediaType::from_header);
@@ -172,7 +177,7 @@ fn content_type(call: &Call) -> Result<Option<MediaType>, Error> {
 }
 
 pub(super) async fn delete(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
-    let permit = call.permit::<DeleteRight>(name)?;
+    let permit = call.registry().replicated(call.permit::<DeleteRight>(name)?, origin(call))?;
     let mut response = bare(StatusCode::ACCEPTED);
     match reference {
         Reference::Tag(tag) => call.registry().delete_tag(&permit, tag, &call.id).await?,

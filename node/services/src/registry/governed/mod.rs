@@ -45,6 +45,8 @@ mod exception;
 mod gate;
 mod label;
 mod quota;
+mod replication_request;
+mod replication_rule;
 mod role;
 mod scanner;
 mod trust_entry;
@@ -59,8 +61,11 @@ kinds! {
     gate::GateKind,
     exception::ExceptionKind,
     scanner::ScannerKind,
+    replication_rule::ReplicationRuleKind,
 }
 
+pub use replication_request::RuleChange;
+pub(super) use replication_request::trigger_word;
 pub use scanner::ScannerChange;
 pub use upstream::UpstreamLogin;
 
@@ -77,6 +82,8 @@ pub trait GovernedResource: Sized + 'static {
     /// Its secret, if it has one. The secret is no part of [`GovernedResource::Item`], so it reaches no record or audit
     /// line.
     const SECRET: Option<SecretRules<Self>>;
+    /// Whether an item can name any project and act on its images. A robot then needs rights in all projects too.
+    const REACHES_ALL_PROJECTS: bool = false;
     /// Whether an update that changes nothing is written and audited all the same. An update of the secret alone never
     /// writes a record.
     const WRITES_UNCHANGED: bool = true;
@@ -263,6 +270,10 @@ pub enum SecretChange {
     /// It is replaced.
     Set(Vec<u8>),
 }
+
+/// The refusal for [`GovernedResource::REACHES_ALL_PROJECTS`].
+pub(super) const NEEDS_ALL_PROJECTS: &str = "replication rules reach all projects, so this account also needs \
+    repository:pull in all projects (*), and to change a rule repository:push";
 
 /// Shown in place of a secret. A client that sends it back leaves the secret unchanged.
 const SECRET_MASK: &str = "*****";

@@ -158,6 +158,21 @@ fn check_among_others<K: GovernedResource>(
 }
 
 impl Registry {
+    /// The scope of the permit, if it is enough for this operation.
+    fn scope_for<K: GovernedResource>(
+        &self,
+        permit: &GovernedPermit,
+        verb: Verb,
+    ) -> Result<Option<ScopeId>, DirectoryError> {
+        let writes = !matches!(verb, Verb::List | Verb::Read);
+        if let (true, GovernedPermit::System(permit)) = (K::REACHES_ALL_PROJECTS, permit)
+            && !self.directory.read(|book| permit.covers_all_projects(book, writes))
+        {
+            return Err(DirectoryError::Refused(super::NEEDS_ALL_PROJECTS.into()));
+        }
+        permit.scope_for(K::SPEC, verb)
+    }
+
     /// Where the item with this id lives, which decides the permit it needs: in a project, or (`Some(None)`) in the system.
     #[must_use]
     pub fn project_of_item(&self, spec: &KindSpec, id: u32) -> Option<Option<Arc<ProjectEntry>>> {
@@ -178,7 +193,7 @@ impl Registry {
         filters: &ListFilters<'_>,
     ) -> Result<Vec<K::Item>, DirectoryError> {
         const { assert!(K::SPEC.record.0 == K::Item::KIND.0, "a kind's spec names another record than its item") };
-        let scope = permit.scope_for(K::SPEC, Verb::List)?;
+        let scope = self.scope_for::<K>(permit, Verb::List)?;
         let mut items = self.directory.read(|book| K::Item::all(book, scope));
         K::select(self, &mut items, filters).await?;
         Ok(items)
@@ -189,7 +204,7 @@ impl Registry {
     /// # Errors
     /// [`DirectoryError::Absent`], also for an item outside the scope of the permit.
     pub fn item<K: GovernedResource>(&self, permit: &GovernedPermit, id: u32) -> Result<K::Item, DirectoryError> {
-        let scope = permit.scope_for(K::SPEC, Verb::Read)?;
+        let scope = self.scope_for::<K>(permit, Verb::Read)?;
         self.directory.read(|book| existing::<K>(book, scope, id))
     }
 
@@ -205,7 +220,7 @@ impl Registry {
         mut change: K::Change,
         request: &Arc<str>,
     ) -> Result<u32, GovernedError> {
-        let scope = permit.scope_for(K::SPEC, if id.is_some() { Verb::Update } else { Verb::Create })?;
+        let scope = self.scope_for::<K>(permit, if id.is_some() { Verb::Update } else { Verb::Create })?;
         id.map_or(Ok(()), refuse_built_in::<K>)?;
         // An unknown id is refused only in the transaction: a site that forwards changes may not have the item yet.
         let seen = self.directory.read(|book| K::Item::get(book, scope, id?));
@@ -297,7 +312,7 @@ impl Registry {
         id: u32,
         request: &Arc<str>,
     ) -> Result<K::Item, GovernedError> {
-        let scope = permit.scope_for(K::SPEC, Verb::Delete)?;
+        let scope = self.scope_for::<K>(permit, Verb::Delete)?;
         refuse_built_in::<K>(id)?;
         if let Some(item) = self.directory.read(|book| K::Item::get(book, scope, id)) {
             K::before_delete(self, permit, &item, request).await?;

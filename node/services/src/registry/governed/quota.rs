@@ -210,7 +210,7 @@ impl StoredItem for ProjectQuota {
         (RecordKey::single(), Value::Quota(self.set.unwrap_or_default()))
     }
 
-    fn record_scope(&self) -> Option<ScopeId> {
+    fn record_scope(&self, _: &DirectorySnapshot) -> Option<ScopeId> {
         self.project.as_ref().map(|(_, scope)| *scope)
     }
 

@@ -114,7 +114,11 @@ fn merge_short(RuleChange { body, named, .. }: &RuleChange, rule: &mut Replicati
         values.retain(|value| !value.is_empty());
         rule.filters.retain(|filter| !is_of(filter, kind, excludes));
         if !values.is_empty() {
-            rule.filters.push(RuleFilter { kind, values, excludes: (kind != RuleFilterKind::Name).then_some(excludes) });
+            rule.filters.push(RuleFilter {
+                kind,
+                values,
+                excludes: (kind != RuleFilterKind::Name).then_some(excludes),
+            });
         }
     }
     if let Some(when) = &body.when {

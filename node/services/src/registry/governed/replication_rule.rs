@@ -10,8 +10,8 @@ use wire::replication::{ReplicationPolicy, ReplicationPolicyReq, ReplicationTrig
 use super::FieldInput::{Count, Set, Switch, Text};
 use super::replication_request::{RuleChange, merge, short_filter, shown_filter, trigger_word};
 use super::{
-    FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules,
-    invalid,
+    FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
+    SecretRules, invalid,
 };
 use crate::directory::{DirectoryError, DirectorySnapshot, StoredItem, Wording};
 use crate::jobs::JobTiming;
@@ -41,7 +41,9 @@ impl StoredItem for ReplicationRule {
     }
 
     fn get(book: &DirectorySnapshot, _: Option<ScopeId>, id: u32) -> Option<Self> {
-        let Value::ReplicationRule(rule) = book.items().get(Self::KIND, Some(book.personal()), id)? else { return None };
+        let Value::ReplicationRule(rule) = book.items().get(Self::KIND, Some(book.personal()), id)? else {
+            return None;
+        };
         (rule.id == id).then(|| rule.clone())
     }
 
@@ -69,7 +71,11 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("to", Text("UPSTREAM"), "Push to this upstream"),
     FieldSpec::new("from", Text("UPSTREAM"), "Pull from this upstream"),
     FieldSpec::new("description", Text("TEXT"), "Description"),
-    FieldSpec::new("repositories", Text("PATTERN"), "Repositories at the source, such as team/** or library/{alpine,nginx}. Default: all"),
+    FieldSpec::new(
+        "repositories",
+        Text("PATTERN"),
+        "Repositories at the source, such as team/** or library/{alpine,nginx}. Default: all",
+    ),
     FieldSpec::new("tags", Text("PATTERN"), "Tags, such as v* or {1.?,latest}. Default: all"),
     FieldSpec::new("except_tags", Text("PATTERN"), "Tags to leave out").flag("except-tags"),
     FieldSpec::new("labels", Set("LABEL"), "Only artifacts with all of these labels; \"\" for any").flag("label"),
@@ -77,15 +83,25 @@ const FIELDS: &[FieldSpec] = &[
     FieldSpec::new("when", Text("WHEN"), "manual (default), event (after each push), or six cron fields in UTC"),
     FieldSpec::new("dest_namespace", Text("NAME"), "Project or path at the destination. Default: names stay the same")
         .flag("namespace"),
-    FieldSpec::new("flatten", Text("LEVELS"), "Leading parts of a name that the namespace replaces: a number (default 1), or all"),
+    FieldSpec::new(
+        "flatten",
+        Text("LEVELS"),
+        "Leading parts of a name that the namespace replaces: a number (default 1), or all",
+    ),
     FieldSpec::new("override", Switch, "Move tags that name something else at the destination. Default: true"),
-    FieldSpec::new("replicate_deletion", Switch, "With --when event: also delete there what is deleted here").flag("deletes"),
+    FieldSpec::new("replicate_deletion", Switch, "With --when event: also delete there what is deleted here")
+        .flag("deletes"),
     FieldSpec::new("speed", Count, "Maximum KiB per second of one execution; 0 for no limit"),
     FieldSpec::new("copy_by_chunk", Switch, "Upload blobs in requests of 10 MiB").flag("in-chunks"),
-    FieldSpec::new("single_active_replication", Switch, "Refuse an execution while another one runs").flag("one-at-a-time"),
+    FieldSpec::new("single_active_replication", Switch, "Refuse an execution while another one runs")
+        .flag("one-at-a-time"),
     FieldSpec::new("enabled", Switch, "Whether the rule runs. Default: true"),
-    FieldSpec::new("site", Text("SITE"), "The site that runs the rule and needs the upstream's login. Default: the one that saves it")
-        .flag("runs-at"),
+    FieldSpec::new(
+        "site",
+        Text("SITE"),
+        "The site that runs the rule and needs the upstream's login. Default: the one that saves it",
+    )
+    .flag("runs-at"),
 ];
 
 impl GovernedResource for ReplicationRuleKind {
@@ -123,7 +139,7 @@ impl GovernedResource for ReplicationRuleKind {
             presets: None,
             ping: None,
         }),
-        example: r#"{"name": "example-rule", "to": "example-upstream", "repositories": "example/**"}"#,
+        example: r#"{"name": "example-rule", "to": "example-target", "repositories": "example/**"}"#,
     };
     const SECRET: Option<SecretRules<Self>> = None;
     const REACHES_ALL_PROJECTS: bool = true;
@@ -156,12 +172,18 @@ impl GovernedResource for ReplicationRuleKind {
             return Err(invalid("speed must be KiB per second, or 0 or -1 for no limit"));
         }
         if rule.pulls && rule.trigger == RuleTrigger::EventBased {
-            return Err(invalid("a pull rule can't be event-based, because the upstream sends no events: use a schedule"));
+            return Err(invalid(
+                "a pull rule can't be event-based, because the upstream sends no events: use a schedule",
+            ));
         }
         Ok(())
     }
 
-    fn check(context: &ItemContext<'_>, old: Option<&ReplicationRule>, rule: &ReplicationRule) -> Result<(), DirectoryError> {
+    fn check(
+        context: &ItemContext<'_>,
+        old: Option<&ReplicationRule>,
+        rule: &ReplicationRule,
+    ) -> Result<(), DirectoryError> {
         let unknown = || invalid(format!("there is no upstream with the id {}", rule.upstream));
         let upstream = context.book.upstreams().get(rule.upstream).ok_or_else(unknown)?;
         if rule.pulls && upstream.kind != "harbor" && RuleSelection::of(rule).is_ok_and(|it| it.needs_labels()) {
@@ -238,7 +260,8 @@ impl GovernedResource for ReplicationRuleKind {
     }
 
     fn property<'a>(rule: &'a ReplicationRule, key: &str) -> Option<ItemProperty<'a>> {
-        let upstream_if = |is_that_side: bool| ItemProperty::Number(if is_that_side { rule.upstream.into() } else { 0 });
+        let upstream_if =
+            |is_that_side: bool| ItemProperty::Number(if is_that_side { rule.upstream.into() } else { 0 });
         Some(match key {
             "id" | "ID" => ItemProperty::Number(rule.id.into()),
             "name" | "Name" => ItemProperty::Text(&rule.name),

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use protocol::record::RecordKind;
-use protocol::record::governed::Upstream;
+use protocol::record::governed::{ReplicationRule, Upstream};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use serde_json::json;
@@ -20,7 +20,8 @@ use super::{
 };
 use crate::auth::ClientSecret;
 use crate::directory::{
-    DirectoryError, DirectorySnapshot, KINDS, PRESETS, ProxySettings, PublicRegistry, Wording, origin, stored_by_id,
+    DirectoryError, DirectorySnapshot, KINDS, PRESETS, ProxySettings, PublicRegistry, StoredItem, Wording, origin,
+    stored_by_id,
 };
 use crate::policy::{Resource, SystemPermit};
 use crate::proxy::RemoteOrigin;
@@ -81,12 +82,12 @@ impl GovernedResource for UpstreamKind {
             create: Some(("createRegistry", "Add an upstream registry.")),
             get: ("getRegistry", "Show an upstream registry."),
             update: ("updateRegistry", "Change an upstream registry. Settings that are not given stay unchanged."),
-            delete: Some(("deleteRegistry", "Delete an upstream registry that no project uses.")),
+            delete: Some(("deleteRegistry", "Delete an upstream registry that no project or rule uses.")),
         },
         commands: Some(KindCommands {
             word: "upstream",
             section: "upstreams",
-            about: "Manage upstreams: the registries that proxy projects pull from",
+            about: "Manage upstreams: the registries that proxy projects and replication rules use",
             columns: &[
                 ("NAME", "/name"),
                 ("TYPE", "/type"),
@@ -128,6 +129,10 @@ impl GovernedResource for UpstreamKind {
     }
 
     fn in_use(book: &DirectorySnapshot, upstream: &Upstream) -> Option<String> {
+        let rules = ReplicationRule::all(book, None).iter().filter(|rule| rule.upstream == upstream.id).count();
+        if rules > 0 {
+            return Some(format!("replication rules use {} ({rules}): change or delete them first", upstream.name));
+        }
         // No names: the caller may not be allowed to see these projects.
         let count = book
             .projects()

@@ -33,6 +33,7 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
         JobKindEntry::of::<import::ImportJob>(),
         JobKindEntry::of::<prefetch::PrefetchJob>(),
         JobKindEntry::of::<super::scanning::RematchJob>(),
+        JobKindEntry::of::<super::outside::ReplicationJob>(),
         JobKindEntry::of::<super::scanning::ScanAllJob>(),
         JobKindEntry::of::<ScrubJob>(),
         JobKindEntry::of::<snapshot::SnapshotJob>(),
@@ -55,6 +56,7 @@ impl Registry {
     /// Starts the jobs that are due. Call it about once a second.
     pub async fn start_due_jobs(&self) {
         self.upkeep.jobs().tick(self).await;
+        self.start_due_replication().await;
     }
 
     /// The jobs of this site. Their parameters and logs name private things, so they are for administrators only.

@@ -159,7 +159,8 @@ impl Attempt<'_> {
         let (of, selection) = (self.of, &self.of.run.selection);
         let holders = of.run.registry.store.meta().blob_repositories(digest, HOLDERS).await?;
         let others = holders.iter().filter(|name| **name != of.here && selection.takes_repository(name.as_str()));
-        let mut others: Vec<RemoteName> = others.filter_map(|name| selection.destination(name.as_str()).parse().ok()).collect();
+        let mut others: Vec<RemoteName> =
+            others.filter_map(|name| selection.destination(name.as_str()).parse().ok()).collect();
         // Tasks run in the order of names, so the first ones are the likeliest to have it.
         others.truncate(MOUNTS_TRIED);
         for from in &others {
@@ -189,7 +190,7 @@ impl Attempt<'_> {
         let begin = NewUpload { principal, repository: of.here.clone(), algorithm: digest.algorithm() };
         let uploads = registry.store.uploads();
         let mut writer = uploads.take_up(begin).await?.saved_every(SAVED_EVERY);
-        let (id, mut at) = (writer.info().id, writer.info().offset);
+        let (id, mut at) = (writer.info().id.clone(), writer.info().offset);
         if at > 0 {
             of.note(&format!("{digest}: going on at byte {at} of {size}"));
         }
@@ -198,7 +199,8 @@ impl Attempt<'_> {
                 return Ok(());
             }
             let stream = Box::pin(self.client.blob(&of.there, digest, Some(*size), at)).await?;
-            let mut stream = stream.ok_or_else(|| TransferError::Lasting(format!("the source lacks the blob {digest}")))?;
+            let mut stream =
+                stream.ok_or_else(|| TransferError::Lasting(format!("the source lacks the blob {digest}")))?;
             if stream.size() != *size {
                 return Err(TransferError::Lasting(format!("{digest} has {} bytes, not {size}", stream.size())));
             }
@@ -211,7 +213,9 @@ impl Attempt<'_> {
                 position += length;
                 at = at.max(position);
                 match writer.append(bytes.split_off(known)).await {
-                    Err(StagingError::Unknown) => return Err(TransferError::Passing("a partial download was lost".into())),
+                    Err(StagingError::Unknown) => {
+                        return Err(TransferError::Passing("a partial download was lost".into()));
+                    }
                     appended => appended?,
                 }
                 of.run.keep_speed(length).await;
@@ -239,7 +243,9 @@ impl Attempt<'_> {
         let (of, registry) = (self.of, self.of.run.registry);
         let holders = registry.store.meta().blob_repositories(digest, HOLDERS).await?;
         let is_sibling = |name: &RepositoryName| {
-            *name != of.here && name.project_str() == of.here.project_str() && of.run.destinations.contains(name.as_str())
+            *name != of.here
+                && name.project_str() == of.here.project_str()
+                && of.run.destinations.contains(name.as_str())
         };
         let Some(from) = holders.into_iter().find(is_sibling) else { return Ok(false) };
         let mount = MountBlob {

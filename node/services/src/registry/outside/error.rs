@@ -67,7 +67,11 @@ impl From<UpstreamWriteError> for TransferError {
 
 impl From<FetchError> for TransferError {
     fn from(error: FetchError) -> Self {
-        if matches!(error, FetchError::Unreachable(_)) { Self::Passing(error.to_string()) } else { Self::lasting(error) }
+        if matches!(error, FetchError::Unreachable(_)) {
+            Self::Passing(error.to_string())
+        } else {
+            Self::lasting(error)
+        }
     }
 }
 

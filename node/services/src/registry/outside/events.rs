@@ -103,7 +103,11 @@ impl Watcher<'_> {
             for tag in meta.tags_of(name, &digest, MAX_TAGS).await? {
                 open.extend(subject_of(&tag.name));
                 if self.selection.takes_tag(&tag.name) && self.takes_labels(name, &digest) {
-                    news.changes.insert(Change { repository: name.to_string(), reference: tag.name.to_string(), origin: None });
+                    news.changes.insert(Change {
+                        repository: name.to_string(),
+                        reference: tag.name.to_string(),
+                        origin: None,
+                    });
                 }
             }
             open.extend(meta.parents_of(name, &digest, MAX_CLIMBED).await?);

@@ -44,7 +44,9 @@ fn shown(job: &JobInfo, tally: Tally) -> Option<ReplicationExecution> {
     let order = ReplicationJob::of(job)?;
     let (status, status_text) = match job.state {
         JobState::Waiting | JobState::Running => (ReplicationStatus::InProgress, tally.waits),
-        JobState::Succeeded if tally.total == 0 => (ReplicationStatus::Succeed, "the rule selects no repository".into()),
+        JobState::Succeeded if tally.total == 0 => {
+            (ReplicationStatus::Succeed, "the rule selects no repository".into())
+        }
         JobState::Succeeded => (ReplicationStatus::Succeed, String::new()),
         JobState::Failed => (ReplicationStatus::Failed, job.error.clone().unwrap_or_default()),
         JobState::Stopped => (ReplicationStatus::Stopped, String::new()),
@@ -89,7 +91,11 @@ fn shown_task(job: &JobInfo, task: StoredTask) -> ReplicationTask {
 
 impl Registry {
     /// A rule that this site may run now, and its upstream. A dry run may try a disabled one.
-    pub(super) fn runnable_rule(&self, id: u32, is_dry: bool) -> Result<(ReplicationRule, UpstreamEntry), ExecutionError> {
+    pub(super) fn runnable_rule(
+        &self,
+        id: u32,
+        is_dry: bool,
+    ) -> Result<(ReplicationRule, UpstreamEntry), ExecutionError> {
         let rule = self.directory.read(|book| ReplicationRule::get(book, None, id));
         let rule = rule.ok_or(ExecutionError::Absent("replication rule"))?;
         let refuse = |why: &str| ExecutionError::Refused(format!("the rule {} {why}", rule.name));
@@ -132,12 +138,17 @@ impl Registry {
             RuleTrigger::Scheduled => JobTrigger::Schedule,
             RuleTrigger::EventBased => JobTrigger::Condition,
         };
-        let request = JobRequest { kind: ReplicationJob::RULES.name.into(), parameters: parameters_of(&order), external: false };
+        let request =
+            JobRequest { kind: ReplicationJob::RULES.name.into(), parameters: parameters_of(&order), external: false };
         Ok(self.upkeep.jobs().start_by(self, request, trigger, act).await?.number)
     }
 
     fn check_sight(&self, permit: &SystemPermit) -> Result<(), ExecutionError> {
-        if self.directory.read(|book| permit.covers_all_projects(book, false)) { Ok(()) } else { Err(ExecutionError::Denied) }
+        if self.directory.read(|book| permit.covers_all_projects(book, false)) {
+            Ok(())
+        } else {
+            Err(ExecutionError::Denied)
+        }
     }
 
     fn execution_job(&self, permit: &SystemPermit, id: u64) -> Result<JobInfo, ExecutionError> {
@@ -172,7 +183,12 @@ impl Registry {
     ///
     /// # Errors
     /// [`ExecutionError`].
-    pub async fn stop_execution(&self, permit: &SystemPermit, id: u64, request: &Arc<str>) -> Result<(), ExecutionError> {
+    pub async fn stop_execution(
+        &self,
+        permit: &SystemPermit,
+        id: u64,
+        request: &Arc<str>,
+    ) -> Result<(), ExecutionError> {
         let job = self.execution_job(permit, id)?;
         if !job.state.has_ended() && !job.stop_requested {
             self.note_execution(permit, request, id, json!({ "action": "stop" }));
@@ -204,7 +220,11 @@ impl Registry {
     ///
     /// # Errors
     /// [`ExecutionError`].
-    pub async fn execution_tasks(&self, permit: &SystemPermit, id: u64) -> Result<Vec<ReplicationTask>, ExecutionError> {
+    pub async fn execution_tasks(
+        &self,
+        permit: &SystemPermit,
+        id: u64,
+    ) -> Result<Vec<ReplicationTask>, ExecutionError> {
         let job = self.execution_job(permit, id)?;
         Ok(self.stored_tasks(id).await?.into_iter().map(|task| shown_task(&job, task)).collect())
     }
@@ -217,6 +237,9 @@ impl Registry {
         self.execution_job(permit, id)?;
         let task = self.stored_task(id, task).await?.ok_or(ExecutionError::Absent("task"))?;
         let dropped = (task.dropped > 0).then(|| format!("(older lines dropped: {})\n", task.dropped));
-        Ok(dropped.into_iter().chain(task.log.iter().map(|(at, text)| format!("{} {text}\n", wire::time(*at)))).collect())
+        Ok(dropped
+            .into_iter()
+            .chain(task.log.iter().map(|(at, text)| format!("{} {text}\n", wire::time(*at))))
+            .collect())
     }
 }

@@ -116,7 +116,10 @@ impl Registry {
     }
 
     /// The values whose names are a prefix and a number.
-    pub(super) async fn outside_values<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<u64, T>, MetaError> {
+    pub(super) async fn outside_values<T: DeserializeOwned>(
+        &self,
+        prefix: &str,
+    ) -> Result<BTreeMap<u64, T>, MetaError> {
         let rows = self.store.meta().locals(prefix.to_owned()).await?;
         let read = |(name, bytes): (String, Vec<u8>)| Some((name.parse().ok()?, serde_json::from_slice(&bytes).ok()?));
         Ok(rows.into_iter().filter_map(read).collect())

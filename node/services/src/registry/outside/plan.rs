@@ -22,12 +22,15 @@ impl Run<'_> {
                 sources.entry(change.repository.clone()).or_default().get_or_insert_default().push(change);
             }
         } else {
-            let names = if self.rule.pulls { self.repositories_there().await? } else { self.repositories_here().await? };
+            let names =
+                if self.rule.pulls { self.repositories_there().await? } else { self.repositories_here().await? };
             sources.extend(names.into_iter().map(|name| (name, None)));
         }
         sources.retain(|name, _| self.selection.takes_repository(name));
         if sources.len() > MAX_TASKS {
-            return Err(TransferError::Lasting(format!("the rule selects more than {MAX_TASKS} repositories: split it")));
+            return Err(TransferError::Lasting(format!(
+                "the rule selects more than {MAX_TASKS} repositories: split it"
+            )));
         }
         let mut tasks = Vec::new();
         for (source, changes) in sources {
@@ -40,7 +43,8 @@ impl Run<'_> {
 
     async fn are_deletes(&self, changes: &[Change]) -> Result<bool, TransferError> {
         for change in changes {
-            if let (Ok(name), Ok(reference)) = (change.repository.parse::<RepositoryName>(), change.reference.parse::<Reference>())
+            if let (Ok(name), Ok(reference)) =
+                (change.repository.parse::<RepositoryName>(), change.reference.parse::<Reference>())
                 && self.registry.store.meta().artifact(&name, &reference).await?.is_some()
             {
                 return Ok(false);

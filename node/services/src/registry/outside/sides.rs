@@ -71,7 +71,8 @@ impl Attempt<'_> {
             of.labels.get_or_init(|| labels);
         }
         let exact = selection.exact_tags();
-        let exact: Option<BTreeSet<Tag>> = exact.map(|tags| tags.into_iter().filter_map(|tag| tag.parse().ok()).collect());
+        let exact: Option<BTreeSet<Tag>> =
+            exact.map(|tags| tags.into_iter().filter_map(|tag| tag.parse().ok()).collect());
         let mut tags = match exact.filter(|_| of.run.rule.pulls) {
             Some(tags) => tags,
             None => {
@@ -161,7 +162,9 @@ impl Attempt<'_> {
 
     pub(super) async fn manifest_there(&self, reference: &Reference) -> Result<Option<StoredManifest>, TransferError> {
         Ok(match Box::pin(self.client.manifest(&self.of.there, reference, None)).await? {
-            ManifestAnswer::Here(it) => Some(StoredManifest { digest: it.digest, media_type: it.media_type, bytes: it.bytes }),
+            ManifestAnswer::Here(it) => {
+                Some(StoredManifest { digest: it.digest, media_type: it.media_type, bytes: it.bytes })
+            }
             ManifestAnswer::Absent | ManifestAnswer::NotModified => None,
         })
     }
@@ -221,8 +224,11 @@ impl Attempt<'_> {
     }
 
     pub(super) async fn destination_referrers(&self, subject: &Digest) -> Result<BTreeSet<Digest>, TransferError> {
-        let listed =
-            if self.of.run.rule.pulls { self.referrers_here(subject).await } else { self.referrers_there(subject).await };
+        let listed = if self.of.run.rule.pulls {
+            self.referrers_here(subject).await
+        } else {
+            self.referrers_there(subject).await
+        };
         Ok(listed?.into_iter().collect())
     }
 

@@ -66,7 +66,9 @@ impl<'a> Transfer<'a> {
         };
         let (here, there) = if run.rule.pulls { (destination, source) } else { (source, destination) };
         let wrong = |name: &str, why: &dyn std::fmt::Display| {
-            TransferError::Lasting(format!("{name} can't be the name of a repository ({why}): check the rule's namespace"))
+            TransferError::Lasting(format!(
+                "{name} can't be the name of a repository ({why}): check the rule's namespace"
+            ))
         };
         if !here.contains('/') {
             return Err(wrong(&here, &"it has no project"));
@@ -129,7 +131,8 @@ impl<'a> Transfer<'a> {
         let changes = match changes {
             Some(changes) => changes,
             None => {
-                let change = |tag: Tag| Change { repository: repository.clone(), reference: tag.to_string(), origin: None };
+                let change =
+                    |tag: Tag| Change { repository: repository.clone(), reference: tag.to_string(), origin: None };
                 attempt.source_tags().await?.into_iter().map(change).collect()
             }
         };
@@ -306,7 +309,9 @@ impl Attempt<'_> {
                 Box::pin(self.copy_referrers(subject, &referrers, depth + 1)).await?;
             }
             for suffix in SUFFIXES {
-                let Ok(tag) = format!("{}{suffix}", subject.to_string().replace(':', "-")).parse::<Tag>() else { continue };
+                let Ok(tag) = format!("{}{suffix}", subject.to_string().replace(':', "-")).parse::<Tag>() else {
+                    continue;
+                };
                 if self.of.listed.get().is_none_or(|listed| listed.contains(&tag))
                     && let Some(digest) = self.at_source(&Reference::Tag(tag.clone())).await?
                 {

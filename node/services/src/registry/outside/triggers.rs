@@ -82,7 +82,8 @@ impl Registry {
         }
         let states = states.get_or_insert_default();
         let ids: BTreeSet<u64> = rules.iter().map(|rule| rule.id.into()).collect();
-        let gone: Vec<_> = states.keys().filter(|id| !ids.contains(id)).map(|id| (format!("{STATES}{id}"), None)).collect();
+        let gone: Vec<_> =
+            states.keys().filter(|id| !ids.contains(id)).map(|id| (format!("{STATES}{id}"), None)).collect();
         if !gone.is_empty() {
             self.store.meta().put_locals(gone).await?;
             states.retain(|id, _| ids.contains(id));
@@ -155,7 +156,8 @@ impl Registry {
             let due: Vec<Change> = due.map(|failed| failed.change.clone()).collect();
             news.changes.extend(due);
             if !news.changes.is_empty() || place > state.place.unwrap_or_default() + UNSAVED_PLACES {
-                let next = TriggerState { place: Some(place), batch: news.changes.into_iter().collect(), ..state.clone() };
+                let next =
+                    TriggerState { place: Some(place), batch: news.changes.into_iter().collect(), ..state.clone() };
                 self.save_trigger(rule.id, state, next).await?;
             }
             state.read = place;
@@ -180,7 +182,8 @@ impl Registry {
             self.directory.refresh().await?;
             if watcher.is_none() {
                 let selection = RuleSelection::of(rule).map_err(ExecutionError::Refused)?;
-                let upstream = self.directory.read(|book| book.upstreams().get(rule.upstream).map(|it| origin::of_upstream(it)));
+                let upstream =
+                    self.directory.read(|book| book.upstreams().get(rule.upstream).map(|it| origin::of_upstream(it)));
                 watcher = Some(Watcher { registry: self, rule, selection, upstream });
             }
             if let Some(watcher) = &watcher {
@@ -204,7 +207,9 @@ impl Registry {
         let tasks = self.stored_tasks(execution).await?;
         let left: BTreeSet<Change> = match job.map(|job| job.state) {
             Some(JobState::Succeeded | JobState::Stopped) => BTreeSet::new(),
-            Some(JobState::Failed) if !tasks.is_empty() => tasks.into_iter().filter_map(|task| task.changes).flatten().collect(),
+            Some(JobState::Failed) if !tasks.is_empty() => {
+                tasks.into_iter().filter_map(|task| task.changes).flatten().collect()
+            }
             Some(JobState::Failed | JobState::Waiting | JobState::Running) | None => batch.clone(),
         };
         let now = self.now();
@@ -213,7 +218,11 @@ impl Registry {
         for change in left {
             let since = since.get(&change).copied().unwrap_or(now);
             if now.since(since) < GIVE_UP && failed.len() < MAX_FAILED {
-                failed.push(FailedChange { change, since, due: now.plus(now.since(since).clamp(FIRST_PAUSE, LONGEST_PAUSE)) });
+                failed.push(FailedChange {
+                    change,
+                    since,
+                    due: now.plus(now.since(since).clamp(FIRST_PAUSE, LONGEST_PAUSE)),
+                });
             } else {
                 tracing::warn!(execution, "a change is no longer tried; run its replication rule by hand");
             }

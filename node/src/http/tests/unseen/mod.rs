@@ -141,6 +141,8 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
                 vec![planted.map_or(1, |(_, id)| *id).to_string()]
             }
             "report_id" => vec![crate::registry::scanning::report_id(&world.digest)],
+            "execution_id" if route.path.starts_with("/replication") => vec!["1".to_owned()],
+            "task_id" => vec!["1".to_owned()],
             "purge_id" => vec!["1".to_owned()],
             other => vec![world.id(other).to_string()],
         };

@@ -157,6 +157,9 @@ impl World {
             let project = spec.access.lives(true).then_some(project);
             let mut body = example(spec, project);
             body["name"] = json!(SAID[5]);
+            if spec.record == protocol::record::RecordKind::REPLICATION_RULE {
+                (body["to"], body["repositories"]) = (json!(SAID[5]), json!("vault/plan"));
+            }
             examples.push((spec, number(&edge.order("POST", &collection(spec, project), body).await)));
         }
         Self { edge, outsiders, partner, digest, blob, upstream, _unasked: unasked, ids, examples }

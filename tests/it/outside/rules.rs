@@ -1,0 +1,88 @@
+//! What a rule may do and what it must leave alone: override, labels, denials, quotas, rights, speed and schedules.
+
+use super::*;
+use crate::harbor::kit::{api, robot};
+
+#[test]
+fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
+    let (node, there) = (TestNode::plain(), TestNode::plain());
+    let (admin, far) = (node.admin(), there.admin());
+    add_portolan(&node, "there", &there.registry().address());
+    for web in [&admin, &far] {
+        push::project(web, "shop", false);
+    }
+    let ours = ["v1", "v2", "denied"].map(|tag| push::image(&admin, "shop/app", tag, tag));
+    let theirs = push::image(&far, "shop/app", "v1", "theirs");
+    api(&admin, "PUT", &format!("/mesh/denials/{}", ours[2].digest), &json!({"reason": "withdrawn"}));
+
+    // The body of Harbor's Terraform provider, where `override` is off unless it is named.
+    let upstream = read(&admin, "/registries")[0]["id"].clone();
+    let filters = json!([{"type": "name", "value": "shop/**"}, {"type": "resource", "value": "artifact"}]);
+    let body = json!({"name": "out", "id": 0, "src_registry": {}, "dest_registry": {"id": upstream}, "enabled": true,
+        "dest_namespace_replace_count": -1, "trigger": {"type": "manual", "trigger_settings": {}}, "speed": -1, "filters": filters});
+    let rule = create(&admin, "/replication/policies", &body);
+    let shown = read(&admin, &rule);
+    assert_eq!((&shown["filters"], &shown["speed"], &shown["src_registry"]["id"]), (&filters, &json!(-1), &json!(0)));
+    let (execution, log) = run(&node, "out", "Failed");
+    assert!(log.contains("override is off") && execution["status_text"].to_string().contains("denied"), "{log}");
+    let tags = ["v1", "v2", "denied"].map(|tag| named(&far, "shop/app", tag));
+    assert_eq!(tags, [Some(theirs.digest.clone()), Some(ours[1].digest.clone()), None]);
+    assert_eq!(far.get(&format!("/v2/shop/app/blobs/{}", digest_of(&ours[2].layers[0]))).status, 404);
+    api(&admin, "DELETE", &format!("/registries/{upstream}"), &Value::Null).expect(412);
+
+    // Labels, on a schedule; and pulled by the labels of the other side.
+    let label_at = |web: &Web, tag: &str| {
+        let label = read(web, &create(web, "/labels", &json!({"name": "good", "scope": "g"})));
+        api(
+            web,
+            "POST",
+            &format!("/projects/shop/repositories/app/artifacts/{tag}/labels"),
+            &json!({"id": label["id"]}),
+        )
+    };
+    label_at(&admin, "v1").expect(200);
+    label_at(&far, "v2").expect(200);
+    said(&node, &["replication", "edit", "out", "--override", "--label", "good", "--when", "* * * * * *"]);
+    wait::until("the schedule", SOON, || (named(&far, "shop/app", "v1")? == ours[0].digest).then_some(()));
+    replication(&node, "edit out --enabled false");
+    assert!(node.cli(&["replication", "run", "out"]).expect_failure().contains("is disabled"));
+    replication(&node, "create in --from there --namespace back --label good");
+    run(&node, "in", "Succeed");
+    assert_eq!(admin.get("/v2/back/app/tags/list").json()["tags"], json!(["v2"]));
+
+    // A speed of 1 KiB a second keeps an execution running, so that it can be refused a sibling, and stopped.
+    Release::push(&far, "shop/large", "v1", &layer("large", 1 << 20));
+    replication(&node, "create slow --from there --repositories shop/large --namespace back --speed 1 --one-at-a-time");
+    let id = replication(&node, "run slow")["id"].clone();
+    assert!(node.cli(&["replication", "run", "slow"]).expect_failure().contains("one execution at a time"));
+    replication(&node, &format!("stop {id}"));
+    ends(&node, &id, "Stopped");
+    replication(&node, "edit slow --speed 0");
+    let quota = read(&admin, "/projects/back")["project_id"].clone();
+    api(&admin, "PUT", &format!("/quotas/{quota}"), &json!({"hard": {"storage": 100_000}})).expect(200);
+    assert!(run(&node, "slow", "Failed").1.contains("quota"));
+
+    // A robot that may manage rules but not pull from every project learns no name and copies nothing.
+    let rights = "replication-policy:list replication-policy:create replication:list replication:create";
+    let (blind, seeing) =
+        (robot(&admin, "blind", &[("/", rights)]), robot(&admin, "seeing", &[("/", rights), ("*", "repository:pull")]));
+    for path in ["/replication/policies", "/replication/executions", "/replication/executions/1/tasks"] {
+        assert_eq!([&blind, &seeing].map(|web| api(web, "GET", path, &Value::Null).status), [403, 200], "{path}");
+    }
+    api(&seeing, "POST", "/replication/policies", &json!({"name": "theirs", "from": "there"})).expect(403);
+    api(&blind, "POST", "/replication/executions", &json!({"policy_id": shown["id"]})).expect(403);
+
+    for (flags, says) in [
+        ("--to there --from there", "exactly one upstream"),
+        ("--to nowhere", "no upstream"),
+        ("--from there --when event", "use a schedule"),
+        ("--to there --tags {a", "not closed"),
+        ("--to there --when daily", "six cron fields"),
+        ("--to there --namespace Shop", "dest_namespace"),
+        ("--to there --runs-at moon", "no site"),
+    ] {
+        let words: Vec<_> = ["replication", "create", "bad"].into_iter().chain(flags.split(' ')).collect();
+        let refusal = node.cli(&words).expect_failure();
+        assert!(refusal.contains(says), "{flags}: {refusal}");
+    }
+}
