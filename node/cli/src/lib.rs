@@ -29,6 +29,8 @@ mod mesh;
 mod mirror;
 mod nearby;
 pub mod plain;
+mod policy;
+mod policy_status;
 mod prefetch;
 mod project;
 mod quota;

@@ -50,6 +50,7 @@ impl Attempt<'_> {
     pub(super) async fn delete_manifest(&self, digest: Digest, first: Option<&str>) -> Result<(), TransferError> {
         let reference = Reference::Digest(digest);
         if !self.of.run.rule.deletes
+            || !self.of.run.selection.takes_whole_repositories()
             || self.digest_here(&reference).await?.is_some()
             || self.at_destination(&reference).await?.is_none()
         {

@@ -15,7 +15,7 @@ use super::origin;
 use super::run::{BLOBS_AT_ONCE, Run, locked};
 use super::together::{Locked, Work, side_by_side};
 use crate::proxy::{RemoteName, UpstreamClient};
-use crate::registry::attached::SUFFIXES;
+use crate::registry::attached::{SUFFIXES, subject_of};
 
 /// Tags of one repository that are copied at the same time.
 const TAGS_AT_ONCE: usize = 4;
@@ -187,6 +187,11 @@ impl<'a> Transfer<'a> {
             Reference::Tag(tag) => tag,
             Reference::Digest(digest) => return attempt.delete_manifest(digest, change.origin.as_deref()).await,
         };
+        // The filters may have changed since the event.
+        let is_selected = self.run.selection.takes_tag(&tag);
+        if !is_selected && subject_of(&tag).is_none() {
+            return Ok(());
+        }
         let Some(digest) = attempt.at_source(&Reference::Tag(tag.clone())).await? else {
             if self.run.order.trigger == RuleTrigger::EventBased {
                 return attempt.delete_tag(&tag).await;
@@ -194,7 +199,7 @@ impl<'a> Transfer<'a> {
             self.note(&format!("{tag}: the source has no such tag"));
             return Ok(());
         };
-        if !self.run.selection.takes_labels(&self.labels_of(&digest)) {
+        if !is_selected || !self.run.selection.takes_labels(&self.labels_of(&digest)) {
             return Ok(());
         }
         attempt.copy_tag(&tag, digest, 0).await
