@@ -9,6 +9,7 @@ mod needed;
 mod node;
 mod plan;
 mod sections;
+mod their_rules;
 mod theirs;
 
 use std::collections::BTreeSet;

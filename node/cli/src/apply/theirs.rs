@@ -23,6 +23,8 @@ pub(crate) struct Takeover {
     /// What is there and does not come along, with the reason.
     pub(crate) left: Vec<String>,
     steps: Vec<Step>,
+    /// Replication rules, as the other installation shows them.
+    rules: Vec<Value>,
 }
 
 /// What came of it.
@@ -67,6 +69,7 @@ impl Takeover {
             asked.covers.insert((Kind::LABEL, None));
             if administers {
                 asked.covers.extend([(Kind::User, None), (Kind::Robot, None)]);
+                takeover.rules = super::their_rules::missing(theirs, here)?;
             }
         }
         if !administers {
@@ -181,12 +184,17 @@ impl Takeover {
     /// What is to be made, for people.
     pub(crate) fn text(&self) -> String {
         let left: String = self.left.iter().map(|one| format!("left    {}\n", line(one))).collect();
-        left + &plan::text(&self.steps)
+        let rule = |name: &String| format!("create  replication rule {}: disabled, without a login\n", line(name));
+        left + &self.rule_names().iter().map(rule).collect::<String>() + &plan::text(&self.steps)
+    }
+
+    fn rule_names(&self) -> Vec<String> {
+        self.rules.iter().map(|rule| raw(rule, "/name")).collect()
     }
 
     /// The same for programs.
     pub(crate) fn data(&self) -> Value {
-        json!({ "plan": plan::data(&self.steps), "left": self.left })
+        json!({ "plan": plan::data(&self.steps), "left": self.left, "replication_rules": self.rule_names() })
     }
 
     /// Makes it. What can't be made does not keep the rest.
@@ -219,6 +227,11 @@ impl Takeover {
                     return Err(failure);
                 }
                 Err(failure) => taken.failed.push((step.key.to_string(), failure)),
+            }
+        }
+        for (rule, name) in self.rules.iter().zip(self.rule_names()) {
+            if let Err(failure) = super::their_rules::create(here, rule) {
+                taken.failed.push((format!("replication rule {name}"), failure));
             }
         }
         Ok(())
