@@ -75,7 +75,7 @@ impl<const IN_PROJECT: bool> FromArgMatches for KindCommand<IN_PROJECT> {
             let (spec, commands) = kinds(IN_PROJECT).find(|(_, commands)| commands.word == word)?;
             let (verb, arguments) = matches.subcommand()?;
             let project = text(matches, PROJECT).map(str::to_owned);
-            let has_executions = spec.record == protocol::record::RecordKind::REPLICATION_RULE;
+            let has_executions = spec.record == RecordKind::REPLICATION_RULE;
             let execution = has_executions.then(|| ExecutionCommand::of(matches)).flatten();
             Some(Self { spec, commands, project, verb: verb.to_owned(), arguments: arguments.clone(), execution })
         });
