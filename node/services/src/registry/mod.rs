@@ -44,11 +44,14 @@ pub mod placement;
 mod platforms;
 mod projects;
 mod proxied;
+mod prune;
 mod pulls;
+mod rebuild;
 mod records;
 mod referrers;
 mod remote;
 mod repeated;
+mod residency;
 mod robots;
 pub mod scanning;
 pub mod security;
@@ -183,6 +186,7 @@ pub struct Registry {
     unseen_sites: Arc<placement::UnseenSites>,
     bundles: Arc<bundle::BundleState>,
     pulls: Arc<PullLog>,
+    pruning: Arc<prune::PruneState>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
@@ -229,6 +233,7 @@ impl Registry {
             unseen_sites: Arc::default(),
             bundles: Arc::default(),
             pulls: Arc::default(),
+            pruning: Arc::default(),
             security: Arc::default(),
             outside: Arc::default(),
             bringing: Arc::default(),

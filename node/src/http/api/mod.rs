@@ -32,6 +32,7 @@ pub(crate) mod q;
 mod registries;
 mod replication;
 mod replication_status;
+mod residency;
 #[cfg(test)]
 mod rights;
 mod robots;
