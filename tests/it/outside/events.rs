@@ -86,8 +86,8 @@ fn two_registries_that_push_to_each_other_come_to_rest_and_undo_nothing() {
     until_named(&at_a, "last", Some(&last.digest));
     at_b.send("DELETE", &format!("/v2/shop/app/manifests/{}", own.digest), &[], b"").expect(202);
     until_named(&at_a, &own.digest, None);
-    [&a, &b].map(at_rest);
     for node in [&a, &b] {
+        at_rest(node);
         let versions = read(&node.admin(), "/mesh/node/history?repository=shop/app&tag=latest");
         assert_eq!(versions.as_array().unwrap().len(), 2, "{versions}");
     }

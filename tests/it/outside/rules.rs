@@ -62,6 +62,28 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
     api(&admin, "PUT", &format!("/quotas/{quota}"), &json!({"hard": {"storage": 100_000}})).expect(200);
     assert!(run(&node, "slow", "Failed").1.contains("quota"));
 
+    // Residency keeps a repository from every outside registry.
+    let kept = push::image(&admin, "shop/kept", "v1", "kept");
+    said(
+        &node,
+        &[
+            "project",
+            "policy",
+            "shop",
+            "create",
+            "home",
+            "--repository",
+            "kept",
+            "--tag",
+            "none",
+            "--allowed-region",
+            "eu",
+        ],
+    );
+    replication(&node, "create abroad --to there --repositories shop/kept");
+    assert!(run(&node, "abroad", "Failed").1.contains("allowed regions"));
+    assert_eq!(far.get(&format!("/v2/shop/kept/blobs/{}", digest_of(&kept.layers[0]))).status, 404);
+
     // A robot that may manage rules but not pull from every project learns no name and copies nothing.
     let rights = "replication-policy:list replication-policy:create replication:list replication:create";
     let (blind, seeing) =

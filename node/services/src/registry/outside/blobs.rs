@@ -85,27 +85,39 @@ impl Attempt<'_> {
         if of.run.rule.pulls { Box::pin(self.pull_blob(blob)).await } else { Box::pin(self.push_blob(blob)).await }
     }
 
-    async fn push_blob(&self, Descriptor { digest, size, .. }: &Descriptor) -> Result<(), TransferError> {
-        let (of, registry) = (self.of, self.of.run.registry);
+    async fn push_blob(&self, blob: &Descriptor) -> Result<(), TransferError> {
+        let (of, digest, size) = (self.of, &blob.digest, blob.size);
         if self.client.has_blob(&of.there, digest).await? {
             return Ok(());
         }
-        let note = format!("{UPLOADS}{}.{}@{digest}", origin_key(of), of.there);
-        let stored = if *size > PIECE { registry.outside_value::<StoredUpload>(note.clone()).await? } else { None };
-        let resumed = match stored {
-            Some(stored) => self.client.resume_upload(&of.there, &stored.address).await?,
-            None => None,
-        };
-        let mut upload = match resumed.filter(|upload| upload.offset <= *size) {
-            Some(upload) => {
-                of.note(&format!("{digest}: going on at byte {} of {size}", upload.offset));
-                upload
+        let (note, mut holder) = (upload_note(of, digest), None);
+        // It may have been begun for another repository. Then it is finished there, and mounted.
+        if size > PIECE
+            && let Some(stored) = of.run.registry.outside_value::<StoredUpload>(note).await?
+            && let Ok(there) = stored.repository.parse::<RemoteName>()
+            && let Some(upload) = self.client.resume_upload(&there, &stored.address).await?
+            && upload.offset <= size
+        {
+            of.note(&format!("{digest}: going on at byte {} of {size}", upload.offset));
+            Box::pin(self.upload(blob, &there, upload)).await?;
+            if there == of.there {
+                return Ok(());
             }
-            None => match Box::pin(self.mount_or_begin(digest)).await? {
-                Some(upload) => upload,
-                None => return Ok(()),
-            },
-        };
+            holder = Some(there);
+        }
+        match Box::pin(self.mount_or_begin(digest, holder)).await? {
+            Some(upload) => Box::pin(self.upload(blob, &of.there, upload)).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn upload(
+        &self,
+        Descriptor { digest, size, .. }: &Descriptor,
+        there: &RemoteName,
+        mut upload: RemoteUpload,
+    ) -> Result<(), TransferError> {
+        let (of, registry, note) = (self.of, self.of.run.registry, upload_note(self.of, digest));
         let is_resumed = upload.offset > 0;
         let mut source = Outbound { of, blob: Box::pin(registry.read_blob(&of.permit(&of.here), digest)).await? };
         if *size <= PIECE {
@@ -115,7 +127,7 @@ impl Attempt<'_> {
             }
             return Ok(self.client.finish_upload(upload, digest, whole.into()).await?);
         }
-        let outcome = match Box::pin(self.send_rest(&mut upload, *size, &mut source, &note)).await {
+        let outcome = match Box::pin(self.send_rest(&mut upload, *size, &mut source, (&note, there))).await {
             Ok(()) => self.client.finish_upload(upload, digest, Bytes::new()).await.map_err(TransferError::from),
             Err(error) => Err(error),
         };
@@ -136,14 +148,16 @@ impl Attempt<'_> {
         upload: &mut RemoteUpload,
         size: u64,
         source: &mut Outbound<'_>,
-        note: &str,
+        (note, there): (&str, &RemoteName),
     ) -> Result<(), TransferError> {
         let (run, mut noted) = (self.of.run, String::new());
-        let most = if run.rule.in_chunks { CHUNK.max(upload.least_chunk) } else { size };
+        // A registry keeps only whole chunks, and an upload can go on only with chunks.
+        let most = if run.rule.in_chunks || upload.offset > 0 { CHUNK.max(upload.least_chunk) } else { size };
         loop {
             if noted != upload.address() {
                 noted = upload.address();
-                let stored = StoredUpload { address: noted.clone(), at: run.registry.now() };
+                let stored =
+                    StoredUpload { repository: there.to_string(), address: noted.clone(), at: run.registry.now() };
                 run.registry.store.meta().put_locals(vec![row(note.to_owned(), &stored)]).await?;
             }
             let length = (size - upload.offset).min(most);
@@ -155,7 +169,11 @@ impl Attempt<'_> {
     }
 
     /// Mounts the blob from another repository that the rule writes (`None`), or begins an upload.
-    async fn mount_or_begin(&self, digest: &Digest) -> Result<Option<RemoteUpload>, TransferError> {
+    async fn mount_or_begin(
+        &self,
+        digest: &Digest,
+        holder: Option<RemoteName>,
+    ) -> Result<Option<RemoteUpload>, TransferError> {
         let (of, selection) = (self.of, &self.of.run.selection);
         let holders = of.run.registry.store.meta().blob_repositories(digest, HOLDERS).await?;
         let others = holders.iter().filter(|name| **name != of.here && selection.takes_repository(name.as_str()));
@@ -163,7 +181,7 @@ impl Attempt<'_> {
             others.filter_map(|name| selection.destination(name.as_str()).parse().ok()).collect();
         // Tasks run in the order of names, so the first ones are the likeliest to have it.
         others.truncate(MOUNTS_TRIED);
-        for from in &others {
+        for from in holder.iter().chain(&others) {
             if self.client.has_blob(from, digest).await.unwrap_or(false) {
                 match self.client.begin_upload(&of.there, Some((digest, from))).await.map_err(TransferError::from) {
                     Err(error) if !error.is_passing() => break,
@@ -259,6 +277,10 @@ impl Attempt<'_> {
         };
         Ok(registry.store.meta().mount_blob(mount).await?.is_some())
     }
+}
+
+fn upload_note(of: &Transfer<'_>, digest: &Digest) -> String {
+    format!("{UPLOADS}{}.{digest}", origin_key(of))
 }
 
 /// Names the other registry by its address, so that no unfinished transfer goes on at another one.

@@ -94,6 +94,7 @@ impl Tally {
 /// An upload to another registry that can be continued.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredUpload {
+    pub(super) repository: String,
     pub(super) address: String,
     pub(super) at: Timestamp,
 }

@@ -11,6 +11,8 @@ use crate::policy::{Permit, RepositoryRight};
 use crate::registry::Registry;
 
 const MARK: &str = " (replicated from ";
+/// Follows the origin in the header when the sender is the origin. A mesh may copy images to itself under other names.
+pub(super) const FIRST_HAND: &str = "; first-hand";
 const LENGTH: usize = 12;
 
 /// A longer name gets no mark, so that it still fits into a record.
@@ -62,8 +64,9 @@ impl Registry {
         permit: Permit<R>,
         origin: Option<&str>,
     ) -> Result<Permit<R>, ChangeCameBack> {
-        let Some(origin) = origin.filter(|origin| is_name(origin)) else { return Ok(permit) };
-        if origin == self.own_origin() {
+        let first_hand = origin.and_then(|origin| origin.strip_suffix(FIRST_HAND));
+        let Some(origin) = first_hand.or(origin).filter(|origin| is_name(origin)) else { return Ok(permit) };
+        if first_hand.is_none() && origin == self.own_origin() {
             return Err(ChangeCameBack);
         }
         let actor = marked(permit.actor(), origin);

@@ -45,6 +45,13 @@ impl Transfer<'_> {
         if registry.mirror.place(here).is_some() {
             return Err(TransferError::Lasting(format!("{} is a proxy project: rules do not use it", here.project())));
         }
+        if self.run.rule.pulls {
+            registry.check_region(here)?;
+        } else if registry.residency_of(here).is_some() {
+            let why =
+                "a replication policy keeps this repository within its allowed regions, so no rule pushes it outside";
+            return Err(TransferError::lasting(why));
+        }
         Ok(())
     }
 

@@ -219,7 +219,7 @@ impl Attempt<'_> {
         match first.filter(|_| run.order.trigger != RuleTrigger::Manual) {
             Some(first) if first == origin::of_upstream(&run.upstream) => Err(TransferError::CameFromThere),
             Some(first) => Ok(first.to_owned()),
-            None => Ok(run.registry.own_origin()),
+            None => Ok(run.registry.own_origin() + origin::FIRST_HAND),
         }
     }
 
