@@ -35,5 +35,5 @@ def rules(world: World) -> None:
     box.type("replication stop").has("had already ended")
 
     box.write("rules.yaml", world.page.file("replication_rules:"))
-    box.type("apply -f")
+    box.type("apply -f", confirm=True)
     assert box.json("portolan replication show releases -o json")["speed"] == 2048
