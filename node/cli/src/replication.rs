@@ -13,7 +13,7 @@ use crate::connection::{Connection, SHORT};
 use crate::exit::Exit;
 use crate::failure::{Code, Failure};
 use crate::governed::Collection;
-use crate::plain::{line, lines};
+use crate::plain::line;
 use crate::transport::{API, number, raw};
 use crate::words::{bytes, moment, table};
 
@@ -99,7 +99,8 @@ impl ExecutionCommand {
                     None => tasks(&node, *execution)?.iter().map(|task| task.id).collect(),
                 };
                 let text = ids.iter().map(|task| log(&node, *execution, *task)).collect::<Result<String, _>>()?;
-                session.terminal.answer(&lines(&text), &json!({ "log": text }))?;
+                let shown: String = text.lines().map(|entry| format!("{}\n", line(entry))).collect();
+                session.terminal.answer(&shown, &json!({ "log": text }))?;
             }
             Self::Stop { execution } => {
                 let before: ReplicationExecution = node.get(&path(format_args!("/{execution}")))?;

@@ -4,7 +4,8 @@ use super::distribution::{Distribution, LOGIN};
 use super::line::Line;
 use super::*;
 
-const LARGE: u64 = 6 << 20;
+/// Two thirds of it are a little more than one chunk.
+const LARGE: u64 = 16 << 20;
 /// What requests, tokens and manifests add to the blobs, with what was on its way when the line was cut.
 const OVERHEAD: u64 = 2 << 20;
 
