@@ -28,6 +28,7 @@ pub mod people;
 pub mod placement;
 pub mod project;
 pub mod registry;
+pub mod replication;
 pub mod replication_status;
 pub mod scanners;
 pub mod scanning;
