@@ -1,7 +1,7 @@
 //! Sites that know and trust each other: real nodes over loopback, joined by invitation.
 
-mod bundles;
 mod bringing;
+mod bundles;
 mod clocks;
 mod console;
 mod deletes;
