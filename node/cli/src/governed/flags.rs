@@ -41,6 +41,8 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
         (spec.record == RecordKind::GATE).then(dry_run::command),
     ];
     let command = Command::new(word).about(commands.about).subcommands(verbs.into_iter().flatten());
+    let executions = (spec.record == RecordKind::REPLICATION_RULE).then(crate::replication::ExecutionCommand::commands);
+    let command = command.subcommands(executions.into_iter().flatten());
     let command = if spec.record == RecordKind::PLACEMENT {
         crate::policy::extend(command, in_project).subcommands(crate::policy_status::commands())
     } else {

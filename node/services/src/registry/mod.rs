@@ -37,6 +37,7 @@ pub mod metadata;
 pub mod migration;
 pub mod mirror;
 mod on_hold;
+pub mod outside;
 pub mod overview;
 mod people;
 pub mod placement;
@@ -190,6 +191,7 @@ pub struct Registry {
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
+    outside: Arc<outside::OutsideState>,
     security: Arc<security::SecurityState>,
     scanning: Arc<scanning::ScanningState>,
     unpacking: Arc<tokio::sync::Semaphore>,
@@ -233,6 +235,7 @@ impl Registry {
             pulls: Arc::default(),
             pruning: Arc::default(),
             security: Arc::default(),
+            outside: Arc::default(),
             bringing: Arc::default(),
             adapters: Arc::default(),
             findings: Arc::default(),

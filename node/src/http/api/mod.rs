@@ -30,6 +30,7 @@ mod placement;
 mod projects;
 pub(crate) mod q;
 mod registries;
+mod replication;
 mod replication_status;
 mod residency;
 #[cfg(test)]
