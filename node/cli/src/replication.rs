@@ -174,6 +174,9 @@ fn follow(
     text.push_str(&format!("execution {id}: {}, {} {verb}\n", progress(&execution), bytes(execution.bytes)));
     session.terminal.answer(&text, &execution)?;
     if execution.status == ReplicationStatus::Succeed {
+        if execution.total == 0 {
+            session.terminal.warn("the rule matches no repository: --repositories includes the project, as in shop/**");
+        }
         return Ok(Exit::Ok);
     }
     let why = if execution.status_text.is_empty() { "the execution was stopped".into() } else { execution.status_text };

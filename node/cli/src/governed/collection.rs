@@ -56,8 +56,13 @@ impl<'a> Collection<'a> {
 
     pub(crate) fn find(&self, name: &str) -> Result<Value, Failure> {
         self.list()?.into_iter().find(|item| item["name"] == name).ok_or_else(|| {
-            Failure::new(Code::NotFound, format!("there is no {} {name:?}", self.spec.word()))
-                .next(self.command("list"))
+            let (word, mut next) = (self.spec.word(), self.command("list"));
+            if matches!(self.scope, Some((_, None))) {
+                next = format!("{next}; for a project's own, portolan project {word} PROJECT …");
+            }
+            // "replication rule" says more than "replication", but an upstream is a "registry" only in Harbor's API.
+            let noun = if self.spec.noun.starts_with(word) { self.spec.noun } else { word };
+            Failure::new(Code::NotFound, format!("there is no {noun} {name:?}")).next(next)
         })
     }
 

@@ -16,7 +16,7 @@ use crate::transport::{API, artifact_sites, segment};
 use crate::typed::{Field, listing, or_empty, yes_no};
 use crate::words::{count, day_of, period};
 
-const SITES: [Field<SiteOverview>; 8] = [
+const SITES: [Field<SiteOverview>; 9] = [
     ("SITE", |site| site.site.clone()),
     ("STANDING", |site| site.standing.clone()),
     ("AUTHORITY", |site| yes_no(site.authority)),
@@ -24,6 +24,7 @@ const SITES: [Field<SiteOverview>; 8] = [
     ("PATH", |site| or_empty(site.path.as_ref())),
     ("RECORDS", |site| or_empty(site.status.as_ref().map(|status| status.records))),
     ("LAG", |site| or_empty(site.status.as_ref().map(|status| period(Duration::from_secs(status.lag))))),
+    ("LABELS", |site| site.labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")),
     ("ERROR", errors),
 ];
 
@@ -202,6 +203,14 @@ mod tests {
         }
         let alone = json!({ "site": "a", "takes_part": false, "records": 0, "sites": [] });
         assert!(glance(&answer_of(&alone)).contains("set mesh.listen"));
+    }
+
+    #[test]
+    fn sites_are_listed_with_their_labels() {
+        let labels = json!({ "region": "eu", "tier": "store" });
+        let site = json!({ "site": "b", "standing": "in", "here": false, "fresh": true, "labels": labels });
+        let shown = listing(&SITES, [&answer_of(&site)]);
+        assert!(shown.contains("region=eu tier=store"), "{shown}");
     }
 
     #[test]
