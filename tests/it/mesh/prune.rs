@@ -111,6 +111,23 @@ fn a_site_prunes_what_another_keeps_and_that_one_keeps_its_promise_through_a_cra
 }
 
 #[test]
+fn an_old_release_stays_until_the_new_one_has_arrived() {
+    let (hub, shop) = two_sites();
+    let old = push_layers(&hub, "library/app:1", &["old"], 100_000);
+    pull(&shop, APP, &old);
+    let new = push_layers(&hub, "library/app:2", &["new"], 100_000);
+    let create = ["policy", "create", "last", "--to", "shop", "--newest", "1", "--prune", "--schedule", "0 0 1 1 *"];
+    wait::until("a mesh that takes policies", SOON, || hub.cli(&create).succeeded().then_some(()));
+    in_step(&hub, &shop);
+    assert_eq!(prune(&shop)["pruned"], 0);
+    assert!(stores(&shop, &old.layers[0]) && !stores(&shop, &new.layers[0]));
+
+    pull(&shop, APP, &new);
+    assert_eq!(prune(&shop)["pruned"], 1);
+    assert!(!stores(&shop, &old.layers[0]) && stores(&shop, &new.layers[0]));
+}
+
+#[test]
 fn two_sites_with_opposite_policies_never_both_drop_an_image() {
     let (mut hub, mut shop) = two_sites();
     let image = push_layers(&hub, "library/app:1", &["the image"], 100_000);

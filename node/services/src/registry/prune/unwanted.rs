@@ -1,5 +1,6 @@
 //! Which stored layers of a repository no policy wants at this site, and which images a policy selects. No state.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -10,12 +11,15 @@ use protocol::{Digest, Reference, RepositoryName, Timestamp};
 use storage::meta::{ManifestLocation, MetaError};
 
 use crate::directory::ProjectEntry;
-use crate::registry::placement::{PlacementView, RepositoryInventory};
+use crate::registry::placement::{ImagePart, PlacementView, RepositoryInventory};
 use crate::registry::remote::SMALL_BLOB;
 use crate::registry::{InternalFault, Registry, ShelfError};
 
 /// Manifests that are listed at once.
 const PAGE: usize = 256;
+
+/// Most images of a repository among which the forerunners of missing ones are looked for.
+const MAX_FORERUNNERS: usize = 256;
 
 /// What one repository may give up.
 #[derive(Debug)]
@@ -99,7 +103,8 @@ impl Registry {
         }
     }
 
-    /// All parts of the images that a policy wants here or that were pulled recently, for all platforms.
+    /// All parts of the images that a policy wants here, of their forerunners, and of those that were pulled recently,
+    /// for all platforms.
     async fn needed_parts(
         &self,
         view: &PlacementView,
@@ -110,14 +115,55 @@ impl Registry {
         self.note_pulls().await?;
         let inventory = self.inventory(view.rules(), name).await?;
         let wanted = self.rules_wanting_here(view, placement, name, &inventory).await?;
+        let forerunners = Box::pin(self.forerunners(name, &inventory, &wanted)).await?;
         let (mut needed, all_platforms) = (BTreeSet::new(), BTreeSet::new());
         for (at, image) in inventory.views.iter().enumerate() {
-            if wanted.contains_key(&at) || self.is_recent(image.pulled, unused_for) {
+            if wanted.contains_key(&at) || forerunners.contains(&at) || self.is_recent(image.pulled, unused_for) {
                 let parts = self.image_parts(name, image.digest, &all_platforms).await?.parts;
                 needed.extend(parts.iter().map(|part| part.digest));
             }
         }
         Ok(needed)
+    }
+
+    /// For each wanted image that has not arrived, the index of one unwanted image that is here, newest first. Without
+    /// them a site that waits for its window would have no release at all. None stay if the new ones need their room.
+    async fn forerunners(
+        &self,
+        name: &RepositoryName,
+        inventory: &RepositoryInventory,
+        wanted: &BTreeMap<usize, Vec<&PlacementRule>>,
+    ) -> Result<BTreeSet<usize>, ShelfError> {
+        let (mut awaited, mut others, mut missing) = (Vec::new(), Vec::new(), BTreeMap::<Digest, u64>::new());
+        for (at, image) in inventory.images.iter().enumerate() {
+            let Some(rule) = wanted.get(&at).and_then(|rules| rules.first()) else {
+                others.push((Reverse(image.pushed), at, image.digest));
+                continue;
+            };
+            let platforms = &rule.policy().platforms;
+            let parts = self.image_parts(name, image.digest, platforms).await?;
+            if parts.missing().any(|part| !part.is_accessory) {
+                missing.extend(parts.missing().map(|part| (part.digest, part.size)));
+                awaited.push(platforms);
+            }
+        }
+        let mut found = BTreeSet::new();
+        if missing.into_values().fold(0, u64::saturating_add) > self.upkeep.parts.room.spare() {
+            return Ok(found);
+        }
+        others.sort_unstable();
+        others.truncate(MAX_FORERUNNERS);
+        for (_, at, digest) in others {
+            let Some(platforms) = awaited.last().copied() else { break };
+            let mut parts: Vec<ImagePart> = self.image_parts(name, digest, platforms).await?.parts;
+            parts.retain(|part| !part.is_accessory);
+            // An image of small blobs alone stays anyway, and must not take the place of another.
+            if parts.iter().all(|part| part.is_here) && parts.iter().any(|part| part.size > SMALL_BLOB) {
+                awaited.pop();
+                found.insert(at);
+            }
+        }
+        Ok(found)
     }
 
     /// The rules that want each image at this site, by the image's index in the inventory.
