@@ -94,6 +94,11 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
     api(&seeing, "POST", "/replication/policies", &json!({"name": "theirs", "from": "there"})).expect(403);
     api(&blind, "POST", "/replication/executions", &json!({"policy_id": shown["id"]})).expect(403);
 
+    // Nor does one that may edit upstreams lead a rule to another host.
+    let (editor, place) = (robot(&admin, "editor", &[("/", "registry:update")]), format!("/registries/{upstream}"));
+    api(&editor, "PUT", &place, &json!({"url": "https://registry.example"})).expect(403);
+    api(&admin, "PUT", &place, &json!({"description": "ours"})).expect(200);
+
     for (flags, says) in [
         ("--to there --from there", "exactly one upstream"),
         ("--to nowhere", "no upstream"),

@@ -203,6 +203,8 @@ pub struct ItemContext<'a> {
     /// The item's project; `None` for the system.
     scope: Option<ScopeId>,
     is_administrator: bool,
+    /// Whether the caller may pull from all projects and push to them.
+    reaches_all: bool,
     registry: &'a Registry,
     now: Timestamp,
 }

@@ -80,6 +80,14 @@ impl GovernedPermit {
         }
     }
 
+    /// Whether the holder may pull from all projects and push to them.
+    fn reaches_all(&self, book: &DirectorySnapshot) -> bool {
+        match self {
+            Self::System(permit) => permit.covers_all_projects(book, true),
+            Self::Account(_) | Self::Administrator(_) | Self::Project(_) => self.is_administrator(book),
+        }
+    }
+
     /// Refuses a change in a project that the kind keeps for system administrators.
     fn check_changes<K: GovernedResource>(&self, book: &DirectorySnapshot) -> Result<(), DirectoryError> {
         match K::ADMINISTRATORS_ONLY {
@@ -249,9 +257,9 @@ impl Registry {
             let mut new = old.cloned().unwrap_or_default();
             K::apply(&change, &mut new)?;
             check_among_others::<K>(draft.book, scope, old, &new)?;
-            let is_administrator = permit.is_administrator(draft.book);
+            let (is_administrator, reaches_all) = (permit.is_administrator(draft.book), permit.reaches_all(draft.book));
             K::check(
-                &ItemContext { book: draft.book, scope, is_administrator, registry: self, now: draft.now },
+                &ItemContext { book: draft.book, scope, is_administrator, reaches_all, registry: self, now: draft.now },
                 old,
                 &new,
             )?;
@@ -296,7 +304,8 @@ impl Registry {
             let mut new = old.clone().unwrap_or_default();
             K::apply(change, &mut new)?;
             check_among_others::<K>(book, scope, old.as_ref(), &new)?;
-            let context = ItemContext { book, scope, is_administrator: true, registry: self, now: self.now() };
+            let context =
+                ItemContext { book, scope, is_administrator: true, reaches_all: true, registry: self, now: self.now() };
             K::check(&context, old.as_ref(), &new).map(|()| new)
         })
     }

@@ -15,8 +15,8 @@ use wire::registry::{RegistryChange, RegistryCredential, RegistryOurs, RegistryR
 use super::FieldInput::{Bytes, Count, Login, RegistryUrl, Set, Switch, Text, TextFile};
 use super::operations::secret_of;
 use super::{
-    FieldSpec, GovernedPermit, GovernedResource, ItemPreset, ItemProperty, KindAccess, KindCommands, KindRoutes,
-    KindSpec, SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid,
+    FieldSpec, GovernedPermit, GovernedResource, ItemContext, ItemPreset, ItemProperty, KindAccess, KindCommands,
+    KindRoutes, KindSpec, SECRET_MASK, SecretChange, SecretContext, SecretRules, assign, invalid,
 };
 use crate::auth::ClientSecret;
 use crate::directory::{
@@ -126,6 +126,19 @@ impl GovernedResource for UpstreamKind {
             upstream.realms = known.flat_map(|preset| preset.realms).map(|realm| (*realm).to_owned()).collect();
         }
         check(upstream)
+    }
+
+    // Its address and its login decide who gets the images of a push rule, and whose images a pull rule stores.
+    fn check(context: &ItemContext<'_>, old: Option<&Upstream>, _: &Upstream) -> Result<(), DirectoryError> {
+        let is_used = |old: &Upstream| ReplicationRule::all(context.book, None).iter().any(|it| it.upstream == old.id);
+        if !context.reaches_all && old.is_some_and(is_used) {
+            return Err(DirectoryError::Refused(
+                "a replication rule uses this upstream, so this account also needs repository:pull and \
+                 repository:push in all projects (*)"
+                    .into(),
+            ));
+        }
+        Ok(())
     }
 
     fn in_use(book: &DirectorySnapshot, upstream: &Upstream) -> Option<String> {
