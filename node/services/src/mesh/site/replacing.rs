@@ -3,13 +3,24 @@
 use std::time::Duration;
 
 use protocol::identity::NodeKey;
-use protocol::record::GrantAction;
-use protocol::trust::RightExtent;
+use protocol::record::{GrantAction, RecordId};
+use protocol::trust::{MeshTrust, RightExtent};
 
-use super::{MeshError, Site, SiteToInvite, inviting, names, newest};
+use super::renewal::check_readable;
+use super::{MeshError, Site, SiteToInvite, inviting, names};
 
 /// How long the site that is said to be lost has to answer.
 const ANSWER: Duration = Duration::from_secs(2);
+
+/// The last grant of the last of these removed sites. One that a stolen authority issued may be the thief's, and is skipped.
+fn last_grant(trust: &MeshTrust, keys: &[NodeKey]) -> Option<RecordId> {
+    let is_stolen = |issuer: &RecordId| trust.grant(issuer).is_some_and(|grant| trust.is_compromised(&grant.node));
+    let last_of = |key: &NodeKey| {
+        let sound = trust.grants_of(key).filter(|id| !trust.path(id).iter().rev().skip(1).any(is_stolen));
+        sound.max_by_key(|id| trust.grant(id).map(|grant| (grant.not_after, grant.serial)))
+    };
+    keys.iter().filter_map(last_of).max_by_key(|id| trust.grant(id).map(|grant| grant.not_before))
+}
 
 impl Site {
     /// Completes an invitation with the terms of the lost site of its name. Returns that site's key too, unless the
@@ -28,11 +39,15 @@ impl Site {
         let (trust, roster) = (self.records.trust(), self.records.present());
         let node = self.node_of(&trust, &asked.site)?;
         let is_in = trust.lasting(&node).is_some();
-        // Of several removed sites of this name, the last one counts.
-        let earlier = self.earlier_keys(&self.name_of(&node));
-        let last = earlier.iter().filter_map(|key| newest(&trust, key)).max_by_key(|grant| grant.not_before);
-        let grant = if is_in { newest(&trust, &node) } else { last };
-        let grant = grant.ok_or_else(|| MeshError::NoSite(asked.site.clone()))?;
+        let last = trust.lasting(&node).or_else(|| last_grant(&trust, &self.earlier_keys(&self.name_of(&node))));
+        let last = last.ok_or_else(|| {
+            MeshError::Invalid(format!(
+                "an authority that was revoked admitted {}, so its rights are not copied: use `portolan mesh invite`",
+                asked.site
+            ))
+        })?;
+        check_readable(&trust, &last)?;
+        let grant = trust.grant(&last).ok_or_else(|| MeshError::NoSite(asked.site.clone()))?;
         let answers = node == self.store.meta().author()
             || (is_in
                 && tokio::select! {
