@@ -82,6 +82,8 @@ fn a_rule_keeps_to_its_options_and_to_the_guards_of_the_registry() {
     );
     replication(&node, "create abroad --to there --repositories shop/kept");
     assert!(run(&node, "abroad", "Failed").1.contains("allowed regions"));
+    replication(&node, "edit abroad --repositories shop/kep*");
+    run(&node, "abroad", "Succeed");
     assert_eq!(far.get(&format!("/v2/shop/kept/blobs/{}", digest_of(&kept.layers[0]))).status, 404);
 
     // A robot that may manage rules but not pull from every project learns no name and copies nothing.

@@ -264,6 +264,7 @@ impl Attempt<'_> {
             *name != of.here
                 && name.project_str() == of.here.project_str()
                 && of.run.destinations.contains(name.as_str())
+                && registry.check_copy_regions((permit.project(), name), &of.here).is_ok()
         };
         let Some(from) = holders.into_iter().find(is_sibling) else { return Ok(false) };
         let mount = MountBlob {

@@ -27,6 +27,9 @@ impl Run<'_> {
             sources.extend(names.into_iter().map(|name| (name, None)));
         }
         sources.retain(|name, _| self.selection.takes_repository(name));
+        if !self.rule.pulls && self.selection.exact_repositories().is_none() {
+            sources.retain(|name, _| !self.is_confined(name));
+        }
         if sources.len() > MAX_TASKS {
             return Err(TransferError::Lasting(format!(
                 "the rule selects more than {MAX_TASKS} repositories: split it"
@@ -39,6 +42,15 @@ impl Run<'_> {
             tasks.push(StoredTask { id, source, destination, changes, only_deletes, ..StoredTask::default() });
         }
         Ok(tasks)
+    }
+
+    /// Whether residency keeps a repository inside. A wildcard passes over it; a rule that names it fails.
+    fn is_confined(&self, name: &str) -> bool {
+        let is_confined = name.parse().is_ok_and(|name: RepositoryName| self.registry.residency_of(&name).is_some());
+        if is_confined {
+            self.job.log(format!("{name} is left out: a replication policy keeps it within its allowed regions"));
+        }
+        is_confined
     }
 
     async fn are_deletes(&self, changes: &[Change]) -> Result<bool, TransferError> {

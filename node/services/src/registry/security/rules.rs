@@ -201,8 +201,9 @@ impl ProjectRules {
             denied: Arc::clone(book.security().denied()),
         };
         let fingerprints: Vec<_> = rules.signers.iter().map(|signer| signer.fingerprint).collect();
-        rules.signers_hash =
-            blake3::hash(&protocol::canonical::encode(&(fingerprints, rules.reads_attestations()))).into();
+        // The number is the layout of stored checks, so that those of another layout are made again.
+        let hashed = (2_u8, fingerprints, rules.reads_attestations());
+        rules.signers_hash = blake3::hash(&protocol::canonical::encode(&hashed)).into();
         rules
     }
 
