@@ -119,6 +119,9 @@ impl UpstreamClient {
         let answer = self.ask_harbor("/projects", question).await?;
         let is_made = answer.status() == 201;
         answer.leave().await;
+        if is_made {
+            self.0.tokens.forget();
+        }
         Ok(is_made)
     }
 }

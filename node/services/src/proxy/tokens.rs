@@ -140,7 +140,13 @@ impl Tokens {
         {
             return Err(why);
         }
-        let Scheme::Bearer { realm, service, .. } = &*scheme else { return Ok(login.as_ref().and_then(basic)) };
+        let Scheme::Bearer { realm, service, .. } = &*scheme else {
+            // Harbor answers a token that is not enough by asking for the password. That token is not shown again.
+            if matches!(*kept, Some(Known::Token(_))) {
+                *kept = None;
+            }
+            return Ok(login.as_ref().and_then(basic));
+        };
         match self.ask(pool, realm, service.as_deref(), scope, login.as_ref()).await {
             Ok(token) => {
                 let header = token.header.clone();
@@ -166,6 +172,11 @@ impl Tokens {
             let until = self.clock.monotonic() + DENIED;
             *self.kept(scope).lock().await = Some(Known::Refusal(Refusal { login, until, why }));
         }
+    }
+
+    /// Forgets all tokens and refusals, because the login has gained rights.
+    pub(super) fn forget(&self) {
+        self.kept.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     fn kept(&self, scope: &str) -> Kept {

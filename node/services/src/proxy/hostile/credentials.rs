@@ -77,6 +77,22 @@ async fn a_token_is_asked_for_the_repository_and_nothing_more() {
     assert_eq!(lines, [manifest, token, manifest, manifest]);
 }
 
+#[tokio::test]
+async fn a_token_that_was_answered_by_asking_for_the_password_is_not_shown_again() {
+    let evil = Evil::new(|asked| match asked.header("authorization") {
+        Some(PAIR) if !asked.is("/token") => index(MANIFEST),
+        Some("Bearer t") => answer(401, &[("www-authenticate", "Basic realm=\"harbor\"")], ""),
+        _ => wants_token("http://registry.test/token", asked, r#""token":"t""#),
+    })
+    .await;
+    let upstream = evil.with(Guards::default(), ann);
+    pulled(&upstream, &latest()).await.unwrap_err();
+    for _ in 0..3 {
+        pulled(&upstream, &latest()).await.unwrap();
+    }
+    assert_eq!(evil.asked().iter().filter(|asked| asked.header("authorization") == Some("Bearer t")).count(), 2);
+}
+
 /// What comes of an upstream that says 401 twenty times, and how often it was asked.
 async fn never_enough(guards: Guards) -> (Result<VerifiedManifest, UpstreamError>, usize) {
     let evil = Evil::new(|asked| match asked.number {

@@ -234,6 +234,34 @@ impl Attempt<'_> {
             && run.registry.is_pushed_to(&self.of.here, run.upstream.id, &self.of.there)
     }
 
+    /// Whether the destination has signed too. Cosign keeps all signatures of an image as layers of one manifest, so moving
+    /// its tag back to the source's would remove them. What came from the source is replaced: it may withdraw a signature.
+    async fn was_added_to(
+        &self,
+        present: Digest,
+        digest: Digest,
+        history: &[TagVersion],
+    ) -> Result<bool, TransferError> {
+        let (run, reference) = (self.of.run, Reference::Digest(present));
+        let is_from_source = if run.rule.pulls {
+            history.first().and_then(|it| origin::of_actor(&it.actor)) == Some(origin::of_upstream(&run.upstream))
+        } else {
+            history.iter().any(|version| version.digest == Some(present))
+        };
+        if is_from_source {
+            return Ok(false);
+        }
+        let stored = if run.rule.pulls {
+            run.registry.store.meta().manifest(&self.of.here, &reference).await?
+        } else {
+            self.manifest_there(&reference).await?
+        };
+        let Some(stored) = stored else { return Ok(false) };
+        let source = self.source_manifest(digest).await?;
+        let (has, brings) = (parsed(&stored)?, parsed(&source)?);
+        Ok(!brings.layers().is_empty() && brings.layers().iter().all(|layer| has.layers().contains(layer)))
+    }
+
     fn copy_tag<'s>(&'s self, tag: &'s Tag, digest: Digest, depth: usize) -> Work<'s, Result<(), TransferError>> {
         Box::pin(async move {
             let (of, reference) = (self.of, Reference::Tag(tag.clone()));
@@ -246,6 +274,12 @@ impl Attempt<'_> {
                 let history = self.history(tag).await?;
                 if of.run.rule.pulls && self.would_undo(&history, digest) {
                     of.note(&format!("{tag}: kept, because it was changed here after it was {digest}"));
+                    return Ok(());
+                }
+                if let Some(other) = present.filter(|_| subject_of(tag).is_some())
+                    && Box::pin(self.was_added_to(other, digest, &history)).await?
+                {
+                    of.note(&format!("{tag}: kept as {other} at the destination, which has added to it"));
                     return Ok(());
                 }
                 let first = history.first().filter(|_| !of.run.rule.pulls).and_then(|it| origin::of_actor(&it.actor));
