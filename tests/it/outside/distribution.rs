@@ -1,5 +1,7 @@
 //! Debian's `docker-registry` behind a token service that grants the asked scopes to one login, and nothing to others.
 
+#![expect(clippy::disallowed_methods, reason = "a server of the test runs on threads beside it")]
+
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,5 +1,7 @@
 //! A TCP relay in front of a registry that counts bytes, and can be cut after a number of them.
 
+#![expect(clippy::disallowed_methods, reason = "a server of the test runs on threads beside it")]
+
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;

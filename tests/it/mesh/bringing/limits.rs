@@ -51,6 +51,7 @@ fn a_budget_is_kept_over_a_crash_in_the_middle_of_a_blob() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "a real node goes by the real time")]
 fn windows_and_schedules_hold_bytes_back_but_not_a_pull() {
     let hub = TestNode::with(setup(None));
     let (shop, web) = (join(&hub, "shop", &[]), hub.admin());
