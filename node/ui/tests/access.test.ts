@@ -248,7 +248,7 @@ test('a group gets a role of our own, in the console of a shop', async ({ page, 
   expect(await pushes(office, login, 'dairy/app')).toBe(true);
   await press(page, 'Delete taster');
   await press(dialog, 'Delete');
-  await expect(dialog.getByRole('alert')).toContainText('1 member has this role');
+  await expect(dialog.getByRole('alert')).toContainText('member has this role');
 
   await page.goto(`${shop.url}/ui/users?tab=groups`);
   await press(page, 'Delete milkers');

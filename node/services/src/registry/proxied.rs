@@ -64,11 +64,25 @@ impl Registry {
         reference: &Reference,
         head: bool,
     ) -> Result<Served, ManifestError> {
+        self.read_manifest_within(permit, reference, head, |_| Some(())).await?.ok_or(ManifestError::Unknown)
+    }
+
+    /// The same within a budget of memory. A gate may wait with the manifest in memory, so `reserve` is asked for that many
+    /// bytes first. `None`: it refused.
+    ///
+    /// # Errors
+    /// [`ManifestError`].
+    pub async fn read_manifest_within<Share>(
+        &self,
+        permit: &Permit<PullRight>,
+        reference: &Reference,
+        head: bool,
+        reserve: impl FnOnce(u64) -> Option<Share>,
+    ) -> Result<Option<Served>, ManifestError> {
         let place = self.proxied_for(permit);
         let head = head && (place.is_none() || !self.is_gated(permit));
         let mut served = self.read_manifest_in(permit, place, reference, head).await?;
-        self.admit_manifest(permit, &mut served).await?;
-        Ok(served)
+        Ok(self.admit_manifest(permit, &mut served, reserve).await?.then_some(served))
     }
 
     /// The same before any gate. `place`: what the permit's repository stands for.

@@ -452,7 +452,7 @@ const LISTED: &[Route] = routes! { |ask|
             .takes(of::<UserLoginAt>, NO_PROJECT).of_all_sites();
     "why" => why::answer(ask).await,
         get("/mesh/why", "mesh", Handler, "Explains why an account may or may not do something with an image. Only its administrators can ask about other accounts.")
-            .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>);
+            .with(&[Param::text("principal", Names::Account), Param::needed("action", Names::Nothing), Param::needed("image", Names::Image)]).gives(of::<Why>).surveys();
     "getOpenapi" => system::get_openapi(),
         get("/mesh/openapi.json", "mesh", Nothing, "This document.")
             .gives(of::<Value>).surveys();

@@ -226,6 +226,7 @@ async fn questions_that_read_a_whole_image_wait_among_the_surveys() {
     let places = edge.app.surveys.bounds().places;
     for path in [
         "/mesh/projects/open/why-pull?image=open/a:1",
+        "/mesh/why?action=pull&image=open/a:1",
         "/mesh/projects/open/repositories/a/artifacts/1/sites",
         "/projects/open/repositories/a/artifacts/1/additions/build_history",
     ] {

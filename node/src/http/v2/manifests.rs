@@ -10,7 +10,7 @@ use super::super::body::{Body, Receiving};
 use super::super::call::Call;
 use super::super::challenge::Challenge;
 use super::super::error::Error;
-use super::super::{Response, surveys};
+use super::super::{Response, budget, surveys};
 use super::{bare, is_known, location, not_modified, set, set_digest};
 use crate::auth::RepositoryAction;
 use crate::policy::{DeleteRight, PullRight, PushRight};
@@ -30,7 +30,13 @@ const LARGE: usize = 256 << 10;
 /// `Accept` is not looked at: a registry has one form of a manifest, and refusing it helps nobody.
 pub(super) async fn get(call: &Call, name: &RepositoryName, reference: &Reference) -> Result<Response, Error> {
     let permit = call.permit::<PullRight>(name)?;
-    let served = call.registry().read_manifest(&permit, reference, call.is_head()).await;
+    let reserve = |bytes: u64| match bytes {
+        0..=budget::SMALL => Some(None),
+        // One copy is held for the answer, and one waits to be parsed.
+        _ => call.app.unread.take(surveys::party(call), 2 * bytes).map(Some),
+    };
+    let served = call.registry().read_manifest_within(&permit, reference, call.is_head(), reserve).await.transpose();
+    let served = served.ok_or_else(|| Error::too_many(1, "too many large manifests wait for the gates: try again"))?;
     if let Err(ManifestError::Refused(why)) = &served {
         if !call.shown && logs_in_only_when_asked(call) {
             return Err(Error::unauthorized(Challenge::repository(name, RepositoryAction::Pull), why.to_string()));

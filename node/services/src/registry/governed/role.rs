@@ -85,10 +85,10 @@ impl GovernedResource for RoleKind {
     }
 
     fn in_use(book: &DirectorySnapshot, role: &NamedRole) -> Option<String> {
-        let members = book.projects().flat_map(|project| book.members(&project.scope));
-        let count = members.filter(|(_, member)| member.roles.contains(&role.is.id)).count();
-        let members_have = if count == 1 { "member has" } else { "members have" };
-        (count > 0).then(|| format!("{count} {members_have} this role: give them another role first"))
+        // Without a number: a site that forwards the request may hold only some projects.
+        let mut members = book.projects().flat_map(|project| book.members(&project.scope));
+        let is_held = members.any(|(_, member)| member.roles.contains(&role.is.id));
+        is_held.then(|| "some member has this role: give them another role first".to_owned())
     }
 
     async fn show(_: &Registry, role: &NamedRole, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {

@@ -11,6 +11,7 @@ use wire::{Time, time};
 use super::board::{Queued, ScanOrder, Urgency};
 use super::content::platforms_of;
 use super::{ScanObstacle, ScanTarget, ScanWants, locked, report_id};
+use crate::auth::PrincipalKind;
 use crate::jobs::JobError;
 use crate::policy::{Permission, ProjectPermit, Resource, Verb};
 use crate::registry::security::verdicts::SiteVerdict;
@@ -48,7 +49,7 @@ pub enum ScanRefusal {
 
 /// The site of a verdict, for callers who have logged in.
 fn site_shown<'a>(one: &'a SiteVerdict, permit: &ProjectPermit) -> Option<&'a str> {
-    Some(one.site.as_str()).filter(|_| permit.holder() != crate::auth::PrincipalKind::Anonymous)
+    Some(one.site.as_str()).filter(|_| permit.holder() != PrincipalKind::Anonymous)
 }
 
 fn summary(one: &SiteVerdict, permit: &ProjectPermit) -> VerdictSummary {
@@ -220,17 +221,17 @@ impl Registry {
         proven(permit, Permission::new(Resource::Scan, Verb::Read), name)?;
         let mut images = self.images_meant(permit, name, reference).await?.into_iter().map(|(image, _)| image);
         let Some(image) = images.find(|image| report_id(&image.digest) == report) else { return Ok(None) };
-        let log = self.scan_board().log(&image);
+        // The log names sites and accounts.
+        let log = self.scan_board().log(&image).filter(|_| permit.holder() != PrincipalKind::Anonymous);
         if log.is_some() {
             return Ok(log);
         }
         let verdicts = self.verdicts_of(image.scope, name, &image.digest).await.map_err(InternalFault::from)?;
         let line = |one: &SiteVerdict| JobLogLine {
             at: one.verdict.scanned.0,
-            text: format!(
-                "scanned at {}; only the site that scans has the log, and not after a restart",
-                site_shown(one, permit).unwrap_or("a site of this mesh")
-            ),
+            text: site_shown(one, permit).map_or("scanned; log in to read the log".into(), |site| {
+                format!("scanned at {site}; only the site that scans has the log, and not after a restart")
+            }),
         };
         Ok(verdicts.first().map(|one| vec![line(one)]))
     }

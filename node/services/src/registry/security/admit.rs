@@ -120,26 +120,29 @@ impl Registry {
         self.guarded(permit).is_some_and(|at| at.gates().any(|gate| at.rules.gates[gate].gate.mode != GateMode::Off))
     }
 
-    /// Lets a manifest go to the permit's holder, with a warning if a gate objects without binding the holder.
-    pub(in crate::registry) async fn admit_manifest(
+    /// Lets a manifest go to the permit's holder, with a warning if a gate objects without binding the holder. Returns
+    /// false if `reserve` has no memory for judging it.
+    pub(in crate::registry) async fn admit_manifest<Share>(
         &self,
         permit: &Permit<PullRight>,
         served: &mut Served,
-    ) -> Result<(), ManifestError> {
-        let Some(at) = self.guarded(permit) else { return Ok(()) };
+        reserve: impl FnOnce(u64) -> Option<Share>,
+    ) -> Result<bool, ManifestError> {
+        let Some(at) = self.guarded(permit) else { return Ok(true) };
         let stored = match &served.found {
             MirroredManifest::Here(stored) => stored,
-            MirroredManifest::Described { digest, .. } => return Ok(Self::check_denial(&at, digest)?),
+            MirroredManifest::Described { digest, .. } => return Ok(Self::check_denial(&at, digest).map(|()| true)?),
         };
+        let Some(_share) = reserve(stored.bytes.len() as u64) else { return Ok(false) };
         let facts = self.facts(&at, &stored.digest, Some(stored)).await?.ok_or(ManifestError::Unknown)?;
         let objections = self.judge(&at, &facts, Question::Pull).await?;
         if objections.is_empty() {
             self.note_witness(&at, &facts);
-            return Ok(());
+            return Ok(true);
         }
         let caller = (self.standing(&at, permit.holder()), Part::Manifest);
         served.objection = Box::pin(self.decide(&at, stored, caller, (facts, objections))).await?;
-        Ok(())
+        Ok(true)
     }
 
     /// Refuses to copy a manifest whose layers the holder could not pull.

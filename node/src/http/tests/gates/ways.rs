@@ -190,3 +190,23 @@ async fn an_image_can_not_pose_as_an_attestation_and_oras_is_asked_to_log_in() {
         assert_eq!(edge.get_as(&headers, "shop/app", 1).await.status, status, "{headers}");
     }
 }
+
+#[tokio::test]
+async fn a_large_manifest_waits_for_a_gate_only_within_the_callers_memory() {
+    let edge = shop().await;
+    edge.govern("gates", Some("shop"), json!({ "name": "clean", "severity": "high" })).await;
+    let mut body = edge.runnable("shop/app", Some("small"), "one").await.body;
+    body["annotations"] = json!({ "padding": "x".repeat(100_000) });
+    edge.publish_json("shop/app", Some("large"), body).await;
+    let status = async |who: String, tag: &str| {
+        edge.send("HEAD", &format!("/v2/shop/app/manifests/{tag}"), &who, b"").await.status
+    };
+    // `till` is the first account after `admin`.
+    let taken = edge.app.unread.take(crate::workers::places::Party::User(2), 64 << 20);
+    assert_eq!(
+        [status(till(), "large").await, status(till(), "small").await, status(dev(), "large").await],
+        [429, 200, 200]
+    );
+    drop(taken);
+    assert_eq!(status(till(), "large").await, 200);
+}
