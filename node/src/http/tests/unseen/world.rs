@@ -179,8 +179,9 @@ impl World {
             format!("/projects/vault/members/{}", self.id("mid")),
             format!("/mesh/projects/vault/grants/{}", self.id("grant_id")),
         ];
+        // The last first: a rule uses the upstream before it.
         let item = |(spec, id): &(&KindSpec, u64)| format!("{}/{id}", spec.routes.collection_in("vault"));
-        for path in paths.into_iter().chain(self.examples.iter().map(item)) {
+        for path in paths.into_iter().chain(self.examples.iter().rev().map(item)) {
             assert_eq!(self.edge.order("DELETE", &path, Value::Null).await.status, 200, "{path}");
         }
     }
