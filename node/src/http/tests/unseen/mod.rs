@@ -54,6 +54,11 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     // These tell of changes, not of what is there: see the tests in `live`.
     "streamEvents",
     "listChanges",
+    // An execution outlives its rule, so it can't be taken away: see `executions_of_rules_show_nowhere`.
+    "listReplicationExecutions",
+    "getReplicationExecution",
+    "listReplicationTasks",
+    "getReplicationLog",
 ];
 
 /// Where everybody with an account finds accounts and groups by their names, to make them members.
@@ -336,4 +341,27 @@ async fn private_things_show_nowhere() {
         asked_in_vain, expected,
         "routes that were asked about nothing private, and those known to tell nothing of it"
     );
+}
+
+#[tokio::test]
+async fn executions_of_rules_show_nowhere() {
+    let world = World::new().await;
+    let routes = table::all().iter().filter(|route| route.path.starts_with("/replication/executions"));
+    let askings: Vec<Asking> = routes.flat_map(|route| askings_of(route, &world)).collect();
+    let (outsiders, mut before) = (|| world.outsiders.iter().chain([&world.partner]), Vec::new());
+    for outsider in outsiders() {
+        before.push(ask_all(&world, outsider, &askings).await);
+    }
+    let rule = json!({ "name": "out", "to": "hidden-hub", "repositories": "vault/plan" });
+    let rule = super::asking::number(&world.edge.order("POST", "/replication/policies", rule).await);
+    let start = json!({ "policy_id": rule, "dry_run": true });
+    assert_eq!(world.edge.order("POST", "/replication/executions", start).await.status, 201);
+    let planned = async {
+        let tasks = || world.edge.order("GET", "/replication/executions/1/tasks", Value::Null);
+        while tasks().await.json()[0]["src_resource"] != "vault/plan" {}
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), planned).await.unwrap();
+    for (outsider, before) in outsiders().zip(&before) {
+        assert_eq!(differing(outsider, &askings, &ask_all(&world, outsider, &askings).await, before), [""; 0]);
+    }
 }
