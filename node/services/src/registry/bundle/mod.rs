@@ -3,7 +3,7 @@
 //! `format` and `reader` define the file. An export chooses `images` and `records`, leaving out what the `ledger` says
 //! the receiver has. An `import` stages and verifies the whole file, and only then does `apply` store it.
 //!
-//! State: [`BundleState`], and one ledger for each other site in the local values of the store.
+//! State: `BundleState`, and one ledger for each other site in the local values of the store.
 
 mod apply;
 mod export;
