@@ -157,7 +157,7 @@ impl Peers {
             offset,
             length: range.length,
         };
-        let (asked, mut next) = (candidates.len(), candidates.into_iter());
+        let (asked, mut next) = (candidates.len(), candidates.iter().copied());
         let (tell, mut told) = mpsc::channel(ASKED);
         let (mut waiting, mut unreachable) = (0_usize, None);
         let mut late = self.clock().sleep(ANSWERS);
@@ -189,6 +189,13 @@ impl Peers {
         }
         // Who is known to be away is not asked, and may have it.
         let away = self.fetch.away(&scope).await;
+        // A site that came back during the search was not asked, and is no longer away.
+        if unreachable.is_none() && asked < ASKED {
+            let (known, now) = (self.member.candidates(scope, vec![wanted.digest]).await, self.clock().monotonic());
+            let is_new = |peer: &NodeKey| !candidates.contains(peer) && !self.fetch.0.shunned.has(peer, now);
+            let returned = known.iter().map(|(peer, _)| peer).find(|peer| is_new(peer));
+            unreachable = returned.map(|peer| format!("{} has only just connected: try again", name(peer)));
+        }
         Err(match (away, unreachable) {
             (Some(away), _) => {
                 SourceError::Unreachable(format!("no reachable site has it, and {away} can't be reached"))
