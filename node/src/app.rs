@@ -506,7 +506,7 @@ impl Node {
         let administration = Arc::new(http::forwarded::ForwardedApi(Arc::clone(&self.app)));
         let home = Arc::new(self.registry.clone());
         let exchanges =
-            Arc::new(Exchanges { accounts, placement: Arc::new(self.registry.clone()), administration, home });
+            Arc::new(Exchanges { accounts, pulls: Arc::new(self.registry.clone()), placement: Arc::new(self.registry.clone()), administration, home });
         self.site.does(&exchanges);
         exchanges
     }

@@ -37,6 +37,7 @@ mod quota;
 mod readable;
 mod record;
 pub mod reference;
+mod retention;
 mod robot;
 mod role;
 mod scan;

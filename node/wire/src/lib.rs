@@ -28,6 +28,7 @@ pub mod placement;
 pub mod project;
 pub mod registry;
 pub mod replication_status;
+pub mod retention;
 pub mod scanners;
 pub mod scanning;
 pub mod security;

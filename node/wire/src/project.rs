@@ -128,6 +128,12 @@ pub struct ProjectMetadata {
     /// Portolan only: the only site that commits tags. It can be set after the project is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tag_home: Option<String>,
+    /// Portolan only: when retention runs: `off`, `hourly`, `daily`, `weekly`, or cron fields in UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_schedule: Option<String>,
+    /// Portolan only: sites whose silence does not stop retention: names or `LABEL=VALUE`, separated by commas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_without_sites: Option<String>,
 }
 
 /// The number of repositories and members of a project, and its quota.

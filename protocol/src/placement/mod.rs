@@ -15,3 +15,4 @@ pub use project::{Assignment, PlacementDecision, ProjectPlacement, Residency};
 pub use rank::CopyRank;
 pub use rule::{ImageMismatch, PlacedImage, PlacementRule, PolicySyntaxError};
 pub use sites::PlacedSite;
+pub(crate) use versions::VersionRange;

@@ -4,16 +4,16 @@ use semver::{Version, VersionReq};
 
 /// Alternatives, one of which a version must meet.
 #[derive(Clone, Debug)]
-pub(super) struct VersionRange(Vec<VersionReq>);
+pub(crate) struct VersionRange(Vec<VersionReq>);
 
 impl VersionRange {
     /// Reads the forms of npm and Helm: `>=1.2 <2`, `>=1.2, <2`, `^1.2`, `~1.2`, `1.x`, `1.2 - 1.4`, and alternatives
     /// joined by `||`. A version without an operator means itself.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         text.split("||").map(parse_alternative).collect::<Option<_>>().map(Self)
     }
 
-    pub(super) fn contains(&self, tag: &str) -> bool {
+    pub(crate) fn contains(&self, tag: &str) -> bool {
         version_of(tag).is_some_and(|version| self.0.iter().any(|range| range.matches(&version)))
     }
 }

@@ -247,6 +247,41 @@ fn of_placement() -> Vec<Row> {
     )]
 }
 
+fn of_retention() -> Vec<Row> {
+    let ((created, updated), set) = (TIMES, |one: &str| [one.to_owned()].into());
+    let selection = TagSelection {
+        repositories: set("r"),
+        except_repositories: set("x"),
+        tags: set("t"),
+        except_tags: set("e"),
+        versions: "v".into(),
+    };
+    let immutable =
+        ImmutableRule { id: 7, name: "n".into(), disabled: true, selection: selection.clone(), created, updated };
+    let retention = RetentionRule {
+        id: 7,
+        name: "n".into(),
+        position: 2,
+        disabled: true,
+        selection,
+        untagged: true,
+        labels: set("l"),
+        limit: KeepLimit::PulledWithin(3),
+        created,
+        updated,
+        unclear: true,
+    };
+    vec![
+        row(
+            45,
+            retention,
+            "02 01 07 04 02 'n 06 01 02 09 01 01 0b 0e 01 'r 01 'x 01 't 01 'e 'v 0d 01 01 0f 03 01 'l 11 02 04 03 \
+             12 01 05 14 02 ac 02 17 01 01",
+        ),
+        row(46, immutable, "02 01 07 04 02 'n 06 01 01 09 0e 01 'r 01 'x 01 't 01 'e 'v 0a 01 05 0c 02 ac 02"),
+    ]
+}
+
 fn of_security() -> Vec<Row> {
     let (id, (created, updated), digest) = (7, TIMES, Some(digest(Algorithm::Sha256)));
     let (name, description, set) = (|| "n".to_owned(), || "d".to_owned(), |one: &str| [one.to_owned()].into());
@@ -374,7 +409,7 @@ fn of_security() -> Vec<Row> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    [of_trust(), of_content(), of_accounts(), of_settings(), of_security(), of_placement()].concat()
+    [of_trust(), of_content(), of_retention(), of_accounts(), of_settings(), of_security(), of_placement()].concat()
 }
 
 #[test]

@@ -234,4 +234,8 @@ kinds! {
     SCANNER = 42, "scanner", Some(GrantAction::Administer) => ScannerAdapter(governed::ScannerAdapter);
     /// Which images belong at which sites.
     PLACEMENT = 43, "replication-policy", Some(GrantAction::Administer) => Placement(governed::PlacementPolicy);
+    /// Which images of a project stay when retention runs.
+    RETENTION_RULE = 45, "retention-rule", Some(GrantAction::Administer) => RetentionRule(governed::RetentionRule);
+    /// Which tags of a project can't be moved or deleted.
+    IMMUTABLE_RULE = 46, "immutable-rule", Some(GrantAction::Administer) => ImmutableRule(governed::ImmutableRule);
 }

@@ -48,7 +48,7 @@ use crate::record::{MeshId, RecordId, RecordKey, RecordKind, ScopeId};
 pub use alive::{Alive, Usage};
 pub use effective::{Said, effective};
 pub use fit::ContentRefusal;
-pub use immutable::{SecondDigest, is_immutable, refuse};
+pub use immutable::{ImmutableRefusal, ImmutableTags};
 pub use judged::TRIMMABLE;
 pub use kept::{AuthorLine, MemoryViewStore, Rank, TopicView, VersionState, ViewStore};
 pub use project::{Census, Named, ProjectFacts, ProjectView};

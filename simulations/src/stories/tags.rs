@@ -5,7 +5,7 @@ use protocol::record::ValueLayout as _;
 use protocol::record::value::{BlobClaim, ManifestValue, TagMode, TagValue, Value};
 use protocol::record::{RecordId, RecordLookup, ScopeId};
 use protocol::trust::VoidReason;
-use protocol::view::{SecondDigest, TRIMMABLE, ViewStore, refuse};
+use protocol::view::{TRIMMABLE, ViewStore};
 use protocol::{ContentRoot, Digest};
 
 use super::islands::{
@@ -33,16 +33,6 @@ fn forge_tag(
     let value = TagValue::new(Some(image("forged")), said.0, said.1).to_bytes();
     let (topic, at) = (tag_topic(scope, tag), islands.now);
     islands.forge(by, Forged { topic, value: Some(&value), at, place: (place, 1), prev: Vec::new() })
-}
-
-/// What the heads of a tag name.
-fn digests(ledger: &Ledger, scope: ScopeId, tag: &str) -> Vec<Digest> {
-    let heads = ledger.view().kept().heads(&tag_topic(scope, tag), false, usize::MAX).into_iter();
-    let named = |rank: protocol::view::Rank| match ledger.read(&rank.id) {
-        Some(Value::Tagged(tagged)) => tagged.digest,
-        _ => None,
-    };
-    heads.filter_map(named).collect()
 }
 
 fn is_alive(ledger: &Ledger, scope: ScopeId, content: &str) -> bool {
@@ -165,40 +155,6 @@ fn two_homes_named_at_once_are_shown_as_contested_and_both_count() {
         let project = ledger.view().project(ledger.set(), &scope).unwrap();
         assert_eq!((project.contested, view_of(ledger, scope, "v1").heads), (vec![1], 2));
         assert!(voids(ledger).is_empty());
-    });
-}
-
-#[test]
-fn an_immutable_tag_takes_no_second_digest_at_its_home() {
-    let (mut islands, scope) = Islands::with_project(&["paris", "oslo"]);
-    let patterns = vec!["v*".to_owned()];
-    let may = |islands: &Islands, at: &str, mode: &TagMode, tag: &str, content: &str| {
-        let names = digests(islands.at(at), scope, tag);
-        refuse(mode, &patterns, &tag.parse().unwrap(), &names, &image(content))
-    };
-    islands.mode("root", scope, home("paris"));
-    islands.sync_all();
-    assert_eq!(may(&islands, "paris", &home("paris"), "v1", "a"), Ok(()));
-    let first = islands.tag("paris", scope, "v1", "a");
-    assert_eq!(may(&islands, "paris", &home("paris"), "v1", "a"), Ok(()), "the same again");
-    assert_eq!(may(&islands, "paris", &home("paris"), "v1", "b"), Err(SecondDigest(image("a"))));
-    assert_eq!(may(&islands, "paris", &home("paris"), "latest", "b"), Ok(()));
-    assert_eq!(may(&islands, "paris", &TagMode::Converge, "v1", "b"), Ok(()));
-    // The home moves while the old one has not heard: each takes one, and both are shown.
-    let moved = islands.mode("root", scope, home("oslo"));
-    islands.sync("root", "oslo");
-    assert_eq!(may(&islands, "oslo", &home("oslo"), "v2", "of oslo"), Ok(()));
-    let new = islands.tag("oslo", scope, "v2", "of oslo");
-    assert_eq!(may(&islands, "paris", &home("paris"), "v2", "of paris"), Ok(()));
-    let old = islands.tag("paris", scope, "v2", "of paris");
-    islands.sync_all();
-    islands.story().in_every_order(&[first, moved, new, old], |ledger| {
-        let names = digests(ledger, scope, "v2");
-        assert_eq!(names, [image("of oslo"), image("of paris")]);
-        for content in ["of oslo", "of paris", "a third"] {
-            assert!(refuse(&home("oslo"), &patterns, &"v2".parse().unwrap(), &names, &image(content)).is_err());
-        }
-        assert_eq!(named(ledger, scope, "v1"), Some(image("a")));
     });
 }
 

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::items;
 use super::plan::{Desired, Fields, Key, Kind};
 use super::sections::{Sections, WithSections};
+use services::registry::metadata;
 use crate::failure::{Code, Failure};
 use crate::project::REGISTRIES;
 use crate::quota;
@@ -90,6 +91,8 @@ struct Project {
     name: String,
     public: Option<bool>,
     sparse: Option<bool>,
+    retention_schedule: Option<String>,
+    retention_without_sites: Option<Vec<String>>,
     quota: Option<String>,
     proxy: Option<Proxy>,
     members: Option<Vec<Member>>,
@@ -262,6 +265,9 @@ fn project(out: &mut Desired, WithSections(one, sections): WithSections<Project,
     let mut fields = Fields::new();
     set(&mut fields, "public", one.public.map(|switch| switch.to_string()));
     set(&mut fields, "sparse", one.sparse.map(|switch| switch.to_string()));
+    let schedule = one.retention_schedule.map(|text| metadata::normal(metadata::RETENTION_SCHEDULE, &text));
+    set(&mut fields, metadata::RETENTION_SCHEDULE, schedule.transpose().map_err(|error| wrong(error.to_string()))?);
+    set(&mut fields, metadata::RETENTION_WITHOUT_SITES, one.retention_without_sites.map(|sites| sites.join(",")));
     set(&mut fields, "quota", one.quota.as_deref().map(quota::parse).transpose()?);
     one.proxy.map_or(Ok(()), |asked| proxy(&mut fields, asked))?;
     put(out, Kind::Project, None, name, fields)?;

@@ -80,7 +80,7 @@ pub(super) fn current(node: &Connection, desired: &Desired) -> Result<State, Fai
             };
             let switch = |key: &str| json!(if one["metadata"][key] == "true" { "true" } else { "false" });
             let mut fields = Fields::from([("public".into(), switch("public")), ("sparse".into(), switch("sparse"))]);
-            for field in wanted.keys().filter(|field| field.starts_with("proxy_")) {
+            for field in wanted.keys().filter(|field| field.starts_with("proxy_") || field.starts_with("retention_")) {
                 fields.insert(field.clone(), json!(raw(&one, &format!("/metadata/{field}"))));
             }
             fields.insert(projects::REGISTRIES.into(), one.get(projects::REGISTRIES).cloned().unwrap_or(json!([])));

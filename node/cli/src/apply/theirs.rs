@@ -91,9 +91,6 @@ impl Takeover {
             return;
         }
         self.projects.push(name.to_owned());
-        if !raw(project, "/metadata/retention_id").is_empty() {
-            self.left.push(format!("project {name}: its rules for the retention of tags"));
-        }
         let fields = if sight.administers { Fields::from([("quota".into(), Value::Null)]) } else { Fields::new() };
         asked.things.insert(Key { kind: Kind::Project, project: None, name: name.to_owned() }, fields);
         asked.covers.insert((Kind::PROJECT_LABEL, Some(name.to_owned())));

@@ -46,6 +46,8 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
     } else {
         command
     };
+    let runs = (spec.record == RecordKind::RETENTION_RULE).then(crate::retention::commands);
+    let command = command.subcommands(runs.into_iter().flatten());
     let command = command.subcommand_required(true).arg_required_else_help(true);
     if in_project {
         command.arg(Arg::new(PROJECT).value_name("PROJECT").required(true).help("Name of the project"))

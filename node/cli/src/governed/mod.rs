@@ -95,6 +95,10 @@ impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
     }
 
     pub(crate) fn run_at(&self, session: &mut Session<'_>, node: Connection) -> Result<Exit, Failure> {
+        if self.spec.record == RecordKind::RETENTION_RULE && crate::retention::has(&self.verb) {
+            let project = self.project.as_deref().unwrap_or_default();
+            return crate::retention::run(session, &node, (&self.verb, project), &self.arguments);
+        }
         if self.verb == dry_run::VERB {
             return dry_run::run(session, node, self.project.as_deref(), &self.arguments);
         }

@@ -17,6 +17,7 @@ use super::job::JobReporter;
 use super::names::{Roots, Which};
 use super::registry::repository;
 use super::source::{Registry, Source};
+use super::tag_rules::ImportedTagRules;
 use super::tally::{Tally, Trouble};
 use super::target::{AGAIN, Target};
 use crate::apply::{Taken, Takeover};
@@ -95,16 +96,20 @@ impl FromHarbor {
             Ok(()) if self.no_content => (Tally::default(), Ok(())),
             Ok(()) => self.content(session, node, (&theirs, &upstream), &takeover, &job),
         };
+        let projects = if ended.is_ok() { &takeover.projects[..] } else { &[] };
+        let mut tag_rules = ImportedTagRules::copy(&theirs, node, projects, self.how.dry_run);
+        taken.failed.append(&mut tag_rules.failed);
         for (what, failure) in &taken.failed {
             job.log(&format!("{what}: {}", failure.cause));
         }
         job.end(&tally, taken.failed.len() as u64, &ended);
-        let governed = takeover.text() + &told(&taken);
+        let governed = takeover.text() + &tag_rules.text() + &told(&taken);
         let secrets: Vec<_> =
             taken.robots.iter().map(|(name, secret)| json!({ "of": name, "secret": secret })).collect();
         let failed: Vec<_> =
             taken.failed.iter().map(|(what, failure)| json!({ "what": what, "cause": failure.cause })).collect();
         let mut data = takeover.data();
+        data["tag_rules"] = json!(tag_rules.notes);
         data["failed"] = json!(failed);
         data["disabled_accounts"] = json!(taken.accounts);
         let content = if self.no_content { Value::Null } else { json!(tally) };

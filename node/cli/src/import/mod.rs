@@ -11,6 +11,7 @@ mod layout;
 mod names;
 mod registry;
 mod source;
+mod tag_rules;
 mod tally;
 mod target;
 

@@ -151,6 +151,12 @@ impl ItemsById {
         self.values.get(&(kind, scope)).into_iter().flat_map(|values| values.keys().copied())
     }
 
+    /// The projects that have items of a kind.
+    pub fn projects_with(&self, kind: RecordKind) -> impl Iterator<Item = ScopeId> {
+        let of_kind = self.values.range((kind, None)..).take_while(move |((other, _), _)| *other == kind);
+        of_kind.filter_map(|((_, scope), _)| *scope)
+    }
+
     /// The scopes that have this id, the system first. Only a faulty site causes more than one.
     pub fn scopes_of(&self, kind: RecordKind, id: u32) -> impl Iterator<Item = Option<ScopeId>> {
         let shard = self.index.get(&(kind, id / IDS_IN_SHARD));

@@ -27,6 +27,15 @@ pub trait PlacementReports: fmt::Debug + Send + Sync + 'static {
     fn serve(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()>;
 }
 
+/// The head of the exchange in which a site tells when the images of a project were last pulled there.
+pub const PULLS_HEAD: &[u8] = b"pulls/1";
+
+/// Tells peers what was pulled at this site.
+pub trait PullReports: fmt::Debug + Send + Sync + 'static {
+    /// Answers one exchange.
+    fn report_pulls(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()>;
+}
+
 /// See the module.
 pub struct SiteServices {
     /// The site.
@@ -42,6 +51,8 @@ pub struct Exchanges {
     pub accounts: Arc<Accounts>,
     /// What reports on replication policies.
     pub placement: Arc<dyn PlacementReports>,
+    /// What reports on pulls.
+    pub pulls: Arc<dyn PullReports>,
     /// What answers requests that peers hand on.
     pub administration: Arc<dyn Administration>,
     /// What commits tags that peers want.
@@ -63,6 +74,9 @@ impl Services for SiteServices {
             }
             if exchange.head == PLACEMENT_HEAD {
                 return Box::pin(async move { more.placement.serve(peer, exchange).await });
+            }
+            if exchange.head == PULLS_HEAD {
+                return Box::pin(async move { more.pulls.report_pulls(peer, exchange).await });
             }
             if exchange.head == forward::HEAD {
                 let caller = self.site.caller(peer);

@@ -53,6 +53,8 @@ pub struct Artifact {
     pub repository: Arc<RepositoryView>,
     /// The tags that name it: all, or where an answer would be too long the first hundred.
     pub tags: Vec<TagView>,
+    /// Which of them are immutable.
+    pub immutable: protocol::view::ImmutableTags,
     /// What its manifest and its config say.
     pub described: Described,
     /// What speaks about it, the first hundred of them.
@@ -339,7 +341,8 @@ impl Registry {
                 child.id = view.map_or(0, |view| view.id);
             }
         }
-        Ok(Artifact { view, repository, tags, described, accessories, labels })
+        let immutable = self.immutable_tags(name);
+        Ok(Artifact { view, repository, tags, immutable, described, accessories, labels })
     }
 
     /// Adds what the config says, when its kind has one that is shown.

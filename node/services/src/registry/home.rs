@@ -16,7 +16,8 @@ use super::manifests::ManifestError;
 use super::{InternalFault, Registry};
 use crate::mesh::forward::ForwardError;
 use crate::mesh::home::{Home, HomeTagRequest, HomeVerdict, HomeVerdictFuture};
-use storage::meta::{Act, ActorOrigin, Credential, PublishManifest};
+use storage::meta::{Act, ActorOrigin, Credential, MetaError, PublishManifest};
+use storage::store::StoreError;
 
 /// How long the home may need to hear of what it is to tag, and to get it.
 const COMING: Duration = Duration::from_secs(30);
@@ -196,6 +197,9 @@ impl Home for Registry {
                 ManifestError::Fetch(why) => {
                     tracing::info!(%why, "the manifest that another site wants to tag has not arrived yet");
                     HomeVerdict::NotYet
+                }
+                ManifestError::Fault(InternalFault::Store(StoreError::Meta(MetaError::Immutable(refusal)))) => {
+                    HomeVerdict::Refused(refusal.to_string())
                 }
                 // What happened is for this site's log.
                 ManifestError::Fault(fault) => {

@@ -20,6 +20,10 @@ pub const PUBLIC: &str = "public";
 pub const SPARSE: &str = "sparse";
 /// The site that alone commits tags; unset: every site does.
 pub const TAG_HOME: &str = "tag_home";
+/// When retention runs.
+pub const RETENTION_SCHEDULE: &str = "retention_schedule";
+/// The sites whose silence does not stop retention.
+pub const RETENTION_WITHOUT_SITES: &str = "retention_without_sites";
 /// Where the vulnerabilities that are not counted are kept, as JSON. Has a way of its own and is none of the names.
 pub const ALLOWLIST: &str = "cve_allowlist";
 /// Where the id of the project's scanner is kept. It is none of the names either.
@@ -37,9 +41,15 @@ enum Holds {
     OfProxy,
     /// The name of a site.
     Site,
+    /// Names or labels of sites.
+    Sites,
+    /// When something runs.
+    Schedule,
 }
 
-const NAMES: [(&str, Holds); 23] = [
+const NAMES: [(&str, Holds); 25] = [
+    (RETENTION_SCHEDULE, Holds::Schedule),
+    (RETENTION_WITHOUT_SITES, Holds::Sites),
     (PUBLIC, Holds::Flag),
     (SPARSE, Holds::Flag),
     (TAG_HOME, Holds::Site),
@@ -91,6 +101,11 @@ pub fn normal(name: &str, value: &str) -> Result<String, DirectoryError> {
         Holds::Number => number().map(|number| number.to_string()),
         Holds::Count => number().filter(|number| *number > 0 || *number == -1).map(|number| number.to_string()),
         Holds::OfProxy => return ProxySettings::normal(name, value),
+        Holds::Schedule => return super::retention::normal_schedule(value),
+        Holds::Sites => {
+            let good = |c: char| c.is_ascii_alphanumeric() || "-_.:/=, ".contains(c);
+            (value.len() <= 1024 && value.chars().all(good)).then(|| value.to_owned())
+        }
         Holds::Site => {
             let good = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
             ((1..=63).contains(&value.len()) && value.chars().all(good)).then(|| value.to_owned())

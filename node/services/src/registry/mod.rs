@@ -23,6 +23,7 @@ mod forwarded_changes;
 pub mod governed;
 mod holders;
 mod home;
+mod immutable;
 pub mod inspect;
 mod jobs;
 mod labels;
@@ -47,6 +48,7 @@ mod records;
 mod referrers;
 mod remote;
 mod repeated;
+pub mod retention;
 mod robots;
 pub mod scanning;
 pub mod security;
@@ -180,6 +182,8 @@ pub struct Registry {
     twins: Arc<TwinProjects>,
     unseen_sites: Arc<placement::UnseenSites>,
     pulls: Arc<PullLog>,
+    /// Peers' questions about pulls are read one at a time.
+    pull_reports: Arc<tokio::sync::Semaphore>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
@@ -224,6 +228,7 @@ impl Registry {
             scanning: Arc::default(),
             unseen_sites: Arc::default(),
             pulls: Arc::default(),
+            pull_reports: Arc::new(tokio::sync::Semaphore::new(1)),
             security: Arc::default(),
             bringing: Arc::default(),
             adapters: Arc::default(),

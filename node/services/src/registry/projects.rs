@@ -45,6 +45,8 @@ pub struct ProjectDetails {
     pub mirror_of: Option<String>,
     /// Whether it is a proxy cache that enforces a gate.
     pub is_gated: bool,
+    /// Whether it has retention rules or a schedule for them.
+    pub has_retention: bool,
 }
 
 /// Checks the permit again before writing: rights may have changed while the client sent the body.
@@ -188,6 +190,7 @@ impl Registry {
                 .into_iter()
                 .filter_map(|id| Some((id, book.upstreams().get(id)?.name.clone())))
                 .collect(),
+            has_retention: super::retention::has_policy(book, project),
             is_gated: project.proxied.is_some() && super::security::enforces_gates(book, project),
             mirror_of: ProxySettings::upstreams_of(&project.settings)
                 .first()

@@ -31,6 +31,7 @@ pub(crate) mod q;
 mod registries;
 mod replication_status;
 #[cfg(test)]
+mod retention;
 mod rights;
 mod robots;
 pub(crate) mod route;

@@ -68,6 +68,7 @@ pub(crate) fn all() -> &'static [Route] {
             inspect::ROUTES,
             super::security::ROUTES,
             super::placement::ROUTES,
+            super::retention::ROUTES,
             &governed::routes(),
         ]
         .concat()

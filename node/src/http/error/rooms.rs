@@ -175,6 +175,7 @@ impl From<MetaError> for Error {
             MetaError::Content(refusal) if refusal.is_for_authority() => {
                 Self::new(StatusCode::FORBIDDEN, "DENIED", error.to_string()).for_authority()
             }
+            MetaError::Immutable(_) => Self::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION", error.to_string()),
             MetaError::Level(_) | MetaError::Content(_) => {
                 Self::new(StatusCode::CONFLICT, "CONFLICT", error.to_string())
             }

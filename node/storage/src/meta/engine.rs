@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::{
     Act, AmendOutcome, Amendment, Answer, ArtifactOrder, ArtifactView, BlobRow, BringOver, Candidate, ChooseHead,
     ChooseHeadOutcome, Conflict, CountedPage, Counts, DecideTag, DecideTagOutcome, DeletedManifest, DeletedRepository,
-    DeletedTag, DeletedTo, Event, EventDetail, FindRepositories, LinkBlob, LinkOf, Listing, ListingRange,
+    DeletedTag, DeletedTo, Event, EventDetail, ExpireImages, FindRepositories, LinkBlob, LinkOf, Listing, ListingRange,
     ManifestPulls, MeshMembership, MountBlob, Page, ProjectTotals, PublishManifest, PublishOutcome, RecordAt, Referrer,
     RepositoryOrder, RepositoryView, StoredManifest, StoredProject, TagVersion, TagView, Taken, Topic, TopicEntry,
     UnlinkedBlob, Verdict, Waiting,
@@ -229,6 +229,11 @@ pub trait MetaStore:
         due: Timestamp,
         act: Act,
     ) -> Answer<'a, bool>;
+
+    /// Deletes images as [`MetaStore::delete_manifest`] does, in one transaction, each with the platform manifests that nothing
+    /// else names and with what is attached to them. An image stays whole if its tags have changed, one of them is immutable
+    /// or in conflict, an index names it, or it was pushed or pulled after the run began. Returns all deleted manifests.
+    fn expire_images(&self, expire: ExpireImages) -> Answer<'_, Vec<Digest>>;
 
     /// Removes a blob from a repository unless a live manifest of it needs it; bytes that nobody holds any more become
     /// a GC candidate due at `due`.

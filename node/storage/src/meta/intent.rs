@@ -207,6 +207,34 @@ pub enum DeletedManifest {
     NotHome(String),
 }
 
+/// An image that no retention rule keeps, as the run saw it.
+#[derive(Clone, Debug)]
+pub struct ExpiredImage {
+    /// Its digest.
+    pub digest: Digest,
+    /// Its tags, by name.
+    pub tags: Vec<String>,
+}
+
+/// Intent: images that no retention rule keeps are deleted, each with all that belongs to it.
+#[derive(Clone, Debug)]
+pub struct ExpireImages {
+    /// Where.
+    pub repository: RepositoryName,
+    /// The scope of the project that must have the name.
+    pub project: ScopeId,
+    /// Which.
+    pub images: Vec<ExpiredImage>,
+    /// When the run began. What was pushed or pulled later stays.
+    pub began: Timestamp,
+    /// Whether referrers and cosign's attachments go too.
+    pub with_attachments: bool,
+    /// As in [`PublishManifest`].
+    pub due: Timestamp,
+    /// Who and when.
+    pub act: Act,
+}
+
 /// What came of [`super::MetaStore::delete_tag`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeletedTag {

@@ -52,7 +52,7 @@ pub use entry::{AmendOutcome, Amendment, TopicEntry, Write, is_governed};
 pub use event::{Event, EventDetail, GovernedChange, GovernedKind, Operation};
 pub use intent::{
     BringOver, Choice, ChooseHead, ChooseHeadOutcome, DecideTag, DecideTagOutcome, DeletedManifest, DeletedTag,
-    LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, Taken, UnlinkedBlob,
+    ExpireImages, ExpiredImage, LinkBlob, MountBlob, Needed, PublishManifest, PublishOutcome, Taken, UnlinkedBlob,
 };
 pub use protocol::view::Topic;
 pub use remote::{ImageChanges, ManifestLocation, RecordedBlob, RemoteManifests};
@@ -89,6 +89,9 @@ pub enum MetaError {
     /// Refused because the record would have no effect; nothing was written.
     #[error(transparent)]
     Content(#[from] protocol::view::ContentRefusal),
+    /// Refused because it would move or delete an immutable tag; nothing was written.
+    #[error(transparent)]
+    Immutable(#[from] Box<protocol::view::ImmutableRefusal>),
     /// The engine failed.
     #[error("the metadata engine failed: {0}")]
     Engine(String),

@@ -1,8 +1,7 @@
-//! Settings that contradict each other, usage, immutability.
+//! Settings that contradict each other, and usage.
 
-use super::super::{Rank, Said, effective, is_immutable, refuse};
+use super::super::{Rank, Said, effective};
 use super::*;
-use crate::Tag;
 use crate::record::governed::{CustomRole, Member, Quota, Robot, RobotRights, User};
 use crate::record::value::{Denial, Value};
 
@@ -110,25 +109,4 @@ fn each_blob_and_manifest_weighs_once_and_over_quota_voids_nothing() {
     let usage = world.view.usage(&world.set, &scope());
     assert_eq!((usage.bytes, usage.is_over()), (240, true), "one blob more, in another repository");
     assert_eq!(world.void(&second), None);
-}
-
-#[test]
-fn immutable_tags_take_no_second_digest() {
-    let tag = |name: &str| name.parse::<Tag>().unwrap();
-    let patterns = ["v*".to_owned(), "release-?.?".to_owned(), "*-final*x".to_owned()];
-    for name in ["v", "v1", "release-1.2", "a-final-x", "-finalx", "_-final-final.x"] {
-        if let Ok(tag) = name.parse::<Tag>() {
-            assert!(is_immutable(&patterns, &tag), "{name}");
-        }
-    }
-    for name in ["latest", "release-1.23", "release-1.", "a-final-y"] {
-        assert!(!is_immutable(&patterns, &tag(name)), "{name}");
-    }
-    let home = TagMode::Home(site(1));
-    let (one, two) = (digest(1), digest(2));
-    assert!(refuse(&home, &patterns, &tag("v1"), &[], &one).is_ok());
-    assert!(refuse(&home, &patterns, &tag("v1"), &[one], &one).is_ok());
-    assert_eq!(refuse(&home, &patterns, &tag("v1"), &[one], &two).unwrap_err().0, one);
-    assert!(refuse(&home, &patterns, &tag("latest"), &[one], &two).is_ok());
-    assert!(refuse(&TagMode::Converge, &patterns, &tag("v1"), &[one], &two).is_ok());
 }

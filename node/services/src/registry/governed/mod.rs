@@ -6,6 +6,7 @@
 
 mod operations;
 mod spec;
+pub(super) mod tag_selection;
 mod typed_size;
 mod typed_time;
 
@@ -45,9 +46,11 @@ macro_rules! kinds {
 // The `mod` lines stand outside the macro, where rustfmt finds them.
 mod exception;
 mod gate;
+mod immutable_rule;
 mod label;
 mod placement_policy;
 mod quota;
+mod retention_rule;
 mod role;
 mod scanner;
 mod trust_entry;
@@ -62,6 +65,8 @@ kinds! {
     gate::GateKind,
     exception::ExceptionKind,
     placement_policy::PolicyKind,
+    retention_rule::RetentionRuleKind,
+    immutable_rule::ImmutableRuleKind,
     scanner::ScannerKind,
 }
 

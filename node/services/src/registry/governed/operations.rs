@@ -104,10 +104,13 @@ impl KindAccess {
     /// The permission for an operation. No role lists a project's settings, so reading them is enough for that.
     #[must_use]
     pub const fn permission(resource: Resource, verb: Verb) -> Permission {
-        Permission::new(
-            resource,
-            if matches!((resource, verb), (Resource::Metadata, Verb::List)) { Verb::Read } else { verb },
-        )
+        let verb = match (resource, verb) {
+            (Resource::Metadata, Verb::List) => Verb::Read,
+            // Harbor has no permission to read one of these rules.
+            (Resource::ImmutableTag, Verb::Read) => Verb::List,
+            (_, _) => verb,
+        };
+        Permission::new(resource, verb)
     }
 
     /// Whether every account may do this with the items of the system.

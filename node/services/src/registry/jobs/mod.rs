@@ -34,6 +34,7 @@ pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
         JobKindEntry::of::<prefetch::PrefetchJob>(),
         JobKindEntry::of::<super::scanning::RematchJob>(),
         JobKindEntry::of::<super::bringing::ReplicateJob>(),
+        JobKindEntry::of::<super::retention::RetentionJob>(),
         JobKindEntry::of::<super::scanning::ScanAllJob>(),
         JobKindEntry::of::<ScrubJob>(),
         JobKindEntry::of::<snapshot::SnapshotJob>(),

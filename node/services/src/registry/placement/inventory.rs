@@ -13,7 +13,6 @@ use protocol::{Digest, Reference, RepositoryName, Tag};
 
 use super::PlacementView;
 use crate::directory::{PlacementRules, ProjectEntry};
-use crate::registry::attached::subject_of;
 use crate::registry::{InternalFault, Registry, ShelfError};
 use ground::workers::breathe;
 use storage::Store;
@@ -48,7 +47,7 @@ pub struct RepositoryInventory {
 
 /// The manifest to which a tag attaches something: by cosign's convention, or as the referrers' fallback tag.
 pub(super) fn attached_to(tag: &Tag) -> Option<Digest> {
-    subject_of(tag).or_else(|| format!("sha256:{}", tag.as_str().strip_prefix("sha256-")?).parse().ok())
+    protocol::selection::attachment_subject(tag.as_str())
 }
 
 impl Registry {

@@ -83,6 +83,7 @@ impl Registry {
 
     /// Publishes a manifest. Its tags wait if a gate holds them; returns whether they do.
     pub(in crate::registry) async fn publish_or_hold(&self, publish: PublishManifest) -> Result<bool, ManifestError> {
+        self.refuse_second_digest(&publish).await?;
         let may_wait = !publish.tags.is_empty() && !publish.tags_are_new;
         let rules = publish.project.filter(|_| may_wait).and_then(|scope| self.guarding_rules(scope));
         let at = rules.map(|rules| GuardedRepository::new(rules, &publish.repository, None));
@@ -197,7 +198,8 @@ impl Registry {
         let stored =
             self.store.meta().manifest(repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
         let is_current = self.tagged(repository, tag).await? == held.previous && now.since(held.pushed) < LONGEST_WAIT;
-        if let Some((stored, (_, obstacles))) = stored.zip(found).filter(|_| is_current) {
+        let is_frozen = held.previous.is_some() && self.immutable_tags(repository).rule_for(repository, tag.as_str()).is_some();
+        if let Some((stored, (_, obstacles))) = stored.zip(found).filter(|_| is_current && !is_frozen) {
             if !obstacles.is_empty() {
                 return Ok(false);
             }

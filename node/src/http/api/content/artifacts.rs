@@ -30,7 +30,7 @@ const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 const ADDITIONS: [&str; 8] =
     ["build_history", "vulnerabilities", "values.yaml", "readme.md", "dependencies", "sbom", "license", "files"];
 
-/// Parameters that ask for what no artifact has here; they are read so that a wrong one is told.
+/// Parameters that change no answer here; they are read so that a wrong one is refused.
 const NEVER_THERE: [&str; 2] = ["with_immutable_status", "with_inherited_accessory"];
 
 fn with(ask: &Ask<'_>, accessories: bool) -> Result<ArtifactExtras, Error> {

@@ -1,6 +1,7 @@
 //! Repositories, artifacts and tags as clients know them.
 
 use protocol::Timestamp;
+use protocol::view::ImmutableTags;
 
 use crate::http::api::model::content::{Accessory, AdditionLink, Artifact, Platform, Reference, Repository, Tag};
 use crate::http::api::model::{Time, number, time};
@@ -32,7 +33,7 @@ pub(super) fn repository(directory: VisibleDirectory<'_>, view: &RepositoryView)
     }
 }
 
-pub(super) fn tag(repository: &RepositoryView, artifact: &ArtifactView, view: &TagView) -> Tag {
+pub(super) fn tag(repository: &RepositoryView, artifact: &ArtifactView, view: &TagView, rules: &ImmutableTags) -> Tag {
     Tag {
         id: view.id.into(),
         repository_id: repository.id.into(),
@@ -40,7 +41,7 @@ pub(super) fn tag(repository: &RepositoryView, artifact: &ArtifactView, view: &T
         name: view.name.to_string(),
         push_time: time(view.pushed),
         pull_time: perhaps(view.pulled),
-        immutable: false,
+        immutable: rules.rule_for(&repository.name, view.name.as_str()).is_some(),
     }
 }
 
@@ -66,7 +67,7 @@ pub(super) fn artifact(
     scans: ArtifactScans,
     report_type: &str,
 ) -> Artifact {
-    let registry::Artifact { view, repository, tags, described, accessories, labels } = artifact;
+    let registry::Artifact { view, repository, tags, immutable, described, accessories, labels } = artifact;
     let name = repository.name.to_string();
     let additions = match (described.is_image(), described.is_chart()) {
         (true, _) => vec!["build_history", "vulnerabilities"],
@@ -110,7 +111,7 @@ pub(super) fn artifact(
         extra_attrs: (!described.extra.is_empty()).then(|| described.extra.into_iter().collect()),
         annotations: (!described.annotations.is_empty()).then_some(described.annotations),
         references: described.children.into_iter().map(reference).collect(),
-        tags: tags.iter().map(|shown| tag(&repository, &view, shown)).collect(),
+        tags: tags.iter().map(|shown| tag(&repository, &view, shown, &immutable)).collect(),
         addition_links: link,
         labels: labels.iter().map(|one| LabelKind::answer(&one.is, one.scope.and(Some(project)))).collect(),
         scan_overview: scans.scan.map(|scan| [(report_type.to_owned(), scan)].into()),

@@ -40,7 +40,8 @@ pub(in crate::http::api) async fn list(ask: &Ask<'_>) -> Result<Response, Error>
     flag(ask, "with_immutable_status", false)?;
     let registry = ask.call.registry();
     let (home, artifact, tags) = registry.tags_of(ask.project()?, &repository(ask)?, &reference(ask)?).await?;
-    page_of(&list, tags).map(|tag| show::tag(&home, &artifact, &tag)).respond(&ask.call.head.uri)
+    let immutable = registry.immutable_tags(&home.name);
+    page_of(&list, tags).map(|tag| show::tag(&home, &artifact, &tag, &immutable)).respond(&ask.call.head.uri)
 }
 
 /// The page of these tags that a query asks for.

@@ -14,12 +14,19 @@ fn name<'a>(ask: &'a Ask<'_>) -> &'a str {
     ask.matched.param("meta_name").unwrap_or_default()
 }
 
+fn all(ask: &Ask<'_>) -> Result<Words, Error> {
+    let (permit, registry) = (ask.project()?, ask.call.registry());
+    let settings = &permit.project().settings;
+    let retention = registry.has_retention_policy(permit).then(|| ("retention_id".to_owned(), settings.id.to_string()));
+    Ok(metadata::all(settings).into_iter().chain(retention).collect())
+}
+
 pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&metadata::all(&ask.project()?.project().settings))
+    Ask::json(&all(ask)?)
 }
 
 pub(in crate::http::api) fn get(ask: &Ask<'_>) -> Result<Response, Error> {
-    let mut all = metadata::all(&ask.project()?.project().settings);
+    let mut all = all(ask)?;
     let set: BTreeMap<_, _> = all.remove_entry(name(ask)).into_iter().collect();
     Ask::json(&set)
 }

@@ -221,6 +221,8 @@ fn said(metadata: &ProjectMetadata) -> impl Iterator<Item = (&'static str, &str)
         proxy_cache_bytes,
         sparse,
         tag_home,
+        retention_schedule,
+        retention_without_sites,
     } = metadata;
     let all = [
         ("public", public),
@@ -247,6 +249,8 @@ fn said(metadata: &ProjectMetadata) -> impl Iterator<Item = (&'static str, &str)
         ("proxy_cache_bytes", proxy_cache_bytes),
         ("sparse", sparse),
         ("tag_home", tag_home),
+        (metadata::RETENTION_SCHEDULE, retention_schedule),
+        (metadata::RETENTION_WITHOUT_SITES, retention_without_sites),
     ];
     all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)))
 }
@@ -277,7 +281,7 @@ fn allowlist(project: &ProjectEntry) -> CveAllowlist {
     }
 }
 
-fn shown_metadata(project: &ProjectEntry) -> ProjectMetadata {
+fn shown_metadata(project: &ProjectEntry, about: &ProjectDetails) -> ProjectMetadata {
     let mut all = metadata::all(&project.settings);
     let mut take = |name| all.remove(name);
     ProjectMetadata {
@@ -290,7 +294,7 @@ fn shown_metadata(project: &ProjectEntry) -> ProjectMetadata {
         publish_verdicts: take("publish_verdicts"),
         auto_sbom_generation: take("auto_sbom_generation"),
         reuse_sys_cve_allowlist: take("reuse_sys_cve_allowlist"),
-        retention_id: None,
+        retention_id: about.has_retention.then(|| project.settings.id.to_string()),
         proxy_speed_kb: take("proxy_speed_kb"),
         max_upstream_conn: take("max_upstream_conn"),
         proxy_cache_local_on_not_found: take("proxy_cache_local_on_not_found"),
@@ -305,6 +309,8 @@ fn shown_metadata(project: &ProjectEntry) -> ProjectMetadata {
         proxy_cache_bytes: take("proxy_cache_bytes"),
         sparse: take("sparse"),
         tag_home: take("tag_home"),
+        retention_schedule: take(metadata::RETENTION_SCHEDULE),
+        retention_without_sites: take(metadata::RETENTION_WITHOUT_SITES),
     }
 }
 
@@ -327,7 +333,7 @@ pub(in crate::http::api) fn show(project: &ProjectEntry, about: &ProjectDetails)
         current_user_role_id: about.roles.first().copied().map_or(0, i64::from),
         current_user_role_ids: about.roles.iter().copied().map(i64::from).collect(),
         repo_count: number(about.repositories),
-        metadata: Some(shown_metadata(project)),
+        metadata: Some(shown_metadata(project, about)),
         cve_allowlist: Some(allowlist(project)),
     }
 }
@@ -338,7 +344,12 @@ pub(in crate::http::api) async fn get(ask: &Ask<'_>) -> Result<Response, Error> 
 }
 
 pub(in crate::http::api) async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let asked: ProjectReq = ask.read().await?;
+    let mut asked: ProjectReq = ask.read().await?;
+    // Clients send back the id of the project's own retention policy.
+    let own = ask.project()?.project().settings.id.to_string();
+    if let Some(metadata) = &mut asked.metadata {
+        metadata.retention_id.take_if(|id| *id == own);
+    }
     let mut change = wanted(&asked)?;
     stand_for(ask, &asked, Some(ask.project()?.project()), &mut change)?;
     ask.call.registry().change_project(ask.project()?, change, &ask.call.id).await?;

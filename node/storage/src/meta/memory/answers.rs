@@ -370,6 +370,10 @@ impl MetaStore for MemoryMeta {
         })
     }
 
+    fn expire_images(&self, _: crate::meta::ExpireImages) -> Answer<'_, Vec<Digest>> {
+        self.try_answer(|_| Err(crate::meta::MetaError::Engine("retention is tested on the embedded engine".into())))
+    }
+
     fn end_keep<'a>(&'a self, digest: &'a Digest, until: Timestamp) -> Answer<'a, bool> {
         self.answer(|state| state.end_keep(digest, until))
     }

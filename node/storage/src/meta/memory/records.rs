@@ -68,6 +68,11 @@ impl State {
         due: Timestamp,
         act: &Act,
     ) -> Result<(), MetaError> {
+        self.view.check_immutable(&self.records, &topic, value)?;
+        self.say_decided(topic, value, due, act)
+    }
+
+    fn say_decided(&mut self, topic: Topic, value: Option<&[u8]>, due: Timestamp, act: &Act) -> Result<(), MetaError> {
         let value = self.prepare(&topic, value, due, act)?;
         let value = value.as_deref();
         let prev = self.view.resolve(&topic);
@@ -305,7 +310,7 @@ impl State {
             Err(site) => return Ok(DecideTagOutcome::NotHome(site)),
         };
         self.tell(act, EventDetail::TagDecided { repository: repository.clone(), tag: tag.clone(), digest });
-        self.say(topic, Some(&author::tagged(Some(digest), era)), *due, act)?;
+        self.say_decided(topic, Some(&author::tagged(Some(digest), era)), *due, act)?;
         Ok(DecideTagOutcome::Done(digest))
     }
 

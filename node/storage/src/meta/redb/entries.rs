@@ -115,6 +115,7 @@ impl Writing<'_> {
         if repositories > 0 && !full {
             return Ok(Err(AmendOutcome::Full(repositories)));
         }
+        self.view(|view, set, _| view.check_all_deletable(set, &scope, None))??;
         let closing = self.view(|view, set, _| view.closing(set, &scope))?;
         Ok(closing.map(|project| said(scope, project)).ok_or(AmendOutcome::Unknown))
     }

@@ -24,6 +24,12 @@ macro_rules! from_engine {
 }
 from_engine!(StorageError, TableError, TransactionError, CommitError, DatabaseError);
 
+impl From<Box<protocol::view::ImmutableRefusal>> for Failure {
+    fn from(refusal: Box<protocol::view::ImmutableRefusal>) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
 impl Failure {
     /// Whether the disk had no room.
     pub(super) fn is_full(&self) -> bool {

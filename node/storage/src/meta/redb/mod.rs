@@ -11,6 +11,7 @@ pub(crate) mod backend;
 mod claims;
 mod copy;
 mod entries;
+mod expire;
 mod failure;
 mod fill;
 mod follow;
@@ -526,6 +527,10 @@ impl MetaStore for RedbMeta {
     ) -> Answer<'a, bool> {
         let (repository, digest) = (repository.clone(), *digest);
         self.write(move |writing| writing.delete_untagged(&repository, &digest, pushed, due, &act))
+    }
+
+    fn expire_images(&self, expire: super::ExpireImages) -> Answer<'_, Vec<Digest>> {
+        self.write(move |writing| writing.expire_images(&expire))
     }
 
     fn end_keep<'a>(&'a self, digest: &'a Digest, until: Timestamp) -> Answer<'a, bool> {

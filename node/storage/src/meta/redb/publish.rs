@@ -345,7 +345,7 @@ impl Writing<'_> {
             Err(site) => return Ok(DecideTagOutcome::NotHome(site)),
         };
         self.tell(act, EventDetail::TagDecided { repository: repository.clone(), tag: tag.clone(), digest })?;
-        self.say(topic, Some(&author::tagged(Some(digest), era)), *due, act)?;
+        self.say_decided(topic, Some(&author::tagged(Some(digest), era)), *due, act)?;
         Ok(DecideTagOutcome::Done(digest))
     }
 
@@ -426,7 +426,7 @@ impl Writing<'_> {
     }
 
     /// The tags that name a manifest, in order.
-    fn tags_of(&self, at: &StoredRepository, digest: &Digest) -> Result<Vec<Tag>, Failure> {
+    pub(super) fn tags_of(&self, at: &StoredRepository, digest: &Digest) -> Result<Vec<Tag>, Failure> {
         let prefix = tables::item(at, digest);
         let listing = self.tables.tags_of.page(&prefix, None, usize::MAX, |tag, _| {
             let tag = tables::text(tag).and_then(|tag| tag.parse().ok());

@@ -185,6 +185,7 @@ impl Writing<'_> {
             Err(site) => return Ok(DeletedRepository::NotHome(site)),
         };
         if *from == DeletedTo::Nothing {
+            self.view(|view, set, _| view.check_all_deletable(set, &scope, Some(name)))??;
             self.tell(act, EventDetail::RepositoryDeleted { repository: name.clone(), manifests, tags })?;
         }
         let most = most.max(1);

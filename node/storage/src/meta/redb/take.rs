@@ -55,6 +55,18 @@ impl Writing<'_> {
         due: Timestamp,
         act: &Act,
     ) -> Result<RecordId, Failure> {
+        self.view(|view, set, _| view.check_immutable(set, &topic, value))??;
+        self.say_decided(topic, value, due, act)
+    }
+
+    /// As [`Writing::say`], also of an immutable tag: a person chooses among the versions that it has.
+    pub(super) fn say_decided(
+        &mut self,
+        topic: Topic,
+        value: Option<&[u8]>,
+        due: Timestamp,
+        act: &Act,
+    ) -> Result<RecordId, Failure> {
         let value = self.prepare(&topic, value, due, act)?;
         let value = value.as_deref();
         let prev = self.view(|view, _, _| view.resolve(&topic))?;

@@ -1,0 +1,180 @@
+//! `portolan project retention PROJECT dry-run`, `run`, `runs` and `log`. The rules have the commands of a governed kind.
+
+use std::time::Duration;
+
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+use wire::Received;
+use wire::retention::{RetentionExecution, RetentionPreview, RetentionTask, RetentionTotals};
+
+use crate::Session;
+use crate::connection::Connection;
+use crate::exit::Exit;
+use crate::failure::{Code, Failure};
+use crate::plain::{line, page};
+use crate::transport::{self, API, raw, segment};
+use crate::words::{count, moment, table};
+
+const DRY_RUN: &str = "dry-run";
+const RUN: &str = "run";
+const RUNS: &str = "runs";
+const LOG: &str = "log";
+const REPOSITORY: &str = "repository";
+const ONLY_DELETED: &str = "only-deleted";
+const ID: &str = "id";
+
+/// How long the node may take to ask all sites and judge all images.
+const ANSWER: Duration = Duration::from_secs(280);
+
+/// Images in one answer.
+const PART: usize = 20_000;
+
+/// The subcommands.
+pub(crate) fn commands() -> [Command; 4] {
+    let repository = Arg::new(REPOSITORY).long(REPOSITORY).value_name("NAME").help("Only this repository");
+    let only = Arg::new(ONLY_DELETED).long(ONLY_DELETED).action(ArgAction::SetTrue).help("Leave out what stays");
+    let id = Arg::new(ID).value_name("RUN").value_parser(value_parser!(u64)).help("Number of the run. Default: the last");
+    [
+        Command::new(DRY_RUN).about("Show each tag with the rule that keeps it, or that none does").args([repository, only]),
+        Command::new(RUN).about("Delete the images that no rule keeps, at all sites, and wait for the end"),
+        Command::new(RUNS).about("List the runs at this site"),
+        Command::new(LOG).about("Show what a run did with each image").arg(id),
+    ]
+}
+
+/// Whether a subcommand is one of them.
+pub(crate) fn has(verb: &str) -> bool {
+    [DRY_RUN, RUN, RUNS, LOG].contains(&verb)
+}
+
+pub(crate) fn run(
+    session: &mut Session<'_>,
+    node: &Connection,
+    (verb, project): (&str, &str),
+    arguments: &ArgMatches,
+) -> Result<Exit, Failure> {
+    if verb == DRY_RUN {
+        return dry_run(session, node, project, arguments);
+    }
+    let policy = raw(&node.get::<Value>(&transport::project(project))?, "/metadata/retention_id");
+    if policy.is_empty() {
+        let next = format!("portolan project retention {} create NAME --newest 10", line(project));
+        return Err(Failure::new(Code::NotFound, "the project has no retention rules").next(next));
+    }
+    let runs = format!("{API}/retentions/{}/executions", segment(&policy));
+    match verb {
+        RUN => start(session, node, project, &runs),
+        RUNS => list(session, node, &runs),
+        _ => log(session, node, &runs, arguments.get_one::<u64>(ID).copied()),
+    }
+}
+
+fn get(node: &Connection, path: &str) -> Result<bytes::Bytes, Failure> {
+    let answer = node.ask(Method::GET, path, bytes::Bytes::new(), ANSWER)?;
+    if answer.status == StatusCode::OK { Ok(answer.body) } else { Err(node.refusal(&answer)) }
+}
+
+fn preview(node: &Connection, project: &str, query: &str) -> Result<RetentionPreview, Failure> {
+    let body = get(node, &format!("{}/retention-preview?{query}", transport::project(project)))?;
+    let read = serde_json::from_slice::<Received<RetentionPreview>>(&body).map(|received| received.typed);
+    read.map_err(|error| Failure::new(Code::Unexpected, format!("can't read the node's answer: {error}")))
+}
+
+fn summary(totals: &RetentionTotals) -> String {
+    let (images, tags) = (count(totals.images, "image", "images"), count(totals.deleted_tags, "tag", "tags"));
+    format!("{} of {images}, with {tags}", totals.deleted_images)
+}
+
+fn warn(session: &mut Session<'_>, totals: &RetentionTotals) {
+    totals.warnings.iter().for_each(|warning| session.terminal.warn(&line(warning)));
+}
+
+fn when(time: wire::Time) -> String {
+    time.timestamp().map(moment).unwrap_or_default()
+}
+
+fn dry_run(session: &mut Session<'_>, node: &Connection, project: &str, arguments: &ArgMatches) -> Result<Exit, Failure> {
+    let repository = arguments.get_one::<String>(REPOSITORY).map(|name| segment(name)).unwrap_or_default();
+    let query = format!("repository={repository}&only_deleted={}&limit={PART}", arguments.get_flag(ONLY_DELETED));
+    let mut all = preview(node, project, &query)?;
+    while all.more {
+        let next = preview(node, project, &format!("{query}&offset={}", all.verdicts.len()))?;
+        all.more = next.more && !next.verdicts.is_empty();
+        all.verdicts.extend(next.verdicts);
+    }
+    let mut rows = Vec::new();
+    for verdict in &all.verdicts {
+        let untagged = verdict.tags.is_empty().then(|| format!("@{}", verdict.digest));
+        for name in verdict.tags.iter().map(|tag| format!(":{tag}")).chain(untagged) {
+            let outcome = if verdict.kept { "keep" } else { "delete" }.to_owned();
+            rows.push(vec![format!("{}{name}", verdict.repository), when(verdict.pushed), outcome, verdict.reason.clone()]);
+        }
+    }
+    let listed = if rows.is_empty() { String::new() } else { table(&["IMAGE", "PUSHED", "RESULT", "WHY"], &rows) };
+    session.terminal.answer(&format!("{listed}A run would delete {}.\n", summary(&all.totals)), &all)?;
+    warn(session, &all.totals);
+    Ok(Exit::Ok)
+}
+
+fn latest(node: &Connection, runs: &str) -> Result<Vec<RetentionExecution>, Failure> {
+    Ok(node.get::<Received<Vec<RetentionExecution>>>(&format!("{runs}?page_size=10"))?.typed)
+}
+
+fn start(session: &mut Session<'_>, node: &Connection, project: &str, runs: &str) -> Result<Exit, Failure> {
+    if !session.global.yes {
+        let totals = preview(node, project, "limit=0")?.totals;
+        session.sure(&format!("Delete {} from {project}?", summary(&totals)))?;
+    }
+    let before = latest(node, runs)?.first().map_or(0, |run| run.id);
+    node.send(runs, &json!({ "dry_run": false }))?;
+    let mut pause = Duration::from_millis(50);
+    let run = loop {
+        let started = latest(node, runs)?.into_iter().rfind(|run| run.id > before);
+        match started.ok_or_else(|| Failure::new(Code::Unexpected, "the node no longer lists the run"))? {
+            run if run.end_time.is_some() => break run,
+            _ => node.pause(&*session.host.clock, pause),
+        }
+        pause = (pause * 2).min(Duration::from_secs(1));
+    };
+    let next = format!("portolan project retention {} log {}", line(project), run.id);
+    let Some(totals) = run.totals.as_ref().filter(|_| run.status == "Success") else {
+        let cause = run.error.unwrap_or_else(|| "it was stopped".to_owned());
+        return Err(Failure::new(Code::Refused, format!("run {} did not finish: {cause}", run.id)).next(next));
+    };
+    session.terminal.answer(&format!("Run {} deleted {}.\n", run.id, summary(totals)), &run)?;
+    warn(session, totals);
+    Ok(if totals.warnings.is_empty() { Exit::Ok } else { Exit::Degraded })
+}
+
+fn list(session: &mut Session<'_>, node: &Connection, runs: &str) -> Result<Exit, Failure> {
+    let all: Vec<RetentionExecution> = node.list_of(runs)?;
+    let row = |run: &RetentionExecution| {
+        let warning = run.totals.iter().flat_map(|totals| &totals.warnings).next();
+        vec![
+            run.id.to_string(),
+            when(run.start_time),
+            if run.trigger == "MANUAL" { run.operator.clone() } else { "schedule".to_owned() },
+            format!("{}{}", run.status.to_lowercase(), if run.dry_run { " (dry run)" } else { "" }),
+            run.totals.as_ref().map(summary).unwrap_or_default(),
+            run.error.as_ref().or(warning).cloned().unwrap_or_default(),
+        ]
+    };
+    let rows: Vec<_> = all.iter().map(row).collect();
+    session.terminal.answer(&table(&["RUN", "STARTED", "BY", "STATE", "DELETED", "NOTE"], &rows), &all)?;
+    Ok(Exit::Ok)
+}
+
+fn log(session: &mut Session<'_>, node: &Connection, runs: &str, id: Option<u64>) -> Result<Exit, Failure> {
+    let id = id.map_or_else(|| latest(node, runs).map(|all| all.first().map(|run| run.id)), |id| Ok(Some(id)))?;
+    let id = id.ok_or_else(|| Failure::new(Code::NotFound, "retention has not run at this site").next("--site NAME"))?;
+    let (mut text, mut data) = (String::new(), Vec::new());
+    for task in node.list_of::<RetentionTask>(&format!("{runs}/{id}/tasks"))? {
+        let log = String::from_utf8_lossy(&get(node, &format!("{runs}/{id}/tasks/{}", task.id))?).into_owned();
+        text += &format!("{}: kept {} of {}\n{}", line(&task.repository), task.retained, task.total, page(&log));
+        data.push(json!({ "task": task, "log": log }));
+    }
+    let none = "No log: the run has not ended, found no repository, or is not among the project's last ten.\n";
+    session.terminal.answer(if data.is_empty() { none } else { &text }, &data)?;
+    Ok(Exit::Ok)
+}

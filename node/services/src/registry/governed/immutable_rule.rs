@@ -1,0 +1,157 @@
+//! Rules that make tags of a project immutable. The store enforces them: see `protocol::view::ImmutableTags`.
+
+use std::collections::BTreeSet;
+
+use protocol::record::RecordKind;
+use protocol::record::governed::{ImmutableRule, TagSelection};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use wire::{Ignored, Time};
+
+use super::tag_selection::{self as selection, assign_set};
+use super::{
+    GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec, SecretRules, assign,
+    check_short_name,
+};
+use crate::directory::{DirectoryError, DirectorySnapshot, stored_by_id};
+use crate::policy::Resource;
+use crate::registry::Registry;
+
+/// Immutability rules.
+#[derive(Debug)]
+pub struct ImmutableRuleKind;
+
+stored_by_id!(ImmutableRule, IMMUTABLE_RULE);
+
+/// Creates or changes an immutability rule. An absent field stays as it is.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ImmutableRuleReq {
+    /// Required.
+    name: Option<String>,
+    /// Patterns of repositories, without the project. None: all.
+    repositories: Option<Vec<String>>,
+    except_repositories: Option<Vec<String>>,
+    /// Patterns of tags. None: all.
+    tags: Option<Vec<String>>,
+    except_tags: Option<Vec<String>>,
+    /// A range of semantic versions in which the tag must lie.
+    versions: Option<String>,
+    disabled: Option<bool>,
+    id: Option<Ignored>,
+    creation_time: Option<Ignored>,
+    update_time: Option<Ignored>,
+}
+
+/// An immutability rule. Its fields are described in `ImmutableRuleReq`.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct ImmutableRuleInfo {
+    id: u32,
+    name: String,
+    repositories: BTreeSet<String>,
+    except_repositories: BTreeSet<String>,
+    tags: BTreeSet<String>,
+    except_tags: BTreeSet<String>,
+    versions: String,
+    disabled: bool,
+    creation_time: Time,
+    update_time: Time,
+}
+
+impl GovernedResource for ImmutableRuleKind {
+    const SPEC: &'static KindSpec = &KindSpec {
+        record: RecordKind::IMMUTABLE_RULE,
+        noun: "immutability rule",
+        access: KindAccess::Project(Resource::ImmutableTag),
+        limit: 50,
+        routes: KindRoutes {
+            path: "/projects/{project_name_or_id}/immutable-rules/{immutable_rule_id}",
+            tag: "immutable",
+            filters: &["name"],
+            list: ("listImmutableRules", "List the rules that make tags immutable."),
+            create: Some(("createImmutableRule", "Make tags immutable, also those that exist.")),
+            get: ("getImmutableRule", "Show an immutability rule."),
+            update: ("updateImmutableRule", "Change an immutability rule."),
+            delete: Some(("deleteImmutableRule", "Delete an immutability rule.")),
+        },
+        commands: Some(KindCommands {
+            word: "immutable",
+            section: "immutable",
+            about: "Manage the rules for tags that can't be moved or deleted",
+            columns: &[
+                ("NAME", "/name"),
+                ("REPOSITORIES", "/repositories"),
+                ("TAGS", "/tags"),
+                ("EXCEPT", "/except_tags"),
+                ("VERSIONS", "/versions"),
+                ("DISABLED", "/disabled"),
+            ],
+            fields: &[
+                selection::REPOSITORIES,
+                selection::EXCEPT_REPOSITORIES,
+                selection::TAGS,
+                selection::EXCEPT_TAGS,
+                selection::VERSIONS,
+                selection::DISABLED,
+            ],
+            sends_whole: false,
+            presets: None,
+            ping: None,
+        }),
+        example: r#"{"name": "example-immutable", "tags": ["example-release-*"]}"#,
+    };
+    const SECRET: Option<SecretRules<Self>> = None;
+
+    type Item = ImmutableRule;
+    type Create = ImmutableRuleReq;
+    type Update = ImmutableRuleReq;
+    type Change = ImmutableRuleReq;
+    type Answer = ImmutableRuleInfo;
+
+    fn apply(change: &ImmutableRuleReq, rule: &mut ImmutableRule) -> Result<(), DirectoryError> {
+        assign(&mut rule.name, &change.name);
+        assign(&mut rule.disabled, &change.disabled);
+        assign_set(&mut rule.selection.repositories, &change.repositories);
+        assign_set(&mut rule.selection.except_repositories, &change.except_repositories);
+        assign_set(&mut rule.selection.tags, &change.tags);
+        assign_set(&mut rule.selection.except_tags, &change.except_tags);
+        assign(&mut rule.selection.versions, &change.versions);
+        check_short_name("a rule's name", &rule.name)?;
+        selection::check(&rule.selection)
+    }
+
+    fn check(context: &ItemContext<'_>, old: Option<&ImmutableRule>, new: &ImmutableRule) -> Result<(), DirectoryError> {
+        selection::check_below_project(context, old.map(|old| &old.selection), &new.selection)
+    }
+
+    fn in_use(_: &DirectorySnapshot, _: &ImmutableRule) -> Option<String> {
+        None
+    }
+
+    fn property<'a>(rule: &'a ImmutableRule, key: &str) -> Option<ItemProperty<'a>> {
+        Some(match key {
+            "id" => ItemProperty::Number(rule.id.into()),
+            "name" => ItemProperty::Text(&rule.name),
+            "disabled" => ItemProperty::Flag(rule.disabled),
+            "creation_time" => ItemProperty::Time(rule.created),
+            "update_time" => ItemProperty::Time(rule.updated),
+            _ => return None,
+        })
+    }
+
+    async fn show(_: &Registry, rule: &ImmutableRule, _: Option<u32>) -> Result<ImmutableRuleInfo, DirectoryError> {
+        let TagSelection { repositories, except_repositories, tags, except_tags, versions } = rule.selection.clone();
+        Ok(ImmutableRuleInfo {
+            id: rule.id,
+            name: rule.name.clone(),
+            repositories,
+            except_repositories,
+            tags,
+            except_tags,
+            versions,
+            disabled: rule.disabled,
+            creation_time: wire::time(rule.created),
+            update_time: wire::time(rule.updated),
+        })
+    }
+}

@@ -1,0 +1,67 @@
+//! The fields by which retention rules and immutability rules select tags, and their checks. No state.
+
+use std::collections::BTreeSet;
+
+use protocol::record::governed::TagSelection;
+use protocol::selection::TagSelector;
+
+use super::FieldInput::{Set, Switch, Text};
+use super::{FieldSpec, ItemContext, invalid};
+use crate::directory::DirectoryError;
+
+/// The most patterns of a rule, with those that braces give, and the most bytes of them all. Tag writes evaluate them.
+const MAX_PATTERNS: usize = 256;
+const MAX_BYTES: usize = 4096;
+
+pub(super) const REPOSITORIES: FieldSpec =
+    FieldSpec::new("repositories", Set("PATTERN"), "Repositories, without the project: app, 'team/**'. Default: all")
+        .flag("repository");
+pub(super) const EXCEPT_REPOSITORIES: FieldSpec =
+    FieldSpec::new("except_repositories", Set("PATTERN"), "Repositories to leave out").flag("except-repository");
+pub(super) const TAGS: FieldSpec =
+    FieldSpec::new("tags", Set("PATTERN"), "Tags: 'v*', '{main,dev}-*'. Default: all").flag("tag");
+pub(super) const EXCEPT_TAGS: FieldSpec =
+    FieldSpec::new("except_tags", Set("PATTERN"), "Tags to leave out").flag("except-tag");
+pub(super) const VERSIONS: FieldSpec =
+    FieldSpec::new("versions", Text("RANGE"), "Only tags that are versions in this range: '>=1.2 <2', or '*' for any");
+pub(super) const DISABLED: FieldSpec = FieldSpec::new("disabled", Switch, "Switch the rule off");
+
+/// Sets a set if the request has one. An empty text stands for no member, so that a flag can empty the set.
+pub(super) fn assign_set(field: &mut BTreeSet<String>, requested: &Option<Vec<String>>) {
+    if let Some(texts) = requested {
+        *field = texts.iter().map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()).collect();
+    }
+}
+
+fn patterns(selection: &TagSelection) -> impl Iterator<Item = &String> {
+    let TagSelection { repositories, except_repositories, tags, except_tags, versions: _ } = selection;
+    [repositories, except_repositories, tags, except_tags].into_iter().flatten()
+}
+
+/// Refuses a selection that can't be parsed, is too large, or can never match.
+pub(in crate::registry) fn check(selection: &TagSelection) -> Result<(), DirectoryError> {
+    let too_large = || invalid(format!("a rule may have {MAX_PATTERNS} patterns of {MAX_BYTES} bytes in all: split it"));
+    if patterns(selection).chain([&selection.versions]).map(String::len).sum::<usize>() > MAX_BYTES {
+        return Err(too_large());
+    }
+    if let Some(pattern) = selection.tags.iter().chain(&selection.except_tags).find(|it| it.contains('/')) {
+        return Err(invalid(format!("the tag pattern {pattern:?} can't match, because no tag has a /")));
+    }
+    if TagSelector::parse(selection).map_err(invalid)?.patterns() > MAX_PATTERNS { Err(too_large()) } else { Ok(()) }
+}
+
+/// Refuses a new pattern of repositories that repeats the project: it would silently match nothing.
+pub(super) fn check_below_project(
+    context: &ItemContext<'_>,
+    old: Option<&TagSelection>,
+    new: &TagSelection,
+) -> Result<(), DirectoryError> {
+    let Some(project) = context.scope.and_then(|scope| context.book.project_of(&scope)) else { return Ok(()) };
+    let is_new = |pattern: &&String| old.is_none_or(|old| patterns(old).all(|known| known != *pattern));
+    for pattern in new.repositories.iter().chain(&new.except_repositories).filter(is_new) {
+        if let Some(below) = pattern.strip_prefix(project.name.as_str()).and_then(|rest| rest.strip_prefix('/')) {
+            return Err(invalid(format!("name repositories without the project: {below}, not {pattern}")));
+        }
+    }
+    Ok(())
+}

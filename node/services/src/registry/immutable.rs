@@ -1,0 +1,31 @@
+//! Immutable tags outside the store, which enforces them: for answers, and to refuse a push early. No state.
+
+use protocol::record::governed::ImmutableRule;
+use protocol::view::ImmutableTags;
+use protocol::{Reference, RepositoryName};
+use storage::meta::{MetaError, PublishManifest};
+
+use super::{InternalFault, Registry};
+use crate::directory::StoredItem as _;
+
+impl Registry {
+    /// The immutability rules of a repository's project.
+    #[must_use]
+    pub fn immutable_tags(&self, repository: &RepositoryName) -> ImmutableTags {
+        ImmutableTags::new(self.directory.read(|book| {
+            let project = book.project(&repository.project());
+            project.map(|project| ImmutableRule::all(book, Some(project.scope))).unwrap_or_default()
+        }))
+    }
+
+    /// Refuses a push that would move an immutable tag, before its tags wait for a gate or go to their home site.
+    pub(super) async fn refuse_second_digest(&self, publish: &PublishManifest) -> Result<(), InternalFault> {
+        let (name, rules) = (&publish.repository, self.immutable_tags(&publish.repository));
+        for tag in publish.tags.iter().filter(|_| !rules.is_empty() && !publish.tags_are_new) {
+            if let Some(old) = self.store.meta().artifact(name, &Reference::Tag(tag.clone())).await? {
+                rules.check((name, tag), old.digest, Some(publish.digest)).map_err(MetaError::from)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,212 @@
+//! The runs of retention at this site, as Harbor's executions, tasks and logs. An execution is a job; a task is its part for
+//! one repository. State: the tasks and logs of each project's latest runs, in local values named `retention.…`.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use protocol::{RepositoryName, Timestamp};
+use serde_json::json;
+use storage::audit::{AuditEvent, AuditResource};
+use storage::meta::{MetaError, Operation};
+use wire::jobs::{JobInfo, JobRequest, JobState, JobTrigger};
+use wire::retention::{RetentionExecution, RetentionTask, RetentionVerdict};
+
+use super::{RetentionError, RetentionJob, permitted};
+use crate::directory::{DirectoryError, ProjectEntry};
+use crate::jobs::{JobError, JobKind as _, parameters_of};
+use crate::policy::{ProjectPermit, Resource, Verb};
+use crate::registry::Registry;
+
+/// How many runs of a project keep their tasks and logs.
+const KEPT_REPORTS: usize = 10;
+
+/// The most bytes of the logs of one run: about 15,000 images.
+const MAX_LOGS: usize = 2 << 20;
+
+/// Followed by the number of a run; the value is the number of its tasks.
+const INDEX: &str = "retention.run.";
+
+fn tasks_name(run: u64) -> String {
+    format!("retention.tasks.{run}")
+}
+
+fn log_name(run: u64, task: u64) -> String {
+    format!("retention.log.{run}.{task}")
+}
+
+/// The tasks and logs of a run that goes on.
+#[derive(Debug)]
+pub(super) struct RunReport {
+    run: u64,
+    is_dry: bool,
+    tasks: Vec<(RetentionTask, String)>,
+    room: usize,
+}
+
+impl RunReport {
+    pub(super) const fn new(run: u64, is_dry: bool) -> Self {
+        Self { run, is_dry, tasks: Vec::new(), room: MAX_LOGS }
+    }
+
+    /// Adds the task for a repository. Its log names the deleted images first.
+    pub(super) fn add(
+        &mut self,
+        name: &RepositoryName,
+        (began, ended): (Timestamp, Timestamp),
+        verdicts: &[RetentionVerdict],
+        succeeded: bool,
+    ) {
+        let (kept, deleted): (Vec<_>, Vec<_>) = verdicts.iter().partition(|verdict| verdict.kept);
+        let (mut log, gone) = (String::new(), if self.is_dry { "would delete" } else { "deleted" });
+        for (at, verdict) in deleted.iter().chain(&kept).enumerate() {
+            if log.len() >= self.room {
+                let _ = writeln!(log, "{} more images are not listed: the log of this run is full", verdicts.len() - at);
+                break;
+            }
+            let tags = if verdict.tags.is_empty() { "(untagged)".to_owned() } else { verdict.tags.join(", ") };
+            let _ = writeln!(log, "{} {tags} {}: {}", if verdict.kept { "kept" } else { gone }, verdict.digest, verdict.reason);
+        }
+        self.room = self.room.saturating_sub(log.len());
+        let task = RetentionTask {
+            id: self.tasks.len() as u64 + 1,
+            execution_id: self.run,
+            repository: name.path().to_owned(),
+            job_id: RetentionJob::RULES.id(self.run),
+            status: if succeeded { "Success" } else { "Error" }.to_owned(),
+            // Harbor's code for every final state.
+            status_code: 3,
+            start_time: wire::time(began),
+            end_time: wire::time(ended),
+            total: verdicts.len() as u64,
+            retained: kept.len() as u64,
+        };
+        self.tasks.push((task, log));
+    }
+}
+
+fn execution(project: &ProjectEntry, job: JobInfo) -> RetentionExecution {
+    let status = match job.state {
+        JobState::Waiting | JobState::Running => "Running",
+        JobState::Succeeded => "Success",
+        JobState::Failed => "Error",
+        JobState::Stopped => "Stopped",
+    };
+    RetentionExecution {
+        id: job.number,
+        policy_id: project.settings.id,
+        start_time: wire::time(Timestamp(job.created)),
+        end_time: job.ended.map(|at| wire::time(Timestamp(at))),
+        status: status.to_owned(),
+        trigger: if job.trigger == JobTrigger::Manual { "MANUAL" } else { "SCHEDULE" }.to_owned(),
+        dry_run: job.parameters.get("dry_run") == Some(&json!(true)),
+        operator: job.started_by,
+        totals: job.result.and_then(|result| serde_json::from_value(result).ok()),
+        error: job.error,
+    }
+}
+
+impl Registry {
+    /// The jobs of a project, the newest first.
+    fn retention_jobs(&self, project: &ProjectEntry) -> Vec<JobInfo> {
+        let mut jobs = self.upkeep.jobs().list(Some(RetentionJob::RULES.name)).unwrap_or_default();
+        let name = json!(project.name);
+        jobs.retain(|job| job.parameters.get("project") == Some(&name) && job.created >= project.settings.created.0);
+        jobs
+    }
+
+    fn retention_job(&self, project: &ProjectEntry, run: u64) -> Result<JobInfo, DirectoryError> {
+        self.retention_jobs(project).into_iter().find(|job| job.number == run).ok_or(DirectoryError::Absent("execution"))
+    }
+
+    pub(super) fn is_retention_busy(&self, project: &ProjectEntry) -> bool {
+        self.retention_jobs(project).iter().any(|job| !job.state.has_ended())
+    }
+
+    /// Stores the report of a run. Removes those of the project's older runs, and of jobs that are no longer kept.
+    pub(super) async fn keep_report(&self, project: &ProjectEntry, report: RunReport) -> Result<(), MetaError> {
+        let (meta, run, mut rows) = (self.store.meta(), report.run, Vec::new());
+        let older: Vec<_> = self.retention_jobs(project).iter().skip(KEPT_REPORTS).map(|job| job.number).collect();
+        for (number, count) in meta.locals(INDEX.to_owned()).await? {
+            let (Ok(number), Ok(count)) = (number.parse::<u64>(), serde_json::from_slice::<u64>(&count)) else { continue };
+            if number == run || older.contains(&number) || self.upkeep.jobs().get(&RetentionJob::RULES.id(number)).is_err() {
+                let logs = (1..=count).map(|task| log_name(number, task));
+                rows.extend(logs.chain([tasks_name(number), format!("{INDEX}{number}")]).map(|name| (name, None)));
+            }
+        }
+        let tasks: Vec<_> = report.tasks.iter().map(|(task, _)| task).collect();
+        rows.push((format!("{INDEX}{run}"), serde_json::to_vec(&tasks.len()).ok()));
+        rows.push((tasks_name(run), serde_json::to_vec(&tasks).ok()));
+        rows.extend(report.tasks.into_iter().map(|(task, log)| (log_name(run, task.id), Some(log.into_bytes()))));
+        self.store.make_room();
+        meta.put_locals(rows).await
+    }
+
+    /// Starts a run and returns its id.
+    ///
+    /// # Errors
+    /// [`JobError::Conflict`] while another run of the project goes on, and at a site that can't delete its images.
+    pub async fn start_retention(
+        &self,
+        permit: &ProjectPermit,
+        dry_run: bool,
+        request: &Arc<str>,
+    ) -> Result<u64, RetentionError> {
+        let project = permitted(permit, Resource::TagRetention, Verb::Update)?;
+        let busy = || "retention is running in this project: wait for its end, or stop it".to_owned();
+        let obstacle = self.retention_obstacle(project).filter(|_| !dry_run);
+        if let Some(why) = obstacle.or_else(|| self.is_retention_busy(project).then(busy)) {
+            return Err(JobError::Conflict(why).into());
+        }
+        let (kind, parameters) = (RetentionJob::RULES.name.to_owned(), parameters_of(&RetentionJob::of(project, dry_run)));
+        let (wanted, act) = (JobRequest { kind, parameters, external: false }, self.act(permit.actor(), request));
+        let job = self.upkeep.jobs().start(self, wanted, act).await?;
+        self.note_retention(permit, request, &job, "run");
+        Ok(job.number)
+    }
+
+    /// Asks a run to stop. What it has deleted stays deleted.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`], also for a run of another project.
+    pub async fn stop_retention(&self, permit: &ProjectPermit, run: u64, request: &Arc<str>) -> Result<(), RetentionError> {
+        let job = self.retention_job(permitted(permit, Resource::TagRetention, Verb::Update)?, run)?;
+        if !job.state.has_ended() {
+            self.note_retention(permit, request, &job, "stop");
+        }
+        Ok(self.upkeep.jobs().stop(&job.id, &permit.actor().name).await.map(drop)?)
+    }
+
+    fn note_retention(&self, permit: &ProjectPermit, request: &Arc<str>, job: &JobInfo, action: &str) {
+        let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job/{}", job.id));
+        let after = Some(json!({ "action": action, "parameters": job.parameters }));
+        self.note(permit.actor(), request, AuditEvent { after, ..event });
+    }
+
+    /// The runs of a project at this site, the newest first.
+    ///
+    /// # Errors
+    /// [`DirectoryError`] for another permit.
+    pub fn retention_executions(&self, permit: &ProjectPermit) -> Result<Vec<RetentionExecution>, DirectoryError> {
+        let project = permitted(permit, Resource::TagRetention, Verb::List)?;
+        Ok(self.retention_jobs(project).into_iter().map(|job| execution(project, job)).collect())
+    }
+
+    /// The tasks of a run; none before its end.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`], also for a run of another project.
+    pub async fn retention_tasks(&self, permit: &ProjectPermit, run: u64) -> Result<Vec<RetentionTask>, RetentionError> {
+        self.retention_job(permitted(permit, Resource::TagRetention, Verb::List)?, run)?;
+        let stored = self.store.meta().local(tasks_name(run)).await?;
+        Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
+    }
+
+    /// The log of a task: a line for each image.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`], also for a run of another project.
+    pub async fn retention_log(&self, permit: &ProjectPermit, run: u64, task: u64) -> Result<Vec<u8>, RetentionError> {
+        self.retention_job(permitted(permit, Resource::TagRetention, Verb::Read)?, run)?;
+        Ok(self.store.meta().local(log_name(run, task)).await?.ok_or(DirectoryError::Absent("task"))?)
+    }
+}

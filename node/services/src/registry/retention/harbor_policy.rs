@@ -1,0 +1,191 @@
+//! Harbor's retention policy and its immutability rules, as views on the governed kinds. No state.
+//!
+//! A policy is all retention rules of a project with the project's schedule. Its id is the id of the project, so it can
+//! never be that of another one (CVE-2022-31670).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use protocol::record::governed::{ImmutableRule, RetentionRule};
+use serde_json::{Value, json};
+use wire::retention::{HarborTagRule, RetentionPolicy, RetentionScope, RetentionTrigger};
+
+use super::harbor_form::{read_immutable, read_retention, show_immutable, show_retention};
+use super::schedule::cron_in;
+use super::{has_policy, permitted, rules_of};
+use crate::directory::{DirectoryDraft, DirectoryError, ProjectChange, ProjectEntry, StoredItem as _};
+use crate::jobs::JobTiming;
+use crate::policy::{ProjectPermit, Resource, Verb};
+use crate::registry::Registry;
+use crate::registry::governed::{GovernedResource as _, ImmutableRuleKind, RetentionRuleKind};
+use crate::registry::metadata::RETENTION_SCHEDULE;
+use crate::registry::projects::still;
+
+const ABSENT: DirectoryError = DirectoryError::Absent("retention policy");
+
+/// Harbor's rules have no names.
+fn free_name(taken: &mut BTreeSet<String>) -> String {
+    let name = (1..=taken.len() + 1).map(|number| format!("rule-{number}")).find(|name| !taken.contains(name));
+    taken.extend(name.clone());
+    name.unwrap_or_default()
+}
+
+/// The rules and the cron text of a policy that a client sent.
+fn read_policy(sent: &RetentionPolicy, project: &ProjectEntry) -> Result<(Vec<RetentionRule>, String), DirectoryError> {
+    let is_other = |text: Option<&String>, only: &str| text.is_some_and(|text| !text.is_empty() && text != only);
+    let (scope, trigger) = (sent.scope.clone().unwrap_or_default(), sent.trigger.clone().unwrap_or_default());
+    let (rules, limit) = (sent.rules.as_deref().unwrap_or_default(), RetentionRuleKind::SPEC.limit);
+    let cron = trigger.settings.as_ref().and_then(|settings| settings.get("cron")).unwrap_or(&Value::Null);
+    let wrong = if is_other(sent.algorithm.as_ref(), "or") {
+        "algorithm must be or".to_owned()
+    } else if is_other(scope.level.as_ref(), "project") || scope.project.is_some_and(|id| id != i64::from(project.settings.id)) {
+        "scope must have the level project, and the id of the policy's project as its ref".to_owned()
+    } else if is_other(trigger.kind.as_ref(), "Schedule") || !(cron.is_string() || cron.is_null()) {
+        "trigger must have the kind Schedule, and a text as settings.cron".to_owned()
+    } else if rules.len() > limit {
+        format!("a project may have {limit} retention rules")
+    } else {
+        let rules = rules.iter().map(read_retention).collect::<Result<_, _>>()?;
+        return Ok((rules, cron.as_str().unwrap_or_default().to_owned()));
+    };
+    Err(DirectoryError::Invalid(wrong))
+}
+
+/// Makes `wanted` the rules of a project. A rule that Harbor's form shows as it was sent stays as it is, with what that
+/// form can't say. A changed rule keeps its name if it was sent with its id.
+fn replace_rules(
+    draft: &mut DirectoryDraft<'_>,
+    project: &ProjectEntry,
+    wanted: &[(Option<i64>, RetentionRule)],
+) -> Result<(), DirectoryError> {
+    let (scope, mut unused) = (Some(project.scope), rules_of(draft.book, project));
+    let mut names = unused.iter().map(|rule| rule.name.clone()).collect();
+    let mut take = |is_it: &dyn Fn(&RetentionRule) -> bool| unused.iter().position(is_it).map(|at| unused.remove(at));
+    let is_shown_as = |old: &RetentionRule, new: &RetentionRule| read_retention(&show_retention(old)).is_ok_and(|it| it == *new);
+    let same: Vec<_> = wanted.iter().map(|(_, new)| take(&|old| is_shown_as(old, new))).collect();
+    for (((id, new), same), position) in wanted.iter().zip(same).zip(1..) {
+        let old = same.clone().or_else(|| take(&|old| Some(old.id.into()) == *id));
+        let rule = match (same, &old) {
+            (Some(same), _) => same,
+            (None, Some(old)) => RetentionRule { id: old.id, name: old.name.clone(), created: old.created, ..new.clone() },
+            (None, None) => RetentionRule { name: free_name(&mut names), ..new.clone() },
+        };
+        let rule = RetentionRule { position, unclear: false, ..rule };
+        if old.as_ref() != Some(&rule) {
+            draft.save_item(scope, old.as_ref(), rule)?;
+        }
+    }
+    unused.iter().for_each(|rule| draft.remove_item(scope, rule));
+    Ok(())
+}
+
+impl Registry {
+    /// Whether the project of a permit has a retention policy.
+    #[must_use]
+    pub fn has_retention_policy(&self, permit: &ProjectPermit) -> bool {
+        self.directory.read(|book| has_policy(book, permit.project()))
+    }
+
+    /// The policy of a project.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`].
+    pub fn retention_policy(&self, permit: &ProjectPermit) -> Result<RetentionPolicy, DirectoryError> {
+        let project = permitted(permit, Resource::TagRetention, Verb::Read)?;
+        let rules = self.directory.read(|book| has_policy(book, project).then(|| rules_of(book, project)));
+        let (id, cron) = (Some(project.settings.id.into()), cron_in(project));
+        let next = JobTiming::cron(&cron).ok().and_then(|timing| timing.cron_after(self.now()));
+        let next = next.map(|at| ("next_scheduled_time".to_owned(), json!(wire::time(at))));
+        let settings = Some(next.into_iter().chain([("cron".to_owned(), json!(cron))]).collect());
+        Ok(RetentionPolicy {
+            id,
+            algorithm: Some("or".into()),
+            rules: Some(rules.ok_or(ABSENT)?.iter().map(show_retention).collect()),
+            trigger: Some(RetentionTrigger { kind: Some("Schedule".into()), settings, references: None }),
+            scope: Some(RetentionScope { level: Some("project".into()), project: id }),
+        })
+    }
+
+    /// Creates, replaces or (without `sent`) deletes the policy of a project, in one transaction.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn save_retention_policy(
+        &self,
+        permit: &ProjectPermit,
+        verb: Verb,
+        sent: Option<&RetentionPolicy>,
+        request: &Arc<str>,
+    ) -> Result<(), DirectoryError> {
+        let project = permitted(permit, Resource::TagRetention, verb)?;
+        let (rules, cron) = sent.map(|sent| read_policy(sent, project)).transpose()?.unzip();
+        let ids = sent.into_iter().flat_map(|sent| sent.rules.iter().flatten().map(|rule| rule.id));
+        let wanted: Vec<_> = ids.zip(rules.unwrap_or_default()).collect();
+        let mut change = ProjectChange::default();
+        change.set(RETENTION_SCHEDULE, cron.as_deref())?;
+        let decide = |draft: &mut DirectoryDraft<'_>| {
+            still(draft.book, permit)?;
+            let project = Arc::clone(draft.book.project_of(&project.scope).ok_or(DirectoryError::Absent("project"))?);
+            match (has_policy(draft.book, &project), verb == Verb::Create) {
+                (true, true) => {
+                    let id = project.settings.id;
+                    return Err(DirectoryError::Invalid(format!("the project already has the retention policy {id}: update that")));
+                }
+                (false, false) => return Err(ABSENT),
+                (true, false) | (false, true) => {}
+            }
+            replace_rules(draft, &project, &wanted)?;
+            // A schedule keeps the word in which it was given.
+            let is_same = cron.as_ref().is_some_and(|cron| !cron.is_empty() && *cron == cron_in(&project));
+            if is_same { Ok(()) } else { draft.change_project(&project.name, &change) }
+        };
+        self.directory.change(&self.act(permit.actor(), request), decide).await
+    }
+
+    /// The immutability rules of a project.
+    ///
+    /// # Errors
+    /// [`DirectoryError`] for another permit.
+    pub fn harbor_immutable_rules(&self, permit: &ProjectPermit) -> Result<Vec<HarborTagRule>, DirectoryError> {
+        let scope = Some(permitted(permit, Resource::ImmutableTag, Verb::List)?.scope);
+        Ok(self.directory.read(|book| ImmutableRule::all(book, scope)).iter().map(show_immutable).collect())
+    }
+
+    /// Updates the immutability rule with this id, or creates one. Returns its id.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn save_harbor_immutable_rule(
+        &self,
+        permit: &ProjectPermit,
+        id: Option<u32>,
+        sent: &HarborTagRule,
+        request: &Arc<str>,
+    ) -> Result<u32, DirectoryError> {
+        let verb = if id.is_some() { Verb::Update } else { Verb::Create };
+        let scope = Some(permitted(permit, Resource::ImmutableTag, verb)?.scope);
+        let (noun, limit) = (ImmutableRuleKind::SPEC.noun, ImmutableRuleKind::SPEC.limit);
+        let decide = |draft: &mut DirectoryDraft<'_>| {
+            still(draft.book, permit)?;
+            let all = ImmutableRule::all(draft.book, scope);
+            let old = id.map(|id| all.iter().find(|rule| rule.id == id).ok_or(DirectoryError::Absent(noun))).transpose()?;
+            let only_switches = sent.tag_selectors.is_none() && sent.scope_selectors.is_none();
+            let rule = match old {
+                Some(old) if only_switches => ImmutableRule { disabled: sent.disabled == Some(true), ..old.clone() },
+                Some(old) => ImmutableRule { id: old.id, name: old.name.clone(), created: old.created, ..read_immutable(sent)? },
+                None if all.len() >= limit => {
+                    return Err(DirectoryError::Refused(format!("the limit of {limit} is reached: delete another {noun} first")));
+                }
+                None => {
+                    let name = free_name(&mut all.iter().map(|rule| rule.name.clone()).collect());
+                    ImmutableRule { name, ..read_immutable(sent)? }
+                }
+            };
+            if old.is_none() && all.iter().any(|other| other.selection == rule.selection) {
+                return Err(DirectoryError::Exists(format!("an {noun} for these tags")));
+            }
+            Ok(draft.save_item(scope, old, rule)?.id)
+        };
+        self.directory.change(&self.act(permit.actor(), request), decide).await
+    }
+}

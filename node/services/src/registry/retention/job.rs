@@ -1,0 +1,163 @@
+//! The job `retention`: one run of a project's rules. Deletes are records, so one site does it for the whole mesh.
+
+use std::collections::BTreeSet;
+
+use protocol::{ProjectName, RepositoryName};
+use serde::{Deserialize, Serialize};
+use storage::meta::{ExpireImages, ExpiredImage};
+use wire::retention::{RetentionTotals, RetentionVerdict};
+
+use super::RetentionError;
+use super::executions::RunReport;
+use super::survey::RetentionSurvey;
+use crate::directory::{DirectoryError, ProjectEntry};
+use crate::jobs::{JobError, JobHandle, JobKind, JobRules};
+use crate::registry::Registry;
+
+/// Images and tags that are deleted in one transaction. Pushes wait for at most one of these.
+const BATCH: usize = 1000;
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::registry) struct RetentionJob {
+    project: ProjectName,
+    #[serde(default)]
+    dry_run: bool,
+}
+
+impl RetentionJob {
+    pub(super) fn of(project: &ProjectEntry, dry_run: bool) -> Self {
+        Self { project: project.name.clone(), dry_run }
+    }
+
+    async fn run_all(
+        &self,
+        registry: &Registry,
+        job: &JobHandle,
+        survey: &mut RetentionSurvey,
+        report: &mut RunReport,
+    ) -> Result<(), RetentionError> {
+        let repositories = survey.repositories().await?;
+        for (done, name) in repositories.iter().enumerate() {
+            if job.should_stop() {
+                break;
+            }
+            job.progress(done as u64, Some(repositories.len() as u64), "repositories");
+            let began = registry.now();
+            let mut verdicts = survey.judge(name).await?;
+            let outcome = if self.dry_run { Ok(()) } else { delete(registry, job, survey, name, &mut verdicts).await };
+            survey.count(&verdicts);
+            report.add(name, (began, registry.now()), &verdicts, outcome.is_ok());
+            outcome?;
+        }
+        Ok(())
+    }
+}
+
+impl JobKind for RetentionJob {
+    type Host = Registry;
+    type Output = RetentionTotals;
+    type Error = RetentionError;
+
+    const RULES: JobRules = JobRules {
+        queue: 1024,
+        keep: 1000,
+        at_once: 2,
+        ..JobRules::new("retention", "Delete the images of a project that no retention rule keeps")
+    };
+
+    async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<RetentionTotals, RetentionError> {
+        let project = registry.directory.read(|book| book.project(&self.project).cloned());
+        // A later project of the same name is another one.
+        let project = project.filter(|it| it.settings.created <= job.created()).ok_or(DirectoryError::Absent("project"))?;
+        if let Some(why) = registry.retention_obstacle(&project).filter(|_| !self.dry_run) {
+            return Err(JobError::Conflict(why).into());
+        }
+        let mut survey = RetentionSurvey::new(registry, project, job.created());
+        let mut report = RunReport::new(job.info().number, self.dry_run);
+        let outcome = Box::pin(self.run_all(registry, job, &mut survey, &mut report)).await;
+        let RetentionTotals { images, deleted_images, deleted_tags, warnings } = &survey.totals;
+        warnings.iter().for_each(|warning| job.log(warning));
+        let verb = if self.dry_run { "would delete" } else { "deleted" };
+        job.log(format!("{verb} {deleted_images} of {images} images, with {deleted_tags} tags"));
+        registry.keep_report(&survey.project, report).await?;
+        outcome.map(|()| survey.totals)
+    }
+
+    fn check_names(&self, registry: &Registry) -> Result<(), String> {
+        let exists = registry.directory.read(|book| book.project(&self.project).is_some());
+        if exists { Ok(()) } else { Err(format!("there is no project {}", self.project)) }
+    }
+
+    fn is_temporary(error: &RetentionError) -> bool {
+        matches!(error, RetentionError::Shelf(_))
+    }
+
+    /// Several projects may be due at once, so their jobs are started here.
+    async fn needed(registry: &Registry) -> Option<Self> {
+        if let Err(error) = Box::pin(registry.start_due_retention()).await {
+            tracing::warn!(%error, "scheduled retention did not start");
+        }
+        None
+    }
+}
+
+/// Deletes the images that are not kept, the oldest first. Afterwards, also after an error, the verdicts say what happened.
+async fn delete(
+    registry: &Registry,
+    job: &JobHandle,
+    survey: &mut RetentionSurvey,
+    name: &RepositoryName,
+    verdicts: &mut [RetentionVerdict],
+) -> Result<(), RetentionError> {
+    let mut doomed: Vec<&mut RetentionVerdict> = verdicts.iter_mut().filter(|verdict| !verdict.kept).collect();
+    let mut outcome = Ok(());
+    while !doomed.is_empty() && outcome.is_ok() && !job.should_stop() {
+        if !survey.is_current() {
+            survey.warn("the rules were changed during the run, which then deleted nothing more".to_owned());
+            break;
+        }
+        let (mut batch, mut size) = (Vec::new(), 0);
+        while let Some(verdict) = doomed.pop_if(|_| size < BATCH) {
+            size += 1 + verdict.tags.len();
+            batch.push(verdict);
+        }
+        let images = batch.iter().map(|it| ExpiredImage { digest: it.digest, tags: it.tags.clone() }).collect();
+        let expire = ExpireImages {
+            repository: name.clone(),
+            project: survey.project.scope,
+            images,
+            began: survey.began,
+            with_attachments: survey.heard_all(),
+            due: registry.store.due(),
+            act: job.act(),
+        };
+        match delete_batch(registry, expire).await {
+            Ok(deleted) => {
+                for verdict in batch.into_iter().filter(|verdict| !deleted.contains(&verdict.digest)) {
+                    (verdict.kept, verdict.reason) = (true, "changed or used during the run, or in conflict".to_owned());
+                }
+            }
+            Err(error) => {
+                doomed.extend(batch);
+                outcome = Err(error);
+            }
+        }
+    }
+    for verdict in doomed {
+        (verdict.kept, verdict.reason) = (true, "the run ended before its turn".to_owned());
+    }
+    outcome
+}
+
+async fn delete_batch(registry: &Registry, expire: ExpireImages) -> Result<BTreeSet<protocol::Digest>, RetentionError> {
+    let (name, act) = (expire.repository.clone(), expire.act.clone());
+    // The store spares what was pulled since the run began.
+    registry.note_pulls().await?;
+    registry.store.make_room();
+    let deleted = registry.store.meta().expire_images(expire).await?;
+    for digest in &deleted {
+        registry.forget_labels(&name, digest, &act).await;
+    }
+    Ok(deleted.into_iter().collect())
+}

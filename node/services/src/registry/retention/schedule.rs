@@ -1,0 +1,124 @@
+//! When retention runs, and at which site. State: for each project, the time up to which its schedule was followed here.
+
+use std::collections::BTreeSet;
+
+use protocol::Timestamp;
+use protocol::identity::NodeKey;
+use protocol::record::RecordKind;
+use protocol::record::value::TagMode;
+use protocol::roster::Roster as _;
+use storage::meta::MetaError;
+
+use super::RetentionJob;
+use crate::directory::{DirectoryError, ProjectEntry};
+use crate::jobs::{JobTiming, is_executor};
+use crate::mesh::roster::SiteRoster;
+use crate::registry::Registry;
+use crate::registry::metadata::{RETENTION_SCHEDULE, RETENTION_WITHOUT_SITES};
+
+const OFF: &str = "off";
+
+/// The words for schedules, with the cron fields that Harbor has for them.
+const WORDS: [(&str, &str); 4] =
+    [(OFF, ""), ("hourly", "0 0 * * * *"), ("daily", "0 0 0 * * *"), ("weekly", "0 0 0 * * 0")];
+
+/// A schedule as it is stored: a word in lower case, or five or six cron fields.
+pub(in crate::registry) fn normal_schedule(typed: &str) -> Result<String, DirectoryError> {
+    let text = typed.trim().to_ascii_lowercase();
+    if matches!(text.as_str(), "" | "none" | OFF) {
+        return Ok(OFF.to_owned());
+    }
+    let is_good = JobTiming::cron(&cron_of(&text)).is_ok_and(|timing| !timing.never_matches(Timestamp(0)));
+    is_good.then_some(text).ok_or_else(|| {
+        DirectoryError::Invalid(format!(
+            "{RETENTION_SCHEDULE} must be off, hourly, daily, weekly, or cron fields in UTC such as \"0 30 2 * * *\", not \
+             {typed:?}"
+        ))
+    })
+}
+
+fn cron_of(schedule: &str) -> String {
+    match WORDS.iter().find(|(word, _)| *word == schedule) {
+        Some((_, cron)) => (*cron).to_owned(),
+        None if schedule.split_whitespace().count() == 5 => format!("0 {schedule}"),
+        None => schedule.to_owned(),
+    }
+}
+
+/// The six cron fields of a project's schedule; empty if it has none.
+pub(super) fn cron_in(project: &ProjectEntry) -> String {
+    project.settings.metadata.get(RETENTION_SCHEDULE).map(|schedule| cron_of(schedule)).unwrap_or_default()
+}
+
+/// The names and labels of the sites that a run does not wait for.
+pub(super) fn sites_done_without(project: &ProjectEntry) -> BTreeSet<String> {
+    let listed = project.settings.metadata.get(RETENTION_WITHOUT_SITES).into_iter().flat_map(|text| text.split(','));
+    listed.map(|site| site.trim().to_owned()).filter(|site| !site.is_empty()).collect()
+}
+
+impl Registry {
+    /// Why this site can't delete the images of a project; `None` if it can.
+    pub(super) fn retention_obstacle(&self, project: &ProjectEntry) -> Option<String> {
+        match &project.settings.mode {
+            TagMode::Home(home) if *home != self.mesh.name() => {
+                Some(format!("only {home} deletes tags of this project: run retention there (--site {home})"))
+            }
+            TagMode::Home(_) | TagMode::Converge => self.mesh.deletes_only_its_own().then(|| {
+                "this site may not delete what other sites pushed: run retention at an authority (--site NAME)".to_owned()
+            }),
+        }
+    }
+
+    /// The home of the tags runs the schedule; without a home, one of the authorities that are present.
+    async fn runs_schedule_of(&self, project: &ProjectEntry) -> bool {
+        if let TagMode::Home(home) = &project.settings.mode {
+            return *home == self.mesh.name();
+        }
+        let is_candidate = |roster: &SiteRoster, site: &NodeKey| {
+            roster.administers(site) && roster.may_hold(site, &project.scope) && self.mesh.may_delete(site)
+        };
+        let key = format!("retention {}", project.scope);
+        !self.holds_deletes() || is_executor(&self.mesh, self.store.meta().author(), &key, is_candidate).await
+    }
+
+    /// Starts the runs that are due. Runs that were missed while the node was down become one.
+    pub(super) async fn start_due_retention(&self) -> Result<(), MetaError> {
+        let projects: Vec<_> = self.directory.read(|book| {
+            let scopes = book.items().projects_with(RecordKind::RETENTION_RULE);
+            scopes.filter_map(|scope| book.project_of(&scope).cloned()).collect()
+        });
+        let (meta, now) = (self.store.meta(), self.now());
+        for project in projects {
+            let cron = cron_in(&project);
+            let Some(due) = JobTiming::cron(&cron).ok().and_then(|timing| timing.cron_up_to(now)) else { continue };
+            let name = format!("retention.followed.{}", project.scope);
+            let stored = meta.local(name.clone()).await?;
+            let stored = stored.and_then(|bytes| serde_json::from_slice::<(String, Timestamp)>(&bytes).ok());
+            // A time in the future was read from a wrong clock.
+            let followed = stored.filter(|(known, at)| *known == cron && *at <= now).map(|(_, at)| at);
+            if followed.is_some_and(|at| due <= at) {
+                continue;
+            }
+            meta.put_locals(vec![(name, serde_json::to_vec(&(cron, now)).ok())]).await?;
+            // Times before the schedule was set are not made up for.
+            let is_due = followed.is_some() || due > project.settings.updated;
+            if is_due && !self.is_retention_busy(&project) && self.runs_schedule_of(&project).await {
+                self.upkeep.jobs().start_needed(self, &RetentionJob::of(&project, false)).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn schedules_are_words_or_cron_fields() {
+        for (typed, cron) in [("", ""), ("Daily", "0 0 0 * * *"), ("30 2 * * *", "0 30 2 * * *"), ("1 2 3 * * *", "1 2 3 * * *")] {
+            assert_eq!(cron_of(&normal_schedule(typed).unwrap()), cron);
+        }
+        assert!(["1d", "0 0 0 31 2 *", "* *"].iter().all(|bad| normal_schedule(bad).is_err()));
+    }
+}

@@ -1,0 +1,216 @@
+//! The last pulls of a project's images at all sites that may hold it. Each site is asked when a run needs them. No state.
+//!
+//! A site tells ages and not times, so a wrong clock there does not make a recent pull look old. An answer counts only
+//! when it is complete.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use ground::workers::breathe;
+use mesh::link::Exchange;
+use mesh::ports::PortFuture;
+use protocol::identity::NodeKey;
+use protocol::record::ScopeId;
+use protocol::retention::LastPulls;
+use protocol::roster::Roster as _;
+use protocol::{Digest, ProjectName, RepositoryName, Timestamp, canonical};
+use serde::{Deserialize, Serialize};
+use storage::Store;
+use storage::meta::{ArtifactOrder, ListingRange, MetaError, RepositoryOrder};
+use tokio::sync::mpsc;
+
+use super::rules_of;
+use super::schedule::sites_done_without;
+use crate::directory::ProjectEntry;
+use crate::mesh::services::{PULLS_HEAD, PullReports};
+use crate::registry::{InternalFault, Registry};
+
+/// Sites that are asked at once.
+const AT_ONCE: usize = 32;
+
+/// How long the way to a site may take, and its whole answer.
+const CONNECT: Duration = Duration::from_secs(10);
+const ANSWER: Duration = Duration::from_secs(120);
+
+/// The most pulls in one frame, the most bytes of a frame, and the most bytes of an answer: over a million images.
+const IN_FRAME: usize = 512;
+const MAX_FRAME: usize = 64 * 1024;
+const MAX_ANSWER: u64 = 64 << 20;
+
+const EVERYTHING: ListingRange = ListingRange { offset: 0, limit: usize::MAX };
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Question {
+    project: ScopeId,
+    /// The greatest age of a pull that matters, in seconds.
+    within: u64,
+}
+
+/// Manifests of a repository with the seconds since their last pull.
+type Ages = (RepositoryName, Vec<(Digest, u64)>);
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Frame {
+    Pulls(Ages),
+    /// The last frame, with the fingerprint of the retention rules that the site has.
+    End([u8; 32]),
+}
+
+/// What the sites said.
+#[derive(Debug, Default)]
+pub(super) struct SitePulls {
+    /// The last pull of each manifest at any site that answered.
+    pub(super) last: BTreeMap<RepositoryName, LastPulls>,
+    /// The sites that did not answer, and without which nothing is deleted.
+    pub(super) awaited: Vec<String>,
+    /// The other sites that did not answer.
+    pub(super) passed_over: Vec<String>,
+    /// The authorities that have other rules: a change is on its way.
+    pub(super) disagreeing: Vec<String>,
+}
+
+impl SitePulls {
+    fn add(&mut self, answer: Vec<Ages>, now: Timestamp) {
+        for (repository, ages) in answer {
+            let known = self.last.entry(repository).or_default();
+            for (digest, age) in ages {
+                let at = Timestamp(now.0.saturating_sub(age.saturating_mul(1000)));
+                known.entry(digest).and_modify(|last| *last = at.max(*last)).or_insert(at);
+            }
+        }
+    }
+}
+
+async fn read_ages(store: &Store, project: &ProjectName, within: u64, now: Timestamp) -> Result<Vec<Ages>, MetaError> {
+    let age = |pulled: Option<Timestamp>| pulled.map(|at| now.since(at).as_secs()).filter(|age| *age <= within);
+    let (meta, mut found) = (store.meta(), Vec::new());
+    let repositories = meta.shown_repositories(Some(project), RepositoryOrder::Name, EVERYTHING).await?.items;
+    for repository in repositories.into_iter().filter(|it| age(it.last_pull).is_some()) {
+        let page = meta.artifacts(&repository.name, ArtifactOrder::Digest, EVERYTHING).await?;
+        let views = page.into_iter().flat_map(|page| page.items);
+        let ages: Vec<_> = views.filter_map(|view| Some((view.digest, age(view.pulled)?))).collect();
+        found.extend(ages.chunks(IN_FRAME).map(|part| (repository.name.clone(), part.to_vec())));
+        breathe().await;
+    }
+    Ok(found)
+}
+
+impl Registry {
+    async fn pulls_here(&self, project: &ProjectName, within: u64) -> Result<Vec<Ages>, InternalFault> {
+        self.note_pulls().await?;
+        let (store, project, now) = (Arc::clone(&self.store), project.clone(), self.now());
+        let read = move || async move { read_ages(&store, &project, within, now).await };
+        Ok(self.scope.drive("read the pulls of a project", read).await??)
+    }
+
+    /// Equal at sites that have the same retention rules for a project.
+    pub(super) fn retention_fingerprint(&self, project: &ProjectEntry) -> [u8; 32] {
+        let rules = self.directory.read(|book| rules_of(book, project));
+        let versions: Vec<_> = rules.iter().map(|rule| (rule.id, rule.updated, rule.unclear)).collect();
+        blake3::derive_key("portolan retention rules 1", &canonical::encode(&versions))
+    }
+
+    /// Asks this site, and all others that may hold the project.
+    pub(super) async fn pulls_at_all_sites(
+        &self,
+        project: &ProjectEntry,
+        within: Duration,
+    ) -> Result<SitePulls, InternalFault> {
+        let (view, roster) = (self.placement_view().await, self.mesh.records().present());
+        let others = view.sites_for(project).filter(|site| site.key != *view.me());
+        let mut silent: BTreeMap<NodeKey, String> = others.map(|site| (site.key, site.name.clone())).collect();
+        let question = Question { project: project.scope, within: within.as_secs() };
+        let mut answers = self.ask_for_pulls(silent.keys().copied().collect(), question);
+        let (mut pulls, rules) = (SitePulls::default(), self.retention_fingerprint(project));
+        while let Some((site, answer, theirs)) = answers.recv().await {
+            pulls.add(answer, self.now());
+            pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
+        }
+        pulls.add(self.pulls_here(&project.name, question.within).await?, self.now());
+        let without = sites_done_without(project);
+        for (site, name) in silent {
+            let is_passed_over = !without.is_empty() && roster.is_one_of(&site, &without);
+            if is_passed_over { &mut pulls.passed_over } else { &mut pulls.awaited }.push(name);
+        }
+        Ok(pulls)
+    }
+
+    /// The complete answers, as they arrive.
+    fn ask_for_pulls(
+        &self,
+        sites: VecDeque<NodeKey>,
+        question: Question,
+    ) -> mpsc::Receiver<(NodeKey, Vec<Ages>, [u8; 32])> {
+        let (tell, told) = mpsc::channel(1);
+        let (tasks, sites) = (sites.len().min(AT_ONCE), Arc::new(Mutex::new(sites)));
+        for _ in 0..tasks {
+            let (this, sites, tell) = (self.clone(), Arc::clone(&sites), tell.clone());
+            self.scope.spawn("ask sites for their pulls", async move {
+                let next = || sites.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+                while let Some(site) = next() {
+                    let answer = tokio::select! {
+                        answer = Box::pin(this.ask_site_for_pulls(site, question)) => answer,
+                        () = this.clock.sleep(ANSWER) => Err(io::ErrorKind::TimedOut.into()),
+                        () = this.scope.stopping() => return,
+                        () = tell.closed() => return,
+                    };
+                    match answer {
+                        Ok((pulls, rules)) => drop(tell.send((site, pulls, rules)).await),
+                        Err(error) => tracing::debug!(?site, %error, "a site did not tell its pulls"),
+                    }
+                }
+            });
+        }
+        told
+    }
+
+    async fn ask_site_for_pulls(&self, site: NodeKey, question: Question) -> io::Result<(Vec<Ages>, [u8; 32])> {
+        let member = self.mesh.member().ok_or(io::ErrorKind::NotConnected)?;
+        let (mut send, mut recv) = tokio::select! {
+            opened = member.open(site, PULLS_HEAD) => opened?,
+            () = self.clock.sleep(CONNECT) => return Err(io::ErrorKind::TimedOut.into()),
+        };
+        recv.allow(MAX_ANSWER);
+        send.send(canonical::encode(&question).into()).await.map_err(io::Error::other)?;
+        send.finish().await.map_err(io::Error::other)?;
+        let mut pulls = Vec::new();
+        loop {
+            let frame = recv.next_within(MAX_FRAME).await.map_err(io::Error::other)?;
+            match canonical::decode(&frame.ok_or(io::ErrorKind::UnexpectedEof)?).map_err(io::Error::other)? {
+                Frame::Pulls(ages) => pulls.push(ages),
+                Frame::End(rules) => return Ok((pulls, rules)),
+            }
+        }
+    }
+
+    /// A project that the peer may not hold is treated like an unknown one: the stream ends without an answer.
+    async fn answer_with_pulls(&self, peer: NodeKey, Exchange { mut send, mut recv, .. }: Exchange) -> io::Result<()> {
+        recv.allow(1024);
+        let frame = tokio::select! {
+            frame = recv.next_within(512) => frame.map_err(io::Error::other)?,
+            () = self.clock.sleep(CONNECT) => None,
+        };
+        let question = frame.and_then(|frame| canonical::decode::<Question>(&frame).ok());
+        let Question { project, within } = question.ok_or(io::ErrorKind::InvalidData)?;
+        let project = self.directory.read(|book| book.project_of(&project).cloned());
+        let Some(project) = project.filter(|it| self.mesh.records().present().may_hold(&peer, &it.scope)) else {
+            return Ok(());
+        };
+        let pulls = {
+            let _turn = self.pull_reports.acquire().await.map_err(io::Error::other)?;
+            self.pulls_here(&project.name, within).await.map_err(io::Error::other)?
+        };
+        for frame in pulls.into_iter().map(Frame::Pulls).chain([Frame::End(self.retention_fingerprint(&project))]) {
+            send.send(canonical::encode(&frame).into()).await.map_err(io::Error::other)?;
+        }
+        send.finish().await.map_err(io::Error::other)
+    }
+}
+
+impl PullReports for Registry {
+    fn report_pulls(&self, peer: NodeKey, exchange: Exchange) -> PortFuture<'_, ()> {
+        Box::pin(self.answer_with_pulls(peer, exchange))
+    }
+}

@@ -1,0 +1,292 @@
+//! What a run would do: the verdict of the rules on each image, and what else keeps it. State: the inputs of one run.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ground::workers::breathe;
+use protocol::placement::PlacedImage;
+use protocol::retention::{KeptBecause, LastPulls, RetentionRules};
+use protocol::{Digest, RepositoryName, Timestamp};
+use storage::meta::{ListingRange, RepositoryOrder};
+use wire::retention::{RetentionPreview, RetentionTotals, RetentionVerdict};
+
+use super::site_pulls::SitePulls;
+use super::{RetentionError, permitted, rules_of};
+use crate::directory::ProjectEntry;
+use crate::policy::{ProjectPermit, Resource, Verb};
+use crate::registry::governed::show_date;
+use crate::registry::placement::PlacementView;
+use crate::registry::{InternalFault, Registry};
+
+/// After this time a run asks the sites for their pulls again.
+const PULLS_STALE: Duration = Duration::from_secs(60);
+
+/// The most indexes of one manifest that its pull counts for.
+const MAX_PARENTS: usize = 10_000;
+
+/// The most sites that a warning names.
+const NAMED_SITES: usize = 10;
+
+/// Which images a dry run lists.
+#[derive(Clone, Copy, Debug)]
+pub struct PreviewQuery<'a> {
+    /// Only those of this repository, named without the project. The totals are then of this one too.
+    pub repository: Option<&'a str>,
+    /// Only those that would be deleted.
+    pub only_deleted: bool,
+    /// Which part of the list.
+    pub slice: ListingRange,
+}
+
+/// The inputs of one run.
+#[derive(Debug)]
+pub(super) struct RetentionSurvey {
+    registry: Registry,
+    pub(super) project: Arc<ProjectEntry>,
+    pub(super) began: Timestamp,
+    pub(super) totals: RetentionTotals,
+    rules: Arc<RetentionRules>,
+    fingerprint: [u8; 32],
+    pulls: SitePulls,
+    /// When the sites were asked, by the monotonic clock.
+    asked: Option<Duration>,
+}
+
+fn listed(sites: &[String]) -> String {
+    let mut names: Vec<_> = sites.iter().map(String::as_str).collect();
+    names.sort_unstable();
+    let rest = names.split_off(names.len().min(NAMED_SITES)).len();
+    if rest == 0 { names.join(", ") } else { format!("{} and {rest} more", names.join(", ")) }
+}
+
+fn words(why: KeptBecause<'_>) -> String {
+    match why {
+        KeptBecause::Rule(rule) => format!("rule {}", rule.name),
+        KeptBecause::UnclearRule(rule) => format!("the rule {} is in conflict or needs a newer version", rule.name),
+        KeptBecause::Pulled(at) => format!("pulled in the last 30 days ({})", show_date(at)),
+        KeptBecause::Attachment => "signature or attachment of an image that is not here".to_owned(),
+        KeptBecause::PushedMeanwhile => "pushed after the run began".to_owned(),
+    }
+}
+
+impl RetentionSurvey {
+    pub(super) fn new(registry: &Registry, project: Arc<ProjectEntry>, began: Timestamp) -> Self {
+        let fingerprint = registry.retention_fingerprint(&project);
+        let rules = Arc::new(RetentionRules::new(registry.directory.read(|book| rules_of(book, &project))));
+        let (registry, totals, pulls) = (registry.clone(), RetentionTotals::default(), SitePulls::default());
+        let mut survey = Self { registry, project, began, totals, rules, fingerprint, pulls, asked: None };
+        if survey.rules.is_empty() {
+            survey.warn("the project has no enabled retention rule, so nothing is deleted".to_owned());
+        } else if survey.project.proxied.is_some() {
+            survey.warn("retention does not apply to a proxy cache: limit it with proxy_cache_bytes".to_owned());
+        }
+        survey
+    }
+
+    pub(super) fn warn(&mut self, warning: String) {
+        if !self.totals.warnings.contains(&warning) && self.totals.warnings.len() < NAMED_SITES {
+            self.totals.warnings.push(warning);
+        }
+    }
+
+    /// Whether the rules are still those with which the run began.
+    pub(super) fn is_current(&self) -> bool {
+        self.registry.retention_fingerprint(&self.project) == self.fingerprint
+    }
+
+    /// Whether all sites answered. If not, an image may come back by a tag that is not known here yet.
+    pub(super) const fn heard_all(&self) -> bool {
+        self.pulls.passed_over.is_empty()
+    }
+
+    /// The repositories that the rules are about, by name.
+    pub(super) async fn repositories(&self) -> Result<Vec<RepositoryName>, InternalFault> {
+        let (meta, mut found, limit) = (self.registry.store.meta(), BTreeSet::new(), 1024);
+        for offset in (0..).step_by(limit) {
+            let slice = ListingRange { offset, limit };
+            let page = meta.shown_repositories(Some(&self.project.name), RepositoryOrder::Name, slice).await?;
+            found.extend(page.items.into_iter().map(|it| it.name).filter(|name| self.rules.cover(name.path())));
+            if offset + limit as u64 >= page.total {
+                break;
+            }
+            breathe().await;
+        }
+        Ok(found.into_iter().collect())
+    }
+
+    async fn refresh_pulls(&mut self) -> Result<(), InternalFault> {
+        if self.asked.is_some_and(|at| self.registry.clock.monotonic() < at + PULLS_STALE) {
+            return Ok(());
+        }
+        self.pulls = Box::pin(self.registry.pulls_at_all_sites(&self.project, self.rules.pull_horizon())).await?;
+        self.asked = Some(self.registry.clock.monotonic());
+        if !self.pulls.awaited.is_empty() {
+            let sites = listed(&self.pulls.awaited);
+            self.warn(format!(
+                "no answer from {sites}: nothing is deleted, because any image may be in use there. To go on without a \
+                 site, name it in the project's retention_without_sites"
+            ));
+        }
+        if !self.pulls.passed_over.is_empty() {
+            let sites = listed(&self.pulls.passed_over);
+            self.warn(format!("no answer from {sites} (retention_without_sites): pulls there do not count"));
+        }
+        if !self.pulls.disagreeing.is_empty() {
+            let sites = listed(&self.pulls.disagreeing);
+            self.warn(format!("the rules differ at {sites}: nothing is deleted until the change has arrived"));
+        }
+        Ok(())
+    }
+
+    /// The verdicts on the images of a repository, newest first.
+    pub(super) async fn judge(&mut self, name: &RepositoryName) -> Result<Vec<RetentionVerdict>, RetentionError> {
+        self.refresh_pulls().await?;
+        let view = self.registry.placement_view().await;
+        let images = Box::pin(self.registry.inventory(view.rules(), name)).await?.images;
+        let doubt = match (&self.pulls.awaited[..], &self.pulls.disagreeing[..]) {
+            ([], []) => None,
+            ([], sites) => Some(format!("no rule keeps it, but the rules differ at {}", listed(sites))),
+            (sites, _) => Some(format!("no rule keeps it, but it may be in use at {}", listed(sites))),
+        };
+        let judging = RepositoryJudging {
+            registry: self.registry.clone(),
+            project: Arc::clone(&self.project),
+            name: name.clone(),
+            rules: Arc::clone(&self.rules),
+            pulls: self.pulls.last.remove(name).unwrap_or_default(),
+            began: self.began,
+            view,
+            doubt,
+        };
+        let judged = self.registry.scope.drive("judge the images of a repository", move || judging.judge(images));
+        Ok(judged.await.map_err(InternalFault::from)??)
+    }
+
+    /// Adds verdicts to the totals.
+    pub(super) fn count(&mut self, verdicts: &[RetentionVerdict]) {
+        self.totals.images += verdicts.len() as u64;
+        for verdict in verdicts.iter().filter(|verdict| !verdict.kept) {
+            self.totals.deleted_images += 1;
+            self.totals.deleted_tags += verdict.tags.len() as u64;
+        }
+    }
+}
+
+/// The inputs for one repository.
+struct RepositoryJudging {
+    registry: Registry,
+    project: Arc<ProjectEntry>,
+    name: RepositoryName,
+    rules: Arc<RetentionRules>,
+    pulls: LastPulls,
+    began: Timestamp,
+    view: PlacementView,
+    /// Why no image may be deleted.
+    doubt: Option<String>,
+}
+
+impl RepositoryJudging {
+    /// A client that pulls one platform by its digest uses the index too.
+    async fn count_pulls_for_indexes(&mut self) -> Result<(), InternalFault> {
+        let mut open: Vec<(Digest, Timestamp)> = self.pulls.iter().map(|(digest, at)| (*digest, *at)).collect();
+        while let Some((digest, at)) = open.pop() {
+            for parent in self.registry.store.meta().parents_of(&self.name, &digest, MAX_PARENTS).await? {
+                if self.pulls.get(&parent).is_none_or(|known| *known < at) {
+                    self.pulls.insert(parent, at);
+                    open.push((parent, at));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// For each image, a replication policy that wants it at some site. Pausing a policy does not release its images.
+    fn wanting_policies(&self, images: &[PlacedImage]) -> Vec<Option<&str>> {
+        let mut wanting = vec![None; images.len()];
+        let rules = self.view.rules().of_project(&self.project).into_iter();
+        let is_about = |rule: &&protocol::placement::PlacementRule| {
+            rule.covers_project(self.project.name.as_str()) && rule.covers_repository(self.name.path())
+        };
+        for rule in rules.filter(is_about) {
+            let policy = rule.policy();
+            let has_site = self.view.sites_for(&self.project).any(|site| rule.selects_site(site));
+            let last_of_repository = self.pulls.values().max().copied();
+            for ((image, mismatch), found) in images.iter().zip(rule.mismatches(images, self.began)).zip(&mut wanting) {
+                let suits = rule.suits_pulls(self.pulls.get(&image.digest).copied(), last_of_repository, self.began);
+                if policy.unreadable || (has_site && mismatch.is_none() && suits) {
+                    found.get_or_insert(policy.name.as_str());
+                }
+            }
+        }
+        wanting
+    }
+
+    async fn judge(mut self, mut images: Vec<PlacedImage>) -> Result<Vec<RetentionVerdict>, InternalFault> {
+        self.count_pulls_for_indexes().await?;
+        images.sort_unstable_by_key(|image| std::cmp::Reverse((image.pushed, image.digest)));
+        let (registry, name) = (&self.registry, &self.name);
+        let by_rules = self.rules.judge(name.path(), &images, &self.pulls, self.began);
+        let (wanting, immutable) = (self.wanting_policies(&images), registry.immutable_tags(name));
+        let mut verdicts = Vec::with_capacity(images.len());
+        for ((image, by_rule), policy) in images.into_iter().zip(by_rules).zip(wanting) {
+            let frozen = || image.tags.iter().find_map(|tag| immutable.rule_for(name, tag));
+            let may_be_a_part = image.tags.is_empty() && !registry.store.is_past_lease(image.pushed, self.began);
+            let mut reason = by_rule
+                .map(words)
+                .or_else(|| frozen().map(|rule| format!("immutable by the rule {rule}")))
+                .or_else(|| policy.map(|policy| format!("wanted by the replication policy {policy}")))
+                .or_else(|| registry.is_awaited(name, &image.digest).then(|| "a held tag waits for it".to_owned()))
+                .or_else(|| may_be_a_part.then(|| "just pushed without a tag: an index may follow".to_owned()));
+            if reason.is_none() {
+                let index = registry.store.meta().named_by(name, &image.digest).await?;
+                reason = index.map(|index| format!("part of the index {index}")).or_else(|| self.doubt.clone());
+            }
+            if verdicts.len() % 1024 == 0 {
+                breathe().await;
+            }
+            verdicts.push(RetentionVerdict {
+                repository: name.path().to_owned(),
+                digest: image.digest,
+                tags: image.tags,
+                pushed: wire::time(image.pushed),
+                kept: reason.is_some(),
+                reason: reason.unwrap_or_else(|| "no rule keeps it".to_owned()),
+            });
+        }
+        Ok(verdicts)
+    }
+}
+
+impl Registry {
+    /// What a run would do now. It writes nothing, and works at every site.
+    ///
+    /// # Errors
+    /// [`RetentionError`].
+    pub async fn preview_retention(
+        &self,
+        permit: &ProjectPermit,
+        query: PreviewQuery<'_>,
+    ) -> Result<RetentionPreview, RetentionError> {
+        permitted(permit, Resource::TagRetention, Verb::Read)?;
+        let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.now());
+        let (mut preview, mut skip) = (RetentionPreview::default(), query.slice.offset);
+        for name in survey.repositories().await? {
+            if query.repository.is_some_and(|only| only != name.path() && only != name.as_str()) {
+                continue;
+            }
+            let verdicts = survey.judge(&name).await?;
+            survey.count(&verdicts);
+            for verdict in verdicts.into_iter().filter(|verdict| !(query.only_deleted && verdict.kept)) {
+                if skip > 0 {
+                    skip -= 1;
+                } else if preview.verdicts.len() < query.slice.limit {
+                    preview.verdicts.push(verdict);
+                } else {
+                    preview.more = true;
+                }
+            }
+        }
+        Ok(RetentionPreview { totals: survey.totals, ..preview })
+    }
+}

@@ -1,0 +1,200 @@
+//! Harbor's routes for retention and immutable tags, and the dry run. The rules themselves are governed kinds. No state.
+
+use http::StatusCode;
+use serde_json::Value;
+use storage::meta::ListingRange;
+use wire::retention::{
+    HarborTagRule, RetentionExecution, RetentionPolicy, RetentionPreview, RetentionRunReq, RetentionStopReq, RetentionTask,
+};
+
+use super::ask::Ask;
+use super::governed::item_permit;
+use super::q::{Field, flag};
+use super::route::Need::{Handler, LoggedIn};
+use super::route::{NO_PROJECT, Names, PREFIX, Param, ProjectKey, Route, delete, get, of, on_project, patch, post, put, routes};
+use super::{error, sorted};
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::policy::Resource::{ImmutableTag, TagRetention};
+use crate::policy::Verb::{Create, Delete, List, Read, Update};
+use crate::policy::{Permission, ProjectPermit, Verb};
+use crate::registry::governed::{GovernedResource as _, ImmutableRuleKind};
+use crate::registry::retention::{PreviewQuery, RetentionError, retention_templates};
+
+/// How many images a dry run lists by default, and at most.
+const LISTED: (u64, u64) = (1000, 20_000);
+
+const PREVIEW: &[Param] = &[
+    Param::text("repository", Names::Nothing),
+    Param::flag("only_deleted"),
+    Param::number("offset", Names::Nothing),
+    Param::number("limit", Names::Nothing),
+];
+
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "getRentenitionMetadata" => Ask::json(&retention_templates()),
+        get("/retentions/metadatas", "Retention", LoggedIn, "The templates and selectors of retention rules.")
+            .gives(of::<Value>).of_all_sites();
+    "createRetention" => create(ask).await,
+        post("/retentions", "Retention", Handler, "Creates the retention policy of a project.")
+            .takes(of::<RetentionPolicy>, &["scope/ref"]).of_named().creates();
+    "getRetention" => Ask::json(&ask.call.registry().retention_policy(&permit(ask, Read)?)?),
+        get("/retentions/{retention_id}", "Retention", Handler, "The retention rules of a project, and their schedule.")
+            .gives(of::<RetentionPolicy>);
+    "updateRetention" => update(ask).await,
+        put("/retentions/{retention_id}", "Retention", Handler, "Replaces the retention rules and their schedule.")
+            .takes(of::<RetentionPolicy>, NO_PROJECT);
+    "deleteRetention" => remove(ask).await,
+        delete("/retentions/{retention_id}", "Retention", Handler, "Deletes the retention rules and their schedule.");
+    "triggerRetentionExecution" => start(ask).await,
+        post("/retentions/{retention_id}/executions", "Retention", Handler, "Starts a run of retention at this site.")
+            .takes(of::<RetentionRunReq>, NO_PROJECT).creates();
+    "listRetentionExecutions" => executions(ask),
+        get("/retentions/{retention_id}/executions", "Retention", Handler, "The runs at this site, the newest first.")
+            .pages(of::<RetentionExecution>);
+    "operateRetentionExecution" => stop(ask).await,
+        patch("/retentions/{retention_id}/executions/{eid}", "Retention", Handler, "Stops a run.")
+            .takes(of::<RetentionStopReq>, NO_PROJECT);
+    "listRetentionTasks" => tasks(ask).await,
+        get("/retentions/{retention_id}/executions/{eid}/tasks", "Retention", Handler, "What a run did in each repository.")
+            .pages(of::<RetentionTask>);
+    "getRetentionTaskLog" => log(ask).await,
+        get("/retentions/{retention_id}/executions/{eid}/tasks/{tid}", "Retention", Handler, "What a run did with each image of a repository, and why.")
+            .text();
+    "previewRetention" => preview(ask).await,
+        get("/projects/{project_name_or_id}/retention-preview", "Retention", on_project(TagRetention, Read), "What a run would do with each image, and why.")
+            .with(PREVIEW).gives(of::<RetentionPreview>).surveys();
+    "ListImmuRules" => immutable_rules(ask),
+        get("/projects/{project_name_or_id}/immutabletagrules", "immutable", on_project(ImmutableTag, List), "The immutability rules, in Harbor's form.")
+            .lists(of::<HarborTagRule>);
+    "CreateImmuRule" => save_immutable(ask, None).await,
+        post("/projects/{project_name_or_id}/immutabletagrules", "immutable", on_project(ImmutableTag, Create), "Creates an immutability rule from Harbor's form.")
+            .takes(of::<HarborTagRule>, NO_PROJECT).creates();
+    "UpdateImmuRule" => { let (id, _) = item_permit(ask, ImmutableRuleKind::SPEC, Update)?; save_immutable(ask, Some(id)).await },
+        put("/projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}", "immutable", on_project(ImmutableTag, Update), "Changes an immutability rule from Harbor's form.")
+            .takes(of::<HarborTagRule>, NO_PROJECT);
+    "DeleteImmuRule" => remove_immutable(ask).await,
+        delete("/projects/{project_name_or_id}/immutabletagrules/{immutable_rule_id}", "immutable", on_project(ImmutableTag, Delete), "Deletes an immutability rule.");
+};
+
+/// The permit for the policy in the path. The policy of a hidden project is answered like an absent one.
+fn permit(ask: &Ask<'_>, verb: Verb) -> Result<ProjectPermit, Error> {
+    ask.logged_in()?;
+    let project = ProjectKey::Id(ask.matched.id("retention_id")?);
+    match ask.permit_project(Permission::new(TagRetention, verb), &project) {
+        Err(error) if error.status() != StatusCode::NOT_FOUND => Err(error),
+        Ok(permit) if ask.call.registry().has_retention_policy(&permit) => Ok(permit),
+        Ok(_) | Err(_) => Err(error::not_found("retention policy")),
+    }
+}
+
+fn number(ask: &Ask<'_>, variable: &str) -> Result<u64, Error> {
+    ask.matched.id(variable).map(i64::unsigned_abs)
+}
+
+async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    ask.logged_in()?;
+    let sent: RetentionPolicy = ask.read().await?;
+    let project = sent.scope.as_ref().and_then(|scope| scope.project).filter(|id| *id > 0);
+    let project = project.ok_or_else(|| error::bad_request("scope.ref must be the id of a project"))?;
+    let permit = ask.permit_project(Permission::new(TagRetention, Create), &ProjectKey::Id(project))?;
+    ask.call.registry().save_retention_policy(&permit, Create, Some(&sent), &ask.call.id).await?;
+    Ok(ask.created(&format!("{PREFIX}/retentions/{project}")))
+}
+
+async fn update(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    // Checked before the body is read, and again after it: rights may change while it is uploaded.
+    permit(ask, Update)?;
+    let sent: RetentionPolicy = ask.read().await?;
+    ask.call.registry().save_retention_policy(&permit(ask, Update)?, Update, Some(&sent), &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+async fn remove(ask: &Ask<'_>) -> Result<Response, Error> {
+    ask.call.registry().save_retention_policy(&permit(ask, Delete)?, Delete, None, &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+async fn start(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    permit(ask, Update)?;
+    let RetentionRunReq { dry_run } = ask.read().await?;
+    let permit = permit(ask, Update)?;
+    let run = ask.call.registry().start_retention(&permit, dry_run == Some(true), &ask.call.id).await?;
+    Ok(ask.created(&format!("{PREFIX}/retentions/{}/executions/{run}", permit.project().settings.id)))
+}
+
+async fn stop(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    permit(ask, Update)?;
+    if ask.read::<RetentionStopReq>().await?.action != "stop" {
+        return Err(error::bad_request("action must be stop"));
+    }
+    ask.call.registry().stop_retention(&permit(ask, Update)?, number(ask, "eid")?, &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+fn executions(ask: &Ask<'_>) -> Result<Response, Error> {
+    let found = ask.call.registry().retention_executions(&permit(ask, List)?)?;
+    ask.list()?.page.of(found).respond(&ask.call.head.uri)
+}
+
+async fn tasks(ask: &Ask<'_>) -> Result<Response, Error> {
+    let found = ask.call.registry().retention_tasks(&permit(ask, List)?, number(ask, "eid")?).await?;
+    ask.list()?.page.of(found).respond(&ask.call.head.uri)
+}
+
+async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
+    let permit = permit(ask, Read)?;
+    Ok(Ask::text(ask.call.registry().retention_log(&permit, number(ask, "eid")?, number(ask, "tid")?).await?))
+}
+
+async fn preview(ask: &Ask<'_>) -> Result<Response, Error> {
+    let query = ask.call.query()?;
+    let count = |name: &str| -> Result<Option<u64>, Error> {
+        let read = query.one(name)?.map(str::parse).transpose();
+        read.map_err(|_| error::unprocessable(format!("{name} in query must be a number, 0 or more")))
+    };
+    let limit = usize::try_from(count("limit")?.unwrap_or(LISTED.0).min(LISTED.1)).unwrap_or_default();
+    let only_deleted = flag(query.one("only_deleted")?.unwrap_or("false"));
+    let asked = PreviewQuery {
+        repository: query.one("repository")?.filter(|name| !name.is_empty()),
+        only_deleted: only_deleted.ok_or_else(|| error::unprocessable("only_deleted must be true or false"))?,
+        slice: ListingRange { offset: count("offset")?.unwrap_or_default(), limit },
+    };
+    Ask::json(&Box::pin(ask.call.registry().preview_retention(ask.project()?, asked)).await?)
+}
+
+fn immutable_field<'a>(rule: &'a HarborTagRule, key: &str) -> Option<Field<'a>> {
+    match key {
+        "id" | "ID" => rule.id.map(Field::Number),
+        "disabled" | "Disabled" => rule.disabled.map(Field::Flag),
+        _ => None,
+    }
+}
+
+fn immutable_rules(ask: &Ask<'_>) -> Result<Response, Error> {
+    let rules = ask.call.registry().harbor_immutable_rules(ask.project()?)?;
+    sorted::page(&ask.list()?, rules.into_iter(), immutable_field).respond(&ask.call.head.uri)
+}
+
+async fn save_immutable(ask: &mut Ask<'_>, id: Option<u32>) -> Result<Response, Error> {
+    let sent: HarborTagRule = ask.read().await?;
+    let saved = ask.call.registry().save_harbor_immutable_rule(ask.project()?, id, &sent, &ask.call.id).await?;
+    let project = ask.project()?.project().settings.id;
+    Ok(id.map_or_else(|| ask.created(&format!("{PREFIX}/projects/{project}/immutabletagrules/{saved}")), |_| Ask::done()))
+}
+
+async fn remove_immutable(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (id, permit) = item_permit(ask, ImmutableRuleKind::SPEC, Delete)?;
+    ask.call.registry().delete_item::<ImmutableRuleKind>(&permit, id, &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+impl From<RetentionError> for Error {
+    fn from(error: RetentionError) -> Self {
+        match error {
+            RetentionError::Directory(error) => error.into(),
+            RetentionError::Job(error) => error.into(),
+            RetentionError::Shelf(error) => error.into(),
+        }
+    }
+}
