@@ -9,6 +9,7 @@ mod attached;
 mod audit;
 mod blobs;
 pub mod bringing;
+pub mod bundle;
 mod cached;
 mod callers;
 pub mod chart;
@@ -181,6 +182,7 @@ pub struct Registry {
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
     unseen_sites: Arc<placement::UnseenSites>,
+    bundles: Arc<bundle::BundleState>,
     pulls: Arc<PullLog>,
     /// Peers' questions about pulls are read one at a time.
     pull_reports: Arc<tokio::sync::Semaphore>,
@@ -227,6 +229,7 @@ impl Registry {
             twins,
             scanning: Arc::default(),
             unseen_sites: Arc::default(),
+            bundles: Arc::default(),
             pulls: Arc::default(),
             pull_reports: Arc::new(tokio::sync::Semaphore::new(1)),
             security: Arc::default(),
