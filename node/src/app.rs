@@ -505,8 +505,13 @@ impl Node {
         self.until_stopped("log-ins of other sites", async move { following.follow().await });
         let administration = Arc::new(http::forwarded::ForwardedApi(Arc::clone(&self.app)));
         let home = Arc::new(self.registry.clone());
-        let exchanges =
-            Arc::new(Exchanges { accounts, pulls: Arc::new(self.registry.clone()), placement: Arc::new(self.registry.clone()), administration, home });
+        let exchanges = Arc::new(Exchanges {
+            accounts,
+            pulls: Arc::new(self.registry.clone()),
+            placement: Arc::new(self.registry.clone()),
+            administration,
+            home,
+        });
         self.site.does(&exchanges);
         exchanges
     }

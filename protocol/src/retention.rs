@@ -194,11 +194,20 @@ mod tests {
             (vec![select(TagSelection { tags: set("{v1*,dev}"), ..any() })], "v1.0 used dev"),
             (vec![select(TagSelection { except_tags: set("v*"), ..any() })], "used dev"),
             (vec![select(TagSelection { versions: ">=2".into(), ..any() })], "v2.0 used"),
-            (vec![RetentionRule { labels: set("good"), ..select(any()) }, limit(KeepLimit::Newest(1))], "v2.0 used dev"),
+            (
+                vec![RetentionRule { labels: set("good"), ..select(any()) }, limit(KeepLimit::Newest(1))],
+                "v2.0 used dev",
+            ),
             (vec![RetentionRule { disabled: true, ..select(any()) }, limit(KeepLimit::Newest(0))], "used"),
-            (vec![select(TagSelection { except_repositories: set("a*"), ..any() }), limit(KeepLimit::Newest(0))], "used"),
+            (
+                vec![select(TagSelection { except_repositories: set("a*"), ..any() }), limit(KeepLimit::Newest(0))],
+                "used",
+            ),
             (vec![select(TagSelection { tags: set("{"), ..any() })], "v1.0 v2.0 used dev -"),
-            (vec![RetentionRule::stricter(limit(KeepLimit::Newest(2)), limit(KeepLimit::Newest(1)))], "v1.0 v2.0 used dev -"),
+            (
+                vec![RetentionRule::stricter(limit(KeepLimit::Newest(2)), limit(KeepLimit::Newest(1)))],
+                "v1.0 v2.0 used dev -",
+            ),
         ] {
             assert_eq!(kept(rules.clone()), expected, "{rules:?}");
         }

@@ -34,9 +34,12 @@ const PART: usize = 20_000;
 pub(crate) fn commands() -> [Command; 4] {
     let repository = Arg::new(REPOSITORY).long(REPOSITORY).value_name("NAME").help("Only this repository");
     let only = Arg::new(ONLY_DELETED).long(ONLY_DELETED).action(ArgAction::SetTrue).help("Leave out what stays");
-    let id = Arg::new(ID).value_name("RUN").value_parser(value_parser!(u64)).help("Number of the run. Default: the last");
+    let id =
+        Arg::new(ID).value_name("RUN").value_parser(value_parser!(u64)).help("Number of the run. Default: the last");
     [
-        Command::new(DRY_RUN).about("Show each tag with the rule that keeps it, or that none does").args([repository, only]),
+        Command::new(DRY_RUN)
+            .about("Show each tag with the rule that keeps it, or that none does")
+            .args([repository, only]),
         Command::new(RUN).about("Delete the images that no rule keeps, at all sites, and wait for the end"),
         Command::new(RUNS).about("List the runs at this site"),
         Command::new(LOG).about("Show what a run did with each image").arg(id),
@@ -94,7 +97,12 @@ fn when(time: wire::Time) -> String {
     time.timestamp().map(moment).unwrap_or_default()
 }
 
-fn dry_run(session: &mut Session<'_>, node: &Connection, project: &str, arguments: &ArgMatches) -> Result<Exit, Failure> {
+fn dry_run(
+    session: &mut Session<'_>,
+    node: &Connection,
+    project: &str,
+    arguments: &ArgMatches,
+) -> Result<Exit, Failure> {
     let repository = arguments.get_one::<String>(REPOSITORY).map(|name| segment(name)).unwrap_or_default();
     let query = format!("repository={repository}&only_deleted={}&limit={PART}", arguments.get_flag(ONLY_DELETED));
     let mut all = preview(node, project, &query)?;
@@ -108,7 +116,12 @@ fn dry_run(session: &mut Session<'_>, node: &Connection, project: &str, argument
         let untagged = verdict.tags.is_empty().then(|| format!("@{}", verdict.digest));
         for name in verdict.tags.iter().map(|tag| format!(":{tag}")).chain(untagged) {
             let outcome = if verdict.kept { "keep" } else { "delete" }.to_owned();
-            rows.push(vec![format!("{}{name}", verdict.repository), when(verdict.pushed), outcome, verdict.reason.clone()]);
+            rows.push(vec![
+                format!("{}{name}", verdict.repository),
+                when(verdict.pushed),
+                outcome,
+                verdict.reason.clone(),
+            ]);
         }
     }
     let listed = if rows.is_empty() { String::new() } else { table(&["IMAGE", "PUSHED", "RESULT", "WHY"], &rows) };
@@ -167,7 +180,8 @@ fn list(session: &mut Session<'_>, node: &Connection, runs: &str) -> Result<Exit
 
 fn log(session: &mut Session<'_>, node: &Connection, runs: &str, id: Option<u64>) -> Result<Exit, Failure> {
     let id = id.map_or_else(|| latest(node, runs).map(|all| all.first().map(|run| run.id)), |id| Ok(Some(id)))?;
-    let id = id.ok_or_else(|| Failure::new(Code::NotFound, "retention has not run at this site").next("--site NAME"))?;
+    let id =
+        id.ok_or_else(|| Failure::new(Code::NotFound, "retention has not run at this site").next("--site NAME"))?;
     let (mut text, mut data) = (String::new(), Vec::new());
     for task in node.list_of::<RetentionTask>(&format!("{runs}/{id}/tasks"))? {
         let log = String::from_utf8_lossy(&get(node, &format!("{runs}/{id}/tasks/{}", task.id))?).into_owned();

@@ -122,7 +122,9 @@ pub enum SparedBlobs {
 fn nothing_written<T>(outcome: &Result<T, MetaError>, written: impl FnOnce(&T) -> bool) -> bool {
     match outcome {
         Ok(answer) => !written(answer),
-        Err(MetaError::Full | MetaError::Busy | MetaError::Level(_) | MetaError::Content(_) | MetaError::Immutable(_)) => true,
+        Err(
+            MetaError::Full | MetaError::Busy | MetaError::Level(_) | MetaError::Content(_) | MetaError::Immutable(_),
+        ) => true,
         Err(MetaError::ReadOnly(_) | MetaError::Damaged(_) | MetaError::Engine(_)) => false,
     }
 }

@@ -88,6 +88,7 @@ func (w *walk) administration(there pushed) {
 	w.labels(there)
 	w.robots(there)
 	w.quotas()
+	w.retention(there)
 	w.configuration()
 	w.audit(there)
 	w.purge()

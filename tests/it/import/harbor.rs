@@ -147,6 +147,22 @@ fn harbor(asked: &Asked, artifacts: &Value) -> Option<Answer> {
         "/robots" => json!([robot(6, "bot-watcher", "system", "*")]),
         "/configurations" => json!({ "robot_name_prefix": { "editable": true, "value": "bot-" } }),
         "/labels" => json!([]),
+        "/retentions/3" => json!({
+            "algorithm": "or", "id": 3, "scope": { "level": "project", "ref": 2 },
+            "trigger": { "kind": "Schedule", "settings": { "cron": "0 0 0 * * *", "next_scheduled_time": time } },
+            "rules": [{
+                "action": "retain", "params": { "latestPushedK": 5 }, "template": "latestPushedK",
+                "scope_selectors": { "repository": [{ "decoration": "repoMatches", "kind": "doublestar", "pattern": "**" }] },
+                "tag_selectors": [
+                    { "decoration": "matches", "extras": "{\"untagged\":false}", "kind": "doublestar", "pattern": "{1,2}.*" },
+                ],
+            }],
+        }),
+        "/projects/harbourside/immutabletagrules" => json!([{
+            "action": "immutable", "id": 4, "template": "immutable_template",
+            "scope_selectors": { "repository": [{ "decoration": "repoMatches", "kind": "doublestar", "pattern": "till/**" }] },
+            "tag_selectors": [{ "decoration": "excludes", "kind": "doublestar", "pattern": "latest" }],
+        }]),
         "/quotas" => json!([{
             "creation_time": time, "hard": { "storage": 10_737_418_240_i64 }, "id": 2, "update_time": time,
             "ref": { "id": 2, "name": "harbourside", "owner_name": "admin" }, "used": { "storage": 1234 },
@@ -203,12 +219,17 @@ fn a_harbor_comes_over_as_it_answers() {
         ]
     );
     let left = done["governed"]["left"].to_string();
-    for what in ["project hub: it stands for another registry", "retention", "new-thing:read"] {
+    for what in ["project hub: it stands for another registry", "new-thing:read"] {
         assert!(left.contains(what), "{what}: {left}");
     }
     let here = node.admin();
     let project = here.get("/api/v2.0/projects/harbourside").expect(200).json();
     assert_eq!(project["metadata"]["public"], "true");
+    let kept = &here.get("/api/v2.0/projects/harbourside/retention-rules").expect(200).json()[0];
+    assert_eq!((&kept["newest"], &kept["tags"], &kept["untagged"]), (&json!(5), &json!(["{1,2}.*"]), &json!(false)));
+    assert_eq!(project["metadata"]["retention_schedule"], "off");
+    assert!(done["governed"]["tag_rules"].to_string().contains("retention_schedule=0 0 0 * * *"), "{done}");
+    here.send("DELETE", "/v2/harbourside/till/app/manifests/1.0", &[], b"").expect(412);
     here.get("/api/v2.0/projects/hub").expect(404);
     let robots = done["shown_once"].as_array().unwrap();
     let robot = robots.iter().find(|one| one["of"] == "robot$harbourside+ci").expect("its secret is shown");

@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use super::items;
 use super::plan::{Desired, Fields, Key, Kind};
 use super::sections::{Sections, WithSections};
-use services::registry::metadata;
 use crate::failure::{Code, Failure};
 use crate::project::REGISTRIES;
 use crate::quota;
 use crate::role::{nearest, pair};
 use services::directory::ProxySettings;
+use services::registry::metadata;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]

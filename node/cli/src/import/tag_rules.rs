@@ -22,7 +22,9 @@ impl ImportedTagRules {
         let mut done = Self::default();
         for name in projects {
             let copy = ProjectRules { theirs, node, path: transport::project(name), dry_run };
-            for (what, outcome) in [("retention rules", copy.retention(name)), ("immutability rules", copy.immutability())] {
+            for (what, outcome) in
+                [("retention rules", copy.retention(name)), ("immutability rules", copy.immutability())]
+            {
                 match outcome {
                     Ok(None) => {}
                     Ok(Some(note)) => done.notes.push(format!("project {name}: {what}: {note}")),

@@ -4,14 +4,17 @@ use http::StatusCode;
 use serde_json::Value;
 use storage::meta::ListingRange;
 use wire::retention::{
-    HarborTagRule, RetentionExecution, RetentionPolicy, RetentionPreview, RetentionRunReq, RetentionStopReq, RetentionTask,
+    HarborTagRule, RetentionExecution, RetentionPolicy, RetentionPreview, RetentionRunReq, RetentionStopReq,
+    RetentionTask,
 };
 
 use super::ask::Ask;
 use super::governed::item_permit;
 use super::q::{Field, flag};
 use super::route::Need::{Handler, LoggedIn};
-use super::route::{NO_PROJECT, Names, PREFIX, Param, ProjectKey, Route, delete, get, of, on_project, patch, post, put, routes};
+use super::route::{
+    NO_PROJECT, Names, PREFIX, Param, ProjectKey, Route, delete, get, of, on_project, patch, post, put, routes,
+};
 use super::{error, sorted};
 use crate::http::Response;
 use crate::http::error::Error;
@@ -180,7 +183,10 @@ async fn save_immutable(ask: &mut Ask<'_>, id: Option<u32>) -> Result<Response, 
     let sent: HarborTagRule = ask.read().await?;
     let saved = ask.call.registry().save_harbor_immutable_rule(ask.project()?, id, &sent, &ask.call.id).await?;
     let project = ask.project()?.project().settings.id;
-    Ok(id.map_or_else(|| ask.created(&format!("{PREFIX}/projects/{project}/immutabletagrules/{saved}")), |_| Ask::done()))
+    Ok(id.map_or_else(
+        || ask.created(&format!("{PREFIX}/projects/{project}/immutabletagrules/{saved}")),
+        |_| Ask::done(),
+    ))
 }
 
 async fn remove_immutable(ask: &Ask<'_>) -> Result<Response, Error> {

@@ -111,6 +111,8 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::SCANNER, Reach::Words(&[])),
     (RecordKind::PLACEMENT, Reach::Words(&[])),
     (RecordKind::WEBHOOK, Reach::Unsaid("no version writes it")),
+    (RecordKind::RETENTION_RULE, Reach::Words(&[])),
+    (RecordKind::IMMUTABLE_RULE, Reach::Words(&[])),
     (RecordKind::LABELLED, Reach::Words(&[])),
     (RecordKind::PARTICULARS, Reach::Words(&[])),
     (RecordKind::ROBOT_RIGHTS, Reach::Words(&[("zz-robot-name", "it works in a project that the site is for")])),

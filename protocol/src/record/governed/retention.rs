@@ -152,7 +152,11 @@ impl KindValue for ImmutableRule {
 
     /// It protects the tags of both versions.
     fn stricter(earlier: Self, later: Self) -> Self {
-        Self { disabled: earlier.disabled && later.disabled, selection: earlier.selection.union(later.selection), ..later }
+        Self {
+            disabled: earlier.disabled && later.disabled,
+            selection: earlier.selection.union(later.selection),
+            ..later
+        }
     }
 
     /// It protects all tags of the project.

@@ -10,7 +10,7 @@ use super::{PAGE, commands};
 use crate::mesh::{SOON, invite, said, setup, until_administered};
 
 /// Lets in an authority, at which the administrator can log in.
-pub(super) fn authority(first: &TestNode, name: &str, skew: i64) -> TestNode {
+pub(in crate::mesh) fn authority(first: &TestNode, name: &str, skew: i64) -> TestNode {
     let mut node = TestNode::with(Setup { skew, ..setup(Some(invite(first, name, &["--authority"]))) });
     node.setup_mut().environment.clear();
     until_administered(&node);
@@ -19,20 +19,20 @@ pub(super) fn authority(first: &TestNode, name: &str, skew: i64) -> TestNode {
 }
 
 /// A first site, and an authority called `shop`.
-pub(super) fn two_sites() -> (TestNode, TestNode) {
+pub(in crate::mesh) fn two_sites() -> (TestNode, TestNode) {
     let first = TestNode::with(setup(None));
     let shop = authority(&first, "shop", 0);
     (first, shop)
 }
 
 /// Waits until both hold the same records.
-pub(super) fn agree(one: &TestNode, other: &TestNode) {
+pub(in crate::mesh) fn agree(one: &TestNode, other: &TestNode) {
     let records = |node| said(node, &["mesh", "status"])["fingerprint"].as_str().unwrap().to_owned();
     wait::until("the same records at both sites", SOON, || (records(one) == records(other)).then_some(()));
 }
 
 /// Acts at one site and later at the other, each time while the other is down. Then they meet again.
-pub(super) fn apart<A, B>(
+pub(in crate::mesh) fn apart<A, B>(
     one: &mut TestNode,
     earlier: impl FnOnce(&TestNode) -> A,
     other: &mut TestNode,
@@ -51,7 +51,7 @@ pub(super) fn apart<A, B>(
 
 /// Runs a command that the page prints, with `values` for its words in capitals. Returns all it printed.
 #[track_caller]
-pub(super) fn typed(node: &TestNode, command: &str, values: &[&str]) -> String {
+pub(in crate::mesh) fn typed(node: &TestNode, command: &str, values: &[&str]) -> String {
     assert!(commands(PAGE).any(|printed| printed == command), "the page does not print `portolan {command}`");
     let mut values = values.iter();
     let fill = |word: &str| match word.find(char::is_uppercase) {
@@ -65,13 +65,13 @@ pub(super) fn typed(node: &TestNode, command: &str, values: &[&str]) -> String {
 }
 
 /// Pushes an image to `REPOSITORY:TAG`.
-pub(super) fn put(node: &TestNode, name: &str, seed: &str) -> PushedImage {
+pub(in crate::mesh) fn put(node: &TestNode, name: &str, seed: &str) -> PushedImage {
     let (repository, tag) = name.split_once(':').unwrap();
     push::image(&node.admin(), repository, tag, seed)
 }
 
 /// Waits until `REPOSITORY:TAG` or `REPOSITORY@DIGEST` gives this image, with all its bytes.
-pub(super) fn pulls(node: &TestNode, name: &str, image: &PushedImage) {
+pub(in crate::mesh) fn pulls(node: &TestNode, name: &str, image: &PushedImage) {
     let (repository, reference) = name.split_once(['@', ':']).unwrap();
     let blobs = image.layers.iter().chain([&image.config]).map(|blob| (format!("blobs/{}", digest_of(blob)), blob));
     for (path, bytes) in [(format!("manifests/{reference}"), &image.manifest)].into_iter().chain(blobs) {
@@ -82,7 +82,7 @@ pub(super) fn pulls(node: &TestNode, name: &str, image: &PushedImage) {
 }
 
 /// The tags in conflict, sorted.
-pub(super) fn conflicts(node: &TestNode) -> Vec<String> {
+pub(in crate::mesh) fn conflicts(node: &TestNode) -> Vec<String> {
     let listed = said(node, &["conflicts", "list"]);
     let tags = listed.as_array().unwrap().iter().filter(|conflict| conflict["kind"] == "tag");
     let mut tags: Vec<_> = tags.map(|conflict: &Value| conflict["what"].as_str().unwrap().to_owned()).collect();

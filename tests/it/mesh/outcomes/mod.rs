@@ -2,7 +2,7 @@
 //! The stories that belong to no other subject are beside it.
 
 mod collisions;
-mod kit;
+pub(super) mod kit;
 mod membership;
 
 use std::path::Path;

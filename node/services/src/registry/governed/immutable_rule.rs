@@ -120,7 +120,11 @@ impl GovernedResource for ImmutableRuleKind {
         selection::check(&rule.selection)
     }
 
-    fn check(context: &ItemContext<'_>, old: Option<&ImmutableRule>, new: &ImmutableRule) -> Result<(), DirectoryError> {
+    fn check(
+        context: &ItemContext<'_>,
+        old: Option<&ImmutableRule>,
+        new: &ImmutableRule,
+    ) -> Result<(), DirectoryError> {
         selection::check_below_project(context, old.map(|old| &old.selection), &new.selection)
     }
 

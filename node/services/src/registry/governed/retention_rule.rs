@@ -205,7 +205,11 @@ impl GovernedResource for RetentionRuleKind {
         Self::check_filters(rule)
     }
 
-    fn check(context: &ItemContext<'_>, old: Option<&RetentionRule>, new: &RetentionRule) -> Result<(), DirectoryError> {
+    fn check(
+        context: &ItemContext<'_>,
+        old: Option<&RetentionRule>,
+        new: &RetentionRule,
+    ) -> Result<(), DirectoryError> {
         selection::check_below_project(context, old.map(|old| &old.selection), &new.selection)
     }
 

@@ -40,7 +40,8 @@ fn patterns(selection: &TagSelection) -> impl Iterator<Item = &String> {
 
 /// Refuses a selection that can't be parsed, is too large, or can never match.
 pub(in crate::registry) fn check(selection: &TagSelection) -> Result<(), DirectoryError> {
-    let too_large = || invalid(format!("a rule may have {MAX_PATTERNS} patterns of {MAX_BYTES} bytes in all: split it"));
+    let too_large =
+        || invalid(format!("a rule may have {MAX_PATTERNS} patterns of {MAX_BYTES} bytes in all: split it"));
     if patterns(selection).chain([&selection.versions]).map(String::len).sum::<usize>() > MAX_BYTES {
         return Err(too_large());
     }

@@ -60,11 +60,18 @@ impl RunReport {
         let (mut log, gone) = (String::new(), if self.is_dry { "would delete" } else { "deleted" });
         for (at, verdict) in deleted.iter().chain(&kept).enumerate() {
             if log.len() >= self.room {
-                let _ = writeln!(log, "{} more images are not listed: the log of this run is full", verdicts.len() - at);
+                let _ =
+                    writeln!(log, "{} more images are not listed: the log of this run is full", verdicts.len() - at);
                 break;
             }
             let tags = if verdict.tags.is_empty() { "(untagged)".to_owned() } else { verdict.tags.join(", ") };
-            let _ = writeln!(log, "{} {tags} {}: {}", if verdict.kept { "kept" } else { gone }, verdict.digest, verdict.reason);
+            let _ = writeln!(
+                log,
+                "{} {tags} {}: {}",
+                if verdict.kept { "kept" } else { gone },
+                verdict.digest,
+                verdict.reason
+            );
         }
         self.room = self.room.saturating_sub(log.len());
         let task = RetentionTask {
@@ -115,7 +122,10 @@ impl Registry {
     }
 
     fn retention_job(&self, project: &ProjectEntry, run: u64) -> Result<JobInfo, DirectoryError> {
-        self.retention_jobs(project).into_iter().find(|job| job.number == run).ok_or(DirectoryError::Absent("execution"))
+        self.retention_jobs(project)
+            .into_iter()
+            .find(|job| job.number == run)
+            .ok_or(DirectoryError::Absent("execution"))
     }
 
     pub(super) fn is_retention_busy(&self, project: &ProjectEntry) -> bool {
@@ -127,8 +137,13 @@ impl Registry {
         let (meta, run, mut rows) = (self.store.meta(), report.run, Vec::new());
         let older: Vec<_> = self.retention_jobs(project).iter().skip(KEPT_REPORTS).map(|job| job.number).collect();
         for (number, count) in meta.locals(INDEX.to_owned()).await? {
-            let (Ok(number), Ok(count)) = (number.parse::<u64>(), serde_json::from_slice::<u64>(&count)) else { continue };
-            if number == run || older.contains(&number) || self.upkeep.jobs().get(&RetentionJob::RULES.id(number)).is_err() {
+            let (Ok(number), Ok(count)) = (number.parse::<u64>(), serde_json::from_slice::<u64>(&count)) else {
+                continue;
+            };
+            if number == run
+                || older.contains(&number)
+                || self.upkeep.jobs().get(&RetentionJob::RULES.id(number)).is_err()
+            {
                 let logs = (1..=count).map(|task| log_name(number, task));
                 rows.extend(logs.chain([tasks_name(number), format!("{INDEX}{number}")]).map(|name| (name, None)));
             }
@@ -157,7 +172,8 @@ impl Registry {
         if let Some(why) = obstacle.or_else(|| self.is_retention_busy(project).then(busy)) {
             return Err(JobError::Conflict(why).into());
         }
-        let (kind, parameters) = (RetentionJob::RULES.name.to_owned(), parameters_of(&RetentionJob::of(project, dry_run)));
+        let (kind, parameters) =
+            (RetentionJob::RULES.name.to_owned(), parameters_of(&RetentionJob::of(project, dry_run)));
         let (wanted, act) = (JobRequest { kind, parameters, external: false }, self.act(permit.actor(), request));
         let job = self.upkeep.jobs().start(self, wanted, act).await?;
         self.note_retention(permit, request, &job, "run");
@@ -168,7 +184,12 @@ impl Registry {
     ///
     /// # Errors
     /// [`DirectoryError::Absent`], also for a run of another project.
-    pub async fn stop_retention(&self, permit: &ProjectPermit, run: u64, request: &Arc<str>) -> Result<(), RetentionError> {
+    pub async fn stop_retention(
+        &self,
+        permit: &ProjectPermit,
+        run: u64,
+        request: &Arc<str>,
+    ) -> Result<(), RetentionError> {
         let job = self.retention_job(permitted(permit, Resource::TagRetention, Verb::Update)?, run)?;
         if !job.state.has_ended() {
             self.note_retention(permit, request, &job, "stop");
@@ -195,7 +216,11 @@ impl Registry {
     ///
     /// # Errors
     /// [`DirectoryError::Absent`], also for a run of another project.
-    pub async fn retention_tasks(&self, permit: &ProjectPermit, run: u64) -> Result<Vec<RetentionTask>, RetentionError> {
+    pub async fn retention_tasks(
+        &self,
+        permit: &ProjectPermit,
+        run: u64,
+    ) -> Result<Vec<RetentionTask>, RetentionError> {
         self.retention_job(permitted(permit, Resource::TagRetention, Verb::List)?, run)?;
         let stored = self.store.meta().local(tasks_name(run)).await?;
         Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())

@@ -25,7 +25,8 @@ pub fn retention_templates() -> Value {
         let params: Vec<_> = unit.iter().map(|unit| json!({ "type": "int", "unit": unit, "required": true })).collect();
         json!({ "rule_template": name, "display_text": text, "action": "retain", "params": params })
     };
-    let selector = |text: &str, words: [&str; 2]| json!([{ "display_text": text, "kind": DOUBLESTAR, "decorations": words }]);
+    let selector =
+        |text: &str, words: [&str; 2]| json!([{ "display_text": text, "kind": DOUBLESTAR, "decorations": words }]);
     json!({
         "templates": [
             template(NEWEST, "the most recently pushed # artifacts", Some("COUNT")),
@@ -40,7 +41,12 @@ pub fn retention_templates() -> Value {
 }
 
 fn selector(kind: &str, decoration: &str, pattern: String) -> HarborSelector {
-    HarborSelector { kind: Some(kind.into()), decoration: Some(decoration.into()), pattern: Some(pattern), extras: None }
+    HarborSelector {
+        kind: Some(kind.into()),
+        decoration: Some(decoration.into()),
+        pattern: Some(pattern),
+        extras: None,
+    }
 }
 
 fn joined(texts: &BTreeSet<String>) -> String {
@@ -48,7 +54,11 @@ fn joined(texts: &BTreeSet<String>) -> String {
 }
 
 /// At least one selector: Harbor's clients read the first without looking.
-fn pattern_selectors(words: [&str; 2], included: &BTreeSet<String>, excluded: &BTreeSet<String>) -> Vec<HarborSelector> {
+fn pattern_selectors(
+    words: [&str; 2],
+    included: &BTreeSet<String>,
+    excluded: &BTreeSet<String>,
+) -> Vec<HarborSelector> {
     let one = |(word, patterns): (&str, &BTreeSet<String>)| match patterns.len() {
         0 => None,
         1 => Some(selector(DOUBLESTAR, word, joined(patterns))),
@@ -153,7 +163,9 @@ fn read_selectors(sent: &HarborTagRule) -> Result<RetentionRule, DirectoryError>
             }
         }
     }
-    if sent.tag_selectors.as_ref().is_none_or(Vec::is_empty) || sent.scope_selectors.iter().flatten().all(|(_, it)| it.is_empty()) {
+    if sent.tag_selectors.as_ref().is_none_or(Vec::is_empty)
+        || sent.scope_selectors.iter().flatten().all(|(_, it)| it.is_empty())
+    {
         return Err(invalid("a rule needs tag_selectors and scope_selectors.repository; the pattern ** selects all"));
     }
     Ok(RetentionRule { disabled: sent.disabled == Some(true), ..rule })

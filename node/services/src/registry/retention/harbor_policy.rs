@@ -38,7 +38,9 @@ fn read_policy(sent: &RetentionPolicy, project: &ProjectEntry) -> Result<(Vec<Re
     let cron = trigger.settings.as_ref().and_then(|settings| settings.get("cron")).unwrap_or(&Value::Null);
     let wrong = if is_other(sent.algorithm.as_ref(), "or") {
         "algorithm must be or".to_owned()
-    } else if is_other(scope.level.as_ref(), "project") || scope.project.is_some_and(|id| id != i64::from(project.settings.id)) {
+    } else if is_other(scope.level.as_ref(), "project")
+        || scope.project.is_some_and(|id| id != i64::from(project.settings.id))
+    {
         "scope must have the level project, and the id of the policy's project as its ref".to_owned()
     } else if is_other(trigger.kind.as_ref(), "Schedule") || !(cron.is_string() || cron.is_null()) {
         "trigger must have the kind Schedule, and a text as settings.cron".to_owned()
@@ -61,13 +63,16 @@ fn replace_rules(
     let (scope, mut unused) = (Some(project.scope), rules_of(draft.book, project));
     let mut names = unused.iter().map(|rule| rule.name.clone()).collect();
     let mut take = |is_it: &dyn Fn(&RetentionRule) -> bool| unused.iter().position(is_it).map(|at| unused.remove(at));
-    let is_shown_as = |old: &RetentionRule, new: &RetentionRule| read_retention(&show_retention(old)).is_ok_and(|it| it == *new);
+    let is_shown_as =
+        |old: &RetentionRule, new: &RetentionRule| read_retention(&show_retention(old)).is_ok_and(|it| it == *new);
     let same: Vec<_> = wanted.iter().map(|(_, new)| take(&|old| is_shown_as(old, new))).collect();
     for (((id, new), same), position) in wanted.iter().zip(same).zip(1..) {
         let old = same.clone().or_else(|| take(&|old| Some(old.id.into()) == *id));
         let rule = match (same, &old) {
             (Some(same), _) => same,
-            (None, Some(old)) => RetentionRule { id: old.id, name: old.name.clone(), created: old.created, ..new.clone() },
+            (None, Some(old)) => {
+                RetentionRule { id: old.id, name: old.name.clone(), created: old.created, ..new.clone() }
+            }
             (None, None) => RetentionRule { name: free_name(&mut names), ..new.clone() },
         };
         let rule = RetentionRule { position, unclear: false, ..rule };
@@ -129,7 +134,9 @@ impl Registry {
             match (has_policy(draft.book, &project), verb == Verb::Create) {
                 (true, true) => {
                     let id = project.settings.id;
-                    return Err(DirectoryError::Invalid(format!("the project already has the retention policy {id}: update that")));
+                    return Err(DirectoryError::Invalid(format!(
+                        "the project already has the retention policy {id}: update that"
+                    )));
                 }
                 (false, false) => return Err(ABSENT),
                 (true, false) | (false, true) => {}
@@ -168,13 +175,18 @@ impl Registry {
         let decide = |draft: &mut DirectoryDraft<'_>| {
             still(draft.book, permit)?;
             let all = ImmutableRule::all(draft.book, scope);
-            let old = id.map(|id| all.iter().find(|rule| rule.id == id).ok_or(DirectoryError::Absent(noun))).transpose()?;
+            let old =
+                id.map(|id| all.iter().find(|rule| rule.id == id).ok_or(DirectoryError::Absent(noun))).transpose()?;
             let only_switches = sent.tag_selectors.is_none() && sent.scope_selectors.is_none();
             let rule = match old {
                 Some(old) if only_switches => ImmutableRule { disabled: sent.disabled == Some(true), ..old.clone() },
-                Some(old) => ImmutableRule { id: old.id, name: old.name.clone(), created: old.created, ..read_immutable(sent)? },
+                Some(old) => {
+                    ImmutableRule { id: old.id, name: old.name.clone(), created: old.created, ..read_immutable(sent)? }
+                }
                 None if all.len() >= limit => {
-                    return Err(DirectoryError::Refused(format!("the limit of {limit} is reached: delete another {noun} first")));
+                    return Err(DirectoryError::Refused(format!(
+                        "the limit of {limit} is reached: delete another {noun} first"
+                    )));
                 }
                 None => {
                     let name = free_name(&mut all.iter().map(|rule| rule.name.clone()).collect());

@@ -69,7 +69,8 @@ impl JobKind for RetentionJob {
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<RetentionTotals, RetentionError> {
         let project = registry.directory.read(|book| book.project(&self.project).cloned());
         // A later project of the same name is another one.
-        let project = project.filter(|it| it.settings.created <= job.created()).ok_or(DirectoryError::Absent("project"))?;
+        let project =
+            project.filter(|it| it.settings.created <= job.created()).ok_or(DirectoryError::Absent("project"))?;
         if let Some(why) = registry.retention_obstacle(&project).filter(|_| !self.dry_run) {
             return Err(JobError::Conflict(why).into());
         }
@@ -135,7 +136,8 @@ async fn delete(
         match delete_batch(registry, expire).await {
             Ok(deleted) => {
                 for verdict in batch.into_iter().filter(|verdict| !deleted.contains(&verdict.digest)) {
-                    (verdict.kept, verdict.reason) = (true, "changed or used during the run, or in conflict".to_owned());
+                    (verdict.kept, verdict.reason) =
+                        (true, "changed or used during the run, or in conflict".to_owned());
                 }
             }
             Err(error) => {

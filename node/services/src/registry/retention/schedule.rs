@@ -64,7 +64,8 @@ impl Registry {
                 Some(format!("only {home} deletes tags of this project: run retention there (--site {home})"))
             }
             TagMode::Home(_) | TagMode::Converge => self.mesh.deletes_only_its_own().then(|| {
-                "this site may not delete what other sites pushed: run retention at an authority (--site NAME)".to_owned()
+                "this site may not delete what other sites pushed: run retention at an authority (--site NAME)"
+                    .to_owned()
             }),
         }
     }
@@ -116,7 +117,9 @@ mod tests {
 
     #[test]
     fn schedules_are_words_or_cron_fields() {
-        for (typed, cron) in [("", ""), ("Daily", "0 0 0 * * *"), ("30 2 * * *", "0 30 2 * * *"), ("1 2 3 * * *", "1 2 3 * * *")] {
+        for (typed, cron) in
+            [("", ""), ("Daily", "0 0 0 * * *"), ("30 2 * * *", "0 30 2 * * *"), ("1 2 3 * * *", "1 2 3 * * *")]
+        {
             assert_eq!(cron_of(&normal_schedule(typed).unwrap()), cron);
         }
         assert!(["1d", "0 0 0 31 2 *", "* *"].iter().all(|bad| normal_schedule(bad).is_err()));

@@ -198,7 +198,8 @@ impl Registry {
         let stored =
             self.store.meta().manifest(repository, &Reference::Digest(digest)).await.map_err(InternalFault::from)?;
         let is_current = self.tagged(repository, tag).await? == held.previous && now.since(held.pushed) < LONGEST_WAIT;
-        let is_frozen = held.previous.is_some() && self.immutable_tags(repository).rule_for(repository, tag.as_str()).is_some();
+        let is_frozen =
+            held.previous.is_some() && self.immutable_tags(repository).rule_for(repository, tag.as_str()).is_some();
         if let Some((stored, (_, obstacles))) = stored.zip(found).filter(|_| is_current && !is_frozen) {
             if !obstacles.is_empty() {
                 return Ok(false);

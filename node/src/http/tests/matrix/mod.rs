@@ -81,6 +81,8 @@ fn objects(route: &Route) -> Vec<Object> {
         if has("{mid}") || has("{grant_id}") || kind_of(route).is_some_and(|spec| has(spec.routes.path)) {
             objects.push(Object::Swapped);
         }
+    } else if has("{retention_id}") {
+        objects.extend([Object::Own, Object::Foreign, Object::Absent]);
     } else if has("{robot_id}") || route.operation == "ListRobot" || (chooses_scope(route) && route.method != "POST") {
         objects.extend([Object::None, Object::Own, Object::Foreign, Object::Absent]);
     } else if has('{'.to_string().as_str()) {
@@ -158,6 +160,9 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
         "denied_digest" => protocol::Digest::sha256(b"denied").to_string(),
         "addition" => "build_history".to_owned(),
         "meta_name" => "public".to_owned(),
+        "retention_id" => of_project("quota"),
+        "immutable_rule_id" => of_project("immutability rule"),
+        "eid" | "tid" => "999999".to_owned(),
         "mid" => of_project("member"),
         "grant_id" => of_project("grant"),
         "label_id" => of_project("label"),

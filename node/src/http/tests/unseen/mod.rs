@@ -25,6 +25,7 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "getCert",
     "getCurrentUserInfo",
     "getPermissions",
+    "getRentenitionMetadata",
     "listRegistryProviderTypes",
     "listRegistryProviderInfos",
     "listAuditLogEventTypes",
@@ -93,7 +94,7 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
     match (param.name, param.holds) {
         ("project_id" | "reference_id", _) => vec![world.id("project").to_string()],
         ("id" | "deleted_project", _) => text(&["0123456789abcdef"]),
-        ("limit", _) => text(&["1"]),
+        ("limit" | "offset", _) => text(&["1"]),
         (_, Holds::Flag) => text(&["true", "false"]),
         ("from", _) => vec!["vault/plan:v1".into(), format!("vault/plan@{}", world.digest)],
         ("image", _) => text(&["vault/plan:v1", "vault", "hidden-proxy/library/app:v1"]),
@@ -134,6 +135,12 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
             "layer_digest" => vec![world.blob.to_string()],
             "denied_digest" => vec![protocol::Digest::sha256(b"denied").to_string()],
             "addition" => vec!["build_history".to_owned()],
+            "retention_id" => vec![world.id("project").to_string()],
+            "eid" | "tid" => vec!["1".to_owned()],
+            "immutable_rule_id" => {
+                let planted = world.examples.iter().filter(|(spec, _)| spec.routes.id_variable() == variable);
+                planted.map(|(_, id)| id.to_string()).collect()
+            }
             "job" => vec!["import-1".to_owned()],
             "job_kind" => vec!["prefetch".to_owned()],
             "meta_name" => vec!["public".to_owned()],
@@ -168,6 +175,7 @@ fn body(route: &Route, world: &World) -> Value {
         "UpdateRobot" => json!({ "permissions": permissions }),
         "exportScanData" => json!({ "projects": [project] }),
         "planBundle" | "exportBundle" => json!({ "images": ["vault/plan:v1"] }),
+        "createRetention" => json!({ "scope": { "level": "project", "ref": project } }),
         "setTag" => json!({ "digest": world.digest }),
         "addLabel" => json!({ "id": world.id("label_id") }),
         "setGroupMembers" => json!({ "usernames": ["stranger"] }),

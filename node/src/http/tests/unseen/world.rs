@@ -159,6 +159,7 @@ impl World {
             body["name"] = json!(SAID[5]);
             examples.push((spec, number(&edge.order("POST", &collection(spec, project), body).await)));
         }
+        plant_retention_run(&edge, project).await;
         Self { edge, outsiders, partner, digest, blob, upstream, _unasked: unasked, ids, examples }
     }
 
@@ -245,6 +246,17 @@ impl World {
         };
         let answered = ForwardedApi(Arc::clone(&self.edge.app)).answer(caller, asked).await;
         told(answered.status, answered.headers.into_iter(), &answered.body)
+    }
+}
+
+/// A dry run with a task for `vault/plan`.
+async fn plant_retention_run(edge: &Edge, project: u64) {
+    let (rule, runs) =
+        (json!({ "name": "all", "repositories": ["plan"] }), format!("/retentions/{project}/executions"));
+    assert_eq!(edge.order("POST", "/projects/vault/retention-rules", rule).await.status, 201);
+    assert_eq!(edge.order("POST", &runs, json!({ "dry_run": true })).await.status, 201);
+    while edge.order("GET", &runs, Value::Null).await.json()[0]["status"] == "Running" {
+        tokio::task::yield_now().await;
     }
 }
 

@@ -71,7 +71,9 @@ impl Writing<'_> {
         while let Some(digest) = open.pop() {
             let key = tables::item(at, &digest);
             // A part with a tag of its own is an image, which the rules judge.
-            if (digest != image && self.tables.tags_of.any(&key)?) || !self.is_unused((scope, at), &digest, expire.began)? {
+            if (digest != image && self.tables.tags_of.any(&key)?)
+                || !self.is_unused((scope, at), &digest, expire.began)?
+            {
                 continue;
             }
             let children = self.tables.children.digests(&key)?;
@@ -92,7 +94,12 @@ impl Writing<'_> {
     }
 
     /// Deletes the tags that attach something to a manifest, and returns what they named.
-    fn detach(&mut self, at: &StoredRepository, subject: &Digest, expire: &ExpireImages) -> Result<Vec<Digest>, Failure> {
+    fn detach(
+        &mut self,
+        at: &StoredRepository,
+        subject: &Digest,
+        expire: &ExpireImages,
+    ) -> Result<Vec<Digest>, Failure> {
         let (stem, mut named) = (subject.to_string().replace(':', "-"), Vec::new());
         let tags = ATTACHMENT_SUFFIXES.iter().filter_map(|suffix| format!("{stem}{suffix}").parse::<Tag>().ok());
         if !self.tables.tags.any(&tables::join(&[&tables::repository(at), stem.as_bytes()]))? {

@@ -3,9 +3,10 @@
   import type { Api } from '@/api/client';
   import { artifactLink } from '@/frame/links';
   import { go } from '@/frame/router.svelte';
-  import { Card, Field, FormDialog, LocalTable, Time } from '@/parts';
+  import { Badge, Card, Field, FormDialog, LocalTable, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/images';
+  import retention from '@text/retention';
   import { addTag, type Place } from './image';
   import { removeTag } from './remove';
 
@@ -32,11 +33,11 @@
     columns={[t.tag, place.isCache ? t.cached : t.pushed, { label: common.actions, end: true, hidden: true }]}
     rows={artifact.tags}
   >
-    {#snippet row({ name, push_time })}
-      <td><a href={artifactLink(place.repository, name)}>{name}</a></td>
+    {#snippet row({ name, push_time, immutable })}
+      <td><a href={artifactLink(place.repository, name)}>{name}</a> {#if immutable}<Badge>{retention.immutable.badge}</Badge>{/if}</td>
       <td><Time at={push_time} /></td>
       <td class="end">
-        {#if !place.isCache && place.may('tag', 'delete')}
+        {#if !place.isCache && !immutable && place.may('tag', 'delete')}
           <button class="small" aria-label={t.remove.tag(name)} onclick={() => remove(name)}>{common.delete}</button>
         {/if}
       </td>

@@ -10,6 +10,7 @@
   import ProjectAudit from '../access/ProjectAudit.svelte';
   import ProjectMembers from '../access/ProjectMembers.svelte';
   import ProjectRobots from '../access/ProjectRobots.svelte';
+  import Retention from '../retention/Retention.svelte';
   import Exceptions from '../security/Exceptions.svelte';
   import FindingSearch from '../security/FindingSearch.svelte';
   import Gates from '../security/Gates.svelte';
@@ -59,6 +60,7 @@
           findings: may('artifact-addition', 'read') && t.tabs.findings,
           gates: may('metadata', 'read') && t.tabs.gates,
           signers: may('metadata', 'read') && t.tabs.signers,
+          retention: !isCache(project) && may('tag-retention', 'list') && t.tabs.retention,
           members: may('member', 'list') && t.tabs.members,
           robots: may('robot', 'list') && t.tabs.robots,
           labels: may('label', 'list') && t.tabs.labels,
@@ -75,6 +77,8 @@
             <Exceptions project={name} {may} />
           {:else if tab === 'signers'}
             <Signers {project} {may} />
+          {:else if tab === 'retention'}
+            <Retention {project} {may} />
           {:else if tab === 'members'}
             <ProjectMembers {project} />
           {:else if tab === 'robots'}

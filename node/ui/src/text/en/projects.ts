@@ -34,6 +34,7 @@ export default {
     findings: 'Findings',
     gates: 'Gates',
     signers: 'Signers',
+    retention: 'Retention',
     members: 'Members',
     robots: 'Robots',
     labels: 'Labels',

@@ -1,0 +1,19 @@
+<!-- The retention of a project: its rules, their dry run and runs, and its immutable tags. -->
+<script lang="ts">
+  import type { Api } from '@/api/client';
+  import type { May } from '@/frame/rights.svelte';
+  import RetentionDryRun from './RetentionDryRun.svelte';
+  import RetentionRuns from './RetentionRuns.svelte';
+  import TagRules from './TagRules.svelte';
+
+  let { project, may }: { project: Api['Project']; may: May } = $props();
+
+  const policy = $derived(project.metadata?.retention_id);
+</script>
+
+<TagRules kind="retention" project={project.name} {may} />
+{#if policy}
+  <RetentionDryRun project={project.name} />
+  <RetentionRuns {project} {policy} {may} />
+{/if}
+{#if may('immutable-tag', 'list')}<TagRules kind="immutable" project={project.name} {may} />{/if}

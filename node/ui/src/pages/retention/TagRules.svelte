@@ -1,0 +1,70 @@
+<!-- The retention rules or the immutability rules of a project. -->
+<script lang="ts">
+  import { confirm } from '@/frame/feedback.svelte';
+  import { resource } from '@/frame/resource.svelte';
+  import type { May } from '@/frame/rights.svelte';
+  import { Badge, Card, Empty, Load, LocalTable } from '@/parts';
+  import common from '@text/frame';
+  import t from '@text/retention';
+  import { deleteRule, loadRules, RESOURCES, type Rule, type RuleKind } from './rules';
+  import TagRuleDialog from './TagRuleDialog.svelte';
+
+  let { kind, project, may }: { kind: RuleKind; project: string; may: May } = $props();
+
+  const words = $derived(t[kind]);
+  const rules = resource(() => loadRules(kind, project), { topics: ['access'], every: 15_000 });
+  let draft = $state<{ of?: Rule }>();
+
+  const remove = ({ id, name }: Rule) =>
+    confirm({ title: t.remove(name), text: words.removeText, submit: common.delete, action: () => deleteRule(kind, project, id) });
+</script>
+
+{#snippet patterns(included: string[], excluded: string[])}
+  {#if included.length}<code>{included.join(' ')}</code>{:else}{t.all}{/if}
+  {#if excluded.length}<div class="muted small">{t.except(excluded)}</div>{/if}
+{/snippet}
+
+<Card title={words.title} lead={words.lead}>
+  {#snippet actions()}
+    {#if may(RESOURCES[kind], 'create')}<button onclick={() => (draft = {})}>{words.create}</button>{/if}
+  {/snippet}
+  <Load from={rules}>
+    {#snippet children(rows)}
+      <LocalTable
+        label={words.title}
+        name={kind}
+        columns={[t.name, t.repositories, t.tags, ...(kind === 'retention' ? [t.keeps] : []), { label: common.actions, end: true, hidden: true }]}
+        {rows}
+        key={({ id }) => id}
+      >
+        {#snippet row(rule)}
+          <td>
+            {rule.name}
+            {#if rule.disabled}<Badge>{t.disabled}</Badge>{/if}
+          </td>
+          <td>{@render patterns(rule.repositories, rule.except_repositories)}</td>
+          <td>
+            {@render patterns(rule.tags, rule.except_tags)}
+            {#if rule.versions}<div class="muted small">{t.inVersions(rule.versions)}</div>{/if}
+            {#if rule.untagged}<div class="muted small">{t.andUntagged}</div>{/if}
+            {#if rule.labels?.length}<div class="muted small">{t.withLabels(rule.labels)}</div>{/if}
+          </td>
+          {#if kind === 'retention'}<td>{rule.keeps}</td>{/if}
+          <td class="end">
+            <div class="row">
+              {#if may(RESOURCES[kind], 'update')}
+                <button class="small" aria-label={t.edit(rule.name)} onclick={() => (draft = { of: rule })}>{common.edit}</button>
+              {/if}
+              {#if may(RESOURCES[kind], 'delete')}
+                <button class="small" aria-label={t.remove(rule.name)} onclick={() => remove(rule)}>{common.delete}</button>
+              {/if}
+            </div>
+          </td>
+        {/snippet}
+        {#snippet empty()}<Empty text={words.none} />{/snippet}
+      </LocalTable>
+    {/snippet}
+  </Load>
+</Card>
+
+{#if draft}<TagRuleDialog {kind} {project} given={draft.of} onclose={() => (draft = undefined)} />{/if}

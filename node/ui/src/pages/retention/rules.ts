@@ -1,0 +1,33 @@
+// The two kinds of rules about tags, and their routes.
+import { allPages, api, type Api } from '@/api/client';
+import { projectPath } from '../projects/project';
+
+export type RuleKind = 'retention' | 'immutable';
+export type Rule = Api['ImmutableRuleInfo'] & Partial<Api['RetentionRuleInfo']>;
+
+const RETENTION = '/projects/{project_name_or_id}/retention-rules';
+const IMMUTABLE = '/projects/{project_name_or_id}/immutable-rules';
+
+export const RESOURCES = { retention: 'tag-retention', immutable: 'immutable-tag' } as const;
+
+export function loadRules(kind: RuleKind, project: string): Promise<Rule[]> {
+  const { path } = projectPath(project);
+  return kind === 'retention'
+    ? allPages((query) => api.GET(RETENTION, { params: { path, query } }))
+    : allPages((query) => api.GET(IMMUTABLE, { params: { path, query } }));
+}
+
+export function saveRule(kind: RuleKind, project: string, id: number | undefined, body: Api['RetentionRuleReq']) {
+  const { path } = projectPath(project);
+  if (id === undefined) return api.POST(kind === 'retention' ? RETENTION : IMMUTABLE, { params: { path }, body });
+  return kind === 'retention'
+    ? api.PUT(`${RETENTION}/{retention_rule_id}`, { params: { path: { ...path, retention_rule_id: String(id) } }, body })
+    : api.PUT(`${IMMUTABLE}/{immutable_rule_id}`, { params: { path: { ...path, immutable_rule_id: String(id) } }, body });
+}
+
+export function deleteRule(kind: RuleKind, project: string, id: number) {
+  const { path } = projectPath(project);
+  return kind === 'retention'
+    ? api.DELETE(`${RETENTION}/{retention_rule_id}`, { params: { path: { ...path, retention_rule_id: String(id) } } })
+    : api.DELETE(`${IMMUTABLE}/{immutable_rule_id}`, { params: { path: { ...path, immutable_rule_id: String(id) } } });
+}

@@ -1,0 +1,47 @@
+// Retention and immutable tags, as a project's administrator meets them.
+import { expect, open, test } from './kit';
+import { pushImage } from './kit/images';
+
+test('rules are written, tried and run, and a release is made immutable', async ({ page, sample: { office } }) => {
+  const [main, dialog] = [page.getByRole('main'), page.getByRole('dialog')];
+  const save = () => dialog.getByRole('button', { name: 'Save' }).click();
+  await office.api('POST', '/projects', { project_name: 'builds' });
+  for (const tag of ['v1', 'build-1', 'build-2']) await pushImage(office, `builds/app:${tag}`, { annotations: { tag } });
+
+  await open(page, office, '/projects/builds');
+  await main.getByRole('link', { name: 'Retention' }).click();
+  await main.getByRole('button', { name: 'New retention rule' }).click();
+  await dialog.getByLabel('Name').fill('last');
+  await dialog.getByLabel('Images in each repository').fill('1');
+  await dialog.getByLabel('Tags', { exact: true }).fill('build-{');
+  await save();
+  await expect(dialog.getByRole('alert')).toContainText('not closed');
+  await dialog.getByLabel('Tags', { exact: true }).fill('build-*');
+  await save();
+  await expect(main.getByRole('row', { name: 'the newest 1' })).toBeVisible();
+
+  await main.getByRole('button', { name: 'New immutability rule' }).click();
+  await dialog.getByLabel('Name').fill('releases');
+  await dialog.getByLabel('Tags', { exact: true }).fill('v*');
+  await save();
+  await expect(main.getByRole('row', { name: 'releases' })).toBeVisible();
+
+  await main.getByRole('button', { name: 'Start dry run' }).click();
+  await expect(main.getByText('A run would delete 1 of 3 images, with 1 tag.')).toBeVisible();
+  await expect(main.getByRole('row', { name: 'app:build-1' })).toContainText('No rule keeps it');
+  await expect(main.getByRole('row', { name: 'app:v1' })).toContainText('Immutable by the rule releases');
+
+  await main.getByRole('button', { name: 'Schedule' }).click();
+  await dialog.getByLabel('When').fill('weekly');
+  await save();
+  await expect(main.getByText('Schedule: weekly.')).toBeVisible();
+
+  await main.getByRole('button', { name: 'Run now' }).click();
+  await dialog.getByRole('button', { name: 'Run now' }).click();
+  await expect(main.getByRole('row', { name: 'Succeeded' })).toContainText('1 of 3 images');
+  await main.getByRole('button', { name: /^Log of run/ }).click();
+  await expect(dialog.getByText('deleted build-1')).toBeVisible();
+
+  await open(page, office, '/images/builds/app@v1');
+  await expect(main.getByRole('row', { name: 'v1' })).toContainText('Immutable');
+});

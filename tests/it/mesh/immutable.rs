@@ -1,0 +1,95 @@
+//! Immutable tags on real nodes: every way to move or delete one, and two sites that both create one.
+
+use serde_json::json;
+
+use super::outcomes::kit::{agree, apart, conflicts, pulls, put, two_sites};
+use super::retention::{ask, hold_tags};
+use super::*;
+
+const APP: &str = "library/app";
+
+#[test]
+fn no_way_moves_or_deletes_an_immutable_tag_at_any_site() {
+    let first = TestNode::with(setup(None));
+    let shop = TestNode::with(setup(Some(invite(&first, "shop", &[]))));
+    let password = ask(&first, "user create boss --generate")["password"].as_str().unwrap().to_owned();
+    ask(&first, "project member add library boss --role projectAdmin");
+    let (release, other) = (put(&first, "library/app:v1", "release"), put(&first, "library/app:dev", "other"));
+    put(&first, "library/app:a-first", "deleted before v1 if the repository went in steps");
+    let source = put(&first, "library/source:v1", "source");
+    ask(&first, "project immutable library create releases --repository app --except-tag dev --except-tag a-*");
+    agree(&first, &shop);
+
+    let api = "/api/v2.0/projects/library/repositories/app";
+    let none = Vec::new;
+    let ways = [
+        ("PUT", format!("/v2/{APP}/manifests/v1"), other.manifest.clone()),
+        ("PUT", format!("/v2/{APP}/manifests/{}?tag=fresh&tag=v1", other.digest), other.manifest.clone()),
+        ("DELETE", format!("/v2/{APP}/manifests/v1"), none()),
+        ("DELETE", format!("/v2/{APP}/manifests/{}", release.digest), none()),
+        (
+            "PUT",
+            "/api/v2.0/mesh/projects/library/repositories/app/tags/v1".into(),
+            json!({ "digest": other.digest }).to_string().into(),
+        ),
+        ("POST", format!("{api}/artifacts?from=library/source:v1"), none()),
+        ("DELETE", format!("{api}/artifacts/v1/tags/v1"), none()),
+        ("DELETE", format!("{api}/artifacts/v1"), none()),
+        ("DELETE", api.to_owned(), none()),
+    ];
+    let try_all = |node: &TestNode| {
+        let web = node.web().signed_in("boss", &password);
+        wait::until("the log-in", SOON, || (web.get("/v2/").status == 200).then_some(()));
+        for (method, path, body) in &ways {
+            let kind = if path.starts_with("/v2") { push::MANIFEST } else { "application/json" };
+            let answer = web.send(method, path, &[("Content-Type", kind)], body);
+            let names_rule = answer.text().contains("library/app:v1 is immutable by the rule releases");
+            assert!(answer.status == 412 && names_rule, "{method} {path}: {} {}", answer.status, answer.text());
+        }
+        assert_eq!(tags(node, APP), ["a-first", "dev", "v1"]);
+    };
+    for node in [&first, &shop] {
+        try_all(node);
+    }
+    let whole = first.cli(&["project", "delete", "library", "--full", "--yes"]);
+    assert!(!whole.succeeded() && whole.everything().contains("immutable"), "{whole:?}");
+    ask(&first, "gc --now --yes");
+    pulls(&shop, "library/app:v1", &release);
+
+    // What stays possible: the same digest, other tags, and each further signature.
+    let (web, signature) = (first.admin(), format!("{}.sig", release.digest.replace(':', "-")));
+    for (tag, seed) in [("v1", "release"), ("dev", "next"), (&signature, "one"), (&signature, "two")] {
+        push::image(&web, APP, tag, seed);
+    }
+    web.send("DELETE", &format!("/v2/{APP}/manifests/{signature}"), &[], b"").expect(202);
+    let is_immutable = |tag: &str| web.get(&format!("{api}/artifacts/{tag}")).json()["tags"][0]["immutable"].clone();
+    assert_eq!([is_immutable("v1"), is_immutable("dev")], [true, false]);
+
+    // A gate does not hold such a push for later.
+    hold_tags(&first, "app");
+    push::manifest(&web, APP, "v1", &other.manifest).expect(412);
+    ask(&first, "project immutable library edit releases --disabled");
+    web.send("DELETE", &format!("/v2/{APP}/manifests/v1"), &[], b"").expect(202);
+    pulls(&first, "library/source:v1", &source);
+}
+
+#[test]
+fn two_sites_that_create_an_immutable_tag_apart_agree_and_keep_both_images() {
+    let (mut first, mut shop) = two_sites();
+    ask(&first, "project immutable library create releases --tag v*");
+    ask(&first, "project retention library create none --nothing");
+    let name = "library/app:v1";
+    let (earlier, later) = apart(&mut first, |node| put(node, name, "one"), &mut shop, |node| put(node, name, "two"));
+    first.cli(&["project", "retention", "library", "run", "--yes"]);
+    for node in [&first, &shop] {
+        pulls(node, name, &later);
+        pulls(node, &format!("{APP}@{}", earlier.digest), &earlier);
+        assert_eq!(conflicts(node), [name]);
+        push::manifest(&node.admin(), APP, "v1", &earlier.manifest).expect(412);
+    }
+    let third = put(&first, "library/app:dev", "three");
+    assert!(!first.cli(&["conflicts", "resolve", name, &third.digest, "--yes"]).succeeded());
+    ask(&first, &format!("conflicts resolve {name} {} --yes", earlier.digest));
+    pulls(&shop, name, &earlier);
+    assert!(!shop.cli(&["conflicts", "resolve", name, &later.digest, "--yes"]).succeeded(), "it is chosen once");
+}

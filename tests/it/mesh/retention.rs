@@ -1,0 +1,296 @@
+//! Retention on real nodes: what a run deletes, what it never does, Harbor's form of the rules, and several sites.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde_json::json;
+use tests::image::digest_of;
+use tests::web::Web;
+
+use super::outcomes::kit::{agree, apart, pulls, put, two_sites};
+use super::*;
+
+const APP: &str = "library/app";
+
+/// Runs a command whose words are separated by spaces.
+pub(super) fn ask(node: &TestNode, line: &str) -> Value {
+    said(node, &line.split(' ').collect::<Vec<_>>())
+}
+
+fn retention(node: &TestNode, line: &str) -> Value {
+    ask(node, &format!("project retention library {line}"))
+}
+
+/// Runs retention, and returns the totals. A run with warnings exits with 7.
+fn run(node: &TestNode) -> Value {
+    let outcome = node.cli(&["project", "retention", "library", "run", "--yes", "--output", "json"]);
+    let run: Value = serde_json::from_str(&outcome.stdout()).unwrap_or_else(|_| panic!("{outcome:?}"));
+    assert_eq!(outcome.succeeded(), run["totals"]["warnings"] == json!([]), "{outcome:?}");
+    run["totals"].clone()
+}
+
+/// Why the dry run keeps or deletes a tag, or a digest.
+fn reason(preview: &Value, name: &str) -> String {
+    let is_it = |it: &&Value| it["digest"] == name || it["tags"].as_array().unwrap().contains(&json!(name));
+    let found = preview["verdicts"].as_array().unwrap().iter().find(is_it);
+    found.unwrap_or_else(|| panic!("{name}: {preview}"))["reason"].as_str().unwrap().to_owned()
+}
+
+/// Asks without counting as a pull.
+fn has(node: &TestNode, digest: &str) -> bool {
+    node.admin().get(&format!("/api/v2.0/projects/library/repositories/app/artifacts/{digest}")).status == 200
+}
+
+/// A manifest that differs by `seed` from all others. The blob `{}` must be in the repository.
+fn tiny(seed: &str) -> Value {
+    let mut manifest = push::image_manifest(b"{}", &[]);
+    manifest["annotations"] = json!({ "seed": seed });
+    manifest
+}
+
+fn publish(web: &Web, tag: Option<&str>, manifest: &Value) -> Vec<u8> {
+    let bytes = manifest.to_string().into_bytes();
+    push::manifest(web, APP, tag.unwrap_or(&digest_of(&bytes)), &bytes).expect(201);
+    bytes
+}
+
+/// Holds the tags that are pushed to a repository from now on.
+pub(super) fn hold_tags(node: &TestNode, repository: &str) {
+    let project = ask(node, "project show library")["project_id"].clone();
+    let gate = json!({
+        "name": "scanned", "scope": "p", "project_id": project, "repositories": [repository], "mode": "enforce",
+        "severity": "high", "unknown": "allow", "wait": "0", "hold": true,
+    });
+    node.admin().post_json("/api/v2.0/mesh/gates", &gate).expect(201);
+}
+
+#[test]
+fn a_run_deletes_what_the_dry_run_names_and_nothing_that_is_protected() {
+    let mut node = TestNode::plain();
+    let web = node.admin();
+    let images = ["old", "v1.2.0", "v0.9.0", "approved", "pulled", "frozen", "edge", "new"]
+        .map(|tag| push::image(&web, APP, tag, tag));
+    push::image(&web, "library/other", "1", "other");
+    web.get(&format!("/v2/{APP}/manifests/pulled")).expect(200);
+    ask(&node, "label create good");
+    let label = json!({ "id": ask(&node, "label show good")["id"] });
+    web.post_json("/api/v2.0/projects/library/repositories/app/artifacts/approved/labels", &label).expect(200);
+    ask(&node, "project immutable library create final --tag frozen");
+    ask(&node, "policy create shops --tag edge");
+    for rule in ["last --newest 1", "releases --versions >=1", "checked --label good"] {
+        retention(&node, &format!("create {rule} --repository app"));
+    }
+    hold_tags(&node, "app");
+    let held = push::image(&web, APP, "waiting", "held");
+
+    let preview = retention(&node, "dry-run");
+    for (name, why) in [
+        ("old", "no rule keeps it"),
+        ("v0.9.0", "no rule keeps it"),
+        ("v1.2.0", "rule releases"),
+        ("approved", "rule checked"),
+        ("new", "rule last"),
+        ("pulled", "pulled in the last 30 days"),
+        ("frozen", "immutable by the rule final"),
+        ("edge", "replication policy shops"),
+        (&held.digest, "held tag"),
+    ] {
+        assert!(reason(&preview, name).contains(why), "{name}: {preview}");
+    }
+    assert_eq!(tags(&node, APP).len(), 8, "a dry run deletes nothing");
+    assert_eq!(run(&node), preview["totals"]);
+    assert_eq!(tags(&node, APP), ["approved", "edge", "frozen", "new", "pulled", "v1.2.0"]);
+    assert!(has(&node, &held.digest) && !has(&node, &images[0].digest) && tags(&node, "library/other") == ["1"]);
+    assert!(retention(&node, "log")[0]["log"].as_str().unwrap().contains(&format!("deleted old {}", images[0].digest)));
+    wait::until("the audit entry", SOON, || {
+        let log = web.get("/api/v2.0/projects/library/auditlog-exts?q=operation%3Ddelete").text();
+        log.contains(APP).then_some(())
+    });
+
+    node.stop();
+    node.setup_mut().skew = 31 * 86_400;
+    node.restart();
+    assert_eq!(reason(&retention(&node, "dry-run"), "pulled"), "no rule keeps it");
+    assert_eq!(retention(&node, "runs")[0]["totals"]["deleted_tags"], 2);
+}
+
+#[test]
+fn parts_and_signatures_go_with_their_image_and_never_without_it() {
+    let node = TestNode::plain();
+    let web = node.admin();
+    push::blob(&web, APP, b"{}");
+    let [own, shared, used] = ["own", "shared", "used"].map(|seed| publish(&web, None, &tiny(seed)));
+    let old = publish(&web, Some("old"), &push::index(&[&own, &shared]));
+    let by_part = publish(&web, Some("by-part"), &push::index(&[&used]));
+    let new = publish(&web, Some("new"), &push::index(&[&shared]));
+    let attach = |subject: &[u8]| {
+        let (digest, mut referrer) = (digest_of(subject), tiny("referrer"));
+        referrer["subject"] = push::descriptor(push::MANIFEST, subject);
+        let tag = format!("{}.sig", digest.replace(':', "-"));
+        [digest_of(&publish(&web, None, &referrer)), digest_of(&publish(&web, Some(&tag), &tiny(&tag))), digest]
+    };
+    let (going, staying) = ([&old, &own].map(|it| attach(it)), [&new, &shared, &by_part, &used].map(|it| attach(it)));
+    web.get(&format!("/v2/{APP}/manifests/{}", digest_of(&used))).expect(200);
+    retention(&node, "create last --newest 1");
+    let totals = run(&node);
+    assert_eq!((&totals["images"], &totals["deleted_images"]), (&json!(3), &json!(1)));
+    assert!(going.iter().flatten().all(|digest| !has(&node, digest)), "{going:?}");
+    assert!(staying.iter().flatten().all(|digest| has(&node, digest)), "{staying:?}");
+}
+
+#[test]
+fn harbors_policy_and_the_rules_of_a_file_are_the_same_rules() {
+    let node = TestNode::plain();
+    let file = node.data().join("../retention.yaml").display().to_string();
+    let text = "projects:\n  - name: team\n    retention_schedule: Weekly\n    retention:\n      - { name: recent, tags: [a, b], \
+                pushed_within: 36h, versions: '1.x', labels: [good] }\n    immutable:\n      - { name: final, tags: ['v*'] }\n";
+    std::fs::write(&file, text).unwrap();
+    said(&node, &["apply", "-f", &file, "--yes"]);
+    let is_applied = || {
+        let again = said(&node, &["apply", "-f", &file, "--dry-run"]);
+        again["plan"].as_array().unwrap().iter().all(|step| step["act"] == "leave")
+    };
+    assert!(is_applied());
+
+    // A client of Harbor adds a rule to those that it was shown.
+    let (web, project) = (node.admin(), ask(&node, "project show team"));
+    let path = format!("/api/v2.0/retentions/{}", project["metadata"]["retention_id"].as_str().unwrap());
+    let send = |path: &str, body: &Value| {
+        web.send("PUT", path, &[("Content-Type", "application/json")], body.to_string().as_bytes())
+    };
+    send("/api/v2.0/projects/team", &project).expect(200);
+    let mut policy = web.get(&path).expect(200).json();
+    assert_eq!(policy["trigger"]["settings"]["cron"], "0 0 0 * * 0");
+    let added = json!({
+        "action": "retain", "template": "latestPulledN", "params": { "latestPulledN": 3 },
+        "scope_selectors": { "repository": [{ "kind": "doublestar", "decoration": "repoExcludes", "pattern": "tmp/**" }] },
+        "tag_selectors": [{ "kind": "doublestar", "decoration": "excludes", "pattern": "rc*", "extras": "{\"untagged\":true}" }],
+    });
+    policy["rules"].as_array_mut().unwrap().insert(0, added.clone());
+    send(&path, &policy).expect(200);
+    assert!(is_applied(), "what Harbor's form can't say has stayed");
+    let shown = &web.get(&path).json()["rules"][0];
+    assert!(added.as_object().unwrap().iter().all(|(key, value)| shown[key] == *value), "{shown}");
+    assert_eq!(ask(&node, "project retention team show rule-1")["untagged"], false);
+
+    web.post_json("/api/v2.0/retentions", &policy).expect(400);
+    for (place, wrong) in [
+        ("/scope/ref", ask(&node, "project show library")["project_id"].clone()),
+        ("/trigger/settings/cron", json!("soon")),
+        ("/rules/0/template", json!("latest")),
+        ("/rules/0/params/latestPulledN", json!(-1)),
+        ("/rules/0/tag_selectors/0/pattern", json!("{a")),
+    ] {
+        let mut bad = policy.clone();
+        *bad.pointer_mut(place).unwrap() = wrong;
+        send(&path, &bad).expect(400);
+    }
+    web.send("DELETE", &path, &[], b"").expect(200);
+    web.get(&path).expect(404);
+    assert_eq!(ask(&node, "project retention team list"), json!([]));
+}
+
+#[test]
+fn pulls_at_any_site_count_and_sites_that_ran_apart_agree() {
+    let (mut first, mut shop) = two_sites();
+    let [used, old, again, _] = ["used", "old", "again", "new"].map(|tag| put(&first, &format!("{APP}:{tag}"), tag));
+    pulls(&shop, "library/app:used", &used);
+    retention(&first, "create last --newest 1");
+    agree(&first, &shop);
+    assert!(reason(&retention(&first, "dry-run"), "used").contains("pulled in the last 30 days"));
+
+    // Without an answer from the other site, nothing is deleted.
+    shop.stop();
+    let totals = run(&first);
+    assert!(
+        totals["deleted_images"] == 0 && totals["warnings"].to_string().contains("no answer from shop"),
+        "{totals}"
+    );
+    shop.restart();
+
+    // Told not to wait, both sides run the rules. One of them also pushes a tag that the other deletes.
+    let name = ask(&first, "mesh status")["site"].as_str().unwrap().to_owned();
+    retention(&first, "create used --tag used");
+    ask(&first, &format!("project set library retention_without_sites=shop,{name}"));
+    let at_shop = |shop: &TestNode| {
+        let totals = run(shop);
+        put(shop, "library/app:again", "again");
+        totals
+    };
+    let (here, there) = apart(&mut first, run, &mut shop, at_shop);
+    assert_eq!((&here["deleted_tags"], &there["deleted_tags"]), (&json!(2), &json!(2)));
+    for node in [&first, &shop] {
+        assert_eq!(tags(node, APP), ["again", "new", "used"]);
+        pulls(node, "library/app:again", &again);
+    }
+    ask(&first, "undelete library/app:old");
+    pulls(&shop, "library/app:old", &old);
+}
+
+#[test]
+fn a_schedule_runs_at_one_site() {
+    let (first, shop) = two_sites();
+    for tag in ["old", "new"] {
+        put(&first, &format!("{APP}:{tag}"), tag);
+    }
+    retention(&first, "create last --newest 1");
+    said(&first, &["project", "set", "library", "retention_schedule=* * * * * *"]);
+    for node in [&first, &shop] {
+        wait::until("the scheduled run", SOON, || (tags(node, APP) == ["new"]).then_some(()));
+    }
+    let runs = [&first, &shop].map(|node| retention(node, "runs")[0]["trigger"].clone());
+    assert!(runs.contains(&json!("SCHEDULE")) && runs.contains(&Value::Null), "{runs:?}");
+}
+
+/// Runs retention over so many images with one tag each, while a client pushes. Returns how long the run took.
+fn run_under_pushes(images: usize) -> Duration {
+    let node = TestNode::plain();
+    push::blob(&node.admin(), APP, b"{}");
+    std::thread::scope(|threads| {
+        for first in 0..16 {
+            let web = node.admin();
+            let tags = (first..images).step_by(16).map(|number| format!("build-{number}"));
+            threads.spawn(move || tags.for_each(|tag| drop(publish(&web, Some(&tag), &tiny(&tag)))));
+        }
+    });
+    retention(&node, "create last --newest 10 --tag build-*");
+    retention(&node, "create live --tag live-*");
+    let (has_ended, web) = (AtomicBool::new(false), node.admin());
+    let (took, pushes) = std::thread::scope(|threads| {
+        let pusher = threads.spawn(|| {
+            let mut times = Vec::new();
+            while times.is_empty() || !has_ended.load(Ordering::Relaxed) {
+                // The same digests as images that the run is about to delete.
+                let (tag, seed) = (format!("live-{}", times.len()), format!("build-{}", times.len() * 7));
+                times.push(wait::timed(|| drop(publish(&web, Some(&tag), &tiny(&seed)))));
+            }
+            times
+        });
+        let took = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| wait::timed(|| drop(run(&node)))));
+        has_ended.store(true, Ordering::Relaxed);
+        (took.unwrap(), pusher.join().unwrap())
+    });
+    for number in 0..pushes.len() {
+        web.get(&format!("/v2/{APP}/manifests/live-{number}")).expect(200);
+    }
+    let left = retention(&node, "dry-run")["totals"]["images"].as_u64().unwrap() as usize;
+    assert!(left <= 10 + pushes.len(), "{left} images are left");
+    println!(
+        "{images} tags: {took:?}; {} pushes meanwhile, the slowest {:?}",
+        pushes.len(),
+        pushes.iter().max().unwrap()
+    );
+    took
+}
+
+#[test]
+fn pushes_during_a_run_survive() {
+    run_under_pushes(600);
+}
+
+#[test]
+#[ignore = "long: tests/long retention"]
+fn many_tags_take_at_most_thirty_seconds() {
+    let images = std::env::var("PORTOLAN_TAGS").map_or(100_000, |count| count.parse().unwrap());
+    let took = run_under_pushes(images);
+    assert!(took <= Duration::from_secs(30), "{took:?}");
+}
