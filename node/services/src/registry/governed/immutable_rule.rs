@@ -26,6 +26,7 @@ stored_by_id!(ImmutableRule, IMMUTABLE_RULE);
 /// Creates or changes an immutability rule. An absent field stays as it is.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+
 pub struct ImmutableRuleReq {
     /// Required.
     name: Option<String>,

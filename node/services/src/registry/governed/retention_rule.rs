@@ -28,6 +28,7 @@ stored_by_id!(RetentionRule, RETENTION_RULE);
 /// `last_pulled`, `pushed_within`, `pulled_within` and `nothing`; a new one replaces the old, and 0 removes it.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+
 pub struct RetentionRuleReq {
     /// Required.
     name: Option<String>,
