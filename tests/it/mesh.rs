@@ -14,6 +14,8 @@ mod overview;
 mod policies;
 mod privacy;
 mod retention;
+pub(crate) mod prune;
+mod rebuild;
 mod rollback;
 mod sites;
 mod stolen;

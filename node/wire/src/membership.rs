@@ -23,11 +23,35 @@ pub struct InviteReq {
     /// Whether the site may delete what other sites pushed. Otherwise an authority makes such deletes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_delete: bool,
+    /// Whether the new machine replaces the lost site of this name. That site is removed from the mesh, and the
+    /// invitation gets its labels, projects and rights, which the request must therefore leave out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
     /// Hours of validity. Default: 24.
     pub hours: Option<u64>,
     /// Addresses of this node for the new machine, such as `quic:10.0.0.1:7420`. Default: `mesh.advertise`.
     #[serde(default)]
     pub addresses: Vec<String>,
+}
+
+/// The result of the job `rebuild`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SiteRebuildReport {
+    /// Images that are now whole at this site.
+    pub images: u64,
+    /// Their size in bytes, as far as this run had to fetch them.
+    pub bytes: u64,
+    /// Images that policies bring later, by their schedules, windows, rates and budgets.
+    pub left_to_policies: u64,
+    /// Images that the lost site pushed and that residency keeps out of this site's region.
+    pub forbidden: u64,
+    /// Images that no other site has whole.
+    pub lost: u64,
+    /// Images that could not be fetched while a site that may have them is away.
+    pub unreachable: u64,
+    /// The first thousand of the lost and the unreachable images, each with the reason.
+    pub missing: Vec<String>,
 }
 
 /// Several sites to invite: either all are invited, or none.
@@ -266,6 +290,8 @@ pub struct RootActionReq {
     pub since: Option<Timestamp>,
     /// For `revoke`: change nothing, and answer with `effect` and an empty request.
     pub preview: Option<bool>,
+    /// For `renew`: labels to set. An empty value removes one.
+    pub labels: Option<BTreeMap<String, String>>,
 }
 
 /// The actions that need the root key.

@@ -44,12 +44,15 @@ pub mod placement;
 mod platforms;
 mod projects;
 mod proxied;
+mod prune;
 mod pulls;
+mod rebuild;
 mod records;
 mod referrers;
 mod remote;
 mod repeated;
 pub mod retention;
+mod residency;
 mod robots;
 pub mod scanning;
 pub mod security;
@@ -186,6 +189,7 @@ pub struct Registry {
     pulls: Arc<PullLog>,
     /// Peers' questions about pulls are read one at a time.
     pull_reports: Arc<tokio::sync::Semaphore>,
+    pruning: Arc<prune::PruneState>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
@@ -232,6 +236,7 @@ impl Registry {
             bundles: Arc::default(),
             pulls: Arc::default(),
             pull_reports: Arc::new(tokio::sync::Semaphore::new(1)),
+            pruning: Arc::default(),
             security: Arc::default(),
             bringing: Arc::default(),
             adapters: Arc::default(),

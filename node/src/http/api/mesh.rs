@@ -72,13 +72,22 @@ pub(super) async fn get_mesh(ask: &Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn invite_site(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let invite = invite_of(ask.read().await?)?;
-    let token = ask.call.registry().invite(ask.administrator()?, invite, &ask.call.id).await?;
+    let asked: InviteReq = ask.read().await?;
+    let (registry, permit, replaces) = (ask.call.registry(), ask.administrator()?, asked.replace);
+    let invite = invite_of(asked)?;
+    let token = if replaces {
+        Box::pin(registry.replace_site(permit, invite, &ask.call.id)).await?
+    } else {
+        registry.invite(permit, invite, &ask.call.id).await?
+    };
     Ask::json(&JoinToken { token })
 }
 
 pub(super) async fn invite_sites(ask: &mut Ask<'_>) -> Result<Response, Error> {
     let asked = ask.read::<InviteBatchReq>().await?.sites.into_iter();
+    if asked.as_slice().iter().any(|one| one.replace) {
+        return Err(error::bad_request("a batch can't replace sites: send one invitation for each"));
+    }
     let invites = asked.map(invite_of).collect::<Result<_, _>>()?;
     let tokens = ask.call.registry().invite_all(ask.administrator()?, invites, &ask.call.id).await?;
     let invitations = tokens.into_iter().map(|(site, token)| SiteToken { site, token }).collect();
@@ -149,8 +158,11 @@ pub(super) async fn leave_mesh(ask: &mut Ask<'_>) -> Result<Response, Error> {
 }
 
 pub(super) async fn ask_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    let RootActionReq { act, site, since, preview } = ask.read().await?;
+    let RootActionReq { act, site, since, preview, labels } = ask.read().await?;
     let (call, permit) = (ask.call, ask.administrator()?);
+    if labels.is_some() && act != RootAction::Renew {
+        return Err(error::bad_request("only renew takes labels"));
+    }
     let mut answer = RootSigningRequest::default();
     if act == RootAction::Revoke {
         answer.effect = Some(call.registry().outlook(permit, &site, since, VerdictSigner::Root).await?);
@@ -163,7 +175,7 @@ pub(super) async fn ask_root(ask: &mut Ask<'_>) -> Result<Response, Error> {
         };
     }
     let act = match act {
-        RootAction::Renew => RootAct::Renew,
+        RootAction::Renew => labels.map_or(RootAct::Renew, RootAct::Label),
         RootAction::Authority => RootAct::Authority,
         RootAction::Retire => RootAct::Retire,
         RootAction::Revoke => RootAct::Revoke { since },
