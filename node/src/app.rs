@@ -508,8 +508,14 @@ impl Node {
         let home = Arc::new(self.registry.clone());
         let pulls = Arc::new(self.registry.clone());
         let keeper = Arc::new(self.registry.clone());
-        let exchanges =
-            Arc::new(Exchanges { accounts, pulls, placement: Arc::new(self.registry.clone()), administration, keeper, home });
+        let exchanges = Arc::new(Exchanges {
+            accounts,
+            pulls,
+            placement: Arc::new(self.registry.clone()),
+            administration,
+            keeper,
+            home,
+        });
         self.site.does(&exchanges);
         exchanges
     }

@@ -24,9 +24,8 @@ pub struct ImmutableRuleKind;
 stored_by_id!(ImmutableRule, IMMUTABLE_RULE);
 
 /// Creates or changes an immutability rule. An absent field stays as it is.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
 pub struct ImmutableRuleReq {
     /// Required.
     name: Option<String>,

@@ -26,9 +26,8 @@ stored_by_id!(RetentionRule, RETENTION_RULE);
 
 /// Creates or changes a retention rule. An absent field stays as it is. A rule has at most one of the limits `newest`,
 /// `last_pulled`, `pushed_within`, `pulled_within` and `nothing`; a new one replaces the old, and 0 removes it.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
 pub struct RetentionRuleReq {
     /// Required.
     name: Option<String>,
