@@ -103,7 +103,8 @@ fn dry_run(
     project: &str,
     arguments: &ArgMatches,
 ) -> Result<Exit, Failure> {
-    let repository = arguments.get_one::<String>(REPOSITORY).map(|name| segment(name)).unwrap_or_default();
+    let whole = |name: &String| format!("{project}/{}", name.strip_prefix(&format!("{project}/")).unwrap_or(name));
+    let repository = arguments.get_one::<String>(REPOSITORY).map(|name| segment(&whole(name))).unwrap_or_default();
     let query = format!("repository={repository}&only_deleted={}&limit={PART}", arguments.get_flag(ONLY_DELETED));
     let mut all = preview(node, project, &query)?;
     while all.more {

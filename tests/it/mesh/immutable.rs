@@ -58,7 +58,7 @@ fn no_way_moves_or_deletes_an_immutable_tag_at_any_site() {
 
     // What stays possible: the same digest, other tags, and each further signature.
     let (web, signature) = (first.admin(), format!("{}.sig", release.digest.replace(':', "-")));
-    for (tag, seed) in [("v1", "release"), ("dev", "next"), (&signature, "one"), (&signature, "two")] {
+    for (tag, seed) in [("v1", "release"), ("dev", "next"), (signature.as_str(), "one"), (signature.as_str(), "two")] {
         push::image(&web, APP, tag, seed);
     }
     web.send("DELETE", &format!("/v2/{APP}/manifests/{signature}"), &[], b"").expect(202);

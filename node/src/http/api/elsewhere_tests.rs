@@ -68,6 +68,7 @@ fn set(body: &mut Value, place: &str, name: &str) {
     match place.split_once('/') {
         None => body[place] = name.into(),
         Some((list, "*")) => body[list] = json!([OURS.1, name]),
+        Some((object, key)) if !key.starts_with("*/") => body[object] = json!({ key: name }),
         Some((list, rest)) => {
             let mut one = json!({});
             set(&mut one, rest.strip_prefix("*/").unwrap(), name);

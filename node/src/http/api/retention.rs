@@ -28,7 +28,7 @@ use crate::registry::retention::{PreviewQuery, RetentionError, retention_templat
 const LISTED: (u64, u64) = (1000, 20_000);
 
 const PREVIEW: &[Param] = &[
-    Param::text("repository", Names::Nothing),
+    Param::text("repository", Names::Image),
     Param::flag("only_deleted"),
     Param::number("offset", Names::Nothing),
     Param::number("limit", Names::Nothing),

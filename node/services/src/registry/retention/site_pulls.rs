@@ -3,7 +3,7 @@
 //! A site tells ages and not times, so a wrong clock there does not make a recent pull look old. An answer counts only
 //! when it is complete.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -122,7 +122,11 @@ impl Registry {
         let others = view.sites_for(project).filter(|site| site.key != *view.me());
         let mut silent: BTreeMap<NodeKey, String> = others.map(|site| (site.key, site.name.clone())).collect();
         let question = Question { project: project.scope, within: within.as_secs() };
-        let mut answers = self.ask_for_pulls(silent.keys().copied().collect(), question);
+        let shown = if silent.is_empty() { Vec::new() } else { self.mesh.shown().await.sites };
+        let away = shown.iter().filter(|site| !site.may_answer()).filter_map(|site| site.node.parse().ok());
+        let away: BTreeSet<NodeKey> = away.collect();
+        let asked = silent.keys().filter(|site| !away.contains(site)).copied().collect();
+        let mut answers = self.ask_for_pulls(asked, question);
         let (mut pulls, rules) = (SitePulls::default(), self.retention_fingerprint(project));
         while let Some((site, answer, theirs)) = answers.recv().await {
             pulls.add(answer, self.now());

@@ -31,7 +31,7 @@ const NAMED_SITES: usize = 10;
 /// Which images a dry run lists.
 #[derive(Clone, Copy, Debug)]
 pub struct PreviewQuery<'a> {
-    /// Only those of this repository, named without the project. The totals are then of this one too.
+    /// Only those of this repository, named with its project. The totals are then of this one too.
     pub repository: Option<&'a str>,
     /// Only those that would be deleted.
     pub only_deleted: bool,
@@ -272,7 +272,7 @@ impl Registry {
         let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.now());
         let (mut preview, mut skip) = (RetentionPreview::default(), query.slice.offset);
         for name in survey.repositories().await? {
-            if query.repository.is_some_and(|only| only != name.path() && only != name.as_str()) {
+            if query.repository.is_some_and(|only| only != name.as_str()) {
                 continue;
             }
             let verdicts = survey.judge(&name).await?;
