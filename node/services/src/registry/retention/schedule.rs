@@ -9,7 +9,7 @@ use protocol::record::value::TagMode;
 use protocol::roster::Roster as _;
 use storage::meta::MetaError;
 
-use super::RetentionJob;
+use super::{RetentionJob, rules_of};
 use crate::directory::{DirectoryError, ProjectEntry};
 use crate::jobs::{JobTiming, is_executor};
 use crate::mesh::roster::SiteRoster;
@@ -101,8 +101,10 @@ impl Registry {
                 continue;
             }
             meta.put_locals(vec![(name, serde_json::to_vec(&(cron, now)).ok())]).await?;
-            // Times before the schedule was set are not made up for.
-            let is_due = followed.is_some() || due > project.settings.updated;
+            // A time before the schedule or a rule was set is not made up for: more rules may be about to follow.
+            let rules = self.directory.read(|book| rules_of(book, &project));
+            let is_due =
+                (followed.is_some() || due > project.settings.updated) && rules.iter().all(|it| due > it.updated);
             if is_due && !self.is_retention_busy(&project) && self.runs_schedule_of(&project).await {
                 self.upkeep.jobs().start_needed(self, &RetentionJob::of(&project, false)).await;
             }
