@@ -6,7 +6,8 @@ test('rules are written, tried and run, and a release is made immutable', async 
   const [main, dialog] = [page.getByRole('main'), page.getByRole('dialog')];
   const save = () => dialog.getByRole('button', { name: 'Save' }).click();
   await office.api('POST', '/projects', { project_name: 'builds' });
-  for (const tag of ['v1', 'build-1', 'build-2']) await pushImage(office, `builds/app:${tag}`, { annotations: { tag } });
+  for (const tag of ['v1', 'build-1', 'build-2'])
+    await pushImage(office, `builds/app:${tag}`, { annotations: { tag } });
 
   await open(page, office, '/projects/builds');
   await main.getByRole('link', { name: 'Retention' }).click();

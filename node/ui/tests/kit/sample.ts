@@ -66,7 +66,11 @@ export async function makeSample(nodes: Nodes, text?: string): Promise<Sample> {
   await office.api('POST', '/projects', { project_name: 'hub', registries: ['public-hub'], public: true });
 
   await pushImages(office, say);
-  await office.api('POST', '/projects/shop/retention-rules', { name: 'last-ten', newest: 10, labels: [say('approved')] });
+  await office.api('POST', '/projects/shop/retention-rules', {
+    name: 'last-ten',
+    newest: 10,
+    labels: [say('approved')],
+  });
   await office.api('POST', '/projects/shop/immutable-rules', { name: 'releases', tags: ['release-*'] });
   await pushImage(upstream, 'library/nginx:1.27', { steps: [['ADD nginx.tar /', 400_000]] });
   const shop = await nodes.join(office, 'shop-hamburg', { labels: { region: 'north', uplink: 'harbour-1' } });

@@ -34,7 +34,10 @@
     rows={artifact.tags}
   >
     {#snippet row({ name, push_time, immutable })}
-      <td><a href={artifactLink(place.repository, name)}>{name}</a> {#if immutable}<Badge>{retention.immutable.badge}</Badge>{/if}</td>
+      <td>
+        <a href={artifactLink(place.repository, name)}>{name}</a>
+        {#if immutable}<Badge>{retention.immutable.badge}</Badge>{/if}
+      </td>
       <td><Time at={push_time} /></td>
       <td class="end">
         {#if !place.isCache && !immutable && place.may('tag', 'delete')}

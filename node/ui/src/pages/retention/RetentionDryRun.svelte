@@ -31,7 +31,14 @@
       {#if preview.more}{t.cut(preview.verdicts.length)}{/if}
     </p>
     {#each warnings as warning}<Notice tone="warning">{asSentence(warning)}</Notice>{/each}
-    <LocalTable label={t.title} name="dry-run" search={t.search} searched={names} columns={[t.image, t.result, t.why, t.pushed]} rows={preview.verdicts}>
+    <LocalTable
+      label={t.title}
+      name="dry-run"
+      search={t.search}
+      searched={names}
+      columns={[t.image, t.result, t.why, t.pushed]}
+      rows={preview.verdicts}
+    >
       {#snippet row(verdict)}
         <td><code title={verdict.digest}>{names(verdict)}</code></td>
         <td><Badge tone={verdict.kept ? 'good' : 'warning'}>{verdict.kept ? t.keep : t.delete}</Badge></td>

@@ -14,7 +14,10 @@
   let task = $state('1');
   const tasks = resource(() => allPages((query) => api.GET(TASKS, { params: { path, query } })), { immutable: true });
   const log = resource(
-    async () => (tasks.data?.length ? body(api.GET(`${TASKS}/{tid}`, { params: { path: { ...path, tid: task } }, parseAs: 'text' })) : ''),
+    async () =>
+      tasks.data?.length
+        ? body(api.GET(`${TASKS}/{tid}`, { params: { path: { ...path, tid: task } }, parseAs: 'text' }))
+        : '',
     { immutable: true },
   );
 </script>
@@ -25,7 +28,10 @@
       {#if all.length}
         <Select
           label={t.repository}
-          options={all.map(({ id, repository = '', retained = 0, total = 0 }) => ({ value: String(id), label: t.task(repository, retained, total) }))}
+          options={all.map(({ id, repository = '', retained = 0, total = 0 }) => ({
+            value: String(id),
+            label: t.task(repository, retained, total),
+          }))}
           bind:value={task}
         />
         <Load from={log}>{#snippet children(text)}<Code label={t.log} text={shortened(text)} />{/snippet}</Load>

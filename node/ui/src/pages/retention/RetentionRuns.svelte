@@ -22,16 +22,26 @@
   let shown = $state<number>();
 
   const editSettings = () =>
-    (settings = { retention_schedule: schedule, retention_without_sites: project.metadata?.retention_without_sites ?? '' });
-  const saveSettings = () => api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: { metadata: settings } });
+    (settings = {
+      retention_schedule: schedule,
+      retention_without_sites: project.metadata?.retention_without_sites ?? '',
+    });
+  const saveSettings = () =>
+    api.PUT('/projects/{project_name_or_id}', { params: projectPath(project.name), body: { metadata: settings } });
   const run = () =>
-    confirm({ title: t.confirm, text: t.confirmText, submit: t.run, action: () => api.POST(RUNS, { params: { path }, body: { dry_run: false } }) });
+    confirm({
+      title: t.confirm,
+      text: t.confirmText,
+      submit: t.run,
+      action: () => api.POST(RUNS, { params: { path }, body: { dry_run: false } }),
+    });
   const stop = (id: number) =>
     confirm({
       title: t.stop,
       text: t.stopText,
       submit: t.stop,
-      action: () => api.PATCH(`${RUNS}/{eid}`, { params: { path: { ...path, eid: String(id) } }, body: { action: 'stop' } }),
+      action: () =>
+        api.PATCH(`${RUNS}/{eid}`, { params: { path: { ...path, eid: String(id) } }, body: { action: 'stop' } }),
     });
 </script>
 
@@ -54,7 +64,9 @@
       <td><Time at={execution.start_time} /></td>
       <td>{execution.trigger === 'MANUAL' ? execution.operator : t.bySchedule}</td>
       <td>
-        <Status tone={status === 'Success' && notes.length ? 'warning' : (TONES[status] ?? 'neutral')}>{entry(t.states, status) ?? status}</Status>
+        <Status tone={status === 'Success' && notes.length ? 'warning' : (TONES[status] ?? 'neutral')}>
+          {entry(t.states, status) ?? status}
+        </Status>
         {#if execution.dry_run}<Badge>{t.dry}</Badge>{/if}
         {#each notes as note}<div class="muted small">{asSentence(note)}</div>{/each}
       </td>

@@ -8,7 +8,8 @@
   import { optionsOf } from '../security/security';
   import { saveRule, type Rule, type RuleKind } from './rules';
 
-  let { kind, project, given, onclose }: { kind: RuleKind; project: string; given?: Rule; onclose: () => void } = $props();
+  let { kind, project, given, onclose }: { kind: RuleKind; project: string; given?: Rule; onclose: () => void } =
+    $props();
 
   const COUNTS = ['newest', 'last_pulled'] as const;
   const PERIODS = ['pushed_within', 'pulled_within'] as const;

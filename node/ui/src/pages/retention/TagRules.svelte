@@ -16,7 +16,12 @@
   let draft = $state<{ of?: Rule }>();
 
   const remove = ({ id, name }: Rule) =>
-    confirm({ title: t.remove(name), text: words.removeText, submit: common.delete, action: () => deleteRule(kind, project, id) });
+    confirm({
+      title: t.remove(name),
+      text: words.removeText,
+      submit: common.delete,
+      action: () => deleteRule(kind, project, id),
+    });
 </script>
 
 {#snippet patterns(included: string[], excluded: string[])}
@@ -33,7 +38,13 @@
       <LocalTable
         label={words.title}
         name={kind}
-        columns={[t.name, t.repositories, t.tags, ...(kind === 'retention' ? [t.keeps] : []), { label: common.actions, end: true, hidden: true }]}
+        columns={[
+          t.name,
+          t.repositories,
+          t.tags,
+          ...(kind === 'retention' ? [t.keeps] : []),
+          { label: common.actions, end: true, hidden: true },
+        ]}
         {rows}
         key={({ id }) => id}
       >
@@ -53,10 +64,14 @@
           <td class="end">
             <div class="row">
               {#if may(RESOURCES[kind], 'update')}
-                <button class="small" aria-label={t.edit(rule.name)} onclick={() => (draft = { of: rule })}>{common.edit}</button>
+                <button class="small" aria-label={t.edit(rule.name)} onclick={() => (draft = { of: rule })}>
+                  {common.edit}
+                </button>
               {/if}
               {#if may(RESOURCES[kind], 'delete')}
-                <button class="small" aria-label={t.remove(rule.name)} onclick={() => remove(rule)}>{common.delete}</button>
+                <button class="small" aria-label={t.remove(rule.name)} onclick={() => remove(rule)}>
+                  {common.delete}
+                </button>
               {/if}
             </div>
           </td>

@@ -21,8 +21,14 @@ export function saveRule(kind: RuleKind, project: string, id: number | undefined
   const { path } = projectPath(project);
   if (id === undefined) return api.POST(kind === 'retention' ? RETENTION : IMMUTABLE, { params: { path }, body });
   return kind === 'retention'
-    ? api.PUT(`${RETENTION}/{retention_rule_id}`, { params: { path: { ...path, retention_rule_id: String(id) } }, body })
-    : api.PUT(`${IMMUTABLE}/{immutable_rule_id}`, { params: { path: { ...path, immutable_rule_id: String(id) } }, body });
+    ? api.PUT(`${RETENTION}/{retention_rule_id}`, {
+        params: { path: { ...path, retention_rule_id: String(id) } },
+        body,
+      })
+    : api.PUT(`${IMMUTABLE}/{immutable_rule_id}`, {
+        params: { path: { ...path, immutable_rule_id: String(id) } },
+        body,
+      });
 }
 
 export function deleteRule(kind: RuleKind, project: string, id: number) {
