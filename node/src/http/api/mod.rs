@@ -32,8 +32,8 @@ pub(crate) mod q;
 mod registries;
 mod replication_status;
 mod residency;
-#[cfg(test)]
 mod retention;
+#[cfg(test)]
 mod rights;
 mod robots;
 pub(crate) mod route;
