@@ -506,9 +506,16 @@ impl Node {
         self.until_stopped("log-ins of other sites", async move { following.follow().await });
         let administration = Arc::new(http::forwarded::ForwardedApi(Arc::clone(&self.app)));
         let home = Arc::new(self.registry.clone());
+        let pulls = Arc::new(self.registry.clone());
         let keeper = Arc::new(self.registry.clone());
-        let exchanges =
-            Arc::new(Exchanges { accounts, placement: Arc::new(self.registry.clone()), administration, keeper, home });
+        let exchanges = Arc::new(Exchanges {
+            accounts,
+            pulls,
+            placement: Arc::new(self.registry.clone()),
+            administration,
+            keeper,
+            home,
+        });
         self.site.does(&exchanges);
         exchanges
     }

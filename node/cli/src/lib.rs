@@ -39,6 +39,7 @@ mod readable;
 mod record;
 pub mod reference;
 mod replication;
+mod retention;
 mod robot;
 mod role;
 mod scan;

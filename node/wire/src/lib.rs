@@ -30,6 +30,7 @@ pub mod project;
 pub mod registry;
 pub mod replication;
 pub mod replication_status;
+pub mod retention;
 pub mod scanners;
 pub mod scanning;
 pub mod security;

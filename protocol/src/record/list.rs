@@ -236,4 +236,8 @@ kinds! {
     PLACEMENT = 43, "replication-policy", Some(GrantAction::Administer) => Placement(governed::PlacementPolicy);
     /// A rule that copies images to or from an outside registry, in [`super::ScopeId::personal`].
     REPLICATION_RULE = 44, "replication-rule", Some(GrantAction::Administer) => ReplicationRule(governed::ReplicationRule);
+    /// Which images of a project stay when retention runs.
+    RETENTION_RULE = 45, "retention-rule", Some(GrantAction::Administer) => RetentionRule(governed::RetentionRule);
+    /// Which tags of a project can't be moved or deleted.
+    IMMUTABLE_RULE = 46, "immutable-rule", Some(GrantAction::Administer) => ImmutableRule(governed::ImmutableRule);
 }

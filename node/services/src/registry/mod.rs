@@ -24,6 +24,7 @@ mod forwarded_changes;
 pub mod governed;
 mod holders;
 mod home;
+mod immutable;
 pub mod inspect;
 mod jobs;
 mod labels;
@@ -52,6 +53,7 @@ mod referrers;
 mod remote;
 mod repeated;
 mod residency;
+pub mod retention;
 mod robots;
 pub mod scanning;
 pub mod security;
@@ -186,6 +188,8 @@ pub struct Registry {
     unseen_sites: Arc<placement::UnseenSites>,
     bundles: Arc<bundle::BundleState>,
     pulls: Arc<PullLog>,
+    /// Peers' questions about pulls are read one at a time.
+    pull_reports: Arc<tokio::sync::Semaphore>,
     pruning: Arc<prune::PruneState>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
@@ -233,6 +237,7 @@ impl Registry {
             unseen_sites: Arc::default(),
             bundles: Arc::default(),
             pulls: Arc::default(),
+            pull_reports: Arc::new(tokio::sync::Semaphore::new(1)),
             pruning: Arc::default(),
             security: Arc::default(),
             outside: Arc::default(),

@@ -33,6 +33,7 @@ mod registries;
 mod replication;
 mod replication_status;
 mod residency;
+mod retention;
 #[cfg(test)]
 mod rights;
 mod robots;
