@@ -14,6 +14,7 @@ mod connection;
 mod content;
 mod deleted;
 pub mod doctor;
+mod events;
 pub mod exit;
 pub mod failure;
 mod findings;
@@ -50,6 +51,7 @@ mod transport;
 mod typed;
 mod user;
 mod wait;
+mod webhook;
 pub mod welcome;
 mod why;
 pub mod words;
@@ -244,6 +246,8 @@ enum Command {
     /// Read and verify the audit log.
     #[command(subcommand)]
     Audit(audit::Audit),
+    /// List or follow the events of projects: pushes, pulls, deletes, scans and more. JSON output has one event per line.
+    Events(events::Events),
     /// Wait until enough sites hold a complete image. Exits with 7 on timeout.
     Wait(wait::Wait),
     /// Find projects and repositories.
@@ -414,6 +418,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Deleted(deleted) => deleted.run(session),
         Command::Undelete(undelete) => undelete.run(session),
         Command::Audit(audit) => audit.run(session),
+        Command::Events(events) => events.run(session),
         Command::Config(configuration) => configuration.run(session),
         Command::Completions(completions) => completions.run(session),
         Command::Version => version(session),

@@ -116,10 +116,18 @@ impl Terminal {
     /// # Errors
     /// [`Code::Output`].
     pub fn text(&mut self, text: &str) -> Result<(), Failure> {
+        self.stream(text).map(drop)
+    }
+
+    /// The same, for output without an end. Returns whether anybody still reads.
+    ///
+    /// # Errors
+    /// [`Code::Output`].
+    pub fn stream(&mut self, text: &str) -> Result<bool, Failure> {
         match self.out.write_all(text.as_bytes()).and_then(|()| self.out.flush()) {
             // Who closed the pipe has read enough.
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            other => other.map_err(|error| Failure::new(Code::Output, error.to_string())),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+            other => other.map(|()| true).map_err(|error| Failure::new(Code::Output, error.to_string())),
         }
     }
 

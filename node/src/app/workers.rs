@@ -101,6 +101,9 @@ impl Node {
         });
         let (sampled, metrics) = (registry.clone(), Arc::clone(app.metrics()));
         self.until_stopped("series", async move { sampled.keep_series(&metrics).await });
+        let (webhooks, syslog) = (registry.clone(), registry.clone());
+        self.until_stopped("webhooks", async move { webhooks.follow_webhooks().await });
+        self.until_stopped("audit by syslog", async move { syslog.forward_audit().await });
         let scanning = registry.clone();
         self.until_stopped("scans", async move { scanning.follow_scans().await });
         self.every("pulls", PULLS_PERIOD, registry.clone(), note_pulls);

@@ -34,6 +34,7 @@ pub mod security;
 pub mod settings;
 pub mod sites;
 pub mod system;
+pub mod webhooks;
 
 use std::borrow::Cow;
 use std::fmt;

@@ -40,6 +40,7 @@ pub struct Configurations {
     pub scanner_skip_update_pulltime: Option<bool>,
     pub banner_message: Option<String>,
     pub disabled_audit_log_event_types: Option<String>,
+    pub webhook_allowed_networks: Option<String>,
 }
 
 /// The current settings.
@@ -102,4 +103,5 @@ pub struct ConfigurationsResponse {
     pub uaa_client_id: Item<String>,
     pub uaa_endpoint: Item<String>,
     pub uaa_verify_cert: Item<bool>,
+    pub webhook_allowed_networks: Item<String>,
 }

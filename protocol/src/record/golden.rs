@@ -194,7 +194,27 @@ fn of_settings() -> Vec<Row> {
         created,
         updated,
     };
+    let webhook = Webhook {
+        id: 7,
+        name: "n".into(),
+        description: "d".into(),
+        url: "a://b/c".into(),
+        format: WebhookFormat::Slack,
+        event_types: ["e".to_owned()].into(),
+        insecure: true,
+        disabled: true,
+        site: "s".into(),
+        origin: "o".into(),
+        created,
+        updated,
+    };
     vec![
+        row(
+            34,
+            webhook,
+            "02 01 07 04 02 'n 06 02 'd 09 08 'a://b/c 0b 01 02 0d 03 01 'e 0e 01 01 11 01 01 13 02 's 15 02 'o \
+             16 01 05 18 02 ac 02",
+        ),
         row(14, SettingValue { value: "true".into() }, "'true"),
         row(27, Quota { bytes: Some(9), updated }, "01 09 ac 02"),
         row(28, label, "07 'n 'd 'c 05 ac 02"),

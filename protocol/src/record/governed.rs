@@ -16,6 +16,7 @@ mod setting;
 mod trust_entry;
 mod upstream;
 mod user;
+mod webhook;
 
 pub use label::{Label, LabelAssignment, LabelAssignmentKey};
 pub use member::{Entity, Member, MemberKey};
@@ -30,6 +31,7 @@ pub use setting::{Metadata, SettingValue};
 pub use trust_entry::{TrustEntry, TrustKind, TrustPurpose};
 pub use upstream::{ObservedTag, Upstream, UpstreamLimits};
 pub use user::{Group, User, commitment};
+pub use webhook::{Webhook, WebhookFormat};
 
 #[cfg(test)]
 mod tests {

@@ -215,7 +215,7 @@ kinds! {
     /// A signer whose signatures count.
     TRUST_ENTRY = 33, "trust-entry", Some(GrantAction::Administer) => TrustEntry(governed::TrustEntry);
     /// Where to tell of events.
-    WEBHOOK = 34, "webhook", Some(GrantAction::Administer);
+    WEBHOOK = 34, "webhook", Some(GrantAction::Administer) => Webhook(governed::Webhook);
     /// A label on a manifest of a repository.
     LABELLED = 35, "labelled", Some(GrantAction::Administer) => Labelled(governed::LabelAssignment);
     /// What is known of an account beyond what every site needs, in [`super::ScopeId::personal`].

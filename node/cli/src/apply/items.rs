@@ -1,6 +1,10 @@
 //! Items of governed kinds in `apply`: what a file and a node say of them in one spelling, and the steps that change them.
 
+use std::collections::BTreeSet;
+
+use protocol::record::RecordKind;
 use serde_json::{Value, json};
+use wire::webhooks::RegistryEventType;
 
 use super::node::texts;
 use super::plan::{Desired, Fields, Key, Kind, State};
@@ -26,6 +30,14 @@ pub(super) fn wanted(spec: &KindSpec, mut item: Fields) -> Result<Fields, Failur
     for field in fields_of(spec) {
         let Some(Value::String(text)) = item.get_mut(field.key) else { continue };
         *text = as_shown(field, text).map_err(|error| Failure::new(Code::Usage, error.to_string()))?;
+    }
+    if spec.record == RecordKind::WEBHOOK && item.contains_key("event_types") {
+        let types = RegistryEventType::read_all(texts(&item, "event_types").iter().map(String::as_str));
+        let types = types.map_err(|why| Failure::new(Code::Usage, why))?;
+        item.insert(
+            "event_types".into(),
+            json!(types.into_iter().map(RegistryEventType::name).collect::<BTreeSet<_>>()),
+        );
     }
     body(spec, &item).map(|_| item)
 }

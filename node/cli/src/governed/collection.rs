@@ -93,8 +93,12 @@ impl<'a> Collection<'a> {
         self.node.put(&path, &body)
     }
 
+    pub(crate) fn path_of(&self, id: i64) -> String {
+        format!("{}/{id}", self.path)
+    }
+
     pub(crate) fn delete(&self, id: i64) -> Result<(), Failure> {
-        self.node.delete(&format!("{}/{id}", self.path))
+        self.node.delete(&self.path_of(id))
     }
 
     pub(super) fn ping(&self, name: &str) -> Result<(), Failure> {

@@ -46,6 +46,8 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
     } else {
         command
     };
+    let is_webhook = spec.record == RecordKind::WEBHOOK;
+    let command = if is_webhook { command.subcommands(crate::webhook::commands(&name())) } else { command };
     let command = command.subcommand_required(true).arg_required_else_help(true);
     if in_project {
         command.arg(Arg::new(PROJECT).value_name("PROJECT").required(true).help("Name of the project"))

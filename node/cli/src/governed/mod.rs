@@ -110,6 +110,11 @@ impl<const IN_PROJECT: bool> KindCommand<IN_PROJECT> {
             }
         }
         let name = text(&self.arguments, NAME).or(text(&self.arguments, PRESET)).unwrap_or_default();
+        if self.spec.record == RecordKind::WEBHOOK
+            && let Some(exit) = crate::webhook::run(session, (&node, &items), &self.verb, name)?
+        {
+            return Ok(exit);
+        }
         match self.verb.as_str() {
             "list" => session.show_list(self.commands.columns, &items.list()?),
             "show" => session.show(&items.find(name)?),

@@ -26,5 +26,5 @@ pub use clock::RealClock;
 pub use corrected::CorrectedClock;
 pub use disk::RealDisk;
 pub use entropy::RealEntropy;
-pub use network::{Connecting, Network, RealNetwork, Resolving};
+pub use network::{Connecting, Network, RealNetwork, Resolving, datagrams_to};
 pub use no_sync::NoSync;

@@ -30,6 +30,17 @@ pub trait Network: Debug + Send + Sync + 'static {
     fn connect(&self, to: SocketAddr) -> Connecting<'_>;
 }
 
+/// A socket that sends datagrams to this address and no other.
+///
+/// # Errors
+/// What the operating system says.
+pub async fn datagrams_to(to: SocketAddr) -> io::Result<tokio::net::UdpSocket> {
+    let any = if to.is_ipv4() { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
+    let socket = tokio::net::UdpSocket::bind((any, 0)).await?;
+    socket.connect(to).await?;
+    Ok(socket)
+}
+
 /// The network of this machine, names resolved as its other programs resolve them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealNetwork;

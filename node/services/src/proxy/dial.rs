@@ -59,7 +59,8 @@ impl Dial {
             clock,
             tls: TlsConnector::from(Arc::new(tls)),
             open: terms.open.clone(),
-            proven: (terms.origin.is_secure() && !terms.trust.insecure).then(|| terms.origin.clone()),
+            proven: (terms.certificate_opens_private && terms.origin.is_secure() && !terms.trust.insecure)
+                .then(|| terms.origin.clone()),
             through: terms.through.clone(),
             patience: terms.patience,
             guards,

@@ -177,6 +177,8 @@ pub struct UpstreamTerms {
     pub realms: Vec<String>,
     /// Addresses it may lead to though they are not public.
     pub open: Vec<AddressBlock>,
+    /// Whether the origin may be in any private network if a verified certificate proves it.
+    pub certificate_opens_private: bool,
     /// Which certificates are believed.
     pub trust: Trust,
     /// The proxy on the way.
@@ -199,6 +201,7 @@ impl UpstreamTerms {
             given_for: None,
             realms: Vec::new(),
             open: Vec::new(),
+            certificate_opens_private: true,
             trust: Trust::default(),
             through: None,
             limits: Limits::default(),

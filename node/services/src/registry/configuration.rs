@@ -10,9 +10,11 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::Registry;
+use super::events::{ALLOWED_NETWORKS, SyslogEndpoint};
 use super::security::{KeptAllowlist, SYSTEM_ALLOWLIST};
 use crate::directory::{DirectoryError, DirectorySnapshot};
 use crate::policy::SystemPermit;
+use crate::proxy::AddressBlock;
 use storage::audit::EventType;
 
 /// What an item is while nobody set it.
@@ -44,6 +46,10 @@ enum Range {
     EventTypes,
     /// `REPOSITORY:TAG` in this registry, or nothing.
     Artifact,
+    /// The address of a syslog server, or nothing.
+    Syslog,
+    /// Addresses and networks, with commas between them.
+    Networks,
 }
 
 struct Item {
@@ -80,7 +86,7 @@ const UNSHOWN: [&str; 4] = ["ldap_search_password", "oidc_client_secret", SCAN_A
 const SCAN_ALL: &str = "scan_all_policy";
 
 /// Items that are taken because Terraform always sends them. Until one is set it shows as not editable, as it does in version 0.2.
-const UNOFFERED: [&str; 3] = ["notification_enable", "scanner_skip_update_pulltime", TOKEN_MINUTES];
+const UNOFFERED: [&str; 2] = ["scanner_skip_update_pulltime", TOKEN_MINUTES];
 
 const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the feature it belongs to";
 
@@ -91,8 +97,8 @@ pub(super) const REPLICATION_GRACE: i64 = 24 * 3600;
 const YEAR: i64 = 365 * 24 * 60;
 
 /// All there are, by name.
-const ITEMS: [Item; 57] = [
-    none("audit_log_forward_endpoint"),
+const ITEMS: [Item; 58] = [
+    item("audit_log_forward_endpoint", Default::Text(""), Range::Syslog),
     item("auth_mode", Default::Text("db_auth"), Range::Fixed),
     item("banner_message", Default::Text(""), Range::Text(4096)),
     item(EVENTS_OFF, Default::Text(""), Range::EventTypes),
@@ -118,7 +124,7 @@ const ITEMS: [Item; 57] = [
     none("ldap_uid"),
     none("ldap_url"),
     no("ldap_verify_cert"),
-    item("notification_enable", Default::Flag(false), Range::Flag),
+    item("notification_enable", Default::Flag(true), Range::Flag),
     none("oidc_admin_group"),
     no("oidc_auto_onboard"),
     none("oidc_client_id"),
@@ -149,6 +155,7 @@ const ITEMS: [Item; 57] = [
     none("uaa_client_id"),
     none("uaa_endpoint"),
     no("uaa_verify_cert"),
+    item(ALLOWED_NETWORKS, Default::Text(""), Range::Networks),
 ];
 
 /// The names of all items, in their order.
@@ -208,6 +215,8 @@ impl Item {
             | Range::Text(_)
             | Range::Prefix
             | Range::Artifact
+            | Range::Syslog
+            | Range::Networks
             | Range::EventTypes => {
                 let set = book.configured(self.name).and_then(|text| serde_json::from_str(text).ok());
                 // What another version wrote and this one does not know is not obeyed.
@@ -249,6 +258,14 @@ impl Range {
                 let good = value.as_str().is_some_and(|text| text.is_empty() || tagged_artifact(text).is_some());
                 unless(good, "it must be PROJECT/REPOSITORY:TAG in this registry, such as ghcr/aquasecurity/trivy-db:2")
             }
+            Self::Syslog => {
+                let good = value.as_str().is_some_and(|text| text.is_empty() || SyslogEndpoint::parse(text).is_some());
+                unless(good, "it must be HOST:PORT, tcp://HOST:PORT, tls://HOST:PORT or udp://HOST:PORT")
+            }
+            Self::Networks => {
+                let good = value.as_str().is_some_and(|text| text.len() <= 4096 && networks(text).is_some());
+                unless(good, "it must be addresses or networks with commas between them, such as 10.1.0.0/16,fd00::7")
+            }
             Self::EventTypes => match value.as_str() {
                 Some(text) => unknown_type(text).map(|name| format!("there is no type {name}")),
                 None => Some("it must be text".into()),
@@ -265,6 +282,11 @@ pub(super) fn tagged_artifact(text: &str) -> Option<(protocol::RepositoryName, p
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty())
+}
+
+/// Reads addresses and networks with commas between them.
+pub(super) fn networks(text: &str) -> Option<Vec<AddressBlock>> {
+    words(text).map(|word| word.parse().ok()).collect()
 }
 
 fn unknown_type(text: &str) -> Option<&str> {
@@ -416,10 +438,11 @@ mod tests {
     }
 
     /// Who obeys each item that can be set. Those of system.rs and the days of a robot are for clients to read.
-    const READERS: [(&str, &str); 16] = [
+    const READERS: [(&str, &str); 18] = [
+        ("audit_log_forward_endpoint", include_str!("events/syslog.rs")),
         ("banner_message", include_str!("../../../src/http/api/system.rs")),
         (EVENTS_OFF, "obey_configuration"),
-        ("notification_enable", "allows webhooks, of which none can be made"),
+        ("notification_enable", include_str!("events/collect.rs")),
         ("project_creation_restriction", include_str!("../policy/gate.rs")),
         ("quota_per_project_enable", include_str!("governed/quota.rs")),
         (READ_ONLY, "is_read_only"),
@@ -433,6 +456,7 @@ mod tests {
         ("session_timeout", include_str!("../auth/authenticator.rs")),
         ("storage_per_project", include_str!("governed/quota.rs")),
         (TOKEN_MINUTES, include_str!("../auth/authenticator.rs")),
+        (ALLOWED_NETWORKS, include_str!("events/mod.rs")),
     ];
 
     #[test]

@@ -198,9 +198,13 @@ impl Registry {
             quota: self.quota_of(&project.name),
             ..publish
         };
-        let subject = publish.subject;
-        let is_held = self.publish_or_hold(publish).await?;
-        Ok(PushedManifest { digest, subject, tags, is_held })
+        let (subject, quota) = (publish.subject, publish.quota);
+        let outcome = self.publish_or_hold(publish).await;
+        if let Some(limit) = quota {
+            let push = (tags.as_slice(), &*permit.actor().name);
+            self.note_quota((permit.repository(), digest), push, limit, outcome.as_ref().err()).await;
+        }
+        Ok(PushedManifest { digest, subject, tags, is_held: outcome? })
     }
 
     /// Publishes a manifest, after fetching the parts of it that are only at other sites.

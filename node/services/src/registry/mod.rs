@@ -18,6 +18,7 @@ mod copy;
 mod copy_plan;
 mod deleted;
 mod describe;
+pub mod events;
 pub mod findings;
 mod forwarded_changes;
 pub mod governed;
@@ -184,6 +185,7 @@ pub struct Registry {
     adapters: Arc<scanning::adapter::AdapterState>,
     findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
+    events: Arc<events::EventsState>,
     security: Arc<security::SecurityState>,
     scanning: Arc<scanning::ScanningState>,
     unpacking: Arc<tokio::sync::Semaphore>,
@@ -222,6 +224,7 @@ impl Registry {
             migration,
             twins,
             scanning: Arc::default(),
+            events: Arc::default(),
             unseen_sites: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),

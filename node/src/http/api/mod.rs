@@ -12,6 +12,7 @@ pub(in crate::http) mod deletes;
 pub(in crate::http) mod dispatch;
 mod elsewhere;
 pub(crate) mod error;
+mod event_log;
 mod findings;
 mod governed;
 mod inspect;
@@ -40,6 +41,7 @@ mod security;
 mod sorted;
 mod system;
 pub(crate) mod table;
+mod webhooks;
 
 /// What a path below `/api/v2.0` is to this node: the template it fits, and what each variable segment of that holds,
 /// decoded; `None` when nothing is there. For who holds the reading of paths against hostile ones: handlers get this, and

@@ -63,6 +63,8 @@ pub(crate) fn all() -> &'static [Route] {
             jobs::ROUTES,
             super::scanning::ROUTES,
             live::ROUTES,
+            super::event_log::ROUTES,
+            super::webhooks::ROUTES,
             overview::ROUTES,
             super::replication_status::ROUTES,
             inspect::ROUTES,

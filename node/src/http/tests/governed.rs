@@ -90,7 +90,8 @@ fn the_fields_of_commands_are_those_of_requests_and_answers() {
         let obeyed =
             request.as_object().unwrap().iter().filter(|(_, schema)| !schema.to_string().contains("deprecated"));
         let mut keys: Vec<_> = obeyed.map(|(key, _)| key.as_str()).collect();
-        keys.retain(|key| !["id", "name", "scope", "project_id"].contains(key));
+        // `targets` is Harbor's form of other fields of a webhook.
+        keys.retain(|key| !["id", "name", "scope", "project_id", "targets"].contains(key));
         fields.sort_unstable();
         keys.sort_unstable();
         assert_eq!(fields, keys, "{}", spec.noun);

@@ -110,7 +110,7 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::SCAN_EPOCH, Reach::Unsaid("stands in the scope of its project")),
     (RecordKind::SCANNER, Reach::Words(&[])),
     (RecordKind::PLACEMENT, Reach::Words(&[])),
-    (RecordKind::WEBHOOK, Reach::Unsaid("no version writes it")),
+    (RecordKind::WEBHOOK, Reach::Words(&[])),
     (RecordKind::LABELLED, Reach::Words(&[])),
     (RecordKind::PARTICULARS, Reach::Words(&[])),
     (RecordKind::ROBOT_RIGHTS, Reach::Words(&[("zz-robot-name", "it works in a project that the site is for")])),

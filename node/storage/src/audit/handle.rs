@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use protocol::Timestamp;
 use protocol::seam::{Clock, FileSystem};
@@ -49,6 +49,8 @@ pub struct Audit {
     turn: tokio::sync::Mutex<()>,
     /// Whether the last attempt to write failed.
     failing: AtomicBool,
+    /// The position of the last entry, for readers that must not wait for a purge.
+    last: AtomicU64,
     sink: AuditSink,
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
@@ -63,12 +65,14 @@ impl Audit {
     pub fn new(parts: AuditParts) -> Arc<Self> {
         let AuditParts { log, fs, dir, sync, store, clock, scope } = parts;
         let index = AuditIndex::new(Arc::clone(&fs), dir.clone(), sync);
+        let last = AtomicU64::new(log.head().seq);
         let (sink, log, index) = (log.sink().clone(), log.into(), index.into());
         Arc::new(Self {
             log,
             index,
             turn: tokio::sync::Mutex::default(),
             failing: AtomicBool::new(false),
+            last,
             sink,
             fs,
             dir,
@@ -108,6 +112,7 @@ impl Audit {
         let mut log = self.log.lock().await;
         let moved = log.drain(self.meta()).await;
         self.failing.store(moved.is_err(), Ordering::Relaxed);
+        self.last.store(log.head().seq, Ordering::Release);
         let moved = moved?;
         self.index.lock().await.catch_up(log.head().seq)?;
         Ok(moved)
@@ -141,6 +146,24 @@ impl Audit {
     pub async fn entry(&self, seq: u64) -> Result<Option<AuditEntry>, AuditError> {
         let reader = self.index.lock().await.reader()?;
         self.scope.run_blocking("audit entry", move || reader.get(seq)).await?
+    }
+
+    /// The entries that follow a position, in order.
+    ///
+    /// # Errors
+    /// As [`Audit::page`].
+    pub async fn after(&self, seq: u64, limit: usize) -> Result<Vec<AuditEntry>, AuditError> {
+        if self.last() <= seq {
+            return Ok(Vec::new());
+        }
+        let reader = self.index.lock().await.reader()?;
+        self.scope.run_blocking("audit entries", move || reader.after(seq, limit)).await?
+    }
+
+    /// The position of the last entry that was written.
+    #[must_use]
+    pub fn last(&self) -> u64 {
+        self.last.load(Ordering::Acquire)
     }
 
     /// Walks the whole log.
@@ -181,6 +204,7 @@ impl Audit {
         let _turn = self.turn.lock().await;
         let mut log = self.log.lock().await;
         let report = log.purge_unless(rules, act, self.meta(), stop).await?;
+        self.last.store(log.head().seq, Ordering::Release);
         if let Err(error) = self.index.lock().await.catch_up(log.head().seq) {
             tracing::warn!(%error, "the index of the audit log could not be updated yet");
         }

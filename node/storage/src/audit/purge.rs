@@ -39,12 +39,15 @@ pub struct PurgeRules {
     pub types: BTreeSet<EventType>,
     /// Only count.
     pub dry_run: bool,
+    /// Entries after this position stay, because a reader has not had them.
+    pub read_up_to: Option<u64>,
 }
 
 impl PurgeRules {
     fn take(&self, entry: &AuditEntry) -> bool {
         let of = entry.told.event_type();
-        entry.act.at < self.before && !of.is_own() && self.types.contains(&of)
+        let is_read = self.read_up_to.is_none_or(|last| entry.seq <= last);
+        is_read && entry.act.at < self.before && !of.is_own() && self.types.contains(&of)
     }
 }
 

@@ -240,7 +240,7 @@ async fn a_node_that_starts_on_a_cut_log_says_so_in_it_and_keeps_what_it_cut() {
 
 fn rules(types: &str, before: u64) -> PurgeRules {
     let types = types.split(' ').map(|name| EventType::parse(name).unwrap()).collect();
-    PurgeRules { before: Timestamp(before), types, dry_run: false }
+    PurgeRules { before: Timestamp(before), types, ..PurgeRules::default() }
 }
 
 #[tokio::test]

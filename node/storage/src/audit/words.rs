@@ -57,6 +57,8 @@ pub enum AuditResource {
     Site,
     /// A registry that content is taken from.
     Registry,
+    /// An event for webhooks that no other entry or record tells of, such as a failed scan.
+    Event,
     /// An item of any other governed kind.
     Item(RecordKind),
 }
@@ -75,7 +77,7 @@ impl<'de> Deserialize<'de> for AuditResource {
 }
 
 impl AuditResource {
-    const FIXED: [Self; 17] = [
+    const FIXED: [Self; 18] = [
         Self::Artifact,
         Self::Tag,
         Self::Blob,
@@ -93,6 +95,7 @@ impl AuditResource {
         Self::Audit,
         Self::Site,
         Self::Registry,
+        Self::Event,
     ];
 
     /// All of them.
@@ -121,6 +124,7 @@ impl AuditResource {
             Self::Audit => "audit",
             Self::Site => "site",
             Self::Registry => "registry",
+            Self::Event => "event",
             Self::Item(kind) => ITEM_WORDS.get(&kind).map_or("configuration", String::as_str),
         }
     }
@@ -195,7 +199,7 @@ pub struct EventType {
 }
 
 /// The types an operator may switch off or purge: Harbor's, then those of things Harbor logs under none of them.
-const TYPES: [(Operation, AuditResource); 45] = [
+const TYPES: [(Operation, AuditResource); 46] = [
     (Operation::Create, AuditResource::Artifact),
     (Operation::Delete, AuditResource::Artifact),
     (Operation::Pull, AuditResource::Artifact),
@@ -241,6 +245,7 @@ const TYPES: [(Operation, AuditResource); 45] = [
     (Operation::Create, AuditResource::Registry),
     (Operation::Update, AuditResource::Registry),
     (Operation::Delete, AuditResource::Registry),
+    (Operation::Create, AuditResource::Event),
 ];
 
 impl EventType {

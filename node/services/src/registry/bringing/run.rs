@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use wire::jobs::JobTrigger;
 use wire::replication_status::ReplicationState as State;
+use wire::webhooks::RegistryEventType;
 
 use super::PolicyKey;
 use super::board::{Claim, Outcome, PolicyWork};
@@ -17,6 +18,7 @@ use super::image::ImagePace;
 use super::meter::PolicyMeter;
 use crate::jobs::{JobHandle, JobKind, JobRules, JobStorage};
 use crate::registry::Registry;
+use crate::registry::events::NotedEvent;
 
 /// How often a job looks at its windows and at other policies.
 const TICK: Duration = Duration::from_millis(250);
@@ -198,6 +200,13 @@ impl<'a> Run<'a> {
         goes_on
     }
 
+    /// Tells webhooks how the replication of an image ended.
+    fn note(&self, claim: &Claim, status: &str, message: &str) {
+        let details = serde_json::json!({ "status": status, "message": message });
+        let event = NotedEvent::of_image(RegistryEventType::Replication, (&claim.repository, claim.digest), details);
+        self.registry.note_event(NotedEvent { tags: claim.tag.iter().cloned().collect(), ..event }, None);
+    }
+
     fn settle(&mut self, pace: &Arc<ImagePace>, outcome: Outcome) {
         let Some(at) = self.running.iter().position(|(_, running)| Arc::ptr_eq(running, pace)) else { return };
         let ((claim, _), bytes) = (self.running.swap_remove(at), pace.bytes.load(Ordering::Relaxed));
@@ -211,10 +220,13 @@ impl<'a> Run<'a> {
                 if bytes > 0 {
                     self.done.images += 1;
                     self.job.log(format!("{image}: complete, {bytes} bytes fetched"));
+                    self.note(&claim, "Success", &format!("{bytes} bytes fetched"));
                 }
             }
             Outcome::Failed(_, error) if !claim.is_retry || bytes > 0 => {
                 self.job.log(format!("{image}: {error}"));
+                // The error may name other sites and policies, which members of the project are not told.
+                self.note(&claim, "Error", "the image could not be fetched, and is tried again later");
                 self.failures.insert(item, format!("{image}: {error}"));
             }
             Outcome::Paused | Outcome::DiskFull if bytes > 0 => {

@@ -52,6 +52,7 @@ mod role;
 mod scanner;
 mod trust_entry;
 mod upstream;
+mod webhook;
 
 kinds! {
     quota::QuotaKind,
@@ -59,6 +60,7 @@ kinds! {
     upstream::UpstreamKind,
     role::RoleKind,
     trust_entry::TrustEntryKind,
+    webhook::WebhookKind,
     gate::GateKind,
     exception::ExceptionKind,
     placement_policy::PolicyKind,
@@ -67,6 +69,8 @@ kinds! {
 
 pub use scanner::ScannerChange;
 pub use upstream::UpstreamLogin;
+pub use webhook::WebhookChange;
+pub(super) use webhook::WebhookSecrets;
 
 /// Does something for each kind, with its types.
 pub trait KindVisitor {

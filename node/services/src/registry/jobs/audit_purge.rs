@@ -36,8 +36,22 @@ impl JobKind for AuditPurgeJob {
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<PurgeReport, AuditError> {
         job.log(self.describe());
-        let (rules, handle) = (self.0.rules(job.created()), job.clone());
-        let report = registry.upkeep.audit().purge(rules, job.act(), move || handle.should_stop()).await?;
+        let (mut rules, handle) = (self.0.rules(job.created()), job.clone());
+        let audit = registry.upkeep.audit();
+        let read_up_to = registry.audit_read_up_to().await?;
+        let unread = read_up_to.map_or(0, |position| audit.last().saturating_sub(position));
+        if unread > 0 && audit.purge_to_fit(MAX_LOG_BYTES).await?.is_some() {
+            tracing::warn!(unread, "the audit log is full: old entries are purged also if they were not forwarded");
+            job.log(format!(
+                "the log is full: of the {unread} entries that were not forwarded yet, the old ones go too"
+            ));
+        } else {
+            rules.read_up_to = read_up_to;
+            if unread > 0 {
+                job.log(format!("the last {unread} entries stay until syslog and webhooks have had them"));
+            }
+        }
+        let report = audit.purge(rules, job.act(), move || handle.should_stop()).await?;
         job.progress(report.examined, None, "entries");
         job.log(describe_report(&report));
         Ok(report)

@@ -1,7 +1,9 @@
 //! Clients for services beside the node, such as scanners. No state.
 
 use super::Mirror;
-use crate::proxy::{AddressBlock, RemoteOrigin, UpstreamClient, UpstreamError, UpstreamTerms};
+use crate::proxy::{
+    AddressBlock, LogConnection, ReceiverUrl, RemoteOrigin, UpstreamClient, UpstreamError, UpstreamTerms, WebhookClient,
+};
 
 impl Mirror {
     /// The client of a service that an administrator named. It may be in a private network, and is then reached without
@@ -25,5 +27,23 @@ impl Mirror {
             terms.through = (!is_private).then(|| proxy.clone());
         }
         UpstreamClient::new(terms, self.0.seams())
+    }
+
+    /// The client of a webhook, for the allowed private networks and the webhook's rule about certificates.
+    pub(in crate::registry) async fn webhook_client(
+        &self,
+        url: ReceiverUrl,
+        terms: (Vec<AddressBlock>, bool),
+    ) -> Result<WebhookClient, UpstreamError> {
+        Box::pin(WebhookClient::open(url, terms, self.0.parts.own.through.clone(), self.0.seams())).await
+    }
+
+    /// A connection to a syslog server, never through the outbound proxy.
+    pub(in crate::registry) async fn log_connection(
+        &self,
+        origin: RemoteOrigin,
+        is_udp: bool,
+    ) -> Result<LogConnection, UpstreamError> {
+        Box::pin(LogConnection::open(origin, is_udp, self.0.seams())).await
     }
 }

@@ -104,6 +104,16 @@ impl Registry {
         self.adapters.access.send_replace(Some(access));
     }
 
+    /// The URL that clients use, once the node listens.
+    pub(in crate::registry) fn own_url(&self) -> Option<String> {
+        self.adapters.access.borrow().as_ref().map(|access| access.public_url.clone())
+    }
+
+    /// Waits until the node listens.
+    pub(in crate::registry) async fn own_url_is_known(&self) {
+        let _ = self.adapters.access.subscribe().wait_for(Option::is_some).await.is_ok();
+    }
+
     /// Has an adapter scan an image. The adapter can pull from the repository until this future ends or is dropped.
     /// Wanted beside a report, an SBOM is left out if the adapter makes none.
     ///

@@ -143,6 +143,7 @@ impl Registry {
         let stopped = self.scan_board().stop(image, self.now());
         if stopped {
             self.scan_board().note(image, &format!("stopped by {by}"), self.now());
+            self.note_scan(wire::webhooks::RegistryEventType::ScanningStopped, image, serde_json::json!({}), Some(by));
             self.scan_changed(image);
         }
         stopped

@@ -196,6 +196,10 @@ impl Registry {
         let count: u32 = verdict.counts().values().map(|(all, _)| all).sum();
         if let Some(one) = unchanged.filter(|_| verdict.report.is_none()) {
             log(&format!("findings: {count}, the same as before"));
+            if result.is_requested {
+                let kind = wire::webhooks::RegistryEventType::ScanningCompleted;
+                self.note_scan(kind, image, Self::scan_details(&one.verdict), None);
+            }
             return Ok((Arc::clone(&one.verdict), false));
         }
         self.except_from_epoch(image, &verdict).await?;

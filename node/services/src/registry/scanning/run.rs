@@ -6,12 +6,16 @@ use std::time::Duration;
 use protocol::Reference;
 use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, TrivyError};
 
+use serde_json::{Value, json};
+use wire::webhooks::RegistryEventType;
+
 use super::board::{Moment, Queued, ScanOrder, TakenScan, Urgency};
 use super::content::platforms_of;
 use super::duty::{Engine, ScanDuty};
 use super::results::ScanResult;
 use super::{SbomDocument, ScanFailure, ScanLog, ScanObstacle, ScanOutput, ScanTarget, ScanWants, failure};
 use crate::registry::Registry;
+use crate::registry::events::NotedEvent;
 use crate::registry::security::content::ContentClass;
 
 /// The longest and the shortest wait for a scan to become due.
@@ -83,10 +87,16 @@ impl Registry {
         if let Err(cause) = &outcome {
             tracing::warn!(image = %scan.image, %cause, "a scan failed");
             log(&format!("failed: {cause}"));
+            self.note_scan(RegistryEventType::ScanningFailed, &scan.image, json!({ "message": cause.0 }), None);
         }
         self.scan_board().finish(&scan, outcome, self.moment());
         self.scan_changed(&scan.image);
         self.scanning.queued.notify_one();
+    }
+
+    /// Notes the end of a scan that writes no verdict, for webhooks.
+    pub(super) fn note_scan(&self, kind: RegistryEventType, image: &ScanTarget, details: Value, by: Option<&str>) {
+        self.note_event(NotedEvent::of_image(kind, (&image.repository, image.digest), details), by);
     }
 
     /// Returns whether there was anything to do.

@@ -20,21 +20,22 @@ use crate::auth::{CheckedCaller, PrincipalKind};
 use crate::http::api::ask::Ask;
 use crate::http::api::error;
 use crate::http::body::Body;
+use crate::http::call::Call;
 use crate::http::error::Error;
 use crate::http::{AppState, Response, surveys};
 use crate::policy::Sight;
-use crate::workers::places::{Party, WorkLimits, WorkSlots};
+use crate::workers::places::{Party, WorkLimits, WorkSlot, WorkSlots};
 
 const MEDIA_TYPE: &str = "text/event-stream";
 
 /// Changes within this time become one event.
-const TICK: Duration = Duration::from_millis(250);
+pub(in crate::http::api) const TICK: Duration = Duration::from_millis(250);
 
 /// Heartbeats keep this pace whatever changes, so that their timing tells nothing.
-const HEARTBEAT: Duration = Duration::from_secs(8);
+pub(in crate::http::api) const HEARTBEAT: Duration = Duration::from_secs(8);
 
 /// How soon a browser connects again, in milliseconds.
-const RETRY: u32 = 1000;
+pub(in crate::http::api) const RETRY: u32 = 1000;
 
 const STREAMS: WorkLimits = WorkLimits { places: 128, places_each: 16, waiting: 0, waiting_each: 0 };
 
@@ -56,23 +57,27 @@ pub(in crate::http) fn not_forwarded() -> Error {
     error::bad_request("events can't be streamed through another site: connect to that site, or poll /mesh/changes")
 }
 
-pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
-    let (call, sight) = (ask.call, ask.sight());
+/// The place for one more stream, if the request can have one.
+pub(in crate::http::api) async fn take_place(call: &Call, sight: Sight) -> Result<WorkSlot, Error> {
     if call.through().is_some() {
         return Err(not_forwarded());
     }
     if !call.accepts(ACCEPT, MEDIA_TYPE) {
-        let why = "this answer has no end: send Accept: text/event-stream, or poll /mesh/changes";
+        let why = "this answer has no end: send Accept: text/event-stream, or poll /mesh/changes or /mesh/event-log";
         return Err(Error::new(StatusCode::NOT_ACCEPTABLE, "UNSUPPORTED", why));
     }
-    let query = call.query()?;
-    // A browser that connects again repeats the URL, and adds the header.
-    let after = call.header("last-event-id").or(query.one("after")?).filter(|id| !id.is_empty());
     let places = &call.app.streams;
     let places = if sight.holder() == PrincipalKind::Anonymous { &places.visitors } else { &places.accounts };
     let full = |_| Error::too_many(30, "too many event streams are open: close one, or poll /mesh/changes");
-    let party = surveys::party(call);
-    let place = places.take(party).await.map_err(full)?;
+    places.take(surveys::party(call)).await.map_err(full)
+}
+
+pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (call, sight) = (ask.call, ask.sight());
+    let (place, party) = (take_place(call, sight).await?, surveys::party(call));
+    let query = call.query()?;
+    // A browser that connects again repeats the URL, and adds the header.
+    let after = call.header("last-event-id").or(query.one("after")?).filter(|id| !id.is_empty());
     call.registry().look_for_changes(&sight).await?;
     let first = hints_since(&call.app, party, sight, after).await?.hints;
     let caller = CheckedCaller::new(&call.principal, call.credentials().ok().as_ref());
@@ -86,11 +91,16 @@ pub(super) async fn stream(ask: &Ask<'_>) -> Result<Response, Error> {
             () = stream.app.parts.scope.stopping() => {}
         }
     });
+    Ok(response(receiver))
+}
+
+/// The answer that carries what is sent into this channel.
+pub(in crate::http::api) fn response(receiver: mpsc::Receiver<Bytes>) -> Response {
     let mut response = Response::new(Body::routed(axum::body::Body::new(EventBody(receiver))));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     // Otherwise nginx holds events back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
-    Ok(response)
+    response
 }
 
 struct EventStream {
@@ -149,7 +159,7 @@ impl EventStream {
     }
 }
 
-fn every(period: Duration) -> Interval {
+pub(in crate::http::api) fn every(period: Duration) -> Interval {
     let mut interval = tokio::time::interval_at(Instant::now() + period, period);
     interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
     interval

@@ -162,6 +162,24 @@ impl Reader {
         }
     }
 
+    /// The entries that follow a position, in order.
+    ///
+    /// # Errors
+    /// [`AuditError`], also if a purge has just moved an entry: a reader must not take that for a gap.
+    pub fn after(&self, seq: u64, limit: usize) -> Result<Vec<AuditEntry>, AuditError> {
+        let (mut looking, mut entries) = (Looking { seen: 0, looked: 0, files: BTreeMap::new() }, Vec::new());
+        for row in self.places.range(seq.saturating_add(1)..).map_err(failed)?.take(limit) {
+            let (seq, place) = row.map_err(failed)?;
+            let place = postcard::from_bytes(place.value()).map_err(failed)?;
+            match self.entry(seq.value(), &place, &mut looking)? {
+                Some(entry) => entries.push(entry),
+                None if entries.is_empty() => return Err(failed("an entry is not where it was; try again")),
+                None => break,
+            }
+        }
+        Ok(entries)
+    }
+
     fn conditions(&self, filter: &AuditFilter) -> Result<[Lists; 4], AuditError> {
         let named = |name: &str| self.named(name);
         let types = if filter.operations.is_none() && filter.kinds.is_none() {

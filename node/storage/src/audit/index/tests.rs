@@ -140,7 +140,7 @@ async fn the_index_says_what_a_walk_over_all_entries_says() {
     for purged in [false, true] {
         if purged {
             let types = [EventType::parse("login_user").unwrap()].into();
-            let rules = PurgeRules { before: Timestamp(ENTRIES * 7), types, dry_run: false };
+            let rules = PurgeRules { before: Timestamp(ENTRIES * 7), types, ..PurgeRules::default() };
             let act = Act { actor: "root".into(), at: Timestamp(1), request: "r".into(), via: Default::default() };
             assert!(log.purge(&rules, act, &meta).await.unwrap().purged > 0);
             index.catch_up(log.head().seq).unwrap();

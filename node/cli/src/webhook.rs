@@ -1,0 +1,65 @@
+//! `portolan project webhook PROJECT test` and `log`. The other commands of webhooks come from their kind.
+
+use std::time::Duration;
+
+use clap::{Arg, Command};
+use serde_json::json;
+use wire::webhooks::WebhookTestResult;
+
+use crate::Session;
+use crate::connection::Connection;
+use crate::exit::Exit;
+use crate::failure::{Code, Failure};
+use crate::governed::Collection;
+use crate::transport::{Column, number, raw};
+
+const TEST: &str = "test";
+const LOG: &str = "log";
+
+/// How long the node may take to connect to the receiver and to get its answer.
+const ANSWER: Duration = Duration::from_secs(60);
+
+const COLUMNS: &[Column] = &[
+    ("NUMBER", "/id"),
+    ("QUEUED", "/start_time"),
+    ("EVENT", "/extra_attrs/event_type"),
+    ("ABOUT", "/extra_attrs/resource"),
+    ("STATUS", "/status"),
+    ("ATTEMPTS", "/extra_attrs/attempts"),
+    ("MESSAGE", "/status_message"),
+];
+
+/// The subcommands. `name` is the argument that names the webhook.
+pub(crate) fn commands(name: &Arg) -> [Command; 2] {
+    [
+        Command::new(TEST).about("Send a made-up push event now, and show how the receiver answers").arg(name),
+        Command::new(LOG).about("Show the latest deliveries, and those that wait").arg(name),
+    ]
+}
+
+/// Runs one of them; `None` for another verb.
+pub(crate) fn run(
+    session: &mut Session<'_>,
+    (node, webhooks): (&Connection, &Collection<'_>),
+    verb: &str,
+    name: &str,
+) -> Result<Option<Exit>, Failure> {
+    if ![TEST, LOG].contains(&verb) {
+        return Ok(None);
+    }
+    let webhook = webhooks.find(name)?;
+    let path = webhooks.path_of(number(&webhook, "/id")?);
+    if verb == LOG {
+        let message = raw(&webhook, "/delivery/message");
+        if !message.is_empty() {
+            session.terminal.warn(&message);
+        }
+        return session.show_list(COLUMNS, &node.list(&format!("{path}/executions"))?).map(Some);
+    }
+    let result: WebhookTestResult = node.post(&format!("{path}/test"), ANSWER)?;
+    if !result.delivered {
+        let cause = format!("the test event was not delivered: {}", result.message);
+        return Err(Failure::new(Code::Unreachable, cause).next(webhooks.command(&format!("show {name}"))));
+    }
+    session.done(&format!("delivered: {}", result.message), &json!(result)).map(Some)
+}

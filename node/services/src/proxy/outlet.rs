@@ -1,0 +1,178 @@
+//! Connections to receivers of events: webhooks and syslog servers. State: the open connections of one receiver.
+//!
+//! Nothing that a receiver answers is kept, except its status and `Retry-After`. No redirect is followed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::RETRY_AFTER;
+use http::{HeaderMap, Method, StatusCode};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UdpSocket;
+
+use super::block::{AddressBlock, is_open};
+use super::dial::{Dial, Stream, hostile, unreachable};
+use super::error::{Stage, UpstreamError, UpstreamViolation};
+use super::guard::Guards;
+use super::place::{RemoteOrigin, RemoteUrl};
+use super::pool::{Question, Size};
+use super::terms::{OutboundProxy, UpstreamTerms};
+use super::within::within;
+use super::{UpstreamClient, UpstreamSeams};
+
+/// How long a receiver may take to answer, or to take bytes.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// The URL of a webhook.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReceiverUrl(RemoteUrl);
+
+impl ReceiverUrl {
+    /// Reads `http://HOST/PATH` or `https://HOST/PATH`, without a login.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        RemoteUrl::parse(text).map(Self)
+    }
+}
+
+/// Posts to one URL that a user chose. Only public addresses and the given networks are connected to.
+#[derive(Debug)]
+pub struct WebhookClient {
+    client: UpstreamClient,
+    url: RemoteUrl,
+}
+
+impl WebhookClient {
+    /// A client for this URL. Nothing is connected to yet.
+    ///
+    /// # Errors
+    /// [`UpstreamError::Terms`].
+    pub async fn open(
+        ReceiverUrl(url): ReceiverUrl,
+        (allowed, insecure): (Vec<AddressBlock>, bool),
+        through: Option<OutboundProxy>,
+        seams: UpstreamSeams,
+    ) -> Result<Self, UpstreamError> {
+        let mut terms = UpstreamTerms::new(url.origin.clone());
+        (terms.open, terms.trust.insecure, terms.certificate_opens_private) = (allowed, insecure, false);
+        terms.patience.answer = PATIENCE;
+        // A proxy would connect to a private address unchecked, so such a name takes the direct, guarded way.
+        if through.is_some() {
+            let found = addresses(&url.origin, &seams).await.unwrap_or_default();
+            terms.through = through.filter(|_| found.iter().all(|address| is_open(*address, &[])));
+        }
+        let scope = seams.scope.clone();
+        let client = scope.run_blocking("read certificates", move || UpstreamClient::new(terms, seams)).await;
+        Ok(Self { client: client.map_err(|lost| UpstreamError::Terms(lost.to_string()))??, url })
+    }
+
+    /// Posts a body. Returns the status, and the pause that the receiver asks for.
+    ///
+    /// # Errors
+    /// [`UpstreamError`] if there is no answer.
+    pub async fn post(&self, headers: HeaderMap, body: Bytes) -> Result<(StatusCode, Option<Duration>), UpstreamError> {
+        let question = Question { method: Method::POST, headers, body, size: Size::Small };
+        let answer = self.client.0.pool.ask(&self.url, &question).await?;
+        let pause = answer.head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
+        let status = answer.status();
+        answer.leave().await;
+        Ok((status, pause.map(Duration::from_secs)))
+    }
+}
+
+async fn addresses(origin: &RemoteOrigin, seams: &UpstreamSeams) -> Result<Vec<std::net::IpAddr>, UpstreamError> {
+    if let Some(address) = origin.address() {
+        return Ok(vec![address]);
+    }
+    let found = within(&*seams.clock, origin, Stage::Connect, PATIENCE, seams.network.resolve(origin.host())).await?;
+    found.map_err(|error| unreachable(origin, error))
+}
+
+enum Carrier {
+    Stream(Box<dyn Stream>),
+    Datagrams(UdpSocket),
+}
+
+/// A one-way connection to a server that a system administrator named. It may be in a private network; link-local and
+/// metadata addresses stay closed.
+pub struct LogConnection {
+    carrier: Carrier,
+    origin: RemoteOrigin,
+    seams: UpstreamSeams,
+}
+
+impl std::fmt::Debug for LogConnection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "LogConnection({})", self.origin.with_port())
+    }
+}
+
+impl LogConnection {
+    /// Connects by UDP, or else by TCP, with TLS if the origin is secure.
+    ///
+    /// # Errors
+    /// [`UpstreamError`].
+    pub async fn open(origin: RemoteOrigin, is_udp: bool, seams: UpstreamSeams) -> Result<Self, UpstreamError> {
+        let carrier = if is_udp {
+            let found = addresses(&origin, &seams).await?;
+            let first = *found.first().ok_or_else(|| unreachable(&origin, std::io::ErrorKind::NotFound.into()))?;
+            if !is_open(first, &AddressBlock::PRIVATE) {
+                return Err(hostile(&origin, UpstreamViolation::Address(first)));
+            }
+            let socket = ground::world::datagrams_to((first, origin.port()).into()).await;
+            Carrier::Datagrams(socket.map_err(|error| unreachable(&origin, error))?)
+        } else {
+            let mut terms = UpstreamTerms::new(origin.clone());
+            terms.open.extend(AddressBlock::PRIVATE);
+            let (network, clock) = (Arc::clone(&seams.network), Arc::clone(&seams.clock));
+            let dial = move || Dial::new(&terms, network, clock, Guards::default());
+            let dial = seams.scope.run_blocking("read certificates", dial).await;
+            Carrier::Stream(dial.map_err(|lost| UpstreamError::Terms(lost.to_string()))??.connect(&origin).await?)
+        };
+        Ok(Self { carrier, origin, seams })
+    }
+
+    /// Sends one message.
+    ///
+    /// # Errors
+    /// [`UpstreamError`].
+    pub async fn send(&mut self, message: &[u8]) -> Result<(), UpstreamError> {
+        let Self { carrier, origin, seams } = self;
+        let sending = async {
+            match carrier {
+                Carrier::Stream(stream) => stream.write_all(message).await.and(stream.flush().await),
+                Carrier::Datagrams(socket) => socket.send(message).await.map(drop),
+            }
+        };
+        let sent = within(&*seams.clock, origin, Stage::Body, PATIENCE, Box::pin(sending)).await?;
+        sent.map_err(|error| unreachable(origin, error))
+    }
+
+    /// Waits for this time. Syslog has no acknowledgements: that the connection stays open is the only sign of arrival.
+    ///
+    /// # Errors
+    /// [`UpstreamError`] if the server closes or refuses the connection meanwhile.
+    pub async fn stays_open(&mut self, time: Duration) -> Result<(), UpstreamError> {
+        let Self { carrier, origin, seams } = self;
+        let closed = async {
+            let mut ignored = [0; 256];
+            loop {
+                let read = match carrier {
+                    Carrier::Stream(stream) => stream.read(&mut ignored).await,
+                    Carrier::Datagrams(socket) => socket.recv(&mut ignored).await.map(|_| 1),
+                };
+                match read {
+                    Ok(0) => return std::io::ErrorKind::ConnectionAborted.into(),
+                    Ok(_) => ground::workers::breathe().await,
+                    Err(error) => return error,
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            error = closed => Err(unreachable(origin, error)),
+            () = seams.clock.sleep(time) => Ok(()),
+        }
+    }
+}

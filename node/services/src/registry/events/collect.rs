@@ -1,0 +1,254 @@
+//! Copies new events into the queues of the webhooks that this site sends. State: the cursor, which is stored in the same
+//! transaction as the queued events, so a crash neither loses nor repeats one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use protocol::Timestamp;
+use protocol::record::governed::Webhook;
+use protocol::record::{RecordKey, RecordKind, ScopeId};
+use protocol::seam::Clock;
+use storage::meta::MetaError;
+
+use super::queue::{HEADS, MAX_PENDING, QueueHead, QueuedEvent, WebhookQueue};
+use super::reader::{EventCursor, FoundEvent};
+use super::{ALLOWED_NETWORKS, EACH_SITE, locked, row};
+use crate::directory::{DirectorySnapshot, StoredItem};
+use crate::registry::Registry;
+
+/// The name of the stored cursor. It exists only while this site has a queue.
+pub(super) const CURSOR: &str = "webhook-cursor";
+
+/// The pause between two rounds with webhooks, without any, and after a failure.
+const BUSY: Duration = Duration::from_millis(200);
+const IDLE: Duration = Duration::from_secs(1);
+const FAILED: Duration = Duration::from_secs(5);
+
+/// How often a cursor is stored that has moved past nothing of interest.
+const SAVE_EVERY: Duration = Duration::from_secs(30);
+
+/// How far back a new webhook's own record, and the audit entries since, are looked for.
+const LOOK_BACK: u64 = 4096;
+
+/// How much earlier than its webhook a record may be dated. A site that joins late must not send a project's history.
+const CLOCK_SLACK: Duration = Duration::from_secs(600);
+
+type Hooks = BTreeMap<(ScopeId, u32), Webhook>;
+
+struct Collector<'a> {
+    registry: &'a Registry,
+    /// The clock of the queues: for the age of events and the pauses after failures.
+    clock: Arc<dyn Clock>,
+    /// The version of the directory and the name of this site for which `hooks` holds.
+    basis: Option<(u64, String)>,
+    /// The webhooks that this site sends.
+    hooks: Hooks,
+    allowed_networks: Option<String>,
+    cursor: Option<EventCursor>,
+    /// The stored cursor, and when it was stored.
+    saved: (Option<EventCursor>, Duration),
+}
+
+/// Whether the setting `notification_enable` lets webhooks work.
+pub(super) fn are_enabled(book: &DirectorySnapshot) -> bool {
+    book.configured_flag("notification_enable") != Some(false)
+}
+
+impl Registry {
+    /// Queues and delivers the events of webhooks, for as long as the node runs.
+    pub async fn follow_webhooks(&self) {
+        self.own_url_is_known().await;
+        self.follow_webhooks_by(Arc::clone(&self.clock)).await;
+    }
+
+    /// The same, with another clock for the age of events and the pauses after failures.
+    pub async fn follow_webhooks_by(&self, clock: Arc<dyn Clock>) {
+        let (basis, hooks, allowed_networks, cursor, saved) = Default::default();
+        let mut collector = Collector { registry: self, clock, basis, hooks, allowed_networks, cursor, saved };
+        while let Err(error) = collector.load().await {
+            tracing::warn!(%error, "the queues of webhooks can't be read; this is tried again");
+            self.clock.sleep(FAILED).await;
+        }
+        loop {
+            match Box::pin(collector.round()).await {
+                Ok(true) => ground::workers::breathe().await,
+                Ok(false) => self.clock.sleep(if collector.cursor.is_some() { BUSY } else { IDLE }).await,
+                Err(error) => {
+                    tracing::warn!(%error, "events could not be queued for webhooks; this is tried again");
+                    self.clock.sleep(FAILED).await;
+                }
+            }
+        }
+    }
+
+    /// Whether this site sends a webhook's events, or its own share of them.
+    pub(super) fn sends(&self, hook: &Webhook) -> bool {
+        match hook.site.as_str() {
+            "" => hook.origin == self.store.meta().author().to_string(),
+            site => site == EACH_SITE || site == self.mesh.name(),
+        }
+    }
+
+    /// The place of a webhook's latest record if that is recent, and else of the last record.
+    async fn place_of_webhook(&self, (scope, id): (ScopeId, u32)) -> Result<u64, MetaError> {
+        const STEP: u64 = 128;
+        let (last, key) = (self.last_place().await?, RecordKey::named(&id.to_string()));
+        for back in (1..=LOOK_BACK.min(last).div_ceil(STEP)).map(|step| step * STEP) {
+            let records = self.records_after(last.saturating_sub(back), STEP as usize).await?;
+            let found = records.iter().rev().find(|(_, held)| {
+                let is_it = held.record.body().is_some_and(|it| it.kind == RecordKind::WEBHOOK && it.key == key);
+                is_it && held.record.scope() == scope
+            });
+            if let Some((place, _)) = found {
+                return Ok(*place);
+            }
+        }
+        Ok(last)
+    }
+}
+
+impl Collector<'_> {
+    /// Takes up the queues that were there when the node stopped.
+    async fn load(&mut self) -> Result<(), MetaError> {
+        let (registry, mut queues) = (self.registry, Vec::new());
+        self.saved.0 = registry.stored(CURSOR).await?;
+        // A restored back-up may have a shorter audit log than the cursor knows.
+        let last = registry.upkeep.audit().last();
+        self.cursor = self.saved.0.map(|cursor| EventCursor { audit: cursor.audit.min(last), ..cursor });
+        for (_, bytes) in registry.store.meta().locals(HEADS.into()).await? {
+            let Ok(head) = serde_json::from_slice(&bytes) else { continue };
+            let queue = WebhookQueue::new(head);
+            queue.finished.store(registry.stored(&queue.finished_key()).await?.unwrap_or(0), Ordering::Release);
+            queues.push(queue);
+        }
+        queues.into_iter().for_each(|queue| self.start(queue));
+        Ok(())
+    }
+
+    fn start(&self, queue: WebhookQueue) {
+        let (head, queue) = (queue.head(), Arc::new(queue));
+        locked(&self.registry.events.queues).insert((head.scope, head.id), Arc::clone(&queue));
+        self.registry.start_sender(queue, Arc::clone(&self.clock));
+    }
+
+    /// Returns whether there is more to read at once.
+    async fn round(&mut self) -> Result<bool, MetaError> {
+        let Some(cursor) = self.cursor else { return self.follow_directory().await.map(|()| self.cursor.is_some()) };
+        let batch = self.registry.read_events(cursor).await?;
+        // After the reading, so that each webhook which precedes these events has its queue.
+        self.follow_directory().await?;
+        if self.cursor.is_none() {
+            return Ok(false);
+        }
+        let (heads, mut rows) = self.distribute(&batch.events);
+        let now = self.registry.clock.monotonic();
+        let is_due = Some(batch.cursor) != self.saved.0 && now.saturating_sub(self.saved.1) >= SAVE_EVERY;
+        if !heads.is_empty() || is_due {
+            rows.extend(heads.iter().map(|(queue, head)| row(queue.head_key(), head)));
+            rows.push(row(CURSOR, &batch.cursor));
+            self.registry.store.meta().put_locals(rows).await?;
+            self.saved = (Some(batch.cursor), now);
+            heads.into_iter().for_each(|(queue, head)| queue.set_head(head));
+        }
+        self.cursor = Some(batch.cursor);
+        Ok(batch.more)
+    }
+
+    /// The new heads of the queues that these events change, and the rows of the new deliveries.
+    fn distribute(&self, events: &[FoundEvent]) -> (Vec<(Arc<WebhookQueue>, QueueHead)>, Vec<super::LocalRow>) {
+        let (mut heads, mut rows) = (BTreeMap::new(), Vec::new());
+        if !self.registry.directory.read(are_enabled) {
+            return (Vec::new(), rows);
+        }
+        for found in events {
+            for (key, hook) in self.hooks.range((found.scope, 0)..=(found.scope, u32::MAX)) {
+                let Some(queue) = locked(&self.registry.events.queues).get(key).cloned() else { continue };
+                if !wants(hook, &queue.head(), found) {
+                    continue;
+                }
+                let (_, head) = heads.entry(*key).or_insert_with(|| (Arc::clone(&queue), queue.head()));
+                if head.last.saturating_sub(queue.finished()) >= MAX_PENDING {
+                    head.dropped += 1;
+                    if head.dropped.is_power_of_two() {
+                        tracing::warn!(webhook = hook.name, dropped = head.dropped, "a webhook's queue is full");
+                    }
+                    continue;
+                }
+                head.last += 1;
+                let (attempts, refusals, log, next_attempt, delivered) = Default::default();
+                let (event, queued) = (found.event.clone(), self.clock.now());
+                let delivery = QueuedEvent { event, queued, attempts, refusals, log, next_attempt, delivered };
+                rows.push(row(queue.delivery_key(head.last), &delivery));
+            }
+        }
+        (heads.into_values().collect(), rows)
+    }
+
+    /// Opens and erases queues when the directory has changed.
+    async fn follow_directory(&mut self) -> Result<(), MetaError> {
+        let registry = self.registry;
+        let basis = Some((registry.directory.read(DirectorySnapshot::last), registry.mesh.name()));
+        if basis == self.basis {
+            return Ok(());
+        }
+        let (mut all, allowed_networks): (Hooks, _) = registry.directory.read(|book| {
+            let of = |scope| Webhook::all(book, Some(scope)).into_iter().map(move |hook| ((scope, hook.id), hook));
+            (book.projects().flat_map(|project| of(project.scope)).collect(), book.configured_text(ALLOWED_NETWORKS))
+        });
+        let queues = locked(&registry.events.queues).clone();
+        for (key, queue) in queues {
+            // A site that no longer sends a webhook still delivers what it has queued.
+            if all.get(&key).is_some_and(|hook| queue.is_of(hook) && (registry.sends(hook) || queue.pending() > 0)) {
+                let is_edited = self.hooks.get(&key).is_some_and(|known| Some(known) != all.get(&key));
+                if is_edited || (self.basis.is_some() && allowed_networks != self.allowed_networks) {
+                    queue.retry.notify_one();
+                }
+                queue.wake.notify_one();
+            } else {
+                registry.erase_queue(&queue).await?;
+                locked(&registry.events.queues).remove(&key);
+            }
+        }
+        all.retain(|_, hook| registry.sends(hook));
+        self.open_queues(&all).await?;
+        if self.cursor.is_some() && locked(&registry.events.queues).is_empty() {
+            registry.store.meta().put_locals(vec![(CURSOR.into(), None)]).await?;
+            (self.cursor, self.saved.0) = (None, None);
+        }
+        (self.basis, self.hooks, self.allowed_networks) = (basis, all, allowed_networks);
+        Ok(())
+    }
+
+    async fn open_queues(&mut self, hooks: &Hooks) -> Result<(), MetaError> {
+        let (registry, mut queues) = (self.registry, Vec::new());
+        for (&(scope, id), hook) in hooks {
+            if !locked(&registry.events.queues).contains_key(&(scope, id)) {
+                let since = (registry.place_of_webhook((scope, id)).await?, hook.updated);
+                let head = QueueHead { scope, id, created: hook.created, since, last: 0, dropped: 0 };
+                queues.push(WebhookQueue::new(head));
+            }
+        }
+        let Some(records) = queues.iter().map(|queue| queue.head().since.0).min() else { return Ok(()) };
+        let audit = registry.upkeep.audit().last().saturating_sub(LOOK_BACK);
+        let cursor = self.cursor.unwrap_or(EventCursor { records, audit });
+        let heads = queues.iter().map(|queue| row(queue.head_key(), &queue.head()));
+        registry.store.meta().put_locals(heads.chain([row(CURSOR, &cursor)]).collect()).await?;
+        (self.cursor, self.saved.0) = (Some(cursor), Some(cursor));
+        queues.into_iter().for_each(|queue| self.start(queue));
+        Ok(())
+    }
+}
+
+fn wants(hook: &Webhook, head: &QueueHead, found: &FoundEvent) -> bool {
+    let time = found.event.time.timestamp().unwrap_or(Timestamp(0));
+    let is_new = match found.record {
+        Some(place) => place > head.since.0 && time.plus(CLOCK_SLACK) >= hook.created,
+        None => time >= head.since.1,
+    };
+    is_new
+        && !hook.disabled
+        && hook.event_types.contains(found.event.kind.name())
+        && (found.is_own || hook.site != EACH_SITE)
+}

@@ -1,0 +1,193 @@
+//! What people see of a webhook's queue, and test deliveries. No state.
+
+use std::sync::Arc;
+
+use protocol::Timestamp;
+use protocol::record::ScopeId;
+use protocol::record::governed::Webhook;
+use storage::meta::MetaError;
+use wire::webhooks::{RegistryEvent, WebhookDeliveryState, WebhookTestResult};
+
+use super::collect::are_enabled;
+use super::queue::{LOG_LENGTH, MAX_PENDING, QueuedEvent, WebhookQueue};
+use super::{locked, payload};
+use crate::directory::{DirectoryError, StoredItem};
+use crate::policy::ProjectPermit;
+use crate::registry::Registry;
+
+/// One delivery in the log of a webhook.
+#[derive(Clone, Debug)]
+pub struct WebhookDelivery {
+    /// Its number, which grows with each event of the webhook.
+    pub number: u64,
+    /// What is delivered.
+    pub event: RegistryEvent,
+    /// `Pending`, `Running`, `Success` or `Error`, as in Harbor.
+    pub status: &'static str,
+    /// When it was queued.
+    pub queued: Timestamp,
+    /// When it arrived or was given up.
+    pub ended: Option<Timestamp>,
+    /// How often it was sent.
+    pub attempts: u32,
+    /// The latest attempts, each with its outcome.
+    pub log: Vec<(Timestamp, String)>,
+    /// When it is sent again.
+    pub next_attempt: Option<Timestamp>,
+}
+
+impl WebhookDelivery {
+    fn of(number: u64, queued: QueuedEvent) -> Self {
+        let QueuedEvent { event, queued, attempts, log, next_attempt, delivered, .. } = queued;
+        let status = match delivered {
+            Some(true) => "Success",
+            Some(false) => "Error",
+            None if attempts > 0 => "Running",
+            None => "Pending",
+        };
+        let ended = delivered.and(log.last()).map(|(at, _)| *at);
+        Self { number, event, status, queued, ended, attempts, log, next_attempt }
+    }
+
+    /// The outcome of the last attempt.
+    #[must_use]
+    pub fn message(&self) -> String {
+        self.log.last().map(|(_, message)| message.clone()).unwrap_or_default()
+    }
+}
+
+/// Why no test delivery was made.
+#[derive(Debug, thiserror::Error)]
+pub enum WebhookTestError {
+    /// The webhook, or all of them.
+    #[error("the webhook is disabled, or the setting notification_enable is false")]
+    Disabled,
+    /// The secrets and the network are those of the sending site.
+    #[error("the site {0} sends this webhook: test it there, with --site {0}")]
+    Elsewhere(String),
+    /// Too many at once.
+    #[error("too many test deliveries are running: try again in a moment")]
+    Busy,
+}
+
+impl Registry {
+    fn queue_of(&self, scope: ScopeId, hook: &Webhook) -> Option<Arc<WebhookQueue>> {
+        locked(&self.events.queues).get(&(scope, hook.id)).filter(|queue| queue.is_of(hook)).cloned()
+    }
+
+    /// Ends the pause of the webhooks with this id.
+    pub(in crate::registry) fn retry_webhook(&self, id: u32) {
+        let queues = locked(&self.events.queues);
+        queues
+            .iter()
+            .filter(|((_, of), queue)| *of == id && queue.pending() > 0)
+            .for_each(|(_, it)| it.retry.notify_one());
+    }
+
+    /// The name of the site that sends a webhook.
+    fn sender_of(&self, hook: &Webhook) -> String {
+        let roster = self.mesh.records().present();
+        let origin = roster.keys().iter().find(|node| node.to_string() == hook.origin);
+        if hook.site.is_empty() {
+            origin.map(|node| self.mesh.name_of(node)).unwrap_or_default()
+        } else {
+            hook.site.clone()
+        }
+    }
+
+    /// How a webhook's deliveries stand at this site.
+    pub(in crate::registry) async fn delivery_state(
+        &self,
+        scope: Option<ScopeId>,
+        hook: &Webhook,
+    ) -> Result<WebhookDeliveryState, MetaError> {
+        let (queue, sent_by) = (scope.and_then(|scope| self.queue_of(scope, hook)), self.sender_of(hook));
+        let (pending, dropped) = queue.as_ref().map_or((0, 0), |queue| (queue.pending(), queue.head().dropped));
+        let mut failure = None;
+        if let Some(queue) = &queue {
+            // The delivery that is being tried, or else the last one.
+            for number in [queue.finished() + 1, queue.finished()] {
+                let delivery = self.stored::<QueuedEvent>(&queue.delivery_key(number)).await?;
+                if let Some(mut delivery) = delivery.filter(|delivery| delivery.attempts > 0) {
+                    failure = delivery.log.pop().filter(|_| delivery.delivered != Some(true));
+                    break;
+                }
+            }
+        }
+        let is_gone = self.mesh.node_let_in(&sent_by).is_none();
+        let (state, mut message) = match failure {
+            _ if !self.directory.read(are_enabled) => ("off", "the setting notification_enable is false".to_owned()),
+            _ if hook.disabled => ("off", String::new()),
+            Some((_, why)) => ("failing", why),
+            None if self.sends(hook) => ("ok", String::new()),
+            None if is_gone => ("failing", "its sending site is not in the mesh: choose another with --sent-by".into()),
+            None => ("elsewhere", format!("the site {sent_by} sends it, and has its log")),
+        };
+        if dropped > 0 {
+            let front = if message.is_empty() { "" } else { "; " };
+            message.push_str(&format!("{front}{dropped} events were dropped because {MAX_PENDING} were waiting"));
+        }
+        Ok(WebhookDeliveryState { state: state.into(), sent_by, pending, dropped, message })
+    }
+
+    /// The webhooks of a project, or the one with this id.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`].
+    pub fn webhooks(&self, permit: &ProjectPermit, id: Option<i64>) -> Result<Vec<Webhook>, DirectoryError> {
+        let mut all = self.directory.read(|book| Webhook::all(book, Some(permit.project().scope)));
+        all.retain(|hook| id.is_none_or(|id| id == i64::from(hook.id)));
+        if id.is_some() && all.is_empty() { Err(DirectoryError::Absent("webhook")) } else { Ok(all) }
+    }
+
+    /// The latest finished and the next pending deliveries of a webhook, the newest first; or only the one with this number.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn webhook_deliveries(
+        &self,
+        permit: &ProjectPermit,
+        hook: &Webhook,
+        only: Option<u64>,
+    ) -> Result<Vec<WebhookDelivery>, DirectoryError> {
+        let Some(queue) = self.queue_of(permit.project().scope, hook) else { return Ok(Vec::new()) };
+        let (finished, mut all) = (queue.finished(), Vec::new());
+        let shown = finished.saturating_sub(LOG_LENGTH) + 1..=queue.head().last.min(finished + LOG_LENGTH);
+        for number in only.map_or(shown, |number| number..=number).rev() {
+            all.extend(self.stored(&queue.delivery_key(number)).await?.map(|it| WebhookDelivery::of(number, it)));
+            ground::workers::breathe().await;
+        }
+        Ok(all)
+    }
+
+    /// The body of a delivery, in the webhook's present format.
+    pub async fn webhook_payload(&self, permit: &ProjectPermit, hook: &Webhook, event: &RegistryEvent) -> String {
+        self.payload_of((permit.project().scope, hook), event).await
+    }
+
+    /// Sends a made-up event at once, past the queue. If it arrives, the queue is tried again.
+    ///
+    /// # Errors
+    /// [`WebhookTestError`].
+    pub async fn test_webhook(
+        &self,
+        permit: &ProjectPermit,
+        hook: &Webhook,
+    ) -> Result<WebhookTestResult, WebhookTestError> {
+        if hook.disabled || !self.directory.read(are_enabled) {
+            return Err(WebhookTestError::Disabled);
+        } else if !self.sends(hook) {
+            return Err(WebhookTestError::Elsewhere(self.sender_of(hook)));
+        }
+        let _turn = self.events.tests.try_acquire().map_err(|_| WebhookTestError::Busy)?;
+        let (project, mut random) = (permit.project(), [0; 16]);
+        self.entropy.fill(&mut random);
+        let id = format!("{:032x}", u128::from_be_bytes(random));
+        let event = payload::test_event(project.name.as_str(), &permit.actor().name, &self.mesh.name(), self.now(), id);
+        let attempt = Box::pin(self.attempt((project.scope, hook), &event, self.now(), &mut None)).await;
+        if attempt.is_delivered {
+            self.retry_webhook(hook.id);
+        }
+        Ok(WebhookTestResult { delivered: attempt.is_delivered, message: attempt.message })
+    }
+}

@@ -1,0 +1,88 @@
+//! Events out: webhooks, the stream of events, and the audit log by syslog. See `docs/why/events.md`.
+//!
+//! Events have no store of their own. Pushes, deletes and verdicts are read from the records, so they reach every site that
+//! holds the project (`from_records`). All others are entries of this site's audit log (`from_audit`). `reader` merges
+//! both behind one cursor, and serves the API. One task (`collect`) copies events into a durable `queue` for each webhook,
+//! and one task for each queue delivers them (`send`, `payload`). `deliveries` shows the queues.
+
+mod collect;
+mod deliveries;
+mod from_audit;
+mod from_records;
+mod payload;
+mod queue;
+mod reader;
+mod send;
+mod syslog;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use protocol::record::ScopeId;
+use storage::meta::MetaError;
+use tokio::sync::Semaphore;
+
+pub use deliveries::{WebhookDelivery, WebhookTestError};
+pub(super) use from_audit::NotedEvent;
+pub(super) use payload::signing_key;
+pub use reader::EventQuery;
+pub(super) use syslog::SyslogEndpoint;
+
+/// The setting with the private networks that webhooks may reach.
+pub(super) const ALLOWED_NETWORKS: &str = "webhook_allowed_networks";
+
+/// The value of a webhook's `site` with which each site sends its own events.
+pub(super) const EACH_SITE: &str = "*";
+
+/// Test deliveries that run at once.
+const TESTS_AT_ONCE: usize = 8;
+
+/// Why events could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum EventError {
+    /// The caller's cursor.
+    #[error("this is no cursor of this site: use the cursor of an event that it sent, start or now")]
+    Cursor,
+    /// The metadata.
+    #[error(transparent)]
+    Meta(#[from] MetaError),
+}
+
+/// The state of this module in one registry.
+#[derive(Debug)]
+pub(super) struct EventsState {
+    /// The queues at this site, by the project and id of their webhook.
+    queues: Mutex<BTreeMap<(ScopeId, u32), Arc<queue::WebhookQueue>>>,
+    tests: Semaphore,
+}
+
+impl Default for EventsState {
+    fn default() -> Self {
+        Self { queues: Mutex::default(), tests: Semaphore::new(TESTS_AT_ONCE) }
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl super::Registry {
+    /// The position of the audit log up to which all durable readers have read; `None` if there is no reader.
+    pub(super) async fn audit_read_up_to(&self) -> Result<Option<u64>, MetaError> {
+        let collected = self.stored::<reader::EventCursor>(collect::CURSOR).await?.map(|cursor| cursor.audit);
+        Ok(collected.into_iter().chain(self.stored::<u64>(syslog::CURSOR).await?).min())
+    }
+
+    /// A local value in JSON.
+    async fn stored<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, MetaError> {
+        Ok(self.store.meta().local(name.to_owned()).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+}
+
+/// The name of a local value, and what it becomes.
+type LocalRow = (String, Option<Vec<u8>>);
+
+/// The write that stores a local value in JSON.
+fn row(name: impl Into<String>, value: &impl serde::Serialize) -> LocalRow {
+    (name.into(), serde_json::to_vec(value).ok())
+}

@@ -1,0 +1,134 @@
+//! The durable queue of one webhook. State: its local values, and a copy of its counters.
+//!
+//! Deliveries are numbered from 1. The collector writes the head and new deliveries. The sender writes the count of finished
+//! ones and their outcomes, and removes those that leave the log.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use protocol::Timestamp;
+use protocol::record::ScopeId;
+use protocol::record::governed::Webhook;
+use serde::{Deserialize, Serialize};
+use storage::meta::MetaError;
+use tokio::sync::{Notify, watch};
+use wire::webhooks::RegistryEvent;
+
+use super::locked;
+use crate::registry::Registry;
+
+/// The most events that wait for one webhook.
+pub(super) const MAX_PENDING: u64 = 100_000;
+
+/// The finished deliveries that stay in the log.
+pub(super) const LOG_LENGTH: u64 = 200;
+
+/// How the names of heads begin.
+pub(super) const HEADS: &str = "webhook-queue.";
+
+/// Deliveries that are removed in one transaction.
+const ERASED_AT_ONCE: u64 = 2000;
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct QueueHead {
+    pub(super) scope: ScopeId,
+    pub(super) id: u32,
+    pub(super) created: Timestamp,
+    /// Records up to this place, and entries of the audit log before this time, precede the webhook.
+    pub(super) since: (u64, Timestamp),
+    /// The number of the last delivery.
+    pub(super) last: u64,
+    /// Events that found the queue full.
+    pub(super) dropped: u64,
+}
+
+/// One event on its way.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct QueuedEvent {
+    pub(super) event: RegistryEvent,
+    pub(super) queued: Timestamp,
+    pub(super) attempts: u32,
+    /// Attempts in a row at which the receiver refused this very body.
+    pub(super) refusals: u32,
+    /// The latest attempts, each with its outcome.
+    pub(super) log: Vec<(Timestamp, String)>,
+    pub(super) next_attempt: Option<Timestamp>,
+    /// Whether it arrived; `None` until it has, or is given up.
+    pub(super) delivered: Option<bool>,
+}
+
+#[derive(Debug)]
+pub(super) struct WebhookQueue {
+    name: String,
+    head: Mutex<QueueHead>,
+    /// The number of the last finished delivery.
+    pub(super) finished: AtomicU64,
+    /// There is a new event, or a setting has changed.
+    pub(super) wake: Notify,
+    /// Ends the pause after a failure.
+    pub(super) retry: Notify,
+    /// Set to stop the sender, which holds a receiver for as long as it runs.
+    pub(super) ended: watch::Sender<bool>,
+}
+
+impl WebhookQueue {
+    pub(super) fn new(head: QueueHead) -> Self {
+        Self {
+            name: format!("{}.{}.{}", head.scope, head.id, head.created.0),
+            head: Mutex::new(head),
+            finished: AtomicU64::new(0),
+            wake: Notify::new(),
+            retry: Notify::new(),
+            ended: watch::Sender::new(false),
+        }
+    }
+
+    pub(super) fn head(&self) -> QueueHead {
+        *locked(&self.head)
+    }
+
+    pub(super) fn set_head(&self, head: QueueHead) {
+        *locked(&self.head) = head;
+        self.wake.notify_one();
+    }
+
+    pub(super) fn finished(&self) -> u64 {
+        self.finished.load(Ordering::Acquire)
+    }
+
+    pub(super) fn pending(&self) -> u64 {
+        self.head().last.saturating_sub(self.finished())
+    }
+
+    pub(super) fn is_of(&self, hook: &Webhook) -> bool {
+        self.head().created == hook.created
+    }
+
+    pub(super) fn head_key(&self) -> String {
+        format!("{HEADS}{}", self.name)
+    }
+
+    pub(super) fn finished_key(&self) -> String {
+        format!("webhook-finished.{}", self.name)
+    }
+
+    pub(super) fn delivery_key(&self, number: u64) -> String {
+        format!("webhook-delivery.{}.{number:012}", self.name)
+    }
+}
+
+impl Registry {
+    /// Stops the sender of a queue and removes its values. The head goes last, so a crash leaves nothing behind for good.
+    pub(super) async fn erase_queue(&self, queue: &WebhookQueue) -> Result<(), MetaError> {
+        queue.ended.send_replace(true);
+        queue.ended.closed().await;
+        let (meta, last) = (self.store.meta(), queue.head().last);
+        let mut next = queue.finished().saturating_sub(LOG_LENGTH);
+        while next <= last {
+            let numbers = next..=last.min(next + ERASED_AT_ONCE - 1);
+            meta.put_locals(numbers.map(|number| (queue.delivery_key(number), None)).collect()).await?;
+            next += ERASED_AT_ONCE;
+        }
+        meta.put_locals(vec![(queue.finished_key(), None), (queue.head_key(), None)]).await
+    }
+}

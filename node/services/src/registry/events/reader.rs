@@ -1,0 +1,233 @@
+//! Reads events after a cursor: from the records in their order of arrival, and from the audit log. No state.
+
+use std::collections::VecDeque;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use protocol::record::{ScopeId, StoredRecord};
+use serde::{Deserialize, Serialize};
+use storage::meta::MetaError;
+use wire::webhooks::{RegistryEvent, RegistryEventPage, RegistryEventType};
+
+use super::{EventError, from_audit, from_records};
+use crate::policy::{Permission, Resource, Sight, Verb};
+use crate::registry::Registry;
+
+/// Records, and entries of the audit log, that are read at once.
+const PAGE: usize = 256;
+
+/// One answer reads so many pages at most, and stops once it has so many events.
+const PAGES_FOR_ANSWER: usize = 64;
+const EVENTS_IN_ANSWER: usize = 500;
+
+/// What cursors are sealed for.
+const CURSOR_PURPOSE: &str = "cursor of events";
+
+/// How far both sources were read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct EventCursor {
+    pub(super) records: u64,
+    pub(super) audit: u64,
+}
+
+/// An event with its place.
+#[derive(Debug)]
+pub(super) struct FoundEvent {
+    pub(super) event: RegistryEvent,
+    pub(super) scope: ScopeId,
+    /// The place of its record; `None` for an entry of the audit log.
+    pub(super) record: Option<u64>,
+    /// Whether it happened at this site.
+    pub(super) is_own: bool,
+    /// The cursor after it.
+    cursor: EventCursor,
+}
+
+#[derive(Debug)]
+pub(super) struct EventBatch {
+    pub(super) events: Vec<FoundEvent>,
+    pub(super) cursor: EventCursor,
+    pub(super) more: bool,
+    purged: bool,
+}
+
+/// The events on one page of one source. Of their cursors only this source's half is set.
+#[derive(Default)]
+struct SourcePage {
+    events: VecDeque<FoundEvent>,
+    end: u64,
+    more: bool,
+    purged: bool,
+}
+
+/// Which events a caller wants.
+#[derive(Clone, Debug, Default)]
+pub struct EventQuery {
+    /// A cursor, `start` or `now`.
+    pub since: String,
+    /// Only of this project.
+    pub project: Option<String>,
+    /// Only of these types, unless it is empty.
+    pub types: Vec<RegistryEventType>,
+}
+
+/// The id of the event that the record or entry with this hash tells of.
+pub(super) fn event_id(hash: &str) -> String {
+    blake3::hash(hash.as_bytes()).to_hex()[..32].to_owned()
+}
+
+impl Registry {
+    /// The events after a cursor, of the projects whose log the caller may read.
+    ///
+    /// # Errors
+    /// [`EventError`].
+    pub async fn events(&self, sight: &Sight, query: &EventQuery) -> Result<RegistryEventPage, EventError> {
+        const READ: Permission = Permission::new(Resource::Log, Verb::List);
+        let mut cursor = match query.since.as_str() {
+            "start" => EventCursor::default(),
+            "now" => EventCursor { records: self.last_place().await?, audit: self.upkeep.audit().last() },
+            sealed => self.open_cursor(sealed).ok_or(EventError::Cursor)?,
+        };
+        let mut page = RegistryEventPage { more: true, ..RegistryEventPage::default() };
+        for _ in 0..PAGES_FOR_ANSWER {
+            let batch = self.read_events(cursor).await?;
+            (cursor, page.more, page.purged) = (batch.cursor, batch.more, page.purged || batch.purged);
+            for FoundEvent { event, scope, cursor, .. } in batch.events {
+                let is_wanted = query.project.as_ref().is_none_or(|project| *project == event.project)
+                    && (query.types.is_empty() || query.types.contains(&event.kind));
+                let is_visible = || {
+                    self.directory
+                        .read(|book| book.project_of(&scope).is_some_and(|it| sight.has(book, READ, &it.name)))
+                };
+                if is_wanted && is_visible() {
+                    page.events.push(RegistryEvent { cursor: self.seal_cursor(cursor), ..event });
+                }
+            }
+            if !page.more || page.events.len() >= EVENTS_IN_ANSWER {
+                break;
+            }
+            ground::workers::breathe().await;
+        }
+        page.cursor = self.seal_cursor(cursor);
+        Ok(page)
+    }
+
+    /// A mark that changes when there may be new events.
+    #[must_use]
+    pub fn event_mark(&self) -> (u64, u64) {
+        (*self.store.meta().commits().borrow(), self.upkeep.audit().last())
+    }
+
+    /// Plain positions would show how much happens in other projects, and would be accepted by another site.
+    fn seal_cursor(&self, cursor: EventCursor) -> String {
+        let plain = [cursor.records.to_be_bytes(), cursor.audit.to_be_bytes()].concat();
+        let sealed = self.store.meta().sealer().seal(&*self.entropy, CURSOR_PURPOSE, &plain);
+        // With a letter in front, it never looks like a flag on a command line.
+        format!("c{}", URL_SAFE_NO_PAD.encode(sealed.unwrap_or_default()))
+    }
+
+    fn open_cursor(&self, text: &str) -> Option<EventCursor> {
+        let sealed = URL_SAFE_NO_PAD.decode(text.strip_prefix('c')?).ok()?;
+        let plain = self.store.meta().sealer().open(CURSOR_PURPOSE, &sealed)?;
+        let (records, audit) = (*plain.first_chunk()?, *plain.last_chunk()?);
+        Some(EventCursor { records: u64::from_be_bytes(records), audit: u64::from_be_bytes(audit) })
+    }
+
+    /// The place of the last record, by bisection.
+    pub(super) async fn last_place(&self) -> Result<u64, MetaError> {
+        let (mut low, mut high) = (0, 1 << 48);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.store.meta().kept(middle, 1).await? {
+                (records, _) if records.is_empty() => high = middle,
+                (_, place) => low = place,
+            }
+        }
+        Ok(low)
+    }
+
+    /// The records after a place, each with its own.
+    pub(super) async fn records_after(&self, after: u64, limit: usize) -> Result<Vec<(u64, StoredRecord)>, MetaError> {
+        let meta = self.store.meta();
+        let (records, last) = meta.kept(after, limit).await?;
+        if last - after == records.len() as u64 {
+            return Ok((after + 1..).zip(records).collect());
+        }
+        // The places have gaps.
+        let (mut placed, mut place) = (Vec::new(), after);
+        for held in records {
+            place = meta.kept(place, 1).await?.1;
+            placed.push((place, held));
+        }
+        Ok(placed)
+    }
+
+    /// One page of each source, merged by time. Each source keeps its own order.
+    pub(super) async fn read_events(&self, from: EventCursor) -> Result<EventBatch, MetaError> {
+        // The audit log first: then the push of every pull that it tells of is among the records.
+        let mut audit = self.audit_page(from.audit).await;
+        let mut records = self.record_page(from.records).await?;
+        let (mut events, mut cursor) = (Vec::new(), from);
+        loop {
+            let next = match (records.events.front(), audit.events.front()) {
+                (Some(record), Some(entry)) if entry.event.time < record.event.time => audit.events.pop_front(),
+                (Some(_), Some(_)) => records.events.pop_front(),
+                // The next page of the other source may have earlier events.
+                (Some(_), None) if !audit.more => records.events.pop_front(),
+                (None, Some(_)) if !records.more => audit.events.pop_front(),
+                (_, _) => None,
+            };
+            let Some(found) = next else { break };
+            cursor.records = cursor.records.max(found.cursor.records);
+            cursor.audit = cursor.audit.max(found.cursor.audit);
+            events.push(FoundEvent { cursor, ..found });
+        }
+        if records.events.is_empty() {
+            cursor.records = records.end;
+        }
+        if audit.events.is_empty() {
+            cursor.audit = audit.end;
+        }
+        Ok(EventBatch { events, cursor, more: records.more || audit.more, purged: audit.purged })
+    }
+
+    async fn record_page(&self, after: u64) -> Result<SourcePage, MetaError> {
+        // One more, which may be the tag of the last manifest.
+        let records = self.records_after(after, PAGE + 1).await?;
+        let mut page = SourcePage { end: after, more: records.len() > PAGE, ..SourcePage::default() };
+        if !records.is_empty() {
+            self.directory.refresh().await?;
+        }
+        let tagged = from_records::tagged_in(&records);
+        for placed @ (place, held) in records.iter().take(PAGE) {
+            page.end = *place;
+            page.events.extend(self.event_of_record(placed, &tagged).await?.map(|event| FoundEvent {
+                event,
+                scope: held.record.scope(),
+                record: Some(*place),
+                is_own: held.record.author() == self.store.meta().author(),
+                cursor: EventCursor { records: *place, audit: 0 },
+            }));
+        }
+        Ok(page)
+    }
+
+    /// An audit log that can't be read holds back its own events only.
+    async fn audit_page(&self, after: u64) -> SourcePage {
+        let entries = self.upkeep.audit().after(after, PAGE).await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "events of the audit log can't be read now");
+            Vec::new()
+        });
+        let mut page = SourcePage { end: after, more: entries.len() == PAGE, ..SourcePage::default() };
+        let site = self.mesh.name();
+        for entry in entries {
+            page.purged |= after > 0 && entry.seq != page.end + 1;
+            page.end = entry.seq;
+            if let Some((event, scope)) = from_audit::event_of(&entry, &site).zip(entry.told.scope) {
+                let cursor = EventCursor { records: 0, audit: entry.seq };
+                page.events.push_back(FoundEvent { event, scope, record: None, is_own: true, cursor });
+            }
+        }
+        page
+    }
+}

@@ -1,0 +1,259 @@
+//! Delivers the queue of one webhook, in order. State: one task and one connection for each queue, so a receiver that is
+//! slow or dead delays nothing else.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use http::StatusCode;
+use protocol::Timestamp;
+use protocol::record::ScopeId;
+use protocol::record::governed::Webhook;
+use protocol::seam::Clock;
+use storage::meta::MetaError;
+use wire::webhooks::RegistryEvent;
+
+use super::collect::are_enabled;
+use super::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
+use super::{ALLOWED_NETWORKS, payload, row};
+use crate::directory::StoredItem;
+use crate::proxy::{AddressBlock, ReceiverUrl, UpstreamError, UpstreamViolation, WebhookClient};
+use crate::registry::Registry;
+use crate::registry::configuration::networks;
+
+/// The pause after a failure doubles from the first of these to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+
+/// The longest pause that a receiver can ask for.
+const LONGEST_ASKED: Duration = Duration::from_secs(3600);
+
+/// An event that fails at this age is given up.
+const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// An event is also given up after so many answers in a row which say that its body is the trouble.
+const MAX_REFUSALS: u32 = 5;
+
+/// The attempts of one delivery that its log keeps.
+const LOGGED_ATTEMPTS: usize = 10;
+
+/// The pause after the store failed.
+const STORE_PAUSE: Duration = Duration::from_secs(5);
+
+/// How one attempt ended.
+#[derive(Debug, Default)]
+pub(super) struct Attempt {
+    pub(super) is_delivered: bool,
+    /// For people. It has nothing of the answer but its status.
+    pub(super) message: String,
+    refuses_body: bool,
+    asked_pause: Duration,
+}
+
+/// A client, with the URL, the certificate rule and the networks that it was opened for.
+pub(super) type OpenClient = Option<((String, bool, Vec<AddressBlock>), WebhookClient)>;
+
+impl Attempt {
+    fn failed(message: impl Into<String>) -> Self {
+        Self { message: message.into(), ..Self::default() }
+    }
+
+    fn answered(status: StatusCode, pause: Option<Duration>) -> Self {
+        let hint = if status.is_redirection() { ": redirects are not followed, so enter the final URL" } else { "" };
+        Self {
+            is_delivered: status.is_success(),
+            message: format!("the receiver answered {}{hint}", status.as_u16()),
+            refuses_body: matches!(status.as_u16(), 400 | 413 | 415 | 422),
+            asked_pause: pause.unwrap_or_default().min(LONGEST_ASKED),
+        }
+    }
+
+    fn unanswered(error: &UpstreamError) -> Self {
+        // The address is not named: it would tell a project's administrator what the site's resolver knows.
+        if let UpstreamError::Hostile { host, fault: UpstreamViolation::Address(_) } = error {
+            return Self::failed(format!(
+                "{host} has no public address: a system administrator can allow its network with \
+                 `portolan settings set {ALLOWED_NETWORKS}=NETWORK`"
+            ));
+        }
+        if let UpstreamError::Tls { host, .. } = error {
+            return Self::failed(format!(
+                "no verified TLS connection to {host}: its certificate must be for that name, from a CA that this site \
+                 trusts, unless the webhook is insecure"
+            ));
+        }
+        Self::failed(
+            std::error::Error::source(error).map_or_else(|| error.to_string(), |why| format!("{error}: {why}")),
+        )
+    }
+}
+
+impl QueuedEvent {
+    /// Takes in an attempt, and decides what follows.
+    fn record(&mut self, attempt: Attempt, now: Timestamp) {
+        self.attempts = self.attempts.saturating_add(1);
+        self.refusals = if attempt.refuses_body { self.refusals + 1 } else { 0 };
+        let mut message = attempt.message;
+        self.next_attempt = None;
+        if attempt.is_delivered {
+            self.delivered = Some(true);
+        } else if self.refusals >= MAX_REFUSALS {
+            message.push_str(&format!("; given up after {MAX_REFUSALS} such answers"));
+            self.delivered = Some(false);
+        } else if now.since(self.queued) >= MAX_AGE {
+            message.push_str("; given up after 7 days");
+            self.delivered = Some(false);
+        } else {
+            let pause = PAUSES.0.saturating_mul(2_u32.saturating_pow(self.attempts - 1)).min(PAUSES.1);
+            self.next_attempt = Some(now.plus(pause.max(attempt.asked_pause)));
+        }
+        if self.log.len() >= LOGGED_ATTEMPTS {
+            self.log.remove(0);
+        }
+        self.log.push((now, message));
+    }
+}
+
+impl Registry {
+    pub(super) fn start_sender(&self, queue: Arc<WebhookQueue>, clock: Arc<dyn Clock>) {
+        let (registry, mut ended) = (self.clone(), queue.ended.subscribe());
+        self.scope.spawn("webhook", async move {
+            let mut client = None;
+            let deliver = async {
+                loop {
+                    if let Err(error) = Box::pin(registry.deliver_next(&queue, &*clock, &mut client)).await {
+                        tracing::warn!(%error, "the queue of a webhook can't be read; this is tried again");
+                        registry.clock.sleep(STORE_PAUSE).await;
+                    }
+                }
+            };
+            tokio::select! {
+                _ = ended.changed() => {}
+                () = registry.scope.stopping() => {}
+                () = deliver => {}
+            }
+        });
+    }
+
+    /// The webhook of a queue, if it is to be sent now.
+    fn active_webhook(&self, queue: &WebhookQueue) -> Option<Webhook> {
+        let head = queue.head();
+        let hook =
+            self.directory.read(|book| Webhook::get(book, Some(head.scope), head.id).filter(|_| are_enabled(book)));
+        hook.filter(|hook| !hook.disabled && queue.is_of(hook))
+    }
+
+    /// Makes one attempt, or waits until there may be something to do.
+    async fn deliver_next(
+        &self,
+        queue: &WebhookQueue,
+        clock: &dyn Clock,
+        client: &mut OpenClient,
+    ) -> Result<(), MetaError> {
+        if queue.pending() == 0 || self.active_webhook(queue).is_none() {
+            queue.wake.notified().await;
+            return Ok(());
+        }
+        let number = queue.finished() + 1;
+        let Some(mut delivery) = self.stored::<QueuedEvent>(&queue.delivery_key(number)).await? else {
+            tracing::error!(number, "a queued event of a webhook is missing and is skipped");
+            queue.finished.store(number, Ordering::Release);
+            return Ok(());
+        };
+        if let Some(due) = delivery.next_attempt {
+            tokio::select! {
+                () = clock.sleep(due.since(clock.now()).min(LONGEST_ASKED)) => {}
+                () = queue.retry.notified() => {}
+            }
+        }
+        let Some(hook) = self.active_webhook(queue) else { return Ok(()) };
+        let attempt = self.attempt((queue.head().scope, &hook), &delivery.event, clock.now(), client).await;
+        if !attempt.is_delivered && delivery.attempts == 0 {
+            let (project, webhook, why) = (&delivery.event.project, &hook.name, &attempt.message);
+            tracing::warn!(project, webhook, why, "a webhook's event was not delivered");
+        }
+        delivery.record(attempt, clock.now());
+        let mut rows = vec![row(queue.delivery_key(number), &delivery)];
+        if delivery.delivered.is_some() {
+            rows.push(row(queue.finished_key(), &number));
+            rows.extend(number.checked_sub(LOG_LENGTH).map(|old| (queue.delivery_key(old), None)));
+        }
+        // With a full disk the receiver must not get the same event again and again.
+        while let Err(error) = self.store.meta().put_locals(rows.clone()).await {
+            tracing::warn!(%error, "the outcome of a delivery can't be stored; this is tried again");
+            self.clock.sleep(STORE_PAUSE).await;
+        }
+        if delivery.delivered.is_some() {
+            queue.finished.store(number, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Sends an event once.
+    pub(super) async fn attempt(
+        &self,
+        (scope, hook): (ScopeId, &Webhook),
+        event: &RegistryEvent,
+        now: Timestamp,
+        client: &mut OpenClient,
+    ) -> Attempt {
+        let Ok(secrets) = self.webhook_secrets(hook).await else {
+            return Attempt::failed("the webhook's secrets can't be read at this site");
+        };
+        let body = self.payload_of((scope, hook), event).await;
+        let Some((url, headers)) =
+            ReceiverUrl::parse(&hook.url).zip(payload::headers(hook.format, &secrets, (&event.id, now), &body))
+        else {
+            return Attempt::failed("the webhook's URL or secrets are invalid: enter them again");
+        };
+        let allowed = self.directory.read(|book| book.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
+        let terms = (hook.url.clone(), hook.insecure, networks(&allowed).unwrap_or_default());
+        let open = match client.take().filter(|(known, _)| *known == terms) {
+            Some((_, open)) => open,
+            None => match self.mirror.webhook_client(url, (terms.2.clone(), terms.1)).await {
+                Ok(open) => open,
+                Err(error) => return Attempt::unanswered(&error),
+            },
+        };
+        match Box::pin(open.post(headers, body.into())).await {
+            Ok((status, pause)) => {
+                *client = Some((terms, open));
+                Attempt::answered(status, pause)
+            }
+            Err(error) => Attempt::unanswered(&error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(answers: &[(u16, Option<u64>)], age: Duration) -> QueuedEvent {
+        let event = payload::test_event("team", "ann", "", Timestamp(0), "1".into());
+        let (attempts, refusals, log, next_attempt, delivered) = Default::default();
+        let mut delivery =
+            QueuedEvent { event, queued: Timestamp(0), attempts, refusals, log, next_attempt, delivered };
+        for (status, pause) in answers {
+            let attempt = Attempt::answered(StatusCode::from_u16(*status).unwrap(), pause.map(Duration::from_secs));
+            delivery.record(attempt, Timestamp(0).plus(age));
+        }
+        delivery
+    }
+
+    #[test]
+    fn pauses_double_up_to_five_minutes_unless_the_receiver_asks_for_more() {
+        let pause = |answers: &[_]| after(answers, Duration::ZERO).next_attempt.unwrap().as_secs();
+        assert_eq!([1, 2, 5, 9, 10, 400].map(|times| pause(&vec![(503, None); times])), [1, 2, 16, 256, 300, 300]);
+        assert_eq!([pause(&[(429, Some(30))]), pause(&[(429, Some(u64::MAX))])], [30, 3600]);
+    }
+
+    #[test]
+    fn only_old_events_and_refused_bodies_are_given_up() {
+        let end = |answers: &[_], age| after(answers, age).delivered;
+        assert_eq!(end(&[(404, None); 50], MAX_AGE / 2), None);
+        assert_eq!(end(&[(503, None)], MAX_AGE), Some(false));
+        assert_eq!(end(&[(204, None)], MAX_AGE), Some(true));
+        assert_eq!(end(&[(400, None); 4], Duration::ZERO), None);
+        assert_eq!(end(&[(400, None); 5], Duration::ZERO), Some(false));
+    }
+}

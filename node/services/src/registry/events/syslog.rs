@@ -1,0 +1,173 @@
+//! Forwards this site's audit log to a syslog server (RFC 5424). State: the position of the last entry that it got.
+
+use std::time::Duration;
+
+use storage::audit::{AuditEntry, AuditOutcome};
+
+use super::row;
+use crate::proxy::{LogConnection, RemoteOrigin, UpstreamError};
+use crate::registry::Registry;
+
+/// The name of the stored position. It exists only while a server is set.
+pub(super) const CURSOR: &str = "syslog-cursor";
+
+const SETTING: &str = "audit_log_forward_endpoint";
+
+/// Entries that are read at once, and so many times at most before they are confirmed.
+const PAGE: usize = 512;
+const PAGES: usize = 16;
+
+/// Entries count as received once the connection has stayed open for this long after them.
+const CONFIRMED_AFTER: Duration = Duration::from_secs(1);
+
+/// The pause after a failure doubles from the first of these to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+
+/// What rsyslog accepts by default, less the header. A longer entry is sent without its `before` and `after`.
+const MAX_MESSAGE: usize = 7600;
+
+/// The facility "log audit", and the severities "warning" and "informational".
+const FACILITY: u8 = 13;
+const SEVERITIES: (u8, u8) = (4, 6);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transport {
+    Tcp,
+    Tls,
+    Udp,
+}
+
+/// Where a syslog server is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::registry) struct SyslogEndpoint {
+    transport: Transport,
+    origin: RemoteOrigin,
+}
+
+impl SyslogEndpoint {
+    /// Reads `HOST:PORT`, which is TCP as in Harbor, or the same after `tcp://`, `tls://` or `udp://`. The port is optional.
+    pub(in crate::registry) fn parse(text: &str) -> Option<Self> {
+        let text = text.trim().trim_end_matches('/').to_ascii_lowercase();
+        let (scheme, address) = text.split_once("://").unwrap_or(("tcp", &text));
+        let (transport, scheme, port) = match scheme {
+            "tcp" => (Transport::Tcp, "http", 514),
+            "tls" => (Transport::Tls, "https", 6514),
+            "udp" => (Transport::Udp, "http", 514),
+            _ => return None,
+        };
+        let has_port = address.rsplit(']').next().is_some_and(|end| end.contains(':'));
+        let port = if has_port { String::new() } else { format!(":{port}") };
+        Some(Self { transport, origin: format!("{scheme}://{address}{port}").parse().ok()? })
+    }
+
+    /// An entry as it goes over this transport: a line for TCP, with its length for TLS (RFC 5425), bare for UDP.
+    fn frame(&self, entry: &AuditEntry, host: &str) -> String {
+        let severity = if entry.told.outcome == AuditOutcome::Done { SEVERITIES.1 } else { SEVERITIES.0 };
+        let mut json = serde_json::json!(entry);
+        json["chain"] = entry.chain.to_string().into();
+        if json.to_string().len() > MAX_MESSAGE {
+            (json["told"]["before"], json["told"]["after"]) = Default::default();
+        }
+        let (priority, time, kind) =
+            (FACILITY * 8 + severity, wire::time(entry.act.at), entry.told.event_type().name());
+        let message = format!("<{priority}>1 {time} {host} portolan - {kind:.32} - {json}");
+        match self.transport {
+            Transport::Tcp => message + "\n",
+            Transport::Tls => format!("{} {message}", message.len()),
+            Transport::Udp => message,
+        }
+    }
+}
+
+impl Registry {
+    fn syslog_endpoint(&self) -> Option<SyslogEndpoint> {
+        SyslogEndpoint::parse(&self.directory.read(|book| book.configured_text(SETTING))?)
+    }
+
+    /// Forwards the audit log while a server is set, for as long as the node runs.
+    pub async fn forward_audit(&self) {
+        let (audit, meta) = (self.upkeep.audit(), self.store.meta());
+        let mut stored = self.stored::<u64>(CURSOR).await.ok().flatten();
+        let (mut confirmed, mut pause) = (stored.unwrap_or(u64::MAX).min(audit.last()), PAUSES.0);
+        let mut connection = None;
+        loop {
+            // Read before the setting, so the entry about the setting is the first that is forwarded.
+            let last = audit.last();
+            let endpoint = self.syslog_endpoint();
+            let wanted = endpoint.as_ref().map(|_| confirmed);
+            if wanted != stored {
+                let write = wanted.map_or_else(|| (CURSOR.to_owned(), None), |position| row(CURSOR, &position));
+                stored = if meta.put_locals(vec![write]).await.is_ok() { wanted } else { stored };
+            }
+            let Some(endpoint) = endpoint else {
+                (confirmed, connection, pause) = (last, None, PAUSES.0);
+                self.clock.sleep(PAUSES.0).await;
+                continue;
+            };
+            match Box::pin(self.forward_after(confirmed, endpoint, &mut connection)).await {
+                Ok(sent) => (confirmed, pause) = (sent, PAUSES.0),
+                Err(error) => {
+                    let cause = std::error::Error::source(&error).map(ToString::to_string);
+                    let waiting = audit.last().saturating_sub(confirmed);
+                    tracing::warn!(%error, cause, waiting, "the audit log can't be forwarded; this is tried again");
+                    self.clock.sleep(pause).await;
+                    pause = (pause * 2).min(PAUSES.1);
+                }
+            }
+        }
+    }
+
+    /// Sends the entries after a position, and returns the position that is confirmed then. A failure drops the connection.
+    async fn forward_after(
+        &self,
+        mut position: u64,
+        endpoint: SyslogEndpoint,
+        connection: &mut Option<(SyslogEndpoint, LogConnection)>,
+    ) -> Result<u64, UpstreamError> {
+        let mut open = match connection.take().filter(|(known, _)| *known == endpoint) {
+            Some((_, open)) => open,
+            None => self.mirror.log_connection(endpoint.origin.clone(), endpoint.transport == Transport::Udp).await?,
+        };
+        let host = self.syslog_host();
+        for _ in 0..PAGES {
+            let entries = self.upkeep.audit().after(position, PAGE).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "the audit log can't be read for forwarding; this is tried again");
+                Vec::new()
+            });
+            for entry in &entries {
+                open.send(endpoint.frame(entry, &host).as_bytes()).await?;
+                position = entry.seq;
+            }
+            if entries.len() < PAGE {
+                break;
+            }
+        }
+        open.stays_open(CONFIRMED_AFTER).await?;
+        *connection = Some((endpoint, open));
+        Ok(position)
+    }
+
+    /// The site's name, or outside a mesh the host of the node's URL.
+    fn syslog_host(&self) -> String {
+        let of_url = || Some(self.own_url()?.parse::<RemoteOrigin>().ok()?.host().to_owned());
+        let name = Some(self.mesh.name()).filter(|name| !name.is_empty()).or_else(of_url).unwrap_or_else(|| "-".into());
+        name.replace(|c: char| !c.is_ascii_graphic(), "_")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_are_read_as_people_type_them() {
+        let read =
+            |text| SyslogEndpoint::parse(text).map(|it| (it.transport, it.origin.host().to_owned(), it.origin.port()));
+        assert_eq!(read("harbor-log:10514"), Some((Transport::Tcp, "harbor-log".into(), 10514)));
+        assert_eq!(read(" TLS://Logs.example/"), Some((Transport::Tls, "logs.example".into(), 6514)));
+        assert_eq!(read("udp://[::1]"), Some((Transport::Udp, "::1".into(), 514)));
+        for bad in ["", "http://logs.example", "logs.example:x", "logs.example:514/path", "ann@logs.example"] {
+            assert_eq!(read(bad), None, "{bad}");
+        }
+    }
+}
