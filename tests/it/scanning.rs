@@ -117,6 +117,11 @@ fn images_are_scanned_on_push_and_matched_again_without_their_layers() {
         node.cli(&["scan", "library/app:vulnerable", "--log"]).stdout().contains("findings: 2, the same as before")
     );
 
+    // It is an event all the same, like the two verdicts before it.
+    let events = || node.cli(&["events", "--type", "scan-completed"]).stdout();
+    wait::until("three events", SOON, || (events().lines().count() >= 3).then_some(()));
+    assert_eq!(events().matches("highest severity: Critical").count(), 2, "{}", events());
+
     // Matching an SBOM finds what `trivy image` finds: nothing in the package of a third party.
     scanning::push(&node, "debian", "library/app:debian");
     let unchanged = until_found(&node, "library/app:debian", json!({ "low": 1 }));
@@ -171,6 +176,7 @@ fn a_scan_ends_when_it_is_stopped_or_too_slow_and_is_made_up_for_after_kill_9() 
     with_database(&node);
     let process = trivy.until_reading(1);
     assert_eq!(said(&node, &["scan", image, "--stop"])[0]["status"], "Stopped");
+    wait::until("its event", SOON, || node.cli(&["events"]).stdout().contains("scan-stopped").then_some(()));
     wait::until("the end of the process", SOON, || (!process.exists()).then_some(()));
     node.admin().send("POST", &format!("{ARTIFACTS}/1/scan/stop"), &[], b"").expect(400);
 

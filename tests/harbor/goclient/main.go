@@ -90,6 +90,7 @@ func (w *walk) administration(there pushed) {
 	w.quotas()
 	w.configuration()
 	w.audit(there)
+	w.webhooks(there)
 	w.purge()
 	w.deletions(there)
 }

@@ -41,7 +41,6 @@ struct Settings {
     robot_name_prefix: Option<String>,
     notification_enable: Option<bool>,
     webhook_allowed_networks: Option<String>,
-    audit_log_forward_endpoint: Option<String>,
     quota_per_project_enable: Option<bool>,
     storage_per_project: Option<i64>,
     audit_log_forward_endpoint: Option<String>,

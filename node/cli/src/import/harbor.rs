@@ -19,6 +19,7 @@ use super::registry::repository;
 use super::source::{Registry, Source};
 use super::tally::{Tally, Trouble};
 use super::target::{AGAIN, Target};
+use super::webhooks::MissingWebhooks;
 use crate::apply::{Taken, Takeover};
 use crate::connection::Connection;
 use crate::exit::Exit;
@@ -75,8 +76,9 @@ impl FromHarbor {
             Failure::new(Code::Usage, cause).next("--login NAME --secret-file FILE")
         })?;
         let theirs = self.connection(session, &login)?;
-        let takeover =
+        let mut takeover =
             Takeover::plan(&theirs, node, &self.project).map_err(|failure| self.said_there(&theirs, failure))?;
+        let webhooks = MissingWebhooks::find((&theirs, node), &takeover.projects, &mut takeover.left)?;
         let upstream = self.access.upstream(&self.url, Some(&login), session, node)?;
         let job = JobReporter::begin(node, &session.host.clock, &mut session.terminal, &self.url, self.how.dry_run);
         let (mut taken, mut made) = (Taken::default(), Ok(()));
@@ -95,16 +97,20 @@ impl FromHarbor {
             Ok(()) if self.no_content => (Tally::default(), Ok(())),
             Ok(()) => self.content(session, node, (&theirs, &upstream), &takeover, &job),
         };
+        if !self.how.dry_run && ended.is_ok() {
+            webhooks.create(node, &mut taken.failed);
+        }
         for (what, failure) in &taken.failed {
             job.log(&format!("{what}: {}", failure.cause));
         }
         job.end(&tally, taken.failed.len() as u64, &ended);
-        let governed = takeover.text() + &told(&taken);
+        let governed = takeover.text() + &webhooks.text() + &told(&taken);
         let secrets: Vec<_> =
             taken.robots.iter().map(|(name, secret)| json!({ "of": name, "secret": secret })).collect();
         let failed: Vec<_> =
             taken.failed.iter().map(|(what, failure)| json!({ "what": what, "cause": failure.cause })).collect();
         let mut data = takeover.data();
+        data["webhooks"] = webhooks.data();
         data["failed"] = json!(failed);
         data["disabled_accounts"] = json!(taken.accounts);
         let content = if self.no_content { Value::Null } else { json!(tally) };

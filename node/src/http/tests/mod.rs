@@ -34,6 +34,7 @@ mod shelf;
 mod surveys;
 mod undelete;
 mod unseen;
+mod webhooks;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -38,6 +38,12 @@ export async function makeSample(nodes: Nodes, text?: string): Promise<Sample> {
   // Ana administers the project shop. Ben is a member of nothing.
   await office.api('POST', '/projects/shop/members', { role_id: 1, member_user: { username: 'ana' } });
   await office.api('POST', '/usergroups', { group_name: say('store-engineers'), group_type: 2 });
+  await office.api('POST', '/projects/shop/webhook/policies', {
+    name: say('chat'),
+    url: 'https://chat.example/hooks/1',
+    event_types: ['PUSH_ARTIFACT', 'SCANNING_FAILED'],
+    enabled: false,
+  });
   await office.api('POST', '/labels', {
     name: say('approved'),
     description: say('Ready for shops'),

@@ -133,19 +133,6 @@ impl Registry {
         Some(EventCursor { records: u64::from_be_bytes(records), audit: u64::from_be_bytes(audit) })
     }
 
-    /// The place of the last record, by bisection.
-    pub(super) async fn last_place(&self) -> Result<u64, MetaError> {
-        let (mut low, mut high) = (0, 1 << 48);
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.store.meta().kept(middle, 1).await? {
-                (records, _) if records.is_empty() => high = middle,
-                (_, place) => low = place,
-            }
-        }
-        Ok(low)
-    }
-
     /// The records after a place, each with its own.
     pub(super) async fn records_after(&self, after: u64, limit: usize) -> Result<Vec<(u64, StoredRecord)>, MetaError> {
         let meta = self.store.meta();

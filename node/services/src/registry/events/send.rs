@@ -154,7 +154,7 @@ impl Registry {
             return Ok(());
         }
         let number = queue.finished() + 1;
-        let Some(mut delivery) = self.stored::<QueuedEvent>(&queue.delivery_key(number)).await? else {
+        let Some(mut delivery) = self.stored_json::<QueuedEvent>(&queue.delivery_key(number)).await? else {
             tracing::error!(number, "a queued event of a webhook is missing and is skipped");
             queue.finished.store(number, Ordering::Release);
             return Ok(());

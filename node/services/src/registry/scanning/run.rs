@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use protocol::Reference;
 use scanners::{CYCLONEDX_MEDIA_TYPE, DatabaseKind, TrivyError};
-
 use serde_json::{Value, json};
 use wire::webhooks::RegistryEventType;
 

@@ -169,6 +169,7 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
         "job" => "scrub-999999".to_owned(),
         "job_kind" => if object == Object::Absent { "absent" } else { "scrub" }.to_owned(),
         "purge_id" | "report_id" => "999999".to_owned(),
+        "task_id" => "999999".to_owned(),
         "execution_id" => "999999".to_owned(),
         other => panic!("no value for {other}"),
     }

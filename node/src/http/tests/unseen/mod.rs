@@ -54,6 +54,8 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     // These tell of changes, not of what is there: see the tests in `live`.
     "streamEvents",
     "listChanges",
+    // It answers only as a stream: see the tests in `webhooks`.
+    "streamRegistryEvents",
 ];
 
 /// Where everybody with an account finds accounts and groups by their names, to make them members.
@@ -114,6 +116,10 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("after", _) => text(&["vault"]),
         ("policy_name", _) => text(&[SAID[5]]),
         ("policy" | "site_offset", _) => text(&["1"]),
+        ("since", _) => text(&["start"]),
+        ("type", _) => text(&["push"]),
+        ("status", _) => text(&["Success"]),
+        ("policy_id", _) => world.examples.iter().map(|(_, id)| id.to_string()).collect(),
         ("gate", _) => text(&["example-gate"]),
         ("range", _) => text(&["hour"]),
         ("older_than", _) => text(&["1h"]),
@@ -239,9 +245,15 @@ fn timeless(asking: &Asking, mut told: Told) -> Told {
         Some("/mesh/session") if told.0 == 200 => "now",
         Some("/mesh/node/series") if told.0 == 200 => "start",
         Some("/mesh/changes") if told.0 == 200 => "id",
+        Some("/mesh/event-log") if told.0 == 200 => "cursor",
         Some(_) | None => return told,
     };
     let mut body: Value = serde_json::from_str(&told.2).unwrap();
+    if field == "cursor" {
+        // Cursors are sealed, each time with other bytes.
+        body["cursor"].take();
+        body["events"].as_array_mut().unwrap().iter_mut().for_each(|event| drop(event["cursor"].take()));
+    }
     // The second half of an id stands for the caller's rights.
     body[field] = body[field].as_str().and_then(|id| id.split_once('-')).map(|(_, rights)| rights).into();
     told.2 = body.to_string();

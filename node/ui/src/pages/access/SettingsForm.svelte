@@ -93,6 +93,10 @@
           bind:checked={get('self_registration'), set('self_registration')}
         />
       </Card>
+      <Card title={t.webhooks}>
+        <Check label={t.sendWebhooks} bind:checked={get('notification_enable'), set('notification_enable')} />
+        <Field label={t.networks} hint={t.networksHint} bind:value={get('webhook_allowed_networks'), set('webhook_allowed_networks')} />
+      </Card>
     </div>
     <div class="stack">
       <Card title={t.projects}>
@@ -118,6 +122,7 @@
           <summary>{t.events(events.length - logged.length)}</summary>
           <PermissionTable offered={events.map(wordOf)} bind:held={() => logged, log} />
         </details>
+        <Field label={t.syslog} hint={t.syslogHint} bind:value={get('audit_log_forward_endpoint'), set('audit_log_forward_endpoint')} />
       </Card>
       <Card title={t.maintenance}>
         <Check label={t.readOnly} hint={t.readOnlyHint} bind:checked={get('read_only'), set('read_only')} />

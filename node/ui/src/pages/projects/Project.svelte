@@ -19,6 +19,7 @@
   import { isCache, isPublic, loadProject, projectPath } from './project';
   import Repositories from './Repositories.svelte';
   import Settings from './Settings.svelte';
+  import Webhooks from './Webhooks.svelte';
 
   let { project: name }: { project: string } = $props();
 
@@ -62,6 +63,7 @@
           members: may('member', 'list') && t.tabs.members,
           robots: may('robot', 'list') && t.tabs.robots,
           labels: may('label', 'list') && t.tabs.labels,
+          webhooks: may('notification-policy', 'list') && t.tabs.webhooks,
           audit: may('log', 'list') && t.tabs.audit,
           settings: may('project', 'update') && t.tabs.settings,
         }}
@@ -81,6 +83,8 @@
             <ProjectRobots {project} />
           {:else if tab === 'labels'}
             <LabelList {project} {may} />
+          {:else if tab === 'webhooks'}
+            <Webhooks {project} {may} />
           {:else if tab === 'audit'}
             <ProjectAudit {project} />
           {:else if tab === 'settings'}

@@ -37,6 +37,7 @@ export default {
     members: 'Members',
     robots: 'Robots',
     labels: 'Labels',
+    webhooks: 'Webhooks',
     audit: 'Audit log',
     settings: 'Settings',
   },

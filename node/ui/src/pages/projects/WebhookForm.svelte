@@ -1,0 +1,76 @@
+<!-- Creates or changes a webhook. -->
+<script lang="ts">
+  import { untrack } from 'svelte';
+  import { api, type Api } from '@/api/client';
+  import { Check, Field, FormDialog, Select } from '@/parts';
+  import common from '@text/frame';
+  import t from '@text/webhooks';
+
+  let { project, of, onclose }: { project: string; of?: Api['WebhookPolicy']; onclose: () => void } = $props();
+
+  const was = untrack(() => of);
+  const draft = $state({
+    name: was?.name ?? '',
+    url: was?.url ?? '',
+    description: was?.description ?? '',
+    format: was?.format ?? 'default',
+    site: was?.site ?? '',
+    insecure: was?.insecure ?? false,
+    enabled: was?.enabled ?? true,
+  });
+  const secrets = $state({ auth_header: was?.auth_header ?? '', signing_secret: was?.signing_secret ?? '' });
+  const chosen = was?.event_types ?? ['PUSH_ARTIFACT'];
+  const types = $state(Object.keys(t.types).map((type) => ({ type, on: chosen.includes(type) })));
+
+  async function save() {
+    // A secret that is not there and stays empty is left out, so that a site which is no authority can forward the change.
+    const sent = (key: keyof typeof secrets) => (secrets[key] || was?.[key] ? secrets[key] : undefined);
+    const body = {
+      ...draft,
+      auth_header: sent('auth_header'),
+      signing_secret: sent('signing_secret'),
+      event_types: types.filter(({ on }) => on).map(({ type }) => type),
+    };
+    const path = { project_name_or_id: project };
+    if (was) {
+      const params = { path: { ...path, webhook_policy_id: String(was.id) } };
+      await api.PUT('/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}', { params, body });
+    } else await api.POST('/projects/{project_name_or_id}/webhook/policies', { params: { path }, body });
+  }
+</script>
+
+<FormDialog title={was ? t.edit(was.name) : t.create} submit={was ? common.save : common.create} action={save} {onclose}>
+  <Field label={t.name} required maxlength={128} bind:value={draft.name} />
+  <Field label={t.url} hint={t.urlHint} type="url" required maxlength={2048} bind:value={draft.url} />
+  <Select
+    label={t.format}
+    options={Object.entries(t.formats).map(([value, label]) => ({ value, label }))}
+    bind:value={draft.format}
+  />
+  <fieldset>
+    <legend>{t.events}</legend>
+    <div class="types">
+      {#each types as entry (entry.type)}<Check label={t.types[entry.type] ?? entry.type} bind:checked={entry.on} />{/each}
+    </div>
+  </fieldset>
+  <Field label={t.authHeader} hint={t.secretHint} type="password" autocomplete="new-password" bind:value={secrets.auth_header} />
+  <Field
+    label={t.signingSecret}
+    hint={t.signingHint}
+    type="password"
+    autocomplete="new-password"
+    bind:value={secrets.signing_secret}
+  />
+  <Field label={t.description} maxlength={1024} bind:value={draft.description} />
+  <Field label={t.site} hint={t.siteHint} maxlength={128} bind:value={draft.site} />
+  <Check label={t.insecure} bind:checked={draft.insecure} />
+  <Check label={t.enabled} bind:checked={draft.enabled} />
+</FormDialog>
+
+<style>
+  .types {
+    display: grid;
+    grid-template-columns: repeat(auto-fill, minmax(12rem, 1fr));
+    gap: 0.35rem 1rem;
+  }
+</style>

@@ -1,0 +1,168 @@
+//! Webhooks of whole nodes: across a crash, in a mesh, by `apply` and by `import harbor`.
+
+mod syslog;
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Arc, Mutex};
+
+use serde_json::{Value, json};
+use tests::node::{ADMIN, PASSWORD, TestNode};
+use tests::{push, wait};
+
+use crate::mesh::{SOON, has_project, invite, said, setup, tags};
+use crate::mesh_accounts::{PILOT, appoint, enrol, until_let_in};
+
+/// A request, with the status that it got and its head in lower case.
+#[derive(Clone, Debug)]
+pub(crate) struct Delivery {
+    status: u16,
+    head: String,
+    pub(crate) body: Value,
+}
+
+/// A receiver on loopback.
+pub(crate) struct Receiver {
+    pub(crate) url: String,
+    status: Arc<AtomicU16>,
+    received: Arc<Mutex<Vec<Delivery>>>,
+}
+
+impl Receiver {
+    /// One that this node may reach.
+    pub(crate) fn for_node(node: &TestNode) -> Self {
+        node.cli(&["settings", "set", "webhook_allowed_networks=127.0.0.1"]).expect_success();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/in", listener.local_addr().unwrap());
+        let (status, received) = (Arc::new(AtomicU16::new(200)), Arc::new(Mutex::new(Vec::new())));
+        let receiver = Self { url, status: Arc::clone(&status), received: Arc::clone(&received) };
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let (mut reader, mut head) = (BufReader::new(&stream), String::new());
+                while !head.ends_with("\r\n\r\n") && reader.read_line(&mut head).is_ok_and(|read| read > 0) {}
+                let head = head.to_lowercase();
+                let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+                let Ok(body) = serde_json::from_reader(reader.take(length.unwrap_or(0))) else { continue };
+                let status = status.load(Ordering::SeqCst);
+                received.lock().unwrap().push(Delivery { status, head, body });
+                let _ = write!(&stream, "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+            }
+        });
+        receiver
+    }
+
+    /// The deliveries that got this status, once there are so many.
+    pub(crate) fn until(&self, status: u16, count: usize) -> Vec<Delivery> {
+        wait::until(&format!("{count} deliveries with {status}"), SOON, || {
+            let all: Vec<_> = self.received.lock().unwrap().iter().filter(|it| it.status == status).cloned().collect();
+            (all.len() >= count).then_some(all)
+        })
+    }
+}
+
+fn pushed_tags(deliveries: &[Delivery]) -> Vec<&str> {
+    deliveries.iter().map(|it| it.body["event_data"]["resources"][0]["tag"].as_str().unwrap_or("none")).collect()
+}
+
+/// Creates a webhook for pushes.
+fn create(node: &TestNode, project: &str, name: &str, more: &[&str]) {
+    node.cli(&[&["project", "webhook", project, "create", name, "--event", "push"], more].concat()).expect_success();
+}
+
+fn file(node: &TestNode, name: &str, text: &str) -> String {
+    let path = node.data().join("..").join(name);
+    std::fs::write(&path, text).unwrap();
+    path.display().to_string()
+}
+
+#[test]
+fn events_wait_for_their_receiver_across_a_crash() {
+    let mut node = TestNode::plain();
+    let receiver = Receiver::for_node(&node);
+    receiver.status.store(503, Ordering::SeqCst);
+    create(&node, "library", "ci", &["--url", &receiver.url, "--signing-secret-file", &file(&node, "key", "a key\n")]);
+    push::image(&node.admin(), "library/app", "1", "1");
+    let refused = receiver.until(503, 1);
+    // The node is killed right after the 201, before it has queued this event.
+    push::image(&node.admin(), "library/app", "2", "2");
+    node.kill9();
+    receiver.status.store(200, Ordering::SeqCst);
+    node.restart();
+    push::image(&node.admin(), "library/app", "3", "3");
+    let taken = receiver.until(200, 3);
+    assert_eq!(pushed_tags(&taken), ["1", "2", "3"]);
+    let id = |it: &Delivery| it.head.lines().find(|line| line.starts_with("webhook-id:")).unwrap().to_owned();
+    assert_eq!(id(&refused[0]), id(&taken[0]));
+    assert!(taken[0].head.contains("webhook-signature: v1,"), "{taken:?}");
+    assert_eq!(taken[2].body["event_data"]["resources"][0]["resource_url"], node.registry().reference("library/app:3"));
+
+    let listed =
+        node.cli(&["events", "--project", "library", "--type", "push", "-o", "json"]).expect_success().stdout();
+    let events: Vec<Value> = listed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!(format!("webhook-id: {}", events[0]["id"].as_str().unwrap()), id(&taken[0]));
+    let rest = node.cli(&["events", "--since", events[1]["cursor"].as_str().unwrap()]).expect_success().stdout();
+    assert!(rest.lines().count() == 1 && rest.contains("library/app:3"), "{rest}");
+    let log = node.cli(&["project", "webhook", "library", "log", "ci"]).expect_success().stdout();
+    assert!(log.contains("library/app:2") && log.contains("Success"), "{log}");
+}
+
+#[test]
+fn a_push_at_a_shop_that_was_cut_off_is_sent_once_by_the_site_with_the_secret() {
+    let mut hub = TestNode::with(setup(None));
+    enrol(&hub.admin(), "ann");
+    appoint(&hub.admin(), "library", "ann", 1);
+    push::project(&hub.admin(), "vault", false);
+    let (central, each) = (Receiver::for_node(&hub), Receiver::for_node(&hub));
+    let shop = TestNode::with(setup(Some(invite(&hub, "shop", &["--project", "library"]))));
+    until_let_in(&shop, "ann", PILOT);
+    for node in [&hub, &shop] {
+        wait::until("level 2", SOON, || (said(node, &["mesh", "status"])["level"] == 2).then_some(()));
+    }
+    create(&hub, "vault", "private", &["--url", &central.url]);
+    create(&hub, "library", "central", &["--url", &central.url, "--auth-header-file", &file(&hub, "h", "Bearer hq")]);
+    create(&hub, "library", "each", &["--url", &each.url, "--sent-by", "*"]);
+    let foreign = hub.cli(&["project", "webhook", "vault", "edit", "private", "--sent-by", "shop"]).expect_failure();
+    assert!(foreign.contains("holds this project"), "{foreign}");
+    let listed = || said(&shop, &["project", "webhook", "library", "list"]);
+    wait::until("the webhooks at the shop", SOON, || (listed().as_array().unwrap().len() == 2).then_some(()));
+    assert_eq!([&listed()[0]["delivery"]["state"], &listed()[0]["auth_header"]], [&json!("elsewhere"), &Value::Null]);
+    assert!(!has_project(&shop, "vault"));
+
+    hub.stop();
+    push::image(&shop.web().signed_in("ann", PILOT), "library/app", "offline", "offline");
+    assert_eq!(pushed_tags(&each.until(200, 1)), ["offline"]);
+    hub.restart();
+    wait::until("the push at the hub", SOON, || (tags(&hub, "library/app") == ["offline"]).then_some(()));
+    // Each site sends in order, so a repeat would come before these.
+    push::image(&hub.admin(), "library/app", "hub", "hub");
+    each.until(200, 2);
+    wait::until("the push at the shop", SOON, || (tags(&shop, "library/app").len() == 2).then_some(()));
+    push::image(&shop.web().signed_in("ann", PILOT), "library/app", "last", "last");
+    assert_eq!(pushed_tags(&each.until(200, 3)), ["offline", "hub", "last"]);
+    let sent = central.until(200, 3);
+    assert_eq!(pushed_tags(&sent), ["offline", "hub", "last"]);
+    assert!(sent.iter().all(|it| it.head.contains("authorization: bearer hq")), "{sent:?}");
+    assert_eq!(sent[0].body["event_data"]["custom_attributes"]["site"], "shop");
+}
+
+#[test]
+fn webhooks_come_by_apply_and_by_import_which_sends_no_event() {
+    let (far, near) = (TestNode::plain(), TestNode::plain());
+    let receiver = Receiver::for_node(&near);
+    let webhook = format!("{{ name: chat, url: '{}', format: Slack, event_types: [scan-failed, push] }}", receiver.url);
+    let wanted = file(&far, "wanted.yaml", &format!("projects: [{{ name: shop, webhooks: [{webhook}] }}]"));
+    far.cli(&["apply", "-f", &wanted, "--yes"]).expect_success();
+    let shown = || said(&far, &["project", "webhook", "shop", "show", "chat"])["update_time"].take();
+    let (before, again) = (shown(), far.cli(&["apply", "-f", &wanted, "--yes"]).expect_success().everything());
+    assert!(before == shown() && !again.contains("chat"), "{again}");
+    push::image(&far.admin(), "shop/app", "old", "old");
+
+    let (url, password) = (far.registry().address(), file(&near, "password", PASSWORD));
+    let import = ["import", "harbor", &url, "--login", ADMIN, "--secret-file", &password];
+    assert_eq!(said(&near, &import)["governed"]["webhooks"], json!([{ "project": "shop", "name": "chat" }]));
+    assert_eq!(said(&near, &import)["governed"]["webhooks"], json!([]));
+    push::image(&near.admin(), "shop/app", "new", "new");
+    let text = receiver.until(200, 1)[0].body["text"].to_string();
+    assert!(text.contains("Pushed: shop/app:new by admin"), "{text}");
+}

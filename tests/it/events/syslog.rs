@@ -1,0 +1,89 @@
+//! The audit log reaches a real rsyslog, and a purge keeps what was not forwarded.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use tests::node::{Setup, TestNode};
+use tests::process::{Daemon, Signal};
+use tests::tls::Authority;
+use tests::{port, push, tools, wait};
+
+use crate::mesh::SOON;
+
+/// An rsyslog that listens on loopback, and writes the fields that it parsed into `received` in this folder.
+fn rsyslog(folder: &Path, authority: &Authority, [tcp, tls, udp]: [u16; 3]) -> Daemon {
+    let (at, certificate, key, root) = (folder.display(), authority.certificate(), authority.key(), authority.root());
+    let config = format!(
+        r#"global(workDirectory="{at}" defaultNetstreamDriverCAFile="{}"
+                  defaultNetstreamDriverCertFile="{}" defaultNetstreamDriverKeyFile="{}")
+        module(load="imtcp")
+        module(load="imudp")
+        input(type="imtcp" name="tcp" address="127.0.0.1" port="{tcp}")
+        input(type="imtcp" name="tls" address="127.0.0.1" port="{tls}"
+              streamDriver.name="gtls" streamDriver.mode="1" streamDriver.authMode="anon")
+        input(type="imudp" name="udp" address="127.0.0.1" port="{udp}")
+        template(name="fields" type="string" string="%inputname% %protocol-version% %pri% %app-name% %msgid% %msg%\n")
+        action(type="omfile" file="{at}/received" template="fields")
+        "#,
+        root.display(),
+        certificate.display(),
+        key.display(),
+    );
+    std::fs::write(folder.join("rsyslog.conf"), config).unwrap();
+    let arguments = ["-n", "-i", "NONE", "-f", &format!("{at}/rsyslog.conf")].map(str::to_owned);
+    Daemon::start("rsyslog", &tools::require("rsyslogd"), &arguments, &[], &folder.join("log"), Signal::Kill)
+}
+
+#[test]
+fn the_audit_log_reaches_rsyslog_by_tcp_tls_and_udp_also_after_an_outage_a_purge_and_a_crash() {
+    if !tools::present(&["rsyslogd"]) {
+        return;
+    }
+    let (folder, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let ports = [port::free(), port::free(), port::free()];
+    let environment = vec![("SSL_CERT_FILE".to_owned(), authority.root().display().to_string())];
+    let mut node = TestNode::with(Setup { environment, ..Setup::default() });
+    let forward = |node: &TestNode, endpoint: String| {
+        node.cli(&["settings", "set", &format!("audit_log_forward_endpoint={endpoint}")]).expect_success();
+    };
+    let arrives = |input: &str, project: &str| {
+        let front = format!("{input} 1 110 portolan create_project ");
+        wait::until(&format!("{project} by {input}"), SOON, || {
+            let text = std::fs::read_to_string(folder.path().join("received")).ok()?;
+            let mut entries = text.lines().filter_map(|line| serde_json::from_str(line.strip_prefix(&front)?).ok());
+            entries.find(|entry: &Value| entry["told"]["resource"] == project)
+        })
+    };
+
+    // The server is not there yet.
+    forward(&node, format!("127.0.0.1:{}", ports[0]));
+    push::project(&node.admin(), "waiting", false);
+    wait::until("a failure", SOON, || node.log().contains("can't be forwarded").then_some(()));
+    node.kill9();
+    // Three hours later, the entry is old enough for the purge.
+    if tools::can_skew() {
+        node.setup_mut().skew = 3 * 3600;
+    }
+    node.restart();
+    let parameters = json!({ "audit_retention_hour": 1, "include_event_types": "create_project" });
+    let purge = json!({ "schedule": { "type": "Manual" }, "parameters": parameters });
+    node.admin().post_json("/api/v2.0/system/purgeaudit", &purge).expect(201);
+    let ended = || node.admin().get("/api/v2.0/system/purgeaudit/1").json()["job_status"] == "Success";
+    wait::until("the purge", SOON, || ended().then_some(()));
+    let log = node.admin().get("/api/v2.0/system/purgeaudit/1/log").text();
+    assert!(log.contains("stay until syslog"), "{log}");
+    let _server = rsyslog(folder.path(), &authority, ports);
+    assert_eq!(arrives("tcp", "waiting")["act"]["actor"], "admin");
+
+    for (input, port) in [("tls", ports[1]), ("udp", ports[2])] {
+        forward(&node, format!("{input}://127.0.0.1:{port}"));
+        // An entry that is written right after the change may still take the old way.
+        let mut round = 0;
+        wait::until(input, SOON, || {
+            round += 1;
+            push::project(&node.admin(), &format!("by-{input}-{round}"), false);
+            let text = std::fs::read_to_string(folder.path().join("received")).ok()?;
+            text.contains(&format!("\n{input} 1 110 portolan create_project {{")).then_some(())
+        });
+    }
+}
