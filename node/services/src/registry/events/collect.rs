@@ -113,14 +113,14 @@ impl Collector<'_> {
     /// Takes up the queues that were there when the node stopped.
     async fn load(&mut self) -> Result<(), MetaError> {
         let (registry, mut queues) = (self.registry, Vec::new());
-        self.saved.0 = registry.stored_json(CURSOR).await?;
+        self.saved.0 = registry.event_state(CURSOR).await?;
         // A restored back-up may have a shorter audit log than the cursor knows.
         let last = registry.upkeep.audit().last();
         self.cursor = self.saved.0.map(|cursor| EventCursor { audit: cursor.audit.min(last), ..cursor });
         for (_, bytes) in registry.store.meta().locals(HEADS.into()).await? {
             let Ok(head) = serde_json::from_slice(&bytes) else { continue };
             let queue = WebhookQueue::new(head);
-            queue.finished.store(registry.stored_json(&queue.finished_key()).await?.unwrap_or(0), Ordering::Release);
+            queue.finished.store(registry.event_state(&queue.finished_key()).await?.unwrap_or(0), Ordering::Release);
             queues.push(queue);
         }
         queues.into_iter().for_each(|queue| self.start(queue));

@@ -107,7 +107,7 @@ impl Registry {
         if let Some(queue) = &queue {
             // The delivery that is being tried, or else the last one.
             for number in [queue.finished() + 1, queue.finished()] {
-                let delivery = self.stored_json::<QueuedEvent>(&queue.delivery_key(number)).await?;
+                let delivery = self.event_state::<QueuedEvent>(&queue.delivery_key(number)).await?;
                 if let Some(mut delivery) = delivery.filter(|delivery| delivery.attempts > 0) {
                     failure = delivery.log.pop().filter(|_| delivery.delivered != Some(true));
                     break;
@@ -154,7 +154,7 @@ impl Registry {
         let (finished, mut all) = (queue.finished(), Vec::new());
         let shown = finished.saturating_sub(LOG_LENGTH) + 1..=queue.head().last.min(finished + LOG_LENGTH);
         for number in only.map_or(shown, |number| number..=number).rev() {
-            all.extend(self.stored_json(&queue.delivery_key(number)).await?.map(|it| WebhookDelivery::of(number, it)));
+            all.extend(self.event_state(&queue.delivery_key(number)).await?.map(|it| WebhookDelivery::of(number, it)));
             ground::workers::breathe().await;
         }
         Ok(all)
@@ -184,7 +184,7 @@ impl Registry {
         self.entropy.fill(&mut random);
         let id = format!("{:032x}", u128::from_be_bytes(random));
         let event = payload::test_event(project.name.as_str(), &permit.actor().name, &self.mesh.name(), self.now(), id);
-        let attempt = Box::pin(self.attempt((project.scope, hook), &event, self.now(), &mut None)).await;
+        let attempt = Box::pin(self.send_event((project.scope, hook), &event, self.now(), &mut None)).await;
         if attempt.is_delivered {
             self.retry_webhook(hook.id);
         }

@@ -69,12 +69,12 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl super::Registry {
     /// The position of the audit log up to which all durable readers have read; `None` if there is no reader.
     pub(super) async fn audit_read_up_to(&self) -> Result<Option<u64>, MetaError> {
-        let collected = self.stored_json::<reader::EventCursor>(collect::CURSOR).await?.map(|cursor| cursor.audit);
-        Ok(collected.into_iter().chain(self.stored_json::<u64>(syslog::CURSOR).await?).min())
+        let collected = self.event_state::<reader::EventCursor>(collect::CURSOR).await?.map(|cursor| cursor.audit);
+        Ok(collected.into_iter().chain(self.event_state::<u64>(syslog::CURSOR).await?).min())
     }
 
     /// A local value in JSON.
-    async fn stored_json<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, MetaError> {
+    async fn event_state<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, MetaError> {
         Ok(self.store.meta().local(name.to_owned()).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 }

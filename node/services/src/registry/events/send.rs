@@ -41,7 +41,7 @@ const STORE_PAUSE: Duration = Duration::from_secs(5);
 
 /// How one attempt ended.
 #[derive(Debug, Default)]
-pub(super) struct Attempt {
+pub(super) struct DeliveryAttempt {
     pub(super) is_delivered: bool,
     /// For people. It has nothing of the answer but its status.
     pub(super) message: String,
@@ -52,7 +52,7 @@ pub(super) struct Attempt {
 /// A client, with the URL, the certificate rule and the networks that it was opened for.
 pub(super) type OpenClient = Option<((String, bool, Vec<AddressBlock>), WebhookClient)>;
 
-impl Attempt {
+impl DeliveryAttempt {
     fn failed(message: impl Into<String>) -> Self {
         Self { message: message.into(), ..Self::default() }
     }
@@ -89,7 +89,7 @@ impl Attempt {
 
 impl QueuedEvent {
     /// Takes in an attempt, and decides what follows.
-    fn record(&mut self, attempt: Attempt, now: Timestamp) {
+    fn record(&mut self, attempt: DeliveryAttempt, now: Timestamp) {
         self.attempts = self.attempts.saturating_add(1);
         self.refusals = if attempt.refuses_body { self.refusals + 1 } else { 0 };
         let mut message = attempt.message;
@@ -154,7 +154,7 @@ impl Registry {
             return Ok(());
         }
         let number = queue.finished() + 1;
-        let Some(mut delivery) = self.stored_json::<QueuedEvent>(&queue.delivery_key(number)).await? else {
+        let Some(mut delivery) = self.event_state::<QueuedEvent>(&queue.delivery_key(number)).await? else {
             tracing::error!(number, "a queued event of a webhook is missing and is skipped");
             queue.finished.store(number, Ordering::Release);
             return Ok(());
@@ -166,7 +166,7 @@ impl Registry {
             }
         }
         let Some(hook) = self.active_webhook(queue) else { return Ok(()) };
-        let attempt = self.attempt((queue.head().scope, &hook), &delivery.event, clock.now(), client).await;
+        let attempt = self.send_event((queue.head().scope, &hook), &delivery.event, clock.now(), client).await;
         if !attempt.is_delivered && delivery.attempts == 0 {
             let (project, webhook, why) = (&delivery.event.project, &hook.name, &attempt.message);
             tracing::warn!(project, webhook, why, "a webhook's event was not delivered");
@@ -189,21 +189,21 @@ impl Registry {
     }
 
     /// Sends an event once.
-    pub(super) async fn attempt(
+    pub(super) async fn send_event(
         &self,
         (scope, hook): (ScopeId, &Webhook),
         event: &RegistryEvent,
         now: Timestamp,
         client: &mut OpenClient,
-    ) -> Attempt {
+    ) -> DeliveryAttempt {
         let Ok(secrets) = self.webhook_secrets(hook).await else {
-            return Attempt::failed("the webhook's secrets can't be read at this site");
+            return DeliveryAttempt::failed("the webhook's secrets can't be read at this site");
         };
         let body = self.payload_of((scope, hook), event).await;
         let Some((url, headers)) =
             ReceiverUrl::parse(&hook.url).zip(payload::headers(hook.format, &secrets, (&event.id, now), &body))
         else {
-            return Attempt::failed("the webhook's URL or secrets are invalid: enter them again");
+            return DeliveryAttempt::failed("the webhook's URL or secrets are invalid: enter them again");
         };
         let allowed = self.directory.read(|book| book.configured_text(ALLOWED_NETWORKS)).unwrap_or_default();
         let terms = (hook.url.clone(), hook.insecure, networks(&allowed).unwrap_or_default());
@@ -211,15 +211,15 @@ impl Registry {
             Some((_, open)) => open,
             None => match self.mirror.webhook_client(url, (terms.2.clone(), terms.1)).await {
                 Ok(open) => open,
-                Err(error) => return Attempt::unanswered(&error),
+                Err(error) => return DeliveryAttempt::unanswered(&error),
             },
         };
         match Box::pin(open.post(headers, body.into())).await {
             Ok((status, pause)) => {
                 *client = Some((terms, open));
-                Attempt::answered(status, pause)
+                DeliveryAttempt::answered(status, pause)
             }
-            Err(error) => Attempt::unanswered(&error),
+            Err(error) => DeliveryAttempt::unanswered(&error),
         }
     }
 }
@@ -234,7 +234,8 @@ mod tests {
         let mut delivery =
             QueuedEvent { event, queued: Timestamp(0), attempts, refusals, log, next_attempt, delivered };
         for (status, pause) in answers {
-            let attempt = Attempt::answered(StatusCode::from_u16(*status).unwrap(), pause.map(Duration::from_secs));
+            let attempt =
+                DeliveryAttempt::answered(StatusCode::from_u16(*status).unwrap(), pause.map(Duration::from_secs));
             delivery.record(attempt, Timestamp(0).plus(age));
         }
         delivery

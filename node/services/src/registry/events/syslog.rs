@@ -87,7 +87,7 @@ impl Registry {
     /// Forwards the audit log while a server is set, for as long as the node runs.
     pub async fn forward_audit(&self) {
         let (audit, meta) = (self.upkeep.audit(), self.store.meta());
-        let mut stored = self.stored_json::<u64>(CURSOR).await.ok().flatten();
+        let mut stored = self.event_state::<u64>(CURSOR).await.ok().flatten();
         let (mut confirmed, mut pause) = (stored.unwrap_or(u64::MAX).min(audit.last()), PAUSES.0);
         let mut connection = None;
         loop {
