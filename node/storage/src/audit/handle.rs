@@ -112,9 +112,9 @@ impl Audit {
         let mut log = self.log.lock().await;
         let moved = log.drain(self.meta()).await;
         self.failing.store(moved.is_err(), Ordering::Relaxed);
-        self.last.store(log.head().seq, Ordering::Release);
         let moved = moved?;
         self.index.lock().await.catch_up(log.head().seq)?;
+        self.last.store(log.head().seq, Ordering::Release);
         Ok(moved)
     }
 

@@ -12,7 +12,7 @@ use protocol::record::{RecordKey, RecordKind, ScopeId};
 use protocol::seam::Clock;
 use storage::meta::MetaError;
 
-use super::queue::{HEADS, MAX_PENDING, QueueHead, QueuedEvent, WebhookQueue};
+use super::queue::{HEADS, QueueHead, QueuedEvent, WebhookQueue, max_pending};
 use super::reader::{EventCursor, FoundEvent};
 use super::{ALLOWED_NETWORKS, EACH_SITE, locked, row};
 use crate::directory::{DirectorySnapshot, StoredItem};
@@ -159,9 +159,10 @@ impl Collector<'_> {
     /// The new heads of the queues that these events change, and the rows of the new deliveries.
     fn distribute(&self, events: &[FoundEvent]) -> (Vec<(Arc<WebhookQueue>, QueueHead)>, Vec<super::LocalRow>) {
         let (mut heads, mut rows) = (BTreeMap::new(), Vec::new());
-        if !self.registry.directory.read(are_enabled) {
+        if events.is_empty() || !self.registry.directory.read(are_enabled) {
             return (Vec::new(), rows);
         }
+        let most = max_pending(locked(&self.registry.events.queues).values().map(|queue| queue.pending()).sum());
         for found in events {
             for (key, hook) in self.hooks.range((found.scope, 0)..=(found.scope, u32::MAX)) {
                 let Some(queue) = locked(&self.registry.events.queues).get(key).cloned() else { continue };
@@ -169,7 +170,7 @@ impl Collector<'_> {
                     continue;
                 }
                 let (_, head) = heads.entry(*key).or_insert_with(|| (Arc::clone(&queue), queue.head()));
-                if head.last.saturating_sub(queue.finished()) >= MAX_PENDING {
+                if head.last.saturating_sub(queue.finished()) >= most {
                     head.dropped += 1;
                     if head.dropped.is_power_of_two() {
                         tracing::warn!(webhook = hook.name, dropped = head.dropped, "a webhook's queue is full");

@@ -9,7 +9,7 @@ use storage::meta::MetaError;
 use wire::webhooks::{RegistryEvent, WebhookDeliveryState, WebhookTestResult};
 
 use super::collect::are_enabled;
-use super::queue::{LOG_LENGTH, MAX_PENDING, QueuedEvent, WebhookQueue};
+use super::queue::{LOG_LENGTH, QueuedEvent, WebhookQueue};
 use super::{locked, payload};
 use crate::directory::{DirectoryError, StoredItem};
 use crate::policy::ProjectPermit;
@@ -125,7 +125,7 @@ impl Registry {
         };
         if dropped > 0 {
             let front = if message.is_empty() { "" } else { "; " };
-            message.push_str(&format!("{front}{dropped} events were dropped because {MAX_PENDING} were waiting"));
+            message.push_str(&format!("{front}{dropped} events were dropped because the queue was full"));
         }
         Ok(WebhookDeliveryState { state: state.into(), sent_by, pending, dropped, message })
     }

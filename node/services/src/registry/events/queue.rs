@@ -17,8 +17,11 @@ use wire::webhooks::RegistryEvent;
 use super::locked;
 use crate::registry::Registry;
 
-/// The most events that wait for one webhook.
-pub(super) const MAX_PENDING: u64 = 100_000;
+/// The most events that wait for one webhook, while so many wait at the whole site.
+pub(super) const fn max_pending(at_site: u64) -> u64 {
+    // Receivers that work keep their short queues, whatever others have piled up.
+    if at_site < 1_000_000 { 100_000 } else { 1000 }
+}
 
 /// The finished deliveries that stay in the log.
 pub(super) const LOG_LENGTH: u64 = 200;
