@@ -18,7 +18,9 @@ test('a webhook is created, fails, recovers, shows its log and is deleted', asyn
   await open(page, office, '/projects/hooks?tab=webhooks');
   await main.getByRole('button', { name: 'New webhook' }).click();
   await dialog.getByLabel('Name', { exact: true }).fill('deploy');
-  await dialog.getByLabel('URL', { exact: true }).fill(`http://127.0.0.1:${(receiver.address() as AddressInfo).port}/in`);
+  await dialog
+    .getByLabel('URL', { exact: true })
+    .fill(`http://127.0.0.1:${(receiver.address() as AddressInfo).port}/in`);
   await dialog.getByLabel('Authorization header').fill('Bearer 4711');
   await dialog.getByRole('button', { name: 'Create' }).click();
   await main.getByRole('button', { name: 'Send a test event to deploy' }).click();

@@ -95,7 +95,11 @@
       </Card>
       <Card title={t.webhooks}>
         <Check label={t.sendWebhooks} bind:checked={get('notification_enable'), set('notification_enable')} />
-        <Field label={t.networks} hint={t.networksHint} bind:value={get('webhook_allowed_networks'), set('webhook_allowed_networks')} />
+        <Field
+          label={t.networks}
+          hint={t.networksHint}
+          bind:value={get('webhook_allowed_networks'), set('webhook_allowed_networks')}
+        />
       </Card>
     </div>
     <div class="stack">
@@ -122,7 +126,11 @@
           <summary>{t.events(events.length - logged.length)}</summary>
           <PermissionTable offered={events.map(wordOf)} bind:held={() => logged, log} />
         </details>
-        <Field label={t.syslog} hint={t.syslogHint} bind:value={get('audit_log_forward_endpoint'), set('audit_log_forward_endpoint')} />
+        <Field
+          label={t.syslog}
+          hint={t.syslogHint}
+          bind:value={get('audit_log_forward_endpoint'), set('audit_log_forward_endpoint')}
+        />
       </Card>
       <Card title={t.maintenance}>
         <Check label={t.readOnly} hint={t.readOnlyHint} bind:checked={get('read_only'), set('read_only')} />

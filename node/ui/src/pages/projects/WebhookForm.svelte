@@ -39,7 +39,12 @@
   }
 </script>
 
-<FormDialog title={was ? t.edit(was.name) : t.create} submit={was ? common.save : common.create} action={save} {onclose}>
+<FormDialog
+  title={was ? t.edit(was.name) : t.create}
+  submit={was ? common.save : common.create}
+  action={save}
+  {onclose}
+>
   <Field label={t.name} required maxlength={128} bind:value={draft.name} />
   <Field label={t.url} hint={t.urlHint} type="url" required maxlength={2048} bind:value={draft.url} />
   <Select
@@ -50,10 +55,19 @@
   <fieldset>
     <legend>{t.events}</legend>
     <div class="types">
-      {#each types as entry (entry.type)}<Check label={t.types[entry.type] ?? entry.type} bind:checked={entry.on} />{/each}
+      {#each types as entry (entry.type)}<Check
+          label={t.types[entry.type] ?? entry.type}
+          bind:checked={entry.on}
+        />{/each}
     </div>
   </fieldset>
-  <Field label={t.authHeader} hint={t.secretHint} type="password" autocomplete="new-password" bind:value={secrets.auth_header} />
+  <Field
+    label={t.authHeader}
+    hint={t.secretHint}
+    type="password"
+    autocomplete="new-password"
+    bind:value={secrets.auth_header}
+  />
   <Field
     label={t.signingSecret}
     hint={t.signingHint}

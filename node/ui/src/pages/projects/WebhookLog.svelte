@@ -31,10 +31,18 @@
 <Card title={t.logOf(name)}>
   <PagedTable
     label={t.logOf(name)}
-    columns={[t.event, t.state, { label: t.attempts, end: true }, t.queued, { label: common.actions, end: true, hidden: true }]}
+    columns={[
+      t.event,
+      t.state,
+      { label: t.attempts, end: true },
+      t.queued,
+      { label: common.actions, end: true, hidden: true },
+    ]}
     load={(query: PageQuery) =>
       paged(
-        api.GET('/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions', { params: { path, query } }),
+        api.GET('/projects/{project_name_or_id}/webhook/policies/{webhook_policy_id}/executions', {
+          params: { path, query },
+        }),
       )}
     fresh={{ every: 3_000 }}
   >
@@ -51,7 +59,9 @@
       <td class="end">{count}</td>
       <td><Time at={delivery.start_time} /></td>
       <td class="end">
-        <button class="small" aria-label={t.delivery(delivery.id)} onclick={() => (opened = delivery)}>{t.details}</button>
+        <button class="small" aria-label={t.delivery(delivery.id)} onclick={() => (opened = delivery)}>
+          {t.details}
+        </button>
       </td>
     {/snippet}
     {#snippet empty()}<Empty text={t.noDeliveries} />{/snippet}

@@ -59,41 +59,56 @@
   {/snippet}
   <Load from={webhooks}>
     {#snippet children(rows)}
-{#if !rows.length}<Empty text={t.none} />{:else}
-      <Table label={t.title} {rows} columns={[t.name, t.events, t.state, { label: common.actions, end: true, hidden: true }]}>
-        {#snippet row(webhook)}
-          {const { name, delivery } = $derived(webhook)}
-          <td class="wide">
-            {name}
-            <div class="muted">{URL.parse(webhook.url)?.origin}</div>
-          </td>
-          <td>{webhook.event_types.map((type) => t.types[type] ?? type).join(', ')}</td>
-          <td class="wide">
-            <Status tone={tones[delivery.state] ?? 'neutral'}>{t.states[delivery.state]}</Status>
-            {#if delivery.pending}<div>{t.waiting(delivery.pending)}</div>{/if}
-            <div class="muted">{delivery.message}</div>
-          </td>
-          <td class="end">
-            <div class="row">
-              <button class="small" aria-label={t.logOf(name)} onclick={() => setQuery({ log: String(webhook.id), page: '' })}>
-                {t.log}
-              </button>
-              {#if may('notification-policy', 'update')}
-                <button class="small" aria-label={t.testOf(name)} disabled={testing || !webhook.enabled} onclick={() => test(webhook)}>
-                  {t.test}
+      {#if !rows.length}<Empty text={t.none} />{:else}
+        <Table
+          label={t.title}
+          {rows}
+          columns={[t.name, t.events, t.state, { label: common.actions, end: true, hidden: true }]}
+        >
+          {#snippet row(webhook)}
+            {const { name, delivery } = $derived(webhook)}
+            <td class="wide">
+              {name}
+              <div class="muted">{URL.parse(webhook.url)?.origin}</div>
+            </td>
+            <td>{webhook.event_types.map((type) => t.types[type] ?? type).join(', ')}</td>
+            <td class="wide">
+              <Status tone={tones[delivery.state] ?? 'neutral'}>{t.states[delivery.state]}</Status>
+              {#if delivery.pending}<div>{t.waiting(delivery.pending)}</div>{/if}
+              <div class="muted">{delivery.message}</div>
+            </td>
+            <td class="end">
+              <div class="row">
+                <button
+                  class="small"
+                  aria-label={t.logOf(name)}
+                  onclick={() => setQuery({ log: String(webhook.id), page: '' })}
+                >
+                  {t.log}
                 </button>
-                <button class="small" aria-label={t.edit(name)} onclick={() => (editing = { of: webhook })}>
-                  {common.edit}
-                </button>
-              {/if}
-              {#if may('notification-policy', 'delete')}
-                <button class="small" aria-label={t.remove(name)} onclick={() => remove(webhook)}>{common.delete}</button>
-              {/if}
-            </div>
-          </td>
-        {/snippet}
-      </Table>
-{/if}
+                {#if may('notification-policy', 'update')}
+                  <button
+                    class="small"
+                    aria-label={t.testOf(name)}
+                    disabled={testing || !webhook.enabled}
+                    onclick={() => test(webhook)}
+                  >
+                    {t.test}
+                  </button>
+                  <button class="small" aria-label={t.edit(name)} onclick={() => (editing = { of: webhook })}>
+                    {common.edit}
+                  </button>
+                {/if}
+                {#if may('notification-policy', 'delete')}
+                  <button class="small" aria-label={t.remove(name)} onclick={() => remove(webhook)}>
+                    {common.delete}
+                  </button>
+                {/if}
+              </div>
+            </td>
+          {/snippet}
+        </Table>
+      {/if}
     {/snippet}
   </Load>
 </Card>
