@@ -91,6 +91,7 @@ func (w *walk) administration(there pushed) {
 	w.retention(there)
 	w.configuration()
 	w.audit(there)
+	w.webhooks(there)
 	w.purge()
 	w.deletions(there)
 }

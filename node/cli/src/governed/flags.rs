@@ -50,6 +50,8 @@ pub(super) fn command(spec: &KindSpec, commands: &KindCommands, in_project: bool
     };
     let runs = (spec.record == RecordKind::RETENTION_RULE).then(crate::retention::commands);
     let command = command.subcommands(runs.into_iter().flatten());
+    let is_webhook = spec.record == RecordKind::WEBHOOK;
+    let command = if is_webhook { command.subcommands(crate::webhook::commands(&name())) } else { command };
     let command = command.subcommand_required(true).arg_required_else_help(true);
     if in_project {
         command.arg(Arg::new(PROJECT).value_name("PROJECT").required(true).help("Name of the project"))

@@ -14,6 +14,7 @@ mod source;
 mod tag_rules;
 mod tally;
 mod target;
+mod webhooks;
 
 use std::path::PathBuf;
 

@@ -19,6 +19,7 @@ mod copy;
 mod copy_plan;
 mod deleted;
 mod describe;
+pub mod events;
 pub mod findings;
 mod forwarded_changes;
 pub mod governed;
@@ -196,6 +197,7 @@ pub struct Registry {
     findings: Arc<findings::FindingsState>,
     live: Arc<live::LiveState>,
     outside: Arc<outside::OutsideState>,
+    events: Arc<events::EventsState>,
     security: Arc<security::SecurityState>,
     scanning: Arc<scanning::ScanningState>,
     unpacking: Arc<tokio::sync::Semaphore>,
@@ -234,6 +236,7 @@ impl Registry {
             migration,
             twins,
             scanning: Arc::default(),
+            events: Arc::default(),
             unseen_sites: Arc::default(),
             bundles: Arc::default(),
             pulls: Arc::default(),

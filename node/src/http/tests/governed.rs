@@ -95,7 +95,8 @@ fn the_fields_of_commands_are_those_of_requests_and_answers() {
         let obeyed =
             request.as_object().unwrap().iter().filter(|(_, schema)| !schema.to_string().contains("deprecated"));
         let mut keys: Vec<_> = obeyed.map(|(key, _)| key.as_str()).collect();
-        keys.retain(|key| !["id", "name", "scope", "project_id"].contains(key));
+        // `targets` is Harbor's form of other fields of a webhook.
+        keys.retain(|key| !["id", "name", "scope", "project_id", "targets"].contains(key));
         if spec.record == RecordKind::REPLICATION_RULE {
             // Harbor's forms of what the short fields say.
             let long =

@@ -111,7 +111,7 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::SCANNER, Reach::Words(&[])),
     (RecordKind::PLACEMENT, Reach::Words(&[])),
     (RecordKind::REPLICATION_RULE, Reach::Words(&[])),
-    (RecordKind::WEBHOOK, Reach::Unsaid("no version writes it")),
+    (RecordKind::WEBHOOK, Reach::Words(&[])),
     (RecordKind::RETENTION_RULE, Reach::Words(&[])),
     (RecordKind::IMMUTABLE_RULE, Reach::Words(&[])),
     (RecordKind::LABELLED, Reach::Words(&[])),

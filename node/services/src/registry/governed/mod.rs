@@ -57,6 +57,7 @@ mod role;
 mod scanner;
 mod trust_entry;
 mod upstream;
+mod webhook;
 
 kinds! {
     quota::QuotaKind,
@@ -64,6 +65,7 @@ kinds! {
     upstream::UpstreamKind,
     role::RoleKind,
     trust_entry::TrustEntryKind,
+    webhook::WebhookKind,
     gate::GateKind,
     exception::ExceptionKind,
     placement_policy::PolicyKind,
@@ -77,6 +79,8 @@ pub use replication_request::RuleChange;
 pub(super) use replication_request::trigger_word;
 pub use scanner::ScannerChange;
 pub use upstream::UpstreamLogin;
+pub use webhook::WebhookChange;
+pub(super) use webhook::WebhookSecrets;
 
 /// Does something for each kind, with its types.
 pub trait KindVisitor {

@@ -60,6 +60,8 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "getReplicationExecution",
     "listReplicationTasks",
     "getReplicationLog",
+    // It answers only as a stream: see the tests in `webhooks`.
+    "streamRegistryEvents",
 ];
 
 /// Where everybody with an account finds accounts and groups by their names, to make them members.
@@ -121,9 +123,12 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("policy_id", _) => world.examples.iter().map(|(_, id)| id.to_string()).collect(),
         ("policy_name", _) => text(&[SAID[5]]),
         ("policy" | "site_offset", _) => text(&["1"]),
-        ("status", _) => text(&["Failed"]),
+        ("status", _) => text(&["Failed", "Success"]),
         ("trigger", _) => text(&["manual"]),
         ("resource_type", _) => text(&["artifact"]),
+        ("since", _) => text(&["start"]),
+        ("type", _) => text(&["push"]),
+        ("policy_id", _) => world.examples.iter().map(|(_, id)| id.to_string()).collect(),
         ("gate", _) => text(&["example-gate"]),
         ("range", _) => text(&["hour"]),
         ("older_than", _) => text(&["1h"]),
@@ -258,9 +263,15 @@ fn timeless(asking: &Asking, mut told: Told) -> Told {
         Some("/mesh/session") if told.0 == 200 => "now",
         Some("/mesh/node/series") if told.0 == 200 => "start",
         Some("/mesh/changes") if told.0 == 200 => "id",
+        Some("/mesh/event-log") if told.0 == 200 => "cursor",
         Some(_) | None => return told,
     };
     let mut body: Value = serde_json::from_str(&told.2).unwrap();
+    if field == "cursor" {
+        // Cursors are sealed, each time with other bytes.
+        body["cursor"].take();
+        body["events"].as_array_mut().unwrap().iter_mut().for_each(|event| drop(event["cursor"].take()));
+    }
     // The second half of an id stands for the caller's rights.
     body[field] = body[field].as_str().and_then(|id| id.split_once('-')).map(|(_, rights)| rights).into();
     told.2 = body.to_string();

@@ -38,6 +38,7 @@ export default {
     members: 'Members',
     robots: 'Robots',
     labels: 'Labels',
+    webhooks: 'Webhooks',
     audit: 'Audit log',
     settings: 'Settings',
   },
