@@ -58,6 +58,10 @@ pub(super) enum JobCommand {
         #[arg(long)]
         wait: bool,
     },
+    /// Let no further job of a kind begin at this site. Running jobs go on.
+    Pause(NamedQueue),
+    /// End a pause.
+    Resume(NamedQueue),
     /// Show the schedules of this site, or set one.
     Schedule {
         /// The kind of job.
@@ -77,6 +81,13 @@ pub(super) struct NamedJob {
     id: String,
 }
 
+/// The queue of a kind of job.
+#[derive(Debug, Args)]
+pub(super) struct NamedQueue {
+    /// The kind of job; `scheduler` for all schedules; or `all` for every kind and the schedules.
+    kind: String,
+}
+
 fn path(id: &str, rest: &str) -> String {
     format!("{JOBS}/{}{rest}", segment(id))
 }
@@ -93,7 +104,7 @@ fn confirm(session: &mut Session<'_>, kind: &str, parameters: &JobParameters) ->
     let text = |name: &str| parameters.get(name).and_then(Value::as_str);
     let age = match kind {
         "delete-untagged" => text("older_than"),
-        "gc" => text("untagged_after"),
+        "gc" if parameters.get("dry_run") != Some(&Value::Bool(true)) => text("untagged_after"),
         _ => return Ok(()),
     };
     let mut questions = Vec::new();
@@ -136,6 +147,12 @@ impl JobCommand {
                 let job: JobInfo = node.post(&path(&job.id, "/stop"), SHORT)?;
                 let how = if job.stop_requested { "was asked to stop" } else { "had already ended" };
                 session.terminal.answer(&format!("job {} {how}\n", line(&job.id)), &job)?;
+            }
+            Self::Pause(NamedQueue { kind }) | Self::Resume(NamedQueue { kind }) => {
+                let action = if matches!(self, Self::Pause(_)) { "pause" } else { "resume" };
+                let order = json!({ "action": action });
+                node.put(&format!("/api/v2.0/jobservice/queues/{}", segment(kind)), &order)?;
+                session.terminal.answer(&format!("{action}d: {}\n", line(kind)), &order)?;
             }
             Self::Schedule { kind: None, .. } => {
                 let schedules: Vec<JobSchedule> = node.get(SCHEDULES)?;
@@ -248,7 +265,9 @@ fn log_text(log: &JobLog) -> String {
 fn schedules_text(schedules: &[JobSchedule]) -> String {
     let row = |one: &JobSchedule| {
         let when = if one.is_default { format!("{} (default)", one.when) } else { one.when.clone() };
-        vec![one.kind.clone(), when, time(one.last_run), time(one.next_run), pairs(&one.parameters)]
+        let is_held = one.paused || (one.when != "off" && one.next_run.is_none());
+        let next = if is_held { "paused".into() } else { time(one.next_run) };
+        vec![one.kind.clone(), when, time(one.last_run), next, pairs(&one.parameters)]
     };
     table(&["KIND", "WHEN", "LAST RUN", "NEXT RUN", "PARAMETERS"], &schedules.iter().map(row).collect::<Vec<_>>())
 }

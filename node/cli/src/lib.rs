@@ -40,6 +40,7 @@ pub mod reference;
 mod robot;
 mod role;
 mod scan;
+mod search;
 mod secret;
 mod security;
 mod serve;
@@ -194,6 +195,8 @@ enum Command {
     Project(project::Project),
     /// Download images from upstreams or other sites ahead of the first pull.
     Prefetch(prefetch::Prefetch),
+    /// Search repositories and artifacts by names, descriptions, tags, labels and annotations.
+    Search(search::Search),
     /// Scan images for vulnerabilities, or show their scans.
     Scan(scan::Scan),
     /// List, run, stop and schedule the background jobs of a node.
@@ -385,6 +388,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Restore(restore) => restore.run(session),
         Command::Project(project) => project.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
+        Command::Search(search) => search.run(session),
         Command::Scan(scan) => scan.run(session),
         Command::Job(job) => job.run(session),
         Command::Import(import) => import.run(session),

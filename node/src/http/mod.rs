@@ -25,6 +25,7 @@ mod intake;
 pub mod operator;
 pub mod page;
 pub mod query;
+mod read_only;
 mod refusals;
 mod respond;
 mod router;

@@ -1,5 +1,4 @@
-//! What is refused whatever it asks for, while the whole mesh is set read-only; and which refusals the audit log tells of:
-//! those of requests that would have changed something. No state.
+//! Which refusals the audit log tells of: those of requests that would have changed something. No state.
 //!
 //! A client that shows nothing and is asked to log in is not refused yet: that is how registry clients begin, and anyone
 //! could fill the log so. A wrong password is told as a failed log-in where it is found.
@@ -14,28 +13,6 @@ use crate::registry::RefusedRequest;
 use crate::registry::governed::GOVERNED_KINDS;
 use storage::audit::AuditResource;
 use storage::meta::{GovernedKind, Operation};
-
-/// Seconds until it is worth trying again at a site that is about to leave.
-const LEAVING: u32 = 10;
-
-/// Refuses a change while the mesh is read-only or this site is leaving. In a read-only mesh, settings and maintenance still work.
-pub(super) fn read_only(call: &Call) -> Option<Error> {
-    let path = call.path();
-    let reads = matches!(*call.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-    if reads {
-        return None;
-    }
-    if call.registry().is_leaving() {
-        let message = "this site is about to leave its mesh and accepts no changes: try again in a minute";
-        return Some(Error::unavailable(LEAVING, message));
-    }
-    let may = path.trim_end_matches('/') == "/api/v2.0/configurations" || path.starts_with("/api/v2.0/mesh/node/");
-    if may || !call.registry().is_read_only() {
-        return None;
-    }
-    let message = "the system is set read-only: nothing can be changed until an administrator turns read-only mode off";
-    Some(Error::new(StatusCode::FORBIDDEN, "DENIED", message))
-}
 
 /// What a request would do to something; `None`: it changes nothing.
 fn operation(call: &Call) -> Option<Operation> {

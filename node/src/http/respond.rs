@@ -109,7 +109,7 @@ async fn route(call: &mut Call, body: &mut Receiving) -> (&'static str, Result<R
     if !path.starts_with("/v2/") {
         return Box::pin(router::answer(call, body)).await;
     }
-    match refusals::read_only(call) {
+    match super::read_only::refusal(call, None) {
         Some(error) => ("read-only", Err(error)),
         None => v2::answer(call, body).await,
     }

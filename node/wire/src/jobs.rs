@@ -163,6 +163,9 @@ pub struct JobSchedule {
     pub next_run: Option<u64>,
     /// When a run last ended, also one that had nothing to do.
     pub last_run: Option<u64>,
+    /// Whether the queue of this kind is paused: its jobs wait.
+    #[serde(default)]
+    pub paused: bool,
 }
 
 /// A request to set a schedule.

@@ -96,6 +96,8 @@ fn a_portolan_comes_over_with_all_that_governs_it() {
     assert_eq!(eve[0]["disabled"], false);
 }
 
+const BANNER: &str = r#"{"closable":true,"message":"We move on Friday","type":"warning"}"#;
+
 /// A Harbor with a project `harbourside`, as its version 2.13 answers an administrator. `registry`: its content.
 fn harbor(asked: &Asked, artifacts: &Value) -> Option<Answer> {
     let path = asked.target.strip_prefix("/api/v2.0")?;
@@ -147,6 +149,16 @@ fn harbor(asked: &Asked, artifacts: &Value) -> Option<Answer> {
         "/robots" => json!([robot(6, "bot-watcher", "system", "*")]),
         "/configurations" => json!({ "robot_name_prefix": { "editable": true, "value": "bot-" } }),
         "/labels" => json!([]),
+        "/systeminfo" => json!({ "auth_mode": "db_auth", "banner_message": BANNER }),
+        "/system/gc/schedule" => json!({
+            "job_name": "GARBAGE_COLLECTION", "schedule": { "cron": "0 0 0 * * 6", "type": "Weekly" },
+            "job_parameters": r#"{"delete_untagged":true,"dry_run":false,"redis_url_reg":"redis://redis:6379/1","workers":2}"#,
+        }),
+        "/system/purgeaudit/schedule" => json!({
+            "job_name": "PURGE_AUDIT_LOG", "schedule": { "cron": "0 0 3 * * *", "type": "Custom" },
+            "job_parameters": r#"{"audit_retention_hour":720,"dry_run":false,"include_event_types":"pull_artifact"}"#,
+        }),
+        "/system/scanAll/schedule" => return Some(Answer::new(200, &[], "")),
         "/quotas" => json!([{
             "creation_time": time, "hard": { "storage": 10_737_418_240_i64 }, "id": 2, "update_time": time,
             "ref": { "id": 2, "name": "harbourside", "owner_name": "admin" }, "used": { "storage": 1234 },
@@ -210,6 +222,16 @@ fn a_harbor_comes_over_as_it_answers() {
     let project = here.get("/api/v2.0/projects/harbourside").expect(200).json();
     assert_eq!(project["metadata"]["public"], "true");
     here.get("/api/v2.0/projects/hub").expect(404);
+    let schedule = |kind: &str| here.get(&format!("/api/v2.0/mesh/job-schedules/{kind}")).expect(200).json();
+    let (gc, purge) = (schedule("gc"), schedule("audit-purge"));
+    assert_eq!((&gc["when"], &gc["parameters"]["untagged_after"]), (&json!("0 0 0 * * 6"), &json!("2h")));
+    assert_eq!((&purge["when"], &purge["parameters"]["audit_retention_hour"]), (&json!("0 0 3 * * *"), &json!(720)));
+    assert_eq!(here.get("/api/v2.0/systeminfo").json()["banner_message"], BANNER);
+    // What an administrator has set here stays.
+    node.cli(&["job", "schedule", "gc", "off"]).expect_success();
+    let (_, again) =
+        import(&node, &["harbor", &there.url(), "--login", "admin", "--secret-file", &password, "--no-content"]);
+    assert_eq!((&again["governed"]["upkeep"], &schedule("gc")["when"]), (&json!([]), &json!("off")));
     let robots = done["shown_once"].as_array().unwrap();
     let robot = robots.iter().find(|one| one["of"] == "robot$harbourside+ci").expect("its secret is shown");
     let robot = node.web().signed_in("robot$harbourside+ci", robot["secret"].as_str().unwrap());

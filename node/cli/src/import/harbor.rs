@@ -19,6 +19,7 @@ use super::registry::repository;
 use super::source::{Registry, Source};
 use super::tally::{Tally, Trouble};
 use super::target::{AGAIN, Target};
+use super::upkeep::UpkeepImport;
 use crate::apply::{Taken, Takeover};
 use crate::connection::Connection;
 use crate::exit::Exit;
@@ -75,8 +76,13 @@ impl FromHarbor {
             Failure::new(Code::Usage, cause).next("--login NAME --secret-file FILE")
         })?;
         let theirs = self.connection(session, &login)?;
-        let takeover =
+        let mut takeover =
             Takeover::plan(&theirs, node, &self.project).map_err(|failure| self.said_there(&theirs, failure))?;
+        let upkeep = if self.project.is_empty() {
+            UpkeepImport::plan(&theirs, node, &mut takeover)
+        } else {
+            UpkeepImport::default()
+        };
         let upstream = self.access.upstream(&self.url, Some(&login), session, node)?;
         let job = JobReporter::begin(node, &session.host.clock, &mut session.terminal, &self.url, self.how.dry_run);
         let (mut taken, mut made) = (Taken::default(), Ok(()));
@@ -95,16 +101,21 @@ impl FromHarbor {
             Ok(()) if self.no_content => (Tally::default(), Ok(())),
             Ok(()) => self.content(session, node, (&theirs, &upstream), &takeover, &job),
         };
+        // Last, so that no garbage collection deletes an image before its index or its tag has arrived.
+        if !self.how.dry_run && ended.is_ok() {
+            upkeep.carry_out(node, &mut taken);
+        }
         for (what, failure) in &taken.failed {
             job.log(&format!("{what}: {}", failure.cause));
         }
         job.end(&tally, taken.failed.len() as u64, &ended);
-        let governed = takeover.text() + &told(&taken);
+        let governed = takeover.text() + &upkeep.text() + &told(&taken);
         let secrets: Vec<_> =
             taken.robots.iter().map(|(name, secret)| json!({ "of": name, "secret": secret })).collect();
         let failed: Vec<_> =
             taken.failed.iter().map(|(what, failure)| json!({ "what": what, "cause": failure.cause })).collect();
         let mut data = takeover.data();
+        data["upkeep"] = upkeep.data();
         data["failed"] = json!(failed);
         data["disabled_accounts"] = json!(taken.accounts);
         let content = if self.no_content { Value::Null } else { json!(tally) };

@@ -13,6 +13,7 @@ mod registry;
 mod source;
 mod tally;
 mod target;
+mod upkeep;
 
 use std::path::PathBuf;
 

@@ -10,6 +10,7 @@ mod executor;
 mod external;
 mod handle;
 mod kind;
+mod pause;
 mod runner;
 mod scheduler;
 mod stored;
@@ -17,7 +18,7 @@ mod stored;
 mod tests;
 mod timing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -34,6 +35,7 @@ use wire::jobs::{JobInfo, JobLog, JobParameters};
 pub use executor::is_executor;
 pub use handle::JobHandle;
 pub use kind::{DefaultSchedule, JobKind, JobKindEntry, JobRules, JobStorage, parameters_of};
+pub use pause::SCHEDULER;
 pub use stored::{JobRows, StoredJob, StoredSchedule, stored_rows};
 pub use timing::JobTiming;
 
@@ -85,6 +87,9 @@ pub struct Jobs<H> {
     state: Mutex<State>,
     /// Keeps writes to the store in order.
     writing: tokio::sync::Mutex<()>,
+    /// The kinds whose queues are paused, and perhaps [`SCHEDULER`].
+    paused: tokio::sync::watch::Sender<BTreeSet<String>>,
+    started: Timestamp,
     /// Shared with every job.
     version: Arc<AtomicU64>,
     store: Arc<Store>,
@@ -124,6 +129,8 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             kinds,
             state,
             writing: tokio::sync::Mutex::default(),
+            paused: tokio::sync::watch::Sender::default(),
+            started: clock.now(),
             version: Arc::default(),
             store,
             clock,

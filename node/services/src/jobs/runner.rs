@@ -84,6 +84,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         act: Act,
         slot: Option<WorkSlot>,
     ) -> Waited<K> {
+        self.refuse_paused(K::RULES.name)?;
         let job = self.admit(K::RULES, parameters_of(&kind), JobTrigger::Manual, act)?;
         let (this, host) = (Arc::clone(self), host.clone());
         let run = async move {
@@ -216,12 +217,12 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             if let Some(at) = job.info().retry_at {
                 self.clock.sleep(Timestamp(at).since(self.clock.now()).min(LONGEST_PAUSE)).await;
             }
-            kind.turns.acquire().await
+            self.turn(kind, job).await
         };
         let turn = tokio::select! {
             biased;
             () = job.stopping() => return Err(cut_short(job)),
-            Ok(turn) = turn => turn,
+            Some(turn) = turn => turn,
         };
         job.change(|StoredJob { info, .. }| {
             (info.state, info.retry_at, info.progress) = (JobState::Running, None, None);

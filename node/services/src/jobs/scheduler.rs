@@ -84,7 +84,8 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         if self.scope.is_stopping() {
             return;
         }
-        for kind in &self.kinds {
+        // Runs that are missed during a pause become one run after it.
+        for kind in self.kinds.iter().filter(|_| !self.is_paused(super::SCHEDULER)) {
             let due = self.state().of(kind.rules.name).take_due(&*self.clock);
             if let Some(parameters) = due {
                 self.start_own(kind, host, parameters, JobTrigger::Schedule).await;
@@ -170,8 +171,13 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             when: timer.timing().into(),
             parameters: timer.parameters(),
             is_default: timer.set.is_none(),
-            next_run: timer.due.time(&*self.clock).map(|Timestamp(at)| at),
+            next_run: timer
+                .due
+                .time(&*self.clock)
+                .filter(|_| !self.is_paused(super::SCHEDULER))
+                .map(|Timestamp(at)| at),
             last_run: latest.as_ref().map(|(ended, _)| ended.0).or(last_kept),
+            paused: self.is_paused(rules.name),
         })
     }
 
@@ -179,6 +185,18 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
     #[must_use]
     pub fn stored_schedule(&self, kind: &str) -> Option<StoredSchedule> {
         self.state().kinds.get(kind)?.timer.set.clone()
+    }
+
+    /// The schedule of a kind with its parameters, and its next time. A default schedule dates from the start of the node.
+    #[must_use]
+    pub fn schedule_in_force(&self, kind: &str) -> Option<(StoredSchedule, Option<Timestamp>)> {
+        let state = self.state();
+        let timer = &state.kinds.get(kind)?.timer;
+        let (created, updated) = (self.started, self.started);
+        let default = || StoredSchedule { when: timer.timing(), parameters: None, label: None, created, updated };
+        let schedule =
+            StoredSchedule { parameters: Some(timer.parameters()), ..timer.set.clone().unwrap_or_else(default) };
+        Some((schedule, timer.due.time(&*self.clock)))
     }
 
     /// Sets the schedule of a kind. Without `parameters` the current ones stay.

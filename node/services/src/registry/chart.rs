@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 use super::describe::Described;
 use super::{InternalFault, Registry, ShelfError};
 use crate::policy::ProjectPermit;
+use storage::meta::StoredManifest;
 use storage::store::SmallBlobRead;
 
 /// The layer that is a chart's archive.
@@ -24,7 +25,9 @@ const MAX_UNPACKED: u64 = 32 << 20;
 /// Most entries before the file.
 const MAX_ENTRIES: usize = 10_000;
 /// Longest file that is shown.
-const MAX_FILE: u64 = 1 << 20;
+pub(super) const MAX_FILE: u64 = 1 << 20;
+/// Longest path in a list of files.
+const MAX_PATH: usize = 1024;
 /// Archives unpacked at the same time.
 pub(super) const AT_ONCE: usize = 2;
 
@@ -96,31 +99,45 @@ impl Registry {
             let config = self.config(name, &config).await?.ok_or(ShelfError::Unreadable("its config can't be read"))?;
             return Ok(dependencies(&config).into());
         }
-        let body: Body = serde_json::from_slice(&stored.bytes).unwrap_or_default();
-        let layer = body.layers.into_iter().find(|layer| layer.media_type == LAYER);
-        let layer = layer.ok_or(ShelfError::Unreadable("it has no archive"))?;
-        self.fetch.try_small_blob(name, &layer.digest, MAX_ARCHIVE).await;
-        let row = self.store.meta().blob(name, &layer.digest).await.map_err(InternalFault::from)?;
-        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, &layer.digest).await.is_err() {
+        let found = self.unpack(name, &archive_of(&stored)?, move |archive| file(archive, part.name())).await?;
+        Ok(found.unwrap_or_default().into())
+    }
+
+    /// Reads a small layer of a repository with `read`, off the runtime's threads.
+    pub(super) async fn unpack<T: Send + 'static>(
+        &self,
+        name: &RepositoryName,
+        layer: &Digest,
+        read: impl FnOnce(&[u8]) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, ShelfError> {
+        self.fetch.try_small_blob(name, layer, MAX_ARCHIVE).await;
+        let row = self.store.meta().blob(name, layer).await.map_err(InternalFault::from)?;
+        if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, layer).await.is_err() {
             return Err(ShelfError::Unreadable("its archive is not here"));
         }
         // Whoever waits here holds nothing.
         let _turn = self.unpacking.acquire().await.map_err(|_| ShelfError::Unreadable("this node is stopping"))?;
-        let archive =
-            match self.store.read_small(&layer.digest, MAX_ARCHIVE, &self.scope).await.map_err(InternalFault::from)? {
-                SmallBlobRead::Whole(archive) => archive,
-                SmallBlobRead::TooLarge => return Err(ShelfError::Unreadable("its archive is larger than 4 MiB")),
-                SmallBlobRead::Damaged | SmallBlobRead::Absent => {
-                    return Err(ShelfError::Unreadable("its archive can't be read"));
-                }
-            };
-        let work = move || Ok::<_, ShelfError>(file(&archive, part.name()));
+        let archive = match self.store.read_small(layer, MAX_ARCHIVE, &self.scope).await.map_err(InternalFault::from)? {
+            SmallBlobRead::Whole(archive) => archive,
+            SmallBlobRead::TooLarge => return Err(ShelfError::Unreadable("its archive is larger than 4 MiB")),
+            SmallBlobRead::Damaged | SmallBlobRead::Absent => {
+                return Err(ShelfError::Unreadable("its archive can't be read"));
+            }
+        };
+        let work = move || Ok::<_, ShelfError>(read(&archive));
         let found = self.scope.run_blocking("unpack a chart", work).await.map_err(InternalFault::from)??;
-        found.map(|file| file.unwrap_or_default().into()).map_err(|error| {
-            tracing::debug!(%name, %error, "a chart can't be unpacked");
+        found.map_err(|error| {
+            tracing::debug!(%name, %error, "a layer can't be unpacked");
             ShelfError::Unreadable("its archive is damaged or too large to unpack")
         })
     }
+}
+
+/// The layer that is the archive of a chart.
+pub(super) fn archive_of(chart: &StoredManifest) -> Result<Digest, ShelfError> {
+    let body: Body = serde_json::from_slice(&chart.bytes).unwrap_or_default();
+    let layer = body.layers.into_iter().find(|layer| layer.media_type == LAYER);
+    layer.map(|layer| layer.digest).ok_or(ShelfError::Unreadable("it has no archive"))
 }
 
 /// The charts a chart needs, as its config says it.
@@ -132,14 +149,39 @@ fn dependencies(config: &[u8]) -> String {
 
 /// A file of a chart itself, not of one that it holds; `None` when there is none. The name is in small letters.
 fn file(archive: &[u8], name: &str) -> io::Result<Option<Vec<u8>>> {
-    // One byte more than is allowed tells that there are more.
+    own_file(archive, |path| path.eq_ignore_ascii_case(name))
+}
+
+/// The first file of a chart whose path within the chart is wanted.
+pub(super) fn own_file(archive: &[u8], is_wanted: impl Fn(&str) -> bool) -> io::Result<Option<Vec<u8>>> {
+    first_file(MultiGzDecoder::new(archive), |path| within_chart(path).is_some_and(&is_wanted))
+}
+
+/// The paths and sizes of the files of a chart.
+pub(super) fn paths(archive: &[u8]) -> io::Result<Vec<(String, u64)>> {
     let mut archive = tar::Archive::new(Bounded { inner: MultiGzDecoder::new(archive), left: MAX_UNPACKED });
+    let mut found = Vec::new();
+    for (n, entry) in archive.entries()?.enumerate() {
+        let entry = entry?;
+        if n >= MAX_ENTRIES || entry.path_bytes().len() > MAX_PATH {
+            return Err(io::Error::other("too many entries, or too long a path"));
+        }
+        if entry.header().entry_type().is_file() {
+            found.extend(within_chart(&entry.path_bytes()).map(|path| (path.to_owned(), entry.size())));
+        }
+    }
+    Ok(found)
+}
+
+/// The first file of a tar archive whose path is wanted.
+pub(super) fn first_file(tar: impl Read, is_wanted: impl Fn(&[u8]) -> bool) -> io::Result<Option<Vec<u8>>> {
+    let mut archive = tar::Archive::new(Bounded { inner: tar, left: MAX_UNPACKED });
     for (n, entry) in archive.entries()?.enumerate() {
         let mut entry = entry?;
         if n >= MAX_ENTRIES {
             return Err(io::Error::other("too many entries"));
         }
-        if !entry.header().entry_type().is_file() || !is_named(&entry.path_bytes(), name) {
+        if !entry.header().entry_type().is_file() || !is_wanted(&entry.path_bytes()) {
             continue;
         }
         if entry.size() > MAX_FILE {
@@ -152,11 +194,10 @@ fn file(archive: &[u8], name: &str) -> io::Result<Option<Vec<u8>>> {
     Ok(None)
 }
 
-/// Whether a path is `chart/name`.
-fn is_named(path: &[u8], name: &str) -> bool {
-    let Ok(path) = std::str::from_utf8(path) else { return false };
-    let path = path.strip_prefix("./").unwrap_or(path);
-    path.split_once('/').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(name))
+/// A path without the folder of the chart.
+fn within_chart(path: &[u8]) -> Option<&str> {
+    let path = std::str::from_utf8(path).ok()?;
+    Some(path.strip_prefix("./").unwrap_or(path).split_once('/')?.1)
 }
 
 /// A reader that gives so many bytes and then an error: a cut archive must not look like a whole one.

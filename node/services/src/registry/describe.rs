@@ -109,6 +109,8 @@ pub struct Described {
     pub children: Vec<Child>,
     /// What of its config is shown.
     pub extra: Map<String, Value>,
+    /// The additions that it has by the paths of its layers: `readme.md`, `license`, `files`. Empty for an image.
+    pub file_additions: Vec<&'static str>,
 }
 
 /// A child of an index.
@@ -194,6 +196,7 @@ impl Described {
         let (media_type, kind) = media_type_and_kind(own, of_config, body.artifact_type.as_deref());
         let children = body.manifests.into_iter().filter_map(|child| serde_json::from_value(child).ok());
         Self {
+            file_additions: if kind == "IMAGE" { Vec::new() } else { super::files::additions(&stored.bytes) },
             kind,
             children: children.collect(),
             media_type,
@@ -218,7 +221,7 @@ impl Described {
 
     /// Whether something of its config is shown.
     pub(super) fn shows_config(&self) -> bool {
-        self.is_image() || self.is_chart()
+        self.is_image() || matches!(self.kind.as_str(), "CHART" | "WASM" | "CNAI" | "MODEL")
     }
 }
 
@@ -231,18 +234,28 @@ pub(super) fn types(stored: &StoredManifest) -> (String, String) {
 
 fn media_type_and_kind(own: &str, of_config: Option<&str>, artifact_type: Option<&str>) -> (String, String) {
     let media_type = of_config.unwrap_or(own);
-    // The empty config says nothing of the kind.
-    let said = artifact_type.filter(|_| media_type == media_type::OCI_EMPTY);
+    // The empty config says nothing of the kind, and the config of a model less than its artifact type.
+    let said = artifact_type
+        .filter(|said| media_type == media_type::OCI_EMPTY || (MODELS.contains(said) && kind(media_type) == "MODEL"));
     let is_index = matches!(own, media_type::OCI_INDEX | media_type::DOCKER_LIST);
     (media_type.to_owned(), if is_index { "IMAGE".to_owned() } else { kind(said.unwrap_or(media_type)) })
 }
+
+/// The artifact types of models, by the CNCF's specification and by its earlier name.
+const MODELS: [&str; 2] =
+    ["application/vnd.cncf.model.manifest.v1+json", "application/vnd.cnai.model.manifest.v1+json"];
 
 /// What Harbor calls an artifact whose config has this media type.
 fn kind(media_type: &str) -> String {
     match media_type {
         "application/vnd.oci.image.config.v1+json" | "application/vnd.docker.container.image.v1+json" => "IMAGE".into(),
         "application/vnd.cncf.helm.config.v1+json" => "CHART".into(),
-        "application/vnd.wasm.config.v1+json" => "WASM".into(),
+        "application/vnd.wasm.config.v1+json" | "application/vnd.wasm.config.v0+json" => "WASM".into(),
+        "application/vnd.goharbor.harbor.sbom.v1" | "application/spdx+json" | "application/vnd.cyclonedx+json" => {
+            "SBOM".into()
+        }
+        "application/vnd.docker.ai.model.config.v0.1+json" => "MODEL".into(),
+        model if MODELS.contains(&model) => "CNAI".into(),
         other => {
             // application/vnd.{organisation}.{type}.config.{version}
             let rest = other.strip_prefix("application/vnd.").and_then(|rest| rest.split_once('.'));

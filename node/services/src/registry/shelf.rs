@@ -66,8 +66,8 @@ pub enum ShelfError {
     /// The artifact has no such addition.
     #[error("an artifact of the type {0} has no such addition")]
     NoAddition(String),
-    /// The chart can't be shown.
-    #[error("this addition of the chart can't be shown: {0}")]
+    /// A file of the artifact can't be shown.
+    #[error("this addition of the artifact can't be shown: {0}")]
     Unreadable(&'static str),
     /// The description is too long.
     #[error("a description may have at most {MAX_DESCRIPTION} bytes, this one has {found}")]

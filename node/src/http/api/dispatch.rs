@@ -18,7 +18,7 @@ use crate::http::call::Call;
 use crate::http::challenge::Challenge;
 use crate::http::error::Error;
 use crate::http::router::{CurrentRequest, RoutedResponse};
-use crate::http::{refusals, surveys};
+use crate::http::{read_only, refusals, surveys};
 
 /// What a browser shows beside its cookie, under the name Harbor's clients know.
 pub(in crate::http) const CSRF: HeaderName = HeaderName::from_static("x-harbor-csrf-token");
@@ -37,7 +37,7 @@ async fn admit(
 ) -> Result<RoutedResponse, Error> {
     let call = &mut current.call;
     call.route_tag = matched.route.tag;
-    if let Some(error) = refusals::read_only(call) {
+    if let Some(error) = read_only::refusal(call, Some(matched.route.operation)) {
         current.label = "read-only";
         return Err(error);
     }

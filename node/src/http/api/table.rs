@@ -61,6 +61,11 @@ pub(crate) fn all() -> &'static [Route] {
             super::findings::ROUTES,
             super::scanners::ROUTES,
             jobs::ROUTES,
+            super::gc::ROUTES,
+            super::job_service::ROUTES,
+            super::preheat::ROUTES,
+            super::icons::ROUTES,
+            super::searches::ROUTES,
             super::scanning::ROUTES,
             live::ROUTES,
             overview::ROUTES,
@@ -194,7 +199,7 @@ const LISTED: &[Route] = routes! { |ask|
         get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/accessories", "artifact", project(R::Accessory, List), "Signatures, SBOMs and other artifacts that refer to an artifact.")
             .lists(of::<Accessory>);
     "getAddition" => artifacts::addition(ask).await,
-        get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/additions/{addition}", "artifact", project(R::ArtifactAddition, Read), "The build history, the vulnerabilities or the SBOM of an image, or a file of a chart.")
+        get("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/additions/{addition}", "artifact", project(R::ArtifactAddition, Read), "The build history, the vulnerabilities or the SBOM of an image; the readme, licence or files of another artifact; the values or dependencies of a chart.")
             .text().surveys();
     "addLabel" => artifacts::add_label(ask).await,
         post("/projects/{project_name}/repositories/{repository_name}/artifacts/{reference}/labels", "artifact", project(R::ArtifactLabel, Create), "Puts a label on an artifact.")

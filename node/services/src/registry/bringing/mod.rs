@@ -32,6 +32,9 @@ pub(super) use run::ReplicateJob;
 pub use sites::StatusQuery;
 pub use windows::Windows;
 
+/// The schedule of a policy that starts only by hand.
+pub const MANUAL: &str = "manual";
+
 /// The scope of a policy (`None`: the whole mesh) and its id.
 type PolicyKey = (Option<ScopeId>, u32);
 

@@ -84,6 +84,9 @@ fn parse_schedule(policy: &PlacementPolicy) -> Result<JobTiming, String> {
     const FORM: &str =
         "five fields of cron (minute hour day month weekday), such as \"0 2 * * *\", or six with seconds first";
     let text = policy.schedule.trim();
+    if text == super::MANUAL {
+        return Ok(JobTiming::Off);
+    }
     if text.is_empty() {
         let is_needed = policy.mode == PlacementMode::Scheduled;
         return if is_needed {

@@ -280,7 +280,7 @@ fn assign<T: Clone>(field: &mut T, requested: &Option<T>) {
     }
 }
 
-fn invalid(rule: impl Into<String>) -> DirectoryError {
+pub(super) fn invalid(rule: impl Into<String>) -> DirectoryError {
     DirectoryError::Invalid(rule.into())
 }
 

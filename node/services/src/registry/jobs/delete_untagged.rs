@@ -78,7 +78,11 @@ pub(super) async fn delete(
     project: Option<ProjectName>,
 ) -> Result<u64, InternalFault> {
     let untagged = UntaggedFilter { older_than: age.0.saturating_add(registry.now().since(job.created())), project };
-    let deleted = registry.delete_untagged(&untagged, false, &job.act(), &|| job.should_stop()).await?;
+    let stop = || job.should_stop() || registry.is_read_only();
+    let deleted = registry.delete_untagged(&untagged, false, &job.act(), &stop).await?;
+    if registry.is_read_only() {
+        job.log("the system is set read-only: untagged manifests stay");
+    }
     job.log(format!("untagged manifests deleted: {deleted}"));
     if registry.mesh.deletes_only_its_own() {
         job.log("this site may not delete what other sites pushed: run the job at an authority too");

@@ -8,6 +8,7 @@ use wire::jobs::JobParameters;
 
 use super::GcJob;
 use super::delete_untagged::DeleteUntaggedJob;
+use crate::auth::Actor;
 use crate::jobs::{JobError, JobKind as _};
 use crate::policy::AdminPermit;
 
@@ -25,7 +26,11 @@ pub(in crate::registry) enum UpkeepOrder<'a> {
 impl UpkeepOrder<'_> {
     /// Refuses the order if another site forwarded it and must not.
     pub(in crate::registry) fn check(self, permit: &AdminPermit) -> Result<(), JobError> {
-        match self.direct_only().filter(|_| permit.actor().via.forwarded_by.is_some()) {
+        self.check_actor(permit.actor())
+    }
+
+    pub(super) fn check_actor(self, actor: &Actor) -> Result<(), JobError> {
+        match self.direct_only().filter(|_| actor.via.forwarded_by.is_some()) {
             Some(what) => Err(JobError::Denied(format!("{what} through another site: connect to this site directly"))),
             None => Ok(()),
         }

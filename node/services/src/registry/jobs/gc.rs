@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use storage::meta::Act;
 
 use super::UpkeepOrder;
-use crate::jobs::{DefaultSchedule, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
+use crate::jobs::{DefaultSchedule, JobError, JobHandle, JobKind, JobRules, JobStorage, JobWaitError, parameters_of};
 use crate::policy::AdminPermit;
 use crate::registry::maintenance::{GcMode, GcReport};
 use crate::registry::untagged::UntaggedFilter;
@@ -24,7 +24,12 @@ pub(in crate::registry) struct GcJob {
     /// First delete manifests that have been untagged for this long.
     pub(super) untagged_after: Option<Period>,
     /// Delete them in this project only.
-    project: Option<ProjectName>,
+    pub(super) project: Option<ProjectName>,
+    /// Only count.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) dry_run: bool,
+    /// What a Harbor client asked for, and reads back. One worker does the work.
+    pub(super) workers: Option<u8>,
 }
 
 impl JobKind for GcJob {
@@ -41,6 +46,14 @@ impl JobKind for GcJob {
     };
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<GcReport, InternalFault> {
+        if self.dry_run {
+            let untagged =
+                self.untagged_after.map(|age| UntaggedFilter { older_than: age.0, project: self.project.clone() });
+            let report = registry.count_garbage(untagged, &job.act(), &|| job.should_stop()).await?;
+            let GcReport { untagged, freed, freed_bytes, .. } = report;
+            job.log(format!("dry run: {untagged} untagged manifests and {freed} blobs ({freed_bytes} bytes) would go"));
+            return Ok(report);
+        }
         let untagged = match self.untagged_after {
             Some(age) => super::delete_untagged::delete(registry, job, age, self.project.clone()).await?,
             None => 0,
@@ -111,19 +124,31 @@ impl Registry {
     ) -> Result<GcReport, JobWaitError<InternalFault>> {
         let act = self.act(permit.actor(), request);
         if haste == GcMode::Dry {
-            return self.count_garbage(untagged, &act).await.map_err(JobWaitError::Failed);
+            return self
+                .count_garbage(untagged, &act, &|| self.scope.is_stopping())
+                .await
+                .map_err(JobWaitError::Failed);
+        }
+        if untagged.is_some() && self.is_read_only() {
+            let why =
+                "the system is set read-only, so untagged manifests can't be deleted: turn read-only mode off first";
+            return Err(JobError::Denied(why.into()).into());
         }
         let untagged_after = untagged.as_ref().map(|untagged| Period(untagged.older_than));
         let project = untagged.and_then(|untagged| untagged.project);
-        let job = GcJob { now: haste == GcMode::Now, untagged_after, project };
+        let job = GcJob { now: haste == GcMode::Now, untagged_after, project, ..GcJob::default() };
         UpkeepOrder::Run(GcJob::RULES.name, &parameters_of(&job)).check(permit)?;
         self.jobs(permit).run(self, job, act).await
     }
 
-    async fn count_garbage(&self, untagged: Option<UntaggedFilter>, act: &Act) -> Result<GcReport, InternalFault> {
-        let stop = || self.scope.is_stopping();
+    async fn count_garbage(
+        &self,
+        untagged: Option<UntaggedFilter>,
+        act: &Act,
+        stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<GcReport, InternalFault> {
         let untagged = match &untagged {
-            Some(untagged) => self.delete_untagged(untagged, true, act, &stop).await?,
+            Some(untagged) => self.delete_untagged(untagged, true, act, stop).await?,
             None => 0,
         };
         Ok(GcReport { untagged, ..self.store.collect_garbage(GcMode::Dry, stop).await? })

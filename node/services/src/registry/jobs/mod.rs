@@ -4,10 +4,12 @@ mod audit_purge;
 mod delete_untagged;
 mod direct;
 mod gc;
+mod gc_view;
 mod import;
 mod inherited;
 mod prefetch;
 mod scrub;
+mod service;
 mod snapshot;
 
 use std::sync::Arc;
@@ -20,9 +22,11 @@ use storage::meta::{MetaError, Operation};
 use wire::jobs::{JobInfo, JobRequest, JobSchedule, JobScheduleRequest};
 
 use super::Registry;
+use crate::auth::Actor;
 use crate::jobs::{JobError, JobKindEntry, JobTiming, Jobs};
 use crate::policy::AdminPermit;
 
+pub use gc_view::GcOptions;
 pub(super) use {direct::UpkeepOrder, gc::GcJob, prefetch::PREFETCH_LIMITS, scrub::ScrubJob};
 
 pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
@@ -82,7 +86,7 @@ impl Registry {
         }
         jobs.check_names(self, &job.kind, &job.parameters)?;
         let job = jobs.start(self, job, act).await?;
-        self.note_job(permit, request, &job, json!({ "action": "run", "parameters": job.parameters }));
+        self.note_job(permit.actor(), request, &job, json!({ "action": "run", "parameters": job.parameters }));
         Ok(job)
     }
 
@@ -91,11 +95,15 @@ impl Registry {
     /// # Errors
     /// [`JobError::Unknown`].
     pub async fn stop_job(&self, permit: &AdminPermit, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
-        let job = self.jobs(permit).get(id)?;
+        self.stop_job_as(permit.actor(), id, request).await
+    }
+
+    async fn stop_job_as(&self, actor: &Actor, id: &str, request: &Arc<str>) -> Result<JobInfo, JobError> {
+        let job = self.upkeep.jobs().get(id)?;
         if !job.state.has_ended() && !job.stop_requested {
-            self.note_job(permit, request, &job, json!({ "action": "stop" }));
+            self.note_job(actor, request, &job, json!({ "action": "stop" }));
         }
-        self.jobs(permit).stop(id, &permit.actor().name).await
+        self.upkeep.jobs().stop(id, &actor.name).await
     }
 
     /// Starts a new job with the parameters of one that failed or was stopped.
@@ -106,13 +114,13 @@ impl Registry {
         let earlier = self.jobs(permit).get(id)?;
         UpkeepOrder::Run(&earlier.kind, &earlier.parameters).check(permit)?;
         let job = self.jobs(permit).retry(self, id, self.act(permit.actor(), request)).await?;
-        self.note_job(permit, request, &job, json!({ "action": "retry", "parameters": job.parameters }));
+        self.note_job(permit.actor(), request, &job, json!({ "action": "retry", "parameters": job.parameters }));
         Ok(job)
     }
 
-    fn note_job(&self, permit: &AdminPermit, request: &Arc<str>, job: &JobInfo, details: Value) {
+    fn note_job(&self, actor: &Actor, request: &Arc<str>, job: &JobInfo, details: Value) {
         let event = AuditEvent::done(Operation::Update, AuditResource::Configuration, format!("job/{}", job.id));
-        self.note(permit.actor(), request, AuditEvent { after: Some(details), ..event });
+        self.note(actor, request, AuditEvent { after: Some(details), ..event });
     }
 
     /// Sets the schedule of a kind, or with `None` returns to its default. The audit log gets the change.

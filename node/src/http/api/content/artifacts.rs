@@ -21,12 +21,12 @@ use crate::policy::{Permission, ProjectPermit, Resource, Verb};
 use crate::registry::findings::OverviewParts;
 use crate::registry::scanning::{REPORT_TYPES, is_same_type};
 use crate::registry::{
-    ArtifactExtras, Candidate, ChartPart, CopySource, LIST_ARTIFACTS, PULL, READ_ARTIFACT, ShelfError, Survey,
+    ArtifactExtras, ArtifactText, Candidate, ChartPart, CopySource, LIST_ARTIFACTS, PULL, READ_ARTIFACT, Survey,
 };
 
 const SEE_PROJECT: Permission = Permission::new(Resource::Project, Verb::Read);
 
-/// What can be asked for beyond a manifest. `license` and `files` are of kinds of artifacts nobody has here.
+/// What can be asked for beyond a manifest.
 const ADDITIONS: [&str; 8] =
     ["build_history", "vulnerabilities", "values.yaml", "readme.md", "dependencies", "sbom", "license", "files"];
 
@@ -370,16 +370,17 @@ pub(in crate::http::api) async fn addition(ask: &Ask<'_>) -> Result<Response, Er
         response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
         return Ok(response);
     }
-    let Some(part) = ChartPart::named(addition) else {
-        let described = registry.described(permit, &name, &reference).await?;
-        return Err(ShelfError::NoAddition(described.kind).into());
+    let text = |text| registry.artifact_text(permit, &name, &reference, text);
+    let part = |part| registry.chart_part(permit, &name, &reference, part);
+    let (content, content_type) = match ChartPart::named(addition) {
+        None if addition == "files" => return Ask::json(&registry.artifact_files(permit, &name, &reference).await?),
+        None => (text(ArtifactText::License).await?, "text/plain; charset=utf-8"),
+        Some(ChartPart::Readme) => (text(ArtifactText::Readme).await?, "text/markdown; charset=utf-8"),
+        Some(ChartPart::Values) => (part(ChartPart::Values).await?, "text/plain; charset=utf-8"),
+        Some(ChartPart::Dependencies) => (part(ChartPart::Dependencies).await?, "application/json; charset=utf-8"),
     };
-    let mut response = Ask::text(registry.chart_part(permit, &name, &reference, part).await?);
-    let content_type = match part {
-        ChartPart::Values => "text/plain; charset=utf-8",
-        ChartPart::Readme => "text/markdown; charset=utf-8",
-        ChartPart::Dependencies => "application/json; charset=utf-8",
-    };
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    let mut response = Ask::text(content);
+    let headers = [(CONTENT_TYPE, content_type), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     Ok(response)
 }

@@ -2,6 +2,7 @@
 
 use protocol::Timestamp;
 
+use crate::http::api::icons;
 use crate::http::api::model::content::{Accessory, AdditionLink, Artifact, Platform, Reference, Repository, Tag};
 use crate::http::api::model::{Time, number, time};
 use crate::policy::VisibleDirectory;
@@ -45,6 +46,7 @@ pub(super) fn tag(repository: &RepositoryView, artifact: &ArtifactView, view: &T
 }
 
 pub(super) fn accessory(repository: &str, subject: &ArtifactView, view: &ArtifactView) -> Accessory {
+    let kind = accessory_kind(view.artifact_type.as_ref().map(protocol::MediaType::as_str));
     Accessory {
         id: view.id.into(),
         artifact_id: view.id.into(),
@@ -53,8 +55,8 @@ pub(super) fn accessory(repository: &str, subject: &ArtifactView, view: &Artifac
         subject_artifact_repo: repository.to_owned(),
         size: number(view.total),
         digest: view.digest.to_string(),
-        kind: accessory_kind(view.artifact_type.as_ref().map(protocol::MediaType::as_str)).to_owned(),
-        icon: String::new(),
+        kind: kind.to_owned(),
+        icon: icons::digest_of(kind),
         creation_time: time(view.pushed),
     }
 }
@@ -72,7 +74,7 @@ pub(super) fn artifact(
         (true, _) => vec!["build_history", "vulnerabilities"],
         (_, true) => ChartPart::ALL.map(ChartPart::name).into(),
         (false, false) if described.kind == "IMAGE" => vec!["vulnerabilities"],
-        (false, false) => Vec::new(),
+        (false, false) => described.file_additions,
     };
     let link = (!additions.is_empty()).then(|| {
         let (project, path) = (repository.name.project_str(), repository.name.path().replace('/', "%252F"));
@@ -96,6 +98,7 @@ pub(super) fn artifact(
     let unread = described.media_type.is_empty();
     Artifact {
         id: view.id.into(),
+        icon: icons::digest_of(&described.kind),
         kind: if unread { "UNKNOWN".to_owned() } else { described.kind },
         media_type: if unread { view.media_type.as_str().to_owned() } else { described.media_type },
         manifest_media_type: view.media_type.as_str().to_owned(),
@@ -104,7 +107,6 @@ pub(super) fn artifact(
         repository_id: repository.id.into(),
         digest: view.digest.to_string(),
         size: number(view.total),
-        icon: String::new(),
         push_time: time(view.pushed),
         pull_time: perhaps(view.pulled),
         extra_attrs: (!described.extra.is_empty()).then(|| described.extra.into_iter().collect()),

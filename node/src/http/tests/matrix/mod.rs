@@ -166,10 +166,18 @@ fn value_of(route: &Route, variable: &str, object: Object, world: &World) -> Str
         "group_id" => of_all("group"),
         "id" if object == Object::Absent => "999999".into(),
         "id" => number("own quota".into()),
+        "job_id" => "scrub-999999".to_owned(),
+        "job_type" | "pool_id" => if object == Object::Absent { "absent" } else { "all" }.to_owned(),
+        "gc_id" => "999999".to_owned(),
+        "digest" => world.digest.to_string(),
+        "search_name" => "mine".to_owned(),
+        "preheat_instance_name" => "absent".to_owned(),
+        "preheat_policy_name" => "example-policy".to_owned(),
         "job" => "scrub-999999".to_owned(),
         "job_kind" => if object == Object::Absent { "absent" } else { "scrub" }.to_owned(),
         "purge_id" | "report_id" => "999999".to_owned(),
         "execution_id" => "999999".to_owned(),
+        _ if route.tag == "preheat" => "999999".to_owned(),
         other => panic!("no value for {other}"),
     }
 }

@@ -32,6 +32,20 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "getPurgeSchedule",
     "getPurgeJob",
     "getPurgeJobLog",
+    "getGCHistory",
+    "getGCSchedule",
+    "getGC",
+    "getGCLog",
+    "getWorkerPools",
+    "listJobQueues",
+    "listSchedules",
+    "getSchedulePaused",
+    "ListProviders",
+    "ListInstances",
+    "GetInstance",
+    "getIcon",
+    // Each person has a list of their own: see the tests in `search`.
+    "listSavedSearches",
     "getInternalconfig",
     "getConfigurations",
     "listConflicts",
@@ -103,7 +117,10 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("principal", _) => text(&["robot$vault%2Brobot-of-the-vault", "insider"]),
         ("action", _) => text(&["pull", "project:read"]),
         ("scope", _) => vec![format!("p&project_id={project}"), "g".into(), format!("/project/{project}")],
-        ("q" | "name" | "groupname" | "group_name" | "entityname", _) => text(&["vault", "hidden", "crew"]),
+        ("q", _) => {
+            text(&["vault", "hidden", "crew", "owner", "label:label-of-the-vault", "project:vault", "type:image"])
+        }
+        ("name" | "groupname" | "group_name" | "entityname", _) => text(&["vault", "hidden", "crew"]),
         ("username", _) => text(&["insider"]),
         ("owner", _) => text(&["admin"]),
         ("tag", _) => text(&["v1"]),
@@ -134,6 +151,16 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
             "layer_digest" => vec![world.blob.to_string()],
             "denied_digest" => vec![protocol::Digest::sha256(b"denied").to_string()],
             "addition" => vec!["build_history".to_owned()],
+            "job_id" => vec!["import-1".to_owned()],
+            "job_type" | "pool_id" => vec!["all".to_owned()],
+            "gc_id" => vec!["1".to_owned()],
+            "digest" => vec![world.blob.to_string()],
+            "search_name" | "preheat_instance_name" => vec!["vault".to_owned()],
+            "preheat_policy_name" => vec![SAID[5].to_owned()],
+            _ if route.tag == "preheat" => {
+                let planted = world.examples.iter().find(|(spec, _)| spec.routes.tag == "placement");
+                vec![planted.unwrap().1.to_string()]
+            }
             "job" => vec!["import-1".to_owned()],
             "job_kind" => vec!["prefetch".to_owned()],
             "meta_name" => vec!["public".to_owned()],
@@ -237,6 +264,7 @@ fn timeless(asking: &Asking, mut told: Told) -> Told {
     let field = match asking.target.split('?').next().and_then(|path| path.strip_prefix(PREFIX)) {
         Some("/mesh/session") if told.0 == 200 => "now",
         Some("/mesh/node/series") if told.0 == 200 => "start",
+        Some("/jobservice/pools") if told.0 == 200 => return Told(told.0, told.1, String::new()),
         Some("/mesh/changes") if told.0 == 200 => "id",
         Some(_) | None => return told,
     };

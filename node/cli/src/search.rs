@@ -1,0 +1,84 @@
+//! `portolan search`: repositories and artifacts by names, descriptions, tags, labels and annotations.
+
+use clap::Args;
+use serde_json::json;
+use wire::search::{FoundArtifact, FoundRepository, SavedSearch, SearchMatches};
+
+use super::Session;
+use super::exit::Exit;
+use super::failure::{Code, Failure};
+use super::plain::line;
+use super::transport::{API, segment};
+use super::words::{count, table};
+
+/// Search repositories and artifacts by names, descriptions, tags, labels and annotations.
+///
+/// All terms must apply. Without arguments, lists your saved searches.
+#[derive(Debug, Args)]
+pub(super) struct Search {
+    /// Words, or project:NAME, type:TYPE, tag:PART, label:NAME, annotation:KEY=PART.
+    #[arg(value_name = "TERM")]
+    terms: Vec<String>,
+    /// Also save the search under this name, for you at this site.
+    #[arg(long, value_name = "NAME", requires = "terms")]
+    save: Option<String>,
+    /// Run the saved search with this name. Terms narrow it down.
+    #[arg(long, value_name = "NAME")]
+    saved: Option<String>,
+    /// Delete the saved search with this name.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["terms", "saved"])]
+    forget: Option<String>,
+}
+
+/// An argument that the shell kept together stays one term.
+fn quoted(term: &String) -> String {
+    if term.contains(' ') && !term.contains('"') { format!("\"{term}\"") } else { term.clone() }
+}
+
+fn text(found: &SearchMatches) -> String {
+    let repository = |one: &FoundRepository| {
+        vec![one.name.to_string(), "repository".into(), one.description.lines().next().unwrap_or_default().into()]
+    };
+    let artifact = |one: &FoundArtifact| {
+        let reference = one.tags.first().map_or_else(|| format!("@{}", one.digest), |tag| format!(":{tag}"));
+        vec![format!("{}{reference}", one.repository), one.kind.to_lowercase(), one.matches.join(", ")]
+    };
+    let rows: Vec<_> = found.repositories.iter().map(repository).chain(found.artifacts.iter().map(artifact)).collect();
+    if rows.is_empty() { "nothing was found\n".into() } else { table(&["NAME", "TYPE", "DETAILS"], &rows) }
+}
+
+impl Search {
+    pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
+        let (node, saved) = (session.connection()?, format!("{API}/mesh/saved-searches"));
+        if let Some(name) = &self.forget {
+            node.delete(&format!("{saved}/{}", segment(name)))?;
+            return session.done(&format!("the saved search {} is deleted", line(name)), &json!({ "name": name }));
+        }
+        let mut terms: Vec<_> = self.terms.iter().map(quoted).collect();
+        if let Some(name) = &self.saved {
+            let found = node.get::<Vec<SavedSearch>>(&saved)?.into_iter().find(|search| search.name == *name);
+            let absent = || Failure::new(Code::NotFound, format!("you have no saved search {name:?} at this site"));
+            terms.insert(0, found.ok_or_else(|| absent().next("portolan search"))?.q);
+        }
+        if terms.is_empty() {
+            let all: Vec<SavedSearch> = node.get(&saved)?;
+            let rows: Vec<_> = all.iter().map(|search| vec![search.name.clone(), search.q.clone()]).collect();
+            session.terminal.answer(&table(&["SAVED SEARCH", "TERMS"], &rows), &all)?;
+            return Ok(Exit::Ok);
+        }
+        let q = terms.join(" ");
+        let found: SearchMatches = node.get(&format!("{API}/mesh/search?q={}", segment(&q)))?;
+        if let Some(name) = &self.save {
+            node.put(&format!("{saved}/{}", segment(name)), &json!({ "q": q }))?;
+        }
+        session.terminal.answer(&text(&found), &found)?;
+        if found.more || found.partial {
+            session.terminal.warn("the list is not complete: add a term, such as project:NAME");
+        }
+        if found.unread > 0 {
+            let unread = count(found.unread, "manifest is", "manifests are");
+            session.terminal.warn(&format!("{unread} only at other sites, and not searched"));
+        }
+        Ok(Exit::Ok)
+    }
+}

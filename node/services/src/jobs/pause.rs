@@ -1,0 +1,82 @@
+//! Pauses: of the queue of one kind, whose jobs then wait, and of all schedules. They last over a restart.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use protocol::Timestamp;
+use tokio::sync::SemaphorePermit;
+
+use super::stored::PREFIX;
+use super::{JobError, JobHandle, JobKindEntry, JobRows, JobRules, Jobs};
+
+/// The name under which the schedules are paused. No kind has it.
+pub const SCHEDULER: &str = "scheduler";
+
+/// The row with the names of all that is paused.
+const ROW: &str = "paused";
+
+impl<H: Clone + Send + Sync + 'static> Jobs<H> {
+    /// The rules of all kinds.
+    pub fn kinds(&self) -> impl Iterator<Item = JobRules> {
+        self.kinds.iter().map(|kind| kind.rules)
+    }
+
+    /// When this process began to run jobs.
+    #[must_use]
+    pub const fn started(&self) -> Timestamp {
+        self.started
+    }
+
+    /// Whether the queue of a kind, or the [`SCHEDULER`], is paused.
+    #[must_use]
+    pub fn is_paused(&self, name: &str) -> bool {
+        self.paused.borrow().contains(name)
+    }
+
+    /// Pauses or resumes the queues of kinds, or the [`SCHEDULER`]. Running jobs go on.
+    ///
+    /// # Errors
+    /// [`JobError`]; nothing is changed then.
+    pub async fn set_paused(self: &Arc<Self>, names: Vec<&'static str>, is_paused: bool) -> Result<(), JobError> {
+        for name in names.iter().filter(|name| **name != SCHEDULER) {
+            self.kind(name)?.rules.expect_external(false)?;
+        }
+        let this = Arc::clone(self);
+        let change = async move {
+            let _turn = this.writing.lock().await;
+            let mut paused = this.paused.borrow().clone();
+            paused.retain(|name| !names.contains(&name.as_str()));
+            paused.extend(names.into_iter().filter(|_| is_paused).map(str::to_owned));
+            this.store.make_room();
+            this.store.meta().put_locals(vec![(format!("{PREFIX}{ROW}"), serde_json::to_vec(&paused).ok())]).await?;
+            this.paused.send_replace(paused);
+            this.version.fetch_add(1, Ordering::Release);
+            Ok(())
+        };
+        self.scope.run("pause jobs", change).await?
+    }
+
+    pub(super) fn open_pauses(&self, rows: &JobRows) {
+        let paused: Option<BTreeSet<String>> = rows.get(ROW).and_then(|row| serde_json::from_slice(row).ok());
+        self.paused.send_replace(paused.unwrap_or_default());
+    }
+
+    /// Refuses a caller who would wait for a job that can't begin.
+    pub(super) fn refuse_paused(&self, kind: &str) -> Result<(), JobError> {
+        if self.is_paused(kind) {
+            return Err(JobError::Conflict(format!("{kind} jobs are paused: run `portolan job resume {kind}` first")));
+        }
+        Ok(())
+    }
+
+    /// Waits until it is the job's turn and its queue is not paused.
+    pub(super) async fn turn<'a>(&self, kind: &'a JobKindEntry<H>, job: &JobHandle) -> Option<SemaphorePermit<'a>> {
+        let (turn, name) = (kind.turns.acquire().await.ok()?, kind.rules.name);
+        if self.is_paused(name) {
+            job.log("waiting: the queue is paused");
+            self.paused.subscribe().wait_for(|paused| !paused.contains(name)).await.map(drop).ok()?;
+        }
+        Some(turn)
+    }
+}

@@ -1,0 +1,212 @@
+//! The search through names, descriptions, tags, labels and annotations of all that a caller may see. No index is kept.
+//!
+//! Only what the caller may see is read and counted, so that the limits reveal nothing else. No other site is asked.
+
+mod saved;
+mod terms;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use ground::workers::breathe;
+use protocol::{Reference, RepositoryName, Tag};
+use serde_json::Value;
+use storage::meta::{ArtifactView, ListingRange, RepositoryKey, RepositoryView};
+use wire::search::{FoundArtifact, FoundRepository, SearchMatches};
+
+use self::terms::{SearchTerm, is_pair};
+use super::describe::{self, Described};
+use super::{LIST_ARTIFACTS, MAX_LOOKED, Registry, RepositoryQuery, ShelfError};
+use crate::policy::Sight;
+
+pub use terms::SearchTerms;
+
+/// Most repositories, and most artifacts, of one answer.
+const MAX_FOUND: usize = 100;
+
+/// Most tags shown of an artifact, and the longest text that says why it matches.
+const MAX_TAGS: usize = 10;
+const MAX_REASON: usize = 200;
+
+/// After this time a search answers with what it has.
+const LONGEST: Duration = Duration::from_secs(10);
+
+/// What is known of an artifact. The manifest and the configuration are read only if the rest does not decide.
+#[derive(Default)]
+struct Facts {
+    tags: Vec<Tag>,
+    labels: Vec<String>,
+    kind: String,
+    annotations: BTreeMap<String, String>,
+    /// The labels in the configuration of an image.
+    built_in: BTreeMap<String, String>,
+}
+
+impl Facts {
+    /// What meets a term, for people; empty if that needs no saying.
+    fn meets(&self, term: &SearchTerm) -> Option<String> {
+        let has = |text: &str, part: &str| text.to_lowercase().contains(part);
+        let tag = |part: &str| self.tags.iter().find(|tag| has(tag.as_str(), part)).map(|tag| format!("tag {tag}"));
+        let label = |is: &dyn Fn(&str) -> bool| self.labels.iter().find(|it| is(it)).map(|it| format!("label {it}"));
+        let pair = |pairs: &BTreeMap<String, String>, is: &dyn Fn(&str, &str) -> bool| {
+            let found =
+                pairs.iter().find(|(key, value)| is(key, value)).map(|(key, value)| format!("{key}={value}"))?;
+            Some(found[..found.floor_char_boundary(MAX_REASON)].to_owned())
+        };
+        match term {
+            SearchTerm::Tag(part) => tag(part),
+            SearchTerm::Type(kind) => {
+                (self.kind.eq_ignore_ascii_case(kind) || (kind == "model" && self.kind == "CNAI")).then(String::new)
+            }
+            SearchTerm::Label(wanted) => label(&|name| name.to_lowercase() == *wanted)
+                .or_else(|| pair(&self.built_in, &|key, value| is_pair(wanted, key, value))),
+            SearchTerm::Annotation(wanted) => pair(&self.annotations, &|key, value| is_pair(wanted, key, value)),
+            SearchTerm::Word(word) => tag(word)
+                .or_else(|| label(&|name| has(name, word)))
+                .or_else(|| pair(&self.annotations, &|_, value| has(value, word)))
+                .or_else(|| pair(&self.built_in, &|_, value| has(value, word))),
+        }
+    }
+
+    fn lacks(&self, terms: &[&SearchTerm], is_kind: fn(&SearchTerm) -> bool) -> bool {
+        terms.iter().any(|term| is_kind(term) && self.meets(term).is_none())
+    }
+}
+
+/// The terms that the name and the description of a repository leave to its artifacts.
+fn open_terms<'t>(terms: &'t [SearchTerm], repository: &RepositoryView) -> Vec<&'t SearchTerm> {
+    let text = format!("{}\n{}", repository.name, repository.description.to_lowercase());
+    terms.iter().filter(|term| !matches!(term, SearchTerm::Word(word) if text.contains(word))).collect()
+}
+
+fn built_in_labels(config: &[u8]) -> BTreeMap<String, String> {
+    #[derive(serde::Deserialize)]
+    struct Image {
+        config: Settings,
+    }
+    #[derive(serde::Deserialize)]
+    struct Settings {
+        #[serde(rename = "Labels")]
+        labels: BTreeMap<String, Value>,
+    }
+    let labels = serde_json::from_slice(config).map(|image: Image| image.config.labels).unwrap_or_default();
+    labels.into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))).collect()
+}
+
+impl Registry {
+    /// The repositories and artifacts that meet all terms.
+    ///
+    /// # Errors
+    /// [`ShelfError::TooMany`] if the caller sees too many repositories.
+    pub async fn search(&self, sight: &Sight, search: &SearchTerms) -> Result<SearchMatches, ShelfError> {
+        let (end, project) = (self.clock.monotonic() + LONGEST, search.project.as_ref());
+        let (by, descending) = (RepositoryKey::Name, false);
+        let all =
+            RepositoryQuery { contains: String::new(), wanted: None, blob: None, by, descending, page: 1, size: 1 };
+        // A survey keeps only the start of each description, so they are searched as they pass.
+        let open = Mutex::new(HashMap::new());
+        let note = |view: &RepositoryView| {
+            let terms = open_terms(&search.terms, view);
+            open.lock().unwrap_or_else(PoisonError::into_inner).insert(view.name.clone(), terms);
+            true
+        };
+        let repositories = self.survey_repositories(sight, project, all, note).await?;
+        let mut open = open.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.directory.read(|book| sight.repositories(book, LIST_ARTIFACTS, project));
+        let (mut found, mut left) = (SearchMatches::default(), MAX_LOOKED);
+        for RepositoryView { name, description, artifacts: artifact_count, .. } in repositories {
+            let terms = open.remove(&name).unwrap_or_default();
+            if terms.is_empty() {
+                found.repositories.push(FoundRepository { name, description, artifact_count });
+            } else if seen.has(&name) && found.artifacts.len() <= MAX_FOUND {
+                Box::pin(self.search_repository(&name, &terms, (&mut left, end), &mut found)).await?;
+            }
+        }
+        found.more = found.repositories.len().max(found.artifacts.len()) > MAX_FOUND;
+        found.repositories.truncate(MAX_FOUND);
+        found.artifacts.truncate(MAX_FOUND);
+        Ok(found)
+    }
+
+    /// Adds the artifacts of a repository that meet the terms, until `left` artifacts are examined or the time is at `end`.
+    async fn search_repository(
+        &self,
+        name: &RepositoryName,
+        terms: &[&SearchTerm],
+        (left, end): (&mut usize, Duration),
+        found: &mut SearchMatches,
+    ) -> Result<(), ShelfError> {
+        if *left == 0 || self.clock.monotonic() > end {
+            found.partial = true;
+            return Ok(());
+        }
+        let listed = self.listed_artifacts(name, ListingRange { offset: 0, limit: *left }).await?;
+        found.partial |= listed.as_ref().is_some_and(|listed| listed.total > *left as u64);
+        let mut views = listed.map(|listed| listed.items).unwrap_or_default();
+        views.extend(self.cached_artifacts(name, false).await?);
+        *left = left.saturating_sub(views.len());
+        let mut tags = match self.tags_by_digest(name).await {
+            Err(ShelfError::TooMany { .. }) => {
+                found.partial = true;
+                HashMap::new()
+            }
+            tags => tags?,
+        };
+        for view in views {
+            if found.artifacts.len() > MAX_FOUND {
+                break;
+            }
+            if self.clock.monotonic() > end {
+                found.partial = true;
+                break;
+            }
+            let labels =
+                self.directory.read(|book| book.labels_on(name, &view.digest).map(|it| it.is.name.clone()).collect());
+            let facts = Facts { tags: tags.remove(&view.digest).unwrap_or_default(), labels, ..Facts::default() };
+            self.match_artifact(name, &view, facts, terms, found).await?;
+            breathe().await;
+        }
+        Ok(())
+    }
+
+    async fn match_artifact(
+        &self,
+        name: &RepositoryName,
+        view: &ArtifactView,
+        mut facts: Facts,
+        terms: &[&SearchTerm],
+        found: &mut SearchMatches,
+    ) -> Result<(), ShelfError> {
+        if facts.lacks(terms, |term| matches!(term, SearchTerm::Tag(_))) {
+            return Ok(());
+        }
+        let described = self.stored(name, &Reference::Digest(view.digest)).await?.map(|it| Described::read(&it));
+        let is_unread = described.is_none();
+        if let Some(described) = described {
+            let config = described.config.filter(|(_, size)| described.is_image() && *size <= describe::MAX_CONFIG);
+            (facts.kind, facts.annotations) = (described.kind, described.annotations);
+            if facts.lacks(terms, |term| matches!(term, SearchTerm::Type(_) | SearchTerm::Annotation(_))) {
+                return Ok(());
+            }
+            if let Some((digest, _)) = config.filter(|_| facts.lacks(terms, |_| true)) {
+                facts.built_in = built_in_labels(&self.config(name, &digest).await?.unwrap_or_default());
+            }
+        }
+        let Some(mut matches) = terms.iter().map(|term| facts.meets(term)).collect::<Option<Vec<_>>>() else {
+            found.unread += u64::from(is_unread);
+            return Ok(());
+        };
+        matches.retain(|reason| !reason.is_empty());
+        matches.dedup();
+        found.artifacts.push(FoundArtifact {
+            repository: name.clone(),
+            digest: view.digest,
+            tags: facts.tags.iter().take(MAX_TAGS).map(ToString::to_string).collect(),
+            kind: facts.kind,
+            push_time: wire::time(view.pushed),
+            matches,
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,106 @@
+//! The text of a search, read as terms, all of which must apply. Letter case never matters. Pure.
+
+use protocol::ProjectName;
+
+/// The longest text, in bytes, and the most terms.
+const MAX_TEXT: usize = 1024;
+const MAX_TERMS: usize = 16;
+
+/// One condition of a search, in lower case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum SearchTerm {
+    /// A part of a name, description, tag, label or annotation.
+    Word(String),
+    /// A part of a tag.
+    Tag(String),
+    /// The type of an artifact.
+    Type(String),
+    /// The name of a label; or the key of a label in an image's configuration, with a part of its value after `=`.
+    Label(String),
+    /// The key of an annotation, with a part of its value after `=`.
+    Annotation(String),
+}
+
+/// A search.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SearchTerms {
+    pub(super) project: Option<ProjectName>,
+    pub(super) terms: Vec<SearchTerm>,
+}
+
+/// Splits at spaces outside of double quotes, and drops the quotes.
+fn split(text: &str) -> Result<Vec<String>, String> {
+    let (mut parts, mut is_quoted) = (vec![String::new()], false);
+    for letter in text.chars() {
+        match (letter, parts.last_mut()) {
+            ('"' | '“' | '”', _) => is_quoted = !is_quoted,
+            (_, Some(part)) if is_quoted || !letter.is_whitespace() => part.push(letter),
+            (_, _) => parts.push(String::new()),
+        }
+    }
+    parts.retain(|part| !part.is_empty());
+    if is_quoted { Err("a double quote is not closed".into()) } else { Ok(parts) }
+}
+
+impl SearchTerms {
+    /// Reads a search.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        if text.len() > MAX_TEXT {
+            return Err(format!("a search may have at most {MAX_TEXT} bytes"));
+        }
+        let (mut project, mut terms) = (None, Vec::new());
+        for part in split(&text.to_lowercase())? {
+            terms.push(match part.split_once(':') {
+                Some((key @ ("project" | "tag" | "type" | "label" | "annotation"), "")) => {
+                    return Err(format!("{key}: needs a value right after the colon"));
+                }
+                Some(("project", _)) if project.is_some() => return Err("name only one project".into()),
+                Some(("project", name)) => {
+                    project = Some(name.parse().map_err(|_| format!("{name:?} is not the name of a project"))?);
+                    continue;
+                }
+                Some(("tag", tag)) => SearchTerm::Tag(tag.into()),
+                Some(("type", "helm")) => SearchTerm::Type("chart".into()),
+                Some(("type", "cnai")) => SearchTerm::Type("model".into()),
+                Some(("type", kind)) => SearchTerm::Type(kind.into()),
+                Some(("label", label)) => SearchTerm::Label(label.into()),
+                Some(("annotation", annotation)) => SearchTerm::Annotation(annotation.into()),
+                Some(_) | None => SearchTerm::Word(part),
+            });
+        }
+        if terms.len() > MAX_TERMS {
+            return Err(format!("a search may have at most {MAX_TERMS} terms"));
+        }
+        if terms.is_empty() && project.is_none() {
+            return Err("the search is empty: give words, or project:, type:, tag:, label: or annotation:".into());
+        }
+        Ok(Self { project, terms })
+    }
+}
+
+/// Whether a key and its value are what `KEY` or `KEY=PART` asks for. The last parts of a key are enough, such as `source`.
+pub(super) fn is_pair(wanted: &str, key: &str, value: &str) -> bool {
+    let (wanted_key, part) = wanted.split_once('=').unwrap_or((wanted, ""));
+    let is_key = key.to_lowercase().strip_suffix(wanted_key).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    is_key && value.to_lowercase().contains(part)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_is_read_as_people_type_it() {
+        let read = SearchTerms::parse(r#" Till  Label:"In Test" project:Shop https://example.org type:Helm"#).unwrap();
+        assert_eq!(read.project.unwrap().as_str(), "shop");
+        let (word, label, kind) = (SearchTerm::Word, SearchTerm::Label, SearchTerm::Type);
+        let url = word("https://example.org".into());
+        assert_eq!(read.terms, [word("till".into()), label("in test".into()), url, kind("chart".into())]);
+        for bad in ["", " \"\" ", "label:", "\"open", "project:a project:b", "project:a/b", &"a ".repeat(17)] {
+            assert!(SearchTerms::parse(bad).is_err(), "{bad}");
+        }
+    }
+}

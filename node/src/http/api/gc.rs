@@ -1,0 +1,173 @@
+//! Harbor's routes for garbage collection: a view on the jobs of the kind `gc`. No state.
+
+use std::collections::BTreeMap;
+
+use http::HeaderValue;
+use http::header::WARNING;
+use protocol::Timestamp;
+use serde_json::{Value, json};
+use services::jobs::JobTiming;
+use wire::jobs::{JobInfo, JobLog, JobParameters, JobState, JobTrigger};
+use wire::system::{ExecHistory, ScheduleReq, ScheduleTime, ScheduleTimeReq};
+use wire::{Time, time};
+
+use super::ask::Ask;
+use super::audit::purge;
+use super::q::Field;
+use super::route::{NO_PROJECT, Route, get, of, on_system, post, put, routes};
+use super::{error, sorted};
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::policy::Resource::GarbageCollection as Gc;
+use crate::policy::Verb::{Create, List, Read, Stop, Update};
+use crate::registry::GcOptions;
+
+/// Harbor's name of this kind of work.
+const JOB: &str = "GARBAGE_COLLECTION";
+
+const ONE_WORKER: &str = "299 - \"parameters.workers is kept, but garbage is collected by one worker\"";
+
+#[rustfmt::skip]
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "getGCHistory" => history(ask),
+        get("/system/gc", "gc", on_system(Gc, List), "Past and running garbage collections at this site.")
+            .lists(of::<ExecHistory>);
+    "getGCSchedule" => schedule(ask),
+        get("/system/gc/schedule", "gc", on_system(Gc, Read), "The schedule of garbage collection at this site.")
+            .gives(of::<ExecHistory>);
+    "createGCSchedule" => order(ask, true).await,
+        post("/system/gc/schedule", "gc", on_system(Gc, Create), "Schedules garbage collection, or starts one now.")
+            .takes(of::<ScheduleReq>, NO_PROJECT).creates();
+    "updateGCSchedule" => order(ask, false).await,
+        put("/system/gc/schedule", "gc", on_system(Gc, Update), "Changes the schedule of garbage collection.")
+            .takes(of::<ScheduleReq>, NO_PROJECT);
+    "getGC" => Ask::json(&shown(&run(ask)?.0)),
+        get("/system/gc/{gc_id}", "gc", on_system(Gc, Read), "One garbage collection.")
+            .gives(of::<ExecHistory>);
+    "stopGC" => { ask.call.registry().stop_gc(ask.system()?, number(ask)?, &ask.call.id).await?; Ok(Ask::done()) },
+        put("/system/gc/{gc_id}", "gc", on_system(Gc, Stop), "Stops a garbage collection.");
+    "getGCLog" => Ok(super::job_service::log_text(&run(ask)?.1)),
+        get("/system/gc/{gc_id}/log", "gc", on_system(Gc, Read), "The log of one garbage collection.")
+            .text();
+};
+
+fn number(ask: &Ask<'_>) -> Result<u64, Error> {
+    u64::try_from(ask.matched.id("gc_id")?).map_err(Error::internal)
+}
+
+fn run(ask: &Ask<'_>) -> Result<(JobInfo, JobLog), Error> {
+    Ok(ask.call.registry().gc_run(ask.system()?, number(ask)?)?)
+}
+
+fn history(ask: &Ask<'_>) -> Result<Response, Error> {
+    let runs = ask.call.registry().gc_runs(ask.system()?);
+    let page = sorted::page(&ask.list()?, runs.iter().map(shown), |run, key| match key {
+        "id" => Some(Field::Number(run.id)),
+        "status" | "job_status" => Some(Field::Text(&run.job_status)),
+        "trigger" | "job_kind" => Some(Field::Text(&run.job_kind)),
+        "creation_time" | "start_time" => run.creation_time.timestamp().map(Field::at),
+        "update_time" | "end_time" => run.update_time.timestamp().map(Field::at),
+        _ => None,
+    });
+    page.respond(&ask.call.head.uri)
+}
+
+/// Harbor's parameters of a job, with its result. The project is left out: the caller may not know of it.
+fn job_parameters(parameters: &JobParameters, result: Option<&Value>) -> String {
+    let mut shown = json!({
+        "delete_untagged": parameters.contains_key("untagged_after"),
+        "dry_run": parameters.contains_key("dry_run"),
+        "workers": parameters.get("workers").unwrap_or(&json!(1)),
+    });
+    if let Some(result) = result {
+        for (theirs, ours) in
+            [("freed_space", "freed_bytes"), ("purged_blobs", "freed"), ("purged_manifests", "untagged")]
+        {
+            shown[theirs] = result[ours].clone();
+        }
+    }
+    shown.to_string()
+}
+
+fn shown(run: &JobInfo) -> ExecHistory {
+    let kind = if run.trigger == JobTrigger::Manual { "Manual" } else { "Schedule" };
+    let status = match run.state {
+        JobState::Waiting => "Pending",
+        JobState::Running => "Running",
+        JobState::Succeeded => "Success",
+        JobState::Stopped => "Stopped",
+        JobState::Failed => "Error",
+    };
+    ExecHistory {
+        id: wire::number(run.number),
+        job_name: JOB.into(),
+        job_kind: kind.to_uppercase(),
+        job_parameters: job_parameters(&run.parameters, run.result.as_ref()),
+        schedule: Some(ScheduleTime { kind: kind.into(), ..ScheduleTime::default() }),
+        job_status: status.into(),
+        deleted: false,
+        creation_time: time(Timestamp(run.created)),
+        update_time: time(Timestamp(run.ended.unwrap_or(run.created))),
+    }
+}
+
+fn schedule(ask: &Ask<'_>) -> Result<Response, Error> {
+    let Some((schedule, next)) = ask.call.registry().gc_schedule(ask.system()?) else { return Ask::json(&json!({})) };
+    let (kind, cron) = schedule.as_harbor();
+    Ask::json(&ExecHistory {
+        job_name: JOB.into(),
+        job_kind: cron.clone(),
+        job_parameters: job_parameters(&schedule.parameters.unwrap_or_default(), None),
+        schedule: Some(ScheduleTime { kind, cron, next_scheduled_time: next.map_or(Time::NEVER, time) }),
+        creation_time: time(schedule.created),
+        update_time: time(schedule.updated),
+        ..ExecHistory::default()
+    })
+}
+
+/// Other parameters are passed over: clients send those of other kinds of jobs along.
+fn options(given: &BTreeMap<String, Value>) -> Result<GcOptions, Error> {
+    let value = |name: &str| given.get(name).filter(|value| !value.is_null());
+    let flag = |name: &str| match value(name) {
+        None => Ok(false),
+        Some(flag) => {
+            flag.as_bool().ok_or_else(|| error::bad_request(format!("parameters.{name} must be true or false")))
+        }
+    };
+    let workers = value("workers").filter(|count| **count != 0).map(|count| {
+        let count = count.as_u64().and_then(|count| u8::try_from(count).ok()).filter(|count| *count <= 10);
+        count.ok_or_else(|| error::bad_request("parameters.workers must be a number from 1 to 10"))
+    });
+    Ok(GcOptions {
+        delete_untagged: flag("delete_untagged")?,
+        dry_run: flag("dry_run")?,
+        workers: workers.transpose()?,
+    })
+}
+
+/// Also reads an interval, as the default schedule is shown.
+fn timing(schedule: Option<ScheduleTimeReq>) -> Result<(String, Option<JobTiming>), Error> {
+    let custom = schedule.as_ref().filter(|schedule| schedule.kind.as_deref() == Some("Custom"));
+    match custom.and_then(|schedule| schedule.cron.as_deref()?.strip_prefix("@every ")) {
+        Some(interval) => Ok(("Custom".into(), Some(JobTiming::try_from(interval.to_owned())?))),
+        None => purge::timing(schedule),
+    }
+}
+
+async fn order(ask: &mut Ask<'_>, creates: bool) -> Result<Response, Error> {
+    let asked: ScheduleReq = ask.read().await?;
+    let (registry, permit, request) = (ask.call.registry(), ask.system()?, &ask.call.id);
+    let options = options(&asked.parameters.unwrap_or_default())?;
+    let place = match timing(asked.schedule)? {
+        (_, None) => registry.begin_gc(permit, options, request).await?.number.to_string(),
+        (label, Some(when)) => {
+            registry.set_gc_schedule(permit, (label, when), options, request).await?;
+            "schedule".to_owned()
+        }
+    };
+    let mut response = if creates { ask.created(&format!("/api/v2.0/system/gc/{place}")) } else { Ask::done() };
+    if options.workers > Some(1) {
+        response.headers_mut().insert(WARNING, HeaderValue::from_static(ONE_WORKER));
+    }
+    Ok(response)
+}

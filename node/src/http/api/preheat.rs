@@ -1,0 +1,188 @@
+//! Harbor's routes for preheating. The mesh is the one provider, and a project's policies are its replication policies.
+
+mod executions;
+mod translate;
+
+use protocol::record::governed::PlacementPolicy;
+use wire::preheat::{
+    PreheatExecution, PreheatInstance, PreheatInstanceReq, PreheatPolicy, PreheatPolicyReq, PreheatProvider,
+    PreheatTask, ProviderUnderProject,
+};
+
+use super::ask::Ask;
+use super::q::Field;
+use super::route::Need::Administrator;
+use super::route::{NO_PROJECT, PREFIX, Route, delete, get, of, on_project, on_system, patch, post, put, routes};
+use super::{error, sorted};
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::policy::Resource::{self, PreheatInstance as Instance, PreheatPolicy as Policy};
+use crate::policy::Verb::{self, Create, Delete, List, Read, Update};
+use crate::registry::governed::{GovernedPermit, KindAccess, ListFilters, PolicyKind};
+
+/// The id, name and vendor of the one instance.
+const MESH_ID: i64 = 1;
+const MESH: &str = "mesh";
+const VENDOR: &str = "portolan";
+
+#[rustfmt::skip]
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "ListProviders" => Ask::json(&[PreheatProvider { id: VENDOR.into(), name: "Portolan".into(), version: env!("CARGO_PKG_VERSION").into() }]),
+        get("/p2p/preheat/providers", "preheat", on_system(Instance, List), "The one kind of provider: the mesh.")
+            .gives(of::<Vec<PreheatProvider>>);
+    "PingInstances" => ping(ask).await,
+        post("/p2p/preheat/instances/ping", "preheat", on_system(Instance, Read), "Succeeds for the instance `mesh`, and refuses any other.")
+            .takes(of::<PreheatInstanceReq>, NO_PROJECT);
+    "ListInstances" => instances(ask),
+        get("/p2p/preheat/instances", "preheat", on_system(Instance, List), "The one instance: the mesh.")
+            .lists(of::<PreheatInstance>);
+    "CreateInstance" => Err(no_other_provider()),
+        post("/p2p/preheat/instances", "preheat", on_system(Instance, Create), "Always refused: the mesh is the only instance.")
+            .takes(of::<PreheatInstanceReq>, NO_PROJECT).creates();
+    "GetInstance" => Ask::json(&named_instance(ask)?),
+        get("/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Read), "The instance `mesh`.")
+            .gives(of::<PreheatInstance>);
+    "UpdateInstance" => named_instance(ask).and_then(|_| Err(built_in())),
+        put("/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Update), "Always refused: the instance `mesh` is built in.")
+            .takes(of::<PreheatInstanceReq>, NO_PROJECT);
+    "DeleteInstance" => named_instance(ask).and_then(|_| Err(built_in())),
+        delete("/p2p/preheat/instances/{preheat_instance_name}", "preheat", on_system(Instance, Delete), "Always refused: the instance `mesh` is built in.");
+    "ListProvidersUnderProject" => Ask::json(&[ProviderUnderProject { id: MESH_ID, provider: format!("{VENDOR} {MESH}"), enabled: true, default: true }]),
+        get("/projects/{project_name}/preheat/providers", "preheat", on_project(Policy, List), "The one instance that a project can use.")
+            .gives(of::<Vec<ProviderUnderProject>>);
+    "ListPolicies" => list(ask).await,
+        get("/projects/{project_name}/preheat/policies", "preheat", on_project(Policy, List), "The replication policies of a project.")
+            .lists(of::<PreheatPolicy>);
+    "CreatePolicy" => Box::pin(save(ask, Create)).await,
+        post("/projects/{project_name}/preheat/policies", "preheat", Administrator, "Creates a replication policy in a project.")
+            .takes(of::<PreheatPolicyReq>, NO_PROJECT).creates();
+    "GetPolicy" => Ask::json(&translate::shown(&named_policy(ask).await?, ask.project()?.project().settings.id)),
+        get("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", on_project(Policy, Read), "A replication policy of a project.")
+            .gives(of::<PreheatPolicy>);
+    "UpdatePolicy" => Box::pin(save(ask, Update)).await,
+        put("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Changes a replication policy. Fields that Harbor does not have stay.")
+            .takes(of::<PreheatPolicyReq>, NO_PROJECT);
+    "ManualPreheat" => Box::pin(executions::start(ask)).await,
+        post("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Starts a replication policy now at the sites that answer.")
+            .creates();
+    "DeletePolicy" => Box::pin(remove(ask)).await,
+        delete("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Deletes a replication policy.");
+    "ListExecutions" => Box::pin(executions::list(ask)).await,
+        get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions", "preheat", Administrator, "The one execution of a policy: how far its sites are now.")
+            .lists(of::<PreheatExecution>);
+    "GetExecution" => Box::pin(executions::get(ask)).await,
+        get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "How far the sites of a policy are now. The id is that of the policy.")
+            .gives(of::<PreheatExecution>);
+    "StopExecution" => executions::stop(ask).await,
+        patch("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "Always refused: disable the policy instead.");
+    "ListTasks" => Box::pin(executions::tasks(ask)).await,
+        get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks", "preheat", Administrator, "One task for each site of a policy.")
+            .lists(of::<PreheatTask>);
+    "GetPreheatLog" => Box::pin(executions::log(ask)).await,
+        get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks/{task_id}/logs", "preheat", Administrator, "The state of one site, and the images that it lacks longest.")
+            .text();
+};
+
+fn no_other_provider() -> Error {
+    error::bad_request(format!(
+        "Portolan does not drive Dragonfly or Kraken: its sites fetch images themselves. Use the built-in instance \
+         {MESH}, with the id {MESH_ID}"
+    ))
+}
+
+fn built_in() -> Error {
+    error::denied(format!(
+        "the instance {MESH} is built in and can't be changed or deleted: disable its policies instead"
+    ))
+}
+
+fn instance(ask: &Ask<'_>) -> PreheatInstance {
+    PreheatInstance {
+        id: MESH_ID,
+        name: MESH.into(),
+        description: "The sites of this mesh".into(),
+        vendor: VENDOR.into(),
+        endpoint: ask.call.base(),
+        auth_mode: "NONE".into(),
+        status: "Healthy".into(),
+        enabled: true,
+        default: true,
+        insecure: false,
+    }
+}
+
+fn named_instance(ask: &Ask<'_>) -> Result<PreheatInstance, Error> {
+    let is_mesh = ask.matched.param("preheat_instance_name") == Some(MESH);
+    is_mesh.then(|| instance(ask)).ok_or_else(|| error::not_found("instance"))
+}
+
+fn instances(ask: &Ask<'_>) -> Result<Response, Error> {
+    let page = sorted::page(&ask.list()?, [instance(ask)].into_iter(), |instance, key| match key {
+        "id" => Some(Field::Number(instance.id)),
+        "name" => Some(Field::Text(&instance.name)),
+        "vendor" => Some(Field::Text(&instance.vendor)),
+        _ => None,
+    });
+    page.respond(&ask.call.head.uri)
+}
+
+async fn ping(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let PreheatInstanceReq { id, name, vendor, .. } = ask.read().await?;
+    let is_mesh = id == Some(MESH_ID) || name.as_deref() == Some(MESH);
+    if is_mesh && vendor.is_none_or(|vendor| vendor == VENDOR) { Ok(Ask::done()) } else { Err(no_other_provider()) }
+}
+
+/// The permit that replication policies need, beside that of the route.
+fn permit(ask: &Ask<'_>, verb: Verb) -> Result<GovernedPermit, Error> {
+    ask.permit_of_path(KindAccess::permission(Resource::Metadata, verb)).map(GovernedPermit::Project)
+}
+
+async fn policies(ask: &Ask<'_>) -> Result<Vec<PlacementPolicy>, Error> {
+    Ok(ask.call.registry().items::<PolicyKind>(&permit(ask, List)?, &ListFilters::new()).await?)
+}
+
+async fn named_policy(ask: &Ask<'_>) -> Result<PlacementPolicy, Error> {
+    let name = ask.matched.param("preheat_policy_name");
+    policies(ask)
+        .await?
+        .into_iter()
+        .find(|policy| Some(&*policy.name) == name)
+        .ok_or_else(|| error::not_found("policy"))
+}
+
+async fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (project, policies) = (ask.project()?.project().settings.id, policies(ask).await?);
+    let shown = policies.iter().map(|policy| translate::shown(policy, project));
+    let page = sorted::page(&ask.list()?, shown, |policy, key| match key {
+        "id" => Some(Field::Number(policy.id.into())),
+        "name" => Some(Field::Text(&policy.name)),
+        "description" => Some(Field::Text(&policy.description)),
+        "enabled" => Some(Field::Flag(policy.enabled)),
+        "creation_time" => policy.creation_time.timestamp().map(Field::at),
+        _ => None,
+    });
+    page.respond(&ask.call.head.uri)
+}
+
+async fn save(ask: &mut Ask<'_>, verb: Verb) -> Result<Response, Error> {
+    let asked: PreheatPolicyReq = ask.read().await?;
+    if asked.provider_id.is_some_and(|id| id != 0 && id != MESH_ID) {
+        return Err(no_other_provider());
+    }
+    let old = if verb == Create { None } else { Some(named_policy(ask).await?) };
+    let change = translate::change(asked, old.as_ref()).map_err(error::bad_request)?;
+    let (permit, name) = (permit(ask, verb)?, change.name.clone().unwrap_or_default());
+    ask.call.registry().save_item::<PolicyKind>(&permit, old.as_ref().map(|old| old.id), change, &ask.call.id).await?;
+    let project = ask.matched.param("project_name").unwrap_or_default();
+    Ok(if old.is_some() {
+        Ask::done()
+    } else {
+        ask.created(&format!("{PREFIX}/projects/{project}/preheat/policies/{name}"))
+    })
+}
+
+async fn remove(ask: &Ask<'_>) -> Result<Response, Error> {
+    let (id, permit) = (named_policy(ask).await?.id, permit(ask, Delete)?);
+    ask.call.registry().delete_item::<PolicyKind>(&permit, id, &ask.call.id).await?;
+    Ok(Ask::done())
+}

@@ -1,0 +1,39 @@
+//! The search through descriptions, labels and annotations, and the searches that people save. No state.
+
+use wire::search::{SavedSearch, SavedSearchReq, SearchMatches};
+
+use super::ask::Ask;
+use super::error;
+use super::route::Need::{Handler, LoggedIn};
+use super::route::{NO_PROJECT, Names, Param, Route, delete, get, of, put, routes};
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::registry::search::SearchTerms;
+
+#[rustfmt::skip]
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "searchContent" => Box::pin(search(ask)).await,
+        get("/mesh/search", "search", Handler, "Searches the names, descriptions, tags, labels and annotations that the caller may see. `q` has words, and terms that begin with `project:`, `type:`, `tag:`, `label:` or `annotation:`.")
+            .with(&[Param::needed("q", Names::Nothing)]).gives(of::<SearchMatches>).surveys();
+    "listSavedSearches" => Ask::json(&ask.call.registry().saved_searches(&ask.sight()).await?),
+        get("/mesh/saved-searches", "search", LoggedIn, "The searches that the caller saved at this site.")
+            .gives(of::<Vec<SavedSearch>>);
+    "saveSearch" => { let SavedSearchReq { q, .. } = ask.read().await?; save(ask, Some(q)).await },
+        put("/mesh/saved-searches/{search_name}", "search", LoggedIn, "Saves a search, in place of one with this name.")
+            .takes(of::<SavedSearchReq>, NO_PROJECT);
+    "deleteSavedSearch" => save(ask, None).await,
+        delete("/mesh/saved-searches/{search_name}", "search", LoggedIn, "Deletes a saved search.");
+};
+
+async fn search(ask: &Ask<'_>) -> Result<Response, Error> {
+    if !ask.principal().is_anonymous() {
+        ask.logged_in()?;
+    }
+    let terms = SearchTerms::parse(ask.call.query()?.one("q")?.unwrap_or_default()).map_err(error::bad_request)?;
+    Ask::json(&ask.call.registry().search(&ask.sight(), &terms).await?)
+}
+
+async fn save(ask: &Ask<'_>, q: Option<String>) -> Result<Response, Error> {
+    ask.call.registry().save_search(&ask.sight(), ask.matched.param("search_name").unwrap_or_default(), q).await?;
+    Ok(Ask::done())
+}

@@ -1,0 +1,45 @@
+//! Harbor's preheat policies are the replication policies of a project.
+
+use serde_json::{Value, json};
+
+use super::Edge;
+
+const POLICIES: &str = "/projects/shop/preheat/policies";
+
+#[tokio::test]
+async fn a_preheat_policy_is_a_replication_policy_and_keeps_what_harbor_can_not_say() {
+    let edge = Edge::start().await;
+    edge.open_project("shop").await;
+    let filters = json!([{ "type": "repository", "value": "{till,web/**}" }, { "type": "tag", "value": "**" }]);
+    let policy = json!({ "name": "warm", "provider_id": 1, "enabled": true, "filters": filters.to_string(),
+        "trigger": r#"{"type":"manual","trigger_setting":{"cron":""}}"# });
+    for (field, value, why) in [
+        ("provider_id", json!(2), "Dragonfly"),
+        ("filters", json!(r#"[{"type":"vulnerability","value":3}]"#), "gate"),
+        ("trigger", json!(r#"{"type":"scheduled"}"#), "schedule"),
+        ("extra_attrs", json!(r#"{"scope":"all_peers"}"#), "scope"),
+    ] {
+        let mut bad = policy.clone();
+        bad[field] = value;
+        let refused = edge.order("POST", POLICIES, bad).await;
+        assert!(refused.status == 400 && refused.json().to_string().contains(why), "{field}: {}", refused.json());
+    }
+    assert_eq!(edge.order("POST", POLICIES, policy).await.status, 201);
+    let warm = format!("{POLICIES}/warm");
+    let own = format!("/mesh/policies/{}", edge.shown_at(&warm).await["id"]);
+    let made = edge.shown_at(&own).await;
+    assert_eq!((&made["repositories"], &made["schedule"]), (&json!(["till", "web/**"]), &json!("manual")));
+
+    let more = json!({ "mode": "on-pull", "newest": 3, "sites": ["region=eu"] });
+    assert_eq!(edge.order("PUT", &own, more).await.status, 200);
+    let (before, mut shown) = (edge.shown_at(&own).await, edge.shown_at(&warm).await);
+    assert_eq!(edge.order("PUT", &warm, shown.clone()).await.status, 200);
+    assert_eq!(edge.shown_at(&own).await, before);
+    // Harbor's Go client leaves a false value out.
+    shown.as_object_mut().unwrap().remove("enabled");
+    assert_eq!(edge.order("PUT", &warm, shown).await.status, 200);
+    assert_eq!(edge.shown_at(&own).await["disabled"], true);
+    assert_eq!(edge.order("POST", &warm, Value::Null).await.status, 400, "a disabled policy does not start");
+    assert_eq!(edge.order("DELETE", &warm, Value::Null).await.status, 200);
+    assert_eq!(edge.order("GET", &own, Value::Null).await.status, 404);
+}
