@@ -9,6 +9,7 @@ mod attached;
 mod audit;
 mod blobs;
 pub mod bringing;
+pub mod bundle;
 mod cached;
 mod callers;
 pub mod chart;
@@ -183,6 +184,7 @@ pub struct Registry {
     migration: Option<Arc<Migration>>,
     twins: Arc<TwinProjects>,
     unseen_sites: Arc<placement::UnseenSites>,
+    bundles: Arc<bundle::BundleState>,
     pulls: Arc<PullLog>,
     bringing: Arc<bringing::BringingState>,
     adapters: Arc<scanning::adapter::AdapterState>,
@@ -227,6 +229,7 @@ impl Registry {
             twins,
             scanning: Arc::default(),
             unseen_sites: Arc::default(),
+            bundles: Arc::default(),
             pulls: Arc::default(),
             security: Arc::default(),
             bringing: Arc::default(),
