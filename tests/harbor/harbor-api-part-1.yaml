@@ -1687,6 +1687,581 @@ paths:
           $ref: '#/responses/401'
         '500':
           $ref: '#/responses/500'
+  /p2p/preheat/providers:
+    get:
+      summary: List P2P providers
+      description: List P2P providers
+      tags:
+      - preheat
+      operationId: ListProviders
+      parameters:
+      - $ref: '#/parameters/requestId'
+      responses:
+        '200':
+          description: Success
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/Metadata'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /p2p/preheat/instances/ping:
+    post:
+      summary: Ping status of a instance.
+      description: 'This endpoint checks status of a instance, the instance can be given by ID or Endpoint URL (together with
+        credential)
+
+        '
+      operationId: PingInstances
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: instance
+        in: body
+        description: The JSON object of instance.
+        required: true
+        schema:
+          $ref: '#/definitions/Instance'
+      tags:
+      - preheat
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          description: Instance not found (when instance is provided by ID).
+        '500':
+          $ref: '#/responses/500'
+  /p2p/preheat/instances:
+    get:
+      summary: List P2P provider instances
+      description: List P2P provider instances
+      tags:
+      - preheat
+      operationId: ListInstances
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      responses:
+        '200':
+          description: Success
+          headers:
+            X-Total-Count:
+              description: The total count of preheating provider instances
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/Instance'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+    post:
+      summary: Create p2p provider instances
+      description: Create p2p provider instances
+      tags:
+      - preheat
+      operationId: CreateInstance
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: instance
+        in: body
+        description: The JSON object of instance.
+        required: true
+        schema:
+          $ref: '#/definitions/Instance'
+      responses:
+        '201':
+          $ref: '#/responses/201'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '409':
+          $ref: '#/responses/409'
+        '500':
+          $ref: '#/responses/500'
+  /p2p/preheat/instances/{preheat_instance_name}:
+    get:
+      summary: Get a P2P provider instance
+      description: Get a P2P provider instance
+      tags:
+      - preheat
+      operationId: GetInstance
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/instanceName'
+      responses:
+        '200':
+          description: Success
+          schema:
+            $ref: '#/definitions/Instance'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+    delete:
+      summary: Delete the specified P2P provider instance
+      description: Delete the specified P2P provider instance
+      tags:
+      - preheat
+      operationId: DeleteInstance
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/instanceName'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+    put:
+      summary: Update the specified P2P provider instance
+      description: 'Update the specified P2P provider instance.
+
+
+        If `auth_info` is omitted or empty in the request body and the effective `auth_mode` is not `NONE`
+
+        (either sent in the request or left unchanged from the stored registration), the previously stored
+
+        auth credentials are kept. Send a non-empty `auth_info` object to set or replace credentials.
+
+        Set `auth_mode` to `NONE` to disable authentication without retaining the old credentials.
+
+        '
+      tags:
+      - preheat
+      operationId: UpdateInstance
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/instanceName'
+      - name: instance
+        in: body
+        description: The instance to update
+        required: true
+        schema:
+          $ref: '#/definitions/Instance'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name}/preheat/policies:
+    post:
+      summary: Create a preheat policy under a project
+      description: Create a preheat policy under a project
+      tags:
+      - preheat
+      operationId: CreatePolicy
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - name: policy
+        in: body
+        description: The policy schema info
+        required: true
+        schema:
+          $ref: '#/definitions/PreheatPolicy'
+      responses:
+        '201':
+          $ref: '#/responses/201'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '409':
+          $ref: '#/responses/409'
+        '500':
+          $ref: '#/responses/500'
+    get:
+      summary: List preheat policies
+      description: List preheat policies
+      tags:
+      - preheat
+      operationId: ListPolicies
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      responses:
+        '200':
+          description: List preheat policies success
+          headers:
+            X-Total-Count:
+              description: The total count of policies
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/PreheatPolicy'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name}/preheat/policies/{preheat_policy_name}:
+    get:
+      summary: Get a preheat policy
+      description: Get a preheat policy
+      tags:
+      - preheat
+      operationId: GetPolicy
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/preheatPolicyName'
+      responses:
+        '200':
+          description: Get a preheat policy success
+          schema:
+            $ref: '#/definitions/PreheatPolicy'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    put:
+      summary: Update preheat policy
+      description: Update preheat policy
+      tags:
+      - preheat
+      operationId: UpdatePolicy
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/preheatPolicyName'
+      - name: policy
+        in: body
+        description: The policy schema info
+        required: true
+        schema:
+          $ref: '#/definitions/PreheatPolicy'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '409':
+          $ref: '#/responses/409'
+        '500':
+          $ref: '#/responses/500'
+    post:
+      summary: Manual preheat
+      description: Manual preheat
+      tags:
+      - preheat
+      operationId: ManualPreheat
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/preheatPolicyName'
+      - name: policy
+        in: body
+        description: The policy schema info
+        required: true
+        schema:
+          $ref: '#/definitions/PreheatPolicy'
+      responses:
+        '201':
+          $ref: '#/responses/201'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    delete:
+      summary: Delete a preheat policy
+      description: Delete a preheat policy
+      tags:
+      - preheat
+      operationId: DeletePolicy
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/preheatPolicyName'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name}/preheat/policies/{preheat_policy_name}/executions:
+    get:
+      summary: List executions for the given policy
+      description: List executions for the given policy
+      tags:
+      - preheat
+      operationId: ListExecutions
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/preheatPolicyName'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      responses:
+        '200':
+          description: List executions success
+          headers:
+            X-Total-Count:
+              description: The total count of executions
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/Execution'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}:
+    get:
+      summary: Get a execution detail by id
+      description: Get a execution detail by id
+      tags:
+      - preheat
+      operationId: GetExecution
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/preheatPolicyName'
+      - $ref: '#/parameters/executionId'
+      responses:
+        '200':
+          description: Get execution success
+          schema:
+            $ref: '#/definitions/Execution'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    patch:
+      summary: Stop a execution
+      description: Stop a execution
+      tags:
+      - preheat
+      operationId: StopExecution
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/preheatPolicyName'
+      - $ref: '#/parameters/executionId'
+      - name: execution
+        description: The data of execution
+        in: body
+        required: true
+        schema:
+          $ref: '#/definitions/Execution'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks:
+    get:
+      summary: List all the related tasks for the given execution
+      description: List all the related tasks for the given execution
+      tags:
+      - preheat
+      operationId: ListTasks
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/preheatPolicyName'
+      - $ref: '#/parameters/executionId'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      responses:
+        '200':
+          description: List tasks success
+          headers:
+            X-Total-Count:
+              description: The total count of tasks
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/Task'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks/{task_id}/logs:
+    get:
+      summary: Get the log text stream of the specified task for the given execution
+      description: Get the log text stream of the specified task for the given execution
+      tags:
+      - preheat
+      operationId: GetPreheatLog
+      produces:
+      - text/plain
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      - $ref: '#/parameters/preheatPolicyName'
+      - $ref: '#/parameters/executionId'
+      - $ref: '#/parameters/taskId'
+      responses:
+        '200':
+          description: Get log success
+          headers:
+            Content-Type:
+              description: Content type of response
+              type: string
+          schema:
+            type: string
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '404':
+          $ref: '#/responses/404'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /projects/{project_name}/preheat/providers:
+    get:
+      summary: Get all providers at project level
+      description: Get all providers at project level
+      tags:
+      - preheat
+      operationId: ListProvidersUnderProject
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/projectName'
+      responses:
+        '200':
+          description: Success
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/ProviderUnderProject'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
   /usergroups:
     get:
       summary: Get all user groups information
@@ -1878,6 +2453,28 @@ paths:
           $ref: '#/responses/401'
         '403':
           $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /icons/{digest}:
+    get:
+      summary: Get artifact icon
+      description: Get the artifact icon with the specified digest. As the original icon image is resized and encoded before
+        returning, the parameter "digest" in the path doesn't match the hash of the returned content
+      tags:
+      - icon
+      operationId: getIcon
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/digest'
+      responses:
+        '200':
+          description: Success
+          schema:
+            $ref: '#/definitions/Icon'
+        '400':
+          $ref: '#/responses/400'
+        '404':
+          $ref: '#/responses/404'
         '500':
           $ref: '#/responses/500'
   /robots:
@@ -2462,6 +3059,185 @@ paths:
           description: Not found the default root certificate.
         '500':
           $ref: '#/responses/500'
+  /system/gc:
+    get:
+      summary: Get gc results.
+      description: This endpoint let user get gc execution history.
+      tags:
+      - gc
+      operationId: getGCHistory
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/query'
+      - $ref: '#/parameters/sort'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      responses:
+        '200':
+          description: Get gc results successfully.
+          headers:
+            X-Total-Count:
+              description: The total count of history
+              type: integer
+            Link:
+              description: Link refers to the previous page and next page
+              type: string
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/GCHistory'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /system/gc/{gc_id}:
+    get:
+      summary: Get gc status.
+      description: This endpoint let user get gc status filtered by specific ID.
+      operationId: getGC
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/gcId'
+      tags:
+      - gc
+      responses:
+        '200':
+          description: Get gc results successfully.
+          schema:
+            $ref: '#/definitions/GCHistory'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+    put:
+      summary: Stop the specific GC execution
+      description: Stop the GC execution specified by ID
+      tags:
+      - gc
+      operationId: stopGC
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/gcId'
+      responses:
+        '200':
+          $ref: '#/responses/200'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /system/gc/{gc_id}/log:
+    get:
+      summary: Get gc job log.
+      description: This endpoint let user get gc job logs filtered by specific ID.
+      operationId: getGCLog
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/gcId'
+      tags:
+      - gc
+      produces:
+      - text/plain
+      responses:
+        '200':
+          description: Get successfully.
+          schema:
+            type: string
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /system/gc/schedule:
+    get:
+      summary: Get gc's schedule.
+      description: This endpoint is for get schedule of gc job.
+      operationId: getGCSchedule
+      tags:
+      - gc
+      parameters:
+      - $ref: '#/parameters/requestId'
+      responses:
+        '200':
+          description: Get gc's schedule.
+          schema:
+            $ref: '#/definitions/GCHistory'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+    post:
+      summary: Create a gc schedule.
+      description: 'This endpoint is for update gc schedule.
+
+        '
+      operationId: createGCSchedule
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: schedule
+        in: body
+        required: true
+        schema:
+          $ref: '#/definitions/Schedule'
+        description: Updates of gc's schedule.
+      tags:
+      - gc
+      responses:
+        '201':
+          $ref: '#/responses/201'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '409':
+          $ref: '#/responses/409'
+        '500':
+          $ref: '#/responses/500'
+    put:
+      summary: Update gc's schedule.
+      description: 'This endpoint is for update gc schedule.
+
+        '
+      operationId: updateGCSchedule
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: schedule
+        in: body
+        required: true
+        schema:
+          $ref: '#/definitions/Schedule'
+        description: Updates of gc's schedule.
+      tags:
+      - gc
+      responses:
+        '200':
+          description: Updated gc's schedule successfully.
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
   /system/purgeaudit:
     get:
       summary: Get purge job results.
@@ -2657,6 +3433,236 @@ paths:
           $ref: '#/responses/401'
         '403':
           $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /jobservice/pools:
+    get:
+      operationId: getWorkerPools
+      summary: Get worker pools
+      description: Get worker pools
+      tags:
+      - jobservice
+      parameters:
+      - $ref: '#/parameters/requestId'
+      responses:
+        '200':
+          description: Get worker pools successfully.
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/WorkerPool'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '500':
+          $ref: '#/responses/500'
+  /jobservice/pools/{pool_id}/workers:
+    get:
+      operationId: getWorkers
+      summary: Get workers
+      description: Get workers in current pool
+      tags:
+      - jobservice
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: pool_id
+        in: path
+        required: true
+        type: string
+        description: The name of the pool. 'all' stands for all pools
+      responses:
+        '200':
+          description: Get workers successfully.
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/Worker'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /jobservice/jobs/{job_id}:
+    put:
+      operationId: stopRunningJob
+      summary: Stop running job
+      description: Stop running job
+      tags:
+      - jobservice
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: job_id
+        in: path
+        required: true
+        type: string
+        description: The id of the job.
+      responses:
+        '200':
+          description: Stop worker successfully.
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /jobservice/jobs/{job_id}/log:
+    get:
+      operationId: actionGetJobLog
+      summary: Get job log by job id
+      description: Get job log by job id, it is only used by administrator
+      produces:
+      - text/plain
+      tags:
+      - jobservice
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: job_id
+        in: path
+        required: true
+        type: string
+        description: The id of the job.
+      responses:
+        '200':
+          description: Get job log successfully.
+          headers:
+            Content-Type:
+              description: The content type of response body
+              type: string
+          schema:
+            type: string
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /jobservice/queues:
+    get:
+      operationId: listJobQueues
+      summary: list job queues
+      description: list job queue
+      tags:
+      - jobservice
+      parameters:
+      - $ref: '#/parameters/requestId'
+      responses:
+        '200':
+          description: List job queue successfully.
+          schema:
+            type: array
+            items:
+              $ref: '#/definitions/JobQueue'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /jobservice/queues/{job_type}:
+    put:
+      operationId: actionPendingJobs
+      summary: stop and clean, pause, resume pending jobs in the queue
+      description: stop and clean, pause, resume pending jobs in the queue
+      tags:
+      - jobservice
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: job_type
+        in: path
+        required: true
+        type: string
+        description: The type of the job. 'all' stands for all job types
+      - name: action_request
+        in: body
+        required: true
+        schema:
+          $ref: '#/definitions/ActionRequest'
+      responses:
+        '200':
+          description: take action to the jobs in the queue successfully.
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '422':
+          $ref: '#/responses/422'
+        '500':
+          $ref: '#/responses/500'
+  /schedules:
+    get:
+      operationId: listSchedules
+      summary: List schedules
+      description: List schedules
+      tags:
+      - schedule
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - $ref: '#/parameters/page'
+      - $ref: '#/parameters/pageSize'
+      responses:
+        '200':
+          description: list schedule successfully.
+          schema:
+            type: array
+            items:
+              type: object
+              $ref: '#/definitions/ScheduleTask'
+          headers:
+            X-Total-Count:
+              description: The total count of available items
+              type: integer
+            Link:
+              description: Link to previous page and next page
+              type: string
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
+        '500':
+          $ref: '#/responses/500'
+  /schedules/{job_type}/paused:
+    get:
+      operationId: getSchedulePaused
+      summary: Get scheduler paused status
+      description: Get scheduler paused status
+      tags:
+      - schedule
+      parameters:
+      - $ref: '#/parameters/requestId'
+      - name: job_type
+        in: path
+        required: true
+        type: string
+        description: The type of the job. 'all' stands for all job types, current only support query with all
+      responses:
+        '200':
+          description: Get scheduler status successfully.
+          schema:
+            $ref: '#/definitions/SchedulerStatus'
+        '400':
+          $ref: '#/responses/400'
+        '401':
+          $ref: '#/responses/401'
+        '403':
+          $ref: '#/responses/403'
+        '404':
+          $ref: '#/responses/404'
         '500':
           $ref: '#/responses/500'
   /ping:
@@ -3318,16 +4324,53 @@ parameters:
     description: The reference of the artifact, can be digest or tag
     required: true
     type: string
+  digest:
+    name: digest
+    in: path
+    description: The digest of the resource
+    required: true
+    type: string
   tagName:
     name: tag_name
     in: path
     description: The name of the tag
     required: true
     type: string
+  instanceName:
+    name: preheat_instance_name
+    in: path
+    description: Instance Name
+    required: true
+    type: string
+  preheatPolicyName:
+    name: preheat_policy_name
+    in: path
+    description: Preheat Policy Name
+    required: true
+    type: string
+  executionId:
+    name: execution_id
+    in: path
+    description: Execution ID
+    required: true
+    type: integer
+  taskId:
+    name: task_id
+    in: path
+    description: Task ID
+    required: true
+    type: integer
   robotId:
     name: robot_id
     in: path
     description: Robot ID
+    required: true
+    type: integer
+    format: int64
+  gcId:
+    name: gc_id
+    in: path
+    description: The ID of the gc log
     required: true
     type: integer
     format: int64
@@ -3954,6 +4997,231 @@ definitions:
         type: string
         description: the event type, such as create_user.
         example: create_user
+  Metadata:
+    type: object
+    properties:
+      id:
+        type: string
+        description: id
+      name:
+        type: string
+        description: name
+      icon:
+        type: string
+        description: icon
+      maintainers:
+        type: array
+        description: maintainers
+        items:
+          type: string
+      version:
+        type: string
+        description: version
+      source:
+        type: string
+        description: source
+  Instance:
+    type: object
+    properties:
+      id:
+        type: integer
+        description: Unique ID
+      name:
+        type: string
+        description: Instance name
+      description:
+        type: string
+        description: Description of instance
+      vendor:
+        type: string
+        description: Based on which driver, identified by ID
+      endpoint:
+        type: string
+        description: The service endpoint of this instance
+      auth_mode:
+        type: string
+        description: The authentication way supported
+      auth_info:
+        type: object
+        description: 'The auth credential data if it exists.
+
+
+          When updating an instance (PUT `/p2p/preheat/instances/{preheat_instance_name}`), if this object
+
+          is omitted or empty and `auth_mode` is not `NONE`, the previously stored credentials are kept.
+
+          '
+        additionalProperties:
+          type: string
+      status:
+        type: string
+        description: The health status
+      enabled:
+        type: boolean
+        description: Whether the instance is activated or not
+        x-omitempty: false
+      default:
+        type: boolean
+        description: Whether the instance is default or not
+        x-omitempty: false
+      insecure:
+        type: boolean
+        description: Whether the instance endpoint is insecure or not
+        x-omitempty: false
+      setup_timestamp:
+        type: integer
+        format: int64
+        description: The timestamp of instance setting up
+  PreheatPolicy:
+    type: object
+    properties:
+      id:
+        type: integer
+        description: The ID of preheat policy
+      name:
+        type: string
+        description: The Name of preheat policy
+      description:
+        type: string
+        description: The Description of preheat policy
+      project_id:
+        type: integer
+        description: The ID of preheat policy project
+      provider_id:
+        type: integer
+        description: The ID of preheat policy provider
+      provider_name:
+        type: string
+        description: The Name of preheat policy provider
+      filters:
+        type: string
+        description: The Filters of preheat policy
+      trigger:
+        type: string
+        description: The Trigger of preheat policy
+      enabled:
+        type: boolean
+        description: Whether the preheat policy enabled
+        x-omitempty: false
+      extra_attrs:
+        type: string
+        description: The extra attributes of preheat policy
+      creation_time:
+        type: string
+        format: date-time
+        description: The Create Time of preheat policy
+      update_time:
+        type: string
+        format: date-time
+        description: The Update Time of preheat policy
+  Metrics:
+    type: object
+    properties:
+      task_count:
+        type: integer
+        description: The count of task
+      success_task_count:
+        type: integer
+        description: The count of success task
+      error_task_count:
+        type: integer
+        description: The count of error task
+      pending_task_count:
+        type: integer
+        description: The count of pending task
+      running_task_count:
+        type: integer
+        description: The count of running task
+      scheduled_task_count:
+        type: integer
+        description: The count of scheduled task
+      stopped_task_count:
+        type: integer
+        description: The count of stopped task
+  Execution:
+    type: object
+    properties:
+      id:
+        type: integer
+        description: The ID of execution
+      vendor_type:
+        type: string
+        description: The vendor type of execution
+      vendor_id:
+        type: integer
+        description: The vendor id of execution
+      status:
+        type: string
+        description: The status of execution
+      status_message:
+        type: string
+        description: The status message of execution
+      metrics:
+        $ref: '#/definitions/Metrics'
+      trigger:
+        type: string
+        description: The trigger of execution
+      extra_attrs:
+        $ref: '#/definitions/ExtraAttrs'
+      start_time:
+        type: string
+        description: The start time of execution
+      end_time:
+        type: string
+        description: The end time of execution
+  Task:
+    type: object
+    properties:
+      id:
+        type: integer
+        description: The ID of task
+      execution_id:
+        type: integer
+        description: The ID of task execution
+      status:
+        type: string
+        description: The status of task
+      status_message:
+        type: string
+        description: The status message of task
+      run_count:
+        type: integer
+        format: int32
+        description: The count of task run
+      extra_attrs:
+        $ref: '#/definitions/ExtraAttrs'
+      creation_time:
+        type: string
+        description: The creation time of task
+      update_time:
+        type: string
+        description: The update time of task
+      start_time:
+        type: string
+        description: The start time of task
+      end_time:
+        type: string
+        description: The end time of task
+  ProviderUnderProject:
+    type: object
+    properties:
+      id:
+        type: integer
+      provider:
+        type: string
+      enabled:
+        type: boolean
+      default:
+        type: boolean
+  Icon:
+    type: object
+    properties:
+      content-type:
+        type: string
+        description: The content type of the icon
+      content:
+        type: string
+        description: The base64 encoded content of the icon
   ProjectReq:
     type: object
     properties:
@@ -4623,6 +5891,37 @@ definitions:
         description: The storage of system.
         items:
           $ref: '#/definitions/Storage'
+  GCHistory:
+    type: object
+    properties:
+      id:
+        type: integer
+        description: the id of gc job.
+      job_name:
+        type: string
+        description: the job name of gc job.
+      job_kind:
+        type: string
+        description: the job kind of gc job.
+      job_parameters:
+        type: string
+        description: the job parameters of gc job.
+      schedule:
+        $ref: '#/definitions/ScheduleObj'
+      job_status:
+        type: string
+        description: the status of gc job.
+      deleted:
+        type: boolean
+        description: if gc job was deleted.
+      creation_time:
+        type: string
+        format: date-time
+        description: the creation time of gc job.
+      update_time:
+        type: string
+        format: date-time
+        description: the update time of gc job.
   ExecHistory:
     type: object
     properties:
@@ -5583,3 +6882,114 @@ definitions:
         type: string
         format: date-time
         description: The creation time of the accessory
+  WorkerPool:
+    type: object
+    description: the worker pool of job service
+    properties:
+      pid:
+        type: integer
+        description: the process id of jobservice
+      worker_pool_id:
+        type: string
+        description: the id of the worker pool
+      start_at:
+        type: string
+        format: date-time
+        description: The start time of the work pool
+      heartbeat_at:
+        type: string
+        format: date-time
+        description: The heartbeat time of the work pool
+      concurrency:
+        type: integer
+        description: The concurrency of the work pool
+      host:
+        type: string
+        description: The host of the work pool
+  Worker:
+    type: object
+    description: worker in the pool
+    properties:
+      id:
+        type: string
+        description: the id of the worker
+      pool_id:
+        type: string
+        description: the id of the worker pool
+      job_name:
+        type: string
+        description: the name of the running job in the worker
+      job_id:
+        type: string
+        description: the id of the running job in the worker
+      start_at:
+        type: string
+        format: date-time
+        description: The start time of the worker
+        x-nullable: true
+        x-omitempty: true
+      check_in:
+        type: string
+        description: the checkin of the running job in the worker
+      checkin_at:
+        type: string
+        format: date-time
+        description: The checkin time of the worker
+        x-nullable: true
+        x-omitempty: true
+  ActionRequest:
+    type: object
+    description: The request to stop, pause or resume
+    properties:
+      action:
+        type: string
+        description: The action of the request, should be stop, pause or resume
+        enum:
+        - stop
+        - pause
+        - resume
+  JobQueue:
+    type: object
+    description: the job queue info
+    properties:
+      job_type:
+        type: string
+        description: The type of the job queue
+      count:
+        type: integer
+        description: The count of jobs in the job queue
+      latency:
+        type: integer
+        description: The latency the job queue (seconds)
+      paused:
+        type: boolean
+        description: The paused status of the job queue
+        x-omitempty: false
+  ScheduleTask:
+    type: object
+    description: the schedule task info
+    properties:
+      id:
+        type: integer
+        description: the id of the Schedule task
+      vendor_type:
+        type: string
+        description: the vendor type of the current schedule task
+      vendor_id:
+        type: integer
+        description: the vendor id of the current task
+      cron:
+        type: string
+        description: the cron of the current schedule task
+      update_time:
+        type: string
+        format: date-time
+        description: the update time of the schedule task
+  SchedulerStatus:
+    type: object
+    description: the scheduler status
+    properties:
+      paused:
+        type: boolean
+        description: if the scheduler is paused
+        x-omitempty: false

@@ -91,5 +91,8 @@ func (w *walk) administration(there pushed) {
 	w.configuration()
 	w.audit(there)
 	w.purge()
+	w.garbage()
+	w.preheating(there)
+	w.icons(there)
 	w.deletions(there)
 }

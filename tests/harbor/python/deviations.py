@@ -91,7 +91,7 @@ STATUSES = {
 }
 
 # Operations whose good answer is no JSON, as the description then says of their errors too; Harbor's own errors are JSON.
-ERRORS_AS_JSON = {"getCert", "getPurgeJobLog"}
+ERRORS_AS_JSON = {"getCert", "getPurgeJobLog", "getGCLog", "actionGetJobLog", "GetPreheatLog"}
 
 # Operations that are not called, because what they may do would end the run.
 LEFT_OUT = {

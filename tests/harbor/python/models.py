@@ -478,6 +478,28 @@ async def run(walk):
         same("type", (await api.get_purge_job_schedule()).schedule.type.value, "Weekly")
         await api.update_purge_job_schedule(plan("None", ""))
 
+    def collection(kind, cron):
+        return Schedule(schedule=ScheduleObj(type=kind, cron=cron), parameters={"dry_run": True})
+
+    @step
+    async def gc_run():
+        run = number(await api.create_gc_schedule(collection("Manual", "")))
+        for _ in range(300):
+            if (await api.get_gc_job(run)).job_status == "Success":
+                break
+            await asyncio.sleep(0.1)
+        assert "dry run" in await api.get_gc_log(run)
+        one_of("it", await api.get_gc_jobs(), lambda one: one.id == run)
+
+    @step
+    async def gc_schedule():
+        await api.update_gc_schedule(collection("Daily", "0 0 0 * * *"))
+        same("type", (await api.get_gc_schedule()).schedule.type.value, "Daily")
+
+    @step
+    async def icon():
+        assert (await api.get_icon((await api.get_artifact(PROJECT, REPOSITORY, IMAGE)).icon)).content
+
     @step
     async def repository_delete():
         await refuses(refused.PreconditionFailed, api.delete_project("py-a"))

@@ -134,7 +134,10 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         parameters: JobParameters,
         trigger: JobTrigger,
     ) {
-        if !(kind.runs_here)(host, &parameters).await {
+        // A paused queue must not fill up with one job that is called for again and again.
+        let is_same = |job: &JobHandle| job.read(|job| job.info.parameters == parameters);
+        let is_repeat = self.is_paused(kind.rules.name) && self.state().of(kind.rules.name).unfinished().any(is_same);
+        if is_repeat || !(kind.runs_here)(host, &parameters).await {
             return;
         }
         let act = Act {

@@ -204,6 +204,23 @@ async fn a_scheduled_job_starts_once_when_due_and_never_beside_the_previous_one(
 }
 
 #[tokio::test]
+async fn pauses_outlive_a_restart_and_missed_runs_become_one() {
+    let bench = Bench::new().await;
+    bench.schedule("1h", "work").await;
+    bench.jobs.set_paused(vec!["probe", SCHEDULER], true).await.unwrap();
+    let bench = bench.restarted().await;
+    bench.tick_after(5 * 3600).await;
+    assert_eq!(bench.jobs.list(None).unwrap(), []);
+    bench.jobs.set_paused(vec![SCHEDULER], false).await.unwrap();
+    bench.tick_after(1).await;
+    until("the job notices the pause", || !bench.jobs.log("probe-1").unwrap().lines.is_empty()).await;
+    assert_eq!((bench.jobs.get("probe-1").unwrap().state, bench.host.load(Ordering::Relaxed)), (Waiting, 0));
+    bench.jobs.start_needed(&bench.host, &Probe { then: "work".into(), ..Probe::default() }).await;
+    bench.jobs.set_paused(vec!["probe"], false).await.unwrap();
+    bench.reaches(&[Succeeded]).await;
+}
+
+#[tokio::test]
 async fn an_idle_scheduled_run_does_not_touch_the_store_or_the_history() {
     let bench = Bench::new().await;
     bench.jobs.run(&bench.host, Probe { then: "idle".into(), ..Probe::default() }, act()).await.unwrap();

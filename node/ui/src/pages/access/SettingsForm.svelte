@@ -1,6 +1,7 @@
 <!-- The settings that nodes obey. The API has more, which only Harbor's clients read. -->
 <script lang="ts">
   import { api, type Api } from '@/api/client';
+  import { readBanner, withMessage } from '@/frame/banner';
   import { notify } from '@/frame/feedback.svelte';
   import { Card, Check, Field, Form, Select } from '@/parts';
   import a from '@text/access';
@@ -121,6 +122,11 @@
       </Card>
       <Card title={t.maintenance}>
         <Check label={t.readOnly} hint={t.readOnlyHint} bind:checked={get('read_only'), set('read_only')} />
+        <Field
+          label={t.banner}
+          hint={t.bannerHint}
+          bind:value={() => readBanner(get('banner_message')()).message, (text) => set('banner_message')(withMessage(values.banner_message, text))}
+        />
       </Card>
     </div>
   </div>

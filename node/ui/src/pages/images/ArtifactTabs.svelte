@@ -11,6 +11,7 @@
   import Build from './Build.svelte';
   import ChartFile from './ChartFile.svelte';
   import Contents from './Contents.svelte';
+  import Files from './Files.svelte';
   import Findings from './Findings.svelte';
   import History from './History.svelte';
   import { isUnread, platformsOf, type Place } from './image';
@@ -35,6 +36,7 @@
   const image = $derived(platform?.digest ?? artifact.digest);
   const subject = $derived({ repository, artifact, image });
   const isImage = $derived(artifact.type === 'IMAGE');
+  const has = (addition: string) => !!artifact.addition_links?.[addition];
 
   const tags = $derived([...new Set(artifact.tags.slice(0, MOST_CHOICES).map(({ name }) => name))]);
   const shownTag = $derived(tag ?? (address.value('tag') || tags.at(0)));
@@ -46,6 +48,7 @@
     ...t.tabs,
     build: isImage && t.tabs.build,
     chart: artifact.type === 'CHART' && t.tabs.chart,
+    files: (artifact.type === 'CHART' || has('files')) && t.tabs.files,
     history: !place.isCache && shownTag && t.tabs.history,
   }}
 >
@@ -70,6 +73,10 @@
       {:else if tab === 'chart'}
         <ChartFile {repository} digest={image} file="readme.md" />
         <ChartFile {repository} digest={image} file="values.yaml" />
+      {:else if tab === 'files'}
+        {#if artifact.type !== 'CHART' && has('readme.md')}<ChartFile {repository} digest={image} file="readme.md" />{/if}
+        <Files {repository} digest={image} />
+        {#if artifact.type === 'CHART' || has('license')}<ChartFile {repository} digest={image} file="license" />{/if}
       {:else if isUnread(artifact) && ['signatures', 'attached', 'packages', 'findings'].includes(tab)}
         <!-- An index that has not been read may hold attestations, so "none" could be untrue. -->
         <Contents {repository} digest={image}>{#snippet children()}{/snippet}</Contents>

@@ -1,4 +1,4 @@
-<!-- A file of a Helm chart, as plain text. -->
+<!-- A file of a Helm chart or of another artifact, as plain text. -->
 <script lang="ts">
   import { api, body } from '@/api/client';
   import { resource } from '@/frame/resource.svelte';

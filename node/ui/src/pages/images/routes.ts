@@ -1,4 +1,5 @@
 import GitMerge from '@lucide/svelte/icons/git-merge';
+import Search from '@lucide/svelte/icons/search';
 import Trash from '@lucide/svelte/icons/trash';
 import type { PageRoute } from '@/frame/pages';
 import t from '@text/menu';
@@ -15,6 +16,12 @@ export default [
     audience: 'anybody',
     load: () => import('./Artifact.svelte'),
     under: '/projects',
+  },
+  {
+    path: '/search',
+    audience: 'anybody',
+    load: () => import('./Search.svelte'),
+    menu: { label: t.search, icon: Search, group: 'images', order: 1.5 },
   },
   {
     path: '/conflicts',

@@ -1,11 +1,12 @@
 <!-- The kinds of jobs: when they run, and a way to run one now. -->
 <script lang="ts">
-  import { api, type Api } from '@/api/client';
+  import { api, body, type Api } from '@/api/client';
   import { attempt } from '@/frame/feedback.svelte';
-  import { Field, FormDialog, Notice, Table, Time } from '@/parts';
+  import { resource } from '@/frame/resource.svelte';
+  import { Badge, Field, FormDialog, Notice, Table, Time } from '@/parts';
   import common from '@text/frame';
   import t from '@text/operations';
-  import { startJob, there } from './site';
+  import { JOBS, startJob, there } from './site';
 
   let { schedules }: { schedules: Api['JobSchedule'][] } = $props();
 
@@ -34,14 +35,27 @@
 
   const reset = (kind: string) =>
     attempt(() => api.DELETE('/mesh/job-schedules/{job_kind}', paramsOf(kind)), t.wasReset);
+
+  const queueOf = (job_type: string) => ({ params: { path: { job_type } }, ...there() });
+  const scheduler = resource(() => body(api.GET('/schedules/{job_type}/paused', queueOf('scheduler'))), JOBS);
+  const steer = (queue: string, action: 'pause' | 'resume') =>
+    attempt(() => api.PUT('/jobservice/queues/{job_type}', { ...queueOf(queue), body: { action } }));
 </script>
 
+{#if scheduler.data?.paused}
+  <Notice tone="warning">
+    {t.schedulerPaused}
+    {#snippet action()}
+      <button class="small" onclick={() => steer('scheduler', 'resume')}>{t.resumeScheduler}</button>
+    {/snippet}
+  </Notice>
+{/if}
 <Table
   label={t.jobTabs.schedules}
   columns={[t.kind, t.schedule, t.lastRun, t.nextRun, { label: common.actions, hidden: true, end: true }]}
   rows={schedules}
 >
-  {#snippet row({ kind, summary, when, parameters, is_default, last_run, next_run })}
+  {#snippet row({ kind, summary, when, parameters, is_default, last_run, next_run, paused })}
     <td>
       {kind}
       <div class="muted small">{summary}</div>
@@ -51,7 +65,7 @@
       {#if textOf(parameters)}<div><code class="muted">{textOf(parameters)}</code></div>{/if}
     </td>
     <td><Time at={last_run} /></td>
-    <td><Time at={next_run} /></td>
+    <td>{#if paused}<Badge tone="warning">{t.paused}</Badge>{:else}<Time at={next_run} />{/if}</td>
     <td class="end">
       <!-- An import runs in the command line, which only reports here. -->
       {#if kind !== 'import'}
@@ -59,6 +73,9 @@
           {#if !is_default}<button class="small" aria-label={t.resetKind(kind)} onclick={() => reset(kind)}>
               {t.reset}
             </button>{/if}
+          <button class="small" aria-label={`${paused ? t.resume : t.pause} ${kind}`} onclick={() => steer(kind, paused ? 'resume' : 'pause')}>
+            {paused ? t.resume : t.pause}
+          </button>
           <button
             class="small"
             aria-label={t.editKind(kind)}

@@ -2,6 +2,7 @@
 export default {
   home: 'Home',
   projects: 'Projects',
+  search: 'Search',
   upstreams: 'Upstreams',
   security: 'Security',
   conflicts: 'Conflicts',

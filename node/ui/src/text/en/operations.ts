@@ -42,6 +42,11 @@ export default {
   deletesImages: 'With older_than, untagged_after or now, this job deletes images.',
   reset: 'Reset',
   resetKind: (kind: string) => `Reset the schedule of ${kind}`,
+  pause: 'Pause',
+  resume: 'Resume',
+  paused: 'Paused',
+  schedulerPaused: 'All schedules of this site are paused.',
+  resumeScheduler: 'Resume schedules',
   wasReset: 'The schedule of the configuration applies again.',
 
   storage: 'Storage',

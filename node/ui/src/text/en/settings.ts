@@ -22,5 +22,7 @@ export default {
   maintenance: 'Maintenance',
   readOnly: 'Read-only',
   readOnlyHint: 'All sites refuse pushes and changes. Pulls go on, and so does this page.',
+  banner: 'Banner',
+  bannerHint: 'Shown above every page at all sites, also to visitors.',
   unchanged: 'Nothing was changed.',
 };

@@ -1,0 +1,22 @@
+// The search page.
+export default {
+  title: 'Search',
+  lead: 'Finds repositories and artifacts by names, descriptions, tags, labels and annotations.',
+  terms: 'Terms',
+  hint: 'All must apply. Beside words: project:shop, type:chart, tag:v2, label:stable, annotation:source=github.',
+  save: 'Save this search',
+  saved: 'Saved searches',
+  savedLead: 'They are kept for you at this site.',
+  forget: (name: string) => `Delete the saved search ${name}`,
+  badName: 'The name may not contain a slash or a backslash.',
+  name: 'Name',
+  description: 'Description',
+  repositories: 'Repositories',
+  artifacts: 'Artifacts',
+  type: 'Type',
+  matches: 'Found by',
+  pushed: 'Pushed',
+  nothing: 'Nothing was found.',
+  incomplete: 'This list is not complete. Add a term, such as project:NAME.',
+  unread: (number: string) => `Manifests that are only at other sites were not searched: ${number}.`,
+};
