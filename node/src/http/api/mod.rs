@@ -37,6 +37,7 @@ mod projects;
 pub(crate) mod q;
 mod registries;
 mod replication_status;
+mod residency;
 #[cfg(test)]
 mod rights;
 mod robots;

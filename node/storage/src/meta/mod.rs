@@ -26,6 +26,7 @@ pub mod holds;
 mod intent;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
+pub mod prune;
 pub mod redate;
 pub mod redb;
 mod remote;
