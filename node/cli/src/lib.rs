@@ -17,6 +17,7 @@ mod deleted;
 pub mod doctor;
 pub mod exit;
 pub mod failure;
+mod find;
 mod findings;
 mod governed;
 mod group;
@@ -41,7 +42,6 @@ pub mod reference;
 mod robot;
 mod role;
 mod scan;
-mod search;
 mod secret;
 mod security;
 mod serve;
@@ -200,7 +200,7 @@ enum Command {
     /// Download images from upstreams or other sites ahead of the first pull.
     Prefetch(prefetch::Prefetch),
     /// Search repositories and artifacts by names, descriptions, tags, labels and annotations.
-    Search(search::Search),
+    Find(find::Find),
     /// Scan images for vulnerabilities, or show their scans.
     Scan(scan::Scan),
     /// List, run, stop and schedule the background jobs of a node.
@@ -393,7 +393,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Bundle(bundle) => bundle.run(session),
         Command::Project(project) => project.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
-        Command::Search(search) => search.run(session),
+        Command::Find(find) => find.run(session),
         Command::Scan(scan) => scan.run(session),
         Command::Job(job) => job.run(session),
         Command::Import(import) => import.run(session),

@@ -1,4 +1,4 @@
-//! `portolan search`: repositories and artifacts by names, descriptions, tags, labels and annotations.
+//! `portolan find`: repositories and artifacts by names, descriptions, tags, labels and annotations.
 
 use clap::Args;
 use serde_json::json;
@@ -15,7 +15,7 @@ use super::words::{count, table};
 ///
 /// All terms must apply. Without arguments, lists your saved searches.
 #[derive(Debug, Args)]
-pub(super) struct Search {
+pub(super) struct Find {
     /// Words, or project:NAME, type:TYPE, tag:PART, label:NAME, annotation:KEY=PART.
     #[arg(value_name = "TERM")]
     terms: Vec<String>,
@@ -47,7 +47,7 @@ fn text(found: &SearchMatches) -> String {
     if rows.is_empty() { "nothing was found\n".into() } else { table(&["NAME", "TYPE", "DETAILS"], &rows) }
 }
 
-impl Search {
+impl Find {
     pub(super) fn run(&self, session: &mut Session<'_>) -> Result<Exit, Failure> {
         let (node, saved) = (session.connection()?, format!("{API}/mesh/saved-searches"));
         if let Some(name) = &self.forget {
@@ -58,7 +58,7 @@ impl Search {
         if let Some(name) = &self.saved {
             let found = node.get::<Vec<SavedSearch>>(&saved)?.into_iter().find(|search| search.name == *name);
             let absent = || Failure::new(Code::NotFound, format!("you have no saved search {name:?} at this site"));
-            terms.insert(0, found.ok_or_else(|| absent().next("portolan search"))?.q);
+            terms.insert(0, found.ok_or_else(|| absent().next("portolan find"))?.q);
         }
         if terms.is_empty() {
             let all: Vec<SavedSearch> = node.get(&saved)?;
