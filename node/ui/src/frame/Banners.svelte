@@ -30,7 +30,9 @@
     <Notice tone={banner.tone}>
       {banner.message}
       {#snippet action()}
-        {#if banner.closable}<button class="small" onclick={() => (dismissed = banner.message)}>{t.dismiss}</button>{/if}
+        {#if banner.closable}<button class="small" onclick={() => (dismissed = banner.message)}>
+            {t.dismiss}
+          </button>{/if}
       {/snippet}
     </Notice>
   {/if}

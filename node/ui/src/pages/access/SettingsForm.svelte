@@ -125,7 +125,10 @@
         <Field
           label={t.banner}
           hint={t.bannerHint}
-          bind:value={() => readBanner(get('banner_message')()).message, (text) => set('banner_message')(withMessage(values.banner_message, text))}
+          bind:value={
+            () => readBanner(get('banner_message')()).message,
+            (text) => set('banner_message')(withMessage(values.banner_message, text))
+          }
         />
       </Card>
     </div>

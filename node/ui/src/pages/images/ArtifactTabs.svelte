@@ -74,7 +74,11 @@
         <ChartFile {repository} digest={image} file="readme.md" />
         <ChartFile {repository} digest={image} file="values.yaml" />
       {:else if tab === 'files'}
-        {#if artifact.type !== 'CHART' && has('readme.md')}<ChartFile {repository} digest={image} file="readme.md" />{/if}
+        {#if artifact.type !== 'CHART' && has('readme.md')}<ChartFile
+            {repository}
+            digest={image}
+            file="readme.md"
+          />{/if}
         <Files {repository} digest={image} />
         {#if artifact.type === 'CHART' || has('license')}<ChartFile {repository} digest={image} file="license" />{/if}
       {:else if isUnread(artifact) && ['signatures', 'attached', 'packages', 'findings'].includes(tab)}

@@ -66,7 +66,12 @@
 </Page>
 
 {#if saving}
-  <FormDialog title={t.save} submit={common.save} action={() => save(saving!.name)} onclose={() => (saving = undefined)}>
+  <FormDialog
+    title={t.save}
+    submit={common.save}
+    action={() => save(saving!.name)}
+    onclose={() => (saving = undefined)}
+  >
     <Field label={t.name} maxlength={100} required bind:value={saving.name} />
   </FormDialog>
 {/if}

@@ -65,7 +65,9 @@
       {#if textOf(parameters)}<div><code class="muted">{textOf(parameters)}</code></div>{/if}
     </td>
     <td><Time at={last_run} /></td>
-    <td>{#if paused}<Badge tone="warning">{t.paused}</Badge>{:else}<Time at={next_run} />{/if}</td>
+    <td>
+      {#if paused}<Badge tone="warning">{t.paused}</Badge>{:else}<Time at={next_run} />{/if}
+    </td>
     <td class="end">
       <!-- An import runs in the command line, which only reports here. -->
       {#if kind !== 'import'}
@@ -73,7 +75,11 @@
           {#if !is_default}<button class="small" aria-label={t.resetKind(kind)} onclick={() => reset(kind)}>
               {t.reset}
             </button>{/if}
-          <button class="small" aria-label={`${paused ? t.resume : t.pause} ${kind}`} onclick={() => steer(kind, paused ? 'resume' : 'pause')}>
+          <button
+            class="small"
+            aria-label={`${paused ? t.resume : t.pause} ${kind}`}
+            onclick={() => steer(kind, paused ? 'resume' : 'pause')}
+          >
             {paused ? t.resume : t.pause}
           </button>
           <button
