@@ -70,7 +70,8 @@ impl GovernedResource for LabelKind {
         Wording::name("a label's name", 128).check(&label.name)?;
         Wording::text("a label's description", 1024).check(&label.description)?;
         let is_hex = |hex: &str| matches!(hex.len(), 3 | 6) && hex.bytes().all(|b| b.is_ascii_hexdigit());
-        if !label.color.is_empty() && !label.color.strip_prefix('#').is_some_and(is_hex) {
+        // Harbor's Terraform provider sends "false" for a label without a colour, and expects to read it back.
+        if !matches!(label.color.as_str(), "" | "false") && !label.color.strip_prefix('#').is_some_and(is_hex) {
             return Err(invalid(format!("color must be #RRGGBB, not {:?}", label.color)));
         }
         Ok(())
