@@ -104,6 +104,8 @@ struct State {
     unsaved: BTreeMap<String, Option<Vec<u8>>>,
     /// When conditions were last checked, by the monotonic clock.
     checked: Duration,
+    /// The only kinds that the node starts by itself at the moment; `None`: all.
+    only: Option<&'static [&'static str]>,
 }
 
 #[derive(Debug, Default)]

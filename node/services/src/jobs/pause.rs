@@ -57,6 +57,15 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         self.scope.run("pause jobs", change).await?
     }
 
+    /// Lets the node start only these kinds by itself, or with `None` all. Runs that are missed meanwhile become one run.
+    pub fn start_only(&self, kinds: Option<&'static [&'static str]>) {
+        self.state().only = kinds;
+    }
+
+    pub(super) fn may_start_own(&self, kind: &str) -> bool {
+        self.state().only.is_none_or(|only| only.contains(&kind))
+    }
+
     pub(super) fn open_pauses(&self, rows: &JobRows) {
         let paused: Option<BTreeSet<String>> = rows.get(ROW).and_then(|row| serde_json::from_slice(row).ok());
         self.paused.send_replace(paused.unwrap_or_default());

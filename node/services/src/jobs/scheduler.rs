@@ -85,7 +85,9 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
             return;
         }
         // Runs that are missed during a pause become one run after it.
-        for kind in self.kinds.iter().filter(|_| !self.is_paused(super::SCHEDULER)) {
+        for kind in
+            self.kinds.iter().filter(|kind| !self.is_paused(super::SCHEDULER) && self.may_start_own(kind.rules.name))
+        {
             let due = self.state().of(kind.rules.name).take_due(&*self.clock);
             if let Some(parameters) = due {
                 self.start_own(kind, host, parameters, JobTrigger::Schedule).await;
@@ -137,7 +139,7 @@ impl<H: Clone + Send + Sync + 'static> Jobs<H> {
         // A paused queue must not fill up with one job that is called for again and again.
         let is_same = |job: &JobHandle| job.read(|job| job.info.parameters == parameters);
         let is_repeat = self.is_paused(kind.rules.name) && self.state().of(kind.rules.name).unfinished().any(is_same);
-        if is_repeat || !(kind.runs_here)(host, &parameters).await {
+        if is_repeat || !self.may_start_own(kind.rules.name) || !(kind.runs_here)(host, &parameters).await {
             return;
         }
         let act = Act {

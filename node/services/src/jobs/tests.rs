@@ -212,6 +212,10 @@ async fn pauses_outlive_a_restart_and_missed_runs_become_one() {
     bench.tick_after(5 * 3600).await;
     assert_eq!(bench.jobs.list(None).unwrap(), []);
     bench.jobs.set_paused(vec![SCHEDULER], false).await.unwrap();
+    bench.jobs.start_only(Some(&["another"]));
+    bench.tick_after(1).await;
+    assert_eq!(bench.jobs.list(None).unwrap(), []);
+    bench.jobs.start_only(None);
     bench.tick_after(1).await;
     until("the job notices the pause", || !bench.jobs.log("probe-1").unwrap().lines.is_empty()).await;
     assert_eq!((bench.jobs.get("probe-1").unwrap().state, bench.host.load(Ordering::Relaxed)), (Waiting, 0));

@@ -29,6 +29,9 @@ use crate::policy::AdminPermit;
 pub use gc_view::GcOptions;
 pub(super) use {direct::UpkeepOrder, gc::GcJob, prefetch::PREFETCH_LIMITS, scrub::ScrubJob};
 
+/// The kinds that the node starts by itself in read-only mode. `gc` then deletes no untagged manifests.
+const WHILE_READ_ONLY: &[&str] = &["audit-purge", "gc", "prefetch", "replicate", "scrub", "snapshot"];
+
 pub(super) fn kinds() -> Vec<JobKindEntry<Registry>> {
     vec![
         JobKindEntry::of::<audit_purge::AuditPurgeJob>(),
@@ -61,6 +64,7 @@ impl Registry {
 
     /// Starts the jobs that are due. Call it about once a second.
     pub async fn start_due_jobs(&self) {
+        self.upkeep.jobs().start_only(self.is_read_only().then_some(WHILE_READ_ONLY));
         self.upkeep.jobs().tick(self).await;
     }
 
