@@ -320,7 +320,7 @@ async fn a_refusal_for_one_repository_does_not_fail_another() {
     let (place, bytes) = (place().await, content(2 * GROUP));
     let of = |name: &str| WantedContent { ground: FetchBasis::Upstream("1".into()), ..wanted(name, &bytes, 1) };
     let (none, right) = (Scripted::new(bytes.len(), []), Scripted::new(bytes.len(), [vec![give(&bytes)]]));
-    let _first = place.fetch.join(of("a/x"), sources(&[&none]), tokio::sync::watch::Sender::new(None));
+    let _first = place.fetch.join(of("a/x"), sources(&[&none]), watch::Sender::new(None));
     let follower = place.fetch.blob(of("a/y"), sources(&[&right])).await.unwrap();
     assert_eq!(read(follower).await.unwrap(), bytes);
 }
@@ -330,7 +330,7 @@ async fn who_knows_the_length_can_follow_before_there_is_anything() {
     let place = place().await;
     let bytes = content(3 * GROUP);
     let source = Scripted::new(bytes.len(), [vec![give(&bytes)]]);
-    let state = place.fetch.join(wanted("a/x", &bytes, 1), sources(&[&source]), tokio::sync::watch::Sender::new(None));
+    let state = place.fetch.join(wanted("a/x", &bytes, 1), sources(&[&source]), watch::Sender::new(None));
     let follower = DownloadReader::early(state, bytes.len() as u64);
     assert!(follower.file().is_none());
     assert_eq!(read(follower).await.unwrap(), bytes);

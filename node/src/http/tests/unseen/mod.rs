@@ -265,7 +265,10 @@ fn timeless(asking: &Asking, mut told: Told) -> Told {
     let field = match asking.target.split('?').next().and_then(|path| path.strip_prefix(PREFIX)) {
         Some("/mesh/session") if told.0 == 200 => "now",
         Some("/mesh/node/series") if told.0 == 200 => "start",
-        Some("/jobservice/pools") if told.0 == 200 => return Told(told.0, told.1, String::new()),
+        Some("/jobservice/pools") if told.0 == 200 => {
+            told.2.clear();
+            return told;
+        }
         Some("/mesh/changes") if told.0 == 200 => "id",
         Some(_) | None => return told,
     };
