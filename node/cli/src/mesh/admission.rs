@@ -248,7 +248,10 @@ mod tests {
             labels: vec!["region=north".into()],
             projects: vec!["shop*".into()],
             authority: false,
-            open: Open { may_delete: false, hours: 2, addresses: vec!["10.0.0.1:7420".parse().unwrap()] },
+            open: Open {
+                may_delete: false,
+                token: TokenTerms { hours: 2, addresses: vec!["10.0.0.1:7420".parse().unwrap()] },
+            },
         }
     }
 
