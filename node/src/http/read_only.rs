@@ -16,11 +16,14 @@ pub(super) const ALLOWED: &[&str] = &[
     // The way out of the mode.
     "updateConfigurations",
     // Reads that have a body.
+    "exportBundle",
     "pingRegistry",
+    "planBundle",
     "planPolicies",
     "verifyAudit",
     // The upkeep of this site's disk. Garbage collection deletes no untagged manifests in this mode.
     "collectGarbage",
+    "confirmBundle",
     "releaseDeleted",
     "scrubNode",
     "snapshotNode",

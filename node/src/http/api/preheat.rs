@@ -69,7 +69,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
         delete("/projects/{project_name}/preheat/policies/{preheat_policy_name}", "preheat", Administrator, "Deletes a replication policy.");
     "ListExecutions" => Box::pin(executions::list(ask)).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions", "preheat", Administrator, "The one execution of a policy: how far its sites are now.")
-            .lists(of::<PreheatExecution>);
+            .pages(of::<PreheatExecution>);
     "GetExecution" => Box::pin(executions::get(ask)).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "How far the sites of a policy are now. The id is that of the policy.")
             .gives(of::<PreheatExecution>);
@@ -77,7 +77,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
         patch("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}", "preheat", Administrator, "Always refused: disable the policy instead.");
     "ListTasks" => Box::pin(executions::tasks(ask)).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks", "preheat", Administrator, "One task for each site of a policy.")
-            .lists(of::<PreheatTask>);
+            .pages(of::<PreheatTask>);
     "GetPreheatLog" => Box::pin(executions::log(ask)).await,
         get("/projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks/{task_id}/logs", "preheat", Administrator, "The state of one site, and the images that it lacks longest.")
             .text();

@@ -157,10 +157,7 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
             "digest" => vec![world.blob.to_string()],
             "search_name" | "preheat_instance_name" => vec!["vault".to_owned()],
             "preheat_policy_name" => vec![SAID[5].to_owned()],
-            _ if route.tag == "preheat" => {
-                let planted = world.examples.iter().find(|(spec, _)| spec.routes.tag == "placement");
-                vec![planted.unwrap().1.to_string()]
-            }
+            _ if route.tag == "preheat" => vec!["999999".to_owned()],
             "job" => vec!["import-1".to_owned()],
             "job_kind" => vec!["prefetch".to_owned()],
             "meta_name" => vec!["public".to_owned()],
