@@ -433,7 +433,7 @@ async fn a_chart_shows_its_values_its_readme_and_what_it_needs() {
     }
     assert_eq!(shown["addition_links"].as_object().unwrap().len(), 3);
     assert_eq!(edge.get(&format!("{at}/0.1.0/additions/build_history")).await.status, 400);
-    assert_eq!(edge.get(&format!("{at}/0.1.0/additions/files")).await.status, 400);
+    assert_eq!(edge.get(&format!("{at}/0.1.0/additions/files")).await.status, 200);
     // What is no archive is nobody's fault of ours.
     push("0.2.0", b"no archive".to_vec()).await;
     assert_eq!(edge.get(&format!("{at}/0.2.0/additions/values.yaml")).await.status, 404);
