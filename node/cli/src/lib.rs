@@ -18,6 +18,7 @@ pub mod doctor;
 mod events;
 pub mod exit;
 pub mod failure;
+mod find;
 mod findings;
 mod governed;
 mod group;
@@ -202,6 +203,8 @@ enum Command {
     Project(project::Project),
     /// Download images from upstreams or other sites ahead of the first pull.
     Prefetch(prefetch::Prefetch),
+    /// Search repositories and artifacts by names, descriptions, tags, labels and annotations.
+    Find(find::Find),
     /// Scan images for vulnerabilities, or show their scans.
     Scan(scan::Scan),
     /// List, run, stop and schedule the background jobs of a node.
@@ -396,6 +399,7 @@ fn dispatch(command: &Command, session: &mut Session<'_>) -> Result<Exit, Failur
         Command::Bundle(bundle) => bundle.run(session),
         Command::Project(project) => project.run(session),
         Command::Prefetch(prefetch) => prefetch.run(session),
+        Command::Find(find) => find.run(session),
         Command::Scan(scan) => scan.run(session),
         Command::Job(job) => job.run(session),
         Command::Import(import) => import.run(session),

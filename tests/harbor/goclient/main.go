@@ -93,5 +93,8 @@ func (w *walk) administration(there pushed) {
 	w.audit(there)
 	w.webhooks(there)
 	w.purge()
+	w.garbage()
+	w.preheating(there)
+	w.icons(there)
 	w.deletions(there)
 }

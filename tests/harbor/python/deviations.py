@@ -9,6 +9,7 @@ _REASONS = [
         "GET /quotas",
         "GET /registries",
         "GET /replication/policies",
+        "GET /system/gc",
         "GET /system/purgeaudit",
         "GET /usergroups",
         "GET /users",
@@ -23,6 +24,8 @@ _REASONS = [
     )),
     (404, "there is no such project; who may not read it is told the same", (
         "POST /projects/{project_name_or_id}/members",
+        "GET /projects/{project_name}/preheat/policies",
+        "POST /projects/{project_name}/preheat/policies",
         "GET /projects/{project_name}/logs",
         "GET /projects/{project_name}/auditlog-exts",
     )),
@@ -32,6 +35,7 @@ _REASONS = [
         "POST /replication/executions",
         "GET /replication/executions/{id}/tasks",
     )),
+    (400, "a malformed body, as at every other route", ("PUT /jobservice/queues/{job_type}",)),
     (404, "there is no such group", ("DELETE /usergroups/{group_id}",)),
     (404, "there is no such user", ("PUT /users/{user_id}/password",)),
     (422, "a parameter of the wrong form: Harbor's own server answers so everywhere, before it looks at anything else", (
@@ -81,7 +85,14 @@ _REASONS = [
         "GET /robots/{robot_id}",
         "PATCH /robots/{robot_id}",
         "PUT /robots/{robot_id}",
+        "GET /p2p/preheat/instances",
+        "GET /schedules",
         "GET /search",
+        "GET /system/gc",
+        "GET /system/gc/{gc_id}",
+        "PUT /system/gc/{gc_id}",
+        "GET /system/gc/{gc_id}/log",
+        "GET /projects/{project_name}/preheat/policies/{preheat_policy_name}/executions/{execution_id}/tasks/{task_id}/logs",
         "GET /system/purgeaudit",
         "GET /system/purgeaudit/{purge_id}",
         "PUT /system/purgeaudit/{purge_id}",
@@ -107,7 +118,7 @@ STATUSES = {
 }
 
 # Operations whose good answer is no JSON, as the description then says of their errors too; Harbor's own errors are JSON.
-ERRORS_AS_JSON = {"getCert", "getPurgeJobLog", "getReplicationLog"}
+ERRORS_AS_JSON = {"getCert", "getPurgeJobLog", "getReplicationLog", "getGCLog", "actionGetJobLog", "GetPreheatLog"}
 
 # Operations that are not called, because what they may do would end the run.
 LEFT_OUT = {

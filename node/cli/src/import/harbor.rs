@@ -20,6 +20,7 @@ use super::source::{Registry, Source};
 use super::tag_rules::ImportedTagRules;
 use super::tally::{Tally, Trouble};
 use super::target::{AGAIN, Target};
+use super::upkeep::UpkeepImport;
 use super::webhooks::MissingWebhooks;
 use crate::apply::{Taken, Takeover};
 use crate::connection::Connection;
@@ -80,6 +81,11 @@ impl FromHarbor {
         let mut takeover =
             Takeover::plan(&theirs, node, &self.project).map_err(|failure| self.said_there(&theirs, failure))?;
         let webhooks = MissingWebhooks::find((&theirs, node), &takeover.projects, &mut takeover.left)?;
+        let upkeep = if self.project.is_empty() {
+            UpkeepImport::plan(&theirs, node, &mut takeover)
+        } else {
+            UpkeepImport::default()
+        };
         let upstream = self.access.upstream(&self.url, Some(&login), session, node)?;
         let job = JobReporter::begin(node, &session.host.clock, &mut session.terminal, &self.url, self.how.dry_run);
         let (mut taken, mut made) = (Taken::default(), Ok(()));
@@ -104,11 +110,15 @@ impl FromHarbor {
         if !self.how.dry_run && ended.is_ok() {
             webhooks.create(node, &mut taken.failed);
         }
+        // Last, so that no garbage collection deletes an image before its index or its tag has arrived.
+        if !self.how.dry_run && ended.is_ok() {
+            upkeep.carry_out(node, &mut taken);
+        }
         for (what, failure) in &taken.failed {
             job.log(&format!("{what}: {}", failure.cause));
         }
         job.end(&tally, taken.failed.len() as u64, &ended);
-        let governed = takeover.text() + &tag_rules.text() + &webhooks.text() + &told(&taken);
+        let governed = takeover.text() + &tag_rules.text() + &webhooks.text() + &upkeep.text() + &told(&taken);
         let secrets: Vec<_> =
             taken.robots.iter().map(|(name, secret)| json!({ "of": name, "secret": secret })).collect();
         let failed: Vec<_> =
@@ -116,6 +126,7 @@ impl FromHarbor {
         let mut data = takeover.data();
         data["tag_rules"] = json!(tag_rules.notes);
         data["webhooks"] = webhooks.data();
+        data["upkeep"] = upkeep.data();
         data["failed"] = json!(failed);
         data["disabled_accounts"] = json!(taken.accounts);
         let content = if self.no_content { Value::Null } else { json!(tally) };

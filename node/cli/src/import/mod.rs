@@ -15,6 +15,7 @@ mod tag_rules;
 mod tally;
 mod target;
 mod webhooks;
+mod upkeep;
 
 use std::path::PathBuf;
 

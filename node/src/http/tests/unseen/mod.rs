@@ -33,6 +33,20 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     "getPurgeSchedule",
     "getPurgeJob",
     "getPurgeJobLog",
+    "getGCHistory",
+    "getGCSchedule",
+    "getGC",
+    "getGCLog",
+    "getWorkerPools",
+    "listJobQueues",
+    "listSchedules",
+    "getSchedulePaused",
+    "ListProviders",
+    "ListInstances",
+    "GetInstance",
+    "getIcon",
+    // Each person has a list of their own: see the tests in `search`.
+    "listSavedSearches",
     "getInternalconfig",
     "getConfigurations",
     "listConflicts",
@@ -111,7 +125,10 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("principal", _) => text(&["robot$vault%2Brobot-of-the-vault", "insider"]),
         ("action", _) => text(&["pull", "project:read"]),
         ("scope", _) => vec![format!("p&project_id={project}"), "g".into(), format!("/project/{project}")],
-        ("q" | "name" | "groupname" | "group_name" | "entityname", _) => text(&["vault", "hidden", "crew"]),
+        ("q", _) => {
+            text(&["vault", "hidden", "crew", "owner", "label:label-of-the-vault", "project:vault", "type:image"])
+        }
+        ("name" | "groupname" | "group_name" | "entityname", _) => text(&["vault", "hidden", "crew"]),
         ("username", _) => text(&["insider"]),
         ("owner", _) => text(&["admin"]),
         ("tag", _) => text(&["v1"]),
@@ -155,6 +172,13 @@ fn paths(route: &Route, world: &World) -> Vec<String> {
                 let planted = world.examples.iter().filter(|(spec, _)| spec.routes.id_variable() == variable);
                 planted.map(|(_, id)| id.to_string()).collect()
             }
+            "job_id" => vec!["import-1".to_owned()],
+            "job_type" | "pool_id" => vec!["all".to_owned()],
+            "gc_id" => vec!["1".to_owned()],
+            "digest" => vec![world.blob.to_string()],
+            "search_name" | "preheat_instance_name" => vec!["vault".to_owned()],
+            "preheat_policy_name" => vec![SAID[5].to_owned()],
+            _ if route.tag == "preheat" => vec!["999999".to_owned()],
             "job" => vec!["import-1".to_owned()],
             "job_kind" => vec!["prefetch".to_owned()],
             "meta_name" => vec!["public".to_owned()],
@@ -262,6 +286,10 @@ fn timeless(asking: &Asking, mut told: Told) -> Told {
     let field = match asking.target.split('?').next().and_then(|path| path.strip_prefix(PREFIX)) {
         Some("/mesh/session") if told.0 == 200 => "now",
         Some("/mesh/node/series") if told.0 == 200 => "start",
+        Some("/jobservice/pools") if told.0 == 200 => {
+            told.2.clear();
+            return told;
+        }
         Some("/mesh/changes") if told.0 == 200 => "id",
         Some("/mesh/event-log") if told.0 == 200 => "cursor",
         Some(_) | None => return told,
