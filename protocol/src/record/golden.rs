@@ -460,7 +460,17 @@ fn of_security() -> Vec<Row> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    [of_trust(), of_content(), of_retention(), of_accounts(), of_settings(), of_security(), of_placement(), of_outside()].concat()
+    [
+        of_trust(),
+        of_content(),
+        of_retention(),
+        of_accounts(),
+        of_settings(),
+        of_security(),
+        of_placement(),
+        of_outside(),
+    ]
+    .concat()
 }
 
 #[test]

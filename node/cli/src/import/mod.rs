@@ -14,8 +14,8 @@ mod source;
 mod tag_rules;
 mod tally;
 mod target;
-mod webhooks;
 mod upkeep;
+mod webhooks;
 
 use std::path::PathBuf;
 
