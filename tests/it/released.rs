@@ -19,12 +19,7 @@ fn previous() -> PathBuf {
 fn includes(today: &Value, recorded: &Value) -> bool {
     match (today, recorded) {
         (Value::Object(today), Value::Object(recorded)) => {
-            // Version 0.2 had no webhooks and no syslog, and showed these settings as off and fixed.
-            let is_new = |name: &str| ["notification_enable", "audit_log_forward_endpoint"].contains(&name);
-            recorded
-                .iter()
-                .filter(|(name, _)| !is_new(name))
-                .all(|(name, value)| today.get(name).is_some_and(|found| includes(found, value)))
+            recorded.iter().all(|(name, value)| today.get(name).is_some_and(|found| includes(found, value)))
         }
         (Value::Array(today), Value::Array(recorded)) => {
             today.len() == recorded.len() && today.iter().zip(recorded).all(|(found, value)| includes(found, value))

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use serde_json::{Value, json};
-use wire::settings::{InternalConfig, Item};
+use wire::settings::{FIXED_IN_0_2, InternalConfig, Item};
 
 use super::Session;
 use super::exit::Exit;
@@ -61,8 +61,9 @@ fn shown(name: &str, item: &Item<Value>) -> String {
 }
 
 fn text(items: &InternalConfig) -> String {
+    let editable = |name: &str, item: &Item<Value>| yes_no(item.editable || FIXED_IN_0_2.contains(&name));
     let rows: Vec<_> =
-        items.iter().map(|(name, item)| vec![name.clone(), shown(name, item), yes_no(item.editable)]).collect();
+        items.iter().map(|(name, item)| vec![name.clone(), shown(name, item), editable(name, item)]).collect();
     table(&["SETTING", "VALUE", "EDITABLE"], &rows)
 }
 

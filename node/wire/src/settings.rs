@@ -6,6 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+/// Settings that version 0.2 showed as not editable. They can be set, and show as editable from then on.
+pub const FIXED_IN_0_2: &[&str] =
+    &["audit_log_forward_endpoint", "notification_enable", "scanner_skip_update_pulltime", "token_expiration"];
+
 /// A setting: its value, and whether the API can change it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Item<T> {

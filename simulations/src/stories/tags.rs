@@ -5,7 +5,7 @@ use protocol::record::ValueLayout as _;
 use protocol::record::value::{BlobClaim, ManifestValue, TagMode, TagValue, Value};
 use protocol::record::{RecordId, RecordLookup, ScopeId};
 use protocol::trust::VoidReason;
-use protocol::view::{TRIMMABLE, ViewStore};
+use protocol::view::TRIMMABLE;
 use protocol::{ContentRoot, Digest};
 
 use super::islands::{

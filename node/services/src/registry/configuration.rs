@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use protocol::record::RecordKind;
 use serde_json::{Value, json};
+use wire::settings::FIXED_IN_0_2;
 
 use super::Registry;
 use super::events::{ALLOWED_NETWORKS, SyslogEndpoint};
@@ -85,8 +87,8 @@ const TOKEN_MINUTES: &str = "token_expiration";
 const UNSHOWN: [&str; 4] = ["ldap_search_password", "oidc_client_secret", SCAN_ALL, "uaa_client_secret"];
 const SCAN_ALL: &str = "scan_all_policy";
 
-/// Items that are taken because Terraform always sends them. Until one is set it shows as not editable, as it does in version 0.2.
-const UNOFFERED: [&str; 2] = ["scanner_skip_update_pulltime", TOKEN_MINUTES];
+/// The switch of all webhooks. While nobody has set it, it shows whether there is a webhook.
+const WEBHOOKS_ON: &str = "notification_enable";
 
 const NO_FEATURE: &str = "it can't be changed here: Portolan does not have the feature it belongs to";
 
@@ -124,7 +126,7 @@ const ITEMS: [Item; 58] = [
     none("ldap_uid"),
     none("ldap_url"),
     no("ldap_verify_cert"),
-    item("notification_enable", Default::Flag(true), Range::Flag),
+    item(WEBHOOKS_ON, Default::Flag(true), Range::Flag),
     none("oidc_admin_group"),
     no("oidc_auto_onboard"),
     none("oidc_client_id"),
@@ -320,7 +322,8 @@ fn decide(
         let item = item.ok_or_else(|| ConfigurationError::Unknown(name.clone()))?;
         // What this node shows of its own configuration does not bind the other sites yet.
         let is_own = item.name == TOKEN_MINUTES && book.configured(name).is_none() && *value != item.default.value();
-        if item.value(book, token_minutes) == *value && !is_own {
+        let is_undecided = item.name == WEBHOOKS_ON && book.configured(name).is_none();
+        if item.value(book, token_minutes) == *value && !is_own && !is_undecided {
             continue;
         }
         if let Some(why) = item.range.refuse(value) {
@@ -337,9 +340,14 @@ impl Registry {
     pub fn configuration(&self, _permit: &SystemPermit, token_minutes: i64) -> Vec<Configured> {
         self.directory.read(|book| {
             let shown = |item: &Item| {
-                let is_offered = !UNOFFERED.contains(&item.name) || book.configured(item.name).is_some();
-                let editable = is_offered && !matches!(item.range, Range::Fixed);
-                Configured { name: item.name, value: item.value(book, token_minutes), editable }
+                let is_set = book.configured(item.name).is_some();
+                let editable = (is_set || !FIXED_IN_0_2.contains(&item.name)) && !matches!(item.range, Range::Fixed);
+                let value = if item.name == WEBHOOKS_ON && !is_set {
+                    json!(book.items().projects_with(RecordKind::WEBHOOK).next().is_some())
+                } else {
+                    item.value(book, token_minutes)
+                };
+                Configured { name: item.name, value, editable }
             };
             ITEMS.iter().map(shown).collect()
         })

@@ -152,7 +152,7 @@ async fn log(ask: &Ask<'_>) -> Result<Response, Error> {
 
 async fn preview(ask: &Ask<'_>) -> Result<Response, Error> {
     let query = ask.call.query()?;
-    let count = |name: &str| -> Result<Option<u64>, Error> {
+    let count = |name: &'static str| -> Result<Option<u64>, Error> {
         let read = query.one(name)?.map(str::parse).transpose();
         read.map_err(|_| error::unprocessable(format!("{name} in query must be a number, 0 or more")))
     };

@@ -12,7 +12,6 @@ mod executions;
 mod job;
 mod ledger;
 mod origin;
-mod pattern;
 mod plan;
 mod run;
 mod selection;

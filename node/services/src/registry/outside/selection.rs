@@ -1,9 +1,8 @@
 //! What a rule selects, and what it is called at the destination. No state.
 
 use protocol::Tag;
+use protocol::doublestar::Doublestar;
 use protocol::record::governed::{ReplicationRule, RuleFilterKind};
-
-use super::pattern::Doublestar;
 
 /// The filters of a rule, read.
 #[derive(Clone, Debug, Default)]

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use protocol::{ProjectName, RepositoryName};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use storage::meta::{ExpireImages, ExpiredImage};
 use wire::retention::{RetentionTotals, RetentionVerdict};
+use wire::webhooks::RegistryEventType;
 
 use super::RetentionError;
 use super::executions::RunReport;
@@ -13,9 +15,13 @@ use super::survey::RetentionSurvey;
 use crate::directory::{DirectoryError, ProjectEntry};
 use crate::jobs::{JobError, JobHandle, JobKind, JobRules};
 use crate::registry::Registry;
+use crate::registry::events::NotedEvent;
 
 /// Images and tags that are deleted in one transaction. Pushes wait for at most one of these.
 const BATCH: usize = 1000;
+
+/// The most images that the event of one repository names. Each also has a delete event of its own.
+const MAX_LISTED: usize = 50;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -48,6 +54,9 @@ impl RetentionJob {
             let outcome = if self.dry_run { Ok(()) } else { delete(registry, job, survey, name, &mut verdicts).await };
             survey.count(&verdicts);
             report.add(name, (began, registry.now()), &verdicts, outcome.is_ok());
+            if !self.dry_run {
+                note_deleted(registry, job, (&survey.project, name), &verdicts, outcome.is_ok());
+            }
             outcome?;
         }
         Ok(())
@@ -101,6 +110,36 @@ impl JobKind for RetentionJob {
         }
         None
     }
+}
+
+/// Tells webhooks of a repository in which images were deleted, in the fields of Harbor's event.
+fn note_deleted(
+    registry: &Registry,
+    job: &JobHandle,
+    (project, name): (&ProjectEntry, &RepositoryName),
+    verdicts: &[RetentionVerdict],
+    succeeded: bool,
+) {
+    let deleted = || verdicts.iter().filter(|verdict| !verdict.kept);
+    let count = deleted().count();
+    if count == 0 {
+        return;
+    }
+    let listed = deleted().take(MAX_LISTED).map(|verdict| {
+        let reference = verdict.tags.first().cloned().unwrap_or_else(|| verdict.digest.to_string());
+        json!({ "type": "image", "status": "SUCCESS", "name_tag": format!("{}:{reference}", name.path()) })
+    });
+    let details = json!({
+        "message": format!("deleted {count} of {} images in {name}", verdicts.len()),
+        "total": verdicts.len(),
+        "retained": verdicts.len() - count,
+        "retention_policy_id": project.settings.id,
+        "result": if succeeded { "SUCCESS" } else { "ERROR" },
+        "deleted_artifact": listed.collect::<Vec<_>>(),
+    });
+    let kind = RegistryEventType::TagRetention;
+    let event = NotedEvent { kind, project: project.name.clone(), image: None, tags: Vec::new(), details };
+    registry.note_event(event, Some(&job.act().actor));
 }
 
 /// Deletes the images that are not kept, the oldest first. Afterwards, also after an error, the verdicts say what happened.

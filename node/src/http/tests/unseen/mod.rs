@@ -145,7 +145,6 @@ fn planted(world: &World, param: &Param) -> Vec<String> {
         ("resource_type", _) => text(&["artifact"]),
         ("since", _) => text(&["start"]),
         ("type", _) => text(&["push"]),
-        ("policy_id", _) => world.examples.iter().map(|(_, id)| id.to_string()).collect(),
         ("gate", _) => text(&["example-gate"]),
         ("range", _) => text(&["hour"]),
         ("older_than", _) => text(&["1h"]),
