@@ -33,11 +33,11 @@ pub(super) async fn answer(mut current: CurrentRequest) -> Result<Response, Erro
 }
 
 async fn get(call: &mut Call) -> Result<Response, Error> {
-    if matches!(call.credentials(), Ok(ClientCredentials::Bearer(_))) {
+    if matches!(call.credentials(), Ok(ClientCredentials::Bearer(token)) if !token.is_jwt()) {
         return Err(Error::unauthorized(Challenge::administration(), "a token can't be used to get another: log in"));
     }
     call.identify(Challenge::administration).await?;
-    if matches!(call.credentials(), Ok(ClientCredentials::Basic { .. })) {
+    if matches!(call.credentials(), Ok(ClientCredentials::Basic { .. } | ClientCredentials::Bearer(_))) {
         call.registry().note_login(&call.principal.actor(), &call.id);
     }
     let scopes = scopes(call.query()?.all("scope"));

@@ -8,6 +8,7 @@
     reason = "comments on fields become descriptions in the OpenAPI document; most fields need none"
 )]
 
+pub mod access_keys;
 pub mod bundle;
 mod client;
 pub mod content;
@@ -24,6 +25,7 @@ pub mod live;
 pub mod membership;
 pub mod mesh;
 pub mod node;
+pub mod oidc;
 pub mod overview;
 pub mod people;
 pub mod placement;
@@ -41,6 +43,7 @@ pub mod settings;
 pub mod sites;
 pub mod system;
 pub mod webhooks;
+pub mod workloads;
 
 use std::borrow::Cow;
 use std::fmt;

@@ -459,6 +459,70 @@ fn of_security() -> Vec<Row> {
     ]
 }
 
+fn of_tokens() -> Vec<Row> {
+    let ((created, updated), set) = (TIMES, |one: &str| [one.to_owned()].into());
+    let provider = OidcProvider {
+        id: 7,
+        name: "n".into(),
+        description: "d".into(),
+        disabled: true,
+        issuer: "i".into(),
+        client_id: "c".into(),
+        public_client: true,
+        certificates: "p".into(),
+        insecure: true,
+        scopes: "s".into(),
+        user_claim: "u".into(),
+        groups_claim: "g".into(),
+        group_filter: "f".into(),
+        admin_groups: set("a"),
+        parameters: set("x"),
+        logout: true,
+        refresh: 2,
+        created,
+        updated,
+    };
+    let trust = WorkloadTrust {
+        id: 7,
+        name: "n".into(),
+        description: "d".into(),
+        disabled: true,
+        issuer: "i".into(),
+        audience: "a".into(),
+        claims: set("c"),
+        robot: "r".into(),
+        keys: "k".into(),
+        certificates: "p".into(),
+        created,
+        updated,
+    };
+    let key = AccessKey {
+        name: "n".into(),
+        owner_created: created,
+        secret: [3; 32],
+        access: KeyAccess::Push,
+        projects: [SCOPE].into(),
+        expires: updated,
+        created,
+    };
+    vec![
+        row(
+            49,
+            provider,
+            "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 02 'i 0d 02 'c 0e 01 01 10 02 'p 12 01 01 14 02 's 17 02 'u \
+             19 02 'g 1b 02 'f 1c 03 01 'a 1f 03 01 'x 20 01 01 22 01 02 24 01 05 26 02 ac 02",
+        ),
+        row(
+            50,
+            trust,
+            "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 02 'i 0d 02 'a 0f 03 01 'c 11 02 'r 13 02 'k 14 02 'p 16 01 05 \
+             18 02 ac 02",
+        ),
+        row(51, key, "02 02 'n 05 01 05 07 20 03*32 09 01 01 0b 21 01 cc*32 0d 02 ac 02 0e 01 05"),
+        row(52, IssuerKeys { issuer: "i".into(), keys: "k".into() }, "03 02 'i 05 02 'k"),
+    ]
+}
+
 pub(super) fn rows() -> Vec<Row> {
     [
         of_trust(),
@@ -469,6 +533,7 @@ pub(super) fn rows() -> Vec<Row> {
         of_security(),
         of_placement(),
         of_outside(),
+        of_tokens(),
     ]
     .concat()
 }

@@ -3,8 +3,10 @@
 //! Names are keys of records, so two of one name are versions of one thing. Ids are small positive numbers that clients
 //! of administration see (`i32`); they are part of what is said and are never given out twice by one node.
 
+mod access_key;
 mod label;
 mod member;
+mod oidc_provider;
 mod particulars;
 mod placement_policy;
 mod pull_gate;
@@ -19,7 +21,9 @@ mod trust_entry;
 mod upstream;
 mod user;
 mod webhook;
+mod workload_trust;
 
+pub use access_key::{AccessKey, AccessKeyId, KeyAccess};
 pub use label::{Label, LabelAssignment, LabelAssignmentKey};
 pub use member::{Entity, Member, MemberKey};
 pub use particulars::{Particulars, ParticularsKey};
@@ -96,3 +100,5 @@ mod tests {
         }
     }
 }
+pub use oidc_provider::OidcProvider;
+pub use workload_trust::{IssuerKeys, WorkloadTrust};

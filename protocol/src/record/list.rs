@@ -240,4 +240,12 @@ kinds! {
     RETENTION_RULE = 45, "retention-rule", Some(GrantAction::Administer) => RetentionRule(governed::RetentionRule);
     /// Which tags of a project can't be moved or deleted.
     IMMUTABLE_RULE = 46, "immutable-rule", Some(GrantAction::Administer) => ImmutableRule(governed::ImmutableRule);
+    /// An `OpenID` Connect provider at which people log in.
+    OIDC_PROVIDER = 49, "oidc-provider", Some(GrantAction::Administer) => OidcProvider(governed::OidcProvider);
+    /// Which tokens of a CI system or cluster log in as a robot.
+    WORKLOAD_TRUST = 50, "workload-trust", Some(GrantAction::Administer) => WorkloadTrust(governed::WorkloadTrust);
+    /// A secret that stands in for a person's password.
+    ACCESS_KEY = 51, "access-key", Some(GrantAction::Administer) => AccessKey(governed::AccessKey);
+    /// The key set that an authority fetched for a workload trust.
+    ISSUER_KEYS = 52, "issuer-keys", Some(GrantAction::Administer) => IssuerKeys(governed::IssuerKeys);
 }

@@ -6,6 +6,7 @@
 
 mod by_password;
 mod carried;
+pub(super) mod delegated;
 mod lasting;
 mod vouched;
 
@@ -21,6 +22,8 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::backoff::Backoff;
 use super::checked::Checked;
+use super::delegation::Delegation;
+use super::workload::UnknownIssuerKeys;
 use super::line::{Full, Line};
 use super::password::{self, Verifier, WeakPassword};
 use super::scanner_pass::{self, ScannerPasses};
@@ -120,6 +123,7 @@ pub struct Authenticator {
     line: Line,
     operator: Arc<str>,
     passes: ScannerPasses,
+    unknown_keys: UnknownIssuerKeys,
 }
 
 impl Authenticator {
@@ -147,6 +151,7 @@ impl Authenticator {
             line: Line::new(parts.rules.password_checks),
             operator: "operator".into(),
             passes: ScannerPasses::default(),
+            unknown_keys: UnknownIssuerKeys::default(),
             parts,
         };
         let made_up = this.open_admin(password).await?;
@@ -225,6 +230,9 @@ impl Authenticator {
             let (name, scopes) = (scanner_pass::BEARER.into(), Some([].into()));
             return Ok(Principal { name, scopes, via, pass: Some(pass), ..Principal::anonymous() });
         }
+        if let Some(outcome) = self.by_delegation(credentials) {
+            return outcome;
+        }
         match credentials {
             ClientCredentials::None => Ok(Principal::anonymous()),
             ClientCredentials::LocalOperator => {
@@ -240,7 +248,7 @@ impl Authenticator {
     #[expect(clippy::unused_self, reason = "none but an authenticator makes principals")]
     fn principal(&self, kind: PrincipalKind, name: &Arc<str>, credential: Credential) -> Principal {
         let via = ActorOrigin { credential, ..ActorOrigin::default() };
-        Principal { kind, name: Arc::clone(name), scopes: None, interactive: true, via, generation: 0, pass: None }
+        Principal { kind, name: Arc::clone(name), scopes: None, interactive: true, via, generation: 0, pass: None, delegation: None }
     }
 
     fn by_token(&self, token: &ClientSecret) -> Result<Principal, AuthError> {
@@ -252,6 +260,7 @@ impl Authenticator {
         let principal = match claims.account.as_deref() {
             None => Principal::anonymous(),
             Some(account) => {
+                let (account, mark) = account.split_once('/').map_or((account, None), |(id, mark)| (id, Some(mark)));
                 let (kind, id) = account.split_at_checked(1).ok_or(AuthError::Invalid)?;
                 let id: u32 = id.parse().map_err(|_| AuthError::Invalid)?;
                 let found = self.parts.directory.read(|book| match kind {
@@ -266,7 +275,10 @@ impl Authenticator {
                     }
                     _ => None,
                 });
-                found.ok_or(AuthError::Invalid)?
+                let found = found.ok_or(AuthError::Invalid)?;
+                let find = |mark| self.parts.directory.read(|book| Delegation::find(book, found.kind, mark, now));
+                let delegation = mark.map(|mark| find(mark).ok_or(AuthError::Invalid)).transpose()?;
+                Principal { delegation, ..found }
             }
         };
         Ok(Principal { scopes: Some(Arc::clone(&claims.scopes)), interactive: false, ..principal })
@@ -303,6 +315,12 @@ impl Authenticator {
     /// another site all ask this, so that none of them outlives a password that changed during the request.
     fn is_unchanged(&self, principal: &Principal) -> bool {
         let (checked, now) = (principal.generation, self.parts.clock.now());
+        let lasts = |delegation: &Delegation| {
+            self.parts.directory.read(|book| Delegation::find(book, principal.kind, &delegation.mark(), now).is_some())
+        };
+        if !principal.delegation.as_ref().is_none_or(lasts) {
+            return false;
+        }
         self.parts.directory.read(|book| match principal.kind {
             PrincipalKind::Anonymous | PrincipalKind::Operator => true,
             PrincipalKind::User(id) => live_user(book, id).is_some_and(|user| user.stamp() == checked),
@@ -325,6 +343,8 @@ impl Authenticator {
             return Err(AuthError::Invalid);
         }
         let issued_at = self.parts.clock.now();
+        // A token ends with the key or trust that it was issued for.
+        let mark = principal.delegation.as_ref().map(|delegation| format!("/{}", delegation.mark())).unwrap_or_default();
         let (account, generation) = self
             .parts
             .directory
@@ -332,8 +352,8 @@ impl Authenticator {
                 PrincipalKind::Anonymous => Some((None, 0)),
                 // The operator's clients act for the administrator.
                 PrincipalKind::Operator => live_user(book, USER_ADMIN).map(|user| (Some("u1".into()), user.stamp())),
-                PrincipalKind::User(id) => Some((Some(format!("u{id}").into()), principal.generation)),
-                PrincipalKind::Robot(id) => Some((Some(format!("r{id}").into()), principal.generation)),
+                PrincipalKind::User(id) => Some((Some(format!("u{id}{mark}").into()), principal.generation)),
+                PrincipalKind::Robot(id) => Some((Some(format!("r{id}{mark}").into()), principal.generation)),
             })
             .ok_or(AuthError::Invalid)?;
         // The mesh's setting can shorten a token's life, and never lengthen it.
@@ -491,7 +511,7 @@ fn live_user(book: &DirectorySnapshot, id: u32) -> Option<&UserEntry> {
     book.user_by_id(id).filter(|user| !user.is.disabled)
 }
 
-fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {
+pub(super) fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {
     let robot = book.robot_by_id(id)?;
     let is_of_something = robot.scope.is_none_or(|scope| book.project_of(&scope).is_some());
     let is_expired = robot.is.is.expires.is_some_and(|until| until <= now);

@@ -6,12 +6,15 @@
 
 mod backoff;
 mod checked;
+mod delegation;
+pub(crate) mod jwt;
 mod line;
 mod password;
 mod scanner_pass;
 mod scope;
 mod session;
 mod token;
+pub(crate) mod workload;
 
 pub mod authenticator;
 
@@ -21,6 +24,7 @@ use std::sync::Arc;
 
 use protocol::RepositoryName;
 use protocol::record::ScopeId;
+use protocol::record::governed::KeyAccess;
 
 pub use authenticator::{
     AuthError, AuthRules, Authenticator, CheckedCaller, IssuedToken, OpenAuth, ROBOT_PREFIX, full_name, robot_prefix,
@@ -31,6 +35,8 @@ pub use password::quick_verifier;
 pub use password::{WeakPassword, check_rules, may_be_robot_secret};
 pub use scanner_pass::{ScannerPass, ScannerPasses};
 pub use scope::ScopeError;
+pub use workload::UnknownIssuerKeys;
+pub(crate) use authenticator::delegated::{SHORTEST_KEY, new_access_key};
 
 use crate::mesh::forward::VouchedPrincipal;
 use storage::meta::ActorOrigin;
@@ -163,6 +169,8 @@ pub struct Principal {
     generation: u64,
     /// The pass of a scanner, which is anonymous otherwise.
     pass: Option<Arc<scanner_pass::Admission>>,
+    /// The access key or workload trust that admitted it.
+    delegation: Option<delegation::Delegation>,
 }
 
 impl Principal {
@@ -177,6 +185,7 @@ impl Principal {
             via: ActorOrigin::default(),
             generation: 0,
             pass: None,
+            delegation: None,
         }
     }
 
@@ -263,12 +272,17 @@ impl Principal {
     /// Whether the credential shown leaves room for reading the catalog.
     #[must_use]
     pub fn scope_allows_catalog(&self) -> bool {
-        self.scopes.as_ref().is_none_or(|scopes| scopes.contains(&TokenScope::Catalog))
+        !self.is_limited_to_projects() && self.scopes.as_ref().is_none_or(|scopes| scopes.contains(&TokenScope::Catalog))
     }
 
-    /// Whether the credential shown leaves room for administration: tokens for registry clients never do.
+    /// Whether the credential shown leaves room for administration: tokens and keys for registry clients never do.
     #[must_use]
-    pub const fn scope_allows_administration(&self) -> bool {
-        self.scopes.is_none()
+    pub fn scope_allows_administration(&self) -> bool {
+        self.scopes.is_none() && self.key_access().is_none_or(|access| access >= KeyAccess::Api)
+    }
+
+    /// Names the account as it was when its credentials were checked.
+    pub(crate) const fn account_stamp(&self) -> u64 {
+        self.generation
     }
 }

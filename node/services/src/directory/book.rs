@@ -14,6 +14,7 @@ use protocol::trust::IdBlock;
 use protocol::view::Topic;
 use protocol::{Digest, ProjectName, RepositoryName};
 
+use super::access_keys::AccessKeys;
 use super::apart::Accounts;
 use super::draft::IdOf;
 use super::entry::{GroupEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, ScopedValue, UserEntry};
@@ -77,6 +78,7 @@ pub struct DirectorySnapshot {
     members: BTreeMap<ScopeId, Arc<BTreeMap<MemberKey, Arc<Member>>>>,
     pub(super) robots: Register<RobotKey, ScopedValue<NamedValue<Robot>>>,
     items: ItemsById,
+    pub(super) access_keys: AccessKeys,
     labelled: Labelled,
     quotas: BTreeMap<ScopeId, Quota>,
     configuration: BTreeMap<Arc<str>, SettingValue>,
@@ -115,6 +117,7 @@ impl DirectorySnapshot {
             members: BTreeMap::new(),
             robots: Register::default(),
             items: ItemsById::default(),
+            access_keys: AccessKeys::default(),
             labelled: Labelled::default(),
             quotas: BTreeMap::new(),
             configuration: BTreeMap::new(),
@@ -242,6 +245,7 @@ impl DirectorySnapshot {
                 self.upstreams.take(&key, entry.value.clone());
                 self.take_item(kind, None, &key, entry.value);
             }
+            (RecordKind::ACCESS_KEY, _) if is_mesh_wide => self.take_access_key(&key, entry.value),
             (RecordKind::ROBOT, Some(name)) => self.take_robot(place, name, entry.value),
             (RecordKind::LABELLED, _) if !is_mesh_wide => {
                 let is_on = matches!(entry.value, Some(Value::Labelled(_)));

@@ -5,6 +5,7 @@
 //! from the book ([`DirectoryDraft`]), committed only if nothing changed meanwhile, and applied to the book before the
 //! caller gets the result: once disabling an account has succeeded, the account can't log in.
 
+mod access_keys;
 mod apart;
 mod book;
 mod contested;
@@ -29,6 +30,7 @@ mod taken_over;
 mod upstreams;
 mod verifiers;
 mod wording;
+mod workloads;
 
 #[cfg(test)]
 mod tests;
@@ -266,7 +268,7 @@ impl Directory {
     }
 
     /// What the node does by itself.
-    fn own_act(&self, request: &str) -> Act {
+    pub(crate) fn own_act(&self, request: &str) -> Act {
         Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: ActorOrigin::default() }
     }
 

@@ -234,6 +234,8 @@ impl DirectoryDraft<'_> {
     /// # Errors
     /// [`DirectoryError::Absent`].
     pub fn set_verifier(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), DirectoryError> {
+        // Whoever knew the old password could have created keys.
+        self.delete_access_keys(id)?;
         self.change_user(id, |user| {
             user.generation += 1;
             user.verifier = Some(commitment(&verifier));
@@ -256,6 +258,7 @@ impl DirectoryDraft<'_> {
         self.delete(self.mesh_wide(RecordKind::USER, &user.name));
         self.keep(verifier_name(&user.name, &user.is), None);
         self.forget_login_at(&user.name);
+        self.delete_access_keys(id)?;
         self.end_memberships(Entity::User(id));
         let groups: Vec<_> = self.book.groups_naming(id).collect();
         for group in groups {

@@ -306,7 +306,7 @@ fn items_left(before: &DirectorySnapshot, project: Option<&ProjectEntry>) -> Vec
     };
     RecordKind::ALL
         .iter()
-        .filter(|kind| !matches!(**kind, RecordKind::LABEL | RecordKind::UPSTREAM))
+        .filter(|kind| !matches!(**kind, RecordKind::LABEL | RecordKind::UPSTREAM | RecordKind::ISSUER_KEYS))
         .filter_map(line)
         .collect()
 }

@@ -85,12 +85,14 @@ impl Gate {
         Permit { actor, holder, repository, project, is_for_scanner: false, right: std::marker::PhantomData }
     }
 
-    /// Whether the account behind `principal` has the right, whatever credential was shown. The token service asks
-    /// this, so that a token never holds a right its bearer had not.
+    /// Whether the account behind `principal` has the right, within the limits of its access key, whatever token was
+    /// shown. The token service asks this, so that a token never holds a right its bearer had not.
     #[must_use]
     pub fn allows(&self, principal: &Principal, action: RepositoryAction, repository: &RepositoryName) -> bool {
         let is_others = || self.directory.read(|book| book.stands_for_others(&repository.project()));
-        (action != RepositoryAction::Push || !is_others())
+        let project = || self.directory.read(|book| book.project(&repository.project()).map(|project| project.scope));
+        principal.key_allows(action, project)
+            && (action != RepositoryAction::Push || !is_others())
             && self.may(principal, permission_of(action), AccessTarget::Repository(repository))
     }
 
@@ -107,7 +109,7 @@ impl Gate {
 
     /// What the account may see. A token of registry clients says nothing about that: it sees what anyone does.
     #[must_use]
-    pub const fn sight(&self, principal: &Principal) -> Sight {
+    pub fn sight(&self, principal: &Principal) -> Sight {
         let all = principal.scope_allows_administration();
         Sight::of(if all { principal.kind() } else { PrincipalKind::Anonymous })
     }

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod gate;
+mod keys;
 pub mod permission;
 pub mod rights;
 pub mod roles;
@@ -22,6 +23,7 @@ use crate::auth::{Actor, Principal, PrincipalKind, RepositoryAction};
 use crate::directory::{DirectorySnapshot, ProjectEntry};
 
 pub use gate::{AccessDenial, Gate, MAX_SCOPES, permission_of};
+pub use keys::KeyPermit;
 pub use permission::{Permission, Resource, Verb};
 pub use rights::{AccessTarget, Because};
 pub use sight::{Parts, Sight, VisibleRepositories};

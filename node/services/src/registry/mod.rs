@@ -3,6 +3,7 @@
 //! Every method takes a permit of [`crate::policy`] that proves the caller may perform that action. It returns a value
 //! or an error enum defined in the same file; the HTTP server turns them into status codes.
 
+mod access_keys;
 mod artifact_changes;
 mod artifacts;
 mod attached;
@@ -39,6 +40,7 @@ mod mesh;
 pub mod metadata;
 pub mod migration;
 pub mod mirror;
+pub mod oidc;
 mod on_hold;
 pub mod outside;
 pub mod overview;
@@ -70,6 +72,7 @@ mod undelete;
 mod undelete_copy;
 pub mod untagged;
 mod uploads;
+mod workloads;
 
 use std::sync::Arc;
 
@@ -205,6 +208,8 @@ pub struct Registry {
     security: Arc<security::SecurityState>,
     scanning: Arc<scanning::ScanningState>,
     unpacking: Arc<tokio::sync::Semaphore>,
+    key_fetches: Arc<workloads::KeyFetches>,
+    oidc: Arc<oidc::OidcState>,
 }
 
 impl Registry {
@@ -250,6 +255,8 @@ impl Registry {
             outside: Arc::default(),
             bringing: Arc::default(),
             adapters: Arc::default(),
+            key_fetches: Arc::default(),
+            oidc: Arc::default(),
             findings: Arc::default(),
             unpacking: Arc::new(tokio::sync::Semaphore::new(chart::AT_ONCE)),
         }

@@ -6,6 +6,8 @@
 
 mod ask;
 mod audit;
+mod access_keys;
+mod oidc;
 mod bundle;
 pub(in crate::http) mod changes;
 mod content;

@@ -4,7 +4,7 @@ pub(super) mod groups;
 
 use super::ask::Ask;
 use super::model::people::{
-    CliSecretReq, PasswordReq, PermissionPair, RobotsLeft, UserCreationReq, UserDisabledFlag, UserLoginAt, UserProfile,
+    PasswordReq, PermissionPair, RobotsLeft, UserCreationReq, UserDisabledFlag, UserLoginAt, UserProfile,
     UserResp, UserSearchRespItem, UserSysAdminFlag,
 };
 use super::model::{Hidden, time};
@@ -38,18 +38,12 @@ pub(super) async fn delete_user(ask: &Ask<'_>) -> Result<Response, Error> {
     Ask::json(&RobotsLeft { robots })
 }
 
-pub(super) async fn set_cli_secret(ask: &mut Ask<'_>) -> Result<Response, Error> {
-    person(ask, None)?;
-    ask.read::<CliSecretReq>().await?;
-    Err(error::precondition("local accounts have no CLI secret: use the password"))
-}
-
 /// The number of the path as ids are here; one too large is nobody's.
 pub(super) fn id(ask: &Ask<'_>, name: &str) -> Result<u32, Error> {
     Ok(u32::try_from(ask.matched.id(name)?).unwrap_or(u32::MAX))
 }
 
-fn person(ask: &Ask<'_>, permission: Option<Permission>) -> Result<PersonPermit, Error> {
+pub(super) fn person(ask: &Ask<'_>, permission: Option<Permission>) -> Result<PersonPermit, Error> {
     let permit = ask.call.gate().permit_person(ask.principal(), id(ask, "user_id")?, permission);
     permit.map_err(|denied| super::ask::refused_by_system(ask.call, denied))
 }

@@ -62,6 +62,8 @@ pub(crate) fn all() -> &'static [Route] {
             super::replication::ROUTES,
             super::bundle::ROUTES,
             super::scanners::ROUTES,
+            super::access_keys::ROUTES,
+            super::oidc::ROUTES,
             jobs::ROUTES,
             super::gc::ROUTES,
             super::job_service::ROUTES,
@@ -240,9 +242,9 @@ const LISTED: &[Route] = routes! { |ask|
     "updateUserPassword" => people::password(ask).await,
         put("/users/{user_id}/password", "user", Handler, "Changes a password.")
             .takes(of::<PasswordReq>, NO_PROJECT).of_all_sites();
-    "setCliSecret" => people::set_cli_secret(ask).await,
+    "setCliSecret" => Box::pin(super::access_keys::set_cli_secret(ask)).await,
         put("/users/{user_id}/cli_secret", "user", Handler, "Changes the secret for clients that cannot open a browser.")
-            .takes(of::<CliSecretReq>, NO_PROJECT);
+            .takes(of::<CliSecretReq>, NO_PROJECT).of_all_sites();
     "listUserGroups" => groups::list(ask),
         get("/usergroups", "usergroup", system(R::UserGroup, List), "Groups.")
             .pages(of::<UserGroup>).with(&[Param::text("ldap_group_dn", Names::Nothing), Param::text("group_name", Names::Nothing)]);

@@ -18,7 +18,9 @@ use crate::mesh::roster::SiteRoster;
 const SECRET: &str = "merger-with-acme";
 
 /// All words that are said somewhere of somebody or something, beside [`SECRET`].
-const WORDS: [&str; 23] = [
+const WORDS: [&str; 25] = [
+    "zz-key-name",
+    "zz-workload-claim",
     "zz-user-name",
     "zz-user-email",
     "zz-user-realname",
@@ -116,6 +118,10 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::IMMUTABLE_RULE, Reach::Words(&[])),
     (RecordKind::LABELLED, Reach::Words(&[])),
     (RecordKind::PARTICULARS, Reach::Words(&[])),
+    (RecordKind::OIDC_PROVIDER, Reach::Words(&[])),
+    (RecordKind::WORKLOAD_TRUST, Reach::Words(&[])),
+    (RecordKind::ACCESS_KEY, Reach::Words(&[("zz-key-name", "a key works at every site; it names projects by scope")])),
+    (RecordKind::ISSUER_KEYS, Reach::Unsaid("has public keys, in the scope of its workload trust")),
     (RecordKind::ROBOT_RIGHTS, Reach::Words(&[("zz-robot-name", "it works in a project that the site is for")])),
 ];
 
@@ -158,6 +164,12 @@ async fn say_everything(edge: &Edge) {
         });
         edge.say("POST", "/robots", robot).await;
     }
+    edge.say("POST", "/mesh/users/1/keys", json!({ "name": "zz-key-name", "projects": [SECRET] })).await;
+    let trust = json!({
+        "name": "inner", "issuer": "https://ci.example", "audience": "registry.example", "disabled": true,
+        "claims": ["sub=zz-workload-claim"], "robot": format!("{SECRET}+zz-inner-robot"),
+    });
+    edge.say("POST", "/identity/workloads", trust).await;
     let label = json!({ "name": "zz-label-name", "description": "zz-label-about", "scope": "g" });
     let label = number(&edge.order("POST", "/labels", label).await);
     let project = edge.order("GET", &format!("/projects/{SECRET}"), Value::Null).await.json()["project_id"].clone();

@@ -201,6 +201,7 @@ impl GovernedKind {
             RecordKind::LABEL | RecordKind::LABELLED => Self::Label,
             RecordKind::CONFIGURATION => Self::Configuration,
             RecordKind::UPSTREAM => Self::Upstream,
+            RecordKind::ISSUER_KEYS => Self::Item(RecordKind::WORKLOAD_TRUST),
             _ => Self::Item(kind),
         }
     }

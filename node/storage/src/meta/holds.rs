@@ -81,9 +81,13 @@ impl Act {
         match self.via.credential {
             Credential::Socket => true,
             Credential::None | Credential::Site => false,
-            Credential::Password | Credential::RobotSecret | Credential::Token | Credential::Session => {
-                self.via.address.is_some()
-            }
+            Credential::Password
+            | Credential::AccessKey
+            | Credential::Workload
+            | Credential::Provider
+            | Credential::RobotSecret
+            | Credential::Token
+            | Credential::Session => self.via.address.is_some(),
         }
     }
 }

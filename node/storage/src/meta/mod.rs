@@ -151,6 +151,12 @@ pub enum Credential {
     Socket,
     /// The word of another site.
     Site,
+    /// A person's access key.
+    AccessKey,
+    /// The token of a CI job or of a service account.
+    Workload,
+    /// A log-in at an `OpenID` Connect provider.
+    Provider,
 }
 
 /// A project: the unit of ownership and policy.

@@ -10,7 +10,7 @@ impl Authenticator {
     /// A principal as this site names it to others; `None` for nobody, and for one who shows less than the account itself.
     #[must_use]
     pub fn named(&self, principal: &Principal) -> Option<VouchedPrincipal> {
-        if principal.scopes.is_some() || !self.is_unchanged(principal) {
+        if !principal.scope_allows_administration() || !self.is_unchanged(principal) {
             return None;
         }
         match principal.kind {

@@ -48,6 +48,7 @@ mod exception;
 mod gate;
 mod immutable_rule;
 mod label;
+mod oidc_provider;
 mod placement_policy;
 mod quota;
 mod replication_request;
@@ -58,6 +59,7 @@ mod scanner;
 mod trust_entry;
 mod upstream;
 mod webhook;
+mod workload_trust;
 
 kinds! {
     quota::QuotaKind,
@@ -72,6 +74,8 @@ kinds! {
     retention_rule::RetentionRuleKind,
     immutable_rule::ImmutableRuleKind,
     scanner::ScannerKind,
+    oidc_provider::OidcProviderKind,
+    workload_trust::WorkloadTrustKind,
     replication_rule::ReplicationRuleKind,
 }
 
@@ -81,6 +85,7 @@ pub use scanner::ScannerChange;
 pub use upstream::UpstreamLogin;
 pub use webhook::WebhookChange;
 pub(super) use webhook::WebhookSecrets;
+pub(super) use workload_trust::MAX_KEY_SET;
 
 /// Does something for each kind, with its types.
 pub trait KindVisitor {
@@ -200,6 +205,9 @@ pub trait GovernedResource: Sized + 'static {
     ) -> impl Future<Output = Result<(), DirectoryError>> + Send {
         ready(Ok(()))
     }
+
+    /// Deletes what belongs to an item, in the same transaction.
+    fn with_delete(_draft: &mut DirectoryDraft<'_>, _item: &Self::Item) {}
 
     /// Runs after this node has created, updated or deleted an item.
     fn after_change(_registry: &Registry, _id: u32) {}

@@ -368,6 +368,7 @@ impl Registry {
             if let Some(rules) = K::SECRET {
                 draft.write_secret(rules.slot(&item).removal());
             }
+            K::with_delete(draft, &item);
             draft.remove_item(scope, &item);
             Ok(item)
         };

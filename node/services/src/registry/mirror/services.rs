@@ -2,7 +2,7 @@
 
 use super::Mirror;
 use crate::proxy::{
-    AddressBlock, LogConnection, ReceiverUrl, RemoteOrigin, UpstreamClient, UpstreamError, UpstreamTerms, WebhookClient,
+    AddressBlock, LogConnection, ReceiverUrl, RemoteOrigin, Trust, UpstreamClient, UpstreamError, UpstreamTerms, WebhookClient,
 };
 
 impl Mirror {
@@ -16,9 +16,18 @@ impl Mirror {
         origin: RemoteOrigin,
         insecure: bool,
     ) -> Result<UpstreamClient, UpstreamError> {
+        self.service_client_trusting(origin, Trust { insecure, ..Trust::default() }).await
+    }
+
+    /// The same, with further trusted certificates.
+    pub(in crate::registry) async fn service_client_trusting(
+        &self,
+        origin: RemoteOrigin,
+        trust: Trust,
+    ) -> Result<UpstreamClient, UpstreamError> {
         let mut terms = UpstreamTerms::new(origin);
         terms.open.extend(AddressBlock::PRIVATE);
-        terms.trust.insecure = insecure;
+        terms.trust = trust;
         if let Some(proxy) = &self.0.parts.own.through {
             let is_private = match terms.origin.host().parse() {
                 Ok(address) => AddressBlock::PRIVATE.iter().any(|block| block.contains(address)),

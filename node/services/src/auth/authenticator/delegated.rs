@@ -1,0 +1,102 @@
+//! Who shows an access key or the token of a workload. Both are decided in memory, at once. No state of its own.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use protocol::seam::Entropy;
+use subtle::ConstantTimeEq as _;
+
+use super::{AuthError, Authenticator, live_user, robot_secret_kept};
+use crate::auth::delegation::Delegation;
+use crate::auth::jwt::{Jwt, JwtError};
+use crate::auth::workload::{self, UnknownIssuerKeys, WorkloadRefusal};
+use crate::auth::{ClientCredentials, ClientSecret, Principal};
+use storage::meta::Credential;
+
+/// How a generated key begins, so that scanners of repositories can find a leaked one.
+const KEY_PREFIX: &str = "ptl_key_";
+/// The characters after that: 256 bits.
+const KEY_RANDOM: usize = 43;
+/// The fewest characters of a key that somebody chooses. Every site has its plain hash.
+pub(crate) const SHORTEST_KEY: usize = 32;
+
+/// A new access key.
+pub(crate) fn new_access_key(entropy: &dyn Entropy) -> ClientSecret {
+    let mut random = [0; 32];
+    entropy.fill(&mut random);
+    ClientSecret::new(format!("{KEY_PREFIX}{}", URL_SAFE_NO_PAD.encode(random)))
+}
+
+impl ClientSecret {
+    /// Whether it has the form of the token of a workload.
+    #[must_use]
+    pub fn is_jwt(&self) -> bool {
+        Jwt::resembles(self.reveal())
+    }
+
+    /// Whether it has the form of a generated access key.
+    #[must_use]
+    pub fn is_access_key(&self) -> bool {
+        self.reveal().strip_prefix(KEY_PREFIX).is_some_and(|random| random.len() == KEY_RANDOM)
+    }
+}
+
+impl Authenticator {
+    /// The outcome for an access key or a workload's token; `None` for other credentials. A wrong one ends here, so it is
+    /// never sent to a directory as a password.
+    pub(super) fn by_delegation(&self, credentials: &ClientCredentials) -> Option<Result<Principal, AuthError>> {
+        let found = match credentials {
+            ClientCredentials::Bearer(token) if token.is_jwt() => self.by_workload("", token),
+            ClientCredentials::Basic { name, password } if password.is_jwt() => self.by_workload(name, password),
+            ClientCredentials::Basic { name, password } if password.is_access_key() => self.by_key(name, password),
+            // A CLI secret is a key that has no form of its own.
+            ClientCredentials::Basic { name, password } if password.reveal().len() >= SHORTEST_KEY => {
+                Some(self.by_key(name, password)?)
+            }
+            ClientCredentials::Basic { .. }
+            | ClientCredentials::Bearer(_)
+            | ClientCredentials::None
+            | ClientCredentials::Session(_)
+            | ClientCredentials::LocalOperator
+            | ClientCredentials::Vouched(_) => return None,
+        };
+        Some(found.ok_or(AuthError::Invalid))
+    }
+
+    fn by_key(&self, name: &str, secret: &ClientSecret) -> Option<Principal> {
+        let (shown, now) = (robot_secret_kept(secret), self.parts.clock.now());
+        self.parts.directory.read(|book| {
+            let user = live_user(book, book.person_called(name)?.is.id)?;
+            let (id, key) = book.access_keys_of(user).find(|(_, key)| key.secret.ct_eq(&shown).into())?;
+            let delegation = Some(Delegation::Key(id.number, key.clone()));
+            (key.expires > now).then(|| Principal { delegation, ..self.person(user, Credential::AccessKey) })
+        })
+    }
+
+    fn by_workload(&self, name: &str, token: &ClientSecret) -> Option<Principal> {
+        let (token, now) = (Jwt::parse(token.reveal()).ok()?, self.parts.clock.now());
+        let issuer = token.claims.text("iss")?;
+        self.parts.directory.read(|book| {
+            let mut admitting = Vec::new();
+            for trust in book.workload_trusts().filter(|trust| trust.issuer == issuer) {
+                match workload::admit(book, trust, &token, now) {
+                    Ok(robot) => admitting.push((trust, robot)),
+                    Err(refusal) => {
+                        if matches!(refusal, WorkloadRefusal::Token(JwtError::UnknownKey(_))) {
+                            self.unknown_keys.note(trust.id);
+                        }
+                        tracing::debug!(trust = trust.name, %refusal, "a workload trust does not admit a token");
+                    }
+                }
+            }
+            let (trust, robot) = workload::preferred(book, admitting, name)?;
+            let delegation = Some(Delegation::Workload(trust.id, trust.updated));
+            Some(Principal { delegation, ..self.robot(book, robot, Credential::Workload) })
+        })
+    }
+
+    /// The trusts for which tokens named unknown keys, for the task that fetches keys.
+    #[must_use]
+    pub fn unknown_issuer_keys(&self) -> UnknownIssuerKeys {
+        self.unknown_keys.clone()
+    }
+}

@@ -1,0 +1,78 @@
+//! Credentials that stand in for an account and can end before it does: access keys and the tokens of workloads. No state.
+
+use std::sync::Arc;
+
+use protocol::Timestamp;
+use protocol::record::ScopeId;
+use protocol::record::governed::{AccessKey, KeyAccess};
+
+use super::{Principal, PrincipalKind, RepositoryAction};
+use crate::directory::DirectorySnapshot;
+
+/// What a principal was admitted by, if not by the account's own secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Delegation {
+    /// An access key of the person, with its id.
+    Key(u32, Arc<AccessKey>),
+    /// A workload trust: its id, and the time of its last change.
+    Workload(u32, Timestamp),
+}
+
+impl Delegation {
+    /// Names it in a registry token.
+    pub(super) fn mark(&self) -> String {
+        match self {
+            Self::Key(id, key) => format!("{id}.{}", key.created.0),
+            Self::Workload(id, updated) => format!("{id}.{}", updated.0),
+        }
+    }
+
+    /// The delegation of an account that a mark names, unless it has ended or changed.
+    pub(super) fn find(book: &DirectorySnapshot, account: PrincipalKind, mark: &str, now: Timestamp) -> Option<Self> {
+        let id = mark.split_once('.')?.0.parse().ok()?;
+        let found = match account {
+            PrincipalKind::User(user) => {
+                let key = book.access_key(book.user_by_id(user)?, id).filter(|key| key.expires > now)?;
+                Self::Key(id, Arc::clone(key))
+            }
+            PrincipalKind::Robot(_) => {
+                Self::Workload(id, book.workload_trust(id).filter(|trust| !trust.disabled)?.updated)
+            }
+            PrincipalKind::Anonymous | PrincipalKind::Operator => return None,
+        };
+        (found.mark() == mark).then_some(found)
+    }
+}
+
+impl Principal {
+    fn key(&self) -> Option<&AccessKey> {
+        match self.delegation.as_ref()? {
+            Delegation::Key(_, key) => Some(key),
+            Delegation::Workload(..) => None,
+        }
+    }
+
+    /// What its access key can do at most; `None` if it showed none.
+    #[must_use]
+    pub fn key_access(&self) -> Option<KeyAccess> {
+        self.key().map(|key| key.access)
+    }
+
+    /// Whether its access key, if it showed one, leaves room for an action in the project with this scope.
+    pub(crate) fn key_allows(&self, action: RepositoryAction, project: impl FnOnce() -> Option<ScopeId>) -> bool {
+        let needed = match action {
+            RepositoryAction::Pull => KeyAccess::Pull,
+            RepositoryAction::Push => KeyAccess::Push,
+            RepositoryAction::Delete => KeyAccess::Delete,
+        };
+        self.key().is_none_or(|key| {
+            key.access >= needed
+                && (key.projects.is_empty() || project().is_some_and(|scope| key.projects.contains(&scope)))
+        })
+    }
+
+    /// Whether it showed a key for some projects only.
+    pub(super) fn is_limited_to_projects(&self) -> bool {
+        self.key().is_some_and(|key| !key.projects.is_empty())
+    }
+}

@@ -1,0 +1,92 @@
+//! Whether a workload trust admits a token. It is decided from the book alone, so no request waits for an issuer.
+//! State: the trusts for which a token named an unknown key.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use protocol::Timestamp;
+use protocol::record::governed::WorkloadTrust;
+
+use super::authenticator::live_robot;
+use super::jwt::{Jwt, JwtError, KeySet, quoted};
+use crate::directory::{DirectorySnapshot, RobotEntry};
+
+/// Why a trust does not admit a token.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WorkloadRefusal {
+    #[error("the trust is disabled")]
+    Disabled,
+    #[error("the claim {name} is {found:?}, not {wanted:?}")]
+    Claim { name: String, found: String, wanted: String },
+    #[error("no authority has fetched the issuer's keys yet")]
+    NoKeys,
+    #[error("the token is refused: {0}")]
+    Token(#[from] JwtError),
+    #[error("the robot {0} is absent, disabled or expired")]
+    NoRobot(String),
+}
+
+/// The robot and the keys of a trust, if it can admit any token.
+pub(crate) fn readiness<'b>(
+    book: &'b DirectorySnapshot,
+    trust: &WorkloadTrust,
+    now: Timestamp,
+) -> Result<(&'b RobotEntry, KeySet), WorkloadRefusal> {
+    // No site writes a trust without claims; it would admit every customer of a public issuer.
+    if trust.disabled || trust.claims.is_empty() {
+        return Err(WorkloadRefusal::Disabled);
+    }
+    let robot = book.robot_of(&trust.robot).and_then(|robot| live_robot(book, robot.is.is.id, now));
+    let robot = robot.ok_or_else(|| WorkloadRefusal::NoRobot(trust.robot.clone()))?;
+    let keys = book.keys_of_trust(trust).and_then(|keys| KeySet::parse(keys).ok());
+    Ok((robot, keys.ok_or(WorkloadRefusal::NoKeys)?))
+}
+
+/// The robot as which a trust admits a token. The cheap comparisons come first, because many trusts share an issuer.
+pub(crate) fn admit<'b>(
+    book: &'b DirectorySnapshot,
+    trust: &WorkloadTrust,
+    token: &Jwt<'_>,
+    now: Timestamp,
+) -> Result<&'b RobotEntry, WorkloadRefusal> {
+    token.check_issuer(&trust.issuer)?;
+    for claim in &trust.claims {
+        let (name, wanted) = claim.split_once('=').unwrap_or((claim, ""));
+        let found = token.claims.values(name);
+        if !found.iter().any(|value| value == wanted) {
+            let (name, found, wanted) = (name.to_owned(), quoted(&found.join(", ")), wanted.to_owned());
+            return Err(WorkloadRefusal::Claim { name, found, wanted });
+        }
+    }
+    let (robot, keys) = readiness(book, trust, now)?;
+    token.verify(&keys, &trust.issuer, &trust.audience, now)?;
+    Ok(robot)
+}
+
+/// Of the trusts that admit a token, the one that counts: that whose name or robot is the user name, else that with the
+/// most claims, else the oldest.
+pub(crate) fn preferred<'b>(
+    book: &DirectorySnapshot,
+    admitting: Vec<(&'b WorkloadTrust, &'b RobotEntry)>,
+    user_name: &str,
+) -> Option<(&'b WorkloadTrust, &'b RobotEntry)> {
+    admitting.into_iter().max_by_key(|(trust, robot)| {
+        let is_named = trust.name == user_name || super::full_name(book, robot) == user_name;
+        (is_named, trust.claims.len(), std::cmp::Reverse((trust.created, trust.id)))
+    })
+}
+
+/// The ids of the trusts whose issuers seem to have a new key. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct UnknownIssuerKeys(Arc<Mutex<BTreeSet<u32>>>);
+
+impl UnknownIssuerKeys {
+    pub(super) fn note(&self, trust: u32) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(trust);
+    }
+
+    /// Whether a trust was noted since the last call.
+    pub(crate) fn take(&self, trust: u32) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&trust)
+    }
+}

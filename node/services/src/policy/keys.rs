@@ -1,0 +1,53 @@
+//! The permit to create access keys. No state.
+
+use protocol::record::governed::KeyAccess;
+
+use super::{AccessDenial, Gate};
+use crate::auth::{Actor, Principal, PrincipalKind};
+use crate::directory::{DirectoryError, DirectorySnapshot, USER_ADMIN};
+use storage::meta::Credential;
+
+/// Proof that someone may create an access key for one account.
+#[derive(Debug)]
+pub struct KeyPermit {
+    actor: Actor,
+    user: u32,
+    /// The account as it was when the permit was made.
+    stamp: u64,
+}
+
+impl KeyPermit {
+    /// Who holds it.
+    #[must_use]
+    pub const fn actor(&self) -> &Actor {
+        &self.actor
+    }
+
+    /// The id of the account, unless its log-ins were ended since: a key must not outlive the password that asked for it.
+    pub(crate) fn owner(&self, book: &DirectorySnapshot) -> Result<u32, DirectoryError> {
+        let user = book.user_by_id(self.user).filter(|user| user.stamp() == self.stamp);
+        user.map(|user| user.is.id).ok_or_else(|| DirectoryError::Refused("the account has changed: log in again".into()))
+    }
+}
+
+impl Gate {
+    /// A permit to create keys for the account `user`. Only its owner has it, and not by a key: else a key could renew
+    /// itself. Another site's word does not say what was shown there, so it is not enough either.
+    ///
+    /// # Errors
+    /// [`AccessDenial`], the same whether the account is there or not.
+    pub fn permit_keys(&self, principal: &Principal, user: u32) -> Result<KeyPermit, AccessDenial> {
+        if principal.is_anonymous() || !principal.scope_allows_administration() {
+            return Err(AccessDenial::Challenge);
+        }
+        let stamp = match principal.kind() {
+            PrincipalKind::User(id) if id == user => Some(principal.account_stamp()),
+            PrincipalKind::Operator if user == USER_ADMIN => self.directory.read(|book| Some(book.user_by_id(user)?.stamp())),
+            PrincipalKind::User(_) | PrincipalKind::Operator | PrincipalKind::Robot(_) | PrincipalKind::Anonymous => None,
+        };
+        let is_in_person = principal.via().credential != Credential::Site
+            && principal.key_access().is_none_or(|access| access == KeyAccess::Session);
+        let stamp = stamp.filter(|_| is_in_person).ok_or(AccessDenial::Forbidden)?;
+        Ok(KeyPermit { actor: principal.actor(), user, stamp })
+    }
+}

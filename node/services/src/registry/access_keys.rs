@@ -1,0 +1,180 @@
+//! Access keys: who may create, list and delete them. No state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::record::ScopeId;
+use protocol::record::governed::{AccessKey, KeyAccess, SourceId};
+use wire::access_keys::{AccessKeyCreated, AccessKeyInfo, AccessKeyReq};
+
+use super::Registry;
+use super::governed::{invalid, read_period};
+use crate::auth::{ClientSecret, PrincipalKind, SHORTEST_KEY, new_access_key, robot_secret_kept};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, UserEntry};
+use crate::policy::{KeyPermit, PersonPermit, rights};
+
+/// A day.
+pub(super) const DAY: Duration = Duration::from_secs(86_400);
+const DEFAULT_DAYS: u32 = 90;
+const MOST_DAYS: u32 = 366;
+/// The most projects that one key names.
+const MAX_PROJECTS: usize = 100;
+/// The name of the key that is Harbor's CLI secret.
+const CLI_SECRET: &str = "cli-secret";
+
+const WORDS: [(KeyAccess, &str); 5] = [
+    (KeyAccess::Pull, "pull"),
+    (KeyAccess::Push, "push"),
+    (KeyAccess::Delete, "delete"),
+    (KeyAccess::Api, "api"),
+    (KeyAccess::Session, "session"),
+];
+
+/// Whether the answer to a request may name the project with this scope.
+pub type MayName<'a> = &'a (dyn Fn(Option<&ScopeId>) -> bool + Sync);
+
+fn account(book: &DirectorySnapshot, user: u32) -> Result<&UserEntry, DirectoryError> {
+    book.user_by_id(user).ok_or(DirectoryError::Absent("user"))
+}
+
+fn read_access(word: Option<&str>) -> Result<KeyAccess, DirectoryError> {
+    let Some(word) = word else { return Ok(KeyAccess::Push) };
+    let found = WORDS.iter().find(|(access, known)| *access < KeyAccess::Session && known.eq_ignore_ascii_case(word));
+    found.map(|(access, _)| *access).ok_or_else(|| invalid(format!("access must be pull, push, delete or api, not {word:?}")))
+}
+
+fn read_life(text: Option<&str>) -> Result<Duration, DirectoryError> {
+    let Some(text) = text else { return Ok(DAY * DEFAULT_DAYS) };
+    let life = Duration::from_secs(read_period("expires_in", text)?);
+    if life.is_zero() || life > DAY * MOST_DAYS {
+        return Err(invalid(format!("every key expires: expires_in must be from 1s to {MOST_DAYS}d")));
+    }
+    Ok(life)
+}
+
+/// The scopes of projects that the owner knows of. A hidden project is refused like an absent one.
+fn read_projects(
+    book: &DirectorySnapshot,
+    owner: u32,
+    names: &[String],
+    may_name: MayName<'_>,
+) -> Result<BTreeSet<ScopeId>, DirectoryError> {
+    if names.len() > MAX_PROJECTS {
+        return Err(invalid(format!("a key may name at most {MAX_PROJECTS} projects: name none for all")));
+    }
+    let scope = |name: &String| {
+        let project = name.parse().ok().and_then(|name| book.project(&name));
+        let known = project.filter(|it| rights::knows_of(book, PrincipalKind::User(owner), it) && may_name(Some(&it.scope)));
+        known.map(|it| it.scope).ok_or_else(|| invalid(format!("there is no project {name:?} that this account can see")))
+    };
+    names.iter().map(scope).collect()
+}
+
+/// A key before it is stored.
+#[derive(Debug)]
+pub(super) struct NewKey {
+    pub(super) name: String,
+    pub(super) access: KeyAccess,
+    pub(super) life: Duration,
+    pub(super) secret: ClientSecret,
+}
+
+impl NewKey {
+    pub(super) fn store(
+        &self,
+        draft: &mut DirectoryDraft<'_>,
+        owner: u32,
+        projects: BTreeSet<ScopeId>,
+    ) -> Result<AccessKeyCreated, DirectoryError> {
+        let (user, name, expires) = (account(draft.book, owner)?, self.name.clone(), draft.now.plus(self.life));
+        let (secret, access) = (robot_secret_kept(&self.secret), self.access);
+        let key = AccessKey { name: name.clone(), secret, access, projects, expires, ..AccessKey::default() };
+        let id = draft.create_access_key(user, key, name == CLI_SECRET)?;
+        let (username, secret) = (user.name.to_string(), self.secret.reveal().to_owned());
+        Ok(AccessKeyCreated { id, name, username, secret, expires_at: wire::time(expires) })
+    }
+}
+
+impl Registry {
+    /// The keys of a person.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Absent`].
+    pub fn access_keys(&self, permit: &PersonPermit, may_name: MayName<'_>) -> Result<Vec<AccessKeyInfo>, DirectoryError> {
+        self.directory.read(|book| {
+            let project = |scope: &ScopeId| {
+                let project = book.project_of(scope).filter(|_| may_name(Some(scope)));
+                project.map_or_else(|| "(unknown)".to_owned(), |project| project.name.to_string())
+            };
+            let keys = book.access_keys_of(account(book, permit.user())?).map(|(id, key)| AccessKeyInfo {
+                id: id.number,
+                name: key.name.clone(),
+                access: WORDS.iter().filter(|(access, _)| *access == key.access).map(|(_, word)| *word).collect(),
+                projects: key.projects.iter().map(project).collect(),
+                expires_at: wire::time(key.expires),
+                expired: key.expires <= self.now(),
+                creation_time: wire::time(key.created),
+            });
+            Ok(keys.collect())
+        })
+    }
+
+    /// Creates a key.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn create_access_key(
+        &self,
+        permit: &KeyPermit,
+        asked: &AccessKeyReq,
+        may_name: MayName<'_>,
+        request: &Arc<str>,
+    ) -> Result<AccessKeyCreated, DirectoryError> {
+        let (access, life) = (read_access(asked.access.as_deref())?, read_life(asked.expires_in.as_deref())?);
+        if access == KeyAccess::Api && !asked.projects.is_empty() {
+            return Err(invalid("a key for the API can't be limited to projects: use a robot of the project for that"));
+        }
+        let key = NewKey { name: asked.name.clone(), access, life, secret: new_access_key(&*self.entropy) };
+        let create = |draft: &mut DirectoryDraft<'_>| {
+            let owner = permit.owner(draft.book)?;
+            let projects = read_projects(draft.book, owner, &asked.projects, may_name)?;
+            key.store(draft, owner, projects)
+        };
+        self.directory.change(&self.act(permit.actor(), request), create).await
+    }
+
+    /// Deletes a key. Registry tokens that were issued for it end too.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn delete_access_key(&self, permit: &PersonPermit, id: u32, request: &Arc<str>) -> Result<(), DirectoryError> {
+        let delete = |draft: &mut DirectoryDraft<'_>| draft.delete_access_key(account(draft.book, permit.user())?, id);
+        self.directory.change(&self.act(permit.actor(), request), delete).await
+    }
+
+    /// Whether an account can have a CLI secret: as in Harbor, only people of an OIDC provider.
+    #[must_use]
+    pub fn has_cli_secret(&self, permit: &PersonPermit) -> bool {
+        let source = self.directory.read(|book| Some(book.user_by_id(permit.user())?.is.outside.as_ref()?.source));
+        matches!(source, Some(SourceId::Oidc(_)))
+    }
+
+    /// Replaces the key that is Harbor's CLI secret.
+    ///
+    /// # Errors
+    /// [`DirectoryError`].
+    pub async fn set_cli_secret(&self, permit: &KeyPermit, secret: ClientSecret, request: &Arc<str>) -> Result<(), DirectoryError> {
+        let key = NewKey { name: CLI_SECRET.into(), access: KeyAccess::Delete, life: DAY * MOST_DAYS, secret };
+        let replace = |draft: &mut DirectoryDraft<'_>| {
+            let owner = permit.owner(draft.book)?;
+            if !(SHORTEST_KEY..=128).contains(&key.secret.reveal().len()) || key.secret.is_jwt() {
+                return Err(invalid(format!(
+                    "a CLI secret must have {SHORTEST_KEY} to 128 random characters, because every site stores its hash"
+                )));
+            }
+            key.store(draft, owner, BTreeSet::new()).map(drop)
+        };
+        self.directory.change(&self.act(permit.actor(), request), replace).await
+    }
+}

@@ -1,0 +1,242 @@
+//! `OpenID` Connect providers. Only administrators see or change them. The client secret is used only with the issuer, the
+//! client and the certificate check that it was given for.
+
+use protocol::record::RecordKind;
+use protocol::record::governed::{OidcProvider, SourceId};
+use wire::Hidden;
+use wire::oidc::{OidcProviderInfo, OidcProviderReq};
+
+use super::FieldInput::{Period, Secret, Set, Switch, Text, TextFile};
+use super::operations::secret_of;
+use super::{
+    FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
+    SECRET_MASK, SecretChange, SecretRules, assign, check_short_name, invalid, read_period, show_period,
+};
+use crate::directory::{DirectoryError, DirectorySnapshot, Wording, stored_by_id};
+use crate::policy::Resource;
+use crate::registry::Registry;
+use crate::registry::oidc::issuer::{check_certificates, check_issuer_url};
+use crate::registry::oidc::person::group_filter;
+
+/// The most administrator groups, and the most further parameters.
+const MAX_LISTED: usize = 32;
+/// The parameters of an authorization request on which its safety rests, or that another field sets.
+const OWN_PARAMETERS: [&str; 11] = [
+    "client_id",
+    "code_challenge",
+    "code_challenge_method",
+    "nonce",
+    "redirect_uri",
+    "request",
+    "request_uri",
+    "response_mode",
+    "response_type",
+    "scope",
+    "state",
+];
+
+/// `OpenID` Connect providers.
+#[derive(Debug)]
+pub struct OidcProviderKind;
+
+stored_by_id!(OidcProvider, OIDC_PROVIDER);
+
+const FIELDS: &[FieldSpec] = &[
+    FieldSpec::new("issuer", Text("URL"), "URL of the issuer. Changing it removes the secret").required(),
+    FieldSpec::new("client_id", Text("ID"), "Portolan's client id at the provider").flag("client-id").required(),
+    FieldSpec::new("client_secret", Secret, "File with the client secret, kept on this node only")
+        .flag("client-secret-file"),
+    FieldSpec::new("public_client", Switch, "The client has no secret").flag("public-client"),
+    FieldSpec::new("certificates", TextFile, "PEM file with further certificates to trust").flag("certificates-file"),
+    FieldSpec::new("insecure", Switch, "Do not verify the provider's certificate, and allow http://"),
+    FieldSpec::new(
+        "scopes",
+        Text("LIST"),
+        "Scopes, with commas. Default: openid, and profile, email, groups and offline_access if they are offered",
+    ),
+    FieldSpec::new("user_claim", Text("CLAIM"), "Claim with the user name. Default: preferred_username, email or name")
+        .flag("user-claim"),
+    FieldSpec::new("groups_claim", Text("CLAIM"), "Claim with the groups. Default: groups").flag("groups-claim"),
+    FieldSpec::new("group_filter", Text("REGEX"), "Use only groups that contain a match").flag("group-filter"),
+    FieldSpec::new("admin_groups", Set("GROUP"), "Group whose members administer the system").flag("admin-group"),
+    FieldSpec::new("parameters", Set("NAME=VALUE"), "Further parameter of the authorization request").flag("parameter"),
+    FieldSpec::new("logout", Switch, "A log-out also ends the session at the provider"),
+    FieldSpec::new("refresh", Period, "How often the provider is asked about each person. Default: 1h"),
+    FieldSpec::new("description", Text("TEXT"), "Description"),
+    FieldSpec::new("disabled", Switch, "Shut its people out"),
+];
+
+impl GovernedResource for OidcProviderKind {
+    const SPEC: &'static KindSpec = &KindSpec {
+        record: RecordKind::OIDC_PROVIDER,
+        noun: "provider",
+        access: KindAccess::System(Resource::Configuration),
+        limit: 100,
+        routes: KindRoutes {
+            path: "/identity/providers/{provider_id}",
+            tag: "identity",
+            filters: &[],
+            list: ("listOidcProviders", "List OpenID Connect providers."),
+            create: Some(("createOidcProvider", "Add an OpenID Connect provider.")),
+            get: ("getOidcProvider", "Show a provider."),
+            update: ("updateOidcProvider", "Change a provider. Settings that are not given stay unchanged."),
+            delete: Some(("deleteOidcProvider", "Delete a provider. One with people must be disabled first.")),
+        },
+        commands: Some(KindCommands {
+            word: "provider",
+            section: "providers",
+            about: "Manage the OpenID Connect providers at which people log in",
+            columns: &[
+                ("NAME", "/name"),
+                ("ISSUER", "/issuer"),
+                ("CLIENT", "/client_id"),
+                ("PEOPLE", "/people"),
+                ("DISABLED", "/disabled"),
+            ],
+            fields: FIELDS,
+            sends_whole: false,
+            presets: None,
+            ping: None,
+        }),
+        example: r#"{"name": "example-provider", "issuer": "https://login.example", "client_id": "portolan",
+            "client_secret": "example-secret", "disabled": true}"#,
+    };
+    const SECRET: Option<SecretRules<Self>> = Some(SecretRules {
+        purpose: "oidc-client",
+        created: |provider| provider.created,
+        bound_to: destination,
+        change: |context| match context.change.client_secret.as_ref().map(Hidden::reveal) {
+            None | Some(SECRET_MASK) => Ok(SecretChange::Keep),
+            Some("") => Ok(SecretChange::Remove),
+            Some(secret) => Wording::name("client_secret", 4096).check(secret).map(|()| SecretChange::Set(secret.into())),
+        },
+    });
+    const WRITES_UNCHANGED: bool = false;
+
+    type Item = OidcProvider;
+    type Create = OidcProviderReq;
+    type Update = OidcProviderReq;
+    type Change = OidcProviderReq;
+    type Answer = OidcProviderInfo;
+
+    fn apply(change: &OidcProviderReq, provider: &mut OidcProvider) -> Result<(), DirectoryError> {
+        assign(&mut provider.name, &change.name);
+        assign(&mut provider.description, &change.description);
+        assign(&mut provider.issuer, &change.issuer);
+        assign(&mut provider.client_id, &change.client_id);
+        assign(&mut provider.public_client, &change.public_client);
+        assign(&mut provider.certificates, &change.certificates.as_deref().map(|pem| pem.trim().to_owned()));
+        assign(&mut provider.insecure, &change.insecure);
+        assign(&mut provider.scopes, &change.scopes);
+        assign(&mut provider.user_claim, &change.user_claim);
+        assign(&mut provider.groups_claim, &change.groups_claim);
+        assign(&mut provider.group_filter, &change.group_filter);
+        assign(&mut provider.admin_groups, &change.admin_groups);
+        assign(&mut provider.parameters, &change.parameters);
+        assign(&mut provider.logout, &change.logout);
+        assign(&mut provider.disabled, &change.disabled);
+        assign(&mut provider.refresh, &change.refresh.as_deref().map(|text| read_period("refresh", text)).transpose()?);
+        check(provider)
+    }
+
+    fn check(context: &ItemContext<'_>, old: Option<&OidcProvider>, new: &OidcProvider) -> Result<(), DirectoryError> {
+        let moves = old.is_some_and(|old| old.issuer.trim_end_matches('/') != new.issuer.trim_end_matches('/'));
+        if moves && context.book.people_of(SourceId::Oidc(new.id)).next().is_some() {
+            return Err(invalid(
+                "the issuer can't change once people have logged in, because another issuer may give their ids to \
+                 others: add a new provider, and move them with `portolan identity link`",
+            ));
+        }
+        Ok(())
+    }
+
+    fn in_use(book: &DirectorySnapshot, provider: &OidcProvider) -> Option<String> {
+        book.source_in_use(SourceId::Oidc(provider.id), provider.disabled)
+    }
+
+    async fn show(registry: &Registry, provider: &OidcProvider, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+        let has_secret = registry.client_secret(provider).await?.is_some();
+        let provider = provider.clone();
+        Ok(OidcProviderInfo {
+            people: registry.directory.read(|book| book.people_of(SourceId::Oidc(provider.id)).count()) as u64,
+            id: provider.id,
+            name: provider.name,
+            description: provider.description,
+            issuer: provider.issuer,
+            client_id: provider.client_id,
+            client_secret: if has_secret { SECRET_MASK.into() } else { String::new() },
+            public_client: provider.public_client,
+            certificates: provider.certificates,
+            insecure: provider.insecure,
+            scopes: provider.scopes,
+            user_claim: provider.user_claim,
+            groups_claim: provider.groups_claim,
+            group_filter: provider.group_filter,
+            admin_groups: provider.admin_groups,
+            parameters: provider.parameters,
+            logout: provider.logout,
+            refresh: show_period(provider.refresh),
+            disabled: provider.disabled,
+            creation_time: wire::time(provider.created),
+            update_time: wire::time(provider.updated),
+        })
+    }
+
+    fn property<'a>(provider: &'a OidcProvider, key: &str) -> Option<ItemProperty<'a>> {
+        Some(match key {
+            "id" => ItemProperty::Number(provider.id.into()),
+            "name" => ItemProperty::Text(&provider.name),
+            "issuer" => ItemProperty::Text(&provider.issuer),
+            "disabled" => ItemProperty::Flag(provider.disabled),
+            "creation_time" => ItemProperty::Time(provider.created),
+            "update_time" => ItemProperty::Time(provider.updated),
+            _ => return None,
+        })
+    }
+
+    fn same_name(one: &str, other: &str) -> bool {
+        one.eq_ignore_ascii_case(other)
+    }
+}
+
+impl Registry {
+    /// This node's client secret for a provider.
+    pub(in crate::registry) async fn client_secret(&self, provider: &OidcProvider) -> Result<Option<String>, DirectoryError> {
+        Ok(secret_of::<OidcProviderKind>(&self.store, provider).await?.and_then(|bytes| String::from_utf8(bytes).ok()))
+    }
+}
+
+/// Who can read the secret.
+fn destination(provider: &OidcProvider) -> String {
+    let check = if provider.insecure { " unverified" } else { "" };
+    format!("send to {} as {}{check}", provider.issuer.trim_end_matches('/'), provider.client_id)
+}
+
+fn check(provider: &OidcProvider) -> Result<(), DirectoryError> {
+    let optional = |what, most| Wording { may_be_empty: true, ..Wording::name(what, most) };
+    check_short_name("a provider's name", &provider.name)?;
+    Wording::text("description", 1024).check(&provider.description)?;
+    // Harbor's settings arrive one by one, so a disabled provider may be incomplete.
+    Wording { may_be_empty: provider.disabled, ..Wording::name("issuer", 512) }.check(&provider.issuer)?;
+    Wording { may_be_empty: provider.disabled, ..Wording::name("client_id", 512) }.check(&provider.client_id)?;
+    if !provider.issuer.is_empty() {
+        check_issuer_url(&provider.issuer, provider.insecure).map_err(|why| invalid(why.to_string()))?;
+    }
+    check_certificates(&provider.certificates)?;
+    optional("scopes", 1024).check(&provider.scopes)?;
+    optional("user_claim", 255).check(&provider.user_claim)?;
+    optional("groups_claim", 255).check(&provider.groups_claim)?;
+    group_filter(provider).map_err(|why| invalid(format!("group_filter: {why}")))?;
+    if provider.admin_groups.len().max(provider.parameters.len()) > MAX_LISTED {
+        return Err(invalid(format!("a provider may have at most {MAX_LISTED} admin_groups and {MAX_LISTED} parameters")));
+    }
+    provider.admin_groups.iter().try_for_each(|group| Wording::name("an admin group", 512).check(group))?;
+    provider.parameters.iter().try_for_each(|parameter| {
+        Wording::name("a parameter", 512).check(parameter)?;
+        match parameter.split_once('=') {
+            None | Some(("", _)) => Err(invalid(format!("write a parameter as NAME=VALUE, not {parameter:?}"))),
+            Some((name, _)) if OWN_PARAMETERS.contains(&name) => Err(invalid(format!("Portolan sets the parameter {name} itself"))),
+            Some(_) => Ok(()),
+        }
+    })
+}

@@ -1,0 +1,191 @@
+//! Workload trusts: which tokens of CI systems and clusters log in as which robots. Only administrators see or change them.
+
+use protocol::record::RecordKind;
+use protocol::record::governed::WorkloadTrust;
+use wire::workloads::{WorkloadTrustInfo, WorkloadTrustReq};
+
+use super::FieldInput::{Set, Switch, Text, TextFile};
+use super::{
+    FieldSpec, GovernedResource, ItemContext, ItemProperty, KindAccess, KindCommands, KindRoutes, KindSpec,
+    SecretRules, assign, check_short_name, invalid,
+};
+use crate::auth::jwt::KeySet;
+use crate::auth::{robot_prefix, workload};
+use crate::directory::{DirectoryDraft, DirectoryError, DirectorySnapshot, Wording};
+use crate::policy::Resource;
+use crate::registry::Registry;
+use crate::registry::oidc::issuer::{check_certificates, check_issuer_url};
+
+/// The most claims of one trust.
+const MAX_CLAIMS: usize = 16;
+/// The most bytes of a key set, so that its record has room for it.
+pub(in crate::registry) const MAX_KEY_SET: usize = 32 * 1024;
+/// Claims that every token of an issuer can have, and that so identify nobody.
+const COMMON_CLAIMS: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
+
+/// Workload trusts.
+#[derive(Debug)]
+pub struct WorkloadTrustKind;
+
+const FIELDS: &[FieldSpec] = &[
+    FieldSpec::new("issuer", Text("URL"), "Issuer of the tokens, exactly as in their claim iss").required(),
+    FieldSpec::new("audience", Text("TEXT"), "Audience that tokens must have, such as this registry's host").required(),
+    FieldSpec::new("claims", Set("NAME=VALUE"), "Claim that must match exactly; repeat it for more")
+        .flag("claim")
+        .required(),
+    FieldSpec::new("robot", Text("ROBOT"), "Robot that a token logs in as: NAME or PROJECT+NAME").required(),
+    FieldSpec::new("keys", TextFile, "File with the issuer's key set (JWKS). Default: authorities fetch it")
+        .flag("keys-file"),
+    FieldSpec::new("certificates", TextFile, "PEM file with further certificates to trust for that fetch")
+        .flag("certificates-file"),
+    FieldSpec::new("description", Text("TEXT"), "Description"),
+    FieldSpec::new("disabled", Switch, "Refuse its tokens"),
+];
+
+impl GovernedResource for WorkloadTrustKind {
+    const SPEC: &'static KindSpec = &KindSpec {
+        record: RecordKind::WORKLOAD_TRUST,
+        noun: "workload trust",
+        access: KindAccess::System(Resource::Configuration),
+        limit: 5000,
+        routes: KindRoutes {
+            path: "/identity/workloads/{trust_id}",
+            tag: "identity",
+            filters: &[],
+            list: ("listWorkloadTrusts", "List workload trusts."),
+            create: Some(("createWorkloadTrust", "Let tokens of a CI system or cluster log in as a robot.")),
+            get: ("getWorkloadTrust", "Show a workload trust."),
+            update: ("updateWorkloadTrust", "Change a workload trust. Settings that are not given stay unchanged."),
+            delete: Some(("deleteWorkloadTrust", "Delete a workload trust. Its robot stays.")),
+        },
+        commands: Some(KindCommands {
+            word: "workload",
+            section: "workloads",
+            about: "Let CI jobs and pods log in as robots with the tokens they have",
+            columns: &[("NAME", "/name"), ("ISSUER", "/issuer"), ("ROBOT", "/robot"), ("STATUS", "/status")],
+            fields: FIELDS,
+            sends_whole: false,
+            presets: None,
+            ping: None,
+        }),
+        example: r#"{"name": "example-workload", "issuer": "https://ci.example", "audience": "registry.example",
+            "claims": ["repository_id=7"], "robot": "ci", "disabled": true}"#,
+    };
+    const SECRET: Option<SecretRules<Self>> = None;
+    const WRITES_UNCHANGED: bool = false;
+
+    type Item = WorkloadTrust;
+    type Create = WorkloadTrustReq;
+    type Update = WorkloadTrustReq;
+    type Change = WorkloadTrustReq;
+    type Answer = WorkloadTrustInfo;
+
+    fn apply(change: &WorkloadTrustReq, trust: &mut WorkloadTrust) -> Result<(), DirectoryError> {
+        let trimmed = |text: &Option<String>| text.as_deref().map(|text| text.trim().to_owned());
+        assign(&mut trust.name, &change.name);
+        assign(&mut trust.description, &change.description);
+        assign(&mut trust.issuer, &change.issuer);
+        assign(&mut trust.audience, &change.audience);
+        assign(&mut trust.claims, &change.claims);
+        assign(&mut trust.robot, &change.robot);
+        assign(&mut trust.keys, &trimmed(&change.keys));
+        assign(&mut trust.certificates, &trimmed(&change.certificates));
+        assign(&mut trust.disabled, &change.disabled);
+        check_short_name("a workload trust's name", &trust.name)?;
+        Wording::text("description", 1024).check(&trust.description)?;
+        Wording::name("issuer", 512).check(&trust.issuer)?;
+        Wording::name("audience", 512).check(&trust.audience)?;
+        Wording::name("robot", 512).check(&trust.robot)?;
+        Wording::text("keys", MAX_KEY_SET).check(&trust.keys)?;
+        check_certificates(&trust.certificates)?;
+        check_claims(trust)?;
+        if trust.keys.is_empty() {
+            return check_issuer_url(&trust.issuer, false).map_err(|why| invalid(format!("{why}; or give its keys")));
+        }
+        KeySet::parse(&trust.keys).map(drop).map_err(|why| invalid(format!("keys can't be used: {why}")))
+    }
+
+    fn check(context: &ItemContext<'_>, old: Option<&WorkloadTrust>, new: &WorkloadTrust) -> Result<(), DirectoryError> {
+        let (book, robot) = (context.book, &new.robot);
+        let is_new_robot = old.is_none_or(|old| old.robot != *robot);
+        if book.scope_of_trust(new).is_none() || (is_new_robot && !new.disabled && book.robot_of(robot).is_none()) {
+            return Err(invalid(match robot.strip_prefix(&robot_prefix(book)) {
+                Some(short) => format!("name the robot without its prefix: {short}"),
+                None => format!("there is no robot {robot:?}: create it first, and name it as NAME or PROJECT+NAME"),
+            }));
+        }
+        if old.is_some_and(|old| book.scope_of_trust(old) != book.scope_of_trust(new)) {
+            return Err(invalid("a workload trust can't move to the robot of another project: create a new trust"));
+        }
+        Ok(())
+    }
+
+    fn in_use(_: &DirectorySnapshot, _: &WorkloadTrust) -> Option<String> {
+        None
+    }
+
+    async fn show(registry: &Registry, trust: &WorkloadTrust, _: Option<u32>) -> Result<Self::Answer, DirectoryError> {
+        let (key_ids, ready) = registry.directory.read(|book| {
+            let keys = book.keys_of_trust(trust).and_then(|keys| KeySet::parse(keys).ok());
+            (keys.unwrap_or_default().ids(), workload::readiness(book, trust, registry.now()).map(drop))
+        });
+        let status = ready.map_or_else(|refusal| refusal.to_string(), |()| "ready".to_owned());
+        let failure = registry.key_fetch_failure(trust).map(|why| format!("; the last fetch of keys failed: {why}"));
+        let WorkloadTrust { id, name, description, disabled, issuer, audience, claims, robot, keys, certificates, .. } =
+            trust.clone();
+        Ok(WorkloadTrustInfo {
+            id,
+            name,
+            description,
+            issuer,
+            audience,
+            claims,
+            robot,
+            keys,
+            certificates,
+            disabled,
+            key_ids,
+            status: status + &failure.unwrap_or_default(),
+            creation_time: wire::time(trust.created),
+            update_time: wire::time(trust.updated),
+        })
+    }
+
+    fn property<'a>(trust: &'a WorkloadTrust, key: &str) -> Option<ItemProperty<'a>> {
+        Some(match key {
+            "id" => ItemProperty::Number(trust.id.into()),
+            "name" => ItemProperty::Text(&trust.name),
+            "issuer" => ItemProperty::Text(&trust.issuer),
+            "robot" => ItemProperty::Text(&trust.robot),
+            "disabled" => ItemProperty::Flag(trust.disabled),
+            "creation_time" => ItemProperty::Time(trust.created),
+            "update_time" => ItemProperty::Time(trust.updated),
+            _ => return None,
+        })
+    }
+
+    fn with_delete(draft: &mut DirectoryDraft<'_>, trust: &WorkloadTrust) {
+        draft.forget_fetched_keys(trust);
+    }
+}
+
+fn check_claims(trust: &WorkloadTrust) -> Result<(), DirectoryError> {
+    if !(1..=MAX_CLAIMS).contains(&trust.claims.len()) {
+        return Err(invalid(format!(
+            "a workload trust needs 1 to {MAX_CLAIMS} claims, such as repository_id=123: without one, every token of \
+             the issuer would log in"
+        )));
+    }
+    for claim in &trust.claims {
+        Wording::name("a claim", 512).check(claim)?;
+        let parts = claim.split_once('=').filter(|(name, value)| !name.is_empty() && !value.is_empty());
+        let (name, value) = parts.ok_or_else(|| invalid(format!("write a claim as NAME=VALUE, not {claim:?}")))?;
+        if COMMON_CLAIMS.contains(&name) {
+            return Err(invalid(format!("the claim {name} identifies no workload: name one such as sub or repository_id")));
+        }
+        if value.contains('*') {
+            return Err(invalid(format!("claims match exactly, so the * in {claim:?} is no wildcard: name narrower claims")));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,201 @@
+//! A log-in at a provider, as the site sees it at which the person arrives. No state.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ground::workers::places::Party;
+use protocol::record::governed::{OidcProvider, SourceId};
+use subtle::ConstantTimeEq as _;
+use wire::oidc::{DeviceLogin, DevicePoll, DevicePollReq, LoginProvider};
+
+use super::OidcError;
+use super::issuer::with_query;
+use super::steps::{Admission, LoginStep, StepOutcome, derived, standing_of};
+use crate::auth::{Authenticator, ClientSecret, Principal, PrincipalKind};
+use crate::directory::DirectorySnapshot;
+use crate::registry::Registry;
+
+/// Where a provider sends the browser back to. It is Harbor's path, so a client that was registered for Harbor fits.
+pub const CALLBACK_PATH: &str = "/c/oidc/callback";
+/// How long a site waits for the records of a log-in that an authority wrote.
+const ARRIVAL: Duration = Duration::from_secs(10);
+
+/// A log-in that a browser has begun. Its cookie holds all of this.
+#[derive(Debug)]
+pub struct BrowserLogin {
+    /// The id of the provider.
+    pub provider: u32,
+    /// The secret that only this browser has.
+    pub seed: ClientSecret,
+}
+
+impl BrowserLogin {
+    /// What the provider has to bring back as `state`.
+    #[must_use]
+    pub fn state(&self) -> String {
+        derived("state", self.seed.reveal())
+    }
+}
+
+/// The parameters with which a provider sends the browser back.
+#[derive(Clone, Copy)]
+#[expect(missing_debug_implementations, reason = "the code is a secret")]
+pub struct ProviderAnswer<'a> {
+    /// `state`.
+    pub state: &'a str,
+    /// `code`.
+    pub code: &'a str,
+    /// `iss`.
+    pub issuer: Option<&'a str>,
+}
+
+/// A person who has logged in at a provider.
+#[derive(Debug)]
+pub struct ProviderLogin {
+    /// Who.
+    pub principal: Principal,
+    /// The key with which this site forwards the person's changes to an authority, if it was asked for.
+    pub key: Option<ClientSecret>,
+    /// What the person has to be told.
+    pub warning: Option<String>,
+}
+
+fn unexpected() -> OidcError {
+    OidcError::Unavailable("an authority gave an answer that does not fit the question: check its version".into())
+}
+
+fn open_providers(book: &DirectorySnapshot) -> impl Iterator<Item = &OidcProvider> {
+    book.oidc_providers().filter(|provider| !provider.disabled)
+}
+
+impl Registry {
+    /// The providers that the log-in page offers to anybody.
+    #[must_use]
+    pub fn login_providers(&self) -> Vec<LoginProvider> {
+        let offered = |provider: &OidcProvider| LoginProvider {
+            name: provider.name.clone(),
+            label: super::harbor::label_of(provider).to_owned(),
+            login_url: format!("/c/oidc/login?provider={}", provider.name),
+        };
+        self.directory.read(|book| open_providers(book).map(offered).collect())
+    }
+
+    /// The id of the provider with this name; without a name, of the only one.
+    fn provider_called(&self, name: &str) -> Result<u32, OidcError> {
+        let is_meant = |provider: &&OidcProvider| name.is_empty() || provider.name.eq_ignore_ascii_case(name);
+        match self.directory.read(|book| open_providers(book).filter(is_meant).map(|it| it.id).collect::<Vec<_>>())[..] {
+            [id] => Ok(id),
+            _ => Err(OidcError::Absent(crate::auth::jwt::quoted(name))),
+        }
+    }
+
+    /// Begins the log-in of a browser that knows this site as `base`. Returns the URL to send it to.
+    ///
+    /// # Errors
+    /// [`OidcError`].
+    pub async fn begin_browser_login(&self, provider: &str, base: &str, party: Party) -> Result<(BrowserLogin, String), OidcError> {
+        let (provider, mut random) = (self.provider_called(provider)?, [0; 32]);
+        self.entropy.fill(&mut random);
+        let seed = URL_SAFE_NO_PAD.encode(random);
+        let step = LoginStep::Begin { seed: seed.as_str().into(), redirect_uri: format!("{base}{CALLBACK_PATH}") };
+        let StepOutcome::Redirect(url) = self.login_step(provider, &step, party).await? else { return Err(unexpected()) };
+        Ok((BrowserLogin { provider, seed: ClientSecret::new(seed) }, url))
+    }
+
+    /// Ends it with the provider's answer.
+    ///
+    /// # Errors
+    /// [`OidcError`].
+    pub async fn finish_browser_login(
+        &self,
+        auth: &Authenticator,
+        (login, answer): (&BrowserLogin, ProviderAnswer<'_>),
+        base: &str,
+        party: Party,
+    ) -> Result<ProviderLogin, OidcError> {
+        if !bool::from(login.state().as_bytes().ct_eq(answer.state.as_bytes())) {
+            return Err(OidcError::Refused("this log-in began in another browser: log in again".into()));
+        }
+        let step = LoginStep::Finish {
+            seed: login.seed.reveal().into(),
+            redirect_uri: format!("{base}{CALLBACK_PATH}"),
+            code: answer.code.into(),
+            issuer: answer.issuer.map(str::to_owned),
+            needs_key: !self.site().administers() || self.site().deletes_only_its_own(),
+        };
+        let StepOutcome::Admitted(admission) = self.login_step(login.provider, &step, party).await? else {
+            return Err(unexpected());
+        };
+        let principal = self.await_admission(auth, &admission).await?;
+        Ok(ProviderLogin { principal, key: admission.key.map(|key| ClientSecret::new(key.secret)), warning: admission.warning })
+    }
+
+    /// Begins a log-in of the command line.
+    ///
+    /// # Errors
+    /// [`OidcError`].
+    pub async fn begin_device_login(&self, provider: &str, party: Party) -> Result<DeviceLogin, OidcError> {
+        let outcome = self.login_step(self.provider_called(provider)?, &LoginStep::BeginDevice, party).await?;
+        if let StepOutcome::Device(login) = outcome { Ok(login) } else { Err(unexpected()) }
+    }
+
+    /// Asks once whether the person has confirmed it. If so, the answer has their new key, and their principal comes too.
+    ///
+    /// # Errors
+    /// [`OidcError`].
+    pub async fn poll_device_login(
+        &self,
+        auth: &Authenticator,
+        asked: DevicePollReq,
+        party: Party,
+    ) -> Result<(DevicePoll, Option<Principal>), OidcError> {
+        let step = LoginStep::PollDevice { ticket: asked.ticket };
+        match self.login_step(self.provider_called(&asked.provider)?, &step, party).await? {
+            StepOutcome::Pending { slow_down } => Ok((DevicePoll { slow_down, ..DevicePoll::default() }, None)),
+            StepOutcome::Admitted(admission) => {
+                let principal = self.await_admission(auth, &admission).await?;
+                Ok((DevicePoll { key: admission.key, slow_down: false, warning: admission.warning }, Some(principal)))
+            }
+            StepOutcome::Redirect(_) | StepOutcome::Device(_) => Err(unexpected()),
+        }
+    }
+
+    /// The principal of an admission, once its records are at this site.
+    async fn await_admission(&self, auth: &Authenticator, admission: &Admission) -> Result<Principal, OidcError> {
+        let is_here = |book: &DirectorySnapshot| {
+            book.user_by_id(admission.user).is_some_and(|user| {
+                standing_of(user) == admission.standing
+                    && book.is_confirmed(user, self.now())
+                    && admission.key.as_ref().is_none_or(|key| book.access_key(user, key.id).is_some())
+            })
+        };
+        let until = self.clock.monotonic() + ARRIVAL;
+        while self.clock.monotonic() < until {
+            if self.directory.read(is_here)
+                && let Some(principal) = auth.by_provider(admission.user, admission.stamp)
+            {
+                return Ok(principal);
+            }
+            self.clock.sleep(Duration::from_millis(20)).await;
+        }
+        Err(OidcError::Unavailable("the account has not reached this site yet: log in again".into()))
+    }
+
+    /// Where a person's browser has to go to log out at their provider too, if the provider is set up so and can be asked.
+    pub async fn provider_logout_url(&self, principal: &Principal, back_to: &str, party: Party) -> Option<String> {
+        let PrincipalKind::User(user) = principal.kind() else { return None };
+        let provider = self.directory.read(|book| match book.user_by_id(user)?.is.outside.as_ref()?.source {
+            SourceId::Oidc(id) => book.oidc_provider(id).filter(|provider| provider.logout).cloned(),
+            SourceId::Ldap(_) => None,
+        })?;
+        let outcome = self.login_step(provider.id, &LoginStep::LogOut { back_to: back_to.to_owned() }, party).await;
+        let outcome = outcome.inspect_err(|error| tracing::warn!(%error, "a session was not ended at its provider"));
+        let StepOutcome::Redirect(url) = outcome.ok()? else { return None };
+        // The ID token has the person's groups and address, so it never travels to another site.
+        Some(match self.last_id_token(&provider, user).await {
+            Some(token) => with_query(&url, [("id_token_hint", token.as_str())]),
+            None => url,
+        })
+    }
+}

@@ -1,0 +1,86 @@
+//! Log-ins at `OpenID` Connect providers. State: what each provider says about itself, and when people were last asked for.
+//!
+//! Only an authority with the client secret talks to a provider. Any other site hands each step to one (`relay`), so a
+//! stolen site has no secret, no refresh token, and no word on who somebody is.
+
+mod check;
+mod client;
+mod flow;
+pub(super) mod issuer;
+pub(super) mod person;
+mod refresh;
+mod relay;
+mod steps;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use ground::workers::places::{WorkLimits, WorkSlots};
+use serde::{Deserialize, Serialize};
+
+use crate::directory::DirectoryError;
+use issuer::IssuerError;
+
+pub use flow::{BrowserLogin, CALLBACK_PATH, ProviderAnswer, ProviderLogin};
+
+/// Anybody can begin a log-in, and each step may wait for a provider.
+const STEPS: WorkLimits = WorkLimits { places: 32, places_each: 8, waiting: 1024, waiting_each: 128 };
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct OidcState {
+    /// By the id of the provider.
+    described: Mutex<HashMap<u32, Arc<client::Described>>>,
+    steps: WorkSlots,
+    /// Held while a person's account and refresh token are written.
+    renewals: tokio::sync::Mutex<refresh::Renewals>,
+}
+
+impl Default for OidcState {
+    fn default() -> Self {
+        Self { described: Mutex::default(), steps: WorkSlots::new(STEPS), renewals: tokio::sync::Mutex::default() }
+    }
+}
+
+/// Why a log-in at a provider did not succeed. The text is for the person who tried.
+#[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
+pub enum OidcError {
+    /// There is no such provider, or it is disabled.
+    #[error("there is no provider {0:?}")]
+    Absent(String),
+    /// Trying again will not help.
+    #[error("{0}")]
+    Refused(String),
+    /// The provider or an authority can't be used now.
+    #[error("{0}")]
+    Unavailable(String),
+    /// This site lacks the client secret; another authority may have it.
+    #[error(
+        "no authority that can be reached has the client secret of {0}: an administrator sets it with `portolan \
+         identity provider edit {0} --client-secret-file FILE`"
+    )]
+    NoSecret(String),
+}
+
+impl From<IssuerError> for OidcError {
+    fn from(error: IssuerError) -> Self {
+        Self::Unavailable(format!("the provider can't be used now: {error}"))
+    }
+}
+
+impl From<DirectoryError> for OidcError {
+    fn from(error: DirectoryError) -> Self {
+        match error {
+            DirectoryError::Meta(_) | DirectoryError::Contended | DirectoryError::NotHere => {
+                tracing::warn!(%error, "a log-in at a provider could not be stored");
+                Self::Unavailable("the log-in could not be stored: try again".into())
+            }
+            DirectoryError::Absent(_)
+            | DirectoryError::Exists(_)
+            | DirectoryError::Invalid(_)
+            | DirectoryError::Refused(_)
+            | DirectoryError::Full(_)
+            | DirectoryError::InUse(_) => Self::Refused(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! Asks providers about their people with the refresh tokens of their last log-ins, so that groups follow and a person who
+//! is disabled there ends here. State: the sealed tokens at the authority that redeemed them, and when each was last used.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use protocol::Timestamp;
+use protocol::record::governed::{OidcProvider, SourceId, SourceRefusal};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::OidcError;
+use super::client::{Denial, ProviderClient};
+use crate::auth::jwt::JwtClaims;
+use crate::directory::{DirectoryDraft, DirectoryError, OutsidePerson, UserEntry};
+use crate::registry::Registry;
+use storage::secrets::SecretSlot;
+
+const PURPOSE: &str = "oidc-refresh";
+/// How often each person is asked for by default.
+const EVERY: Duration = Duration::from_secs(3600);
+/// The longest pause after a failure.
+const RETRY: Duration = Duration::from_secs(120);
+/// After so many failures in a row, a provider's other people wait for that pause too.
+const FAILURES: u32 = 3;
+/// The longest ID token that is kept; it has to fit into the URL of a log-out.
+const MAX_HINT: usize = 6 * 1024;
+
+/// The ids of a provider and of an account.
+type Holder = (u32, u32);
+
+/// What is kept of a person's last grant.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct KeptGrant {
+    subject: String,
+    refresh_token: Option<String>,
+    /// When the refresh token runs out by itself, if the provider says so.
+    runs_out: Option<Timestamp>,
+    id_token: Option<String>,
+    received: Timestamp,
+}
+
+impl KeptGrant {
+    /// Tokens that a grant leaves out stay as they were.
+    fn after(old: Option<Self>, subject: &str, granted: &Value, now: Timestamp) -> Self {
+        let (text, old) = (|name: &str| granted[name].as_str().map(str::to_owned), old.filter(|old| old.subject == subject));
+        let life = granted["refresh_expires_in"].as_u64().filter(|seconds| (1..1 << 32).contains(seconds));
+        let (refresh_token, runs_out) = match (text("refresh_token"), &old) {
+            (None, Some(old)) => (old.refresh_token.clone(), old.runs_out),
+            (token, _) => (token, life.map(|seconds| now.plus(Duration::from_secs(seconds)))),
+        };
+        let id_token = text("id_token").or_else(|| old?.id_token).filter(|token| token.len() <= MAX_HINT);
+        Self { subject: subject.to_owned(), refresh_token, runs_out, id_token, received: now }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct LastTry {
+    at: Timestamp,
+    failed: bool,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Renewals {
+    /// Whether the names of the sealed tokens have been read since the start.
+    is_loaded: bool,
+    holders: BTreeMap<Holder, LastTry>,
+    /// By provider: until when it is left alone.
+    paused: HashMap<u32, Timestamp>,
+}
+
+fn slot((provider, user): Holder) -> SecretSlot {
+    SecretSlot::new(PURPOSE, &format!("{provider}.{user}"))
+}
+
+/// A token is sent only to the issuer and client that it came from.
+fn bound_slot(provider: &OidcProvider, user: u32) -> SecretSlot {
+    let issuer = provider.issuer.trim_end_matches('/');
+    slot((provider.id, user)).bound_to(format!("token of {user} for {issuer} as {}", provider.client_id))
+}
+
+fn period(provider: &OidcProvider) -> Duration {
+    if provider.refresh == 0 { EVERY } else { Duration::from_secs(provider.refresh) }
+}
+
+/// Whether the provider refuses the person, rather than this client or this request. Dex has a code of its own.
+fn is_refusal(denial: &Denial) -> bool {
+    matches!(denial.code.as_str(), "invalid_grant" | "access_denied")
+        || (denial.code == "invalid_request" && denial.description.starts_with("Refresh token"))
+}
+
+impl Registry {
+    async fn kept_grant(&self, provider: &OidcProvider, user: u32) -> Result<Option<KeptGrant>, DirectoryError> {
+        Ok(self.store.secrets().get(&bound_slot(provider, user)).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+
+    async fn keep_grant(&self, provider: &OidcProvider, user: u32, grant: &KeptGrant) -> Result<(), OidcError> {
+        let (slot, bytes) = (bound_slot(provider, user), serde_json::json!(grant).to_string());
+        let stored = self.store.secrets().put(&*self.entropy, &slot, bytes.as_bytes()).await;
+        stored.map_err(|error| OidcError::Unavailable(format!("the provider's tokens could not be stored: {error}")))
+    }
+
+    async fn forget_grant(&self, renewals: &mut Renewals, holder: Holder) -> Result<(), DirectoryError> {
+        renewals.holders.remove(&holder);
+        Ok(self.store.secrets().remove(&slot(holder)).await?)
+    }
+
+    /// The last ID token of a person, if this site has it.
+    pub(super) async fn last_id_token(&self, provider: &OidcProvider, user: u32) -> Option<String> {
+        self.kept_grant(provider, user).await.ok()??.id_token
+    }
+
+    /// Whether this site has a refresh token of a person.
+    pub(super) async fn has_refresh_token(&self, provider: &OidcProvider, user: u32) -> bool {
+        self.kept_grant(provider, user).await.is_ok_and(|kept| kept.is_some_and(|kept| kept.refresh_token.is_some()))
+    }
+
+    async fn confirm_at_provider(&self, person: &OutsidePerson) -> Result<UserEntry, DirectoryError> {
+        let act = self.directory.own_act("identity provider");
+        let name = self.directory.change(&act, |draft| draft.confirm_person(person, None)).await?;
+        self.directory.read(|book| book.user(&name).cloned()).ok_or(DirectoryError::Absent("user"))
+    }
+
+    /// Asks for the people who are due. Without refresh tokens it does nothing.
+    pub async fn refresh_provider_people(&self) {
+        let mut failures: HashMap<u32, u32> = HashMap::new();
+        let due = self.due_holders().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the refresh tokens of providers could not be read");
+            Vec::new()
+        });
+        for (id, user) in due {
+            let provider = self.directory.read(|book| book.oidc_provider(id).cloned());
+            let Some(provider) = provider.filter(|_| failures.get(&id).is_none_or(|count| *count < FAILURES)) else { continue };
+            let Err(error) = Box::pin(self.refresh_person(&provider, user)).await else {
+                failures.remove(&id);
+                continue;
+            };
+            tracing::warn!(provider = provider.name, user, %error, "a person was not confirmed; their keys work for the offline period");
+            let (count, mut renewals) = (failures.entry(id).or_default(), self.oidc.renewals.lock().await);
+            renewals.holders.entry((id, user)).and_modify(|last| *last = LastTry { at: self.now(), failed: true });
+            *count += 1;
+            if *count == FAILURES {
+                renewals.paused.insert(id, self.now().plus(RETRY.min(period(&provider))));
+            }
+        }
+    }
+
+    /// The holders to ask for, those first who waited longest. Deletes the tokens of accounts and providers that are gone.
+    async fn due_holders(&self) -> Result<Vec<Holder>, DirectoryError> {
+        let (mut renewals, now) = (self.oidc.renewals.lock().await, self.now());
+        if !renewals.is_loaded {
+            let read = |name: &String| name.split_once('.').and_then(|(one, other)| one.parse().ok().zip(other.parse().ok()));
+            for holder in self.store.secrets().names(PURPOSE).await?.iter().filter_map(read) {
+                renewals.holders.entry(holder).or_default();
+            }
+            renewals.is_loaded = true;
+        }
+        renewals.paused.retain(|_, until| *until > now);
+        let (mut due, mut gone) = (Vec::new(), Vec::new());
+        self.directory.read(|book| {
+            for (&(id, user), last) in &renewals.holders {
+                let source = book.user_by_id(user).and_then(|user| Some(user.is.outside.as_ref()?.source));
+                let Some(provider) = book.oidc_provider(id).filter(|_| source == Some(SourceId::Oidc(id))) else {
+                    gone.push((id, user));
+                    continue;
+                };
+                let pause = if last.failed { RETRY.min(period(provider)) } else { period(provider) };
+                if !provider.disabled && !renewals.paused.contains_key(&id) && (now.since(last.at) >= pause || last.at > now) {
+                    due.push((last.at, (id, user)));
+                }
+            }
+        });
+        for holder in gone {
+            self.forget_grant(&mut renewals, holder).await?;
+        }
+        due.sort_unstable();
+        Ok(due.into_iter().map(|(_, holder)| holder).collect())
+    }
+
+    async fn refresh_person(&self, provider: &OidcProvider, user: u32) -> Result<(), OidcError> {
+        let (holder, now, mut renewals) = ((provider.id, user), self.now(), self.oidc.renewals.lock().await);
+        let owner = |subject: &str| self.directory.read(|book| Some(book.person_of(SourceId::Oidc(provider.id), subject)?.is.id));
+        let Some(kept) = self.kept_grant(provider, user).await?.filter(|kept| owner(&kept.subject) == Some(user)) else {
+            return Ok(self.forget_grant(&mut renewals, holder).await?);
+        };
+        // After a restart, nobody is asked for before their time.
+        let is_early = kept.received <= now && now.since(kept.received) < period(provider);
+        let was_failure = renewals.holders.get(&holder).is_some_and(|last| last.failed);
+        let waits = is_early && !was_failure;
+        renewals.holders.insert(holder, LastTry { at: if waits { kept.received } else { now }, failed: false });
+        drop(renewals);
+        // A token that ran out by itself is no refusal: the person's keys then work for the offline period.
+        match kept.refresh_token.as_deref().filter(|_| !waits && kept.runs_out.is_none_or(|end| end > now)) {
+            Some(token) => self.provider_client(provider.clone(), false).await?.renew(user, &kept, token).await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl ProviderClient<'_> {
+    /// Writes the account of a person who has logged in, and keeps their tokens.
+    pub(super) async fn take_login(&self, person: &OutsidePerson, granted: &Value) -> Result<UserEntry, OidcError> {
+        let Self { registry, provider, .. } = self;
+        let mut renewals = registry.oidc.renewals.lock().await;
+        let user = registry.confirm_at_provider(person).await?;
+        let grant = KeptGrant::after(registry.kept_grant(provider, user.is.id).await?, &person.subject, granted, registry.now());
+        registry.keep_grant(provider, user.is.id, &grant).await?;
+        renewals.holders.insert((provider.id, user.is.id), LastTry { at: grant.received, failed: false });
+        Ok(user)
+    }
+
+    async fn renew(&self, user: u32, kept: &KeptGrant, token: &str) -> Result<(), OidcError> {
+        let Self { registry, provider, .. } = self;
+        let (source, answer) = (SourceId::Oidc(provider.id), self.grant(&[("grant_type", "refresh_token"), ("refresh_token", token)]).await?);
+        let mut renewals = registry.oidc.renewals.lock().await;
+        // A log-in in the meantime is the newer word.
+        if registry.kept_grant(provider, user).await?.as_ref() != Some(kept) {
+            return Ok(());
+        }
+        let granted = match answer {
+            Ok(granted) => granted,
+            Err(denial) if is_refusal(&denial) => {
+                tracing::info!(provider = provider.name, user, reason = denial.description, "a provider refuses a person");
+                let refuse = |draft: &mut DirectoryDraft<'_>| {
+                    if let Some(person) = draft.book.person_of(source, &kept.subject) {
+                        draft.refuse_person(person, SourceRefusal::SessionEnded);
+                    }
+                    Ok::<_, DirectoryError>(())
+                };
+                registry.directory.change(&registry.directory.own_act("identity provider"), refuse).await?;
+                return Ok(registry.forget_grant(&mut renewals, (provider.id, user)).await?);
+            }
+            Err(denial) => return Err(denial.into_error()),
+        };
+        // At once, whatever fails later: a provider that rotates tokens has just ended the old one.
+        let renewed = KeptGrant::after(Some(kept.clone()), &kept.subject, &granted, registry.now());
+        registry.keep_grant(provider, user, &renewed).await?;
+        drop(renewals);
+        let person = Box::pin(self.renewed_person(kept, &granted)).await?;
+        let _renewals = registry.oidc.renewals.lock().await;
+        let is_same_account = registry.directory.read(|book| book.person_of(source, &kept.subject).is_some_and(|it| it.is.id == user));
+        if is_same_account && registry.kept_grant(provider, user).await? == Some(renewed) {
+            registry.confirm_at_provider(&person).await?;
+        }
+        Ok(())
+    }
+
+    /// A refresh need not bring an ID token. The user information then has the claims.
+    async fn renewed_person(&self, kept: &KeptGrant, granted: &Value) -> Result<OutsidePerson, OidcError> {
+        let claims = match granted["id_token"].as_str() {
+            Some(token) => self.verified(token).await?,
+            None => JwtClaims([("sub".to_owned(), Value::from(kept.subject.as_str()))].into_iter().collect()),
+        };
+        let person = self.person(claims, granted).await?.person;
+        if person.subject == kept.subject {
+            return Ok(person);
+        }
+        Err(OidcError::Refused("the provider answered a refresh with another person".into()))
+    }
+}

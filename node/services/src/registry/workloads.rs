@@ -1,0 +1,124 @@
+//! The keys of the issuers of workloads, and the test of a token. Authorities fetch keys in the background, and records
+//! carry them to the other sites. State: when each issuer was last asked, and why that failed.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::record::governed::WorkloadTrust;
+use wire::workloads::{WorkloadTest, WorkloadVerdict};
+
+use super::Registry;
+use super::governed::{MAX_KEY_SET, invalid};
+use super::oidc::issuer::IssuerClient;
+use crate::auth::jwt::Jwt;
+use crate::auth::{UnknownIssuerKeys, full_name, workload};
+use crate::directory::{DirectoryDraft, DirectoryError};
+use crate::policy::AdminPermit;
+
+/// How often the keys of an issuer are fetched.
+const EVERY: Duration = Duration::from_secs(300);
+/// The least time between two fetches for unknown keys, which anybody can cause; and the pause after a failure.
+const AGAIN: Duration = Duration::from_secs(60);
+
+/// An issuer, and the further certificates that are trusted for it.
+type KeyOrigin = (String, String);
+
+#[derive(Clone, Debug, Default)]
+struct LastFetch {
+    /// In monotonic time, as is the next.
+    at: Duration,
+    for_unknown_key: Option<Duration>,
+    failure: Option<String>,
+    /// The ids of the trusts that it was for.
+    trusts: Vec<u32>,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct KeyFetches(Mutex<HashMap<KeyOrigin, LastFetch>>);
+
+impl KeyFetches {
+    fn all(&self) -> MutexGuard<'_, HashMap<KeyOrigin, LastFetch>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn origin_of(trust: &WorkloadTrust) -> Option<KeyOrigin> {
+    (trust.keys.is_empty() && !trust.disabled).then(|| (trust.issuer.clone(), trust.certificates.clone()))
+}
+
+impl Registry {
+    /// Fetches the key sets that are due. Without trusts that need it, or at a site that is no authority, it does nothing.
+    pub async fn fetch_issuer_keys(&self, unknown: &UnknownIssuerKeys) {
+        let mut origins: BTreeMap<KeyOrigin, Vec<u32>> = BTreeMap::new();
+        self.directory.read(|book| {
+            for (origin, id) in book.workload_trusts().filter_map(|trust| Some((origin_of(trust)?, trust.id))) {
+                origins.entry(origin).or_default().push(id);
+            }
+        });
+        self.key_fetches.all().retain(|origin, _| origins.contains_key(origin));
+        if origins.is_empty() || !self.directory.may_govern() {
+            return;
+        }
+        for (origin, trusts) in origins {
+            let (now, last) = (self.clock.monotonic(), self.key_fetches.all().get(&origin).cloned().unwrap_or_default());
+            let may_hurry = last.for_unknown_key.is_none_or(|at| now >= at + AGAIN);
+            let hurries = may_hurry && trusts.iter().filter(|id| unknown.take(**id)).count() > 0;
+            let pause = if last.failure.is_some() { AGAIN } else { EVERY };
+            if !hurries && now < last.at + pause && trusts.iter().all(|id| last.trusts.contains(id)) {
+                continue;
+            }
+            let failure = Box::pin(self.fetch_keys_of(&origin)).await.err();
+            if let Some(why) = failure.as_ref().filter(|_| failure != last.failure) {
+                tracing::warn!(issuer = origin.0, why, "the keys of an issuer were not fetched; the known ones stay valid");
+            }
+            let for_unknown_key = if hurries { Some(now) } else { last.for_unknown_key };
+            self.key_fetches.all().insert(origin, LastFetch { at: now, for_unknown_key, failure, trusts });
+        }
+    }
+
+    async fn fetch_keys_of(&self, origin: &KeyOrigin) -> Result<(), String> {
+        let client = IssuerClient::new(&origin.0, &origin.1, false);
+        let (_, keys) = client.discover(self).await.map_err(|error| error.to_string())?;
+        let (text, ids) = (keys.to_json(), keys.ids());
+        if text.len() > MAX_KEY_SET {
+            return Err(format!("its key set has {} bytes, and at most {MAX_KEY_SET} are accepted", text.len()));
+        }
+        let store = |draft: &mut DirectoryDraft<'_>| {
+            let book = draft.book;
+            for trust in book.workload_trusts().filter(|trust| origin_of(trust).as_ref() == Some(origin)) {
+                draft.set_fetched_keys(trust, &text, &ids);
+            }
+            Ok::<_, DirectoryError>(())
+        };
+        self.directory.change(&self.directory.own_act("issuer keys"), store).await.map_err(|error| error.to_string())
+    }
+
+    /// Why this site's last fetch of a trust's keys failed, if it did.
+    pub(super) fn key_fetch_failure(&self, trust: &WorkloadTrust) -> Option<String> {
+        self.key_fetches.all().get(&origin_of(trust)?)?.failure.clone()
+    }
+
+    /// What each trust says to a token. Those of other issuers are listed only if none is of the token's.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`] for a text that is no token.
+    pub fn test_workload(&self, _: &AdminPermit, token: &str) -> Result<WorkloadTest, DirectoryError> {
+        let token = Jwt::parse(token.trim()).map_err(|why| invalid(format!("the token can't be read: {why}")))?;
+        self.directory.read(|book| {
+            let is_of_issuer = |trust: &WorkloadTrust| token.check_issuer(&trust.issuer).is_ok();
+            let is_known = book.workload_trusts().any(is_of_issuer);
+            let (mut admitting, mut trusts) = (Vec::new(), Vec::new());
+            for trust in book.workload_trusts().filter(|trust| !is_known || is_of_issuer(trust)) {
+                let outcome = workload::admit(book, trust, &token, self.now());
+                admitting.extend(outcome.as_ref().ok().map(|robot| (trust, *robot)));
+                let accepts = outcome.is_ok();
+                let reason = outcome.map_or_else(|why| why.to_string(), |robot| format!("it logs in as {}", full_name(book, robot)));
+                trusts.push(WorkloadVerdict { name: trust.name.clone(), accepts, reason });
+            }
+            let robot = workload::preferred(book, admitting, "").map(|(_, robot)| full_name(book, robot));
+            Ok(WorkloadTest { robot, claims: token.claims.lines(), trusts })
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! The routes of people's access keys. No state.
+
+use http::header::CACHE_CONTROL;
+use http::{HeaderValue, StatusCode};
+use wire::access_keys::{AccessKeyCreated, AccessKeyInfo, AccessKeyReq};
+use wire::people::CliSecretReq;
+
+use super::ask::{Ask, refused_by_system};
+use super::people::{id, person};
+use super::route::Need::Handler;
+use super::route::{NO_PROJECT, PREFIX, Route, delete, get, of, post, routes};
+use super::{elsewhere, error};
+use crate::auth::ClientSecret;
+use crate::http::Response;
+use crate::http::error::Error;
+use crate::policy::{AccessDenial, KeyPermit};
+
+// A key names projects, but the handlers leave out those that a forwarding site does not hold.
+pub(super) const ROUTES: &[Route] = routes! { |ask|
+    "listAccessKeys" => list(ask),
+        get("/mesh/users/{user_id}/keys", "user", Handler, "The access keys of an account: the caller's own, or any for an administrator.")
+            .gives(of::<Vec<AccessKeyInfo>>).of_all_sites();
+    "createAccessKey" => Box::pin(create(ask)).await,
+        post("/mesh/users/{user_id}/keys", "user", Handler, "Creates an access key for the caller's own account; its secret is shown this once. A key can't create keys.")
+            .takes(of::<AccessKeyReq>, NO_PROJECT).gives(of::<AccessKeyCreated>).creates().of_all_sites();
+    "deleteAccessKey" => remove(ask).await,
+        delete("/mesh/users/{user_id}/keys/{key_id}", "user", Handler, "Deletes an access key: the caller's own, or any for an administrator.")
+            .of_all_sites();
+};
+
+fn permit(ask: &Ask<'_>) -> Result<KeyPermit, Error> {
+    ask.call.gate().permit_keys(ask.principal(), id(ask, "user_id")?).map_err(|denied| match denied {
+        AccessDenial::Forbidden => error::denied(
+            "people create only their own keys, and not with another key: use the console or a password, without --site",
+        ),
+        AccessDenial::Challenge | AccessDenial::Absent => refused_by_system(ask.call, denied),
+    })
+}
+
+fn list(ask: &Ask<'_>) -> Result<Response, Error> {
+    Ask::json(&ask.call.registry().access_keys(&person(ask, None)?, &elsewhere::tells(ask.call))?)
+}
+
+async fn create(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let permit = permit(ask)?;
+    let asked: AccessKeyReq = ask.read().await?;
+    let may_name = elsewhere::tells(ask.call);
+    let created = ask.call.registry().create_access_key(&permit, &asked, &may_name, &ask.call.id).await?;
+    let location = format!("{PREFIX}/mesh/users/{}/keys/{}", id(ask, "user_id")?, created.id);
+    let mut response = Ask::json(&created)?;
+    *response.status_mut() = StatusCode::CREATED;
+    response.headers_mut().extend(ask.created(&location).headers().clone());
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+async fn remove(ask: &Ask<'_>) -> Result<Response, Error> {
+    let permit = person(ask, None)?;
+    ask.call.registry().delete_access_key(&permit, id(ask, "key_id")?, &ask.call.id).await?;
+    Ok(Ask::done())
+}
+
+pub(super) async fn set_cli_secret(ask: &mut Ask<'_>) -> Result<Response, Error> {
+    let account = person(ask, None)?;
+    let asked: CliSecretReq = ask.read().await?;
+    if !ask.call.registry().has_cli_secret(&account) {
+        return Err(error::precondition("only people of an OIDC provider have a CLI secret: use the password, or an access key"));
+    }
+    let secret = ClientSecret::new(asked.secret.unwrap_or_default().reveal());
+    ask.call.registry().set_cli_secret(&permit(ask)?, secret, &ask.call.id).await?;
+    Ok(Ask::done())
+}
