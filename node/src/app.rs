@@ -421,7 +421,7 @@ impl Node {
         let app = AppState::new(HttpParts {
             registry: registry.clone(),
             gate: Gate::new(directory),
-            authenticator: Arc::new(authenticator),
+            authenticator: Arc::new(authenticator.reaching(Arc::clone(&site), Arc::new(RealNetwork))),
             health,
             scope: requests.clone(),
             metrics,
@@ -510,6 +510,7 @@ impl Node {
         let keeper = Arc::new(self.registry.clone());
         let exchanges = Arc::new(Exchanges {
             accounts,
+            logins: self.app.authenticator(),
             pulls,
             placement: Arc::new(self.registry.clone()),
             administration,

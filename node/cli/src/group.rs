@@ -178,7 +178,10 @@ pub(super) fn members(node: &Connection, id: i64) -> Result<Vec<String>, Failure
 /// # Errors
 /// [`Failure`].
 pub(super) fn set_members(node: &Connection, id: i64, names: &[String]) -> Result<(), Failure> {
-    node.put(&format!("{API}/mesh/usergroups/{id}/members"), &request_body(&GroupMembers { usernames: names.to_vec() }))
+    node.put(
+        &format!("{API}/mesh/usergroups/{id}/members"),
+        &request_body(&GroupMembers { usernames: names.to_vec(), from_source: Vec::new() }),
+    )
 }
 
 #[cfg(test)]

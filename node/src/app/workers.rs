@@ -104,6 +104,8 @@ impl Node {
         let (webhooks, syslog) = (registry.clone(), registry.clone());
         self.until_stopped("webhooks", async move { webhooks.follow_webhooks().await });
         self.until_stopped("audit by syslog", async move { syslog.forward_audit().await });
+        let authenticator = app.authenticator();
+        self.until_stopped("directories", async move { authenticator.follow_directories().await });
         let scanning = registry.clone();
         self.until_stopped("scans", async move { scanning.follow_scans().await });
         self.every("pulls", PULLS_PERIOD, registry.clone(), note_pulls);

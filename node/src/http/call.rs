@@ -22,6 +22,10 @@ use crate::workers::places::client_network;
 const NOT_HERE: &str = "wrong name or password, or this account may not log in at this site: `portolan user login-at \
                         NAME SITE` at an authority";
 
+/// The same while a directory does not answer.
+pub(super) const DIRECTORY_AWAY: &str = "wrong name or password, or the directory that knows them can't be reached. Until \
+                                         it is back, only passwords that it accepted recently work";
+
 /// The cookie that names a browser's session.
 pub(super) const SESSION_COOKIE: &str = "sid";
 
@@ -107,6 +111,9 @@ impl Call {
 
     /// What a client is told whose name and password made no principal.
     pub(super) fn not_let_in(&self, error: AuthError, help: Challenge) -> Error {
+        if matches!(error, AuthError::Invalid) && self.authenticator().is_directory_away() {
+            return Error::unauthorized(help.invalid_token(), DIRECTORY_AWAY);
+        }
         if matches!(error, AuthError::Invalid) && !self.registry().site().takes_all_log_ins() {
             return Error::unauthorized(help.invalid_token(), NOT_HERE);
         }

@@ -232,6 +232,12 @@ impl AppState {
         &self.readiness
     }
 
+    /// What turns credentials into principals.
+    #[must_use]
+    pub fn authenticator(&self) -> Arc<Authenticator> {
+        Arc::clone(&self.parts.authenticator)
+    }
+
     /// The numbers.
     #[must_use]
     pub const fn metrics(&self) -> &Arc<Metrics> {

@@ -14,7 +14,7 @@ use http::{HeaderValue, StatusCode};
 use super::Response;
 use super::api::dispatch::{CSRF, same_origin};
 use super::body::Body;
-use super::call::{Call, SESSION_COOKIE};
+use super::call::{Call, DIRECTORY_AWAY, SESSION_COOKIE};
 use super::challenge::Challenge;
 use super::error::Error;
 use super::query::Query;
@@ -47,6 +47,9 @@ async fn log_in(mut current: CurrentRequest) -> Result<Response, Error> {
     };
     let principal = call.check(name, password).await.map_err(|error| match error {
         // Without a challenge: a browser would ask for the password itself, and remember it.
+        AuthError::Invalid if call.authenticator().is_directory_away() => {
+            Error::new(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", DIRECTORY_AWAY)
+        }
         AuthError::Invalid => refused(),
         other @ (AuthError::Busy | AuthError::Slow(_) | AuthError::Meta(_) | AuthError::Directory(_)) => {
             Error::authentication(other, Challenge::administration())

@@ -16,6 +16,7 @@ pub mod errors;
 pub mod findings;
 pub mod history;
 pub mod https;
+pub mod identity;
 pub mod images;
 pub mod inspect;
 pub mod job_service;

@@ -73,6 +73,9 @@ pub struct GrantReq {
 #[serde(deny_unknown_fields)]
 pub struct GroupMembers {
     pub usernames: Vec<String>,
+    /// Those whom the group's source puts in it. A request can't change them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub from_source: Vec<String>,
 }
 
 /// The result of restoring a deleted project.

@@ -24,6 +24,9 @@ pub struct UserResp {
     pub login_at: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc_user_meta: Option<OidcUserInfo>,
+    /// Portolan only: the source of an account that is not local.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub identity: Option<super::identity::UserIdentity>,
     pub creation_time: Time,
     pub update_time: Time,
 }
@@ -55,6 +58,7 @@ macro_rules! account {
             pub creation_time: Option<Ignored>,
             pub deleted: Option<Ignored>,
             pub admin_role_in_auth: Option<Ignored>,
+            pub identity: Option<Ignored>,
             pub role_id: Option<Ignored>,
             pub role_name: Option<Ignored>,
             pub reset_uuid: Option<Ignored>,
@@ -136,6 +140,12 @@ pub struct UserGroup {
     pub group_name: String,
     pub group_type: i64,
     pub ldap_group_dn: String,
+    /// Portolan only: the source that says who is in it, as `ldap/NAME` or `oidc/NAME`. Absent for a local group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// Portolan only: what that source calls the group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source_group: Option<String>,
 }
 
 /// A group to create or rename.
@@ -146,6 +156,10 @@ pub struct UserGroupReq {
     pub group_name: Option<String>,
     pub group_type: Option<i64>,
     pub ldap_group_dn: Option<String>,
+    /// Portolan only, for a new group: the source that says who is in it. Default: the one that `group_type` implies.
+    pub source: Option<String>,
+    /// Portolan only, for a new group: what the source calls it. Default: `ldap_group_dn`, or else `group_name`.
+    pub source_group: Option<String>,
 }
 
 /// A group in search results, visible to every logged-in account.

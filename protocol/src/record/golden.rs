@@ -145,6 +145,7 @@ fn of_accounts() -> Vec<Row> {
         created,
         updated,
         verifier: None,
+        outside: None,
     };
     let robot = Robot {
         id,
@@ -165,7 +166,7 @@ fn of_accounts() -> Vec<Row> {
         row(11, User { verifier: Some([3; 32]), ..user }, "07 02 01 00 'e 'r 'c 05 ac 02 03*32"),
         row(
             12,
-            Group { id, origin: 2, dn: "dn".into(), members: [9].into(), created, updated },
+            Group { id, origin: 2, dn: "dn".into(), members: [9].into(), created, updated, outside: None },
             "07 02 'dn 01 09 05 ac 02",
         ),
         row(21, Member { id, roles: [2].into(), created, updated }, "07 01 02 05 ac 02"),
@@ -296,6 +297,61 @@ fn of_outside() -> Vec<Row> {
         "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 01 02 0d 01 01 0f 02 's 11 07 01 01 01 'v 01 01 13 01 02 15 02 'c \
          17 02 'm 19 01 01 1a 01 01 1c 01 01 1f 01 06 20 01 01 22 01 01 24 01 05 26 02 ac 02",
     )]
+}
+
+fn of_sources() -> Vec<Row> {
+    let ((created, updated), set) = (TIMES, |one: &str| [one.to_owned()].into());
+    let key = OutsideGroupKey([4; 16]);
+    let outside = Some(OutsideAccount {
+        source: SourceId::Ldap(3),
+        subject: "s".into(),
+        login: "l".into(),
+        groups: [key].into(),
+        administrator: true,
+        refused: Some(SourceRefusal::Locked),
+        password_mark: 9,
+    });
+    let group = Group { outside: Some(OutsideGroup { source: SourceId::Oidc(3), key }), ..Group::default() };
+    let directory = LdapDirectory {
+        id: 7,
+        name: "n".into(),
+        description: "d".into(),
+        disabled: true,
+        servers: set("s"),
+        referral_servers: set("r"),
+        plain: true,
+        insecure: true,
+        certificates: "c".into(),
+        bind_dn: "b".into(),
+        base_dn: "p".into(),
+        scope: LdapScope::One,
+        filter: "f".into(),
+        name_attribute: "u".into(),
+        id_attribute: "i".into(),
+        group_base_dn: "g".into(),
+        group_scope: LdapScope::Base,
+        group_filter: "h".into(),
+        group_name_attribute: "a".into(),
+        membership_attribute: "m".into(),
+        direct_groups_only: true,
+        admin_groups: set("x"),
+        refresh: 2,
+        timeout: 3,
+        created,
+        updated,
+    };
+    vec![
+        row(11, User { outside, ..User::default() }, "00*9 00*32 00 03 1c 01 00 03 's 'l 01 04*16 01 01 02 09"),
+        row(12, group, "00*6 02 13 01 01 03 04*16"),
+        row(
+            47,
+            directory,
+            "02 01 07 04 02 'n 06 02 'd 09 01 01 0b 03 01 's 0d 03 01 'r 0e 01 01 10 01 01 12 02 'c 15 02 'b 17 02 'p \
+             19 01 01 1b 02 'f 1d 02 'u 1f 02 'i 21 02 'g 23 01 02 25 02 'h 26 02 'a 29 02 'm 2b 01 01 2c 03 01 'x \
+             2e 01 02 30 01 03 32 01 05 34 02 ac 02",
+        ),
+        row(48, PersonConfirmation { created, person: updated, password: created }, "03 01 05 05 02 ac 02 07 01 05"),
+    ]
 }
 
 fn of_retention() -> Vec<Row> {
@@ -464,6 +520,7 @@ pub(super) fn rows() -> Vec<Row> {
         of_trust(),
         of_content(),
         of_retention(),
+        of_sources(),
         of_accounts(),
         of_settings(),
         of_security(),

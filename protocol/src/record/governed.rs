@@ -4,7 +4,9 @@
 //! of administration see (`i32`); they are part of what is said and are never given out twice by one node.
 
 mod label;
+mod ldap_directory;
 mod member;
+mod outside;
 mod particulars;
 mod placement_policy;
 mod pull_gate;
@@ -21,7 +23,9 @@ mod user;
 mod webhook;
 
 pub use label::{Label, LabelAssignment, LabelAssignmentKey};
+pub use ldap_directory::{LdapDirectory, LdapScope};
 pub use member::{Entity, Member, MemberKey};
+pub use outside::{OutsideAccount, OutsideGroup, OutsideGroupKey, PersonConfirmation, SourceId, SourceRefusal};
 pub use particulars::{Particulars, ParticularsKey};
 pub use placement_policy::{PlacementMode, PlacementPolicy};
 pub use pull_gate::{ExceptedRule, GateException, GateMode, HeldTag, PullGate};

@@ -45,7 +45,15 @@ impl RecordKind {
     /// or wait for needs no decision.
     #[must_use]
     pub const fn can_conflict(self) -> bool {
-        !matches!(self, Self::MANIFEST | Self::UPSTREAM_TAG | Self::VERDICT | Self::SCAN_EPOCH | Self::HELD_TAG)
+        !matches!(
+            self,
+            Self::MANIFEST
+                | Self::UPSTREAM_TAG
+                | Self::VERDICT
+                | Self::SCAN_EPOCH
+                | Self::HELD_TAG
+                | Self::CONFIRMATION
+        )
     }
 }
 

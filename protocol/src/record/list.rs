@@ -240,4 +240,8 @@ kinds! {
     RETENTION_RULE = 45, "retention-rule", Some(GrantAction::Administer) => RetentionRule(governed::RetentionRule);
     /// Which tags of a project can't be moved or deleted.
     IMMUTABLE_RULE = 46, "immutable-rule", Some(GrantAction::Administer) => ImmutableRule(governed::ImmutableRule);
+    /// An LDAP directory whose people log in.
+    LDAP_DIRECTORY = 47, "ldap-directory", Some(GrantAction::Administer) => LdapDirectory(governed::LdapDirectory);
+    /// When an identity source last confirmed a person.
+    CONFIRMATION = 48, "confirmation", Some(GrantAction::Administer) => Confirmation(governed::PersonConfirmation);
 }

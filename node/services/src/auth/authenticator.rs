@@ -109,7 +109,8 @@ pub struct OpenAuth {
 /// Turns credentials into principals. One a node.
 #[derive(Debug)]
 pub struct Authenticator {
-    parts: OpenAuth,
+    pub(super) parts: OpenAuth,
+    pub(super) outside: Option<Arc<super::outside::OutsideReach>>,
     tokens: Reader,
     /// Encrypts the passwords that tokens and cookies carry.
     carrier: Sealer,
@@ -117,7 +118,7 @@ pub struct Authenticator {
     checked_key: Key,
     checked: Mutex<Checked>,
     backoff: Mutex<Backoff>,
-    line: Line,
+    pub(super) line: Line,
     operator: Arc<str>,
     passes: ScannerPasses,
 }
@@ -147,6 +148,7 @@ impl Authenticator {
             line: Line::new(parts.rules.password_checks),
             operator: "operator".into(),
             passes: ScannerPasses::default(),
+            outside: None,
             parts,
         };
         let made_up = this.open_admin(password).await?;
@@ -363,7 +365,8 @@ impl Authenticator {
     #[must_use]
     pub fn begin_session(&self, principal: &Principal) -> Option<ClientSecret> {
         let PrincipalKind::User(id) = principal.kind else { return None };
-        if principal.via.credential != Credential::Password || !self.is_unchanged(principal) {
+        let by_password = [Credential::Password, Credential::Directory, Credential::KeptPassword];
+        if !by_password.contains(&principal.via.credential) || !self.is_unchanged(principal) {
             return None;
         }
         Some(self.sessions.begin(id, principal.generation, &*self.parts.entropy, self.parts.clock.monotonic()))
@@ -450,13 +453,13 @@ impl Authenticator {
         self.hashing(Some(turn), move || password::keep_short_secret(&secret, &*entropy)).await
     }
 
-    async fn verifier_of(&self, user: Option<&UserEntry>) -> Result<Option<Verifier>, AuthError> {
+    pub(super) async fn verifier_of(&self, user: Option<&UserEntry>) -> Result<Option<Verifier>, AuthError> {
         let Some(user) = user else { return Ok(None) };
         let Some(bytes) = self.parts.directory.verifier(user).await? else { return Ok(None) };
         postcard::from_bytes(&bytes).map(Some).map_err(|_| damaged("a password verifier").into())
     }
 
-    async fn verify(
+    pub(super) async fn verify(
         &self,
         verifier: Verifier,
         password: &ClientSecret,
@@ -488,7 +491,7 @@ pub fn robot_secret_kept(secret: &ClientSecret) -> [u8; 32] {
 }
 
 fn live_user(book: &DirectorySnapshot, id: u32) -> Option<&UserEntry> {
-    book.user_by_id(id).filter(|user| !user.is.disabled)
+    book.user_by_id(id).filter(|user| !book.is_shut_out(&user.is))
 }
 
 fn live_robot(book: &DirectorySnapshot, id: u32, now: Timestamp) -> Option<&RobotEntry> {

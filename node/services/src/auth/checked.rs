@@ -20,6 +20,9 @@ const MOST: usize = 65_536;
 /// How long one is known to be wrong after it was shown last.
 const WRONG: Duration = Duration::from_secs(60 * 60);
 
+/// The same for the password of a directory, where it can become right without a change here. Showing it does not add time.
+const WRONG_FOR_NOW: Duration = Duration::from_secs(5);
+
 type Mark = [u8; 32];
 
 /// What a name and a password are remembered by.
@@ -105,6 +108,7 @@ pub(super) enum Known {
 struct Wrong {
     until: Duration,
     is_sure: bool,
+    is_brief: bool,
 }
 
 /// See the module.
@@ -125,7 +129,9 @@ impl Checked {
         let mut is_wrong = false;
         for mark in [marks.here, marks.wrong_anywhere] {
             let Some(wrong) = self.wrong.get_mut(&mark).filter(|wrong| wrong.until > now) else { continue };
-            wrong.until = now + WRONG;
+            if !wrong.is_brief {
+                wrong.until = now + WRONG;
+            }
             is_wrong |= mark == marks.here;
         }
         if is_wrong { Known::Wrong } else { Known::Nothing }
@@ -169,9 +175,16 @@ impl Checked {
         let until = now + WRONG;
         for mark in [marks.here, marks.wrong_anywhere] {
             make_room(&mut self.wrong, |wrong| wrong.until);
-            self.wrong.insert(mark, Wrong { until, is_sure });
+            self.wrong.insert(mark, Wrong { until, is_sure, is_brief: false });
         }
         !was_known
+    }
+
+    /// Notes that a directory refused a password, so that a client which repeats it at once does not lock the account there.
+    pub(super) fn was_wrong_for_now(&mut self, marks: &Marks, now: Duration) {
+        self.right.remove(&marks.right);
+        make_room(&mut self.wrong, |wrong| wrong.until);
+        self.wrong.insert(marks.here, Wrong { until: now + WRONG_FOR_NOW, is_sure: true, is_brief: true });
     }
 }
 

@@ -6,7 +6,9 @@
 
 mod backoff;
 mod checked;
+pub mod ldap;
 mod line;
+pub mod outside;
 mod password;
 mod scanner_pass;
 mod scope;

@@ -19,6 +19,7 @@ use super::draft::IdOf;
 use super::entry::{GroupEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, ScopedValue, UserEntry};
 use super::labelled::Labelled;
 use super::login_at::Logins;
+use super::outside::OutsideIndex;
 use super::people::USER_ADMIN;
 use super::placement::PlacementRules;
 use super::proxied::ProxySettings;
@@ -81,6 +82,7 @@ pub struct DirectorySnapshot {
     quotas: BTreeMap<ScopeId, Quota>,
     configuration: BTreeMap<Arc<str>, SettingValue>,
     pub(super) logins: Logins,
+    pub(super) outside: OutsideIndex,
     upstreams: Upstreams,
     security: SecurityEntries,
     placement: PlacementRules,
@@ -119,6 +121,7 @@ impl DirectorySnapshot {
             quotas: BTreeMap::new(),
             configuration: BTreeMap::new(),
             logins: Logins::default(),
+            outside: OutsideIndex::default(),
             upstreams: Upstreams::default(),
             security: SecurityEntries::default(),
             placement: PlacementRules::default(),
@@ -238,6 +241,7 @@ impl DirectorySnapshot {
                 (None, Some(Value::Configured(is))) => drop(self.configuration.insert(name, is)),
                 (None, _) => drop(self.configuration.remove(&name)),
             },
+            (RecordKind::CONFIRMATION, Some(name)) if is_mesh_wide => self.outside.take_confirmation(name, entry.value),
             (RecordKind::UPSTREAM, Some(key)) if is_mesh_wide => {
                 self.upstreams.take(&key, entry.value.clone());
                 self.take_item(kind, None, &key, entry.value);
@@ -332,14 +336,18 @@ impl DirectorySnapshot {
         if spellings.is_empty() {
             self.spellings.remove(&name.to_ascii_lowercase());
         }
-        self.users.take(name, entry.map(|is| Arc::new(NamedValue { name: Arc::clone(name), is })));
+        let entry = entry.map(|is| Arc::new(NamedValue { name: Arc::clone(name), is }));
+        let old = self.users.take(name, entry.clone());
+        self.outside.take_user(name, old.as_ref(), entry.as_ref());
     }
 
     fn take_group(&mut self, name: &Arc<str>, value: Option<Value>) {
         let entry = if let Some(Value::Group(is)) = value { Some(is) } else { None };
         let entry = entry.inspect(|is| self.given_out(IdOf::Group, is.id));
         let entry = entry.map(|is| Arc::new(NamedValue { name: Arc::clone(name), is }));
-        if let Some(old) = self.groups.take(name, entry.clone()) {
+        let old = self.groups.take(name, entry.clone());
+        self.outside.take_group(name, old.as_ref(), entry.as_ref());
+        if let Some(old) = old {
             for user in &old.is.members {
                 if let Some(groups) = self.groups_of.get_mut(user) {
                     groups.remove(name);
@@ -474,7 +482,9 @@ impl DirectorySnapshot {
 
     /// The groups a person belongs to, by id. Where two have an id, nobody knows whom or what it means: none.
     pub fn groups_of(&self, user: u32) -> impl Iterator<Item = u32> {
-        let ids = self.groups_naming(user).map(|group| group.is.id);
+        let outside = self.user_by_id(user).into_iter().flat_map(|user| self.outside_groups_of(&user.is));
+        let outside = outside.filter(move |group| !group.is.members.contains(&user));
+        let ids = self.groups_naming(user).chain(outside).map(|group| group.is.id);
         ids.filter(move |id| !self.users.is_contested(user) && !self.groups.is_contested(*id))
     }
 

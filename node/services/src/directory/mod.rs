@@ -7,14 +7,18 @@
 
 mod apart;
 mod book;
+mod confirming;
 mod contested;
 mod current;
+pub mod dn;
 mod draft;
 mod entry;
 mod expression;
 mod labelled;
+mod linking;
 mod login_at;
 mod names;
+mod outside;
 mod people;
 mod placement;
 mod presets;
@@ -24,6 +28,7 @@ mod register;
 mod robots;
 mod security;
 mod settings;
+mod sources;
 mod stored;
 mod taken_over;
 mod upstreams;
@@ -47,12 +52,15 @@ use storage::Store;
 use storage::meta::{Act, ActorOrigin, AmendOutcome, Amendment, MetaError, MetaStore};
 
 pub use book::{Contested, DirectorySnapshot, only_alike};
+pub use confirming::OutsidePerson;
 use current::CurrentSnapshot;
 pub use draft::{DirectoryDraft, IdOf};
 pub use entry::{GroupEntry, LabelEntry, NamedValue, ProjectEntry, RobotEntry, RoleEntry, UserEntry};
 pub use expression::Expression;
 pub use labelled::{Labelled, MAX_IN_PROJECT, MAX_ON_ONE};
+pub use linking::AccountLink;
 pub use login_at::SiteSelector;
+pub use outside::{DirectoryLogin, OFFLINE_SECONDS, OFFLINE_SETTING};
 pub(crate) use people::check_pattern;
 use people::verifier_name;
 pub use people::{Profile, USER_ADMIN, may_name_a_person};
@@ -62,6 +70,7 @@ pub use projects::{MERGE, NewProjectEntry, ProjectChange};
 pub use proxied::{Freshness, OF_PROXIES, ProxySettings, UPSTREAMS, kept_upstreams};
 pub use robots::{MAX_PERMISSIONS, NewRobotEntry, RobotChange};
 pub use security::SecurityEntries;
+pub use sources::{LDAP_GROUP, LOCAL_SOURCE, OIDC_GROUP, group_key, source_kind};
 pub(crate) use stored::stored_by_id;
 pub use stored::{ItemsById, StoredItem};
 pub use taken_over::{BUILT_IN, DirectoryBeforeJoin, TakeoverReport};
@@ -266,7 +275,7 @@ impl Directory {
     }
 
     /// What the node does by itself.
-    fn own_act(&self, request: &str) -> Act {
+    pub(crate) fn own_act(&self, request: &str) -> Act {
         Act { actor: "portolan".into(), at: self.store.now(), request: request.into(), via: ActorOrigin::default() }
     }
 

@@ -18,12 +18,15 @@ use storage::meta::GovernedKind;
 pub const USER_ADMIN: u32 = 1;
 
 /// Most bytes of a name or a line about a person, as Harbor has it.
-const MAX_TEXT: usize = 255;
+pub(super) const MAX_TEXT: usize = 255;
 /// Most groups, members of a group, and people this node keeps in memory.
 const MAX_PEOPLE: usize = 200_000;
 
 /// Names under which the audit log tells of what nobody with an account did, and uploads know who began them.
 const RESERVED: [&str; 3] = ["anonymous", "operator", "portolan"];
+
+/// `:` would end the name in basic authentication, `$` and `+` make robots' names.
+pub(super) const FORBIDDEN_IN_NAMES: &str = ",~#\"'%\\/:*?<>|$+ ";
 
 /// What is known of a person.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,8 +54,7 @@ pub(super) fn told<'a>(name: &'a str, before: Option<&'a User>, after: Option<&'
 }
 
 fn check_user_name(name: &str) -> Result<(), DirectoryError> {
-    // `:` would end the name in basic authentication, `$` and `+` make robots' names.
-    let forbidden = |c: char| c.is_control() || ",~#\"'%\\/:*?<>|$+ ".contains(c);
+    let forbidden = |c: char| c.is_control() || FORBIDDEN_IN_NAMES.contains(c);
     if name.is_empty() || name.len() > MAX_TEXT || name.contains(forbidden) {
         return Err(DirectoryError::Invalid(format!(
             "a user name must have 1 to {MAX_TEXT} characters, no spaces and none of ,~#\"'%\\/:*?<>|$+"
@@ -84,16 +86,17 @@ pub fn may_name_a_person(name: &str) -> bool {
     check_user_name(name).is_ok()
 }
 
+pub(super) fn is_email(text: &str) -> bool {
+    let is_host = |host: &str| host.contains('.') && !host.starts_with('.') && !host.ends_with('.');
+    text.split_once('@').is_some_and(|(user, host)| !user.is_empty() && is_host(host))
+        && text.len() <= MAX_TEXT
+        && !text.contains(|c: char| c.is_whitespace() || c.is_control() || "<>,;\"".contains(c))
+        && text.matches('@').count() == 1
+}
+
 fn check_profile(profile: &Profile, is_email_wanted: bool) -> Result<(), DirectoryError> {
-    let is_email = |text: &str| {
-        let parts = text.split_once('@');
-        parts.is_some_and(|(user, host)| {
-            !user.is_empty() && host.contains('.') && !host.starts_with('.') && !host.ends_with('.')
-        }) && !text.contains(|c: char| c.is_whitespace() || c.is_control() || "<>,;\"".contains(c))
-            && text.matches('@').count() == 1
-    };
     let Profile { email, real_name, comment } = profile;
-    if email.len() > MAX_TEXT || !(is_email(email) || (email.is_empty() && !is_email_wanted)) {
+    if !(is_email(email) || (email.is_empty() && !is_email_wanted)) {
         return Err(DirectoryError::Invalid("email must be an address like ann@example.com".into()));
     }
     for (what, text) in [("realname", real_name), ("comment", comment)] {
@@ -105,7 +108,7 @@ fn check_profile(profile: &Profile, is_email_wanted: bool) -> Result<(), Directo
 }
 
 impl DirectorySnapshot {
-    fn user_or(&self, id: u32) -> Result<&UserEntry, DirectoryError> {
+    pub(super) fn user_or(&self, id: u32) -> Result<&UserEntry, DirectoryError> {
         self.user_by_id(id).ok_or(DirectoryError::Absent("user"))
     }
 
@@ -129,19 +132,8 @@ impl DirectoryDraft<'_> {
     ) -> Result<u32, DirectoryError> {
         check_user_name(name)?;
         check_profile(profile, name != "admin")?;
-        if self.book.users().len() >= MAX_PEOPLE {
-            return Err(DirectoryError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} users")));
-        }
-        // Two names that differ by case alone would be one person to every reader.
-        if self.book.is_user_said(name) || self.book.users().any(|user| user.name.eq_ignore_ascii_case(name)) {
-            return Err(DirectoryError::Exists(format!("user {name}")));
-        }
-        if !name.is_ascii() {
-            let looks = names::looks(name);
-            if let Some(other) = self.book.users().find(|user| names::looks(&user.name) == looks) {
-                return Err(DirectoryError::Exists(format!("user {}, whose name looks the same,", other.name)));
-            }
-        }
+        self.check_room_for_user()?;
+        self.check_new_name(name)?;
         if self.book.is_taken(&profile.email, 0) {
             return Err(DirectoryError::Exists(format!("a user with the address {}", profile.email)));
         }
@@ -160,11 +152,35 @@ impl DirectoryDraft<'_> {
             created,
             updated,
             verifier: said,
+            outside: None,
         };
         self.tell(&told(name, None, Some(&user)));
         self.keep(verifier_name(name, &user), Some(verifier));
         self.put(self.mesh_wide(RecordKind::USER, name), &Value::User(user));
         Ok(id)
+    }
+
+    pub(super) fn check_room_for_user(&self) -> Result<(), DirectoryError> {
+        if self.book.users().len() >= MAX_PEOPLE {
+            return Err(DirectoryError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} users")));
+        }
+        Ok(())
+    }
+
+    /// Refuses a name that no new account may have.
+    pub(super) fn check_new_name(&self, name: &str) -> Result<(), DirectoryError> {
+        check_user_name(name)?;
+        // Two names that differ by case alone would be one person to every reader.
+        if self.book.is_user_said(name) || self.book.users().any(|user| user.name.eq_ignore_ascii_case(name)) {
+            return Err(DirectoryError::Exists(format!("user {name}")));
+        }
+        if !name.is_ascii() {
+            let looks = names::looks(name);
+            if let Some(other) = self.book.users().find(|user| names::looks(&user.name) == looks) {
+                return Err(DirectoryError::Exists(format!("user {}, whose name looks the same,", other.name)));
+            }
+        }
+        Ok(())
     }
 
     /// Changes a person's account. What ends rights or log-ins raises the generation.
@@ -204,6 +220,14 @@ impl DirectoryDraft<'_> {
         if id == USER_ADMIN && !administrator {
             return Err(DirectoryError::Refused("the built-in administrator must remain an administrator".into()));
         }
+        let user = self.book.user_or(id)?;
+        if let Some(outside) = user.is.outside.as_ref().filter(|outside| outside.administrator && !administrator) {
+            return Err(DirectoryError::Refused(format!(
+                "{} is an administrator through a group of {}: remove them from that group there",
+                user.name,
+                self.book.source_label(outside.source)
+            )));
+        }
         self.change_user(id, |user| {
             user.generation += u64::from(user.administrator && !administrator);
             user.administrator = administrator;
@@ -234,6 +258,12 @@ impl DirectoryDraft<'_> {
     /// # Errors
     /// [`DirectoryError::Absent`].
     pub fn set_verifier(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), DirectoryError> {
+        if let Some(outside) = &self.book.user_or(id)?.is.outside {
+            let source = self.book.source_label(outside.source);
+            return Err(DirectoryError::Refused(format!(
+                "this account logs in through {source}: change the password there"
+            )));
+        }
         self.change_user(id, |user| {
             user.generation += 1;
             user.verifier = Some(commitment(&verifier));
@@ -256,6 +286,7 @@ impl DirectoryDraft<'_> {
         self.delete(self.mesh_wide(RecordKind::USER, &user.name));
         self.keep(verifier_name(&user.name, &user.is), None);
         self.forget_login_at(&user.name);
+        self.forget_confirmation(&user.name);
         self.end_memberships(Entity::User(id));
         let groups: Vec<_> = self.book.groups_naming(id).collect();
         for group in groups {
@@ -285,6 +316,15 @@ impl DirectoryDraft<'_> {
     /// # Errors
     /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`].
     pub fn create_group(&mut self, name: &str, origin: u8, dn: &str) -> Result<u32, DirectoryError> {
+        self.check_new_group(name, origin, dn)?;
+        let id = self.id(IdOf::Group)?;
+        let (created, updated) = (self.now, self.now);
+        let group = Group { id, origin, dn: dn.to_owned(), members: BTreeSet::new(), created, updated, outside: None };
+        self.put_group(name, None, group);
+        Ok(id)
+    }
+
+    pub(super) fn check_new_group(&self, name: &str, origin: u8, dn: &str) -> Result<(), DirectoryError> {
         check_group(name, origin, dn)?;
         if self.book.groups().len() >= MAX_PEOPLE {
             return Err(DirectoryError::Refused(format!("this mesh has reached its limit of {MAX_PEOPLE} groups")));
@@ -293,15 +333,25 @@ impl DirectoryDraft<'_> {
         if self.book.is_group_said(name) || self.book.groups().any(|group| same_dn(&group)) {
             return Err(DirectoryError::Exists(format!("group {name}")));
         }
-        let id = self.id(IdOf::Group)?;
-        let (created, updated) = (self.now, self.now);
-        let group = Group { id, origin, dn: dn.to_owned(), members: BTreeSet::new(), created, updated };
-        self.put_group(name, None, group);
-        Ok(id)
+        Ok(())
     }
 
     pub(super) fn put_group(&mut self, name: &str, before: Option<&Group>, group: Group) {
-        self.tell(&Told { kind: GovernedKind::Group, name, project: None, before, after: Some(&group) });
+        let shown = |group: &Group| {
+            let mut shown = serde_json::json!(group);
+            if let (Some(fields), Some(outside)) = (shown.as_object_mut(), group.outside) {
+                fields.insert("source".into(), self.book.source_label(outside.source).into());
+            }
+            shown
+        };
+        let (before, after) = (before.map(shown), shown(&group));
+        self.tell(&Told {
+            kind: GovernedKind::Group,
+            name,
+            project: None,
+            before: before.as_ref(),
+            after: Some(&after),
+        });
         self.put(self.mesh_wide(RecordKind::GROUP, name), &Value::Group(group));
     }
 

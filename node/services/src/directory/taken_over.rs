@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use protocol::ProjectName;
 use protocol::record::governed::{
-    CustomRole, Entity, Group, Label, LabelAssignment, LabelAssignmentKey, Member, MemberKey, Robot, User,
+    CustomRole, Entity, Group, Label, LabelAssignment, LabelAssignmentKey, Member, MemberKey, Robot, SourceId, User,
 };
 use protocol::record::value::{ProjectLife, ProjectSettings, ProjectValue, Value};
 use protocol::record::{RecordKind, ScopeId};
@@ -143,7 +143,17 @@ impl DirectoryDraft<'_> {
             }
             let id = self.id(IdOf::User)?;
             let email = if self.book.is_taken(&user.is.email, 0) { String::new() } else { user.is.email.clone() };
-            let is = User { id, email, administrator: false, updated: self.now, ..user.is.clone() };
+            let mut is = User { id, email, administrator: false, updated: self.now, ..user.is.clone() };
+            if let Some(outside) = &mut is.outside {
+                left.push(format!(
+                    "user {}: came from {}, and can log in again after `portolan identity link`",
+                    user.name,
+                    before.book.source_label(outside.source)
+                ));
+                // The old id may be that of another source in the mesh. No source has the id 0.
+                (outside.source, outside.administrator, is.verifier) = (SourceId::Ldap(0), false, None);
+                outside.groups.clear();
+            }
             if user.is.administrator {
                 left.push(format!(
                     "user {}: was an administrator of this node, but is not an administrator of the mesh",
@@ -151,7 +161,7 @@ impl DirectoryDraft<'_> {
                 ));
             }
             self.tell(&people::told(&user.name, None, Some(&is)));
-            if let Some(verifier) = before.verifiers.get(&user.name) {
+            if let Some(verifier) = before.verifiers.get(&user.name).filter(|_| is.outside.is_none()) {
                 self.keep(verifier_name(&user.name, &is), Some(verifier.clone()));
             }
             self.put(self.mesh_wide(RecordKind::USER, &user.name), &Value::User(is));
@@ -176,7 +186,11 @@ impl DirectoryDraft<'_> {
             }
             let id = self.id(IdOf::Group)?;
             let members = group.is.members.iter().filter_map(|member| ids.users.get(member).copied()).collect();
-            self.put_group(&group.name, None, Group { id, members, updated: self.now, ..group.is.clone() });
+            left.extend(group.is.outside.map(|_| {
+                format!("group {}: is local until it is mapped again with `portolan identity link-group`", group.name)
+            }));
+            let is = Group { id, members, updated: self.now, outside: None, ..group.is.clone() };
+            self.put_group(&group.name, None, is);
             ids.groups.insert(group.is.id, id);
         }
         Ok(())

@@ -62,21 +62,27 @@ impl DirectorySnapshot {
         if site.administers() {
             return self.users().map(named).collect();
         }
-        let mut people = BTreeSet::new();
+        let (mut people, mut groups) = (BTreeSet::new(), BTreeSet::new());
         for project in self.projects().filter(|project| site.holds(&project.scope)) {
             for (key, _) in self.members(&project.scope) {
                 match key.entity {
                     Entity::User(id) => drop(people.insert(id)),
-                    Entity::Group(id) => {
-                        people.extend(self.group_by_id(id).into_iter().flat_map(|group| &group.is.members));
-                    }
+                    Entity::Group(id) => drop(groups.insert(id)),
                 }
             }
         }
+        people.extend(self.members_of_groups(&groups));
         let users = people.into_iter().filter_map(|id| self.user_by_id(id));
         let by_role = users.filter(|user| !user.is.administrator && self.login_at(user).is_none());
         let by_name = self.told_where().filter(|(_, sites)| site.is_one_of(sites)).map(|(user, _)| user);
         by_role.chain(by_name).map(named).collect()
+    }
+
+    /// Those of them who have a password.
+    fn verifiers_at(&self, site: &impl VerifierHolder) -> BTreeMap<String, UserEntry> {
+        let mut people = self.logs_in_at(site);
+        people.retain(|_, user| user.is.outside.is_none() || user.is.verifier.is_some());
+        people
     }
 
     /// Whether a person may log in at a site.
@@ -103,12 +109,12 @@ impl Directory {
         let kept = self.store.meta().locals(VERIFIER.into()).await?;
         let kept: BTreeMap<String, Vec<u8>> =
             kept.into_iter().map(|(name, kept)| (format!("{VERIFIER}{name}"), kept)).collect();
-        let wanted = self.read(|book| book.logs_in_at(here));
+        let wanted = self.read(|book| book.verifiers_at(here));
         if kept.keys().any(|name| !wanted.contains_key(name)) {
             let act = self.own_act("log-ins");
             let forget = self.settle(&act, |draft| {
                 // As the book is then: an account that was made meanwhile is in it.
-                let wanted = draft.book.logs_in_at(here);
+                let wanted = draft.book.verifiers_at(here);
                 kept.keys().filter(|name| !wanted.contains_key(*name)).for_each(|name| draft.keep(name.clone(), None));
                 Ok::<_, DirectoryError>(())
             });

@@ -8,6 +8,7 @@
 //! - [`ca`] and [`certificates`]: HTTPS by the mesh's own CA;
 //! - [`accounts`]: sending password verifiers to the sites where a user may log in;
 //! - [`forward`]: forwarding administration requests to another site;
+//! - [`logins`]: having an authority check a log-in with an identity source;
 //! - [`home`]: tags of projects that have a home;
 //! - [`residency`]: the regions in which the bytes of a repository may be;
 //! - [`keep`]: promises to keep what another site prunes;
@@ -24,6 +25,7 @@ pub mod forward;
 pub mod home;
 pub mod invitation;
 pub mod keep;
+pub mod logins;
 pub mod records;
 pub mod residency;
 pub mod root;

@@ -14,6 +14,7 @@ use super::accounts::{self, Accounts};
 use super::forward::{self, Administration};
 use super::home::{self, Home};
 use super::keep::{self, CopyKeeper};
+use super::logins::{self, LoginChecks};
 use super::site::{Site, certify, leaving, links, ping, time};
 
 /// How this node is doing, asked each second.
@@ -50,6 +51,8 @@ pub struct SiteServices {
 pub struct Exchanges {
     /// Who may log in where.
     pub accounts: Arc<Accounts>,
+    /// What checks log-ins with identity sources.
+    pub logins: Arc<dyn LoginChecks>,
     /// What reports on replication policies.
     pub placement: Arc<dyn PlacementReports>,
     /// What reports on pulls.
@@ -74,6 +77,9 @@ impl Services for SiteServices {
         if let Some(more) = self.site.exchanges().filter(|_| terms == PeerTerms::Full) {
             if exchange.head == accounts::HEAD {
                 return Box::pin(async move { more.accounts.serve(peer, exchange).await });
+            }
+            if exchange.head == logins::HEAD {
+                return Box::pin(logins::serve(Arc::clone(&more.logins), peer, exchange));
             }
             if exchange.head == keep::HEAD {
                 return Box::pin(async move { keep::serve(&*more.keeper, &self.site, peer, exchange).await });

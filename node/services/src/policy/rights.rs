@@ -108,7 +108,7 @@ pub fn own(
 /// Whether there is no such account, or it is shut out.
 fn is_shut_out(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
     match who {
-        PrincipalKind::User(id) => book.user_by_id(id).is_none_or(|user| user.is.disabled),
+        PrincipalKind::User(id) => book.user_by_id(id).is_none_or(|user| book.is_shut_out(&user.is)),
         PrincipalKind::Robot(id) => book.robot_by_id(id).is_none_or(|robot| robot.is.is.disabled),
         PrincipalKind::Anonymous | PrincipalKind::Operator => false,
     }
@@ -150,7 +150,9 @@ pub fn allows(book: &DirectorySnapshot, who: PrincipalKind, permission: Permissi
 pub fn is_administrator(book: &DirectorySnapshot, who: PrincipalKind) -> bool {
     match who {
         PrincipalKind::Operator => true,
-        PrincipalKind::User(id) => book.user_by_id(id).is_some_and(|user| user.is.administrator && !user.is.disabled),
+        PrincipalKind::User(id) => {
+            book.user_by_id(id).is_some_and(|user| user.is.administrator && !book.is_shut_out(&user.is))
+        }
         PrincipalKind::Anonymous | PrincipalKind::Robot(_) => false,
     }
 }

@@ -172,7 +172,7 @@ impl RepositoryFilter for VisibleRepositories {
 /// The parts of a project in which a person has a permission.
 fn patterns(book: &DirectorySnapshot, who: PrincipalKind, permission: Permission, name: &ProjectName) -> Vec<String> {
     let (PrincipalKind::User(id), Some(project)) = (who, book.project(name)) else { return Vec::new() };
-    if !rights::is_of_content(permission) || book.user_by_id(id).is_none_or(|user| user.is.disabled) {
+    if !rights::is_of_content(permission) || book.user_by_id(id).is_none_or(|user| book.is_shut_out(&user.is)) {
         return Vec::new();
     }
     let memberships = book.memberships(&project.scope, id);

@@ -122,6 +122,37 @@ impl<'b> VisibleDirectory<'b> {
         self.book.group_by_id(id)
     }
 
+    /// A source as people name it.
+    #[must_use]
+    pub fn source_label(self, source: protocol::record::governed::SourceId) -> String {
+        self.book.source_label(source)
+    }
+
+    /// How an account that the caller may see is tied to its source.
+    #[must_use]
+    pub fn identity(self, user: &UserEntry) -> Option<wire::identity::UserIdentity> {
+        let outside = user.is.outside.as_ref()?;
+        let time = |at: protocol::Timestamp| wire::Time::at(std::time::Duration::from_millis(at.0));
+        Some(wire::identity::UserIdentity {
+            source: self.book.source_label(outside.source),
+            name: outside.login.clone(),
+            id: outside.subject.clone(),
+            refused: serde_json::json!(outside.refused).as_str().unwrap_or_default().to_owned(),
+            groups: self.book.outside_groups_of(&user.is).map(|group| group.name.to_string()).collect(),
+            confirmation_time: self.book.confirmation(user).map(|at| time(at.person)),
+            password_kept_until: self.book.password_kept_until(user).map(time),
+        })
+    }
+
+    /// The names of those whom a source puts in a group.
+    pub fn outside_member_names(self, _: &SystemPermit, group: &GroupEntry) -> Vec<String> {
+        let Some(of) = group.is.outside else { return Vec::new() };
+        let is_in = |user: &&UserEntry| user.is.outside.as_ref().is_some_and(|it| it.groups.contains(&of.key));
+        let names: std::collections::BTreeSet<_> =
+            self.book.people_of(of.source).filter(is_in).map(|user| user.name.to_string()).collect();
+        names.into_iter().collect()
+    }
+
     /// The names of a group's members.
     pub fn member_names(self, _: &SystemPermit, group: &GroupEntry) -> Vec<String> {
         group.is.members.iter().filter_map(|id| self.book.user_by_id(*id)).map(|user| user.name.to_string()).collect()

@@ -68,6 +68,7 @@ pub use terms::{
     ClientCertificate, Limits, Login, OutboundProxy, Trust, UpstreamCredentials, UpstreamSecret, UpstreamTerms,
     UpstreamTimeouts,
 };
+pub(crate) use tls::bare_tls;
 pub use writing::UpstreamWriteError;
 
 use dial::Dial;

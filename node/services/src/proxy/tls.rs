@@ -43,6 +43,13 @@ pub(super) fn config(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfi
     Ok(config)
 }
 
+/// The same for a protocol other than HTTP.
+pub(crate) fn bare_tls(trust: &Trust, clock: Arc<dyn Clock>) -> Result<ClientConfig, String> {
+    let mut config = config(trust, clock)?;
+    config.alpn_protocols.clear();
+    Ok(config)
+}
+
 /// Whom the operating system believes.
 fn known() -> RootCertStore {
     let mut roots = RootCertStore::empty();

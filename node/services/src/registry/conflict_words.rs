@@ -71,12 +71,19 @@ fn fields(book: &DirectorySnapshot, topic: &Topic, value: &Value) -> Fields {
         all.flag("administrator", it.administrator).flag("disabled", it.disabled);
         all.text("email", Some(&it.email)).text("real name", Some(&it.real_name)).text("comment", Some(&it.comment));
         all.hidden("password", &it.verifier.unwrap_or_default());
+        if let Some(outside) = &it.outside {
+            all.text("source", Some(book.source_label(outside.source)))
+                .text("id at the source", Some(&outside.subject));
+            all.flag("refused by the source", outside.refused.is_some());
+            all.each("group", book.outside_groups_of(it).map(|group| &group.name));
+        }
     } else if let Value::Particulars(it) = value {
         for name in TEXTS {
             all.text(name, it.texts.get(name));
         }
     } else if let Value::Group(it) = value {
         all.each("member", it.members.iter().map(|id| user_name(book, *id)));
+        all.text("source", it.outside.map(|outside| book.source_label(outside.source)));
     } else if let Value::Member(it) = value {
         let custom = |id| book.role_by_id(id).map_or_else(|| id.to_string(), |role| role.name.to_string());
         let roles: Vec<_> = it.roles.iter().map(|id| role_name(*id).map_or_else(|| custom(*id), Into::into)).collect();

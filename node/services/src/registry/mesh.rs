@@ -293,9 +293,7 @@ fn to_rotate(book: &DirectorySnapshot, had: &BTreeSet<ScopeId>, was_authority: b
         .flat_map(|scope| book.members(scope))
         .flat_map(|(key, _)| match key.entity {
             Entity::User(id) => vec![id],
-            Entity::Group(id) => {
-                book.group_by_id(id).into_iter().flat_map(|group| &group.is.members).copied().collect()
-            }
+            Entity::Group(id) => book.members_of_groups(&[id].into()).into_iter().collect(),
         })
         .collect();
     // An authority holds every password verifier. Any site may hold those of people with a list of sites to log in at.

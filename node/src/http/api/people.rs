@@ -76,10 +76,11 @@ fn shown(ask: &Ask<'_>, user: &UserEntry) -> UserResp {
         user_id: user.is.id.into(),
         username: user.name.to_string(),
         sysadmin_flag: user.is.administrator,
-        admin_role_in_auth: false,
+        admin_role_in_auth: user.is.outside.as_ref().is_some_and(|outside| outside.administrator),
         disabled: user.is.disabled,
         login_at: login_at.unwrap_or_default(),
         oidc_user_meta: None,
+        identity: ask.visible(|directory| directory.identity(user)),
         creation_time: time(user.is.created),
         update_time: time(user.is.updated),
     }

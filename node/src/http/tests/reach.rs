@@ -114,6 +114,8 @@ const TABLE: &[(RecordKind, Reach)] = &[
     (RecordKind::WEBHOOK, Reach::Words(&[])),
     (RecordKind::RETENTION_RULE, Reach::Words(&[])),
     (RecordKind::IMMUTABLE_RULE, Reach::Words(&[])),
+    (RecordKind::LDAP_DIRECTORY, Reach::Words(&[])),
+    (RecordKind::CONFIRMATION, Reach::Unsaid("holds times under the name of an account, which every site knows")),
     (RecordKind::LABELLED, Reach::Words(&[])),
     (RecordKind::PARTICULARS, Reach::Words(&[])),
     (RecordKind::ROBOT_RIGHTS, Reach::Words(&[("zz-robot-name", "it works in a project that the site is for")])),

@@ -81,9 +81,12 @@ impl Act {
         match self.via.credential {
             Credential::Socket => true,
             Credential::None | Credential::Site => false,
-            Credential::Password | Credential::RobotSecret | Credential::Token | Credential::Session => {
-                self.via.address.is_some()
-            }
+            Credential::Password
+            | Credential::Directory
+            | Credential::KeptPassword
+            | Credential::RobotSecret
+            | Credential::Token
+            | Credential::Session => self.via.address.is_some(),
         }
     }
 }

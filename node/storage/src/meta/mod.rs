@@ -151,6 +151,10 @@ pub enum Credential {
     Socket,
     /// The word of another site.
     Site,
+    /// A password that an LDAP directory accepted.
+    Directory,
+    /// A password of a directory's person, checked by the kept verifier while the directory was away.
+    KeptPassword,
 }
 
 /// A project: the unit of ownership and policy.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::{OutsideAccount, OutsideGroup};
 use crate::Timestamp;
 use crate::record::layout::layout;
 use crate::record::{FormatLevel, KindValue};
@@ -30,13 +31,18 @@ pub struct User {
     /// When it was changed last.
     pub updated: Timestamp,
     /// [`commitment`] to how the password is checked, so that no site can give another one in its place. `None` in
-    /// records of earlier versions: their passwords are good where they were set.
+    /// records of earlier versions: their passwords are good where they were set. For a person from a source, `None`
+    /// means that no password is kept.
     #[serde(skip)]
     pub verifier: Option<[u8; 32]>,
+    /// The identity source that the person comes from; `None` for a local account.
+    #[serde(skip)]
+    pub outside: Option<OutsideAccount>,
 }
 
 layout!(User {
     base: [id, generation, administrator, disabled, email, real_name, comment, created, updated] then verifier;
+    1 => outside, level 2, critical;
 });
 
 impl KindValue for User {
@@ -46,7 +52,15 @@ impl KindValue for User {
     const EDITED: bool = true;
 
     fn stricter(earlier: Self, later: Self) -> Self {
+        let (verifier, outside) = match (&earlier.outside, later.outside.clone()) {
+            (Some(one), Some(other)) if one.is_same_person(&other) => {
+                (earlier.verifier.and(later.verifier), Some(OutsideAccount::stricter(one, other)))
+            }
+            (_, outside) => (later.verifier, outside),
+        };
         Self {
+            verifier,
+            outside,
             administrator: earlier.administrator && later.administrator,
             disabled: earlier.disabled || later.disabled,
             generation: earlier.generation.max(later.generation),
@@ -70,7 +84,7 @@ impl User {
     /// Whether this is how the password is checked, as far as the record says.
     #[must_use]
     pub fn is_checked_by(&self, verifier: &[u8]) -> bool {
-        self.verifier.is_none_or(|said| said == commitment(verifier))
+        self.verifier.map_or(self.outside.is_none(), |said| said == commitment(verifier))
     }
 }
 
@@ -81,7 +95,7 @@ pub struct Group {
     pub id: u32,
     /// Where its members are known: 1 LDAP, 2 HTTP, 3 OIDC, as Harbor counts them.
     pub origin: u8,
-    /// Its distinguished name, for groups of a directory.
+    /// What its source calls it: a distinguished name, or the value of a claim.
     pub dn: String,
     /// Ids of local users that belong to it.
     pub members: BTreeSet<u32>,
@@ -89,10 +103,14 @@ pub struct Group {
     pub created: Timestamp,
     /// When it was changed last.
     pub updated: Timestamp,
+    /// The group of an identity source whose members belong to it too.
+    #[serde(skip)]
+    pub outside: Option<OutsideGroup>,
 }
 
 layout!(Group {
     base: [id, origin, dn, members, created, updated];
+    1 => outside, level 2, optional;
 });
 
 impl KindValue for Group {
@@ -106,6 +124,6 @@ impl KindValue for Group {
     }
 
     fn strictest(self) -> Self {
-        Self { dn: String::new(), members: BTreeSet::new(), ..self }
+        Self { dn: String::new(), members: BTreeSet::new(), outside: None, ..self }
     }
 }

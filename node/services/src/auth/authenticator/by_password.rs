@@ -12,13 +12,13 @@ use protocol::Timestamp;
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::{AuthError, Authenticator, live_robot, robot_name};
+use super::{AuthError, Authenticator, live_robot, live_user, robot_name};
 use crate::auth::backoff::Backoff;
 use crate::auth::checked::{Checked, Known, Marks};
 use crate::auth::line::Full;
 use crate::auth::password::{self, Verifier};
 use crate::auth::{ClientSecret, Principal};
-use crate::directory::{DirectorySnapshot, RobotEntry, UserEntry, may_name_a_person};
+use crate::directory::{DirectoryLogin, DirectorySnapshot, RobotEntry, UserEntry, may_name_a_person};
 use storage::meta::Credential;
 
 /// How long a log-in is held where another guess came first, before its client is told to come back. Most clients give up
@@ -72,6 +72,15 @@ impl Authenticator {
         if user.is_none() && robot_name(book, name).is_some() && !may_name_a_person(name) {
             return None;
         }
+        // A robot never waits for a directory, and its secret is never sent there.
+        let may_be_robot = user.is_none() && robot_name(book, name).is_some();
+        if let Some(login) = book.directory_login(name).filter(|_| !may_be_robot && name.len() <= password::MAX_LEN) {
+            let name = login.login.to_lowercase();
+            // People of one name in two directories share their count of guesses, and nothing else.
+            let whose = format!("{:?}/{name}", login.directory);
+            let marks = Marks::new(&self.checked_key, &whose, login.user.as_ref(), password, party);
+            return Some(Claim { name, marks, account: Account::Directory(login) });
+        }
         // However it is spelled, it is one account to guess at. The same folding as in the lookup: with another, two
         // spellings would share a count only when there is no such account.
         let name = name.to_ascii_lowercase();
@@ -113,7 +122,9 @@ impl Authenticator {
         if self.find(&claim.marks) == Known::Wrong {
             return Err(self.wrong_again(name, party));
         }
-        if matches!(claim.account, Account::Person(Some(_)) | Account::Robot(Some(_))) {
+        if matches!(claim.account, Account::Person(Some(_)) | Account::Robot(Some(_)))
+            || matches!(&claim.account, Account::Directory(login) if login.user.is_some())
+        {
             self.failures().protect(name);
         }
         let may_skip = self.may_skip_guessers(name, &claim.marks, party);
@@ -155,6 +166,9 @@ impl Authenticator {
         was_right: bool,
     ) -> Result<Checking, AuthError> {
         let Claim { name, marks, account } = claim;
+        if let Account::Directory(login) = account {
+            return Box::pin(self.ask_directory(login, marks, password)).await;
+        }
         let turn = if was_right {
             self.line.sure_turn(party).await
         } else {
@@ -171,8 +185,9 @@ impl Authenticator {
                 let verifier = self.verifier_of(user.as_ref()).await?;
                 let is_sure = user.is_none() || verifier.is_some();
                 let matches = self.verify(verifier.unwrap_or_else(Verifier::of_nobody), password, turn).await?;
-                (matches && user.as_ref().is_some_and(|user| !user.is.disabled), is_sure)
+                (matches && user.as_ref().is_some_and(|user| !user.is.disabled && user.is.outside.is_none()), is_sure)
             }
+            Account::Directory(_) => (false, false),
             Account::Robot(robot) => {
                 let (kept, secret) = (robot.as_ref().map_or([0; 32], |robot| robot.is.is.secret), password.clone());
                 (self.hashing(turn, move || password::matches_short_secret(kept, &secret)).await?, true)
@@ -188,12 +203,49 @@ impl Authenticator {
         Ok(Checking::Right(principal))
     }
 
+    /// Has a directory check a password, or the verifier that was kept of it.
+    async fn ask_directory(
+        &self,
+        login: &DirectoryLogin,
+        marks: &Marks,
+        password: &ClientSecret,
+    ) -> Result<Checking, AuthError> {
+        let found = self.by_directory(login, password).await?;
+        let now = self.parts.clock.monotonic();
+        let Some((user, credential)) = found else {
+            self.checked().was_wrong_for_now(marks, now);
+            return Ok(Checking::Guessed);
+        };
+        let Some(principal) = self.if_unchanged(&user, credential) else { return Ok(Checking::Wrong) };
+        // The marks are those of the account as it was before.
+        if login.user.as_ref().is_some_and(|before| before.stamp() == user.stamp()) {
+            let left = self.parts.directory.read(|book| book.password_kept_until(&user));
+            let left = left.filter(|_| credential == Credential::KeptPassword);
+            let left = left.map_or(Duration::MAX, |until| until.since(self.parts.clock.now()));
+            self.checked().was_right(marks, self.parts.rules.cache_ttl.min(left), now);
+        }
+        Ok(Checking::Right(principal))
+    }
+
+    fn if_unchanged(&self, user: &UserEntry, credential: Credential) -> Option<Principal> {
+        let is_same = self
+            .parts
+            .directory
+            .read(|book| live_user(book, user.is.id).is_some_and(|now| now.stamp() == user.stamp()));
+        is_same.then(|| self.person(user, credential))
+    }
+
     /// The principal of an account, unless the account changed while its password was checked.
     fn unchanged(&self, account: &Account) -> Option<Principal> {
         self.parts.directory.read(|book| match account {
             Account::Person(user) => {
                 let user = user.as_ref()?;
                 (book.user(&user.name)?.stamp() == user.stamp()).then(|| self.person(user, Credential::Password))
+            }
+            Account::Directory(login) => {
+                let credential =
+                    if self.is_directory_away() { Credential::KeptPassword } else { Credential::Directory };
+                self.if_unchanged(login.user.as_ref()?, credential)
             }
             Account::Robot(robot) => {
                 let before = &robot.as_ref()?.is.is;
@@ -243,7 +295,7 @@ impl Authenticator {
         self.checked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn failures(&self) -> MutexGuard<'_, Backoff> {
+    pub(in crate::auth) fn failures(&self) -> MutexGuard<'_, Backoff> {
         self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -257,6 +309,8 @@ impl Authenticator {
 /// The account that a name stands for; `None` when there is none.
 enum Account {
     Person(Option<UserEntry>),
+    /// A name that a directory may know.
+    Directory(DirectoryLogin),
     Robot(Option<RobotEntry>),
 }
 

@@ -1,7 +1,7 @@
 //! Groups. No state.
 
 use super::{has_piece, id, piece};
-use crate::directory::GroupEntry;
+use crate::directory::{GroupEntry, LDAP_GROUP};
 use crate::http::Response;
 use crate::http::api::ask::Ask;
 use crate::http::api::error;
@@ -10,7 +10,7 @@ use crate::http::api::model::people::{UserGroup, UserGroupReq, UserGroupSearchIt
 use crate::http::error::Error;
 
 pub(in crate::http::api) fn get_user_group(ask: &Ask<'_>) -> Result<Response, Error> {
-    Ask::json(&shown(&found(ask)?))
+    Ask::json(&shown(ask, &found(ask)?))
 }
 
 pub(in crate::http::api) async fn update_user_group(ask: &mut Ask<'_>) -> Result<Response, Error> {
@@ -29,7 +29,8 @@ pub(in crate::http::api) fn get_group_members(ask: &Ask<'_>) -> Result<Response,
     let group = found(ask)?;
     let permit = ask.system()?;
     let names = ask.visible(|directory| directory.member_names(permit, &group));
-    Ask::json(&GroupMembers { usernames: names })
+    let from_source = ask.visible(|directory| directory.outside_member_names(permit, &group));
+    Ask::json(&GroupMembers { usernames: names, from_source })
 }
 
 pub(in crate::http::api) async fn set_group_members(ask: &mut Ask<'_>) -> Result<Response, Error> {
@@ -49,12 +50,19 @@ fn found(ask: &Ask<'_>) -> Result<GroupEntry, Error> {
     group.ok_or_else(|| error::not_found("group"))
 }
 
-fn shown(group: &GroupEntry) -> UserGroup {
+fn shown(ask: &Ask<'_>, group: &GroupEntry) -> UserGroup {
+    let source = group.is.outside.map(|outside| ask.visible(|directory| directory.source_label(outside.source)));
     UserGroup {
         id: group.is.id.into(),
         group_name: group.name.to_string(),
         group_type: group.is.origin.into(),
-        ldap_group_dn: group.is.dn.clone(),
+        ldap_group_dn: if source.is_none() || group.is.origin == LDAP_GROUP {
+            group.is.dn.clone()
+        } else {
+            String::new()
+        },
+        source_group: source.is_some().then(|| group.is.dn.clone()),
+        source,
     }
 }
 
@@ -66,7 +74,7 @@ pub(in crate::http::api) fn list(ask: &Ask<'_>) -> Result<Response, Error> {
         let is_dn = |group: &GroupEntry| dn.is_empty() || group.is.dn.eq_ignore_ascii_case(dn);
         asked.page.of(directory.groups().filter(|group| has_piece(&group.name, name) && is_dn(group)).cloned())
     });
-    page.map(|group| shown(&group)).respond(&ask.call.head.uri)
+    page.map(|group| shown(ask, &group)).respond(&ask.call.head.uri)
 }
 
 pub(in crate::http::api) fn search(ask: &Ask<'_>) -> Result<Response, Error> {

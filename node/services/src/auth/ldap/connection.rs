@@ -1,0 +1,243 @@
+//! One connection to a directory: dialling, TLS, binds and searches, each within a time limit.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ldap3::{
+    Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchOptions, SearchResult, StdStream,
+};
+use protocol::record::governed::{LdapDirectory, LdapScope};
+use protocol::seam::Clock;
+use rustls::ClientConfig;
+use tokio::sync::{mpsc, oneshot};
+
+use super::{LdapFailure, LdapServer};
+use crate::auth::ClientSecret;
+use ground::workers::TaskScope;
+use ground::world::Network;
+
+/// A server that has not answered after so long gets the next one as a rival.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// The most addresses of one name that are tried. The name of a domain stands for all its controllers.
+const MAX_ADDRESSES: usize = 8;
+
+pub(super) const SUCCESS: u32 = 0;
+pub(super) const INVALID_CREDENTIALS: u32 = 49;
+
+/// What connections are made with.
+#[derive(Clone, Debug)]
+pub struct LdapTransport {
+    /// Names and sockets.
+    pub network: Arc<dyn Network>,
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+    /// Where connections are served.
+    pub tasks: TaskScope,
+}
+
+/// Everything needed to ask one directory.
+#[derive(Clone, Debug)]
+pub struct LdapAccess {
+    /// Its settings.
+    pub directory: LdapDirectory,
+    /// The password of its search account; empty for anonymous searches.
+    pub password: ClientSecret,
+    /// Whom to trust.
+    pub tls: Arc<ClientConfig>,
+    /// The server that answered last.
+    pub preferred: Option<LdapServer>,
+    /// How long one step may take.
+    pub patience: Duration,
+    /// What connections are made with.
+    pub transport: LdapTransport,
+}
+
+/// A connection that is bound as the search account.
+pub(super) struct LdapConnection {
+    pub(super) server: LdapServer,
+    ldap: Ldap,
+    /// Dropping it closes the socket.
+    _open: oneshot::Sender<()>,
+}
+
+type Attempts = mpsc::Sender<Result<LdapConnection, LdapFailure>>;
+
+impl LdapAccess {
+    async fn within<T>(
+        &self,
+        server: &LdapServer,
+        step: impl Future<Output = Result<T, LdapError>>,
+    ) -> Result<T, LdapFailure> {
+        tokio::select! {
+            outcome = step => outcome.map_err(|error| LdapFailure(format!("{server}: {}", explained(&error)))),
+            () = self.transport.clock.sleep(self.patience) => {
+                Err(LdapFailure(format!("{server} did not answer within {} s", self.patience.as_secs_f32())))
+            }
+        }
+    }
+
+    /// Connects to the server that is ready first. Each gets a head start, so that a healthy one has no rivals.
+    pub(super) async fn connect(self: &Arc<Self>, servers: &[LdapServer]) -> Result<LdapConnection, LdapFailure> {
+        let (attempts, mut outcomes) = mpsc::channel(1);
+        let (mut waiting, mut failures) = (servers.iter(), Vec::new());
+        while failures.len() < servers.len() {
+            if let Some(server) = waiting.next() {
+                let (this, server, attempts) = (Arc::clone(self), server.clone(), attempts.clone());
+                self.transport.tasks.spawn("connect to a directory", Box::pin(this.attempt(server, attempts)));
+            }
+            // The longer wait ends only if an attempt was lost with its task.
+            let wait = if waiting.len() > 0 { HEAD_START } else { self.patience * 4 };
+            tokio::select! {
+                Some(outcome) = outcomes.recv() => match outcome {
+                    Ok(connection) => return Ok(connection),
+                    Err(LdapFailure(why)) => failures.push(why),
+                },
+                () = self.transport.clock.sleep(wait) => if wait != HEAD_START {
+                    break;
+                },
+            }
+        }
+        Err(LdapFailure(if failures.is_empty() {
+            "no server gave a usable answer".into()
+        } else {
+            failures.join("; ")
+        }))
+    }
+
+    async fn attempt(self: Arc<Self>, server: LdapServer, attempts: Attempts) {
+        tokio::select! {
+            outcome = self.open(server) => drop(attempts.send(outcome).await),
+            () = attempts.closed() => {}
+        }
+    }
+
+    async fn open(&self, server: LdapServer) -> Result<LdapConnection, LdapFailure> {
+        let opening = Box::pin(async {
+            let socket = self.dial(&server).await?.into_std()?;
+            let settings = LdapConnSettings::new().set_std_stream(StdStream::Tcp(socket));
+            let settings = settings.set_config(Arc::clone(&self.tls)).set_starttls(!self.directory.plain);
+            LdapConnAsync::with_settings(settings, &server.to_string()).await
+        });
+        let (driver, ldap) = self.within(&server, opening).await?;
+        let (open, closed) = oneshot::channel();
+        let serving = async move {
+            tokio::select! {
+                _ = driver.drive() => {}
+                _ = closed => {}
+            }
+        };
+        self.transport.tasks.spawn("connection to a directory", Box::pin(serving));
+        let mut connection = LdapConnection { server, ldap, _open: open };
+        if !self.directory.bind_dn.is_empty() {
+            connection.bind_searcher(self).await?;
+        }
+        Ok(connection)
+    }
+
+    async fn dial(&self, server: &LdapServer) -> std::io::Result<tokio::net::TcpStream> {
+        let LdapTransport { network, clock, .. } = &self.transport;
+        let addresses = match server.host.trim_matches(['[', ']']).parse::<IpAddr>() {
+            Ok(address) => vec![address],
+            Err(_) => network.resolve(&server.host).await?,
+        };
+        let mut last = std::io::Error::other("the name has no address");
+        let mut addresses = addresses.into_iter().take(MAX_ADDRESSES).peekable();
+        while let Some(address) = addresses.next() {
+            let has_next = addresses.peek().is_some();
+            tokio::select! {
+                outcome = network.connect(SocketAddr::new(address, server.port)) => match outcome {
+                    Ok(socket) => return Ok(socket),
+                    Err(error) => last = error,
+                },
+                () = clock.sleep(2 * HEAD_START), if has_next => {}
+            }
+        }
+        Err(last)
+    }
+}
+
+impl LdapConnection {
+    /// Binds. A wrong password is a result, not an error.
+    pub(super) async fn bind(
+        &mut self,
+        access: &LdapAccess,
+        dn: &str,
+        password: &str,
+    ) -> Result<LdapResult, LdapFailure> {
+        access.within(&self.server, Box::pin(self.ldap.simple_bind(dn, password))).await
+    }
+
+    /// Binds as the search account, or anonymously if there is none.
+    pub(super) async fn bind_searcher(&mut self, access: &LdapAccess) -> Result<(), LdapFailure> {
+        let dn = &access.directory.bind_dn;
+        let result = self.bind(access, dn, access.password.reveal()).await?;
+        let (server, said) = (&self.server, in_words(&result));
+        match result.rc {
+            SUCCESS => Ok(()),
+            INVALID_CREDENTIALS => Err(LdapFailure(format!(
+                "{server} refuses the search account {dn}: {said}. Check --bind-dn and --bind-password-file"
+            ))),
+            _ => Err(LdapFailure(format!("{server} refuses the search account: {said}"))),
+        }
+    }
+
+    /// Searches for at most so many entries.
+    pub(super) async fn search(
+        &mut self,
+        access: &LdapAccess,
+        (base, scope): (&str, LdapScope),
+        filter: &str,
+        attributes: &[&str],
+        most: i32,
+    ) -> Result<SearchResult, LdapFailure> {
+        let scope = match scope {
+            LdapScope::Subtree => Scope::Subtree,
+            LdapScope::One => Scope::OneLevel,
+            LdapScope::Base => Scope::Base,
+        };
+        let attributes: Vec<String> = attributes.iter().map(|name| (*name).to_owned()).collect();
+        let ldap = self.ldap.with_search_options(SearchOptions::new().sizelimit(most));
+        access.within(&self.server, Box::pin(ldap.search(base, scope, filter, attributes))).await
+    }
+}
+
+/// A result code with its meaning and the server's own words.
+pub(super) fn in_words(result: &LdapResult) -> String {
+    let meaning = match result.rc {
+        1 => "operations error (Active Directory says this to anonymous searches: set --bind-dn)",
+        2 => "protocol error",
+        8 | 13 => "the server requires TLS",
+        32 => "no such entry, or the search account may not read it",
+        34 => "invalid distinguished name",
+        INVALID_CREDENTIALS => "invalid credentials",
+        48 | 50 => "insufficient rights",
+        51 | 52 => "the server is busy or unavailable",
+        53 => "the server is unwilling",
+        _ => "error",
+    };
+    let text: String = result.text.chars().filter(|c| !c.is_control()).take(200).collect();
+    format!("{meaning} (code {}{}{text})", result.rc, if text.is_empty() { "" } else { ": " })
+}
+
+fn explained(error: &LdapError) -> String {
+    if let LdapError::LdapResult { result } = error {
+        return format!(
+            "StartTLS is refused: {}. Use ldaps://, or --plain to send passwords unencrypted",
+            in_words(result)
+        );
+    }
+    if let LdapError::Io { source } = error {
+        return match source.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+            Some(tls @ rustls::Error::InvalidCertificate(_)) => {
+                format!("{tls}. Use the name that is in the certificate, and give its authority with --ca-file")
+            }
+            Some(tls) => format!("TLS failed: {tls}"),
+            None => source.to_string(),
+        };
+    }
+    if matches!(error, LdapError::ResultRecv { .. } | LdapError::OpSend { .. } | LdapError::EndOfStream) {
+        return "the server closed the connection: check the port, and whether it takes ldap:// or ldaps://".into();
+    }
+    error.to_string()
+}

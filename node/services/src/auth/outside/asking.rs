@@ -1,0 +1,169 @@
+//! Evidence on its way to an authority, and the authority's answer. No state.
+
+use std::io;
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mesh::ports::PortFuture;
+use protocol::canonical;
+use protocol::identity::NodeKey;
+use protocol::roster::Roster as _;
+use serde::{Deserialize, Serialize};
+
+use super::{Admitted, Evidence, LoginFailure};
+use crate::auth::Authenticator;
+use crate::auth::password::MAX_LEN;
+use crate::directory::UserEntry;
+use crate::mesh::accounts::At;
+use crate::mesh::logins::LoginChecks;
+
+/// The most authorities that one log-in asks.
+const AUTHORITIES: usize = 4;
+/// How long a site waits for the record of an account that an authority has confirmed, and how often it looks.
+const ARRIVAL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(10));
+
+/// An account as an authority has it after a log-in. The asking site believes only the signed record, and waits for it.
+#[derive(Serialize, Deserialize)]
+struct Confirmed {
+    name: String,
+    stamp: u64,
+    /// A hash of what the source said.
+    standing: [u8; 32],
+    reply: Vec<u8>,
+}
+
+fn standing(user: &UserEntry) -> [u8; 32] {
+    *blake3::hash(&canonical::encode(&user.is.outside)).as_bytes()
+}
+
+/// The outcome here, or an authority's answer.
+enum Checked {
+    Here(Admitted),
+    There(Confirmed),
+}
+
+impl Authenticator {
+    /// Has evidence checked by an authority, which may be this site. On success the account is up to date here, and the person
+    /// may log in at this site.
+    ///
+    /// # Errors
+    /// [`LoginFailure`].
+    pub async fn present(&self, evidence: &Evidence) -> Result<Admitted, LoginFailure> {
+        let (reach, patience) = (self.reach()?, evidence.patience());
+        let checked = tokio::select! {
+            checked = Box::pin(self.have_checked(evidence)) => checked?,
+            () = self.parts.clock.sleep(patience) => {
+                return Err(LoginFailure::Unavailable(format!("no answer came within {} s", patience.as_secs())));
+            }
+        };
+        let admitted = match checked {
+            Checked::Here(admitted) => admitted,
+            Checked::There(confirmed) => self.await_record(confirmed).await?,
+        };
+        self.check_place(&admitted.user, reach.site.records().present().me())?;
+        Ok(admitted)
+    }
+
+    async fn have_checked(&self, evidence: &Evidence) -> Result<Checked, LoginFailure> {
+        let (site, mut last) = (&self.reach()?.site, None);
+        if self.parts.directory.may_govern() {
+            match self.check_evidence(evidence).await {
+                Err(LoginFailure::Unavailable(why)) => last = Some(why),
+                outcome => return outcome.map(Checked::Here),
+            }
+        }
+        for authority in site.other_authorities().await.into_iter().take(AUTHORITIES) {
+            let answer = site.ask_about_login(authority, canonical::encode(evidence)).await;
+            let answer =
+                answer.ok().and_then(|bytes| canonical::decode::<Result<Confirmed, LoginFailure>>(&bytes).ok());
+            match answer {
+                Some(Err(LoginFailure::Unavailable(why))) => drop(last.get_or_insert(why)),
+                Some(outcome) => return outcome.map(Checked::There),
+                None => {}
+            }
+        }
+        Err(LoginFailure::Unavailable(last.unwrap_or_else(|| "no authority can be reached".into())))
+    }
+
+    async fn await_record(&self, confirmed: Confirmed) -> Result<Admitted, LoginFailure> {
+        let clock = &self.parts.clock;
+        let until = clock.monotonic() + ARRIVAL.0;
+        loop {
+            let user = self.parts.directory.read(|book| book.user(&confirmed.name).cloned());
+            let is_late = clock.monotonic() >= until;
+            match user.filter(|user| user.stamp() == confirmed.stamp && user.is.outside.is_some()) {
+                Some(user) if is_late || standing(&user) == confirmed.standing => {
+                    return Ok(Admitted { user, reply: confirmed.reply });
+                }
+                None if is_late => {
+                    return Err(LoginFailure::Unavailable("the account has not arrived at this site yet".into()));
+                }
+                Some(_) | None => clock.sleep(ARRIVAL.1).await,
+            }
+        }
+    }
+
+    /// Refuses a person who is shut out, or who does not log in at a site.
+    pub(super) fn check_place(&self, user: &UserEntry, site: NodeKey) -> Result<(), LoginFailure> {
+        let roster = self.reach()?.site.records().present();
+        let why = self.parts.directory.read(|book| {
+            if book.is_shut_out(&user.is) {
+                return Some("is disabled");
+            }
+            let is_welcome = roster.administers(&site) || book.may_log_in_at(&At(&roster, site), user);
+            (!is_welcome).then_some("does not log in at this site: see `portolan user login-at`")
+        });
+        why.map_or(Ok(()), |why| Err(LoginFailure::Refused(format!("{} {why}", user.name))))
+    }
+
+    /// Checks evidence for another site. Its wrong passwords count as guesses from one address.
+    async fn check_for_site(&self, peer: NodeKey, evidence: &Evidence) -> Result<Confirmed, LoginFailure> {
+        if !self.parts.directory.may_govern() {
+            return Err(LoginFailure::Unavailable("the site that was asked is no authority".into()));
+        }
+        let [a, b, c, d, e, f, g, ..] = peer.0;
+        let party = Some(IpAddr::V6(Ipv6Addr::from([0xfd, a, b, c, d, e, f, g, 0, 0, 0, 0, 0, 0, 0, 0])));
+        let guess = match evidence {
+            Evidence::Password { login, password, .. } if login.len().max(password.len()) > MAX_LEN => {
+                return Err(LoginFailure::Refused("the name or the password is too long".into()));
+            }
+            Evidence::Password { login, .. } => Some((login.to_lowercase(), self.parts.clock.monotonic())),
+        };
+        if let Some((name, now)) = &guess {
+            let begun = self.failures().begin(name, party, *now);
+            begun.map_err(|_| LoginFailure::Unavailable("too many log-ins with this name failed".into()))?;
+        }
+        let outcome = tokio::select! {
+            outcome = Box::pin(self.check_evidence(evidence)) => outcome,
+            () = self.parts.clock.sleep(2 * evidence.patience()) => {
+                Err(LoginFailure::Unavailable("the source did not answer in time".into()))
+            }
+        };
+        if let (Some((name, begun)), Ok(_)) = (&guess, &outcome) {
+            self.failures().take_back(name, party, *begun);
+        }
+        let Admitted { user, reply } = outcome?;
+        self.check_place(&user, peer)?;
+        Ok(Confirmed { name: user.name.to_string(), stamp: user.stamp(), standing: standing(&user), reply })
+    }
+}
+
+impl LoginChecks for Authenticator {
+    fn check_for(self: Arc<Self>, peer: NodeKey, question: Vec<u8>) -> PortFuture<'static, Vec<u8>> {
+        Box::pin(async move {
+            let evidence: Evidence = canonical::decode(&question).map_err(io::Error::other)?;
+            let mut answer = self.check_for_site(peer, &evidence).await;
+            if let (
+                Evidence::Password { login, .. },
+                Err(LoginFailure::Refused(why) | LoginFailure::Unavailable(why)),
+            ) = (&evidence, &mut answer)
+            {
+                // The reason would tell a stolen site which names the directory has.
+                tracing::info!(?peer, login = ?login, why, "a log-in for another site failed");
+                *why = "an authority did not confirm the log-in: its log has the reason".into();
+            }
+            Ok(canonical::encode(&answer))
+        })
+    }
+}

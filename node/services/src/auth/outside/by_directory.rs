@@ -1,0 +1,254 @@
+//! A log-in with the password of a directory: who is asked, and when the kept verifier counts instead. No state of its own.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use protocol::record::governed::{LdapDirectory, SourceId, SourceRefusal};
+use protocol::roster::Roster as _;
+use storage::meta::Credential;
+
+use super::{DIRECTORY_PATIENCE, Evidence, LoginFailure, refusal_words};
+use crate::auth::ldap::{GroupParents, LdapFailure, LdapSession, PasswordVerdict};
+use crate::auth::line::Full;
+use crate::auth::password::Verifier;
+use crate::auth::{AuthError, Authenticator, ClientSecret};
+use crate::directory::{DirectoryLogin, OutsidePerson, UserEntry};
+
+/// After a log-in has waited in vain, kept passwords count at once for so long.
+const QUIET: Duration = Duration::from_secs(10);
+/// For so long after a log-in without an answer, refusals mention that a directory is away.
+const AWAY: Duration = Duration::from_secs(60);
+
+/// What a directory says to a name and a password.
+enum DirectoryAnswer {
+    /// Nobody has the name.
+    Unknown,
+    Accepted(OutsidePerson),
+    /// The password of the person with this id is wrong.
+    Wrong(String, String),
+    /// The person with this id may not log in.
+    Refused(String, SourceRefusal),
+}
+
+async fn ask(mut session: LdapSession, login: String, password: ClientSecret) -> Result<DirectoryAnswer, LdapFailure> {
+    let Some(person) = session.person_called(&login).await? else { return Ok(DirectoryAnswer::Unknown) };
+    Ok(match session.check_password(&person, &password).await? {
+        PasswordVerdict::Right => {
+            let groups = session.groups_of(&person, &mut GroupParents::default()).await?;
+            DirectoryAnswer::Accepted(person.described(session.directory(), &groups))
+        }
+        PasswordVerdict::Wrong(why) => DirectoryAnswer::Wrong(person.subject, why),
+        PasswordVerdict::Refused(why) => DirectoryAnswer::Refused(person.subject, why),
+    })
+}
+
+impl Authenticator {
+    /// The account of a directory's person whose password this is, and how that was found out.
+    pub(in crate::auth) async fn by_directory(
+        &self,
+        login: &DirectoryLogin,
+        password: &ClientSecret,
+    ) -> Result<Option<(UserEntry, Credential)>, AuthError> {
+        let begun = self.parts.clock.monotonic();
+        let kept = async || self.is_kept_password(login.user.as_ref(), password).await;
+        let by_verifier = || login.user.clone().map(|user| (user, Credential::KeptPassword));
+        let nearby = Box::pin(self.ask_own_directory(login, password)).await;
+        let by_nearby = match &nearby {
+            Some((source, DirectoryAnswer::Accepted(person))) => self.welcome_account(*source, &person.subject),
+            // A refusal of the kept password goes on to an authority, which ends it everywhere.
+            Some((_, DirectoryAnswer::Wrong(..))) if !kept().await? => return Ok(None),
+            Some(_) | None => None,
+        };
+        let by_nearby = by_nearby.map(|user| (user, Credential::Directory));
+        if self.unanswered().is_some_and(|(at, waited)| waited && begun < at + QUIET) {
+            if by_nearby.is_some() {
+                return Ok(by_nearby);
+            }
+            if nearby.is_none() && kept().await? {
+                return Ok(by_verifier());
+            }
+        }
+        let (directory, name) = (login.directory, login.login.clone());
+        let outcome =
+            self.present(&Evidence::Password { directory, login: name, password: password.reveal().into() }).await;
+        let now = self.parts.clock.monotonic();
+        let is_unanswered = matches!(outcome, Err(LoginFailure::Unavailable(_)));
+        self.set_unanswered(is_unanswered.then(|| (now, now.saturating_sub(begun) >= DIRECTORY_PATIENCE / 2)));
+        match outcome {
+            Ok(admitted) => Ok(Some((admitted.user, Credential::Directory))),
+            Err(LoginFailure::Refused(why)) => {
+                tracing::info!(login = ?login.login, why, "a directory's log-in is refused");
+                Ok(None)
+            }
+            Err(LoginFailure::Unavailable(_)) if nearby.is_some() => Ok(by_nearby),
+            Err(LoginFailure::Unavailable(why)) => {
+                tracing::info!(login = ?login.login, why, "no directory answers, so only a kept password counts");
+                Ok(if kept().await? { by_verifier() } else { None })
+            }
+        }
+    }
+
+    fn unanswered(&self) -> Option<(Duration, bool)> {
+        *self.outside.as_ref()?.contacts.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set_unanswered(&self, unanswered: Option<(Duration, bool)>) {
+        if let Some(reach) = &self.outside {
+            *reach.contacts.unanswered.lock().unwrap_or_else(PoisonError::into_inner) = unanswered;
+        }
+    }
+
+    /// Whether the last log-in with a directory got no answer.
+    #[must_use]
+    pub fn is_directory_away(&self) -> bool {
+        self.unanswered().is_some_and(|(at, _)| self.parts.clock.monotonic() < at + AWAY)
+    }
+
+    /// At a site that is no authority but has a search password: what its own server says. It counts at this site only.
+    async fn ask_own_directory(
+        &self,
+        login: &DirectoryLogin,
+        password: &ClientSecret,
+    ) -> Option<(SourceId, DirectoryAnswer)> {
+        // A first log-in needs an authority anyway.
+        let directory = login.directory.filter(|_| login.user.is_some() && !self.parts.directory.may_govern())?;
+        tokio::select! {
+            answer = self.ask_directories(Some(directory), &login.login, password) => {
+                answer.ok().map(|(directory, answer)| (SourceId::Ldap(directory.id), answer))
+            }
+            () = self.parts.clock.sleep(DIRECTORY_PATIENCE / 2) => None,
+        }
+    }
+
+    /// The account of a person at a source, if they may log in at this site.
+    fn welcome_account(&self, source: SourceId, subject: &str) -> Option<UserEntry> {
+        let here = self.outside.as_ref()?.site.records().present().me();
+        let user = self.parts.directory.read(|book| book.person_of(source, subject).cloned())?;
+        self.check_place(&user, here).ok().map(|()| user)
+    }
+
+    /// Whether a password is the kept one, and still counts. The work is the same without an account.
+    async fn is_kept_password(&self, user: Option<&UserEntry>, password: &ClientSecret) -> Result<bool, AuthError> {
+        let now = self.parts.clock.now();
+        let counts = |user: &&UserEntry| {
+            self.parts.directory.read(|book| book.password_kept_until(user).is_some_and(|until| now < until))
+        };
+        self.matches_verifier(user.filter(counts), password).await
+    }
+
+    async fn matches_verifier(&self, user: Option<&UserEntry>, password: &ClientSecret) -> Result<bool, AuthError> {
+        let verifier = self.verifier_of(user).await?.unwrap_or_else(Verifier::of_nobody);
+        let whose = (None, user.map_or_else(|| "".into(), |user| user.name.clone()));
+        let turn = self.line.turn(whose).await.map_err(|Full| AuthError::Busy)?;
+        self.verify(verifier, password, Some(turn)).await
+    }
+
+    /// Asks one directory, or each in turn until one knows the name. Only that one sees the password.
+    async fn ask_directories(
+        &self,
+        only: Option<u32>,
+        login: &str,
+        password: &ClientSecret,
+    ) -> Result<(LdapDirectory, DirectoryAnswer), LoginFailure> {
+        let is_meant = |directory: &&LdapDirectory| !directory.disabled && only.is_none_or(|id| id == directory.id);
+        let mut all: Vec<_> =
+            self.parts.directory.read(|book| book.ldap_directories().filter(is_meant).cloned().collect());
+        // One that is down must not use up the time of the others.
+        all.sort_by_key(|directory| self.directory_contact(directory.id).failure.is_some());
+        let patience = DIRECTORY_PATIENCE.mul_f32(if all.len() > 1 { 0.45 } else { 0.95 });
+        let _turn = self.reach()?.contacts.turns.acquire().await;
+        let (mut unknown, mut failure) = (None, None);
+        for directory in all {
+            let Some(secret) = self.search_password(&directory).await else {
+                failure = Some(format!("this site has no search password for ldap/{}", directory.name));
+                continue;
+            };
+            let (login, password) = (login.to_owned(), password.clone());
+            match self.with_directory((&directory, secret), patience, |session| ask(session, login, password)).await {
+                Ok(DirectoryAnswer::Unknown) => unknown = Some((directory, DirectoryAnswer::Unknown)),
+                Ok(answer) => return Ok((directory, answer)),
+                Err(why) => failure = Some(format!("ldap/{}: {why}", directory.name)),
+            }
+        }
+        match (failure, unknown) {
+            (None, Some(unknown)) => Ok(unknown),
+            (Some(why), _) => Err(LoginFailure::Unavailable(why)),
+            (None, None) => Err(LoginFailure::Refused("the directory is disabled".into())),
+        }
+    }
+
+    /// At an authority: asks the directory, and writes what follows from its answer.
+    pub(super) async fn check_with_directory(
+        &self,
+        only: Option<u32>,
+        login: &str,
+        password: &ClientSecret,
+    ) -> Result<UserEntry, LoginFailure> {
+        let (directory, answer) = self.ask_directories(only, login, password).await?;
+        let source = SourceId::Ldap(directory.id);
+        let (why, written) = match answer {
+            DirectoryAnswer::Accepted(person) => return self.confirm_password(&person, password).await,
+            DirectoryAnswer::Wrong(subject, why) => (why, self.forget_if_kept(source, &subject, password).await),
+            DirectoryAnswer::Refused(subject, why) => {
+                (format!("the account {}", refusal_words(why)), self.refuse_person(source, &subject, why).await)
+            }
+            DirectoryAnswer::Unknown => {
+                // Whoever had the name has left or was renamed, which their id tells.
+                let had: Vec<_> =
+                    self.parts.directory.read(|book| book.people_called(source, login).cloned().collect());
+                ("nobody has this name".into(), self.refresh_people(&directory, had).await.map(drop))
+            }
+        };
+        // The refusal stands even if it can't be written: the kept password must not count in its place.
+        if let Err(error) = written {
+            tracing::warn!(%error, "a directory's refusal could not be written; the next refresh tries again");
+        }
+        Err(LoginFailure::Refused(format!("ldap/{}: {why}", directory.name)))
+    }
+
+    async fn confirm_password(
+        &self,
+        person: &OutsidePerson,
+        password: &ClientSecret,
+    ) -> Result<UserEntry, LoginFailure> {
+        let locks = &self.reach()?.contacts.writing;
+        let place = person.subject.bytes().map(usize::from).sum::<usize>() % locks.len();
+        let _writing = match locks.get(place) {
+            Some(lock) => Some(lock.lock().await),
+            None => None,
+        };
+        let directory = &self.parts.directory;
+        let user = directory.read(|book| book.person_of(person.source, &person.subject).cloned());
+        let kept = match &user {
+            Some(user) => directory.verifier(user).await.map_err(AuthError::from)?,
+            None => None,
+        };
+        let verifier = match kept {
+            Some(kept) if self.matches_verifier(user.as_ref(), password).await? => kept,
+            Some(_) | None => self.new_verifier(password, None).await?,
+        };
+        self.confirm_with(person, Some(&verifier)).await
+    }
+
+    /// A wrong guess must not end anybody's log-ins. But if the directory refuses the kept password, that has been changed.
+    async fn forget_if_kept(
+        &self,
+        source: SourceId,
+        subject: &str,
+        password: &ClientSecret,
+    ) -> Result<(), LoginFailure> {
+        let directory = &self.parts.directory;
+        let user = directory.read(|book| book.person_of(source, subject).cloned());
+        if !self.matches_verifier(user.as_ref(), password).await? {
+            return Ok(());
+        }
+        let (stamp, act) = (user.map(|user| user.stamp()), self.source_act(source));
+        let forget = directory.change(&act, |draft| {
+            if let Some(user) = draft.book.person_of(source, subject).filter(|user| Some(user.stamp()) == stamp) {
+                draft.forget_password(user);
+            }
+            Ok(())
+        });
+        forget.await
+    }
+}

@@ -1,0 +1,152 @@
+//! Sessions with directories, and what this node has learnt about reaching them. State: one entry for each directory.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use protocol::Timestamp;
+use protocol::record::governed::LdapDirectory;
+use rustls::ClientConfig;
+use storage::secrets::SecretSlot;
+use tokio::sync::Semaphore;
+
+use crate::auth::ldap::{LdapAccess, LdapFailure, LdapServer, LdapSession, LdapTransport};
+use crate::auth::{Authenticator, ClientSecret};
+use crate::proxy::Trust;
+
+/// The most log-ins that ask directories at the same time.
+const AT_ONCE: usize = 32;
+/// Accounts are written under one of so many locks.
+const LOCKS: usize = 16;
+
+/// How this node last fared with a directory.
+#[derive(Clone, Debug, Default)]
+pub struct DirectoryContact {
+    /// When it last tried to connect.
+    pub tried: Option<Timestamp>,
+    /// Why that failed.
+    pub failure: Option<String>,
+    /// When it last read all people of the directory.
+    pub refreshed: Option<Timestamp>,
+    server: Option<LdapServer>,
+    /// The TLS configuration, with the settings that it was made from.
+    tls: Option<((String, bool), Arc<ClientConfig>)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Contacts {
+    directories: Mutex<BTreeMap<u32, DirectoryContact>>,
+    pub(super) turns: Semaphore,
+    /// Two first log-ins of one person must not each make a verifier: the second would end the first.
+    pub(super) writing: [tokio::sync::Mutex<()>; LOCKS],
+    /// When a log-in last got no answer, by the monotonic clock, and whether it had to wait for that.
+    pub(super) unanswered: Mutex<Option<(Duration, bool)>>,
+}
+
+impl Default for Contacts {
+    fn default() -> Self {
+        let (directories, writing, unanswered) = Default::default();
+        Self { directories, turns: Semaphore::new(AT_ONCE), writing, unanswered }
+    }
+}
+
+impl Contacts {
+    pub(super) fn directories(&self) -> MutexGuard<'_, BTreeMap<u32, DirectoryContact>> {
+        self.directories.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Authenticator {
+    /// The purpose under which the passwords of search accounts are sealed.
+    pub const SEARCH_PASSWORD: &str = "ldap-search-password";
+
+    /// Where a search password may be sent. It does not open for other servers, or for weaker encryption.
+    #[must_use]
+    pub fn search_password_binding(directory: &LdapDirectory) -> String {
+        let LdapDirectory { servers, referral_servers, plain, insecure, bind_dn, .. } = directory;
+        serde_json::json!([servers, referral_servers, plain, insecure, bind_dn]).to_string()
+    }
+
+    /// The password with which this site searches a directory: empty at an authority if searches are anonymous. `None`: this
+    /// site does not ask the directory.
+    pub async fn search_password(&self, directory: &LdapDirectory) -> Option<ClientSecret> {
+        if directory.bind_dn.is_empty() {
+            return self.parts.directory.may_govern().then(|| ClientSecret::new(""));
+        }
+        let slot = SecretSlot::new(Self::SEARCH_PASSWORD, &format!("{}.{}", directory.created.0, directory.id));
+        let sealed = self.parts.store.secrets().get(&slot.bound_to(Self::search_password_binding(directory))).await;
+        let bytes = sealed.inspect_err(|error| tracing::error!(%error, "a search password can't be read")).ok()??;
+        String::from_utf8(bytes).ok().map(ClientSecret::new)
+    }
+
+    /// How this node last fared with a directory.
+    #[must_use]
+    pub fn directory_contact(&self, id: u32) -> DirectoryContact {
+        self.outside.as_ref().and_then(|reach| reach.contacts.directories().get(&id).cloned()).unwrap_or_default()
+    }
+
+    /// Opens a session with a directory, and does `work` in it. Each step may take `patience`.
+    ///
+    /// The work has a task of its own, because the LDAP library panics on some malformed answers. It ends when the caller
+    /// stops waiting.
+    ///
+    /// # Errors
+    /// [`LdapFailure`].
+    pub async fn with_directory<T, F>(
+        &self,
+        (directory, password): (&LdapDirectory, ClientSecret),
+        patience: Duration,
+        work: impl FnOnce(LdapSession) -> F + Send + 'static,
+    ) -> Result<T, LdapFailure>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, LdapFailure>> + Send + 'static,
+    {
+        let reach = Arc::clone(self.reach().map_err(|failure| LdapFailure(failure.to_string()))?);
+        let (clock, tasks, known) = (&self.parts.clock, &self.parts.tasks, self.directory_contact(directory.id));
+        let terms = (directory.certificates.clone(), directory.insecure);
+        let tls = match known.tls.filter(|(made_for, _)| *made_for == terms) {
+            Some((_, tls)) => tls,
+            None => {
+                let trust = Trust { authorities: terms.0.clone().into_bytes(), client: None, insecure: terms.1 };
+                let clock = Arc::clone(clock);
+                let made = tasks.run_blocking("read certificates", move || crate::proxy::bare_tls(&trust, clock)).await;
+                Arc::new(made.map_err(|lost| lost.to_string()).and_then(|made| made).map_err(LdapFailure)?)
+            }
+        };
+        let (id, name, tried) = (directory.id, directory.name.clone(), Some(clock.now()));
+        // Settings that are only tried out have the id 0.
+        reach.contacts.directories().entry(id).or_default().tls = Some((terms, Arc::clone(&tls)));
+        let transport =
+            LdapTransport { network: Arc::clone(&reach.network), clock: Arc::clone(clock), tasks: tasks.clone() };
+        let access =
+            LdapAccess { directory: directory.clone(), password, tls, preferred: known.server, patience, transport };
+        let session = async move {
+            let opened = LdapSession::open(access).await;
+            let failure = opened.as_ref().err().map(ToString::to_string);
+            if let Some(contact) = reach.contacts.directories().get_mut(&id) {
+                if let Some(why) = failure.as_ref().filter(|_| contact.failure != failure && id != 0) {
+                    tracing::warn!(directory = name, why, "a directory can't be asked");
+                }
+                contact.server = opened.as_ref().ok().map(|session| session.server().clone());
+                (contact.tried, contact.failure) = (tried, failure);
+            }
+            work(opened?).await
+        };
+        let (_waiting, gone) = tokio::sync::oneshot::channel::<()>();
+        let guarded = async move {
+            tokio::select! {
+                outcome = Box::pin(session) => outcome,
+                _ = gone => Err(LdapFailure("nobody waits for the answer".into())),
+            }
+        };
+        let outcome = tasks.run("ask a directory", guarded).await;
+        outcome.unwrap_or_else(|_| Err(LdapFailure("the server's answer is not valid LDAP".into())))
+    }
+
+    /// How long a step may take outside a log-in.
+    #[must_use]
+    pub fn directory_patience(directory: &LdapDirectory) -> Duration {
+        Duration::from_secs(if directory.timeout == 0 { 5 } else { directory.timeout })
+    }
+}

@@ -1,0 +1,177 @@
+//! Log-ins of people from identity sources.
+//!
+//! Only an authority writes what a source says about a person. Another site never reports a result, because a stolen site
+//! could invent one: it sends the [`Evidence`], and the authority checks that with the source itself. State: what this node
+//! knows about reaching its directories, in memory.
+
+mod asking;
+mod by_directory;
+mod contact;
+mod refresh;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::record::governed::{SourceId, SourceRefusal};
+use serde::{Deserialize, Serialize};
+
+use super::{AuthError, Authenticator, ClientSecret};
+use crate::directory::{DirectoryError, OutsidePerson, UserEntry};
+use crate::mesh::Site;
+use ground::world::Network;
+
+pub use contact::DirectoryContact;
+pub use refresh::RefreshOutcome;
+
+/// How long a log-in waits for a directory.
+const DIRECTORY_PATIENCE: Duration = Duration::from_secs(2);
+
+/// What a person showed, in a form that an authority can check with the source. New variants go at the end.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Evidence {
+    /// A name and a password for an LDAP directory.
+    Password {
+        /// The directory; `None`: the first that knows the name.
+        directory: Option<u32>,
+        /// The name there.
+        login: String,
+        /// The password.
+        password: String,
+    },
+}
+
+impl std::fmt::Debug for Evidence {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("[evidence]")
+    }
+}
+
+impl Evidence {
+    /// How long its check may take, with the way to an authority.
+    const fn patience(&self) -> Duration {
+        match self {
+            Self::Password { .. } => DIRECTORY_PATIENCE,
+        }
+    }
+}
+
+/// Why a source did not let somebody in. The texts are for logs and administrators.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum LoginFailure {
+    /// The answer is no.
+    #[error("{0}")]
+    Refused(String),
+    /// There is no answer. Another authority may get one.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<DirectoryError> for LoginFailure {
+    fn from(error: DirectoryError) -> Self {
+        if matches!(error, DirectoryError::NotHere | DirectoryError::Contended | DirectoryError::Meta(_)) {
+            Self::Unavailable(error.to_string())
+        } else {
+            Self::Refused(error.to_string())
+        }
+    }
+}
+
+impl From<AuthError> for LoginFailure {
+    fn from(error: AuthError) -> Self {
+        Self::Unavailable(error.to_string())
+    }
+}
+
+impl From<super::ldap::LdapFailure> for LoginFailure {
+    fn from(failure: super::ldap::LdapFailure) -> Self {
+        Self::Unavailable(failure.0)
+    }
+}
+
+/// A person whom a source accepted.
+#[derive(Clone, Debug)]
+pub struct Admitted {
+    /// Their account, as this site has it.
+    pub user: UserEntry,
+    /// What the check of the evidence has to tell the site that presented it.
+    pub reply: Vec<u8>,
+}
+
+/// How an authenticator reaches authorities and sources.
+#[derive(Debug)]
+pub(super) struct OutsideReach {
+    site: Arc<Site>,
+    network: Arc<dyn Network>,
+    contacts: contact::Contacts,
+}
+
+impl Authenticator {
+    /// Lets people of identity sources log in. Without this, only their kept passwords count.
+    #[must_use]
+    pub fn reaching(mut self, site: Arc<Site>, network: Arc<dyn Network>) -> Self {
+        self.outside = Some(Arc::new(OutsideReach { site, network, contacts: contact::Contacts::default() }));
+        self
+    }
+
+    fn reach(&self) -> Result<&Arc<OutsideReach>, LoginFailure> {
+        self.outside.as_ref().ok_or_else(|| LoginFailure::Unavailable("this node reaches no identity source".into()))
+    }
+
+    /// Checks evidence with its source, and writes what follows from it. Only an authority gets here.
+    async fn check_evidence(&self, evidence: &Evidence) -> Result<Admitted, LoginFailure> {
+        match evidence {
+            Evidence::Password { directory, login, password } => {
+                let user = Box::pin(self.check_with_directory(*directory, login, &ClientSecret::new(password))).await?;
+                Ok(Admitted { user, reply: Vec::new() })
+            }
+        }
+    }
+
+    /// Creates or updates the account of a person whom their source accepts now.
+    ///
+    /// # Errors
+    /// [`LoginFailure::Unavailable`] at a site that is no authority.
+    pub async fn confirm_person(&self, person: &OutsidePerson) -> Result<UserEntry, LoginFailure> {
+        self.confirm_with(person, None).await
+    }
+
+    async fn confirm_with(&self, person: &OutsidePerson, verifier: Option<&[u8]>) -> Result<UserEntry, LoginFailure> {
+        let (directory, act) = (&self.parts.directory, self.source_act(person.source));
+        let name = directory.change(&act, |draft| draft.confirm_person(person, verifier)).await?;
+        let user = directory.read(|book| book.user(&name).cloned());
+        user.ok_or_else(|| LoginFailure::Refused(format!("the account {name} was deleted")))
+    }
+
+    /// Ends the log-ins of a person whom their source refuses, at every site. Nothing happens if they have no account.
+    ///
+    /// # Errors
+    /// [`LoginFailure::Unavailable`] at a site that is no authority.
+    pub async fn refuse_person(&self, source: SourceId, subject: &str, why: SourceRefusal) -> Result<(), LoginFailure> {
+        let act = self.source_act(source);
+        let refuse = self.parts.directory.change(&act, |draft| {
+            if let Some(user) = draft.book.person_of(source, subject) {
+                draft.refuse_person(user, why);
+            }
+            Ok(())
+        });
+        refuse.await
+    }
+
+    /// The audit log names the source as the one who changed an account. No account has a slash in its name.
+    fn source_act(&self, source: SourceId) -> storage::meta::Act {
+        let actor = self.parts.directory.read(|book| book.source_label(source)).into();
+        storage::meta::Act { actor, ..self.parts.directory.own_act("identity") }
+    }
+}
+
+/// A refusal in words that follow a person's name.
+#[must_use]
+pub const fn refusal_words(why: SourceRefusal) -> &'static str {
+    match why {
+        SourceRefusal::Gone => "is no longer found",
+        SourceRefusal::Disabled => "is disabled",
+        SourceRefusal::Locked => "is locked",
+        SourceRefusal::Expired => "has expired",
+        SourceRefusal::SessionEnded => "has to log in again",
+    }
+}

@@ -1,0 +1,191 @@
+//! Authorities read the people of each directory again and again, so that changed groups, disabled accounts and changed
+//! passwords take effect without a log-in. State: when each directory is due, in the task that follows them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::record::governed::{LdapDirectory, OutsideAccount, SourceId, SourceRefusal};
+use tokio::sync::mpsc;
+
+use super::LoginFailure;
+use crate::auth::Authenticator;
+use crate::auth::ldap::{GroupParents, LdapFailure, LdapSession};
+use crate::directory::{DirectoryError, OutsidePerson, UserEntry};
+
+/// How often it is looked whether a directory is due.
+const TICK: Duration = Duration::from_secs(1);
+/// The default time between two refreshes.
+const PERIOD: Duration = Duration::from_secs(300);
+/// The longest wait after a refresh that failed.
+const RETRY: Duration = Duration::from_secs(30);
+/// A refresh gives up after so many people in a row could not be read.
+const FAILURES_IN_A_ROW: usize = 3;
+
+/// What a refresh found.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RefreshOutcome {
+    /// The accounts that were read.
+    pub read: u64,
+    /// Those that changed.
+    pub changed: u64,
+    /// Those that the directory refuses.
+    pub refused: u64,
+    /// Those that could not be read or written, and stay as they were.
+    pub failed: u64,
+}
+
+/// What a directory says about an account now.
+type Standing = Result<OutsidePerson, SourceRefusal>;
+
+async fn read(
+    session: &mut LdapSession,
+    of: &OutsideAccount,
+    parents: &mut GroupParents,
+) -> Result<Standing, LdapFailure> {
+    let person = if of.subject.is_empty() {
+        session.person_called(&of.login).await?
+    } else {
+        session.person_with_id(&of.subject, &of.login).await?
+    };
+    let Some(person) = person else { return Ok(Err(SourceRefusal::Gone)) };
+    if let Some(why) = person.refused {
+        return Ok(Err(why));
+    }
+    let groups = session.groups_of(&person, parents).await?;
+    Ok(Ok(person.described(session.directory(), &groups)))
+}
+
+/// Reads each person, and returns how many could not be read.
+async fn read_all(
+    mut session: LdapSession,
+    people: Vec<UserEntry>,
+    found: mpsc::Sender<(UserEntry, Standing)>,
+) -> Result<u64, LdapFailure> {
+    // A search account that has lost its rights finds nobody, which must not look as if everybody had left.
+    let base = session.directory().base_dn.clone();
+    session.check_base(&base).await?;
+    let (mut parents, mut failed, mut in_a_row) = (GroupParents::default(), 0, 0);
+    for user in people {
+        let Some(outside) = &user.is.outside else { continue };
+        match read(&mut session, outside, &mut parents).await {
+            Ok(standing) => {
+                in_a_row = 0;
+                drop(found.send((user, standing)).await);
+            }
+            Err(failure) if in_a_row + 1 == FAILURES_IN_A_ROW => return Err(failure),
+            Err(failure) => {
+                tracing::warn!(user = %user.name, why = %failure, "a person could not be read from their directory");
+                (failed, in_a_row) = (failed + 1, in_a_row + 1);
+            }
+        }
+    }
+    Ok(failed)
+}
+
+impl Authenticator {
+    /// The time between two refreshes of a directory.
+    #[must_use]
+    pub const fn refresh_period(directory: &LdapDirectory) -> Duration {
+        if directory.refresh == 0 { PERIOD } else { Duration::from_secs(directory.refresh) }
+    }
+
+    /// Refreshes each directory when it is due or its settings have changed, for as long as it is polled.
+    pub async fn follow_directories(&self) {
+        let clock = &self.parts.clock;
+        let mut due: BTreeMap<u32, (LdapDirectory, Duration)> = BTreeMap::new();
+        loop {
+            clock.sleep(TICK).await;
+            let now = clock.monotonic();
+            let next = self.parts.directory.read(|book| {
+                due.retain(|id, (seen, _)| book.ldap_directory(*id) == Some(seen));
+                let open = book.ldap_directories().filter(|directory| !directory.disabled);
+                let times =
+                    open.map(|directory| (due.get(&directory.id).map_or(Duration::ZERO, |(_, at)| *at), directory));
+                times.filter(|(at, _)| *at <= now).min_by_key(|(at, _)| *at).map(|(_, directory)| directory.clone())
+            });
+            let Some(directory) = next else { continue };
+            let period = Self::refresh_period(&directory);
+            let wait = match Box::pin(self.refresh_directory(&directory)).await {
+                Ok(_) => period,
+                Err(why) => {
+                    tracing::debug!(directory = directory.name, %why, "a directory was not refreshed");
+                    period.min(RETRY)
+                }
+            };
+            due.insert(directory.id, (directory, clock.monotonic() + wait));
+        }
+    }
+
+    /// Reads all people of a directory now.
+    ///
+    /// # Errors
+    /// [`LoginFailure::Unavailable`] if this site can't ask the directory, or is no authority.
+    pub async fn refresh_directory(&self, directory: &LdapDirectory) -> Result<RefreshOutcome, LoginFailure> {
+        if !self.parts.directory.may_govern() {
+            return Err(DirectoryError::NotHere.into());
+        }
+        let people = self.parts.directory.read(|book| book.people_of(SourceId::Ldap(directory.id)).cloned().collect());
+        let outcome = self.refresh_people(directory, people).await;
+        let mut contacts = self.reach()?.contacts.directories();
+        let contact = contacts.entry(directory.id).or_default();
+        match &outcome {
+            Ok(_) => contact.refreshed = Some(self.parts.clock.now()),
+            Err(failure) => contact.failure = Some(failure.to_string()),
+        }
+        outcome
+    }
+
+    pub(super) async fn refresh_people(
+        &self,
+        directory: &LdapDirectory,
+        people: Vec<UserEntry>,
+    ) -> Result<RefreshOutcome, LoginFailure> {
+        let mut outcome = RefreshOutcome::default();
+        if people.is_empty() {
+            return Ok(outcome);
+        }
+        let no_password = || LoginFailure::Unavailable("this site has no search password for the directory".into());
+        let access = (directory, self.search_password(directory).await.ok_or_else(no_password)?);
+        let (found, mut standings) = mpsc::channel(1);
+        let reading =
+            self.with_directory(access, Self::directory_patience(directory), |it| read_all(it, people, found));
+        let writing = async {
+            while let Some((user, standing)) = standings.recv().await {
+                outcome.read += 1;
+                outcome.refused += u64::from(standing.is_err());
+                match self.write_standing(directory, &user, &standing).await {
+                    Ok(is_changed) => outcome.changed += u64::from(is_changed),
+                    Err(error) => {
+                        tracing::warn!(user = %user.name, %error, "news from a directory could not be written");
+                        outcome.failed += 1;
+                    }
+                }
+            }
+        };
+        let (unread, ()) = tokio::join!(Box::pin(reading), Box::pin(writing));
+        Ok(RefreshOutcome { failed: outcome.failed + unread?, ..outcome })
+    }
+
+    /// Returns whether the account changed.
+    async fn write_standing(
+        &self,
+        of: &LdapDirectory,
+        seen: &UserEntry,
+        standing: &Standing,
+    ) -> Result<bool, DirectoryError> {
+        let (directory, act) = (&self.parts.directory, self.source_act(SourceId::Ldap(of.id)));
+        let write = directory.change(&act, |draft| {
+            // After a log-in or a change of settings meanwhile, what was read may be the older news.
+            if draft.book.user(&seen.name) != Some(seen) || draft.book.ldap_directory(of.id) != Some(of) {
+                return Ok(());
+            }
+            match standing {
+                Ok(person) => drop(draft.confirm_person(person, None)?),
+                Err(why) => draft.refuse_person(seen, *why),
+            }
+            Ok::<_, DirectoryError>(())
+        });
+        write.await?;
+        Ok(directory.read(|book| book.user(&seen.name) != Some(seen)))
+    }
+}

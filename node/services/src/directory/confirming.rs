@@ -1,0 +1,215 @@
+//! What a source's word about a person changes in their account. Decides only.
+//!
+//! These changes leave `updated` alone. Two authorities that hear the same news then write the same value, which is no
+//! conflict.
+
+use std::collections::BTreeSet;
+
+use protocol::Timestamp;
+use protocol::record::RecordKind;
+use protocol::record::governed::{
+    OutsideAccount, OutsideGroupKey, PersonConfirmation, SourceId, SourceRefusal, User, commitment,
+};
+use protocol::record::value::Value;
+use serde_json::json;
+
+use super::draft::{DirectoryDraft, IdOf, Told};
+use super::people::{FORBIDDEN_IN_NAMES, MAX_TEXT, is_email, verifier_name};
+use super::sources::{LOCAL_SOURCE, group_key};
+use super::{DirectoryError, UserEntry, Wording, is_hidden};
+use storage::meta::GovernedKind;
+
+/// The most groups of a source that one account remembers. Active Directory allows 1,015.
+const MAX_GROUPS: usize = 1024;
+
+/// A confirmation is written again after this share of the offline period: daily by default.
+const RENEWALS: u32 = 14;
+
+/// What a source says about a person whom it accepts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutsidePerson {
+    /// The source.
+    pub source: SourceId,
+    /// The stable id there.
+    pub subject: String,
+    /// The log-in name there.
+    pub login: String,
+    /// The mail address, or nothing.
+    pub email: String,
+    /// The full name, or nothing.
+    pub real_name: String,
+    /// All groups, as the source names them.
+    pub groups: Vec<String>,
+    /// Whether one of them makes administrators.
+    pub administrator: bool,
+    /// Changes whenever the password is set; 0 if the source does not say.
+    pub password_mark: u64,
+}
+
+impl DirectoryDraft<'_> {
+    /// Creates or updates the account of a person whom their source accepts, and returns its name. `verifier` is that of a
+    /// password which the source accepted just now.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`] for an unusable id or name, [`DirectoryError::Refused`] for a closed source.
+    pub fn confirm_person(
+        &mut self,
+        person: &OutsidePerson,
+        verifier: Option<&[u8]>,
+    ) -> Result<String, DirectoryError> {
+        let book = self.book;
+        Wording::name("the person's id at the source", MAX_TEXT).check(&person.subject)?;
+        Wording::name("the person's name at the source", MAX_TEXT).check(&person.login)?;
+        if !book.is_source_open(person.source) {
+            return Err(DirectoryError::Refused(format!("{} is disabled", book.source_label(person.source))));
+        }
+        let old = book.account_for(person.source, &person.subject, &person.login);
+        let (name, mut user) = match old {
+            Some(old) => (old.name.to_string(), old.is.clone()),
+            None => {
+                let (name, id, now) = (self.free_name(person)?, self.id(IdOf::User)?, self.now);
+                (name, User { id, generation: 1, created: now, updated: now, ..User::default() })
+            }
+        };
+        let before = user.outside.take();
+        let by_hand = user.administrator && !before.as_ref().is_some_and(|before| before.administrator);
+        let administrator = by_hand || person.administrator;
+        user.generation += u64::from(user.administrator && !administrator);
+        user.administrator = administrator;
+        let mut password_mark = before.map_or(0, |before| before.password_mark);
+        if let Some(verifier) = verifier {
+            password_mark = person.password_mark;
+            if user.verifier != Some(commitment(verifier)) {
+                user.verifier = Some(commitment(verifier));
+                self.keep(verifier_name(&name, &user), Some(verifier.to_vec()));
+            }
+        } else if user.verifier.is_some() && password_mark != person.password_mark {
+            self.drop_verifier(&name, &mut user);
+        }
+        if user.email != person.email {
+            let is_usable = is_email(&person.email) && !book.is_taken(&person.email, user.id);
+            user.email = if is_usable { person.email.clone() } else { String::new() };
+        }
+        let real_name = if person.real_name.is_empty() { &person.login } else { &person.real_name };
+        user.real_name = shortened(real_name.chars().filter(|c| !is_hidden(*c)), MAX_TEXT);
+        user.outside = Some(OutsideAccount {
+            source: person.source,
+            subject: person.subject.clone(),
+            login: person.login.clone(),
+            groups: self.group_keys(person),
+            administrator: person.administrator && !by_hand,
+            refused: None,
+            password_mark,
+        });
+        self.renew(&name, user.created, old, verifier.is_some());
+        self.put_outside(&name, old.map(|old| &old.is), user);
+        Ok(name)
+    }
+
+    /// Ends everything that a person is logged in with, because their source refuses them. The account and its roles stay.
+    pub fn refuse_person(&mut self, old: &UserEntry, why: SourceRefusal) {
+        let mut user = old.is.clone();
+        let Some(outside) = user.outside.as_mut() else { return };
+        user.administrator &= !std::mem::take(&mut outside.administrator);
+        if outside.refused.replace(why).is_none() {
+            self.drop_verifier(&old.name, &mut user);
+        }
+        self.put_outside(&old.name, Some(&old.is), user);
+    }
+
+    /// Forgets a kept password that the person's directory no longer accepts, and ends the log-ins made with it.
+    pub fn forget_password(&mut self, old: &UserEntry) {
+        if old.is.outside.is_some() && old.is.verifier.is_some() {
+            let mut user = old.is.clone();
+            self.drop_verifier(&old.name, &mut user);
+            self.put_outside(&old.name, Some(&old.is), user);
+        }
+    }
+
+    pub(super) fn drop_verifier(&mut self, name: &str, user: &mut User) {
+        (user.verifier, user.generation) = (None, user.generation + 1);
+        self.keep(verifier_name(name, user), None);
+    }
+
+    /// Deletes the times at which a source confirmed an account.
+    pub(super) fn forget_confirmation(&mut self, name: &str) {
+        if self.book.outside.has_confirmation(name) {
+            self.delete(self.mesh_wide(RecordKind::CONFIRMATION, name));
+        }
+    }
+
+    /// Writes an account if it changed, and audits it with its source and the groups that count here.
+    pub(super) fn put_outside(&mut self, name: &str, old: Option<&User>, user: User) {
+        if old == Some(&user) {
+            return;
+        }
+        let book = self.book;
+        let shown = |user: &User| {
+            let (mut shown, outside) = (json!(user), user.outside.as_ref());
+            let groups: BTreeSet<&str> = book.outside_groups_of(user).map(|group| &*group.name).collect();
+            let more = json!({
+                "source": outside.map_or_else(|| LOCAL_SOURCE.to_owned(), |it| book.source_label(it.source)),
+                "name_at_source": outside.map(|it| &it.login),
+                "id_at_source": outside.map(|it| &it.subject),
+                "refused": outside.and_then(|it| it.refused),
+                "administrator_by_source": outside.is_some_and(|it| it.administrator),
+                "groups": groups,
+                "verifier_kept": user.verifier.is_some(),
+            });
+            if let (Some(shown), serde_json::Value::Object(more)) = (shown.as_object_mut(), more) {
+                shown.extend(more);
+            }
+            shown
+        };
+        let (before, after) = (old.map(shown), shown(&user));
+        if before.as_ref() != Some(&after) || old.is_some_and(|old| old.verifier != user.verifier) {
+            let kind = GovernedKind::User;
+            self.tell(&Told { kind, name, project: None, before: before.as_ref(), after: Some(&after) });
+        }
+        self.put(self.mesh_wide(RecordKind::USER, name), &Value::User(user));
+    }
+
+    /// Writes the time of a confirmation, unless the last one is recent.
+    fn renew(&mut self, name: &str, created: Timestamp, old: Option<&UserEntry>, with_password: bool) {
+        let known = old.and_then(|old| self.book.confirmation(old)).cloned().unwrap_or_default();
+        let last = if with_password { known.password } else { known.person };
+        if self.now.since(last) >= self.book.offline_period() / RENEWALS || last > self.now {
+            let password = if with_password { self.now } else { known.password };
+            let confirmation = PersonConfirmation { created, person: self.now, password };
+            self.put(self.mesh_wide(RecordKind::CONFIRMATION, name), &Value::Confirmation(confirmation));
+        }
+    }
+
+    /// The keys of a person's groups. Of too many, those that are mapped come first.
+    fn group_keys(&self, person: &OutsidePerson) -> BTreeSet<OutsideGroupKey> {
+        let keys: BTreeSet<_> = person.groups.iter().map(|name| group_key(person.source, name)).collect();
+        let (mapped, others): (Vec<_>, Vec<_>) =
+            keys.into_iter().partition(|key| self.book.groups_mapped_to(*key).next().is_some());
+        mapped.into_iter().chain(others).take(MAX_GROUPS).collect()
+    }
+
+    /// The name of a new account: the person's name at the source, or `NAME@SOURCE` if that is taken.
+    fn free_name(&self, person: &OutsidePerson) -> Result<String, DirectoryError> {
+        self.check_room_for_user()?;
+        let source = self.book.source_state(person.source).map_or("", |(name, _)| name);
+        let usable = person.login.chars().map(|c| if FORBIDDEN_IN_NAMES.contains(c) { '.' } else { c });
+        let login = shortened(usable, MAX_TEXT / 2);
+        let hash = blake3::hash(person.subject.as_bytes()).to_hex();
+        let short: String = hash.chars().take(8).collect();
+        let names = [format!("{login}@{source}"), format!("{login}-{short}@{source}"), format!("{short}@{source}")];
+        let free = std::iter::once(login).chain(names).find(|name| self.check_new_name(name).is_ok());
+        free.ok_or_else(|| DirectoryError::Exists(format!("user {}", person.login)))
+    }
+}
+
+/// As many of the characters as fit into so many bytes.
+fn shortened(characters: impl Iterator<Item = char>, bytes: usize) -> String {
+    let mut text = String::new();
+    for c in characters {
+        if text.len() + c.len_utf8() > bytes {
+            break;
+        }
+        text.push(c);
+    }
+    text
+}

@@ -1,0 +1,136 @@
+//! Moving an account or a group to another source. It keeps its id, and so its roles. Decides only.
+
+use std::collections::BTreeSet;
+
+use protocol::record::governed::{Group, OutsideAccount, OutsideGroup, SourceId, User, commitment};
+
+use super::dn::normal_dn;
+use super::draft::{DirectoryDraft, IdOf};
+use super::people::{MAX_TEXT, USER_ADMIN, verifier_name};
+use super::sources::{LDAP_GROUP, LOCAL_GROUP, OIDC_GROUP, group_key};
+use super::{DirectoryError, UserEntry, Wording};
+
+/// The person at a source to whom an account is to belong.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccountLink {
+    /// The source.
+    pub source: SourceId,
+    /// The stable id there. Empty: the first person whom the source confirms under `login`.
+    pub subject: String,
+    /// The log-in name there.
+    pub login: String,
+}
+
+impl DirectoryDraft<'_> {
+    /// Gives an account to a person at a source. Its password and its log-ins end.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Refused`] for the built-in administrator, [`DirectoryError::Exists`] if the person has an account.
+    pub fn link_user(&mut self, id: u32, link: &AccountLink) -> Result<(), DirectoryError> {
+        let AccountLink { source, subject, login } = link.clone();
+        if id == USER_ADMIN {
+            let why = "the built-in administrator stays local, so that somebody can log in when every source is away";
+            return Err(DirectoryError::Refused(why.into()));
+        }
+        Wording::name("the name at the source", MAX_TEXT).check(&login)?;
+        Wording { may_be_empty: true, ..Wording::name("the id at the source", MAX_TEXT) }.check(&subject)?;
+        let (book, old) = (self.book, self.book.user_or(id)?);
+        let by_name = || book.people_called(source, &login).find(|user| !book.is_shut_out(&user.is));
+        let holder = book.account_for(source, &subject, &login).or_else(|| by_name().filter(|_| subject.is_empty()));
+        match holder {
+            Some(holder) if holder.is.id != id => {
+                return Err(DirectoryError::Exists(format!(
+                    "an account of {login} at {}, called {}, which has to be deleted first,",
+                    book.source_label(source),
+                    holder.name
+                )));
+            }
+            Some(_) if subject.is_empty() || book.person_of(source, &subject).is_some() => return Ok(()),
+            Some(_) | None => {}
+        }
+        let mut user = self.detached(old);
+        let groups = BTreeSet::new();
+        user.outside = Some(OutsideAccount {
+            source,
+            subject,
+            login,
+            groups,
+            administrator: false,
+            refused: None,
+            password_mark: 0,
+        });
+        self.put_outside(&old.name, Some(&old.is), user);
+        Ok(())
+    }
+
+    /// Makes an account local, with this password.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`] if it is local already.
+    pub fn unlink_user(&mut self, id: u32, verifier: Vec<u8>) -> Result<(), DirectoryError> {
+        let old = self.book.user_or(id)?;
+        if old.is.outside.is_none() {
+            return Err(DirectoryError::Invalid(format!("{} is a local account already", old.name)));
+        }
+        let user = User { verifier: Some(commitment(&verifier)), ..self.detached(old) };
+        self.keep(verifier_name(&old.name, &user), Some(verifier));
+        self.put_outside(&old.name, Some(&old.is), user);
+        Ok(())
+    }
+
+    /// An account without its password, and without what its source gave it.
+    fn detached(&mut self, old: &UserEntry) -> User {
+        let mut user = User { updated: self.now, ..old.is.clone() };
+        user.administrator &= !user.outside.take().is_some_and(|outside| outside.administrator);
+        self.drop_verifier(&old.name, &mut user);
+        self.forget_confirmation(&old.name);
+        user
+    }
+
+    /// Creates a group whose members are those of the group `theirs` at a source. Returns its id.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`].
+    pub fn create_outside_group(&mut self, name: &str, source: SourceId, theirs: &str) -> Result<u32, DirectoryError> {
+        self.check_new_group(name, LOCAL_GROUP, "")?;
+        let (id, now) = (self.id(IdOf::Group)?, self.now);
+        let group = self.mapped(Group { id, created: now, updated: now, ..Group::default() }, source, theirs)?;
+        self.put_group(name, None, group);
+        Ok(id)
+    }
+
+    /// Maps a group to a group of a source, or makes it local.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`], [`DirectoryError::Exists`], [`DirectoryError::Absent`].
+    pub fn link_group(&mut self, id: u32, to: Option<(SourceId, &str)>) -> Result<(), DirectoryError> {
+        let old = self.book.group_by_id(id).ok_or(DirectoryError::Absent("group"))?;
+        let group = match to {
+            Some((source, theirs)) => self.mapped(old.is.clone(), source, theirs)?,
+            None => Group { origin: LOCAL_GROUP, dn: String::new(), outside: None, ..old.is.clone() },
+        };
+        if group != old.is {
+            self.put_group(&old.name, Some(&old.is), Group { updated: self.now, ..group });
+        }
+        Ok(())
+    }
+
+    fn mapped(&self, group: Group, source: SourceId, theirs: &str) -> Result<Group, DirectoryError> {
+        Wording::name("the group's name at the source", 512).check(theirs)?;
+        let origin = match source {
+            SourceId::Ldap(_) if normal_dn(theirs).is_none() => {
+                return Err(DirectoryError::Invalid(format!(
+                    "{theirs:?} is no distinguished name: a directory's group is named like \
+                     cn=devs,ou=groups,dc=example,dc=org"
+                )));
+            }
+            SourceId::Ldap(_) => LDAP_GROUP,
+            SourceId::Oidc(_) => OIDC_GROUP,
+        };
+        let key = group_key(source, theirs);
+        if let Some(other) = self.book.groups_mapped_to(key).find(|other| other.is.id != group.id) {
+            return Err(DirectoryError::Exists(format!("group {}, which is mapped to {theirs},", other.name)));
+        }
+        Ok(Group { origin, dn: theirs.to_owned(), outside: Some(OutsideGroup { source, key }), ..group })
+    }
+}

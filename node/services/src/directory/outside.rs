@@ -1,0 +1,197 @@
+//! People and groups from identity sources: how they are found, and whether they may log in. State: the book owns one
+//! [`OutsideIndex`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::Timestamp;
+use protocol::record::governed::{OutsideGroupKey, PersonConfirmation, SourceId, User};
+use protocol::record::value::Value;
+
+use super::book::DirectorySnapshot;
+use super::entry::{GroupEntry, UserEntry};
+
+/// The setting that says how long a confirmation by a source counts.
+pub const OFFLINE_SETTING: &str = "login_offline_seconds";
+/// Its default: 14 days.
+pub const OFFLINE_SECONDS: i64 = 14 * 24 * 3600;
+
+/// Names of accounts or groups under a key.
+type Names<K> = Arc<BTreeSet<(K, Arc<str>)>>;
+
+/// The accounts and groups of sources, by what the sources call them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct OutsideIndex {
+    subjects: Names<(SourceId, String)>,
+    /// By the log-in name in lower case.
+    logins: Names<(SourceId, String)>,
+    groups: Names<OutsideGroupKey>,
+    confirmations: Arc<BTreeMap<Arc<str>, PersonConfirmation>>,
+}
+
+fn under<K: Ord + Clone>(names: &Names<K>, key: K) -> impl Iterator<Item = &Arc<str>> {
+    names.range((key.clone(), Arc::default())..).take_while(move |(other, _)| *other == key).map(|(_, name)| name)
+}
+
+fn replace<K: Ord + Clone>(names: &mut Names<K>, name: &Arc<str>, old: Option<K>, new: Option<K>) {
+    if old != new {
+        let names = Arc::make_mut(names);
+        if let Some(old) = old {
+            names.remove(&(old, Arc::clone(name)));
+        }
+        names.extend(new.map(|new| (new, Arc::clone(name))));
+    }
+}
+
+impl OutsideIndex {
+    pub(super) fn take_user(&mut self, name: &Arc<str>, old: Option<&UserEntry>, new: Option<&UserEntry>) {
+        let accounts = [old, new].map(|user| user?.is.outside.as_ref());
+        let [old, new] = accounts.map(|account| account.map(|it| (it.source, it.subject.clone())));
+        replace(&mut self.subjects, name, old, new);
+        let [old, new] = accounts.map(|account| account.map(|it| (it.source, it.login.to_lowercase())));
+        replace(&mut self.logins, name, old, new);
+    }
+
+    pub(super) fn take_group(&mut self, name: &Arc<str>, old: Option<&GroupEntry>, new: Option<&GroupEntry>) {
+        let [old, new] = [old, new].map(|group| Some(group?.is.outside?.key));
+        replace(&mut self.groups, name, old, new);
+    }
+
+    pub(super) fn take_confirmation(&mut self, name: Arc<str>, value: Option<Value>) {
+        let all = Arc::make_mut(&mut self.confirmations);
+        if let Some(Value::Confirmation(confirmation)) = value {
+            all.insert(name, confirmation);
+        } else {
+            all.remove(&name);
+        }
+    }
+
+    pub(super) fn has_confirmation(&self, name: &str) -> bool {
+        self.confirmations.contains_key(name)
+    }
+}
+
+/// A name and password that a directory has to check.
+#[derive(Clone, Debug)]
+pub struct DirectoryLogin {
+    /// The directory; `None`: the first one that knows the name.
+    pub directory: Option<u32>,
+    /// The name in the directory.
+    pub login: String,
+    /// The account that has this name so far.
+    pub user: Option<UserEntry>,
+}
+
+impl DirectorySnapshot {
+    /// The account of the person with this stable id. Of several, which only concurrent first log-ins leave, the oldest.
+    #[must_use]
+    pub fn person_of(&self, source: SourceId, subject: &str) -> Option<&UserEntry> {
+        let names = under(&self.outside.subjects, (source, subject.to_owned())).filter(|_| !subject.is_empty());
+        names.filter_map(|name| self.user(name)).min_by_key(|user| user.is.created)
+    }
+
+    /// The accounts whose people log in at a source with this name.
+    pub fn people_called(&self, source: SourceId, login: &str) -> impl Iterator<Item = &UserEntry> {
+        under(&self.outside.logins, (source, login.to_lowercase())).filter_map(|name| self.user(name))
+    }
+
+    /// The account that a confirmed person gets: their own, or one that was linked to their name and waits for them.
+    #[must_use]
+    pub fn account_for(&self, source: SourceId, subject: &str, login: &str) -> Option<&UserEntry> {
+        let waits = |user: &&UserEntry| {
+            // Folding other letters would let a look-alike name claim the account.
+            user.is.outside.as_ref().is_some_and(|it| it.subject.is_empty() && it.login.eq_ignore_ascii_case(login))
+        };
+        self.person_of(source, subject).or_else(|| self.people_called(source, login).find(waits))
+    }
+
+    /// All accounts of a source.
+    pub fn people_of(&self, source: SourceId) -> impl Iterator<Item = &UserEntry> {
+        let from = self.outside.subjects.range(((source, String::new()), Arc::default())..);
+        from.take_while(move |((other, _), _)| *other == source).filter_map(|(_, name)| self.user(name))
+    }
+
+    /// The groups that are mapped to a group of a source.
+    pub fn groups_mapped_to(&self, key: OutsideGroupKey) -> impl Iterator<Item = &GroupEntry> {
+        under(&self.outside.groups, key).filter_map(|name| self.group(name))
+    }
+
+    /// The groups that a person is in because their source says so.
+    pub fn outside_groups_of<'b>(&'b self, user: &'b User) -> impl Iterator<Item = &'b GroupEntry> {
+        user.outside.iter().flat_map(|outside| &outside.groups).flat_map(|key| self.groups_mapped_to(*key))
+    }
+
+    /// The ids of all members of these groups: those that were added here, and those that a source puts there.
+    #[must_use]
+    pub fn members_of_groups(&self, groups: &BTreeSet<u32>) -> BTreeSet<u32> {
+        let groups = || groups.iter().filter_map(|id| self.group_by_id(*id));
+        let mut members: BTreeSet<u32> = groups().flat_map(|group| &group.is.members).copied().collect();
+        let keys: BTreeSet<_> = groups().filter_map(|group| Some(group.is.outside?.key)).collect();
+        if !keys.is_empty() {
+            let is_in = |user: &&UserEntry| user.is.outside.as_ref().is_some_and(|it| !it.groups.is_disjoint(&keys));
+            members.extend(self.users().filter(is_in).map(|user| user.is.id));
+        }
+        members
+    }
+
+    /// Whether a person can't use their account: it is disabled, their source refuses them, or the source is closed.
+    #[must_use]
+    pub fn is_shut_out(&self, user: &User) -> bool {
+        user.disabled || user.outside.as_ref().is_some_and(|it| it.refused.is_some() || !self.is_source_open(it.source))
+    }
+
+    /// How long a confirmation by a source counts.
+    #[must_use]
+    pub fn offline_period(&self) -> Duration {
+        let seconds = self.configured_number(OFFLINE_SETTING).unwrap_or(OFFLINE_SECONDS);
+        Duration::from_secs(u64::try_from(seconds).unwrap_or_default())
+    }
+
+    /// When a person's source last confirmed them.
+    #[must_use]
+    pub fn confirmation(&self, user: &UserEntry) -> Option<&PersonConfirmation> {
+        self.outside.confirmations.get(&user.name).filter(|confirmation| confirmation.created == user.is.created)
+    }
+
+    /// Whether a person is local, or was confirmed by their source within the offline period.
+    #[must_use]
+    pub fn is_confirmed(&self, user: &UserEntry, now: Timestamp) -> bool {
+        user.is.outside.is_none()
+            || self.confirmation(user).is_some_and(|at| now.since(at.person) < self.offline_period())
+    }
+
+    /// Until when a person's kept password counts while their directory is away; `None`: none is kept.
+    #[must_use]
+    pub fn password_kept_until(&self, user: &UserEntry) -> Option<Timestamp> {
+        let confirmation = self.confirmation(user).filter(|_| user.is.outside.is_some() && user.is.verifier.is_some());
+        confirmation.map(|at| at.password.plus(self.offline_period()))
+    }
+
+    /// The directory's log-in that a typed name stands for. `None`: no directory may see the password, because the name is
+    /// that of another source's account, or there is no directory.
+    #[must_use]
+    pub fn directory_login(&self, typed: &str) -> Option<DirectoryLogin> {
+        let open = || self.ldap_directories().filter(|directory| !directory.disabled);
+        open().next()?;
+        // A name that passed to another person means the newer account.
+        let holder = |id: u32, login: &str| {
+            let rank = |user: &&UserEntry| (!self.is_shut_out(&user.is), user.is.created);
+            self.people_called(SourceId::Ldap(id), login).max_by_key(rank).cloned()
+        };
+        let at = |id: u32, login: &str, user| DirectoryLogin { directory: Some(id), login: login.to_owned(), user };
+        if let Some(user) = self.person_called(typed) {
+            let outside = user.is.outside.as_ref().filter(|outside| self.is_source_open(outside.source))?;
+            let SourceId::Ldap(id) = outside.source else { return None };
+            let login = if holder(id, typed).is_some() { typed } else { &outside.login };
+            return Some(at(id, login, holder(id, login)));
+        }
+        if let Some((login, suffix)) = typed.rsplit_once('@')
+            && let Some(directory) = open().find(|directory| directory.name.eq_ignore_ascii_case(suffix))
+        {
+            return Some(at(directory.id, login, holder(directory.id, login)));
+        }
+        let known = open().find_map(|directory| Some(at(directory.id, typed, Some(holder(directory.id, typed)?))));
+        Some(known.unwrap_or_else(|| DirectoryLogin { directory: None, login: typed.to_owned(), user: None }))
+    }
+}

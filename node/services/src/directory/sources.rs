@@ -1,0 +1,141 @@
+//! The identity sources beside local accounts: their names, and whether they are in use. No state.
+
+use protocol::record::RecordKind;
+use protocol::record::governed::{LdapDirectory, OutsideGroupKey, SourceId};
+use protocol::record::value::Value;
+
+use super::DirectoryError;
+use super::book::DirectorySnapshot;
+use super::dn::{is_below, normal_dn};
+
+/// What stands for local accounts where a source is named.
+pub const LOCAL_SOURCE: &str = "local";
+
+/// Harbor's `group_type` of a directory's group.
+pub const LDAP_GROUP: u8 = 1;
+/// Harbor's `group_type` that local groups get.
+pub(super) const LOCAL_GROUP: u8 = 2;
+/// Harbor's `group_type` of a provider's group.
+pub const OIDC_GROUP: u8 = 3;
+
+/// The word before the slash in the name of a source.
+#[must_use]
+pub const fn source_kind(source: SourceId) -> &'static str {
+    match source {
+        SourceId::Ldap(_) => "ldap",
+        SourceId::Oidc(_) => "oidc",
+    }
+}
+
+/// The key of a group as its source names it. Distinguished names are compared as a directory compares them.
+#[must_use]
+pub fn group_key(source: SourceId, name: &str) -> OutsideGroupKey {
+    match source {
+        SourceId::Ldap(_) => OutsideGroupKey::of(source, &normal_dn(name).unwrap_or_else(|| name.to_owned())),
+        SourceId::Oidc(_) => OutsideGroupKey::of(source, name),
+    }
+}
+
+impl DirectorySnapshot {
+    /// One directory.
+    #[must_use]
+    pub fn ldap_directory(&self, id: u32) -> Option<&LdapDirectory> {
+        let Value::LdapDirectory(directory) = self.items().get(RecordKind::LDAP_DIRECTORY, None, id)? else {
+            return None;
+        };
+        (directory.id == id).then_some(directory)
+    }
+
+    /// All directories, by id.
+    pub fn ldap_directories(&self) -> impl Iterator<Item = &LdapDirectory> {
+        self.items().ids(RecordKind::LDAP_DIRECTORY, None).filter_map(|id| self.ldap_directory(id))
+    }
+
+    /// All sources.
+    pub fn source_ids(&self) -> impl Iterator<Item = SourceId> {
+        self.ldap_directories().map(|directory| SourceId::Ldap(directory.id))
+    }
+
+    /// The name of a source, and whether it is disabled.
+    #[must_use]
+    pub fn source_state(&self, source: SourceId) -> Option<(&str, bool)> {
+        match source {
+            SourceId::Ldap(id) => self.ldap_directory(id).map(|directory| (&*directory.name, directory.disabled)),
+            SourceId::Oidc(_) => None,
+        }
+    }
+
+    /// Whether a source exists and is enabled.
+    #[must_use]
+    pub fn is_source_open(&self, source: SourceId) -> bool {
+        self.source_state(source).is_some_and(|(_, disabled)| !disabled)
+    }
+
+    /// A source as people name it: `ldap/corp`.
+    #[must_use]
+    pub fn source_label(&self, source: SourceId) -> String {
+        format!("{}/{}", source_kind(source), self.source_state(source).map_or("(deleted)", |(name, _)| name))
+    }
+
+    /// The source called `ldap/corp`, or `corp` if only one has that name.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`], with the names that exist.
+    pub fn source_named(&self, text: &str) -> Result<SourceId, DirectoryError> {
+        let is_meant = |source: &SourceId| {
+            self.source_label(*source).eq_ignore_ascii_case(text)
+                || self.source_state(*source).is_some_and(|(name, _)| name.eq_ignore_ascii_case(text))
+        };
+        if let [source] = self.source_ids().filter(is_meant).collect::<Vec<_>>()[..] {
+            return Ok(source);
+        }
+        let all: Vec<_> = self.source_ids().map(|source| self.source_label(source)).collect();
+        Err(DirectoryError::Invalid(if all.is_empty() {
+            format!("there is no identity source {text:?}: add one with `portolan identity`")
+        } else {
+            format!("{text:?} does not name one identity source: choose from {}", all.join(", "))
+        }))
+    }
+
+    /// The same, where `local` may be named too and gives `None`.
+    ///
+    /// # Errors
+    /// As [`Self::source_named`].
+    pub fn source_or_local(&self, text: &str) -> Result<Option<SourceId>, DirectoryError> {
+        (!text.eq_ignore_ascii_case(LOCAL_SOURCE)).then(|| self.source_named(text)).transpose()
+    }
+
+    /// The source of a group that a client of Harbor describes by its type alone. `None`: it stays a local group.
+    ///
+    /// # Errors
+    /// [`DirectoryError::Invalid`] when several directories could be meant.
+    pub fn implied_source(&self, group_type: u8, name: &str) -> Result<Option<SourceId>, DirectoryError> {
+        if group_type != LDAP_GROUP {
+            return Ok(None);
+        }
+        let mut directories: Vec<_> = self.ldap_directories().collect();
+        if directories.len() > 1 {
+            directories.retain(|directory| is_below(name, &super::dn::group_base(directory)));
+            if directories.len() != 1 {
+                return Err(DirectoryError::Invalid(format!(
+                    "{name} does not belong to exactly one of the directories: create the group with a source, as in \
+                     `portolan group create NAME --source ldap/DIRECTORY --source-group DN`"
+                )));
+            }
+        }
+        Ok(directories.first().map(|directory| SourceId::Ldap(directory.id)))
+    }
+
+    /// Why a source can't be deleted now. A disabled one can: its people are shut out already.
+    #[must_use]
+    pub fn source_in_use(&self, source: SourceId, disabled: bool) -> Option<String> {
+        let people = self.people_of(source).count();
+        (people > 0 && !disabled).then(|| {
+            format!(
+                "{people} accounts log in through {}: move them with `portolan identity link`, or disable the source \
+                 first",
+                self.source_label(source)
+            )
+        })
+    }
+}

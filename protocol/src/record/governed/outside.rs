@@ -1,0 +1,170 @@
+//! People and groups that come from an identity source, as records hold them. No state.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Timestamp;
+use crate::record::layout::layout;
+use crate::record::{FormatLevel, KindValue};
+
+/// An identity source, by the id of its record. Ids are never used again, so a new source inherits nobody.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum SourceId {
+    /// An LDAP directory.
+    Ldap(u32),
+    /// An `OpenID` Connect provider.
+    Oidc(u32),
+}
+
+/// A hash that stands for one group of one source. Sites compare these, and don't learn the names of unmapped groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OutsideGroupKey(pub [u8; 16]);
+
+impl OutsideGroupKey {
+    /// The key of the group that a source calls `name`, in its normal spelling.
+    #[must_use]
+    pub fn of(source: SourceId, name: &str) -> Self {
+        let hash = blake3::derive_key("portolan outside group 1", &crate::canonical::encode(&(source, name)));
+        Self(hash.first_chunk().copied().unwrap_or_default())
+    }
+}
+
+/// The group of a source whose members belong to a group of Portolan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutsideGroup {
+    /// The source.
+    pub source: SourceId,
+    /// The group there.
+    pub key: OutsideGroupKey,
+}
+
+/// Why a source does not accept a person.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceRefusal {
+    /// The source no longer has the person, or its filter excludes them.
+    Gone,
+    /// The account is disabled there.
+    Disabled,
+    /// The account is locked there.
+    Locked,
+    /// The account has expired there.
+    Expired,
+    /// The source ended the person's session.
+    SessionEnded,
+}
+
+/// What ties an account to a person at a source, and what the source last said about them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutsideAccount {
+    /// The source.
+    pub source: SourceId,
+    /// The person's stable id there. Empty after a link by name, until the source confirms somebody called `login`.
+    pub subject: String,
+    /// The name with which the person logs in there. It can differ from the name of the account.
+    pub login: String,
+    /// The person's groups there.
+    pub groups: BTreeSet<OutsideGroupKey>,
+    /// Whether the account is an administrator because the source says so.
+    pub administrator: bool,
+    /// Why the source refuses the person; `None`: it accepts them.
+    pub refused: Option<SourceRefusal>,
+    /// A hash of the time at which the source says that the kept password was set; 0 if it does not say.
+    pub password_mark: u64,
+}
+
+impl OutsideAccount {
+    /// Whether both are about one person at one source.
+    #[must_use]
+    pub fn is_same_person(&self, other: &Self) -> bool {
+        self.source == other.source && self.subject == other.subject
+    }
+
+    /// What two concurrent statements about one person both allow.
+    #[must_use]
+    pub(super) fn stricter(earlier: &Self, later: Self) -> Self {
+        Self {
+            groups: earlier.groups.intersection(&later.groups).copied().collect(),
+            administrator: earlier.administrator || later.administrator,
+            refused: later.refused.or(earlier.refused),
+            ..later
+        }
+    }
+}
+
+/// When a source last confirmed a person. The account's name is its key. It is apart from the account, so that renewals by
+/// two authorities never conflict with each other or with an administrator's change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PersonConfirmation {
+    /// When the account was created: its name may have been another's before.
+    pub created: Timestamp,
+    /// When the source last said that the person exists and is active.
+    pub person: Timestamp,
+    /// When the source last accepted the person's password.
+    pub password: Timestamp,
+}
+
+layout!(PersonConfirmation {
+    base: [];
+    1 => created, level 2, critical;
+    2 => person, level 2, critical;
+    3 => password, level 2, critical;
+});
+
+impl KindValue for PersonConfirmation {
+    const SINCE: FormatLevel = FormatLevel::NUMBERED_FIELDS;
+    const TRIMMABLE: bool = true;
+    const DELETE_WINS: bool = true;
+    const EDITED: bool = false;
+
+    fn stricter(earlier: Self, later: Self) -> Self {
+        if earlier.created != later.created {
+            return later;
+        }
+        Self { person: earlier.person.max(later.person), password: earlier.password.max(later.password), ..later }
+    }
+
+    fn strictest(self) -> Self {
+        Self { created: self.created, ..Self::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::User;
+    use super::*;
+
+    fn ada(groups: &[&str], refused: Option<SourceRefusal>, verifier: Option<[u8; 32]>) -> User {
+        let source = SourceId::Ldap(1);
+        let outside = OutsideAccount {
+            source,
+            subject: "id".into(),
+            login: "ada".into(),
+            groups: groups.iter().map(|name| OutsideGroupKey::of(source, name)).collect(),
+            administrator: false,
+            refused,
+            password_mark: 0,
+        };
+        User { outside: Some(outside), verifier, ..User::default() }
+    }
+
+    #[test]
+    fn a_refusal_and_a_lost_group_win_a_conflict_in_either_order() {
+        let gone = Some(SourceRefusal::Gone);
+        let (one, other) = (ada(&["a", "b"], None, Some([1; 32])), ada(&["b", "c"], gone, None));
+        assert_eq!(User::stricter(one.clone(), other.clone()), ada(&["b"], gone, None));
+        assert_eq!(User::stricter(other, one), ada(&["b"], gone, None));
+    }
+
+    #[test]
+    fn no_verifier_fits_an_outside_account_that_names_none() {
+        assert!(!ada(&[], None, None).is_checked_by(b"left from a local account"));
+    }
+
+    #[test]
+    fn groups_of_one_name_differ_by_source() {
+        let keys = [SourceId::Ldap(1), SourceId::Ldap(2), SourceId::Oidc(1)].map(|at| OutsideGroupKey::of(at, "devs"));
+        assert_eq!(BTreeSet::from(keys).len(), 3);
+    }
+}
