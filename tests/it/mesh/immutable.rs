@@ -74,12 +74,59 @@ fn no_way_moves_or_deletes_an_immutable_tag_at_any_site() {
 }
 
 #[test]
+fn no_command_or_job_moves_an_immutable_tag_or_takes_its_parts() {
+    let (node, outside) = (TestNode::plain(), TestNode::plain());
+    let web = node.admin();
+    let (release, other) = (put(&node, "library/app:v1", "release"), put(&node, "library/app:dev", "other"));
+    let part = put(&node, "library/app:part", "part");
+    push::manifest(&web, APP, "v2", push::index(&[&part.manifest]).to_string().as_bytes()).expect(201);
+    put(&node, "library/source:v1", "source");
+    put(&outside, "library/app:v1", "outside");
+    let url = outside.registry().address();
+    ask(&node, &format!("upstream create outside --url {url} --private-address"));
+    ask(&node, &format!("replication create pull --from outside --repositories {APP}"));
+    ask(&node, "project immutable library create releases --repository app --tag v*");
+
+    let (by_rule, settled) = ("immutable by the rule releases", "neither deleted nor in conflict");
+    for (line, why) in [
+        (format!("import registry {url} --repository {APP}"), by_rule),
+        ("replication run pull --wait".to_owned(), by_rule),
+        (format!("artifact copy library/source:v1 {APP}"), by_rule),
+        (format!("tag add {APP}:dev v1"), "already exists"),
+        (format!("undelete {APP}:v1"), settled),
+        (format!("conflicts resolve {APP}:v1 {}", other.digest), settled),
+        ("project delete library --with-content".to_owned(), by_rule),
+    ] {
+        let outcome = node.cli(&line.split(' ').chain(["--yes"]).collect::<Vec<_>>());
+        assert!(!outcome.succeeded() && outcome.everything().contains(why), "{line}: {outcome:?}");
+        assert_eq!(web.get(&format!("/v2/{APP}/manifests/v1")).body, release.manifest, "{line}");
+    }
+
+    // The index keeps a part that was deleted.
+    web.send("DELETE", &format!("/v2/{APP}/manifests/{}", part.digest), &[], b"").expect(202);
+    ask(&node, "gc --untagged --older-than 1s --now --yes");
+    pulls(&node, &format!("{APP}@{}", part.digest), &part);
+
+    // A push that a gate held before there was a rule is dropped.
+    hold_tags(&node, "app");
+    put(&node, "library/app:dev", "held");
+    ask(&node, "project immutable library create late --tag dev");
+    ask(&node, "project gate library delete scanned --yes");
+    wait::until("the end of the wait", SOON, || (ask(&node, "held library") == json!([])).then_some(()));
+    pulls(&node, "library/app:dev", &other);
+}
+
+#[test]
 fn two_sites_that_create_an_immutable_tag_apart_agree_and_keep_both_images() {
     let (mut first, mut shop) = two_sites();
     ask(&first, "project immutable library create releases --tag v*");
     ask(&first, "project retention library create none --nothing");
     let name = "library/app:v1";
     let (earlier, later) = apart(&mut first, |node| put(node, name, "one"), &mut shop, |node| put(node, name, "two"));
+    let preview = ask(&first, "project retention library dry-run");
+    let verdicts = preview["verdicts"].as_array().unwrap();
+    let loser = verdicts.iter().find(|verdict| verdict["digest"] == earlier.digest.as_str()).unwrap();
+    assert_eq!(loser["reason"], "a tag in conflict names it");
     first.cli(&["project", "retention", "library", "run", "--yes"]);
     for node in [&first, &shop] {
         pulls(node, name, &later);

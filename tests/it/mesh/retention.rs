@@ -138,6 +138,33 @@ fn parts_and_signatures_go_with_their_image_and_never_without_it() {
 }
 
 #[test]
+fn a_part_that_was_pushed_again_outlives_its_old_index() {
+    let node = TestNode::plain();
+    let web = node.admin();
+    push::blob(&web, APP, b"{}");
+    let [own, again, held] = ["own", "again", "held"].map(|seed| publish(&web, None, &tiny(seed)));
+    publish(&web, Some("old"), &push::index(&[&own, &again, &held]));
+    retention(&node, "create none --nothing");
+    publish(&web, None, &tiny("again"));
+    hold_tags(&node, "app");
+    publish(&web, Some("waiting"), &tiny("held"));
+    assert_eq!(run(&node)["deleted_tags"], 1);
+    assert_eq!([&own, &again, &held].map(|part| has(&node, &digest_of(part))), [false, true, true]);
+    publish(&web, None, &push::index(&[&again]));
+}
+
+#[test]
+fn nothing_is_deleted_while_a_rule_names_a_label_that_was_renamed() {
+    let node = TestNode::plain();
+    put(&node, "library/app:approved", "approved");
+    ask(&node, "label create good");
+    retention(&node, "create checked --label good");
+    ask(&node, "label edit good --rename fine");
+    let totals = run(&node);
+    assert!(totals["deleted_images"] == 0 && totals["warnings"].to_string().contains("the label good"), "{totals}");
+}
+
+#[test]
 fn harbors_policy_and_the_rules_of_a_file_are_the_same_rules() {
     let node = TestNode::plain();
     let file = node.data().join("../retention.yaml").display().to_string();

@@ -9,11 +9,11 @@ use super::{InternalFault, Registry};
 use crate::directory::StoredItem as _;
 
 impl Registry {
-    /// The immutability rules of a repository's project.
+    /// The immutability rules of a repository's project. A proxy cache has none: its tags follow the upstream.
     #[must_use]
     pub fn immutable_tags(&self, repository: &RepositoryName) -> ImmutableTags {
         ImmutableTags::new(self.directory.read(|book| {
-            let project = book.project(&repository.project());
+            let project = book.project(&repository.project()).filter(|project| project.proxied.is_none());
             project.map(|project| ImmutableRule::all(book, Some(project.scope))).unwrap_or_default()
         }))
     }

@@ -232,7 +232,8 @@ pub trait MetaStore:
 
     /// Deletes images as [`MetaStore::delete_manifest`] does, in one transaction, each with the platform manifests that nothing
     /// else names and with what is attached to them. An image stays whole if its tags have changed, one of them is immutable
-    /// or in conflict, an index names it, or it was pushed or pulled after the run began. Returns all deleted manifests.
+    /// or in conflict, an index names it, or it was pushed or pulled after the run began. A platform manifest stays if it was
+    /// pushed after its index. Returns all deleted manifests.
     fn expire_images(&self, expire: ExpireImages) -> Answer<'_, Vec<Digest>>;
 
     /// Removes a blob from a repository unless a live manifest of it needs it; bytes that nobody holds any more become

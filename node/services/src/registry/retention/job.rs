@@ -43,6 +43,9 @@ impl RetentionJob {
         survey: &mut RetentionSurvey,
         report: &mut RunReport,
     ) -> Result<(), RetentionError> {
+        if self.dry_run {
+            survey.read_conflicts().await?;
+        }
         let repositories = survey.repositories().await?;
         for (done, name) in repositories.iter().enumerate() {
             if job.should_stop() {

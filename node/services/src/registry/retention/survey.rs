@@ -1,19 +1,21 @@
 //! What a run would do: the verdict of the rules on each image, and what else keeps it. State: the inputs of one run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ground::workers::breathe;
 use protocol::placement::PlacedImage;
+use protocol::record::RecordKind;
+use protocol::record::governed::Label;
 use protocol::retention::{KeptBecause, LastPulls, RetentionRules};
 use protocol::{Digest, RepositoryName, Timestamp};
-use storage::meta::{ListingRange, RepositoryOrder};
+use storage::meta::{ListingRange, RepositoryOrder, TagVersion};
 use wire::retention::{RetentionPreview, RetentionTotals, RetentionVerdict};
 
 use super::site_pulls::SitePulls;
 use super::{RetentionError, permitted, rules_of};
-use crate::directory::ProjectEntry;
+use crate::directory::{DirectorySnapshot, ProjectEntry, StoredItem as _};
 use crate::policy::{ProjectPermit, Resource, Verb};
 use crate::registry::governed::show_date;
 use crate::registry::placement::PlacementView;
@@ -24,6 +26,9 @@ const PULLS_STALE: Duration = Duration::from_secs(60);
 
 /// The most indexes of one manifest that its pull counts for.
 const MAX_PARENTS: usize = 10_000;
+
+/// The most conflicts that a dry run looks at.
+const MAX_CONFLICTS: usize = 10_000;
 
 /// The most sites that a warning names.
 const NAMED_SITES: usize = 10;
@@ -51,6 +56,8 @@ pub(super) struct RetentionSurvey {
     pulls: SitePulls,
     /// When the sites were asked, by the monotonic clock.
     asked: Option<Duration>,
+    /// In a dry run, the images that tags in conflict name.
+    disputed: BTreeMap<RepositoryName, BTreeSet<Digest>>,
 }
 
 fn listed(sites: &[String]) -> String {
@@ -70,12 +77,23 @@ fn words(why: KeptBecause<'_>) -> String {
     }
 }
 
+/// Names an enabled rule that asks for a label which does not exist. It would keep nothing, as after a label is renamed.
+fn missing_label(book: &DirectorySnapshot, project: &ProjectEntry) -> Option<String> {
+    let labels = [None, Some(project.scope)].into_iter().flat_map(|scope| Label::all(book, scope));
+    let known: BTreeSet<String> = labels.map(|label| label.name).collect();
+    rules_of(book, project).iter().filter(|rule| !rule.disabled).find_map(|rule| {
+        let label = rule.labels.difference(&known).next()?;
+        Some(format!("the rule {} names the label {label}, which does not exist", rule.name))
+    })
+}
+
 impl RetentionSurvey {
     pub(super) fn new(registry: &Registry, project: Arc<ProjectEntry>, began: Timestamp) -> Self {
         let fingerprint = registry.retention_fingerprint(&project);
         let rules = Arc::new(RetentionRules::new(registry.directory.read(|book| rules_of(book, &project))));
         let (registry, totals, pulls) = (registry.clone(), RetentionTotals::default(), SitePulls::default());
-        let mut survey = Self { registry, project, began, totals, rules, fingerprint, pulls, asked: None };
+        let disputed = BTreeMap::new();
+        let mut survey = Self { registry, project, began, totals, rules, fingerprint, pulls, asked: None, disputed };
         if survey.rules.is_empty() {
             survey.warn("the project has no enabled retention rule, so nothing is deleted".to_owned());
         } else if survey.project.proxied.is_some() {
@@ -98,6 +116,20 @@ impl RetentionSurvey {
     /// Whether all sites answered. If not, an image may come back by a tag that is not known here yet.
     pub(super) const fn heard_all(&self) -> bool {
         self.pulls.passed_over.is_empty()
+    }
+
+    /// Finds the images of tags in conflict. Only a dry run needs this walk over all topics: the store spares them in a run.
+    pub(super) async fn read_conflicts(&mut self) -> Result<(), InternalFault> {
+        let store = Arc::clone(&self.registry.store);
+        let read = move || async move { store.meta().conflicts(MAX_CONFLICTS).await };
+        let conflicts = self.registry.scope.drive("list the tags in conflict", read).await??;
+        for conflict in conflicts {
+            let is_tag_here = conflict.topic.scope == self.project.scope && conflict.topic.kind == RecordKind::TAG;
+            let Some((name, _)) = conflict.topic.key.as_tag().filter(|_| is_tag_here) else { continue };
+            let named = conflict.heads.iter().filter_map(|head| TagVersion::read(head).ok()?.digest);
+            self.disputed.entry(name).or_default().extend(named);
+        }
+        Ok(())
     }
 
     /// The repositories that the rules are about, by name.
@@ -144,8 +176,12 @@ impl RetentionSurvey {
         self.refresh_pulls().await?;
         let view = self.registry.placement_view().await;
         let images = Box::pin(self.registry.inventory(view.rules(), name)).await?.images;
+        let missing = self.registry.directory.read(|book| missing_label(book, &self.project));
+        if let Some(why) = &missing {
+            self.warn(format!("{why}: nothing is deleted until you edit the rule or create the label"));
+        }
         let doubt = match (&self.pulls.awaited[..], &self.pulls.disagreeing[..]) {
-            ([], []) => None,
+            ([], []) => missing.map(|why| format!("no rule keeps it, but {why}")),
             ([], sites) => Some(format!("no rule keeps it, but the rules differ at {}", listed(sites))),
             (sites, _) => Some(format!("no rule keeps it, but it may be in use at {}", listed(sites))),
         };
@@ -155,6 +191,7 @@ impl RetentionSurvey {
             name: name.clone(),
             rules: Arc::clone(&self.rules),
             pulls: self.pulls.last.remove(name).unwrap_or_default(),
+            disputed: self.disputed.remove(name).unwrap_or_default(),
             began: self.began,
             view,
             doubt,
@@ -180,6 +217,7 @@ struct RepositoryJudging {
     name: RepositoryName,
     rules: Arc<RetentionRules>,
     pulls: LastPulls,
+    disputed: BTreeSet<Digest>,
     began: Timestamp,
     view: PlacementView,
     /// Why no image may be deleted.
@@ -235,6 +273,7 @@ impl RepositoryJudging {
             let mut reason = by_rule
                 .map(words)
                 .or_else(|| frozen().map(|rule| format!("immutable by the rule {rule}")))
+                .or_else(|| self.disputed.contains(&image.digest).then(|| "a tag in conflict names it".to_owned()))
                 .or_else(|| policy.map(|policy| format!("wanted by the replication policy {policy}")))
                 .or_else(|| registry.is_awaited(name, &image.digest).then(|| "a held tag waits for it".to_owned()))
                 .or_else(|| may_be_a_part.then(|| "just pushed without a tag: an index may follow".to_owned()));
@@ -270,6 +309,7 @@ impl Registry {
     ) -> Result<RetentionPreview, RetentionError> {
         permitted(permit, Resource::TagRetention, Verb::Read)?;
         let mut survey = RetentionSurvey::new(self, Arc::clone(permit.project()), self.now());
+        survey.read_conflicts().await?;
         let (mut preview, mut skip) = (RetentionPreview::default(), query.slice.offset);
         for name in survey.repositories().await? {
             if query.repository.is_some_and(|only| only != name.as_str()) {

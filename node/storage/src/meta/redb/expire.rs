@@ -44,20 +44,11 @@ impl Writing<'_> {
         Ok(tags.iter().map(Tag::as_str).eq(image.tags.iter().map(String::as_str)))
     }
 
-    /// Whether no index and no losing tag names a manifest, and nobody has pushed or pulled it since `began`.
-    fn is_unused(
-        &mut self,
-        (scope, at): (ScopeId, &StoredRepository),
-        digest: &Digest,
-        began: Timestamp,
-    ) -> Result<bool, Failure> {
+    /// Whether no index and no losing tag names a manifest, and nobody has pulled it since `began`.
+    fn is_unused(&self, at: &StoredRepository, digest: &Digest, began: Timestamp) -> Result<bool, Failure> {
         let key = tables::item(at, digest);
         let Some(row) = self.tables.listed(at, digest)? else { return Ok(false) };
-        if row.pulled > Some(began) || self.tables.parents.any(&key)? || self.tables.losers_of.any(&key)? {
-            return Ok(false);
-        }
-        let said = self.view(|view, _, _| view.topic(&Topic::manifest(scope, &at.name, digest)).said)?;
-        Ok(said.is_none_or(|said| said.time.moment() <= began))
+        Ok(row.pulled <= Some(began) && !self.tables.parents.any(&key)? && !self.tables.losers_of.any(&key)?)
     }
 
     fn delete_with_parts(
@@ -67,13 +58,17 @@ impl Writing<'_> {
         expire: &ExpireImages,
         deleted: &mut Vec<Digest>,
     ) -> Result<(), Failure> {
-        let mut open = vec![image];
-        while let Some(digest) = open.pop() {
+        // Each with the time after which a push of it makes it stay.
+        let mut open = vec![(image, expire.began)];
+        while let Some((digest, latest)) = open.pop() {
             let key = tables::item(at, &digest);
             // A part with a tag of its own is an image, which the rules judge.
-            if (digest != image && self.tables.tags_of.any(&key)?)
-                || !self.is_unused((scope, at), &digest, expire.began)?
-            {
+            if (digest != image && self.tables.tags_of.any(&key)?) || !self.is_unused(at, &digest, expire.began)? {
+                continue;
+            }
+            let said = self.view(|view, _, _| view.topic(&Topic::manifest(scope, &at.name, &digest)).said)?;
+            let pushed = said.map_or(latest, |said| said.time.moment());
+            if pushed > latest {
                 continue;
             }
             let children = self.tables.children.digests(&key)?;
@@ -84,11 +79,14 @@ impl Writing<'_> {
             deleted.push(digest);
             if expire.with_attachments {
                 let by = |key: &[u8], _: &[u8]| Ok(tables::text(key).and_then(|text| text.parse::<Digest>().ok()));
-                open.extend(self.tables.referrers.page(&tables::referrers(at, &digest), None, usize::MAX, by)?.items);
+                let mut attached =
+                    self.tables.referrers.page(&tables::referrers(at, &digest), None, usize::MAX, by)?.items;
                 // These are taken first: a list of referrers is an index, which keeps them alive.
-                open.extend(self.detach(at, &digest, expire)?);
+                attached.extend(self.detach(at, &digest, expire)?);
+                open.extend(attached.into_iter().map(|attachment| (attachment, expire.began)));
             }
-            open.extend(children);
+            // A part that was pushed after its index may be meant for another index, or for a held tag.
+            open.extend(children.into_iter().map(|child| (child, pushed)));
         }
         Ok(())
     }
