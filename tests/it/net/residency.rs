@@ -72,6 +72,10 @@ fn no_byte_reaches_a_site_outside_the_allowed_regions() {
         inside.get(target).expect(200);
         is_refused(target, &outside.send("GET", target, &[("Portolan-Site", "paris")], b""));
     }
+    let search = "/api/v2.0/mesh/search?q=type:image";
+    inside.get(search).expect(200);
+    outside.send("GET", search, &[("Portolan-Site", "paris")], b"").expect(403);
+    assert!(!outside.get(search).text().contains(APP));
 
     // The giving sites refuse too: asked all the same, they do not even admit to having it.
     assert_eq!(run(&far.node, "mesh image library/eu-app:1")["complete"], json!([]));

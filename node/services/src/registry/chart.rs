@@ -99,17 +99,22 @@ impl Registry {
             let config = self.config(name, &config).await?.ok_or(ShelfError::Unreadable("its config can't be read"))?;
             return Ok(dependencies(&config).into());
         }
-        let found = self.unpack(name, &archive_of(&stored)?, move |archive| file(archive, part.name())).await?;
+        let found =
+            self.unpack(name, &stored, &archive_of(&stored)?, move |archive| file(archive, part.name())).await?;
         Ok(found.unwrap_or_default().into())
     }
 
-    /// Reads a small layer of a repository with `read`, off the runtime's threads.
+    /// Reads a small layer of a manifest with `read`, off the runtime's threads. Nothing is read if either is denied.
     pub(super) async fn unpack<T: Send + 'static>(
         &self,
         name: &RepositoryName,
+        manifest: &StoredManifest,
         layer: &Digest,
         read: impl FnOnce(&[u8]) -> io::Result<T> + Send + 'static,
     ) -> Result<T, ShelfError> {
+        if self.is_denied(&manifest.digest) || self.is_denied(layer) {
+            return Err(ShelfError::Unreadable("an administrator has denied its digest"));
+        }
         self.fetch.try_small_blob(name, layer, MAX_ARCHIVE).await;
         let row = self.store.meta().blob(name, layer).await.map_err(InternalFault::from)?;
         if row.is_none_or(|row| row.quarantined.is_some()) || self.check_patterns(name, layer).await.is_err() {

@@ -145,7 +145,7 @@ impl Registry {
         let described = Described::read(&stored);
         if described.is_chart() {
             let read = move |archive: &[u8]| chart::own_file(archive, |path| text.is_at(path));
-            return match self.unpack(name, &chart::archive_of(&stored)?, read).await? {
+            return match self.unpack(name, &stored, &chart::archive_of(&stored)?, read).await? {
                 None if text == ArtifactText::License => Err(ShelfError::Unreadable("it has no such file")),
                 found => Ok(found.unwrap_or_default().into()),
             };
@@ -158,7 +158,7 @@ impl Registry {
         if layer.media_type.ends_with("zstd") {
             return Err(ShelfError::Unreadable("the file is packed with zstd: pull it with a client"));
         }
-        Ok(self.unpack(name, &layer.digest, text_in).await?.into())
+        Ok(self.unpack(name, &stored, &layer.digest, text_in).await?.into())
     }
 
     /// The files of an artifact that is no image.
@@ -174,7 +174,7 @@ impl Registry {
         let stored = self.manifest_for_addition(permit, name, reference).await?;
         let described = Described::read(&stored);
         if described.is_chart() {
-            return tree(self.unpack(name, &chart::archive_of(&stored)?, chart::paths).await?);
+            return tree(self.unpack(name, &stored, &chart::archive_of(&stored)?, chart::paths).await?);
         }
         if described.kind == "IMAGE" {
             return Err(ShelfError::NoAddition(described.kind));

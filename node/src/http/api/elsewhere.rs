@@ -268,6 +268,8 @@ impl Partial<'_> {
         }
         // What a URL names is told of as what does not exist is.
         let mut named: Vec<ProjectKey> = matched.project(headers)?.into_iter().collect();
+        // The id of a retention policy is that of its project.
+        named.extend(matched.param("retention_id").map(|id| ProjectKey::Id(id.parse().unwrap_or_default())));
         for param in matched.route.params {
             named.extend(query.one(param.name)?.and_then(|text| self.named(param, text)));
         }

@@ -127,6 +127,15 @@ fn a_body_that_names_no_project_is_refused_where_it_should() {
 }
 
 #[test]
+fn a_site_asks_for_the_retention_of_its_own_projects_alone() {
+    for route in table::all().iter().filter(|route| route.path.contains("{retention_id}")) {
+        let path = route.path.replace("{eid}", "1").replace("{tid}", "1");
+        let of = |id: i64| format!("{PREFIX}{}", path.replace("{retention_id}", &id.to_string()));
+        assert_eq!([OURS.1, OTHER.1].map(|id| answered(route, &of(id), "", &json!({}))), [200, 404], "{path}");
+    }
+}
+
+#[test]
 fn an_input_means_the_same_at_every_route() {
     let params = || table::all().iter().flat_map(|route| route.params);
     for param in params() {

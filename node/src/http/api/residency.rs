@@ -1,12 +1,14 @@
 //! Keeps the content of manifests and blobs out of answers that travel through a site outside its regions. No state.
 
 use protocol::RepositoryName;
+use protocol::identity::NodeKey;
 
 use super::error;
 use super::route::{Matched, ProjectKey};
 use crate::fetch::FetchError;
 use crate::http::call::Call;
 use crate::http::error::Error;
+use crate::registry::search::SearchTerms;
 
 /// The operations on a repository whose answers come from records alone. Any other read may quote manifests or blobs.
 const FROM_RECORDS: [&str; 4] = ["getRepository", "listTags", "getRepositoryTagHistory", "getHolders"];
@@ -15,6 +17,9 @@ const FROM_RECORDS: [&str; 4] = ["getRepository", "listTags", "getRepositoryTagH
 pub(super) fn check(call: &Call, matched: &Matched) -> Result<(), Error> {
     let Some(through) = call.through() else { return Ok(()) };
     let (path, operation) = (matched.param("repository_name"), matched.route.operation);
+    if operation == "searchContent" {
+        return check_search(call, &through.caller.node);
+    }
     let quotes_content = !super::ask::changes(call.method()) && !FROM_RECORDS.contains(&operation);
     if !quotes_content || (path.is_none() && operation != "listArtifactsOfProject") {
         return Ok(());
@@ -34,4 +39,16 @@ pub(super) fn check(call: &Call, matched: &Matched) -> Result<(), Error> {
         )),
         Some(Err(_)) | None => Ok(()),
     }
+}
+
+/// A search quotes annotations, and the labels in configurations.
+fn check_search(call: &Call, site: &NodeKey) -> Result<(), Error> {
+    let terms = SearchTerms::parse(call.query()?.one("q")?.unwrap_or_default()).map_err(error::bad_request)?;
+    if call.registry().search_is_confined(&call.gate().sight(&call.principal), &terms, site) {
+        return Err(error::denied(
+            "a replication policy keeps content of a searched project out of the forwarding site's region: name \
+             another project with project:NAME, or connect to this site directly",
+        ));
+    }
+    Ok(())
 }

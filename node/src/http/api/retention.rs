@@ -43,27 +43,28 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
             .takes(of::<RetentionPolicy>, &["scope/ref"]).of_named().creates();
     "getRetention" => Ask::json(&ask.call.registry().retention_policy(&permit(ask, Read)?)?),
         get("/retentions/{retention_id}", "Retention", Handler, "The retention rules of a project, and their schedule.")
-            .gives(of::<RetentionPolicy>);
+            .gives(of::<RetentionPolicy>).of_named();
     "updateRetention" => update(ask).await,
         put("/retentions/{retention_id}", "Retention", Handler, "Replaces the retention rules and their schedule.")
-            .takes(of::<RetentionPolicy>, NO_PROJECT);
+            .takes(of::<RetentionPolicy>, NO_PROJECT).of_named();
     "deleteRetention" => remove(ask).await,
-        delete("/retentions/{retention_id}", "Retention", Handler, "Deletes the retention rules and their schedule.");
+        delete("/retentions/{retention_id}", "Retention", Handler, "Deletes the retention rules and their schedule.")
+            .of_named();
     "triggerRetentionExecution" => start(ask).await,
         post("/retentions/{retention_id}/executions", "Retention", Handler, "Starts a run of retention at this site.")
-            .takes(of::<RetentionRunReq>, NO_PROJECT).creates();
+            .takes(of::<RetentionRunReq>, NO_PROJECT).of_named().creates();
     "listRetentionExecutions" => executions(ask),
         get("/retentions/{retention_id}/executions", "Retention", Handler, "The runs at this site, the newest first.")
-            .pages(of::<RetentionExecution>);
+            .pages(of::<RetentionExecution>).of_named();
     "operateRetentionExecution" => stop(ask).await,
         patch("/retentions/{retention_id}/executions/{eid}", "Retention", Handler, "Stops a run.")
-            .takes(of::<RetentionStopReq>, NO_PROJECT);
+            .takes(of::<RetentionStopReq>, NO_PROJECT).of_named();
     "listRetentionTasks" => tasks(ask).await,
         get("/retentions/{retention_id}/executions/{eid}/tasks", "Retention", Handler, "What a run did in each repository.")
-            .pages(of::<RetentionTask>);
+            .pages(of::<RetentionTask>).of_named();
     "getRetentionTaskLog" => log(ask).await,
         get("/retentions/{retention_id}/executions/{eid}/tasks/{tid}", "Retention", Handler, "What a run did with each image of a repository, and why.")
-            .text();
+            .text().of_named();
     "previewRetention" => preview(ask).await,
         get("/projects/{project_name_or_id}/retention-preview", "Retention", on_project(TagRetention, Read), "What a run would do with each image, and why.")
             .with(PREVIEW).gives(of::<RetentionPreview>).surveys();

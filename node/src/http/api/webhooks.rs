@@ -42,7 +42,7 @@ pub(super) const ROUTES: &[Route] = routes! { |ask|
     "LastTrigger" => last_triggers(ask).await,
         get("/projects/{project_name_or_id}/webhook/lasttrigger", "webhook", on_project(NotificationPolicy, Read),
             "For each webhook and event type, the last event in its log.")
-            .gives(of::<Vec<WebhookLastTrigger>>);
+            .gives(of::<Vec<WebhookLastTrigger>>).surveys();
     "ListWebhookJobs" => Box::pin(jobs(ask)).await,
         get("/projects/{project_name_or_id}/webhook/jobs", "webhookjob", on_project(NotificationPolicy, List),
             "The deliveries of the webhook `policy_id`, in Harbor's older form.")

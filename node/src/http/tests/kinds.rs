@@ -89,3 +89,20 @@ async fn each_kind_of_artifact_has_its_type_icon_readme_and_files() {
     let links: Vec<_> = model["addition_links"].as_object().unwrap().keys().collect();
     assert_eq!(links, ["files", "license", "readme.md"]);
 }
+
+#[tokio::test]
+async fn no_file_of_a_denied_artifact_or_layer_is_shown() {
+    let edge = Edge::start().await;
+    let layers = [("text/markdown", json!({ TITLE: "README.md" }), &b"# Leaked"[..])];
+    let (kind, empty) = (json!({ "artifactType": "text/markdown" }), "application/vnd.oci.empty.v1+json");
+    edge.push_kind("open/notes", kind, (empty, json!({})), &layers).await;
+    let at = "/projects/open/repositories/notes/artifacts/1";
+    let (readme, artifact) = (format!("{at}/additions/readme.md"), edge.shown_at(at).await);
+    for digest in [artifact["digest"].as_str().unwrap().to_owned(), protocol::Digest::sha256(b"# Leaked").to_string()] {
+        assert_eq!(edge.order("GET", &readme, Value::Null).await.status, 200);
+        let denial = format!("/mesh/denials/{digest}");
+        assert_eq!(edge.order("PUT", &denial, json!({ "reason": "a secret" })).await.status, 200);
+        assert_eq!(edge.order("GET", &readme, Value::Null).await.status, 404);
+        assert_eq!(edge.order("DELETE", &denial, Value::Null).await.status, 200);
+    }
+}

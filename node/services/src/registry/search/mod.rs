@@ -10,6 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use ground::workers::breathe;
+use protocol::identity::NodeKey;
 use protocol::{Reference, RepositoryName, Tag};
 use serde_json::Value;
 use storage::meta::{ArtifactView, ListingRange, RepositoryKey, RepositoryView};
@@ -95,6 +96,16 @@ fn built_in_labels(config: &[u8]) -> BTreeMap<String, String> {
 }
 
 impl Registry {
+    /// Whether a search may quote manifests that residency keeps out of a site's region.
+    #[must_use]
+    pub fn search_is_confined(&self, sight: &Sight, search: &SearchTerms, site: &NodeKey) -> bool {
+        let searched: Vec<_> = self.directory.read(|book| {
+            let named = book.projects().filter(|it| search.project.as_ref().is_none_or(|only| *only == it.name));
+            named.filter(|it| !sight.repositories(book, LIST_ARTIFACTS, Some(&it.name)).is_nothing()).cloned().collect()
+        });
+        searched.iter().any(|project| self.confines_any(site, project))
+    }
+
     /// The repositories and artifacts that meet all terms.
     ///
     /// # Errors
@@ -181,7 +192,9 @@ impl Registry {
         if facts.lacks(terms, |term| matches!(term, SearchTerm::Tag(_))) {
             return Ok(());
         }
-        let described = self.stored(name, &Reference::Digest(view.digest)).await?.map(|it| Described::read(&it));
+        // A site outside the regions may still have manifests from before the policy.
+        let stored = self.stored(name, &Reference::Digest(view.digest)).await?;
+        let described = stored.filter(|_| self.check_region(name).is_ok()).map(|it| Described::read(&it));
         let is_unread = described.is_none();
         if let Some(described) = described {
             let config = described.config.filter(|(_, size)| described.is_image() && *size <= describe::MAX_CONFIG);
