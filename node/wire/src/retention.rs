@@ -9,6 +9,36 @@ use serde_json::Value;
 
 use crate::{Ignored, Time};
 
+/// What Harbor's forms for a retention rule offer.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct RetentionTemplates {
+    pub templates: Vec<RetentionTemplate>,
+    pub scope_selectors: [SelectorTemplate; 1],
+    pub tag_selectors: [SelectorTemplate; 1],
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct RetentionTemplate {
+    pub rule_template: &'static str,
+    pub display_text: &'static str,
+    pub action: &'static str,
+    pub params: Vec<TemplateParameter>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct TemplateParameter {
+    pub r#type: &'static str,
+    pub unit: &'static str,
+    pub required: bool,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct SelectorTemplate {
+    pub display_text: &'static str,
+    pub kind: &'static str,
+    pub decorations: [&'static str; 2],
+}
+
 /// All retention rules of a project with their schedule, as Harbor has them. Its id is that of the project.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]

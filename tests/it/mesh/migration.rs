@@ -47,6 +47,9 @@ fn an_authority_brings_along_all_it_has() {
     }
     let (robot, secret) = robot(&here, "till");
     let later = push::image(&there, "library/app", "1", "as the mesh has it").digest;
+    let release = push::image(&there, "library/release", "1", "the release of the mesh").digest;
+    said(&first, &["project", "immutable", "library", "create", "releases", "--repository", "release"]);
+    let rival = push::image(&here, "library/release", "1", "a later push at the shop").digest;
 
     let token = invite(&first, "shop", &["--authority"]);
     shop.stop();
@@ -72,6 +75,12 @@ fn an_authority_brings_along_all_it_has() {
         // Both had the tag: the later push counts, and both are there.
         wait::until("both images", SOON, || pulls(&node.admin(), &format!("/v2/library/app {earlier}")).then_some(()));
         assert_eq!(node.web().get("/v2/library/app/manifests/1").header("Docker-Content-Digest"), later);
+        // An immutable tag of the mesh stays, although the shop pushed later.
+        wait::until("the conflict", SOON, || {
+            said(node, &["conflicts", "list"]).to_string().contains("library/release:1").then_some(())
+        });
+        wait::until("its image", SOON, || pulls(&node.admin(), &format!("/v2/library/release {rival}")).then_some(()));
+        assert_eq!(node.web().get("/v2/library/release/manifests/1").header("Docker-Content-Digest"), release);
         until_let_in(node, "ann", PILOT);
         until_let_in(node, &robot, &secret);
     }

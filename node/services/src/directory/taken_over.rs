@@ -99,6 +99,7 @@ impl DirectoryDraft<'_> {
         for project in before.book.projects() {
             if self.book.project(&project.name).is_some() {
                 left.extend(strangers(&before.book, project));
+                left.extend(items_left(&before.book, Some(project)));
                 continue;
             }
             match before.nonces.get(&project.name) {
@@ -225,6 +226,8 @@ impl DirectoryDraft<'_> {
         // Made now: of two projects of one name the mesh means the earlier, and a site that was away may know one.
         let mut metadata = old.settings.metadata.clone();
         metadata.remove(MERGE);
+        // The rules that it would run are not taken over.
+        metadata.remove("retention_schedule");
         let settings = ProjectSettings {
             id: self.id(IdOf::Project)?,
             owner: owner.map_or("admin", |owner| &owner.name).to_owned(),

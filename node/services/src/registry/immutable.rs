@@ -2,20 +2,23 @@
 
 use protocol::record::governed::ImmutableRule;
 use protocol::view::ImmutableTags;
-use protocol::{Reference, RepositoryName};
+use protocol::{ProjectName, Reference, RepositoryName};
 use storage::meta::{MetaError, PublishManifest};
 
 use super::{InternalFault, Registry};
-use crate::directory::StoredItem as _;
+use crate::directory::{DirectorySnapshot, StoredItem as _};
+
+/// The immutability rules of a project. A proxy cache has none: its tags follow the upstream.
+pub(super) fn immutable_in(book: &DirectorySnapshot, project: &ProjectName) -> ImmutableTags {
+    let project = book.project(project).filter(|project| project.proxied.is_none());
+    ImmutableTags::new(project.map(|project| ImmutableRule::all(book, Some(project.scope))).unwrap_or_default())
+}
 
 impl Registry {
-    /// The immutability rules of a repository's project. A proxy cache has none: its tags follow the upstream.
+    /// The immutability rules of a repository's project.
     #[must_use]
     pub fn immutable_tags(&self, repository: &RepositoryName) -> ImmutableTags {
-        ImmutableTags::new(self.directory.read(|book| {
-            let project = book.project(&repository.project()).filter(|project| project.proxied.is_none());
-            project.map(|project| ImmutableRule::all(book, Some(project.scope))).unwrap_or_default()
-        }))
+        self.directory.read(|book| immutable_in(book, &repository.project()))
     }
 
     /// Refuses a push that would move an immutable tag, before its tags wait for a gate or go to their home site.

@@ -1,8 +1,8 @@
 //! What was said in one project, said again in the one that its name means. Decides, signs, and keeps nothing.
 //!
 //! Manifests and tags become records of this node, with the times and the people of before, and without predecessors: nobody in the
-//! other project had seen them. So of a tag that both have, the later push counts, and both are kept and shown. What was said again
-//! once is not said a second time, also when somebody has deleted it since.
+//! other project had seen them. So of a tag that both have, the later push counts, and both are kept and shown. An immutable
+//! tag of the other project stays as it is. What was said again once is not said a second time, also when somebody has deleted it since.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use protocol::Timestamp;
 use protocol::identity::NodeSecret;
 use protocol::record::value::{TagMode, TagValue, Value};
 use protocol::record::{HybridTime, Incarnation, Position, RecordDraft, RecordKind, StoredRecord, ValueLayout as _};
-use protocol::view::Topic;
+use protocol::view::{ImmutableTags, Topic};
 
 use crate::directory::ProjectEntry;
 use storage::meta::{MetaError, MetaStore, TagVersion, pushed_as};
@@ -28,6 +28,8 @@ pub(super) struct Voice<'a> {
     pub(super) secret: &'a NodeSecret,
     /// Now: nothing is said of later.
     pub(super) now: Timestamp,
+    /// The rules of the project in which it is said again.
+    pub(super) immutable: ImmutableTags,
 }
 
 impl Voice<'_> {
@@ -51,7 +53,7 @@ impl Voice<'_> {
             let Some(body) = held.record.body() else { continue };
             let draft = RecordDraft {
                 scope: topic.scope,
-                time: held.record.time().min(HybridTime::at(self.now)),
+                time: held.record.time().min(self.latest_time(&topic).await?),
                 kind: topic.kind,
                 key: topic.key,
                 value: Some(&value),
@@ -66,6 +68,17 @@ impl Voice<'_> {
             said.push(StoredRecord { record, value: Some(Arc::from(value)) });
         }
         Ok(said)
+    }
+
+    /// The latest time that a record may have: now, or just before the version of an immutable tag, which then stays in force.
+    async fn latest_time(&self, topic: &Topic) -> Result<HybridTime, MetaError> {
+        let (now, tag) = (HybridTime::at(self.now), topic.key.as_tag().filter(|_| topic.kind == RecordKind::TAG));
+        if tag.is_none_or(|(repository, tag)| self.immutable.rule_for(&repository, tag.as_str()).is_none()) {
+            return Ok(now);
+        }
+        let heads = self.into.heads(topic).await?;
+        let live = heads.first().filter(|head| TagVersion::read(head).is_ok_and(|head| head.digest.is_some()));
+        Ok(live.map_or(now, |live| now.min(HybridTime(live.record.time().0.saturating_sub(1)))))
     }
 
     /// What a record says in another project; `None`: nothing that is not said there, or what counts no more.

@@ -189,7 +189,8 @@ impl TwinProjects {
             let there: Vec<&StoredRecord> =
                 page.items.iter().take_while(|held| held.record.scope() == *scope).collect();
             let own: Vec<&StoredRecord> = there.iter().copied().filter(|held| held.record.author() == me).collect();
-            let voice = Voice { from: meta, into: meta, secret: &self.secret, now: self.clock.now() };
+            let immutable = self.directory.read(|book| super::immutable::immutable_in(book, &meant.name));
+            let voice = Voice { from: meta, into: meta, secret: &self.secret, now: self.clock.now(), immutable };
             let said = voice.repeat(meant, &own, str::to_owned).await?;
             count += said.len();
             if !said.is_empty() {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use storage::meta::ListingRange;
 use wire::retention::{
     HarborTagRule, RetentionExecution, RetentionPolicy, RetentionPreview, RetentionRunReq, RetentionStopReq,
-    RetentionTask,
+    RetentionTask, RetentionTemplates,
 };
 
 use super::ask::Ask;
@@ -37,7 +37,7 @@ const PREVIEW: &[Param] = &[
 pub(super) const ROUTES: &[Route] = routes! { |ask|
     "getRentenitionMetadata" => Ask::json(&retention_templates()),
         get("/retentions/metadatas", "Retention", LoggedIn, "The templates and selectors of retention rules.")
-            .gives(of::<Value>).of_all_sites();
+            .gives(of::<RetentionTemplates>).of_all_sites();
     "createRetention" => create(ask).await,
         post("/retentions", "Retention", Handler, "Creates the retention policy of a project.")
             .takes(of::<RetentionPolicy>, &["scope/ref"]).of_named().creates();

@@ -51,7 +51,7 @@ async fn harbors_garbage_collection_is_the_job_gc_and_a_dry_run_only_counts() {
     let edge = Edge::start().await;
     let digest = edge.push_image("open/app", Some("v1"), "app").await;
     assert_eq!(edge.admin("DELETE", "/v2/open/app/manifests/v1", "", b"").await.status, 202);
-    let own = json!({ "when": "12h", "parameters": { "untagged_after": "0s", "project": "open" } });
+    let own = json!({ "when": "12h", "parameters": { "untagged_after": "0ms", "project": "open" } });
     assert_eq!(edge.order("PUT", "/mesh/job-schedules/gc", own).await.status, 200);
     let before = edge.shown_at("/mesh/job-schedules/gc").await;
     // What a client reads and sends back keeps the interval, the age and the project.

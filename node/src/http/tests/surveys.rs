@@ -158,8 +158,11 @@ async fn every_survey_of_the_table_and_no_other_read_is_refused_when_too_many_wa
             word => word,
         });
         // These are surveys in part, and wait for other sites or tasks outside that.
-        let surveys =
-            route.surveys || matches!(route.operation, "getHolders" | "getContents" | "listChanges" | "listMissing");
+        let surveys = route.surveys
+            || matches!(
+                route.operation,
+                "getHolders" | "listRegistryEvents" | "getContents" | "listChanges" | "listMissing"
+            );
         asked.push((format!("{PREFIX}{}", segments.collect::<Vec<_>>().join("/")), surveys));
     }
     let nothing = protocol::Digest::sha256(b"");

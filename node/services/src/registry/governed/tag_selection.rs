@@ -22,8 +22,11 @@ pub(super) const TAGS: FieldSpec =
     FieldSpec::new("tags", Set("PATTERN"), "Tags: 'v*', '{main,dev}-*'. Default: all").flag("tag");
 pub(super) const EXCEPT_TAGS: FieldSpec =
     FieldSpec::new("except_tags", Set("PATTERN"), "Tags to leave out").flag("except-tag");
-pub(super) const VERSIONS: FieldSpec =
-    FieldSpec::new("versions", Text("RANGE"), "Only tags that are versions in this range: '>=1.2 <2', or '*' for any");
+pub(super) const VERSIONS: FieldSpec = FieldSpec::new(
+    "versions",
+    Text("RANGE"),
+    "Only tags that are versions in this range: '>=1.2 <2', or '*'; not 1.2.3-rc1 or 1.2.3-alpine",
+);
 pub(super) const DISABLED: FieldSpec = FieldSpec::new("disabled", Switch, "Switch the rule off");
 
 /// Sets a set if the request has one. An empty text stands for no member, so that a flag can empty the set.

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 
 use super::{Migration, MigrationError, Progress};
 use crate::directory::ProjectEntry;
+use crate::registry::immutable::immutable_in;
 use crate::registry::repeated::Voice;
 use storage::meta::{LinkBlob, MetaStore, PublishManifest, RecordAt};
 
@@ -74,7 +75,8 @@ impl Migration {
         page: &[&StoredRecord],
     ) -> Result<u64, MigrationError> {
         let (store, now) = (&self.parts.store, self.parts.clock.now());
-        let voice = Voice { from: earlier, into: store.meta(), secret: &self.parts.secret, now };
+        let immutable = self.parts.directory.read(|book| immutable_in(book, &new.name));
+        let voice = Voice { from: earlier, into: store.meta(), secret: &self.parts.secret, now, immutable };
         let said = voice.repeat(new, page, before).await?;
         if !said.is_empty() {
             store.meta().take_in(said, store.due()).await?;

@@ -118,6 +118,8 @@ impl Registry {
         let mut jobs = self.upkeep.jobs().list(Some(RetentionJob::RULES.name)).unwrap_or_default();
         let name = json!(project.name);
         jobs.retain(|job| job.parameters.get("project") == Some(&name) && job.created >= project.settings.created.0);
+        let scope = json!(project.scope.to_string());
+        jobs.retain(|job| job.parameters.get("scope").is_none_or(|it| *it == scope));
         jobs
     }
 

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::record::governed::{ImmutableRule, KeepLimit, RetentionRule, TagSelection};
 use serde_json::{Value, json};
-use wire::retention::{HarborSelector, HarborTagRule};
+use wire::retention::{
+    HarborSelector, HarborTagRule, RetentionTemplate, RetentionTemplates, SelectorTemplate, TemplateParameter,
+};
 
 use crate::directory::DirectoryError;
 use crate::registry::governed::{RetentionRuleKind, tag_selection};
@@ -20,24 +22,23 @@ const REPOSITORY: &str = "repository";
 
 /// The answer to `GET /retentions/metadatas`.
 #[must_use]
-pub fn retention_templates() -> Value {
-    let template = |name: &str, text: &str, unit: Option<&str>| {
-        let params: Vec<_> = unit.iter().map(|unit| json!({ "type": "int", "unit": unit, "required": true })).collect();
-        json!({ "rule_template": name, "display_text": text, "action": "retain", "params": params })
+pub fn retention_templates() -> RetentionTemplates {
+    let template = |rule_template, display_text, unit: Option<&'static str>| {
+        let params = unit.into_iter().map(|unit| TemplateParameter { r#type: "int", unit, required: true }).collect();
+        RetentionTemplate { rule_template, display_text, action: "retain", params }
     };
-    let selector =
-        |text: &str, words: [&str; 2]| json!([{ "display_text": text, "kind": DOUBLESTAR, "decorations": words }]);
-    json!({
-        "templates": [
+    let selector = |display_text, decorations| [SelectorTemplate { display_text, kind: DOUBLESTAR, decorations }];
+    RetentionTemplates {
+        templates: vec![
             template(NEWEST, "the most recently pushed # artifacts", Some("COUNT")),
             template(LAST_PULLED, "the most recently pulled # artifacts", Some("COUNT")),
             template(PUSHED_WITHIN, "pushed within the last # days", Some("DAYS")),
             template(PULLED_WITHIN, "pulled within the last # days", Some("DAYS")),
             template(ALWAYS, "always", None),
         ],
-        "scope_selectors": selector("Repositories", ["repoMatches", "repoExcludes"]),
-        "tag_selectors": selector("Tags", ["matches", "excludes"]),
-    })
+        scope_selectors: selector("Repositories", ["repoMatches", "repoExcludes"]),
+        tag_selectors: selector("Tags", ["matches", "excludes"]),
+    }
 }
 
 fn selector(kind: &str, decoration: &str, pattern: String) -> HarborSelector {

@@ -29,11 +29,14 @@ pub(in crate::registry) struct RetentionJob {
     project: ProjectName,
     #[serde(default)]
     dry_run: bool,
+    /// The project's scope, because its name can pass to another project. An administrator's job has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    scope: Option<String>,
 }
 
 impl RetentionJob {
     pub(super) fn of(project: &ProjectEntry, dry_run: bool) -> Self {
-        Self { project: project.name.clone(), dry_run }
+        Self { project: project.name.clone(), dry_run, scope: Some(project.scope.to_string()) }
     }
 
     async fn run_all(
@@ -80,6 +83,7 @@ impl JobKind for RetentionJob {
 
     async fn run(&self, registry: &Registry, job: &JobHandle) -> Result<RetentionTotals, RetentionError> {
         let project = registry.directory.read(|book| book.project(&self.project).cloned());
+        let project = project.filter(|it| self.scope.as_ref().is_none_or(|scope| *scope == it.scope.to_string()));
         // A later project of the same name is another one.
         let project =
             project.filter(|it| it.settings.created <= job.created()).ok_or(DirectoryError::Absent("project"))?;
@@ -156,6 +160,10 @@ async fn delete(
     let mut doomed: Vec<&mut RetentionVerdict> = verdicts.iter_mut().filter(|verdict| !verdict.kept).collect();
     let mut outcome = Ok(());
     while !doomed.is_empty() && outcome.is_ok() && !job.should_stop() {
+        if registry.is_read_only() {
+            survey.warn("the system is set read-only, so the run deleted nothing more".to_owned());
+            break;
+        }
         if !survey.is_current() {
             survey.warn("the rules were changed during the run, which then deleted nothing more".to_owned());
             break;

@@ -8,6 +8,7 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use ground::workers::aside::wait_aside;
 use ground::workers::breathe;
 use mesh::link::Exchange;
 use mesh::ports::PortFuture;
@@ -128,7 +129,8 @@ impl Registry {
         let asked = silent.keys().filter(|site| !away.contains(site)).copied().collect();
         let mut answers = self.ask_for_pulls(asked, question);
         let (mut pulls, rules) = (SitePulls::default(), self.retention_fingerprint(project));
-        while let Some((site, answer, theirs)) = answers.recv().await {
+        // A dry run gives up its place among the lists meanwhile. If too many wait, the remaining sites count as silent.
+        while let Ok(Some((site, answer, theirs))) = wait_aside(answers.recv()).await {
             pulls.add(answer, self.now());
             pulls.disagreeing.extend(silent.remove(&site).filter(|_| theirs != rules && roster.administers(&site)));
         }

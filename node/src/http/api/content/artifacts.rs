@@ -367,7 +367,9 @@ pub(in crate::http::api) async fn addition(ask: &Ask<'_>) -> Result<Response, Er
             (CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
             (CONTENT_DISPOSITION, "attachment"),
         ];
-        response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        for (name, value) in headers {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
         return Ok(response);
     }
     let text = |text| registry.artifact_text(permit, &name, &reference, text);
@@ -381,6 +383,8 @@ pub(in crate::http::api) async fn addition(ask: &Ask<'_>) -> Result<Response, Er
     };
     let mut response = Ask::text(content);
     let headers = [(CONTENT_TYPE, content_type), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
-    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    for (name, value) in headers {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
     Ok(response)
 }

@@ -48,7 +48,6 @@ const OF_NOTHING_PRIVATE: &[&str] = &[
     // Each person has a list of their own: see the tests in `search`.
     "listSavedSearches",
     "getInternalconfig",
-    "getConfigurations",
     "listConflicts",
     "getMesh",
     "listLinks",
